@@ -20,14 +20,16 @@ mod ui;
 use std::io;
 use std::sync::Arc;
 
-use axum::Router;
+use axum::http::Method;
 use tidings::errors::Stopped;
 use tidings_server::handlers::Read;
-use tokio::net::TcpListener;
+use tidings_server::tls::Listeners;
 use tokio::sync::mpsc;
 
+use self::server::Routes;
 use self::server::serve::serve;
 
+pub use consul::acl_trials; // for its fuzz target
 #[cfg(feature = "consensus")]
 pub use consul::bodies; // for its fuzz target
 pub use consul::catalog_trials; // for its fuzz target
@@ -45,24 +47,21 @@ pub use server::{AgentInfo, App, Setup};
 /// Serves HTTP until the process ends, on a separate thread, so clients cannot delay gossip.
 /// `files_max` is how many files its connections may take.
 pub fn start(
-    listener: std::net::TcpListener,
+    listeners: Listeners,
     app: Arc<App>,
     files_max: usize,
     watches: mpsc::Receiver<Read>,
 ) -> io::Result<()> {
     let router = router(Arc::clone(&app));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let listener = {
-        let _inside = runtime.enter();
-        TcpListener::from_std(listener)?
-    };
+    let listeners = listeners.moved_to(runtime.handle())?;
     let answer = async move {
         let Ok(pipeline) = router.await else {
             return; // the node has stopped, and the agent ends with it
         };
         tokio::spawn(consul::watches::answer(app, watches));
         // A task like the connections, so the runtime treats them equally.
-        let _ = tokio::spawn(serve(listener, pipeline, files_max)).await;
+        let _ = tokio::spawn(serve(listeners, pipeline, files_max)).await;
     };
     let thread = std::thread::Builder::new().name("http".to_owned());
     thread.spawn(move || runtime.block_on(answer))?;
@@ -88,11 +87,16 @@ pub fn router(app: Arc<App>) -> impl Future<Output = Result<Pipeline, Stopped>> 
     }
 }
 
+/// The method and the path of every route, for the test that walks them.
+pub fn declared_routes() -> Vec<(Method, String)> {
+    routes().declared()
+}
+
 /// All paths with their handlers.
-fn routes() -> Router<Arc<App>> {
-    Router::new()
+fn routes() -> Routes {
+    Routes::new()
         .merge(ui::routes())
         .merge(consul::routes())
         .merge(native::routes())
-        .fallback(consul::no_endpoint)
+        .or_else(consul::no_endpoint)
 }

@@ -53,7 +53,9 @@ struct Config<'a> {
 #[derive(Serialize)]
 struct DebugConfig<'a> {
     #[serde(rename = "HTTPAddrs")]
-    http_addrs: [String; 1],
+    http_addrs: Vec<String>,
+    #[serde(rename = "HTTPSAddrs")]
+    https_addrs: Vec<String>,
     #[serde(rename = "DNSAddrs")]
     dns_addrs: Vec<String>,
     #[serde(rename = "DNSPort")]
@@ -77,8 +79,12 @@ pub(super) async fn this_agent(
         |view: &View<'_>, counters: &Stats| (view.me(), Coord::own(view), stats(view, counters));
     let (me, coord, mut stats) = app.node.query(read).await?;
     stats.insert("agent", [("profile", app.about.profile())].into());
+    let acl = if app.acl.is_some() { "enabled" } else { "disabled" };
+    stats.entry("consul").or_default().insert("acl", acl.to_owned());
     let (datacenter, dns) = (app.datacenter(), app.about.dns);
     let dns_addrs = dns.iter().flat_map(|addr| [format!("tcp://{addr}"), format!("udp://{addr}")]);
+    let listed =
+        |addr: Option<SocketAddr>| Vec::from_iter(addr.map(|addr| format!("tcp://{addr}")));
     let answer = ThisAgent {
         config: Config {
             datacenter,
@@ -90,7 +96,8 @@ pub(super) async fn this_agent(
             version: VERSION,
         },
         debug_config: DebugConfig {
-            http_addrs: [format!("tcp://{}", app.about.http)],
+            http_addrs: listed(app.about.http),
+            https_addrs: listed(app.about.https),
             dns_addrs: dns_addrs.collect(),
             dns_port: dns.map_or(NO_PORT, |addr| addr.port().into()),
             grpc_port: NO_PORT,
@@ -120,7 +127,6 @@ fn stats(
     ];
     // The leader and the servers are those of `/v1/status`.
     let consul = [
-        ("acl", "disabled".to_owned()),
         ("known_datacenters", "1".to_owned()),
         ("known_servers", alive.to_string()),
         ("leader_addr", view.me().addr.to_string()),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use tidings::services::{Host, PackedInstance};
+use tidings_server::acl::Resource;
 use tidings_server::api::catalog::{NodeServices, Service};
 
 use super::filter::Element;
@@ -69,7 +70,9 @@ fn services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
         wanted.admits(instance)
             && wanted.filter.admits(&shape::catalog_entry(&instance.unpack(), app.datacenter()))
     };
-    for (name, tags) in &names.tags {
+    for (name, tags) in
+        names.tags.iter().filter(|it| wanted.caller.sees(Resource::Service, &**it.0))
+    {
         if !wanted.has_conditions() {
             services.insert(name, tags.clone());
             continue;
@@ -113,7 +116,7 @@ fn node_services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
 }
 
 fn services_on(wanted: &Selection<'_>, host: &Host) -> Vec<Service> {
-    let instances = wanted.app.catalog.packed_on_node(host.id);
+    let instances = wanted.instances_on(host);
     let mut services: Vec<Service> =
         instances.iter().map(|it| shape::offered(&it.unpack())).collect();
     services.retain(|service| wanted.filter.admits(service));

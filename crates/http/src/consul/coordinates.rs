@@ -9,10 +9,11 @@ use serde::Serialize;
 use tidings::{Member, Status};
 use tidings_proto::View;
 use tidings_proto::detection::coordinates::{Coordinate, DIMENSIONS};
+use tidings_server::acl::Resource;
 
 use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, json};
 
 /// A coordinate with its lengths in seconds.
 #[derive(Serialize)]
@@ -42,18 +43,24 @@ struct Datacenter<'a> {
 }
 
 /// `/v1/coordinate/nodes`: all members with a known coordinate, by name.
-pub(super) async fn nodes(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
-    let reading = read(&app, &query).await?;
+pub(super) async fn nodes(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let reading = read(&app, &caller, &query).await?;
     Ok((blocking::headers(reading.index), json(&reading.value, query.pretty())?).into_response())
 }
 
 /// `/v1/coordinate/node/NODE`: a list with one element.
 pub(super) async fn node(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let ReadResult { index, value: mut placed, .. } = read(&app, &query).await?;
+    caller.read(Resource::Node, &name)?;
+    let ReadResult { index, value: mut placed, .. } = read(&app, &caller, &query).await?;
     let is_exact = placed.iter().any(|it| it.node == name);
     placed.retain(|it| it.node == name || !is_exact && it.node.eq_ignore_ascii_case(&name));
     if placed.is_empty() {
@@ -65,10 +72,12 @@ pub(super) async fn node(
 /// `/v1/coordinate/datacenters`: the only one. Consul lists its servers, and this all members.
 pub(super) async fn datacenters(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let datacenter = app.datacenter();
-    let coordinates = app.node.query(|view, _| placed(view)).await?;
+    let mut coordinates = app.node.query(|view, _| placed(view)).await?;
+    coordinates.retain(|it| caller.sees(Resource::Node, &it.node));
     json(&[Datacenter { datacenter, area_id: "wan", coordinates }], query.pretty())
 }
 
@@ -90,7 +99,11 @@ impl Coord {
 }
 
 /// Coordinates move with every probe, so a blocking read waits for a change of members instead.
-async fn read(app: &App, query: &Query) -> Result<ReadResult<Vec<Placed>>, ApiError> {
+async fn read(
+    app: &App,
+    caller: &Caller,
+    query: &Query,
+) -> Result<ReadResult<Vec<Placed>>, ApiError> {
     query.check_common(app.datacenter())?;
     let base = app.index_base;
     // All members are in the segment without a name.
@@ -100,7 +113,11 @@ async fn read(app: &App, query: &Query) -> Result<ReadResult<Vec<Placed>>, ApiEr
         let value = if is_empty { Vec::new() } else { placed(view) };
         ReadResult { index: base + signature, signature, value }
     };
-    let read = || async { Ok(app.node.query(known).await?) };
+    let read = || async {
+        let mut reading = app.node.query(known).await?;
+        reading.value.retain(|it| caller.sees(Resource::Node, &it.node));
+        Ok(reading)
+    };
     Wait::parse(query)?.read(app.node.indexes(), |at| at.members, IndexKind::Counter, read).await
 }
 

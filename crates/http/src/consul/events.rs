@@ -11,13 +11,14 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use tidings::NodeId;
+use tidings_server::acl::Resource;
 use tidings_server::journal::{EventFilter, Listed};
 
 use super::filter::{Element, Filter};
 use super::shape::uuid;
 use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
 use crate::server::query::{Query, path_bytes};
-use crate::server::{ApiError, App, body_within, json};
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// The largest payload that is read. The node itself has a lower limit.
 const PAYLOAD_READ_MAX: usize = 64 * 1024;
@@ -50,6 +51,7 @@ struct EventRecord<'a> {
 
 pub(super) async fn fire(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     query: Query,
     body: Body,
@@ -61,6 +63,9 @@ pub(super) async fn fire(
     if name.is_empty() {
         return Err(ApiError::bad("Missing name"));
     }
+    caller.write(Resource::Event, &name)?;
+    // A client can wrap an event itself.
+    caller.write(Resource::Event, EventFilter::fired_name(&name))?;
     let [node, service, tag] =
         ["node", "service", "tag"].map(|name| query.text(name).unwrap_or_default());
     let filter = EventFilter { node, service, tag };
@@ -86,6 +91,7 @@ pub(super) async fn fire(
 
 pub(super) async fn events(
     State(app): State<Arc<App>>,
+    caller: Caller,
     since: Option<Extension<SentSince>>,
     query: Query,
 ) -> Result<Response, ApiError> {
@@ -97,6 +103,7 @@ pub(super) async fn events(
         let mut events = app.journal.events();
         events.retain(|it| it.event.timestamp.wall_ms() >= since_ms);
         events.retain(|it| name.as_ref().is_none_or(|name| it.event.name == *name));
+        events.retain(|it| caller.sees(Resource::Event, &it.event.name));
         events.retain(|it| filter.is_empty() || filter.admits(&listed(it)));
         let index = events.last().map_or(1, |it| event_index(it.event.origin, it.event.seq));
         ReadResult { index, signature: index, value: events }

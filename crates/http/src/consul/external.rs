@@ -15,36 +15,74 @@ use tidings::services::{Check, ExternalNode, Health, Registration, Weights};
 use tidings_server::checks::{Fields, Source, check_namespace};
 
 use super::lookup::may_look_up;
+use super::registering::{External, may_offer};
 use crate::server::query::Query;
-use crate::server::{ApiError, App, body_within, json};
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// Bytes of a request. A longer one is refused.
 const BODY_BYTES_MAX: usize = 256 * 1024;
 
 pub(super) async fn register(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let (node, fields) = request(&app, &query, body).await?;
-    app.node.services().external().register(addition(node, &fields)?).await?;
+    let registration = addition(node.clone(), &fields)?;
+    may_register(&app, &caller, &node, &fields)?;
+    app.node.services().external().register(registration).await?;
     json(&true, false)
 }
 
 /// Removes a service, or else a check, or else the whole node.
 pub(super) async fn deregister(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let (node, fields) = request(&app, &query, body).await?;
     let external = app.node.services().external();
-    match removal(&fields)? {
+    let (ids, known) = (removal(&fields)?, External::new(&app, &caller, &node));
+    let verdict = match &ids {
+        (Some(id), _) => known.may_change_service(id),
+        (None, Some(id)) => known.may_change_check(id),
+        (None, None) => None,
+    };
+    verdict.unwrap_or_else(|| known.may_change_node())?;
+    match ids {
         (Some(id), _) => external.deregister_service(&node, &id).await?,
         (None, Some(id)) => external.deregister_check(&node, &id).await?,
         (None, None) => external.deregister_node(&node).await?,
     }
     json(&true, false)
+}
+
+/// As in Consul, a registration that leaves the node as it is needs no right to the node.
+fn may_register(app: &App, caller: &Caller, name: &str, fields: &Fields) -> Result<(), ApiError> {
+    let (known, bad) = (External::new(app, caller, name), |why: String| ApiError::bad(why));
+    let offered = fields.object("Service").map_err(bad)?;
+    let offered = offered.as_ref().map(service).transpose().map_err(bad)?;
+    let (node, checks) = (node(name, fields).map_err(bad)?, checks(name, fields).map_err(bad)?);
+    let keeps_node = fields.flag("SkipNodeUpdate").map_err(bad)?;
+    let before = known.host.as_ref().and_then(|host| host.external.as_ref());
+    let stays = before.is_some_and(|before| keeps_node || node == **before);
+    if !stays || offered.is_none() && checks.is_empty() {
+        known.may_change_node()?;
+    }
+    if let Some(service) = &offered {
+        may_offer(app, caller, &service.name)?;
+        known.may_change_service(&service.id).transpose()?;
+    }
+    for (owner, check) in checks {
+        known.may_change_check(&check.id).transpose()?;
+        if offered.as_ref().is_none_or(|service| owner.as_ref() != Some(&service.id)) {
+            let verdict = owner.and_then(|id| known.may_change_service(&id));
+            verdict.unwrap_or_else(|| known.may_change_node())?;
+        }
+    }
+    Ok(())
 }
 
 async fn request(app: &App, query: &Query, body: Body) -> Result<(String, Fields), ApiError> {
@@ -86,8 +124,8 @@ fn removal(fields: &Fields) -> Result<(Option<String>, Option<String>), ApiError
     Ok(ids)
 }
 
-fn registration(name: String, fields: &Fields) -> Result<Registration, String> {
-    let mut node = ExternalNode::new(&name, address(fields)?);
+fn node(name: &str, fields: &Fields) -> Result<ExternalNode, String> {
+    let mut node = ExternalNode::new(name, address(fields)?);
     node.id = fields.text("ID")?.unwrap_or_default();
     let groups = node.id.split('-').map(str::len);
     let is_hex = node.id.chars().all(|c| c == '-' || c.is_ascii_hexdigit());
@@ -95,20 +133,33 @@ fn registration(name: String, fields: &Fields) -> Result<Registration, String> {
         return Err(fields.refuse("ID", "a UUID"));
     }
     (node.tagged_addresses, node.meta) = (fields.map("TaggedAddresses")?, fields.map("NodeMeta")?);
-    let mut registration = Registration::new(node);
+    Ok(node)
+}
+
+fn registration(name: String, fields: &Fields) -> Result<Registration, String> {
+    let mut registration = Registration::new(node(&name, fields)?);
     if fields.flag("SkipNodeUpdate")? {
         registration = registration.keep_node();
     }
     if let Some(own) = fields.object("Service")? {
         registration = registration.service(service(&own)?);
     }
+    for (service, check) in checks(&name, fields)? {
+        registration = registration.check(service.as_deref(), check);
+    }
+    Ok(registration)
+}
+
+/// Each with the id of its service.
+fn checks(name: &str, fields: &Fields) -> Result<Vec<(Option<String>, Check)>, String> {
+    let mut checks = Vec::new();
     for own in [fields.objects("Check")?, fields.objects("Checks")?].concat() {
         if own.text("Node")?.is_some_and(|node| node.to_lowercase() != name.to_lowercase()) {
             return Err(own.refuse("Node", "the node of the registration"));
         }
-        registration = registration.check(own.text("ServiceID")?.as_deref(), check(&own)?);
+        checks.push((own.text("ServiceID")?, check(&own)?));
     }
-    Ok(registration)
+    Ok(checks)
 }
 
 fn service(fields: &Fields) -> Result<Service, String> {

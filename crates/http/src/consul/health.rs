@@ -7,7 +7,7 @@ use super::filter::Element;
 use super::lookup::{Endpoint, Source};
 use super::selection::Selection;
 use super::shape;
-use crate::server::{ApiError, App};
+use crate::server::ApiError;
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -61,18 +61,18 @@ fn checks(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
 
 /// The checks of a node and its services.
 fn node(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(wanted.node_or_id().iter().flat_map(|host| checks_on(wanted.app, host, "any")))
+    wanted.list(wanted.node_or_id().iter().flat_map(|host| checks_on(wanted, host, "any")))
 }
 
 /// All checks with this result, or `any`. Consul also knows the state `unknown`, which none has.
 fn state(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(wanted.nodes().iter().flat_map(|host| checks_on(wanted.app, host, wanted.name)))
+    wanted.list(wanted.nodes().iter().flat_map(|host| checks_on(wanted, host, wanted.name)))
 }
 
-fn checks_on(app: &App, host: &Host, state: &str) -> Vec<Check> {
+fn checks_on(wanted: &Selection<'_>, host: &Host, state: &str) -> Vec<Check> {
     let is_any = state.eq_ignore_ascii_case("any");
     let fits = |status: &str| is_any || state.eq_ignore_ascii_case(status);
-    let mut instances = app.catalog.packed_on_node(host.id);
+    let mut instances = wanted.instances_on(host);
     instances.retain(|it| it.service.results().any(|(_, health)| fits(health.as_str())));
     let mut checks = shape::node_checks(host);
     checks.extend(instances.iter().flat_map(|it| shape::service_checks(&it.unpack())));

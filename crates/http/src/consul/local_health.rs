@@ -9,12 +9,13 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use tidings::Service;
 use tidings::services::{Check, Health};
+use tidings_server::acl::Resource;
 use tidings_server::api::catalog as api;
 use tidings_server::checks::CheckView;
 
 use super::shape;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, json};
 
 /// From good to bad, so the worst is the greatest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,10 +41,12 @@ struct Local {
 /// All instances with exactly this name. The worst one decides.
 pub(super) async fn by_name(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
+    caller.read(Resource::Service, &name)?;
     let services = app.registrar.services_named(&name).into_iter();
     let all: Vec<Local> = services.map(|service| Local::new(&app, service)).collect();
     let status = all.iter().map(Local::status).max();
@@ -53,11 +56,13 @@ pub(super) async fn by_name(
 
 pub(super) async fn by_id(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(id): Path<String>,
     query: Query,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let local = app.registrar.service(&id).map(|service| Local::new(&app, service));
+    local.iter().try_for_each(|it| caller.read(Resource::Service, &it.service.name))?;
     let missing = Entry { aggregated_status: "critical", service: None, checks: None };
     let entry = local.as_ref().map_or(missing, |local| local.entry(&app));
     let status = local.as_ref().map(Local::status);

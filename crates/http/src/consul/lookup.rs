@@ -1,15 +1,16 @@
 //! What the lookups of the catalog and of health share: waiting, indexes and kept answers.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
-use axum::routing::get;
 use tidings::Stopped;
+use tidings::services::PackedListing;
+use tidings_server::acl::Resource;
 
 use super::filter::Element;
 use super::selection::{Distances, PARAMETERS, Selection};
@@ -17,7 +18,7 @@ use crate::server::answers::{Answer, Rendered};
 use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
 use crate::server::publication::JOIN_WAIT;
 use crate::server::query::{Query, path_bytes};
-use crate::server::{ApiError, App, gzip};
+use crate::server::{ApiError, App, Caller, Need, Routes, gzip};
 
 pub(super) struct Endpoint {
     /// If it ends with a slash, a name follows, which can contain further slashes.
@@ -44,23 +45,25 @@ pub(super) enum Source {
 /// One request.
 struct Lookup {
     app: Arc<App>,
+    caller: Caller,
     endpoint: &'static Endpoint,
     name: String,
     query: Query,
-    /// The same for all requests that get the same answer.
+    /// The same for all requests that get the same answer with the same rights.
     key: String,
     accepts_gzip: bool,
 }
 
-pub(super) fn routes(endpoints: &'static [Endpoint]) -> Router<Arc<App>> {
-    endpoints.iter().fold(Router::new(), |router, endpoint| {
-        let handler =
-            get(move |State(app), request: Request| Lookup::new(app, endpoint, &request).answer());
+pub(super) fn routes(endpoints: &'static [Endpoint]) -> Routes {
+    endpoints.iter().fold(Routes::new(), |routes, endpoint| {
+        let handler = move |State(app), caller: Caller, request: Request| {
+            Lookup::new(app, caller, endpoint, &request).answer()
+        };
         match endpoint.path.ends_with('/') {
-            true => router.route(&format!("{}{{*name}}", endpoint.path), handler.clone()),
-            false => router,
+            true => routes.get(&format!("{}{{*name}}", endpoint.path), Need::ByName, handler),
+            false => routes,
         }
-        .route(endpoint.path, handler)
+        .get(endpoint.path, Need::ByName, handler)
     })
 }
 
@@ -77,7 +80,12 @@ pub(super) async fn may_look_up(app: &App, query: &Query) -> Result<(), ApiError
 }
 
 impl Lookup {
-    fn new(app: Arc<App>, endpoint: &'static Endpoint, request: &Request) -> Lookup {
+    fn new(
+        app: Arc<App>,
+        caller: Caller,
+        endpoint: &'static Endpoint,
+        request: &Request,
+    ) -> Lookup {
         let name = path_bytes(request.uri().path(), endpoint.path);
         let name = String::from_utf8_lossy(&name).into_owned();
         let query = Query::parse(request.uri().query().unwrap_or_default());
@@ -87,7 +95,8 @@ impl Lookup {
                 let _ = write!(key, "?{parameter}{}={value}", value.len()); // never fails
             }
         }
-        Lookup { app, endpoint, name, query, key, accepts_gzip: gzip::accepts(request.headers()) }
+        let accepts_gzip = gzip::accepts(request.headers());
+        Lookup { app, caller, endpoint, name, query, key, accepts_gzip }
     }
 
     async fn answer(self) -> Result<Response, ApiError> {
@@ -131,15 +140,43 @@ impl Lookup {
     /// The answer now. It is rendered only if its source has changed.
     fn current(&self, needs_body: bool) -> Result<Arc<Answer>, ApiError> {
         let App { catalog, answers, .. } = &*self.app;
-        let version = match self.endpoint.source {
-            Source::Service => catalog.packed(&self.name).index,
-            Source::Registrations => *catalog.registered().borrow(),
-            Source::Everything => *catalog.latest().borrow(),
+        let (version, key) = match self.endpoint.source {
+            Source::Service => {
+                let listing = catalog.packed(&self.name);
+                (listing.index, self.key_with_rights(Some(&listing)))
+            }
+            Source::Registrations => (*catalog.registered().borrow(), self.key_with_rights(None)),
+            Source::Everything => (*catalog.latest().borrow(), self.key_with_rights(None)),
         };
-        let kept = answers.get(&self.key, version).filter(|it| it.body.is_some() || !needs_body);
-        match kept {
-            Some(answer) => Ok(answer),
-            None => Ok(answers.put(&self.key, version, self.render(Distances::default())?)),
+        if let Some(kept) = answers.get(&key, version).filter(|it| it.body.is_some() || !needs_body)
+        {
+            self.caller.noting(!kept.is_filtered);
+            return Ok(kept);
+        }
+        let body = self.render(Distances::default())?;
+        Ok(answers.put(&key, version, body, self.caller.is_filtered()))
+    }
+
+    /// Callers share an answer if their rules hide the same. So all that may read a service and all
+    /// nodes share one for that service, however their other rules differ.
+    fn key_with_rights(&self, service: Option<&PackedListing>) -> Cow<'_, str> {
+        let rights = self.caller.rights();
+        let sees_each_spelling = |listing: &PackedListing| {
+            let mut last = None;
+            let mut names = listing.instances.iter().map(|it| it.service.name());
+            names.all(|it| last.replace(it) == Some(it) || rights.may_read(Resource::Service, it))
+        };
+        let rules =
+            |resource| (!self.caller.sees_all(resource)).then(|| rights.fingerprint(resource));
+        let services =
+            rules(Resource::Service).filter(|_| !service.is_some_and(sees_each_spelling));
+        match (rules(Resource::Node), services) {
+            (None, None) => Cow::Borrowed(&self.key),
+            // The rules come first, where no request can put its own text.
+            (nodes, services) => {
+                let (nodes, services) = (nodes.unwrap_or(0), services.unwrap_or(0));
+                format!("{nodes:x} {services:x} {}", self.key).into()
+            }
         }
     }
 
@@ -148,9 +185,15 @@ impl Lookup {
     }
 
     fn render(&self, distances: Distances) -> Result<Vec<u8>, ApiError> {
-        let Lookup { app, endpoint, name, query, .. } = self;
-        let body =
-            (endpoint.render)(&Selection::new(app, name, query, endpoint.element, distances)?);
+        let Lookup { app, caller, endpoint, name, query, .. } = self;
+        let body = (endpoint.render)(&Selection::new(
+            app,
+            caller,
+            name,
+            query,
+            endpoint.element,
+            distances,
+        )?);
         // The catalog of a node that has stopped is empty, which must not reach a proxy.
         if *app.catalog.latest().borrow() == 0 {
             return Err(Stopped.into());

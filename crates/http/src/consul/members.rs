@@ -9,11 +9,12 @@ use axum::response::Response;
 use serde::Serialize;
 use tidings::{Member, Status};
 use tidings_proto::membership::facts::PROTOCOL;
+use tidings_server::acl::Resource;
 
 use super::filter::{Element, Filter};
 use super::shape::uuid;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, json};
 
 /// Clients compare this with versions of Consul, so our own is only its build metadata. Nomad runs
 /// jobs with services from 1.8.0 on, and takes metadata that contains "ent" for Consul Enterprise.
@@ -38,6 +39,7 @@ pub(super) struct MemberRecord {
 /// `/v1/agent/members`. With `wan`, Consul lists its servers. Here every member answers as one.
 pub(super) async fn members(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let filter = Filter::parse(&query, Element::Member)?;
@@ -52,7 +54,8 @@ pub(super) async fn members(
             record
         }
     };
-    let records = members.iter().map(record).filter(|record| filter.admits(record));
+    let visible = members.iter().filter(|it| caller.sees(Resource::Node, &it.name));
+    let records = visible.map(record).filter(|record| filter.admits(record));
     json(&records.collect::<Vec<_>>(), query.pretty())
 }
 

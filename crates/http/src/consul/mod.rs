@@ -1,5 +1,6 @@
 //! The API of Consul, with the fields that its clients expect.
 
+mod acl;
 mod agent;
 #[cfg(feature = "consensus")]
 pub mod bodies;
@@ -9,11 +10,13 @@ mod events;
 mod external;
 pub mod filter;
 mod health;
+mod json;
 mod local_health;
 mod lookup;
 mod members;
 mod monitor;
 mod parameters;
+mod registering;
 mod selection;
 mod services;
 #[cfg(feature = "consensus")]
@@ -25,69 +28,71 @@ mod txn;
 mod unimplemented;
 pub(super) mod watches;
 
-use std::sync::Arc;
-
-use axum::routing::{get, put};
-use axum::{Router, middleware};
+use tidings_server::acl::Resource::{Agent, Node, Operator};
 
 use super::kv;
-use super::server::{App, gzip};
+use super::server::Need::{ByName, Nothing, Read, Write};
+use super::server::Routes;
 
+pub use acl::trials as acl_trials;
 pub use external::trials as catalog_trials;
 pub(super) use parameters::check as check_parameters;
 pub(super) use unimplemented::no_endpoint;
 
-pub(super) fn routes() -> Router<Arc<App>> {
-    let kv_methods = || get(kv::consul::read).put(kv::consul::write).delete(kv::consul::delete);
-    let routes = Router::new();
+pub(super) fn routes() -> Routes {
+    let routes =
+        ["/v1/kv", "/v1/kv/", "/v1/kv/{*key}"].iter().fold(acl::routes(), |routes, path| {
+            routes.get(path, ByName, kv::consul::read).put(path, ByName, kv::consul::write).delete(
+                path,
+                ByName,
+                kv::consul::delete,
+            )
+        });
     #[cfg(feature = "consensus")]
     let routes = routes.merge(sessions::routes()).merge(txn::routes());
     routes
-        .route("/v1/agent/members", get(members::members))
-        .route("/v1/agent/monitor", get(monitor::monitor))
-        .route("/v1/agent/self", get(agent::this_agent))
-        .route("/v1/agent/join/{addr}", put(agent::join))
-        .route("/v1/agent/leave", put(agent::leave))
-        .route("/v1/agent/reload", put(agent::reload))
-        .route("/v1/agent/force-leave/{node}", put(agent::force_leave))
-        .route("/v1/event/fire/", put(events::fire))
-        .route("/v1/event/fire/{*name}", put(events::fire))
-        .route("/v1/event/list", get(events::events))
-        .route("/v1/coordinate/nodes", get(coordinates::nodes))
-        .route("/v1/coordinate/node/{*name}", get(coordinates::node))
-        .route("/v1/coordinate/datacenters", get(coordinates::datacenters))
-        .route("/v1/kv", kv_methods())
-        .route("/v1/kv/", kv_methods())
-        .route("/v1/kv/{*key}", kv_methods())
+        .get("/v1/agent/members", ByName, members::members)
+        .get("/v1/agent/monitor", Read(Agent), monitor::monitor)
+        .get("/v1/agent/self", Read(Agent), agent::this_agent)
+        .put("/v1/agent/join/{addr}", Write(Agent), agent::join)
+        .put("/v1/agent/leave", Write(Agent), agent::leave)
+        .put("/v1/agent/reload", Write(Agent), agent::reload)
+        .put("/v1/agent/force-leave/{node}", Write(Operator), agent::force_leave)
+        .put("/v1/event/fire/", ByName, events::fire)
+        .put("/v1/event/fire/{*name}", ByName, events::fire)
+        .get("/v1/event/list", ByName, events::events)
+        .get("/v1/coordinate/nodes", ByName, coordinates::nodes)
+        .get("/v1/coordinate/node/{*name}", ByName, coordinates::node)
+        .get("/v1/coordinate/datacenters", ByName, coordinates::datacenters)
         .merge(lookup::routes(catalog::ENDPOINTS))
         .merge(lookup::routes(health::ENDPOINTS))
         .merge(discovery())
 }
 
 /// Registrations, and the services and checks of this agent. Their long answers are compressed.
-fn discovery() -> Router<Arc<App>> {
-    Router::new()
-        .route("/v1/agent/services", get(services::services))
-        .route("/v1/agent/checks", get(services::checks))
-        .route("/v1/agent/maintenance", put(services::maintain_node))
-        .route("/v1/agent/service/register", put(services::register))
-        .route("/v1/agent/service/{*id}", get(services::service))
-        .route("/v1/agent/service/deregister/", put(no_endpoint))
-        .route("/v1/agent/service/maintenance/", put(no_endpoint))
-        .route("/v1/agent/service/deregister/{*id}", put(services::deregister))
-        .route("/v1/agent/service/maintenance/{*id}", put(services::maintain_service))
-        .route("/v1/agent/health/service/name/{*name}", get(local_health::by_name))
-        .route("/v1/agent/health/service/id/{*id}", get(local_health::by_id))
-        .route("/v1/agent/check/register", put(services::register_check))
-        .route("/v1/agent/check/deregister/{*id}", put(services::deregister_check))
-        .route("/v1/agent/check/pass/{*id}", put(services::pass))
-        .route("/v1/agent/check/warn/{*id}", put(services::warn))
-        .route("/v1/agent/check/fail/{*id}", put(services::fail))
-        .route("/v1/agent/check/update/{*id}", put(services::update))
-        .route("/v1/catalog/datacenters", get(catalog::datacenters))
-        .route("/v1/catalog/register", put(external::register))
-        .route("/v1/catalog/deregister", put(external::deregister))
-        .route("/v1/status/leader", get(status::leader))
-        .route("/v1/status/peers", get(status::peers))
-        .layer(middleware::from_fn(gzip::compress))
+fn discovery() -> Routes {
+    Routes::new()
+        .get("/v1/agent/services", ByName, services::services)
+        .get("/v1/agent/checks", ByName, services::checks)
+        .put("/v1/agent/maintenance", Write(Node), services::maintain_node)
+        .put("/v1/agent/service/register", ByName, services::register)
+        .get("/v1/agent/service/{*id}", ByName, services::service)
+        .put("/v1/agent/service/deregister/", Nothing, no_endpoint)
+        .put("/v1/agent/service/maintenance/", Nothing, no_endpoint)
+        .put("/v1/agent/service/deregister/{*id}", ByName, services::deregister)
+        .put("/v1/agent/service/maintenance/{*id}", ByName, services::maintain_service)
+        .get("/v1/agent/health/service/name/{*name}", ByName, local_health::by_name)
+        .get("/v1/agent/health/service/id/{*id}", ByName, local_health::by_id)
+        .put("/v1/agent/check/register", ByName, services::register_check)
+        .put("/v1/agent/check/deregister/{*id}", ByName, services::deregister_check)
+        .put("/v1/agent/check/pass/{*id}", ByName, services::pass)
+        .put("/v1/agent/check/warn/{*id}", ByName, services::warn)
+        .put("/v1/agent/check/fail/{*id}", ByName, services::fail)
+        .put("/v1/agent/check/update/{*id}", ByName, services::update)
+        .get("/v1/catalog/datacenters", Nothing, catalog::datacenters)
+        .put("/v1/catalog/register", ByName, external::register)
+        .put("/v1/catalog/deregister", ByName, external::deregister)
+        .get("/v1/status/leader", Nothing, status::leader)
+        .get("/v1/status/peers", Nothing, status::peers)
+        .compressed()
 }

@@ -7,11 +7,12 @@ use std::time::Duration;
 use serde::Serialize;
 use tidings::services::{Host, Instance, PackedInstance};
 use tidings::{Member, NodeId, Status};
+use tidings_server::acl::Resource;
 
 use super::filter::{Element, Filter};
 use super::shape;
 use crate::server::query::Query;
-use crate::server::{ApiError, App};
+use crate::server::{ApiError, App, Caller};
 
 /// All parameters that an answer depends on, apart from `near`.
 pub(super) const PARAMETERS: [&str; 5] = ["passing", "tag", "node-meta", "filter", "pretty"];
@@ -20,6 +21,7 @@ const ID_PREFIX_MIN: usize = 8;
 
 pub(super) struct Selection<'a> {
     pub(super) app: &'a App,
+    pub(super) caller: &'a Caller,
     /// The end of the path.
     pub(super) name: &'a str,
     pub(super) filter: Filter,
@@ -38,6 +40,7 @@ pub(super) struct Distances(BTreeMap<NodeId, Duration>);
 impl<'a> Selection<'a> {
     pub(super) fn new(
         app: &'a App,
+        caller: &'a Caller,
         name: &'a str,
         query: &'a Query,
         element: Element,
@@ -50,7 +53,7 @@ impl<'a> Selection<'a> {
         };
         let (tags, node_meta) = (tags.collect(), query.all("node-meta").map(pair).collect());
         let filter = Filter::parse(query, element)?;
-        Ok(Selection { app, name, filter, query, tags, node_meta, distances })
+        Ok(Selection { app, caller, name, filter, query, tags, node_meta, distances })
     }
 
     /// Whether only healthy instances are wanted. `passing`, `passing=` and `passing=1` mean that.
@@ -74,8 +77,19 @@ impl<'a> Selection<'a> {
     }
 
     pub(super) fn admits(&self, instance: &PackedInstance) -> bool {
-        self.tags.iter().all(|tag| instance.service.tags().any(|own| own.to_lowercase() == *tag))
+        self.caller.sees_instance(instance)
+            && self
+                .tags
+                .iter()
+                .all(|tag| instance.service.tags().any(|own| own.to_lowercase() == *tag))
             && self.admits_node(&instance.host)
+    }
+
+    /// The instances on a node that the caller sees.
+    pub(super) fn instances_on(&self, host: &Host) -> Vec<Arc<PackedInstance>> {
+        let mut instances = self.app.catalog.packed_on_node(host.id);
+        instances.retain(|instance| self.caller.sees_instance(instance));
+        instances
     }
 
     /// The wanted members and external nodes.
@@ -99,7 +113,7 @@ impl<'a> Selection<'a> {
     pub(super) fn node_or_id(&self) -> Option<Arc<Host>> {
         let is_id = |c: char| c.is_ascii_hexdigit() || c == '-';
         let may_be_id = self.name.len() >= ID_PREFIX_MIN && self.name.chars().all(is_id);
-        self.node().or_else(|| {
+        self.node().filter(|host| self.sees(host)).or_else(|| {
             let (mut hosts, id) = (may_be_id.then(|| self.all_nodes())?, self.name.to_lowercase());
             hosts.retain(|host| shape::node_id(host).to_lowercase().starts_with(&id));
             hosts.pop().filter(|_| hosts.is_empty())
@@ -120,6 +134,10 @@ impl<'a> Selection<'a> {
         write(value).map_err(ApiError::internal)
     }
 
+    fn sees(&self, host: &Host) -> bool {
+        self.caller.sees(Resource::Node, &host.name)
+    }
+
     fn admits_node(&self, host: &Host) -> bool {
         self.node_meta.iter().all(|(name, value)| host.tags.get(name) == Some(value))
     }
@@ -127,7 +145,7 @@ impl<'a> Selection<'a> {
     fn all_nodes(&self) -> Vec<Arc<Host>> {
         let members = self.app.node.members();
         let hosts = members.iter().filter(|member| is_listed(member)).map(|it| self.host(it));
-        hosts.chain(self.app.catalog.external_hosts()).collect()
+        hosts.chain(self.app.catalog.external_hosts()).filter(|host| self.sees(host)).collect()
     }
 
     /// A member, whether it offers services or not.

@@ -9,16 +9,18 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use tidings::services::Health;
+use tidings_server::acl::Resource;
 use tidings_server::api::catalog::Service;
 use tidings_server::checks::{CheckDefinition, Definition, Fields, Source, Unreported};
 use tokio::time::timeout;
 
 use super::filter::{Element, Filter};
+use super::registering::{may_change, may_change_check, may_define, may_offer};
 use super::shape;
 use crate::server::blocking::{IndexKind, ReadResult, Wait};
 use crate::server::publication::{CHANGE_WAIT, STALLED, published, unfinished};
 use crate::server::query::Query;
-use crate::server::{ApiError, App, body_within, json};
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// Bytes of a registration. A longer one is refused.
 const BODY_BYTES_MAX: usize = 256 * 1024;
@@ -34,22 +36,26 @@ struct HashedService<'a> {
 
 pub(super) async fn services(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let (services, filter) = (app.registrar.services(), Filter::parse(&query, Element::Service)?);
     let entry = |s: &tidings::Service| (s.id.clone(), shape::service(s, 1, 1));
-    let entries = services.iter().map(entry).filter(|(_, entry)| filter.admits(entry));
+    let visible = services.iter().filter(|it| caller.sees(Resource::Service, &it.name));
+    let entries = visible.map(entry).filter(|(_, entry)| filter.admits(entry));
     json(&entries.collect::<BTreeMap<_, _>>(), query.pretty())
 }
 
 /// `/v1/agent/service/ID`. Clients can wait for a change with the hash of the last answer.
 pub(super) async fn service(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(id): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
     let read = || async {
         let own = &app.registrar.service(&id).ok_or_else(|| unknown("service", &id))?;
+        caller.read(Resource::Service, &own.name)?;
         let value = shape::service(own, 1, 1);
         let hash = blake3::hash(&serde_json::to_vec(&value).map_err(ApiError::internal)?);
         let hash = u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("32 bytes"));
@@ -65,18 +71,24 @@ pub(super) async fn service(
 
 pub(super) async fn checks(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let (node, checks) = (app.node.name(), app.registrar.checks());
     let filter = Filter::parse(&query, Element::Check)?;
     let entry =
         |c: &tidings_server::checks::CheckView| (c.check.id.clone(), shape::own_check(node, c));
-    let entries = checks.iter().map(entry).filter(|(_, entry)| filter.admits(entry));
+    let visible = checks.iter().filter(|it| match &it.service {
+        Some(service) => caller.sees(Resource::Service, &service.name),
+        None => caller.sees(Resource::Node, node),
+    });
+    let entries = visible.map(entry).filter(|(_, entry)| filter.admits(entry));
     json(&entries.collect::<BTreeMap<_, _>>(), query.pretty())
 }
 
 pub(super) async fn register(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -85,19 +97,25 @@ pub(super) async fn register(
     let definition = Definition::read(&fields, Source::Http).map_err(ApiError::bad)?;
     let only = truth(&query, REPLACE).unwrap_or(query.has(REPLACE));
     let id = definition.service.id.clone();
+    may_offer(&app, &caller, &definition.service.name)?;
+    may_change(&app, &caller, Some(&id))?;
+    definition.checks.iter().try_for_each(|check| may_define(&app, &caller, check))?;
     app.registrar.register(definition, only, fields.warnings())?;
     changed(&app, true, Some(&id)).await
 }
 
 pub(super) async fn deregister(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
+    may_change(&app, &caller, Some(&id))?;
     changed(&app, app.registrar.deregister(&id), Some(&id)).await
 }
 
 pub(super) async fn register_check(
     State(app): State<Arc<App>>,
+    caller: Caller,
     body: Body,
 ) -> Result<Response, ApiError> {
     let fields = fields(body).await?;
@@ -108,14 +126,18 @@ pub(super) async fn register_check(
     };
     let check =
         CheckDefinition::read(&fields, Source::Http, &name, &name).map_err(ApiError::bad)?;
+    may_change(&app, &caller, service.as_deref())?;
+    may_define(&app, &caller, &check)?;
     let known = app.registrar.add_check(check, service.as_deref(), fields.warnings())?;
     changed(&app, known, service.as_deref()).await
 }
 
 pub(super) async fn deregister_check(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
+    may_change_check(&app, &caller, &id)?;
     let service = app.registrar.service_of(&id);
     if !app.registrar.remove_check(&id) {
         return Err(unknown("check", &id));
@@ -125,31 +147,35 @@ pub(super) async fn deregister_check(
 
 pub(super) async fn pass(
     app: State<Arc<App>>,
+    caller: Caller,
     id: Path<String>,
     q: Query,
 ) -> Result<Response, ApiError> {
-    report(&app, &id, Health::Passing, q.text("note").unwrap_or_default()).await
+    report(&app, &caller, &id, Health::Passing, q.text("note").unwrap_or_default()).await
 }
 
 pub(super) async fn warn(
     app: State<Arc<App>>,
+    caller: Caller,
     id: Path<String>,
     q: Query,
 ) -> Result<Response, ApiError> {
-    report(&app, &id, Health::Warning, q.text("note").unwrap_or_default()).await
+    report(&app, &caller, &id, Health::Warning, q.text("note").unwrap_or_default()).await
 }
 
 pub(super) async fn fail(
     app: State<Arc<App>>,
+    caller: Caller,
     id: Path<String>,
     q: Query,
 ) -> Result<Response, ApiError> {
-    report(&app, &id, Health::Critical, q.text("note").unwrap_or_default()).await
+    report(&app, &caller, &id, Health::Critical, q.text("note").unwrap_or_default()).await
 }
 
 /// Takes `{Status, Output}`.
 pub(super) async fn update(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(id): Path<String>,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -158,10 +184,17 @@ pub(super) async fn update(
     let health = status.as_deref().and_then(Health::parse);
     let expected = || ApiError::bad(fields.refuse("Status", "passing, warning or critical"));
     let output = fields.text("Output").map_err(ApiError::bad)?.unwrap_or_default();
-    report(&app, &id, health.ok_or_else(expected)?, output).await
+    report(&app, &caller, &id, health.ok_or_else(expected)?, output).await
 }
 
-async fn report(app: &App, id: &str, health: Health, output: String) -> Result<Response, ApiError> {
+async fn report(
+    app: &App,
+    caller: &Caller,
+    id: &str,
+    health: Health,
+    output: String,
+) -> Result<Response, ApiError> {
+    may_change_check(app, caller, id)?;
     app.registrar.report(id, health, output).map_err(|refusal| match refusal {
         Unreported::Unknown => unknown("check", id),
         // Clients of Consul recognise this status and the start of the text.
@@ -176,9 +209,11 @@ async fn report(app: &App, id: &str, health: Health, output: String) -> Result<R
 
 pub(super) async fn maintain_service(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(id): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
+    may_change(&app, &caller, Some(&id))?;
     let reason = maintenance(&query)?;
     changed(&app, app.registrar.maintain(Some(&id), reason)?, Some(&id)).await
 }

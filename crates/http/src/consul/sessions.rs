@@ -1,17 +1,14 @@
 //! `/v1/session`: the sessions that hold locks.
 
-use std::sync::Arc;
-
-use axum::Router;
 use axum::body::Body;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use axum::routing::{get, put};
 use serde::Serialize;
 use serde_json::json;
 use tidings_consensus::model::{Behavior, Command, Session, SessionId};
 use tidings_consensus::service::{Consistency, SessionScope};
 use tidings_consensus::{Error, state};
+use tidings_server::acl::Resource;
 
 use super::bodies::Refusal;
 use super::bodies::session::{self, NODE_IS_ALIVE};
@@ -19,8 +16,8 @@ use super::shape::uuid;
 use crate::server::blocking::Wait;
 use crate::server::budget::{Footprint, StrongRead};
 use crate::server::query::{Query, path_bytes};
-use crate::server::strong::{self, UsingConsensus, wrong_method};
-use crate::server::{ApiError, App, body_within, chunks, json};
+use crate::server::strong::{self, UsingConsensus};
+use crate::server::{ApiError, App, Caller, Need, Routes, body_within, chunks, json};
 
 /// Enough for the largest session, however its JSON is written.
 const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -42,22 +39,25 @@ struct Record {
     modify_index: u64,
 }
 
-pub(super) fn routes() -> Router<Arc<App>> {
-    let mut routes = Router::new()
-        .route("/v1/session/create", put(create).fallback(wrong_method))
-        .route("/v1/session/list", get(list).fallback(wrong_method));
-    for (name, methods) in
-        [("destroy", put(destroy)), ("renew", put(renew)), ("info", get(info)), ("node", get(node))]
-    {
-        let methods = methods.fallback(wrong_method);
-        routes = routes.route(&format!("/v1/session/{name}/"), methods.clone());
-        routes = routes.route(&format!("/v1/session/{name}/{{*name}}"), methods);
+pub(super) fn routes() -> Routes {
+    let mut routes = Routes::new().put("/v1/session/create", Need::ByName, create).get(
+        "/v1/session/list",
+        Need::ByName,
+        list,
+    );
+    for end in ["", "{*name}"] {
+        routes = routes
+            .put(&format!("/v1/session/destroy/{end}"), Need::ByName, destroy)
+            .put(&format!("/v1/session/renew/{end}"), Need::ByName, renew)
+            .get(&format!("/v1/session/info/{end}"), Need::ByName, info)
+            .get(&format!("/v1/session/node/{end}"), Need::ByName, node);
     }
-    routes
+    routes.needing_consensus()
 }
 
 async fn create(
     UsingConsensus(app): UsingConsensus,
+    caller: Caller,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -65,6 +65,7 @@ async fn create(
     query.check_common(app.datacenter())?;
     let mut spec = session::parse(&body, app.node.name())?;
     spec.node = member_name(&app, spec.node);
+    caller.write(Resource::Session, &spec.node)?;
     state::check(&Command::CreateSession { id: SessionId([0; 16]), spec: spec.clone() })?;
     match app.node.consensus().create_session(spec).await {
         Ok(session) => json(&json!({ "ID": session.id.to_string() }), query.pretty()),
@@ -76,21 +77,31 @@ async fn create(
 
 async fn destroy(
     UsingConsensus(app): UsingConsensus,
+    caller: Caller,
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
-    app.node.consensus().destroy_session(id(&uri, "/v1/session/destroy/")?).await?;
+    let id = id(&uri, "/v1/session/destroy/")?;
+    if may_change(&app, &caller, id).await? {
+        app.node.consensus().destroy_session(id).await?;
+    }
     json(&true, query.pretty())
 }
 
 async fn renew(
     UsingConsensus(app): UsingConsensus,
+    caller: Caller,
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
-    match app.node.consensus().renew_session(id(&uri, "/v1/session/renew/")?).await {
+    let id = id(&uri, "/v1/session/renew/")?;
+    let renewed = match may_change(&app, &caller, id).await? {
+        true => app.node.consensus().renew_session(id).await,
+        false => Err(Error::UnknownSession { id }),
+    };
+    match renewed {
         Ok(session) => json(&[record(&session)], query.pretty()),
         Err(Error::UnknownSession { id }) => {
             Err(ApiError::new(StatusCode::NOT_FOUND, format!("Session id '{id}' not found")))
@@ -99,32 +110,55 @@ async fn renew(
     }
 }
 
+/// False if there is no such session. A caller with the right to all sessions saves the read.
+async fn may_change(app: &App, caller: &Caller, id: SessionId) -> Result<bool, ApiError> {
+    if caller.rights().may_write_tree(Resource::Session, "") {
+        return Ok(true);
+    }
+    let found =
+        app.node.consensus().sessions(SessionScope::One(id), Consistency::Linearizable, None);
+    let Some(session) = found.await?.sessions.pop() else { return Ok(false) };
+    caller.write(Resource::Session, &session.spec.node).map(|()| true)
+}
+
 async fn info(
     UsingConsensus(app): UsingConsensus,
+    caller: Caller,
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
-    read(&app, SessionScope::One(id(&uri, "/v1/session/info/")?), &query).await
+    read(&app, &caller, SessionScope::One(id(&uri, "/v1/session/info/")?), &query).await
 }
 
-async fn list(UsingConsensus(app): UsingConsensus, query: Query) -> Result<Response, ApiError> {
-    read(&app, SessionScope::All, &query).await
+async fn list(
+    UsingConsensus(app): UsingConsensus,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, ApiError> {
+    read(&app, &caller, SessionScope::All, &query).await
 }
 
 async fn node(
     UsingConsensus(app): UsingConsensus,
+    caller: Caller,
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
     let name = member_name(&app, named(&uri, "/v1/session/node/", "node name")?);
-    read(&app, SessionScope::Node(name), &query).await
+    read(&app, &caller, SessionScope::Node(name), &query).await
 }
 
-async fn read(app: &App, scope: SessionScope, query: &Query) -> Result<Response, ApiError> {
+async fn read(
+    app: &App,
+    caller: &Caller,
+    scope: SessionScope,
+    query: &Query,
+) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
     let wait = Wait::parse(query)?.in_log();
     let consistency = strong::consistency(query, Consistency::Linearizable);
-    let found = app.node.consensus().sessions(scope, consistency, wait).await?;
+    let mut found = app.node.consensus().sessions(scope, consistency, wait).await?;
+    found.sessions.retain(|session| caller.sees(Resource::Session, &session.spec.node));
     let footprint = Footprint::of_copies(found.sessions.iter().map(|session| size(session)));
     let records = found.sessions.into_iter().map(|session| record(&session));
     let body = chunks::json_list(records, query.pretty()).map_err(ApiError::internal)?;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use tidings_server::acl::Resource;
 
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, json};
 
 /// `/v1/status/leader`: clients only check that the answer is not empty, so it is the address of this
 /// agent. Scripts ask a server whether the next one may stop, so a voter needs a quorum for that.
@@ -22,11 +23,19 @@ pub(super) async fn leader(
     json(&app.node.addr(), query.pretty())
 }
 
-/// `/v1/status/peers`: the addresses of all live members.
-pub(super) async fn peers(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+/// `/v1/status/peers`: this agent, and the live members that the caller sees.
+pub(super) async fn peers(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
-    let live = |view: &tidings_proto::View<'_>| -> Vec<_> {
-        view.members().filter(|m| view.is_live(m.id)).map(|m| m.addr).collect()
+    let me = app.node.id();
+    let live = move |view: &tidings_proto::View<'_>| -> Vec<_> {
+        let live = view.members().filter(|m| view.is_live(m.id));
+        live.filter(|m| m.id == me || caller.sees(Resource::Node, &m.name))
+            .map(|m| m.addr)
+            .collect()
     };
     let mut peers = app.node.query(move |view, _| live(view)).await?;
     peers.sort_unstable();

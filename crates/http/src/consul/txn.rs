@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 
-use axum::Router;
+use axum::Extension;
 use axum::body::Body;
-use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::put;
 use serde::Serialize;
 use serde_json::json;
 use tidings_consensus::Error;
 use tidings_consensus::limits::TRANSACTION_BYTES_MAX;
 use tidings_consensus::model::{self, Failed, Failure, Operation, Transacted};
 use tidings_consensus::service::Place;
+use tidings_server::acl::Resource;
 use tidings_server::api::kv::Entry;
 
 use super::bodies::txn;
 use crate::kv::strong::{record, size};
+use crate::server::audited::Denial;
 use crate::server::budget::{Footprint, StrongRead};
 use crate::server::query::Query;
-use crate::server::strong::{UsingConsensus, listed, wrong_method};
-use crate::server::{ApiError, App, body_within, chunks, guard, json};
+use crate::server::strong::{UsingConsensus, listed};
+use crate::server::{ApiError, Caller, Need, Routes, body_within, chunks, guard, json};
 
 /// Enough for the largest transaction in Base64, with the names of its fields.
 const BODY_BYTES_MAX: usize = 2 * TRANSACTION_BYTES_MAX;
@@ -32,22 +32,27 @@ struct Outcome {
     entry: Entry,
 }
 
-pub(super) fn routes() -> Router<Arc<App>> {
-    Router::new().route(guard::TRANSACTIONS, put(transact).fallback(wrong_method))
+pub(super) fn routes() -> Routes {
+    Routes::new().put(guard::TRANSACTIONS, Need::ByName, transact).needing_consensus()
 }
 
 async fn transact(
     UsingConsensus(app): UsingConsensus,
     query: Query,
-    head: Parts,
+    caller: Caller,
     body: Body,
 ) -> Result<Response, ApiError> {
     let operations = txn::parse(&body_within(body, BODY_BYTES_MAX, "transaction").await?)?;
     let only_reads = !operations.iter().any(Operation::writes);
     if !only_reads {
-        guard::check_write(&app, &head)?;
+        guard::check_write(&app, &caller)?;
     }
     query.check_common(app.datacenter())?;
+    let denied = (0..).zip(&operations).filter(|(_, operation)| !is_allowed(&caller, operation));
+    let denied: Vec<_> = denied.map(|(at, _)| (at, Some(ApiError::denied().text))).collect();
+    if !denied.is_empty() {
+        return Ok((Extension(Denial), rolled_back(denied, query.pretty())?).into_response());
+    }
     let consensus = app.node.consensus();
     // The log would take the strong part of a wider tree, and the client would take it for all.
     let mut scopes = operations.iter().map(scope);
@@ -57,11 +62,21 @@ async fn transact(
     }
     let outcome = match operations.is_empty() {
         true => Transacted::Done { index: 0, results: Vec::new() },
-        false => consensus.transact(operations.clone()).await?,
+        false => {
+            consensus.transact(operations.iter().map(|it| discreet(&caller, it)).collect()).await?
+        }
     };
     let mut response = match outcome {
-        Transacted::Done { results, .. } => done(results, query.pretty())?,
-        Transacted::Failed(failed) => rolled_back(&operations, &failed, query.pretty())?,
+        Transacted::Done { mut results, .. } => {
+            results.retain(|entry| caller.sees(Resource::Key, &entry.key));
+            done(results, query.pretty())?
+        }
+        Transacted::Failed(failed) => {
+            let errors = failed.iter().map(|Failed { operation: at, why }| {
+                (*at as usize, operations.get(*at as usize).map(|it| explain(it, why)))
+            });
+            rolled_back(errors.collect(), query.pretty())?
+        }
     };
     if only_reads {
         response.headers_mut().insert("x-consul-knownleader", HeaderValue::from_static("true"));
@@ -78,10 +93,35 @@ fn done(results: Vec<Arc<model::Entry>>, pretty: bool) -> Result<Response, ApiEr
     Ok(listed(body.map_err(ApiError::internal)?, footprint))
 }
 
-fn rolled_back(all: &[Operation], failed: &[Failed], pretty: bool) -> Result<Response, ApiError> {
-    let errors = failed.iter().map(|Failed { operation: at, why }| {
-        json!({ "OpIndex": at, "What": all.get(*at as usize).map(|it| explain(it, why)) })
-    });
+/// As in Consul, the results of a read are filtered instead.
+fn is_allowed(caller: &Caller, operation: &Operation) -> bool {
+    let (rights, key) = (caller.rights(), operation.key());
+    match operation {
+        Operation::Get { .. } | Operation::GetOrEmpty { .. } => true,
+        Operation::GetTree { .. } => {
+            // The header must not depend on whether forbidden keys exist.
+            caller.noting(rights.may_read_tree(Resource::Key, key));
+            true
+        }
+        Operation::DeleteTree { .. } => rights.may_write_tree(Resource::Key, key),
+        _ if operation.writes() => rights.may_write(Resource::Key, key),
+        _ => rights.may_read(Resource::Key, key),
+    }
+}
+
+/// A `get` fails on a missing key, which would tell whether a forbidden one exists.
+fn discreet(caller: &Caller, operation: &Operation) -> Operation {
+    match operation {
+        Operation::Get { key } if !caller.sees(Resource::Key, key) => {
+            Operation::GetOrEmpty { key: key.clone() }
+        }
+        other => other.clone(),
+    }
+}
+
+/// Each error has the position of its operation.
+fn rolled_back(errors: Vec<(usize, Option<String>)>, pretty: bool) -> Result<Response, ApiError> {
+    let errors = errors.iter().map(|(at, what)| json!({ "OpIndex": at, "What": what }));
     let answer = json!({ "Results": null, "Errors": errors.collect::<Vec<_>>() });
     Ok((StatusCode::CONFLICT, json(&answer, pretty)?).into_response())
 }

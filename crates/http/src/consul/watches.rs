@@ -14,7 +14,7 @@ use tidings_server::handlers::{Answer, Read};
 use tokio::sync::mpsc;
 
 use super::events::SentSince;
-use crate::server::App;
+use crate::server::{App, Caller};
 
 /// A watch with a longer answer fails.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -22,8 +22,7 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 pub(crate) async fn answer(app: Arc<App>, mut reads: mpsc::Receiver<Read>) {
     let mut routes = None; // an agent without watches does not build them
     while let Some(Read { target, events_since_ms, mut answer }) = reads.recv().await {
-        let routes: Router =
-            routes.get_or_insert_with(|| super::routes().with_state(Arc::clone(&app))).clone();
+        let routes: Router = routes.get_or_insert_with(|| super::routes().served_by(&app)).clone();
         tokio::spawn(async move {
             tokio::select! {
                 // A reload may remove the watch at any time.
@@ -51,8 +50,8 @@ async fn read(routes: &Router, target: &str, since_ms: u64) -> Result<Answer, St
 }
 
 async fn get(routes: &Router, target: &[u8], since_ms: u64) -> Result<Response, String> {
-    let request = Request::get(target).extension(SentSince(since_ms)).body(Body::empty());
-    let request = request.map_err(|error| error.to_string())?;
+    let request = Request::get(target).extension(SentSince(since_ms)).extension(Caller::trusted());
+    let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
     let Ok(response) = TowerToHyperService::new(routes.clone()).call(request).await;
     Ok(response)
 }

@@ -16,7 +16,7 @@ use super::{spanning, strong};
 use crate::server::blocking::{self, Wait};
 use crate::server::keys::Scope;
 use crate::server::query::{Query, cleaned, moved, path_bytes};
-use crate::server::{ApiError, App, body_within, json};
+use crate::server::{ApiError, App, Caller, body_within, guard, json};
 
 const PATH: &str = "/v1/kv/";
 /// The answer for a larger value may need a part of the budget.
@@ -26,31 +26,35 @@ const QUICK_BYTES_MAX: usize = 16 * 1024;
 
 pub(crate) async fn read(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
     let key = query.key(path_bytes(uri.path(), PATH));
     let scope = scope(CONSUL_KEYSPACE, &key, &query);
-    if let Some(redirect) = redirect(&app, &uri, scope, &query).await? {
+    if let Some(redirect) = redirect(&app, &caller, &uri, scope, &query).await? {
         return Ok(redirect);
     }
-    let wait = check_read(&app, scope, &query)?;
+    let wait = check_read(&app, &caller, scope, &query)?;
+    if caller.is_blind_to(scope) {
+        return gossip::read_nothing(&caller, scope, wait, &query, None).await;
+    }
     #[cfg(feature = "consensus")]
     if wait.may_block() || strong::reaches(&app, scope) {
-        return Box::pin(spanning::read_anywhere(&app, scope, wait, &query)).await;
+        return Box::pin(spanning::read_anywhere(&app, &caller, scope, wait, &query)).await;
     }
-    gossip::read(&app, scope, wait, &query, false).await
+    gossip::read(&app, &caller, scope, wait, &query, false).await
 }
 
 /// Answers the most frequent request at once: that for one small key on gossip, without an index.
 /// `None` leaves the request to [`read`], which gives the same answer.
-pub(crate) fn quick_read(app: &App, uri: &Uri) -> Option<Response> {
+pub(crate) fn quick_read(app: &App, caller: &Caller, uri: &Uri) -> Option<Response> {
     uri.path().strip_prefix(PATH)?;
     let query = Query::parse(uri.query().unwrap_or(""));
     let key = query.key(path_bytes(uri.path(), PATH));
     let scope = scope(CONSUL_KEYSPACE, &key, &query);
     query.check_common(app.datacenter()).ok()?;
-    if scope.is_prefix || Wait::parse(&query).ok()?.may_block() {
+    if scope.is_prefix || !caller.sees_whole(scope) || Wait::parse(&query).ok()?.may_block() {
         return None;
     }
     #[cfg(feature = "consensus")]
@@ -65,21 +69,25 @@ pub(crate) fn quick_read(app: &App, uri: &Uri) -> Option<Response> {
         return None;
     }
     let headers = blocking::headers(listing.index);
-    render(listing, headers, scope, &query, None).ok()
+    render(caller, listing, headers, scope, &query, None).ok()
 }
 
 pub(crate) async fn write(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let key = query.key(path_bytes(uri.path(), PATH));
     let scope = Scope { keyspace: CONSUL_KEYSPACE, key: &key, is_prefix: false };
-    if let Some(redirect) = redirect(&app, &uri, scope, &query).await? {
+    if let Some(redirect) = redirect(&app, &caller, &uri, scope, &query).await? {
         // Many clients read the answer only after they have sent their body.
         body_within(body, VALUE_BYTES_MAX, "value").await?;
         return Ok(redirect);
+    }
+    if let Err(refusal) = caller.write_keys(scope) {
+        return Ok(Box::pin(guard::refuse(refusal, body)).await);
     }
     #[cfg(feature = "consensus")]
     if strong::reaches(&app, scope) {
@@ -91,14 +99,16 @@ pub(crate) async fn write(
 
 pub(crate) async fn delete(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
     let key = query.key(path_bytes(uri.path(), PATH));
     let scope = Scope { keyspace: CONSUL_KEYSPACE, key: &key, is_prefix: query.has("recurse") };
-    if let Some(redirect) = redirect(&app, &uri, scope, &query).await? {
+    if let Some(redirect) = redirect(&app, &caller, &uri, scope, &query).await? {
         return Ok(redirect);
     }
+    caller.write_keys(scope)?;
     #[cfg(feature = "consensus")]
     if strong::reaches(&app, scope) {
         return Box::pin(spanning::delete(&app, scope, &query)).await;
@@ -112,12 +122,16 @@ pub(crate) async fn delete(
 #[cfg_attr(not(feature = "consensus"), expect(unused_variables))]
 async fn redirect(
     app: &App,
+    caller: &Caller,
     uri: &Uri,
     scope: Scope<'_>,
     query: &Query,
 ) -> Result<Option<Response>, ApiError> {
     let Some(clean) = uri.path().strip_prefix(PATH).and_then(cleaned) else { return Ok(None) };
     let onward = || moved(uri, &format!("{PATH}{clean}"));
+    if !caller.sees_whole(scope) {
+        return Ok(Some(onward()));
+    }
     #[cfg(feature = "consensus")]
     if strong::reaches(app, scope) || strong::is_strong(app, &path_bytes(&clean, "")) {
         return Ok((!Box::pin(spanning::has_any(app, scope, query)).await?).then(onward));

@@ -8,13 +8,15 @@ use axum::response::Response;
 use tidings::Error;
 use tidings::kv::{Keyspace, Token};
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX};
+use tidings_server::api::writers::Writers;
 use tidings_settings::duration;
+use tokio::sync::watch;
 
 use super::render::render;
 use crate::server::blocking::{self, Wait};
-use crate::server::keys::Scope;
+use crate::server::keys::{Listing, Scope};
 use crate::server::query::Query;
-use crate::server::{ApiError, App, body_within};
+use crate::server::{ApiError, App, Caller, body_within};
 
 /// How long each part of a recursive delete waits for room in the backlog.
 const DELETE_PATIENCE: Duration = Duration::from_secs(600);
@@ -28,6 +30,7 @@ pub(super) fn scope<'a>(keyspace: &'a str, key: &'a [u8], query: &Query) -> Scop
 
 pub(super) async fn read(
     app: &App,
+    caller: &Caller,
     scope: Scope<'_>,
     wait: Wait,
     query: &Query,
@@ -47,7 +50,22 @@ pub(super) async fn read(
         app.node.keyspace(scope.keyspace).count_read(scope.key).await?;
     }
     let headers = blocking::headers(listing.index);
-    render(listing, headers, scope, query, native.then(|| app.writers()))
+    render(caller, listing, headers, scope, query, native.then(|| app.writers(caller)))
+}
+
+/// Lists a forbidden prefix as one that never had a key. Its true index would let the caller find
+/// the names of its keys, one letter after another.
+pub(super) async fn read_nothing(
+    caller: &Caller,
+    scope: Scope<'_>,
+    wait: Wait,
+    query: &Query,
+    writers: Option<Writers>,
+) -> Result<Response, ApiError> {
+    let (_never, index) = watch::channel(1);
+    let index = wait.follow(index, |index| *index).await?;
+    let nothing = Arc::new(Listing { index, entries: Vec::new() });
+    render(caller, nothing, blocking::headers(index), scope, query, writers)
 }
 
 /// Until this node is synced, it cannot know that a key does not exist.
@@ -128,12 +146,18 @@ async fn delete_all(space: Keyspace, keys: Vec<(Arc<[u8]>, bool)>) -> Result<Vec
     Ok(tokens)
 }
 
-pub(super) fn check_read(app: &App, scope: Scope<'_>, query: &Query) -> Result<Wait, ApiError> {
+pub(super) fn check_read(
+    app: &App,
+    caller: &Caller,
+    scope: Scope<'_>,
+    query: &Query,
+) -> Result<Wait, ApiError> {
     query.check_common(app.datacenter())?;
     let wait = Wait::parse(query)?;
     if !scope.is_prefix && scope.key.is_empty() {
         return Err(ApiError::bad("Missing key name"));
     }
+    caller.read_keys(scope)?;
     Ok(wait)
 }
 

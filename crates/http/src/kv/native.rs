@@ -12,58 +12,72 @@ use tidings_server::api::conflict::Conflict;
 use tidings_server::api::kv::Written;
 
 use super::gossip::{self, check_read, check_write, scope};
+use crate::server::keys::Scope;
 use crate::server::page::Page;
 use crate::server::query::{Query, path_bytes};
 use crate::server::receipt::ReceiptRequest;
-use crate::server::{ApiError, App, body_within, json, session, value};
+use crate::server::{ApiError, App, Caller, body_within, guard, json, session, value};
 
 const PATH: &str = "/v1/tidings/kv/";
 
 pub(crate) async fn read(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     session: session::SessionHeader,
     query: Query,
 ) -> Result<Response, ApiError> {
     let (keyspace, key) = named_key(&uri, &query)?;
-    let session = session.enter(&app, &keyspace, &query, false).await?;
     let scope = scope(&keyspace, &key, &query);
-    let wait = check_read(&app, scope, &query)?;
-    let response = gossip::read(&app, scope, wait, &query, true).await?;
+    caller.read_keys(scope)?;
+    let session = session.enter(&app, &keyspace, &query, false).await?;
+    let wait = check_read(&app, &caller, scope, &query)?;
+    if caller.is_blind_to(scope) {
+        let writers = Some(app.writers(&caller));
+        return gossip::read_nothing(&caller, scope, wait, &query, writers).await;
+    }
+    let response = gossip::read(&app, &caller, scope, wait, &query, true).await?;
     session.read(&app, (keyspace, key, query.has("recurse") || query.has("keys")), response).await
 }
 
 pub(crate) async fn write(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     session: session::SessionHeader,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let (keyspace, key) = named_key(&uri, &query)?;
+    if let Err(refusal) = caller.write_keys(Scope::one(&keyspace, &key)) {
+        return Ok(guard::refuse(refusal, body).await);
+    }
     let wanted = ReceiptRequest::parse(&query)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let token = gossip::write(&app, &keyspace, key, &query, body).await?;
-    let response = written(&app, &token, wanted, query.pretty()).await?;
+    let response = written(&app, &caller, &token, wanted, query.pretty()).await?;
     Ok(session.wrote(&[token], response))
 }
 
 pub(crate) async fn delete(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     session: session::SessionHeader,
     query: Query,
 ) -> Result<Response, ApiError> {
     let (keyspace, key) = named_key(&uri, &query)?;
+    caller.write_keys(Scope { keyspace: &keyspace, key: &key, is_prefix: query.has("recurse") })?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let tokens = gossip::delete(&app, &keyspace, &key, &query, |_| true).await?;
-    let response = json(&Written::of(&tokens, &mut app.writers()), query.pretty())?;
+    let response = json(&Written::of(&tokens, &mut app.writers(&caller)), query.pretty())?;
     Ok(session.wrote(&tokens, response))
 }
 
 /// Changes a value that merges.
 pub(crate) async fn update(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     session: session::SessionHeader,
     query: Query,
@@ -74,6 +88,9 @@ pub(crate) async fn update(
     if query.text("ttl").is_some() {
         return Err(ApiError::bad("ttl: values that merge cannot expire".to_owned()));
     }
+    if let Err(refusal) = caller.write_keys(Scope::one(&keyspace, &key)) {
+        return Ok(guard::refuse(refusal, body).await);
+    }
     let wanted = ReceiptRequest::parse(&query)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let asked = value::parse(&body_within(body, VALUE_BYTES_MAX, "operation").await?)?;
@@ -81,39 +98,42 @@ pub(crate) async fn update(
     let holds = space.entry(&key).await?.and_then(|e| e.merged).map(|merged| merged.kind());
     let (kind, operation) = value::operation(&asked, holds)?;
     let token = space.update(key, kind, operation).await?;
-    let response = written(&app, &token, wanted, query.pretty()).await?;
+    let response = written(&app, &caller, &token, wanted, query.pretty()).await?;
     Ok(session.wrote(&[token], response))
 }
 
 /// The answer to a write, with a receipt if the client asked for one.
 pub(crate) async fn written(
     app: &App,
+    caller: &Caller,
     token: &Token,
     wanted: Option<ReceiptRequest>,
     pretty: bool,
 ) -> Result<Response, ApiError> {
     match wanted {
-        None => json(&Written::of(std::slice::from_ref(token), &mut app.writers()), pretty),
-        Some(wanted) => wanted.receipt_of(token, app.writers(), pretty).await,
+        None => json(&Written::of(std::slice::from_ref(token), &mut app.writers(caller)), pretty),
+        Some(wanted) => wanted.receipt_of(token, app.writers(caller), pretty).await,
     }
 }
 
 /// Writes that lost against concurrent ones on this node: oldest first, or with a limit newest first.
 pub(crate) async fn conflicts(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let (page, mut conflicts) = (Page::parse(&query)?, app.node.conflicts().await?);
     let is = |name, found: &[u8]| query.bytes(name).is_none_or(|it| it.is_empty() || it == found);
     conflicts.retain(|lost| {
-        is("keyspace", lost.keyspace.as_bytes())
+        caller.sees_key(&lost.keyspace, &lost.key)
+            && is("keyspace", lost.keyspace.as_bytes())
             && is("key", &lost.key)
             && page.matches(&String::from_utf8_lossy(&lost.key))
     });
     if page.is_limited() {
         conflicts.reverse();
     }
-    let ((conflicts, headers), mut writers) = (page.cut(conflicts), app.writers());
+    let ((conflicts, headers), mut writers) = (page.cut(conflicts), app.writers(&caller));
     let records: Vec<_> = conflicts.iter().map(|lost| Conflict::of(lost, &mut writers)).collect();
     Ok((headers, json(&records, query.pretty())?).into_response())
 }
@@ -121,9 +141,11 @@ pub(crate) async fn conflicts(
 /// The names of all keyspaces.
 pub(crate) async fn keyspaces(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let names = app.node.query(|view, _| view.keyspaces()).await?;
+    let mut names = app.node.query(|view, _| view.keyspaces()).await?;
+    names.retain(|name| caller.sees_keyspace(name));
     json(&names.iter().map(|name| name.to_string()).collect::<Vec<String>>(), query.pretty())
 }
 

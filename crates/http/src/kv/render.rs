@@ -14,7 +14,7 @@ use tidings_server::api::writers::Writers;
 use crate::server::budget::Footprint;
 use crate::server::keys::{Listing, Scope};
 use crate::server::query::Query;
-use crate::server::{ApiError, chunks, value};
+use crate::server::{ApiError, Caller, chunks, value};
 
 /// The entries that a read has found, in the order of their keys.
 pub(super) trait Found: Send + Unpin + 'static {
@@ -48,8 +48,9 @@ impl Found for Arc<Listing> {
     }
 }
 
-/// Only the native interface has `writers`.
+/// Leaves out what the caller may not read. Only the native interface has `writers`.
 pub(super) fn render(
+    caller: &Caller,
     found: impl Found,
     mut headers: HeaderMap,
     scope: Scope<'_>,
@@ -58,13 +59,19 @@ pub(super) fn render(
 ) -> Result<Response, ApiError> {
     // Consul lists the names of an empty store, but not those of an empty prefix.
     let lists_root = writers.is_none() && scope.key.is_empty() && query.has("keys");
-    match found.count() {
+    let hidden: Vec<bool> = match caller.sees_whole(scope) {
+        true => Vec::new(),
+        false => {
+            (0..found.count()).map(|at| !caller.sees_key(scope.keyspace, found.key(at))).collect()
+        }
+    };
+    match found.count() - hidden.iter().filter(|it| **it).count() {
         0 if !lists_root => return Ok((StatusCode::NOT_FOUND, headers).into_response()),
         1 if !scope.is_prefix && query.has("raw") => return Ok(raw(found.value(0), headers)),
         _ => {}
     }
     let footprint = found.footprint();
-    let places = 0..found.count();
+    let places = (0..found.count()).filter(move |at| hidden.get(*at) != Some(&true));
     let body = if query.has("keys") {
         // Consul still accepts its old misspelling.
         let separator = query.bytes("separator").or(query.bytes("seperator"));

@@ -18,7 +18,7 @@ use crate::server::budget::{Footprint, StrongRead};
 use crate::server::keys::Scope;
 use crate::server::query::Query;
 use crate::server::strong::{consistency, headers};
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, json};
 
 enum Either {
     Gossip(Arc<EntryView>),
@@ -28,6 +28,7 @@ enum Either {
 /// Reads the keys from where they live, and again if that changes in the meantime.
 pub(super) async fn read_anywhere(
     app: &App,
+    caller: &Caller,
     scope: Scope<'_>,
     mut wait: Wait,
     query: &Query,
@@ -37,16 +38,20 @@ pub(super) async fn read_anywhere(
         let moved = consensus.next_places();
         // The boxes keep parked reads of gossip small.
         match consensus.place(scope.key, scope.is_prefix) {
-            Place::Strong => return Box::pin(strong::read(app, scope, wait.in_log(), query)).await,
+            Place::Strong => {
+                return Box::pin(strong::read(app, caller, scope, wait.in_log(), query)).await;
+            }
             Place::Gossip => tokio::select! {
                 biased;
                 () = turns_strong(app, scope) => {}
-                answer = gossip::read(app, scope, wait, query, false) => return answer,
+                answer = gossip::read(app, caller, scope, wait, query, false) => return answer,
             },
             Place::Both => tokio::select! {
                 biased;
                 () = moved => {}
-                answer = Box::pin(read_both(app, scope, wait.in_log(), query)) => return answer,
+                answer = Box::pin(read_both(app, caller, scope, wait.in_log(), query)) => {
+                    return answer;
+                }
             },
         }
         // The client's index means nothing in the new place.
@@ -100,6 +105,7 @@ async fn turns_strong(app: &App, scope: Scope<'_>) {
 
 async fn read_both(
     app: &App,
+    caller: &Caller,
     scope: Scope<'_>,
     wait: Option<service::Wait>,
     query: &Query,
@@ -119,7 +125,7 @@ async fn read_both(
     entries.extend(logged.entries.into_iter().map(Either::Strong));
     // This sort merges two sorted runs in linear time.
     entries.sort_by(|one, other| one.key().cmp(other.key()));
-    let mut response = render(entries, headers, scope, query, None)?;
+    let mut response = render(caller, entries, headers, scope, query, None)?;
     response.extensions_mut().insert(StrongRead);
     Ok(response)
 }

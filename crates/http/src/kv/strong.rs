@@ -20,7 +20,7 @@ use crate::server::budget::{Footprint, StrongRead};
 use crate::server::keys::Scope;
 use crate::server::query::Query;
 use crate::server::strong::{consistency, headers};
-use crate::server::{ApiError, App, body_within, json};
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// The fencing token of a held key.
 const TOKEN: HeaderName = HeaderName::from_static("x-tidings-token");
@@ -44,6 +44,7 @@ pub(super) fn is_strong(app: &App, key: &[u8]) -> bool {
 
 pub(super) async fn read(
     app: &App,
+    caller: &Caller,
     scope: Scope<'_>,
     wait: Option<Wait>,
     query: &Query,
@@ -56,7 +57,7 @@ pub(super) async fn read(
     {
         headers.insert(TOKEN, holder.token.into());
     }
-    let mut response = render(listing, headers, scope, query, None)?;
+    let mut response = render(caller, listing, headers, scope, query, None)?;
     response.extensions_mut().insert(StrongRead);
     Ok(response)
 }

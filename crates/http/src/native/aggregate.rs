@@ -8,10 +8,11 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tidings::aggregate::{Extreme, Outcome};
+use tidings_server::acl::Resource;
 use tidings_server::api::aggregate::{self as api, Contribution, Estimate};
 
 use crate::server::query::Query;
-use crate::server::{ApiError, App, body_within, json, millis};
+use crate::server::{ApiError, App, Caller, body_within, json, millis};
 
 const BODY_MAX: usize = 1024;
 /// Quantiles that every answer contains if the aggregate has a distribution.
@@ -23,6 +24,7 @@ pub(super) async fn names(State(app): State<Arc<App>>, query: Query) -> Result<R
 
 pub(super) async fn read(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
@@ -45,6 +47,7 @@ pub(super) async fn read(
         let text = format!("aggregate {name:?}: no node contributes to it");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     };
+    let [low, high] = [low, high].map(|it| it.filter(|name| caller.sees(Resource::Node, name)));
     json(&record(&name, &outcome, low, high, asked), query.pretty())
 }
 

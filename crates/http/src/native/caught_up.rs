@@ -9,16 +9,15 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::routing::{MethodRouter, get};
 
 use crate::server::query::Query;
-use crate::server::{ApiError, App};
+use crate::server::{ApiError, App, Need, Routes};
 
 /// A voter that cannot catch up blocks an update only for this long after its start.
 const CATCH_UP_MAX: Duration = Duration::from_secs(300);
 
-pub(super) fn route() -> MethodRouter<Arc<App>> {
-    get(readyz).layer(Extension(Arc::new(AtomicBool::new(false))))
+pub(super) fn routes() -> Routes {
+    Routes::new().get("/readyz", Need::Nothing, readyz).sharing(Arc::new(AtomicBool::new(false)))
 }
 
 async fn readyz(

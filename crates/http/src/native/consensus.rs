@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::{Body, HttpBody};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, put};
-use axum::{Extension, Router};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use tidings_consensus::model::{Bytes, Prefix, Role, Status, VoterStatus};
 use tidings_consensus::{Consensus, Error};
+use tidings_server::acl::Resource::Operator;
 use tidings_server::api::consensus::{self as api, BACKUP_BYTES_MAX, SALVAGED_FROM};
 use tidings_server::api::status::Consensus as Summary;
 use tidings_server::config::strong::{self, ALL_KEYS, PREFIX_EXPECTED};
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::server::body::body_until;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, body_within, json};
+use crate::server::{ApiError, App, Need, Routes, body_within, json};
 
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
 /// How long a backup may take to arrive.
@@ -34,16 +34,19 @@ const BRIEF_REUSE: Duration = Duration::from_secs(1);
 /// The last status with `?brief`, and when it came. Viewers wait here while one of them asks.
 type Brief = Arc<Mutex<Option<(Result<Status, Error>, Instant)>>>;
 
-pub(super) fn routes() -> Router<Arc<App>> {
-    Router::new()
-        .route("/v1/tidings/consensus", get(status).layer(Extension(Brief::default())))
-        .route("/v1/tidings/consensus/locks", super::locks::route())
-        .route("/v1/tidings/consensus/init", put(init))
-        .route("/v1/tidings/consensus/prefix", get(prefixes).put(add_prefix).delete(cancel_prefix))
-        .route("/v1/tidings/consensus/voters", put(set_voters))
-        .route("/v1/tidings/consensus/backup", get(backup))
-        .route("/v1/tidings/consensus/recover", put(recover))
-        .route("/v1/tidings/consensus/allow-locks", put(allow_locks))
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .get("/v1/tidings/consensus", Need::Read(Operator), status)
+        .sharing(Brief::default())
+        .merge(super::locks::routes())
+        .put("/v1/tidings/consensus/init", Need::Write(Operator), init)
+        .get("/v1/tidings/consensus/prefix", Need::AnyRight, prefixes)
+        .put("/v1/tidings/consensus/prefix", Need::Write(Operator), add_prefix)
+        .delete("/v1/tidings/consensus/prefix", Need::Write(Operator), cancel_prefix)
+        .put("/v1/tidings/consensus/voters", Need::Write(Operator), set_voters)
+        .get("/v1/tidings/consensus/backup", Need::Backup, backup)
+        .put("/v1/tidings/consensus/recover", Need::Restore, recover)
+        .put("/v1/tidings/consensus/allow-locks", Need::Write(Operator), allow_locks)
 }
 
 async fn status(

@@ -6,23 +6,31 @@ use axum::extract::State;
 use axum::response::Response;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use tidings_server::acl::Resource;
 use tidings_server::api::events::UserEvent;
+use tidings_server::journal::EventFilter;
 
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, json};
 
 pub(super) async fn events(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let mut events = app.node.query(|view, _| view.events()).await?;
+    events.retain(|event| caller.sees(Resource::Event, EventFilter::fired_name(&event.name)));
     events.sort_by_key(|event| (event.timestamp, event.origin, event.seq));
     let records: Vec<_> = events
         .iter()
         .map(|event| UserEvent {
             name: event.name.clone(),
             payload: BASE64_STANDARD.encode(&event.payload),
-            from: event.from.clone(),
+            from: if caller.sees(Resource::Node, &event.from) {
+                event.from.clone()
+            } else {
+                String::new()
+            },
             origin: event.origin.to_string(),
             seq: event.seq,
             at_ms: event.timestamp.wall_ms(),

@@ -9,99 +9,117 @@ use axum::response::Response;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tidings::flags::{Flag, FlagChange, Share, ValueType};
+use tidings_proto::state::flag::KEYSPACE;
+use tidings_server::acl::Resource;
 use tidings_server::api::flags::{self as api, AlarmRequest, SetRequest, StageRequest};
 use tidings_server::api::writers::Writers;
 
+use super::redaction;
 use crate::kv::native::written;
 use crate::server::query::Query;
 use crate::server::receipt::ReceiptRequest;
 use crate::server::stages::Roster;
-use crate::server::{ApiError, App, body_within, json};
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// The largest body that is read. The limit of the value itself is much lower.
 const BODY_MAX: usize = 64 * 1024;
 
-pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
-    json(&records(&app, &app.node.flags().list()), query.pretty())
+pub(super) async fn list(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, ApiError> {
+    caller.read(Resource::Keyspace, KEYSPACE)?;
+    json(&records(&app, &caller, &app.node.flags().list()), query.pretty())
 }
 
 pub(super) async fn read(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
+    caller.read(Resource::Keyspace, KEYSPACE)?;
     match app.node.flags().get(&name) {
-        Some(flag) => json(&records(&app, &[flag])[0], query.pretty()),
+        Some(flag) => json(&records(&app, &caller, &[flag])[0], query.pretty()),
         None => Err(ApiError::new(StatusCode::NOT_FOUND, format!("flag {name:?}: not set"))),
     }
 }
 
 pub(super) async fn set(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_MAX, "flag").await?;
     let held = app.node.flags().get(&name).map(|flag| flag.kind);
-    change(&app, name, parse_set(&body, held)?, &query).await
+    change(&app, &caller, name, parse_set(&body, held)?, &query).await
 }
 
 pub(super) async fn stage(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_MAX, "flag").await?;
     let held = app.node.flags().get(&name).map(|flag| flag.kind);
-    change(&app, name, parse_stage(&body, held)?, &query).await
+    change(&app, &caller, name, parse_stage(&body, held)?, &query).await
 }
 
 pub(super) async fn alarm(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_MAX, "flag").await?;
-    change(&app, name, parse_alarm(&body)?, &query).await
+    change(&app, &caller, name, parse_alarm(&body)?, &query).await
 }
 
 pub(super) async fn promote(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    change(&app, name, FlagChange::Promote, &query).await
+    change(&app, &caller, name, FlagChange::Promote, &query).await
 }
 
 pub(super) async fn roll_back(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    change(&app, name, FlagChange::RollBack, &query).await
+    change(&app, &caller, name, FlagChange::RollBack, &query).await
 }
 
 pub(super) async fn delete(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    change(&app, name, FlagChange::Delete, &query).await
+    change(&app, &caller, name, FlagChange::Delete, &query).await
 }
 
 /// Answers like other writes: with the token, and with a receipt if the client asked for one.
 async fn change(
     app: &App,
+    caller: &Caller,
     name: String,
     change: FlagChange,
     query: &Query,
 ) -> Result<Response, ApiError> {
+    caller.write(Resource::Keyspace, KEYSPACE)?;
     let wanted = ReceiptRequest::parse(query)?;
     let token = app.node.flags().change(name, change).await?;
-    written(app, &token, wanted, query.pretty()).await
+    written(app, caller, &token, wanted, query.pretty()).await
 }
 
 /// `held` is the type of the flag, if it exists.
@@ -166,16 +184,25 @@ fn text_of(value: &Value, kind: ValueType) -> Result<String, ApiError> {
     Ok(text)
 }
 
-fn records(app: &App, flags: &[Arc<Flag>]) -> Vec<api::Flag> {
-    let (members, mut writers) = (app.node.members(), app.writers());
+fn records(app: &App, caller: &Caller, flags: &[Arc<Flag>]) -> Vec<api::Flag> {
+    let (members, mut writers) = (app.node.members(), app.writers(caller));
     let roster = Roster::new(&members, &app.about.cluster);
-    flags.iter().map(|flag| record(app, flag, &roster, &mut writers)).collect()
+    flags.iter().map(|flag| record(app, caller, flag, &roster, &mut writers)).collect()
 }
 
-fn record(app: &App, flag: &Flag, roster: &Roster<'_>, writers: &mut Writers) -> api::Flag {
+fn record(
+    app: &App,
+    caller: &Caller,
+    flag: &Flag,
+    roster: &Roster<'_>,
+    writers: &mut Writers,
+) -> api::Flag {
     let shown = |text: &str| typed(text, flag.kind);
     let stage = flag.stage.as_ref().map(|stage| {
-        let stops: Vec<String> = stage.stops.iter().map(ToString::to_string).collect();
+        let mut stops: Vec<String> = stage.stops.iter().map(ToString::to_string).collect();
+        if !caller.sees_all(Resource::Node) {
+            stops.iter_mut().for_each(redaction::withhold);
+        }
         api::Stage {
             value: shown(&stage.value),
             percent: f64::from(stage.share.basis_points) / 100.0,

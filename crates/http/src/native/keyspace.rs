@@ -11,24 +11,32 @@ use tidings::kv::{Policy, Values};
 use tidings_server::api::keyspace::{Declaration, Keyspace};
 use tidings_settings::duration;
 
+use crate::server::keys::Scope;
 use crate::server::query::Query;
 use crate::server::session::refused;
-use crate::server::{ApiError, App, body_within, json};
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// The largest body that is read.
 const DECLARATION_BYTES_MAX: usize = 4096;
 
-pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
-    let all = app.node.keyspaces().await?;
+pub(super) async fn list(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let mut all = app.node.keyspaces().await?;
+    all.retain(|(name, _)| caller.sees_keyspace(name));
     let records: Vec<_> = all.iter().map(|(name, policy)| Keyspace::of(name, *policy)).collect();
     json(&records, query.pretty())
 }
 
 pub(super) async fn one(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
+    caller.read_keys(Scope::whole(&name))?;
     let all = app.node.keyspaces().await?;
     match all.iter().find(|(known, _)| *known == name) {
         Some((name, policy)) => json(&Keyspace::of(name, *policy), query.pretty()),
@@ -38,11 +46,13 @@ pub(super) async fn one(
 
 pub(super) async fn declare(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, DECLARATION_BYTES_MAX, "declaration").await?;
+    caller.write_keys(Scope::whole(&name))?;
     let declaration = parse(&body)?;
     let all = app.node.keyspaces().await?;
     let before = all.into_iter().find(|(known, _)| *known == name);

@@ -1,16 +1,17 @@
 //! `/v1/tidings/consensus/locks`: the sessions, and the keys that they hold.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use axum::routing::{MethodRouter, get};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tidings_consensus::Error;
 use tidings_consensus::model::{Behavior, Lock, LockSearch, Locks, Session, SessionId};
+use tidings_server::acl::Resource;
 use tidings_server::api::consensus as api;
 use tokio::time::Instant;
 
@@ -18,7 +19,7 @@ use crate::server::hurried::Hurried;
 use crate::server::kept::Kept;
 use crate::server::page::Page;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, Need, Routes, json};
 
 /// An answer that took several steps is reused this long for each step after the first.
 const REUSE_PER_STEP: Duration = Duration::from_millis(800);
@@ -27,21 +28,28 @@ const ANSWERS_MAX: usize = 32;
 /// By search and limit, each with the end of its use.
 type Recent = Kept<(String, usize), (Arc<api::Locks>, Instant), ANSWERS_MAX>;
 
-pub(super) fn route() -> MethodRouter<Arc<App>> {
-    get(locks).layer(Extension(Arc::new(Recent::new())))
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .get("/v1/tidings/consensus/locks", Need::AnyRight, locks)
+        .sharing(Arc::new(Recent::new()))
 }
 
 async fn locks(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Extension(recent): Extension<Arc<Recent>>,
     query: Query,
 ) -> Result<Response, ApiError> {
     let page = Page::parse(&query)?;
     let asked = (page.search().to_owned(), page.rows()?);
+    if !caller.sees_all(Resource::Key) || !caller.sees_all(Resource::Session) {
+        let (locks, _) = collect(&app, &asked.0, asked.1, Some((&caller, &page))).await?;
+        return json(&locks, query.pretty());
+    }
     if let Some((locks, _)) = recent.get(&asked).filter(|(_, until)| Instant::now() < *until) {
         return json(&*locks, query.pretty());
     }
-    let (locks, steps) = collect(&app, &asked.0, asked.1).await?;
+    let (locks, steps) = collect(&app, &asked.0, asked.1, None).await?;
     let response = json(&locks, query.pretty());
     if steps > 1 {
         recent.put(asked, (Arc::new(locks), Instant::now() + REUSE_PER_STEP * (steps - 1)));
@@ -49,13 +57,24 @@ async fn locks(
     response
 }
 
-/// Also returns the number of steps.
-async fn collect(app: &App, search: &str, limit: usize) -> Result<(api::Locks, u32), Error> {
+/// Also returns the number of steps. For a `narrow` caller, this agent does the search.
+async fn collect(
+    app: &App,
+    search: &str,
+    limit: usize,
+    narrow: Option<(&Caller, &Page)>,
+) -> Result<(api::Locks, u32), Error> {
     let (log, mut reads, mut steps) = (app.node.consensus(), Hurried::default(), 0);
     let mut all = Locks { next: Some(SessionId([0; 16])), ..Locks::default() };
     while let Some(from) = all.next {
-        let asked = LockSearch { from, limit: limit as u64, search: search.to_owned() };
-        let more = reads.read(|consistency| log.locks(asked.clone(), consistency)).await?;
+        let asked = match narrow {
+            Some(_) => LockSearch { from, limit: u32::MAX.into(), search: String::new() },
+            None => LockSearch { from, limit: limit as u64, search: search.to_owned() },
+        };
+        let mut more = reads.read(|consistency| log.locks(asked.clone(), consistency)).await?;
+        if let Some((caller, page)) = narrow {
+            narrow_down(&mut more, caller, page);
+        }
         all.sessions.extend(more.sessions);
         all.sessions.sort_by(|(a, _), (b, _)| (&a.spec.name, a.id).cmp(&(&b.spec.name, b.id)));
         all.sessions.truncate(limit);
@@ -78,6 +97,29 @@ async fn collect(app: &App, search: &str, limit: usize) -> Result<(api::Locks, u
         stale: reads.is_stale,
     };
     Ok((locks, steps))
+}
+
+/// Keeps what the caller sees, and searches in that as a voter does.
+fn narrow_down(step: &mut Locks, caller: &Caller, page: &Page) {
+    step.sessions.retain(|(it, _)| caller.sees(Resource::Session, &it.spec.node));
+    step.locks.retain(|it| {
+        caller.sees(Resource::Session, &it.node) && caller.sees(Resource::Key, &it.key)
+    });
+    let mut held = BTreeMap::new();
+    step.locks.iter().for_each(|it| *held.entry(it.holder.session).or_insert(0) += 1);
+    let is_named = |id: SessionId, name: &str, node: &str| {
+        [&id.to_string(), name, node].iter().any(|it| page.matches(it))
+    };
+    step.locks.retain(|it| {
+        is_named(it.holder.session, &it.session_name, &it.node)
+            || page.matches(&String::from_utf8_lossy(&it.key))
+    });
+    let holders = BTreeSet::from_iter(step.locks.iter().map(|it| it.holder.session));
+    step.sessions.retain_mut(|(it, keys)| {
+        *keys = held.get(&it.id).copied().unwrap_or(0);
+        holders.contains(&it.id) || is_named(it.id, &it.spec.name, &it.spec.node)
+    });
+    (step.sessions_total, step.locks_total) = (step.sessions.len() as u64, step.locks.len() as u64);
 }
 
 fn session_shape(Session { id, spec, .. }: &Session, keys: u64) -> api::Session {

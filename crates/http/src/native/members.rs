@@ -10,12 +10,13 @@ use tidings::services::Health;
 use tidings::{Member, NodeId, Status};
 use tidings_proto::View;
 use tidings_proto::node::{Contact, Evidence, PastSuspicion, SuspicionLevel};
+use tidings_server::acl::Resource;
 use tidings_server::api::members as api;
 
 use crate::server::page::Page;
 use crate::server::query::Query;
 use crate::server::samples::Probed;
-use crate::server::{ApiError, App, json, millis};
+use crate::server::{ApiError, App, Caller, json, millis};
 
 /// In the order of a list with a limit: trouble first.
 const STATUSES: [Status; 5] =
@@ -25,11 +26,13 @@ const SERVICES_MAX: usize = 100;
 
 pub(super) async fn members(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let (page, status, zone) = (Page::parse(&query)?, wanted_status(&query)?, query.text("zone"));
     let is_found = |member: &&Member| {
-        status.is_none_or(|status| member.status == status)
+        caller.sees(Resource::Node, &member.name)
+            && status.is_none_or(|status| member.status == status)
             && zone.as_ref().is_none_or(|zone| member.tag("zone").unwrap_or("") == zone)
             && page.searcher().finds_member(&member.name, &member.addr, &member.tags)
     };
@@ -41,7 +44,8 @@ pub(super) async fn members(
     }
     found.sort_by_cached_key(|member| {
         let place = STATUSES.iter().position(|status| *status == member.status);
-        (place, Reverse(failing_check(&app, member.id).filter(|_| member.status == Status::Alive)))
+        let failing = failing_check(&app, &caller, member.id);
+        (place, Reverse(failing.filter(|_| member.status == Status::Alive)))
     });
     let (listed, headers) = page.cut(found);
     let ids: Vec<NodeId> = listed.iter().map(|member| member.id).collect();
@@ -52,13 +56,13 @@ pub(super) async fn members(
     let listed = listed.into_iter().zip(round_trips).map(|(it, rtt)| api::ListedMember {
         member: it.into(),
         rtt_ms: rtt.map(millis),
-        duties: duties(&app, it.id, &it.name),
+        duties: duties(&app, &caller, it.id, &it.name),
     });
     Ok((headers, json(&Vec::from_iter(listed), query.pretty())?).into_response())
 }
 
-fn duties(app: &App, id: NodeId, name: &str) -> api::Duties {
-    let health = failing_check(app, id).map(|health| health.as_str().to_owned());
+fn duties(app: &App, caller: &Caller, id: NodeId, name: &str) -> api::Duties {
+    let health = failing_check(app, caller, id).map(|health| health.as_str().to_owned());
     api::Duties { roles: roles(app, name), health }
 }
 
@@ -78,8 +82,13 @@ fn roles(app: &App, name: &str) -> Vec<String> {
 }
 
 /// The worst result among the checks of a member and of its services, unless all of them pass.
-fn failing_check(app: &App, id: NodeId) -> Option<Health> {
-    let of_services = app.catalog.packed_on_node(id).into_iter().map(|it| it.health);
+fn failing_check(app: &App, caller: &Caller, id: NodeId) -> Option<Health> {
+    let of_services = app
+        .catalog
+        .packed_on_node(id)
+        .into_iter()
+        .filter(|it| caller.sees_instance(it))
+        .map(|it| it.health);
     let own = app.catalog.node_checks(id).into_iter().map(|check| check.health);
     of_services.chain(own).max().filter(|worst| *worst != Health::Passing)
 }
@@ -94,16 +103,21 @@ fn wanted_status(query: &Query) -> Result<Option<Status>, ApiError> {
 
 pub(super) async fn why(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(node): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
     let wanted = node.clone();
     let found = app.node.query(move |view, _| of_core(view, &wanted)).await?;
+    let sees = |name: &str| caller.sees(Resource::Node, name);
+    let found = found.filter(|(_, why, _)| sees(&why.member.name));
     let Some((id, mut why, probed)) = found else {
         return Err(ApiError::new(StatusCode::NOT_FOUND, format!("no member is named {node:?}")));
     };
+    why.evidence.iter_mut().for_each(|it| it.accusers.retain(|it| sees(&it.name)));
     let details = &mut why.details;
-    details.duties = duties(&app, id, &why.member.name);
+    details.suspicions.iter_mut().for_each(|it| it.accusers.retain(|it| sees(&it.name)));
+    details.duties = duties(&app, &caller, id, &why.member.name);
     details.round_trips = app.samples.round_trips(id, &probed);
     let changes = app.journal.changes_of(&why.member.name).into_iter();
     details.changes = changes.map(|(at_ms, it)| api::Change { at_ms, change: it.into() }).collect();
@@ -113,6 +127,7 @@ pub(super) async fn why(
         details.uncertified = flaw.await?.map(|flaw| flaw.to_string());
     }
     let mut instances = app.catalog.packed_on_node(id);
+    instances.retain(|instance| caller.sees_instance(instance));
     instances.sort_by_key(|instance| Reverse(instance.health));
     details.services_total = instances.len();
     details.services.extend(instances.iter().take(SERVICES_MAX).map(|instance| api::Offer {

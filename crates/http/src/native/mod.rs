@@ -6,6 +6,7 @@ mod can_stop;
 mod caught_up;
 #[cfg(feature = "consensus")]
 mod consensus;
+mod enrol;
 mod events;
 mod flags;
 mod keys;
@@ -20,6 +21,7 @@ mod overview;
 mod query;
 mod ready;
 mod receipt;
+mod redaction;
 mod reload;
 mod reports;
 #[cfg(feature = "store")]
@@ -39,86 +41,96 @@ mod watch;
 
 use std::sync::Arc;
 
-use axum::routing::{delete, get, put};
-use axum::{Extension, Router, middleware};
+use tidings_server::acl::Resource::{Agent, Keyring};
 
 use super::kv;
-use super::server::{App, gzip};
+use super::server::Need::{
+    AnyRight, Backup, ByName, Cluster, Metrics, Nothing, Read, Restore, Write,
+};
+use super::server::{Routes, guard};
 
 pub use ready::ready;
 pub(super) use reports::answer;
 pub(super) use verdict::keep_watch;
 pub(super) use watch::follow;
 
-pub(super) fn routes() -> Router<Arc<App>> {
-    let native_kv = || {
-        get(kv::native::read)
-            .put(kv::native::write)
-            .patch(kv::native::update)
-            .delete(kv::native::delete)
-    };
-    let routes = Router::new();
+pub(super) fn routes() -> Routes {
+    let routes = data().merge(discovery()).merge(caught_up::routes());
     #[cfg(feature = "consensus")]
     let routes = routes.merge(consensus::routes());
     #[cfg(feature = "store")]
     let routes = routes.merge(ring::routes()).merge(store::routes());
     routes
-        .route("/v1/tidings/status", get(status::status))
-        .route("/v1/tidings/verdict", get(verdict::verdict))
-        .route("/v1/tidings/overview", get(overview::overview))
-        .route("/v1/tidings/history", get(overview::history))
-        .route("/v1/tidings/members", get(members::members))
-        .route("/v1/tidings/why/{node}", get(members::why))
-        .route("/v1/tidings/rtt/{a}", get(rtt::from_here))
-        .route("/v1/tidings/rtt/{a}/{b}", get(rtt::pair))
-        .route("/v1/tidings/events", get(events::events))
-        .route("/v1/tidings/query/{name}", put(query::ask))
-        .route("/v1/tidings/tags", get(tags::tags).put(tags::set_tags))
-        .route("/v1/tidings/tags/{key}", delete(tags::unset_tag))
-        .route("/v1/tidings/can-stop", get(can_stop::can_stop))
-        .route("/v1/tidings/leave", put(leave::leave))
-        .route("/v1/tidings/reload", put(reload::reload).post(reload::reload))
-        .route("/v1/tidings/anomalies", get(anomalies::anomalies))
-        .route("/v1/tidings/keys", get(keys::keys))
-        .route("/v1/tidings/signatures", get(signatures::signatures))
-        .route("/v1/tidings/published/{keyspace}", put(signatures::publish))
-        .route("/v1/tidings/receipt", get(receipt::receipt))
-        .route("/v1/tidings/agreement", get(receipt::agreement))
-        .route("/v1/tidings/trace", get(receipt::trace))
-        .route("/v1/tidings/trace/", get(receipt::trace))
-        .route("/v1/tidings/trace/{*key}", get(receipt::trace))
-        .route("/v1/tidings/watch", get(watch::watch))
-        .route("/v1/tidings/aggregate", get(aggregate::names))
-        .route(
-            "/v1/tidings/aggregate/{name}",
-            get(aggregate::read).put(aggregate::put).delete(aggregate::withdraw),
-        )
-        .route("/v1/tidings/flags", get(flags::list))
-        .route("/v1/tidings/flags/{name}", get(flags::read).put(flags::set).delete(flags::delete))
-        .route("/v1/tidings/flags/{name}/stage", put(flags::stage))
-        .route("/v1/tidings/flags/{name}/promote", put(flags::promote))
-        .route("/v1/tidings/flags/{name}/rollback", put(flags::roll_back))
-        .route("/v1/tidings/flags/{name}/alarm", put(flags::alarm))
-        .route("/v1/tidings/snapshot", get(snapshot::save).put(snapshot::restore))
-        .route("/v1/tidings/browse/{keyspace}", kv::browse::route())
-        .route("/v1/tidings/conflicts", get(kv::native::conflicts))
-        .route("/v1/tidings/keyspace", get(keyspace::list))
-        .route("/v1/tidings/keyspace/{name}", get(keyspace::one).put(keyspace::declare))
-        .route("/v1/tidings/kv", get(kv::native::keyspaces))
-        .route("/v1/tidings/kv/{keyspace}", native_kv())
-        .route("/v1/tidings/kv/{keyspace}/", native_kv())
-        .route("/v1/tidings/kv/{keyspace}/{*key}", native_kv())
-        .route("/metrics", get(metrics::metrics))
-        .route("/healthz", get(ready::healthz))
-        .route("/readyz", caught_up::route())
-        .merge(discovery())
+        .get("/v1/tidings/status", Read(Agent), status::status)
+        .get("/v1/tidings/verdict", Read(Agent), verdict::verdict)
+        .get("/v1/tidings/overview", ByName, overview::overview)
+        .get("/v1/tidings/history", Read(Agent), overview::history)
+        .get("/v1/tidings/members", ByName, members::members)
+        .get("/v1/tidings/why/{node}", ByName, members::why)
+        .get("/v1/tidings/rtt/{a}", ByName, rtt::from_here)
+        .get("/v1/tidings/rtt/{a}/{b}", ByName, rtt::pair)
+        .get("/v1/tidings/events", ByName, events::events)
+        .put("/v1/tidings/query/{name}", ByName, query::ask)
+        .get("/v1/tidings/tags", Read(Agent), tags::tags)
+        .put("/v1/tidings/tags", Write(Agent), tags::set_tags)
+        .delete("/v1/tidings/tags/{key}", Write(Agent), tags::unset_tag)
+        .get("/v1/tidings/can-stop", Cluster, can_stop::can_stop)
+        .put("/v1/tidings/leave", Write(Agent), leave::leave)
+        .put("/v1/tidings/reload", Write(Agent), reload::reload)
+        .post("/v1/tidings/reload", Write(Agent), reload::reload)
+        .get("/v1/tidings/anomalies", Cluster, anomalies::anomalies)
+        .get("/v1/tidings/keys", Read(Keyring), keys::keys)
+        .get("/v1/tidings/signatures", Cluster, signatures::signatures)
+        .put("/v1/tidings/enrol", ByName, enrol::enrol)
+        .put("/v1/tidings/renew", Nothing, enrol::renew)
+        .put("/v1/tidings/published/{keyspace}", ByName, signatures::publish)
+        .get(guard::RECEIPTS, AnyRight, receipt::receipt)
+        .get("/v1/tidings/agreement", Read(Agent), receipt::agreement)
+        .get("/v1/tidings/trace", ByName, receipt::trace)
+        .get("/v1/tidings/trace/", ByName, receipt::trace)
+        .get("/v1/tidings/trace/{*key}", ByName, receipt::trace)
+        .get("/v1/tidings/watch", AnyRight, watch::watch)
+        .get("/v1/tidings/aggregate", Read(Agent), aggregate::names)
+        .get("/v1/tidings/aggregate/{name}", Read(Agent), aggregate::read)
+        .put("/v1/tidings/aggregate/{name}", Write(Agent), aggregate::put)
+        .delete("/v1/tidings/aggregate/{name}", Write(Agent), aggregate::withdraw)
+        .get("/metrics", Metrics, metrics::metrics)
+        .get("/healthz", Nothing, ready::healthz)
+}
+
+/// Keys, flags and snapshots.
+fn data() -> Routes {
+    let keys = ["", "/", "/{*key}"].iter().fold(kv::browse::routes(), |routes, end| {
+        let path = &format!("/v1/tidings/kv/{{keyspace}}{end}");
+        routes
+            .get(path, ByName, kv::native::read)
+            .put(path, ByName, kv::native::write)
+            .patch(path, ByName, kv::native::update)
+            .delete(path, ByName, kv::native::delete)
+    });
+    keys.get("/v1/tidings/flags", ByName, flags::list)
+        .get("/v1/tidings/flags/{name}", ByName, flags::read)
+        .put("/v1/tidings/flags/{name}", ByName, flags::set)
+        .delete("/v1/tidings/flags/{name}", ByName, flags::delete)
+        .put("/v1/tidings/flags/{name}/stage", ByName, flags::stage)
+        .put("/v1/tidings/flags/{name}/promote", ByName, flags::promote)
+        .put("/v1/tidings/flags/{name}/rollback", ByName, flags::roll_back)
+        .put("/v1/tidings/flags/{name}/alarm", ByName, flags::alarm)
+        .get("/v1/tidings/snapshot", Backup, snapshot::save)
+        .put("/v1/tidings/snapshot", Restore, snapshot::restore)
+        .get("/v1/tidings/conflicts", ByName, kv::native::conflicts)
+        .get("/v1/tidings/keyspace", ByName, keyspace::list)
+        .get("/v1/tidings/keyspace/{name}", ByName, keyspace::one)
+        .put("/v1/tidings/keyspace/{name}", ByName, keyspace::declare)
+        .get("/v1/tidings/kv", ByName, kv::native::keyspaces)
 }
 
 /// Services. Their long answers are compressed.
-fn discovery() -> Router<Arc<App>> {
+fn discovery() -> Routes {
     let reports = Arc::new(reports::Reports::default());
-    Router::new()
-        .route("/v1/tidings/services", get(services::summaries))
-        .route("/v1/tidings/services/{name}", get(output::service).layer(Extension(reports)))
-        .layer(middleware::from_fn(gzip::compress))
+    Routes::new()
+        .get("/v1/tidings/services", ByName, services::summaries)
+        .get("/v1/tidings/services/{name}", ByName, output::service)
+        .sharing(reports)
+        .compressed()
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use super::reports::{self, Outcome, Reports};
 use crate::server::page::Page;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, json};
 
 /// Instances whose agents are asked. The others are listed without output.
 const ASKED_MAX: usize = 32;
@@ -23,17 +23,19 @@ const ASKED_MAX: usize = 32;
 /// checks, or the reason why it is missing. With `history`, all have that and their last results.
 pub(super) async fn service(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Extension(reports): Extension<Arc<Reports>>,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
     let (page, history) = (Page::parse(&query)?, query.has("history"));
     let listing = app.catalog.packed(&name);
-    if listing.instances.is_empty() {
+    let visible = listing.instances.iter().filter(|instance| caller.sees_instance(instance));
+    let all: Vec<_> = visible.map(|instance| instance.unpack()).collect();
+    if all.is_empty() {
         let text = format!("no node offers the service {name:?}");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
-    let all: Vec<_> = listing.instances.iter().map(|instance| instance.unpack()).collect();
     let all = all.iter().map(|instance| &**instance);
     let mut found: Vec<&Instance> = all.filter(|instance| is_found(&page, instance)).collect();
     if page.is_limited() {

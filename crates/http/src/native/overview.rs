@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use serde_json::json;
 use tidings::{Members, Status};
 use tidings_proto::View;
 use tidings_proto::base::policy::is_reserved;
+use tidings_server::acl::Resource;
 use tidings_server::api::overview::{Overview, ServiceCounts, States, Zone};
 use tidings_server::api::remedies::remedy;
 use tidings_server::api::status::Alarm;
@@ -16,27 +18,35 @@ use tidings_server::os;
 use tidings_server::verdict::judge;
 
 use super::ready::why_not_ready;
+use super::redaction;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json, millis};
+use crate::server::{ApiError, App, Caller, json, millis};
 
 /// Zones that an answer lists. Those with trouble come first.
 const ZONES_MAX: usize = 100;
 
 pub(super) async fn overview(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
+    let may_read = caller.read(Resource::Agent, app.node.name());
+    if may_read.is_err() && caller.has_token() {
+        return json(&limited(&app, &caller).await?, query.pretty());
+    }
+    may_read?;
     let services = super::service_counts::ServiceCounts::of(&app.catalog);
     let verdict = judge(&super::verdict::gather(&app, &services).await?);
     let of_node = app.node.query(|view, _| of_node(view)).await?;
     let members = app.node.members();
-    let (zones, zones_total) = zones(&members);
+    let (zones, zones_total) = zones(&caller, &members);
     let mut states = States::default();
     members.iter().for_each(|member| count(&mut states, member.status));
     let overview = Overview {
         cluster: app.about.cluster.clone(),
         version: env!("CARGO_PKG_VERSION"),
         now_ms: os::unix_ms(),
+        acl: app.acl.is_some(),
         members: states,
         zones,
         zones_total,
@@ -52,7 +62,29 @@ pub(super) async fn overview(
         warnings: app.registrar.warnings(),
         ..of_node
     };
-    json(&overview, query.pretty())
+    json(&redaction::overview(&caller, overview), query.pretty())
+}
+
+/// What the dashboard needs to show keys and services to a token without `agent` read.
+async fn limited(app: &App, caller: &Caller) -> Result<serde_json::Value, ApiError> {
+    let known = Overview {
+        #[cfg(feature = "consensus")]
+        consensus: super::consensus::summary(app),
+        #[cfg(feature = "consensus")]
+        strong_prefixes: super::consensus::open_prefixes(app),
+        ..app.node.query(|view, _| of_node(view)).await?
+    };
+    Ok(json!({
+        "limited": true,
+        "acl": true,
+        "cluster": app.about.cluster,
+        "name": known.name,
+        "version": env!("CARGO_PKG_VERSION"),
+        "now_ms": os::unix_ms(),
+        "keyspaces": Vec::from_iter(known.keyspaces.iter().filter(|it| caller.sees_keyspace(it))),
+        "strong_prefixes": known.strong_prefixes,
+        "consensus": known.consensus.map(|it| json!({ "log": it.log })),
+    }))
 }
 
 pub(super) async fn history(
@@ -76,9 +108,9 @@ pub(super) fn alarms(app: &App) -> impl DoubleEndedIterator<Item = Alarm> {
 }
 
 /// The zones that are listed, and the number of all.
-pub(super) fn zones(members: &Members) -> (Vec<Zone>, usize) {
+pub(super) fn zones(caller: &Caller, members: &Members) -> (Vec<Zone>, usize) {
     let mut by_name = BTreeMap::<&str, States>::new();
-    for member in members.iter() {
+    for member in members.iter().filter(|it| caller.sees(Resource::Node, &it.name)) {
         count(by_name.entry(member.tag("zone").unwrap_or("")).or_default(), member.status);
     }
     let total = by_name.len();

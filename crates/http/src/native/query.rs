@@ -14,12 +14,13 @@ use base64::prelude::BASE64_STANDARD;
 use futures_core::Stream;
 use serde::Serialize;
 use tidings::queries::{self, PAYLOAD_BYTES_MAX, QueryError, Responses, Summary};
+use tidings_server::acl::Resource;
 use tidings_server::api::query::{Answer, Group, Missing, Progress, Results};
 use tidings_server::api::tag_pattern::TagPattern;
 use tokio::time::{Instant, Sleep};
 
 use crate::server::query::Query;
-use crate::server::{ApiError, App, body_within, json, millis, receipt};
+use crate::server::{ApiError, App, Caller, body_within, json, millis, receipt};
 
 const PROGRESS_PERIOD: Duration = Duration::from_millis(300);
 /// Members that a line of progress names.
@@ -30,11 +31,23 @@ const OTHER_PARAMETERS: [&str; 4] = ["timeout", "progress", "pretty", "token"];
 
 pub(super) async fn ask(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(name): Path<String>,
     parameters: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let payload = body_within(body, PAYLOAD_BYTES_MAX, "payload").await?;
+    caller.write(Resource::Event, &name)?;
+    // The answers name the members, and show which of them offer a service.
+    ApiError::unless(caller.sees_all(Resource::Node), "read on all nodes")?;
+    for service in parameters.all("service") {
+        caller.read(Resource::Service, &service)?;
+        let listing = app.catalog.packed(&service);
+        listing
+            .instances
+            .iter()
+            .try_for_each(|it| caller.read(Resource::Service, it.service.name()))?;
+    }
     let query = described(&name, &parameters)?.payload(payload);
     let began = Instant::now();
     let responses = app.node.queries().ask(query).map_err(|error| refused(error, &parameters))?;

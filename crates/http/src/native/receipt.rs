@@ -10,12 +10,14 @@ use axum::response::Response;
 use tidings::kv::{Hlc, Run};
 use tidings::receipt::{Receipt, Version};
 use tidings::{Member, Status};
+use tidings_server::acl::Resource;
 use tidings_server::api::receipt::{Trace, Waited};
 
 use super::ready::ready;
+use crate::server::keys::Scope;
 use crate::server::query::{Query, path_bytes};
 use crate::server::receipt::{ReceiptRequest, outcome, respond, timeout};
-use crate::server::{ApiError, App};
+use crate::server::{ApiError, App, Caller};
 
 /// How long a request for agreement waits for a node that is joining, if it names no timeout.
 const JOINING_MAX: Duration = Duration::from_secs(10);
@@ -24,6 +26,7 @@ const TRACE_PREFIX: &str = "/v1/tidings/trace/";
 /// Waits for a write by its token, or for a version of a key by its timestamp.
 pub(super) async fn receipt(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let need = ReceiptRequest::parse(&query)?.map_or(Receipt::All, |wanted| wanted.receipt);
@@ -39,16 +42,18 @@ pub(super) async fn receipt(
             let stamp = query.text("stamp").map_or(Ok(0), |text| text.parse::<u64>());
             let stamp = stamp.map_err(|_| ApiError::bad("stamp: expected a number"))?;
             let keyspace = query.text("keyspace").unwrap_or_else(|| "kv".to_owned());
+            caller.read_keys(Scope::one(&keyspace, key))?;
             app.node.keyspace(keyspace).wait_until(key, Version::Timestamp(Hlc(stamp)), need)
         }
         (None, None) => return Err(ApiError::bad("expected token=ORIGIN:SEQ, or key= and stamp=")),
     };
-    respond(&outcome(wanted.of(waiting).await, &mut app.writers())?, query.pretty())
+    respond(&outcome(wanted.of(waiting).await, &mut app.writers(&caller))?, query.pretty())
 }
 
 /// Waits until all live members know the same members and have the same state.
 pub(super) async fn agreement(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let wanted =
@@ -57,12 +62,16 @@ pub(super) async fn agreement(
     let joining = wanted.timeout.unwrap_or(JOINING_MAX);
     let unavailable = |reason| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason);
     ready(&app.node, joining).await.map_err(unavailable)?;
-    respond(&outcome(wanted.of(app.node.agreement()).await, &mut app.writers())?, query.pretty())
+    respond(
+        &outcome(wanted.of(app.node.agreement()).await, &mut app.writers(&caller))?,
+        query.pretty(),
+    )
 }
 
 /// How the latest write of a key reached each member.
 pub(super) async fn trace(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
@@ -71,6 +80,7 @@ pub(super) async fn trace(
     if key.is_empty() {
         return Err(ApiError::bad("Missing key name"));
     }
+    caller.read_keys(Scope::one(&keyspace, &key))?;
     let name = keyspace.clone();
     if app.about.signs && app.node.query(move |view, _| view.is_signed(&name)).await? {
         let advice = "signed keys have no trace; `tidings certificates` shows each agent's version";
@@ -80,12 +90,13 @@ pub(super) async fn trace(
         ));
     }
     let traced = app.node.trace(keyspace, key, timeout(&query)?).await;
-    let Waited { answer: receipt, error } = outcome(traced, &mut app.writers())?;
+    let Waited { answer: receipt, error } = outcome(traced, &mut app.writers(&caller))?;
     // A member that has come back with a new identity has not failed.
     let members = app.node.members();
     let is_latest =
         |member: &&Member| members.get(&member.name).is_some_and(|it| it.id == member.id);
     let failed = members.iter().filter(|member| member.status == Status::Failed).filter(is_latest);
-    let failed = failed.map(|member| member.name.clone()).collect();
+    let failed =
+        failed.map(|it| it.name.clone()).filter(|it| caller.sees(Resource::Node, it)).collect();
     respond(&Waited { answer: Trace { receipt, failed }, error }, query.pretty())
 }

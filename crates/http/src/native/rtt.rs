@@ -7,37 +7,46 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use tidings::{Member, NodeId};
 use tidings_proto::View;
+use tidings_server::acl::Resource;
 use tidings_server::api::members::RoundTrip;
 
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json, millis};
+use crate::server::{ApiError, App, Caller, json, millis};
 
 /// The round trip between a member and this node.
 pub(super) async fn from_here(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(a): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
     let me = app.node.query(|view, _| view.me().id).await?;
-    between(&app, a, me.to_string(), &query).await
+    between(&app, caller, a, me.to_string(), &query).await
 }
 
 /// The round trip between any two members.
 pub(super) async fn pair(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path((a, b)): Path<(String, String)>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    between(&app, a, b, &query).await
+    between(&app, caller, a, b, &query).await
 }
 
-async fn between(app: &App, a: String, b: String, query: &Query) -> Result<Response, ApiError> {
-    let found = app.node.query(move |view, _| estimate(view, &a, &b)).await?;
+async fn between(
+    app: &App,
+    caller: Caller,
+    a: String,
+    b: String,
+    query: &Query,
+) -> Result<Response, ApiError> {
+    let found = app.node.query(move |view, _| estimate(view, &caller, &a, &b)).await?;
     json(&found?, query.pretty())
 }
 
-fn estimate(view: &View<'_>, a: &str, b: &str) -> Result<RoundTrip, ApiError> {
-    let (a, b) = (member(view, a)?, member(view, b)?);
+fn estimate(view: &View<'_>, caller: &Caller, a: &str, b: &str) -> Result<RoundTrip, ApiError> {
+    let (a, b) = (member(view, caller, a)?, member(view, caller, b)?);
     let known = view.rtt(a.id, b.id).ok_or_else(|| {
         let unknown = if view.coordinate(a.id).is_none() { &a.name } else { &b.name };
         let text = format!(
@@ -58,8 +67,11 @@ fn estimate(view: &View<'_>, a: &str, b: &str) -> Result<RoundTrip, ApiError> {
     })
 }
 
-fn member(view: &View<'_>, wanted: &str) -> Result<Member, ApiError> {
+fn member(view: &View<'_>, caller: &Caller, wanted: &str) -> Result<Member, ApiError> {
     let by_id = || NodeId::parse(wanted).and_then(|id| view.member_by_id(id));
     let unknown = || ApiError::new(StatusCode::NOT_FOUND, format!("no member is named {wanted:?}"));
-    view.member(wanted).or_else(by_id).ok_or_else(unknown)
+    view.member(wanted)
+        .or_else(by_id)
+        .filter(|it| caller.sees(Resource::Node, &it.name))
+        .ok_or_else(unknown)
 }

@@ -7,17 +7,19 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use tidings::services::Health;
+use tidings_server::acl::Resource;
 use tidings_server::api::services::ServiceSummary;
 
 use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
 use crate::server::page::Page;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, json};
 
 /// `/v1/tidings/services`: all services with the number of instances by health. A blocking query
 /// waits for any change of a service, a check or a node.
 pub(super) async fn summaries(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let page = Page::parse(&query)?;
@@ -30,10 +32,12 @@ pub(super) async fn summaries(
     let index = wait.read(latest.clone(), |&at| at, IndexKind::Counter, position).await?.index;
     let names = app.catalog.names().borrow().clone();
     let is_found = |(name, tags): &(&Arc<str>, &BTreeSet<String>)| {
-        page.searcher().finds_service(&[name], *tags)
+        caller.sees(Resource::Service, name.as_bytes())
+            && page.searcher().finds_service(&[name], *tags)
     };
     let found = names.tags.iter().filter(is_found);
-    let mut found: Vec<_> = found.map(|(name, tags)| (name, tags, counts(&app, name))).collect();
+    let mut found: Vec<_> =
+        found.map(|(name, tags)| (name, tags, counts(&app, &caller, name))).collect();
     if page.is_limited() {
         found.sort_by_key(|(.., [_, warning, critical, _])| Reverse((*critical > 0, *warning > 0)));
     }
@@ -48,10 +52,10 @@ pub(super) async fn summaries(
 }
 
 /// The instances that pass, warn and are critical, and those that pass on a silent host.
-fn counts(app: &App, service: &str) -> [usize; 4] {
+fn counts(app: &App, caller: &Caller, service: &str) -> [usize; 4] {
     let listing = app.catalog.packed(service);
-    let count = |health| listing.named(service).filter(|it| it.health == health).count();
-    let avoided =
-        listing.named(service).filter(|it| it.health == Health::Passing && it.host.avoided);
+    let visible = || listing.named(service).filter(|it| caller.sees(Resource::Node, &it.host.name));
+    let count = |health| visible().filter(|it| it.health == health).count();
+    let avoided = visible().filter(|it| it.health == Health::Passing && it.host.avoided);
     [count(Health::Passing), count(Health::Warning), count(Health::Critical), avoided.count()]
 }

@@ -11,8 +11,9 @@ use tidings::signatures::{SignatureStatus, Signatures};
 use tidings_server::api::signatures as api;
 use tidings_server::backup::version::Version;
 
+use crate::server::keys::Scope;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, body_within, json};
+use crate::server::{ApiError, App, Caller, body_within, guard, json};
 
 /// Room for 16 MiB in base64, and for the JSON around 100,000 keys.
 const BODY_BYTES_MAX: usize = 32 << 20;
@@ -60,10 +61,14 @@ pub(super) async fn gauges(app: &App) -> Result<Vec<(&'static str, &'static str,
 
 pub(super) async fn publish(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Path(keyspace): Path<String>,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
+    if let Err(refusal) = caller.write_keys(Scope::whole(&keyspace)) {
+        return Ok(guard::refuse(refusal, body).await);
+    }
     let _turn = app.publishing.lock().await;
     let (body, name) = (body_within(body, BODY_BYTES_MAX, "version").await?, keyspace.clone());
     let read = tokio::task::spawn_blocking(move || Version::of_export(&name, &body[..])).await;

@@ -9,6 +9,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use tidings::Error;
 use tidings_proto::View;
+use tidings_server::acl::{self, Resource};
 use tidings_server::backup::capture::Capture;
 use tidings_server::backup::file::{LINE_BYTES_MAX, Reader, Writer};
 use tidings_server::backup::record::{Record, Selection};
@@ -19,12 +20,20 @@ use tidings_server::backup::strong;
 use crate::server::budget::Footprint;
 use crate::server::listing::InUse;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, body_within, chunks, json};
+use crate::server::{ApiError, App, Caller, body_within, chunks, json};
 
-pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+pub(super) async fn save(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, ApiError> {
     #[cfg(feature = "consensus")]
     let open = strong::open_prefixes(&app.node);
     let selection = selection(&query);
+    if selection.keyspace.as_deref() == Some(acl::KEYSPACE) {
+        ApiError::unless(app.acl.is_some(), "acl write, on an agent with ACLs")?;
+        caller.write(Resource::Acl, "")?;
+    }
     let take = move |view: &View<'_>, in_use: &mut InUse| {
         // An agent that has not found its cluster would give an empty backup that looks complete.
         view.why_not_synced().map_or(Ok(()), Err).map_err(Error::Refused)?;
@@ -59,6 +68,7 @@ pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Re
 /// The command sends a large snapshot as many small ones.
 pub(super) async fn restore(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -71,11 +81,22 @@ pub(super) async fn restore(
     let unsynced = app.node.query(|view, _| view.why_not_synced()).await?;
     unsynced.map_or(Ok(()), Err).map_err(Error::Refused)?;
     let mode = if query.has("import") { Mode::Import } else { Mode::Restore };
-    let outcome = restore::restore(&app.node, records, mode).await.map_err(|halt| match halt {
-        Halt::Node(error) => ApiError::from(error),
-        #[cfg(feature = "consensus")]
-        Halt::Log(error) => ApiError::from(error),
-    })?;
+    // These come first, because a caller without `acl` write must change nothing.
+    let is_acl = |it: &mut Record| app.acl.is_some() && it.place().0 == acl::KEYSPACE;
+    let of_acl = Vec::from_iter(records.extract_if(.., is_acl));
+    let earlier = match app.acl.as_ref().filter(|_| !of_acl.is_empty()) {
+        Some(acl) => acl.restore(caller.secret(), of_acl).await?,
+        None => Default::default(),
+    };
+    let mut outcome =
+        restore::restore(&app.node, records, mode).await.map_err(|halt| match halt {
+            Halt::Node(error) => ApiError::from(error),
+            #[cfg(feature = "consensus")]
+            Halt::Log(error) => ApiError::from(error),
+        })?;
+    outcome.restored += earlier.restored;
+    outcome.expired += earlier.expired;
+    outcome.refused.extend(earlier.refused);
     let status = if outcome.refused.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
     Ok((status, json(&outcome, query.pretty())?).into_response())
 }

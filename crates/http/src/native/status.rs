@@ -19,16 +19,17 @@ use tidings_proto::node::PaceStatus;
 use tidings_server::api::status as api;
 use tidings_server::{log, os};
 
-use super::overview;
 use super::ready::why_not_ready;
+use super::{overview, redaction};
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json, millis};
+use crate::server::{ApiError, App, Caller, json, millis};
 
 /// The largest groups of members with equal state, which a status shows.
 const GROUPS_SHOWN: usize = 10;
 
 pub(super) async fn status(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let verdict = Some(super::verdict::current(&app).await?);
@@ -38,6 +39,7 @@ pub(super) async fn status(
     let (of_node, sent, received) = app.node.query(read).await?;
     let (sent, received) = app.samples.datagrams_per_second(sent, received);
     let key = app.node.keys().await?.into_iter().find(|key| key.in_use);
+    let https = app.about.https.map(|addr| format!("https://{addr}"));
     let status = api::Status {
         verdict,
         bytes_per_s: app.samples.bytes_per_second(),
@@ -45,7 +47,7 @@ pub(super) async fn status(
         signatures: super::signatures::summary(&app).await?,
         cluster: app.about.cluster.clone(),
         profile: app.about.profile(),
-        http: app.about.http.to_string(),
+        http: app.about.http.map(|addr| addr.to_string()).or(https).unwrap_or_default(),
         data_dir: app.about.data_dir.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: Some(protocol(&app.node.members())),
@@ -58,12 +60,12 @@ pub(super) async fn status(
         datagrams_per_s: api::Rates { sent, received },
         log_lines_dropped: log::lines_dropped(),
         alarms: overview::alarms(&app).collect(),
-        zones: overview::zones(&app.node.members()).0,
+        zones: overview::zones(&caller, &app.node.members()).0,
         warnings: app.registrar.warnings(),
         resident_bytes: os::usage().resident_bytes,
         ..of_node
     };
-    json(&status, query.pretty())
+    json(&redaction::status(&caller, status), query.pretty())
 }
 
 /// The part of the status that the core knows.

@@ -11,15 +11,19 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_core::Stream;
-use tidings::Watch;
-use tidings::watch::What;
+use tidings::watch::{Change, What};
+use tidings::{Event, Watch};
+use tidings_proto::state::flag;
+use tidings_server::acl::Resource;
 use tidings_server::api::watch::{Record, TYPES};
+use tidings_server::journal::EventFilter;
 use tokio::time::{Instant, Sleep};
 
+use super::redaction;
 use crate::server::feed::{Cursor, Read};
-use crate::server::lines::line;
+use crate::server::lines::{line, render, render_snapshot};
 use crate::server::query::Query;
-use crate::server::{ApiError, App};
+use crate::server::{ApiError, App, Caller};
 
 /// Watchers at once. One more gets 503.
 const WATCHERS_MAX: usize = 512;
@@ -38,13 +42,17 @@ pub(crate) async fn follow(app: Arc<App>, mut changes: Watch) {
             earlier.for_each(|alarm| app.journal.note(&alarm));
         }
         app.journal.note(&change);
-        app.feed.add(&change, &mut app.writers());
+        app.feed.add(&change, &mut app.writers(&Caller::trusted()));
         tokio::task::consume_budget().await;
     }
     app.feed.end();
 }
 
-pub(super) async fn watch(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+pub(super) async fn watch(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, ApiError> {
     let types = match query.text("types").filter(|text| !text.is_empty()) {
         Some(text) => text.split(',').map(known_type).collect::<Result<Vec<_>, _>>()?,
         None => TYPES.to_vec(),
@@ -55,6 +63,7 @@ pub(super) async fn watch(State(app): State<Arc<App>>, query: Query) -> Result<R
     };
     let lines = Lines {
         reader,
+        caller,
         types,
         at: At::start(&app, None),
         snapshot: None,
@@ -76,6 +85,7 @@ fn known_type(text: &str) -> Result<&'static str, ApiError> {
 /// The body of the answer to one watcher.
 struct Lines {
     reader: u64,
+    caller: Caller,
     types: Vec<&'static str>,
     at: At,
     /// Sent after the line that says how many events were lost.
@@ -105,6 +115,27 @@ impl At {
 }
 
 impl Lines {
+    /// What the caller may see of a line that all watchers share.
+    fn as_seen(&self, line: Bytes, change: &Change) -> Option<Bytes> {
+        let (caller, What::Event(event)) = (&self.caller, &change.what) else { return None };
+        let sees_agent = || caller.sees(Resource::Agent, self.app.node.name());
+        let is_visible = match event {
+            Event::Member { member, .. } => caller.sees(Resource::Node, &member.name),
+            Event::User(event) => {
+                caller.sees(Resource::Event, EventFilter::fired_name(&event.name))
+            }
+            Event::Key { keyspace, key, .. } => caller.sees_key(keyspace, key),
+            Event::Conflict(lost) => caller.sees_key(&lost.keyspace, &lost.key),
+            Event::Flag { .. } => caller.sees_keyspace(flag::KEYSPACE),
+            Event::Cut(_) | Event::Ownership(_) => sees_agent(),
+            Event::Alarm(alarm) => sees_agent() && redaction::sees_text(caller, alarm.name()),
+        };
+        is_visible.then(|| match caller.sees_all(Resource::Node) {
+            true => line,
+            false => render(event, change, &mut self.app.writers(caller)),
+        })
+    }
+
     fn poll_line(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         loop {
             if let Some(snapshot) = self.snapshot.take() {
@@ -113,7 +144,12 @@ impl Lines {
             match &mut self.at {
                 At::Reading(cursor) => {
                     match self.app.feed.read(self.reader, cursor, &self.types, cx.waker()) {
-                        Read::Line(line) => return Poll::Ready(Some(line)),
+                        Read::Line(line, None) => return Poll::Ready(Some(line)),
+                        Read::Line(line, Some(change)) => {
+                            if let Some(line) = self.as_seen(line, &change) {
+                                return Poll::Ready(Some(line));
+                            }
+                        }
                         Read::Nothing => return Poll::Pending,
                         Read::Behind => self.at = At::start(&self.app, Some(cursor.next)),
                         Read::Ended => return Poll::Ready(None),
@@ -125,7 +161,12 @@ impl Lines {
                     let What::Snapshot(members) = &change.what else { continue };
                     let cursor = Cursor { next: change.seq + 1, restarts: *restarts };
                     let missed = fell_behind.map(|next| cursor.next.saturating_sub(next));
-                    self.snapshot = Some(self.app.feed.snapshot(members, &change));
+                    let visible =
+                        members.iter().filter(|it| self.caller.sees(Resource::Node, &it.name));
+                    self.snapshot = Some(match self.caller.sees_all(Resource::Node) {
+                        true => self.app.feed.snapshot(members, &change),
+                        false => render_snapshot(visible, &change),
+                    });
                     self.at = At::Reading(cursor);
                     if let Some(missed) = missed {
                         self.app.watch_missed.fetch_add(missed, Ordering::Relaxed);

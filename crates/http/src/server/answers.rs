@@ -26,6 +26,8 @@ pub(crate) struct Answer {
     hash: u64,
     /// The version of the data when this answer was last rendered.
     pub(crate) version: u64,
+    /// Whether ACLs have removed something.
+    pub(crate) is_filtered: bool,
     pub(crate) body: Option<Arc<Rendered>>,
 }
 
@@ -48,7 +50,13 @@ impl Answers {
     }
 
     /// Takes an answer that was rendered from this version or a later one. The result has the body.
-    pub(crate) fn put(&self, key: &str, version: u64, body: Vec<u8>) -> Arc<Answer> {
+    pub(crate) fn put(
+        &self,
+        key: &str,
+        version: u64,
+        body: Vec<u8>,
+        is_filtered: bool,
+    ) -> Arc<Answer> {
         let hash = u64::from_be_bytes(*blake3::hash(&body).as_bytes().first_chunk().expect("32"));
         let mut kept = self.locked();
         let (index, known) = match kept.get(key) {
@@ -58,7 +66,7 @@ impl Answers {
         };
         let fits = body.len() <= BODY_BYTES_MAX;
         let body = known.or_else(|| Some(Arc::new(Rendered::new(body))));
-        let answer = Arc::new(Answer { index, hash, version, body });
+        let answer = Arc::new(Answer { index, hash, version, is_filtered, body });
         let without_body = || Arc::new(Answer { body: None, ..*answer });
         kept.insert(key, if fits { answer.clone() } else { without_body() });
         answer
@@ -110,7 +118,7 @@ mod tests {
     #[test]
     fn the_index_follows_the_answer_and_not_the_data() {
         let answers = Answers::default();
-        let index = |version, body: &str| answers.put("k", version, body.into()).index;
+        let index = |version, body: &str| answers.put("k", version, body.into(), false).index;
         assert_eq!([index(5, "a"), index(7, "a"), index(9, "b"), index(9, "c")], [5, 5, 9, 10]);
         assert!(answers.get("k", 7).is_none() && answers.get("other", 9).is_none());
         assert_eq!(answers.get("k", 9).unwrap().body.as_ref().unwrap().plain, "c");
@@ -119,11 +127,11 @@ mod tests {
     #[test]
     fn memory_is_bounded_and_what_is_in_use_stays() {
         let answers = Answers::default();
-        answers.put("used", 1, vec![1]);
-        assert!(answers.put("huge", 1, vec![0; BODY_BYTES_MAX + 1]).body.is_some());
+        answers.put("used", 1, vec![1], false);
+        assert!(answers.put("huge", 1, vec![0; BODY_BYTES_MAX + 1], false).body.is_some());
         assert!(answers.get("huge", 1).unwrap().body.is_none());
         for key in 0..100 {
-            answers.put(&key.to_string(), 1, vec![0; 100_000]);
+            answers.put(&key.to_string(), 1, vec![0; 100_000], false);
             assert!(answers.get("used", 1).is_some());
         }
         let kept = answers.locked();

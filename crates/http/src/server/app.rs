@@ -9,13 +9,17 @@ use std::task::{Context, Poll, Waker};
 
 use tidings::Node;
 use tidings::services::Catalog;
+use tidings_server::acl::{self, Acl, Resource};
 use tidings_server::api::writers::Writers;
+use tidings_server::audit::Audit;
 use tidings_server::checks::{self, Defined, Registrar, Saved};
 use tidings_server::config::tokens::Tokens;
 use tidings_server::config::{Loaded, Settings};
+use tidings_server::enrolment::Enrolment;
 use tidings_server::failure::Failure;
 use tidings_server::journal::Journal;
 use tidings_server::os;
+use tidings_server::tls::Tls;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
@@ -26,11 +30,15 @@ use super::guard::Guard;
 use super::polls::Polls;
 use super::reload::ReloadRequest;
 use super::samples::Samples;
-use super::{feed, keys, listing};
+use super::{Caller, feed, keys, listing};
 
 /// What the routes need from files. It is read first, so that a bad file starts no node.
 pub struct Setup {
     guard: Guard,
+    acl: Option<acl::Options>,
+    audit: Audit,
+    pub tls: Tls,
+    enrolment: Arc<Enrolment>,
     services: Defined,
     data_dir: Option<PathBuf>,
     saved: Saved,
@@ -45,7 +53,9 @@ impl Setup {
         checks::check_services(&settings.signatures, services.services())?;
         let data_dir = settings.data_dir.clone();
         let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
-        Ok(Setup { guard, services, data_dir, saved, runners: None })
+        let (tls, enrolment) = (Tls::load(loaded)?, Enrolment::read(settings)?);
+        let (acl, audit) = (acl::Options::of(settings), Audit::open(loaded)?);
+        Ok(Setup { guard, acl, audit, tls, enrolment, services, data_dir, saved, runners: None })
     }
 
     /// Runs the checks on this runtime and not on a thread of their own, so that they follow its
@@ -63,8 +73,13 @@ pub struct App {
     pub(crate) answers: Answers,
     pub registrar: Arc<Registrar>,
     pub(crate) guard: Mutex<Guard>,
-    /// Those of the guard, for the open connections of the Redis port.
-    pub tokens: watch::Sender<Option<Tokens>>,
+    /// Those of the guard, for the answers that are under way.
+    pub(crate) tokens: watch::Sender<Option<Tokens>>,
+    /// `None` if ACLs are off.
+    pub acl: Option<Arc<Acl>>,
+    pub audit: Audit,
+    pub tls: Tls,
+    pub enrolment: Arc<Enrolment>,
     pub journal: Arc<Journal>,
     pub(crate) samples: Samples,
     pub(crate) polls: Polls,
@@ -89,7 +104,8 @@ pub struct App {
 
 /// Facts about the agent itself. Only a reload changes some of them.
 pub struct AgentInfo {
-    pub(crate) http: SocketAddr,
+    pub(crate) http: Option<SocketAddr>,
+    pub https: Option<SocketAddr>,
     /// Where DNS queries are answered, if anywhere.
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) cluster: String,
@@ -115,7 +131,11 @@ impl App {
         about: AgentInfo,
         reloads: mpsc::Sender<ReloadRequest>,
     ) -> Result<Arc<App>, Failure> {
-        let Setup { guard, services, data_dir, saved, runners } = setup;
+        let Setup { guard, acl, audit, tls, enrolment, services, data_dir, saved, runners } = setup;
+        let acl = match acl {
+            Some(options) => Some(Acl::start(node.clone(), options, guard.tokens()).await?),
+            None => None,
+        };
         let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
         let registrar =
             Registrar::start(node.clone(), data_dir.as_deref(), saved, services, runners)
@@ -140,7 +160,11 @@ impl App {
             samples: Samples::default(),
             leaving: Notify::new(),
             reloads,
-            feed: feed::Feed::default(),
+            feed: feed::Feed::new(acl.is_some()),
+            acl,
+            audit,
+            tls,
+            enrolment,
             watch_missed: AtomicU64::new(0),
             index_base,
             #[cfg(feature = "consensus")]
@@ -151,9 +175,14 @@ impl App {
         }))
     }
 
-    /// Finds the members that made writes.
-    pub(crate) fn writers(&self) -> Writers {
-        Writers::new(self.node.members())
+    /// Finds the members that made writes, among those that the caller sees.
+    pub(crate) fn writers(&self, caller: &Caller) -> Writers {
+        let writers = Writers::new(self.node.members());
+        if caller.sees_all(Resource::Node) {
+            return writers;
+        }
+        let rights = Arc::clone(caller.rights());
+        writers.showing(move |name| rights.may_read(Resource::Node, name))
     }
 
     /// Whether the node has the data of its cluster. This is cheap, but can be false for a moment
@@ -181,6 +210,9 @@ impl App {
         let mut current = self.guard.lock().unwrap_or_else(PoisonError::into_inner);
         let differ = !guard.has_tokens_of(&current);
         self.tokens.send_replace(guard.tokens());
+        if let Some(acl) = &self.acl {
+            acl.replace_file(guard.tokens());
+        }
         *current = guard;
         differ
     }
@@ -194,9 +226,14 @@ fn newest_ms(view: &tidings_proto::View<'_>) -> u64 {
 }
 
 impl AgentInfo {
-    pub fn new(settings: &Settings, http: SocketAddr, dns: Option<SocketAddr>) -> AgentInfo {
+    pub fn new(
+        settings: &Settings,
+        http: Option<SocketAddr>,
+        dns: Option<SocketAddr>,
+    ) -> AgentInfo {
         AgentInfo {
             http,
+            https: settings.https,
             dns,
             cluster: settings.gossip.cluster.clone(),
             datacenter: settings.datacenter.clone(),

@@ -21,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use super::ApiError;
 use super::chunks::CHUNK_BYTES;
 use super::keys::Listing;
+use super::query::Query;
 
 const BUDGET_BYTES: usize = 32 * 1024 * 1024;
 /// A larger answer counts as this much, so that it can be sent, and smaller ones beside it.
@@ -132,25 +133,25 @@ impl Budget {
     /// Answers a request with `handle`. If there is no room, a read waits and is handled again.
     pub(super) async fn limit<F: Future<Output = Result<Response, Infallible>>>(
         &self,
-        head: Parts,
+        head: &Parts,
         body: Body,
         handle: impl Fn(Request) -> F,
     ) -> Response {
-        let repeatable = (head.method == Method::GET).then(|| head.clone());
-        let Ok(response) = handle(Request::from_parts(head, body)).await;
+        let Ok(response) = handle(Request::from_parts(head.clone(), body)).await;
         let Some(footprint) = Footprint::of_response(&response) else { return response };
         if let Some(charge) = self.try_charge(footprint) {
             return charge.attach(response);
         }
         let is_strong = response.extensions().get::<StrongRead>().is_some();
-        let Some(mut head) = repeatable else {
+        if head.method != Method::GET {
             // The answer to a write cannot be made again, and must not get lost.
             return if is_strong { no_room(is_strong) } else { response };
-        };
+        }
         drop(response);
         // The box keeps every other request small.
         let repeat = Box::pin(async move {
             let Some(charge) = self.charge(footprint).await else { return no_room(is_strong) };
+            let mut head = head.clone();
             head.uri = without_blocking(&head.uri);
             let Ok(response) = handle(Request::from_parts(head, Body::empty())).await;
             charge.attach(response)
@@ -226,7 +227,11 @@ fn no_room(is_strong: bool) -> Response {
 }
 
 /// A blocking query has waited already when it is repeated. Of two parameters, the first counts.
-fn without_blocking(uri: &Uri) -> Uri {
+pub(super) fn without_blocking(uri: &Uri) -> Uri {
+    let query = Query::parse(uri.query().unwrap_or(""));
+    if !query.has("index") && !query.has("hash") {
+        return uri.clone(); // some routes refuse these parameters
+    }
     let text = format!("{}?index=&hash=&{}", uri.path(), uri.query().unwrap_or(""));
     text.parse().unwrap_or_else(|_| uri.clone())
 }
@@ -267,7 +272,7 @@ mod tests {
             let handle = |_| async move {
                 Ok((mark.map(axum::Extension), vec![0; FREE_BYTES + 1]).into_response())
             };
-            assert_eq!(budget.limit(head, body, handle).await.status(), expected);
+            assert_eq!(budget.limit(&head, body, handle).await.status(), expected);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Errors for clients: plain text with a status code.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use axum::http::{HeaderValue, Method, StatusCode, header};
@@ -10,6 +11,9 @@ use tidings::kv::Dot;
 use tidings::{Error, Stopped};
 
 use super::{App, session};
+
+/// Clients of Consul recognise a refusal by these words.
+const DENIED: &str = "Permission denied";
 
 /// An error for the client.
 #[derive(Debug)]
@@ -29,6 +33,26 @@ impl ApiError {
 
     pub(crate) fn bad(text: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::BAD_REQUEST, text)
+    }
+
+    pub(crate) fn denied() -> ApiError {
+        ApiError::new(StatusCode::FORBIDDEN, DENIED)
+    }
+
+    pub(crate) fn denied_because(why: impl Display) -> ApiError {
+        ApiError::new(StatusCode::FORBIDDEN, format!("{DENIED}: {why}"))
+    }
+
+    /// Refuses a caller that lacks a right.
+    pub(crate) fn unless(has_right: bool, right: impl Display) -> Result<(), ApiError> {
+        match has_right {
+            true => Ok(()),
+            false => Err(ApiError::denied_because(format_args!("expected a token with {right}"))),
+        }
+    }
+
+    pub(crate) fn unknown_token() -> ApiError {
+        ApiError::new(StatusCode::FORBIDDEN, "ACL not found")
     }
 
     pub(crate) fn internal(error: impl ToString) -> ApiError {

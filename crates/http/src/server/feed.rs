@@ -3,7 +3,7 @@
 //! clients watch.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use axum::body::Bytes;
@@ -38,12 +38,15 @@ struct Buffer {
     /// one.
     snapshot: Option<(u64, Bytes)>,
     ended: bool,
+    /// Under ACLs, each watcher decides by the change whether it may see the line.
+    keeps_changes: bool,
 }
 
 #[derive(Debug)]
 struct Line {
     kind: &'static str,
     text: Bytes,
+    change: Option<Arc<Change>>,
 }
 
 /// The position of a watcher.
@@ -54,9 +57,9 @@ pub(crate) struct Cursor {
     pub(crate) restarts: u64,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub(crate) enum Read {
-    Line(Bytes),
+    Line(Bytes, Option<Arc<Change>>),
     /// The watcher has read everything. It will be woken.
     Nothing,
     /// The next line is not in the buffer any more, so the watcher needs a snapshot.
@@ -65,17 +68,23 @@ pub(crate) enum Read {
 }
 
 impl Feed {
+    pub(crate) fn new(keeps_changes: bool) -> Feed {
+        Feed(Mutex::new(Buffer { keeps_changes, ..Buffer::default() }))
+    }
+
     /// Adds a change that the node reported.
     pub(crate) fn add(&self, change: &Change, writers: &mut Writers) {
         let mut kept = self.kept();
         match &change.what {
             What::Event(event) if kept.readers > 0 => {
                 let text = render(event, change, writers);
-                kept.bytes += text.len() + LINE_BYTES;
-                kept.lines.push_back(Line { kind: kind(event), text });
+                let change = kept.keeps_changes.then(|| Arc::new(change.clone()));
+                let line = Line { kind: kind(event), text, change };
+                kept.bytes += line.bytes();
+                kept.lines.push_back(line);
                 while kept.bytes > KEPT_BYTES_MAX {
                     let Some(line) = kept.lines.pop_front() else { break };
-                    kept.bytes -= line.text.len() + LINE_BYTES;
+                    kept.bytes -= line.bytes();
                 }
             }
             What::Event(_) => {}
@@ -140,7 +149,7 @@ impl Feed {
         while let Some(line) = kept.lines.get((cursor.next - first) as usize) {
             cursor.next += 1;
             if types.contains(&line.kind) {
-                return Read::Line(line.text.clone());
+                return Read::Line(line.text.clone(), line.change.clone());
             }
         }
         if kept.ended {
@@ -156,7 +165,7 @@ impl Feed {
         match &kept.snapshot {
             Some((seq, text)) if *seq == change.seq => text.clone(),
             _ => {
-                let text = render_snapshot(members, change);
+                let text = render_snapshot(members.iter(), change);
                 kept.snapshot = Some((change.seq, text.clone()));
                 text
             }
@@ -165,6 +174,13 @@ impl Feed {
 
     fn kept(&self) -> MutexGuard<'_, Buffer> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Line {
+    /// A change takes about as much memory as its text.
+    fn bytes(&self) -> usize {
+        (self.text.len() + LINE_BYTES) * (1 + usize::from(self.change.is_some()))
     }
 }
 
@@ -219,7 +235,7 @@ mod tests {
             assert_eq!(read(&feed, *reader, cursor), Read::Behind);
         }
         let mut cursor = Cursor { next: 400 - kept, restarts: 0 };
-        assert!(matches!(read(&feed, readers[0], &mut cursor), Read::Line(_)));
+        assert!(matches!(read(&feed, readers[0], &mut cursor), Read::Line(..)));
         readers.into_iter().for_each(|reader| feed.leave(reader));
         let kept = feed.kept();
         assert_eq!((kept.bytes, kept.lines.len()), (0, 0));
@@ -239,7 +255,7 @@ mod tests {
         assert_eq!(read(&feed, reader, &mut cursor), Read::Nothing);
         add(&feed, &alarm(2));
         feed.end();
-        assert!(matches!(read(&feed, reader, &mut cursor), Read::Line(_)));
+        assert!(matches!(read(&feed, reader, &mut cursor), Read::Line(..)));
         assert_eq!(read(&feed, reader, &mut cursor), Read::Ended);
     }
 }

@@ -3,6 +3,9 @@
 //! A web page that an operator opens can send requests to an agent on loopback. The check of `Host` stops
 //! pages whose own name points to this address (DNS rebinding). The checks of `Sec-Fetch-Site` and `Origin`
 //! stop all others. Other hosts, and other users of this host, need tokens.
+//!
+//! A token from the file passes by the method of the request. Under ACLs, the guard only finds the
+//! rights of other callers, and the route checks them.
 
 pub mod trials;
 
@@ -15,22 +18,28 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use tidings_server::acl::{self, Acl, Rights};
 use tidings_server::config::tokens::{Access, Token, Tokens, wrong};
 use tidings_server::config::{Loaded, Settings};
 use tidings_server::failure::Failure;
+use tidings_server::tls::Tls;
 use tokio::time::Instant;
 
 use super::body::body_until;
+use super::caller::{Caller, Secret};
 use super::pass::Pass;
 use super::query::Query;
 use super::{ApiError, App};
 
 /// Orchestrators probe two of these without a token. The dashboard's files contain no data.
-const OPEN: [&str; 4] = ["/", "/ui", "/healthz", "/readyz"];
+/// A renewal proves the key of its node in the body.
+const OPEN: [&str; 5] = ["/", "/ui", "/healthz", "/readyz", "/v1/tidings/renew"];
 const OPEN_FOLDER: &str = "/ui/";
 /// Pages of other sites may read these, and may link to the dashboard.
 const READ_BY_ANY_SITE: [&str; 6] = ["/", "/ui", OPEN_FOLDER, "/healthz", "/readyz", "/metrics"];
 pub(crate) const TRANSACTIONS: &str = "/v1/txn";
+/// Its parameter `token` names a write.
+pub(crate) const RECEIPTS: &str = "/v1/tidings/receipt";
 /// The body of a refused request is read if it is this short and arrives in time.
 const REFUSED_BYTES_MAX: u64 = 64 * 1024;
 const REFUSED_WAIT: Duration = Duration::from_secs(2);
@@ -60,47 +69,61 @@ impl Guard {
         self.tokens == other.tokens
     }
 
+    /// As an agent without ACLs and TLS does.
     fn check(&self, request: &Parts) -> Result<(), ApiError> {
-        self.check_for(request, needed(request, false))
+        self.admit(request, &self.caller(request), needed(request, false), None, &Tls::default())
     }
 
-    fn has_wrong_token(&self, request: &Parts) -> bool {
-        let presented = presented(request);
-        !presented.is_empty()
-            && self.tokens.as_ref().is_some_and(|it| it.grant(&presented).is_none())
+    /// Without ACLs, the token that allows most counts.
+    fn caller(&self, request: &Parts) -> Caller {
+        let Some(tokens) = &self.tokens else { return Caller::trusted() };
+        let secrets = presented(request).map(Secret::new);
+        let best = secrets.map(|it| (tokens.access_of(it.hash), it)).max_by_key(|it| it.0);
+        let (access, secret) = best.unzip();
+        Caller::new(
+            secret,
+            access.flatten().map(|access| acl::Caller {
+                rights: Rights::of_access(access),
+                accessor: format!("file:{access}").into(),
+                file: Some(access),
+                expires_ms: None,
+            }),
+        )
     }
 
-    fn check_for(&self, request: &Parts, needed: Access) -> Result<(), ApiError> {
+    fn admit(
+        &self,
+        request: &Parts,
+        caller: &Caller,
+        needed: Access,
+        acl: Option<&Acl>,
+        tls: &Tls,
+    ) -> Result<(), ApiError> {
         let (path, headers) = (request.uri.path(), &request.headers);
-        let presented = if self.tokens.is_some() { presented(request) } else { Vec::new() };
-        let granted = self.tokens.as_ref().and_then(|tokens| tokens.grant(&presented));
-        let host = self.check_host(headers, &request.uri, granted.is_some())?;
+        let host = self.check_host(headers, &request.uri, caller.has_token(), tls)?;
         if !READ_BY_ANY_SITE.contains(&path) {
             check_site(headers, host)?;
         }
         if is_open(path) {
             return Ok(());
         }
-        let refused = match (&self.tokens, granted) {
-            (None, _) => match proxy_header(headers) {
-                None => return Ok(()),
-                Some(name) => format!(
-                    "a request with the header {name} came through a proxy and needs a token: \
-                     expected an agent with --http-tokens FILE"
-                ),
-            },
-            (Some(_), Some(access)) if access >= needed => return Ok(()),
-            (Some(_), Some(Access::Metrics)) => {
-                format!("this token can only read /metrics: expected a {needed} token")
-            }
-            (Some(_), Some(_)) => "this token can only read: expected a write token".to_owned(),
-            (Some(_), None) if presented.is_empty() => format!(
+        let is_unguarded = self.tokens.is_none()
+            && acl.is_none_or(|acl| acl.allows_by_default() && caller.secret().is_none());
+        let refused = if is_unguarded {
+            let Some(name) = proxy_header(headers) else { return Ok(()) };
+            format!(
+                "a request with the header {name} came through a proxy and needs a token: \
+                 expected an agent with --http-tokens FILE"
+            )
+        } else if acl.is_some() || caller.has_token() {
+            return check_line(caller, needed, acl.is_some());
+        } else if caller.secret().is_none() {
+            format!(
                 "expected a {} token: Authorization: Bearer TOKEN, or TIDINGS_TOKEN for commands",
                 needed.max(Access::Read)
-            ),
-            (Some(_), None) => {
-                "unknown token: expected one from the agent's --http-tokens file".into()
-            }
+            )
+        } else {
+            "unknown token: expected one from the agent's --http-tokens file".into()
         };
         // Clients of Consul expect 403, also where there is no token at all.
         Err(ApiError::new(StatusCode::FORBIDDEN, refused))
@@ -112,6 +135,7 @@ impl Guard {
         headers: &'a HeaderMap,
         uri: &Uri,
         has_token: bool,
+        tls: &Tls,
     ) -> Result<Option<&'a HeaderValue>, ApiError> {
         let mut hosts = headers.get_all(header::HOST).iter();
         let host = hosts.next();
@@ -120,7 +144,7 @@ impl Guard {
         }
         let in_header = host.map(HeaderValue::as_bytes);
         let in_uri = uri.authority().map(|authority| authority.as_str().as_bytes());
-        let stranger = in_header.into_iter().chain(in_uri).find(|host| !self.knows(host));
+        let stranger = in_header.into_iter().chain(in_uri).find(|host| !self.knows(host, tls));
         match stranger.filter(|_| !has_token) {
             None => Ok(host),
             Some(host) => {
@@ -133,7 +157,7 @@ impl Guard {
         }
     }
 
-    fn knows(&self, host: &[u8]) -> bool {
+    fn knows(&self, host: &[u8], tls: &Tls) -> bool {
         let Ok(authority) = Authority::try_from(host) else { return false };
         let name = authority.host();
         // The parser also accepts characters between the bracket of an IPv6 address and the port.
@@ -146,40 +170,77 @@ impl Guard {
         }
         let ip = name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name);
         let known = |known: &str| known.eq_ignore_ascii_case(name);
-        ip.parse::<IpAddr>().is_ok() || known("localhost") || self.hosts.iter().any(|h| known(h))
+        ip.parse::<IpAddr>().is_ok()
+            || known("localhost")
+            || self.hosts.iter().any(|h| known(h))
+            || tls.has_name(name)
     }
 }
 
+pub(super) fn identify(app: &App, request: &Parts) -> Caller {
+    let Some(acl) = &app.acl else {
+        return app.guard.lock().unwrap_or_else(PoisonError::into_inner).caller(request);
+    };
+    let secret = presented(request).next().map(Secret::new);
+    let known = acl.resolve(secret.as_ref().map(|it| it.hash));
+    Caller::new(secret, known)
+}
+
 /// Checks a request against the current rules.
-pub(super) fn check(app: &App, request: &Parts, from: SocketAddr) -> Result<(), ApiError> {
-    let guard = app.guard.lock().unwrap_or_else(PoisonError::into_inner);
-    let checked = guard.check_for(request, needed_at(app, request));
-    if checked.is_err() && guard.has_wrong_token(request) {
+pub(super) fn check(
+    app: &App,
+    request: &Parts,
+    caller: &Caller,
+    from: SocketAddr,
+) -> Result<(), ApiError> {
+    if caller.is_unknown() && caller.secret().is_some() && !is_open(request.uri.path()) {
         wrong::HTTP.note(from);
     }
-    checked
+    let guard = app.guard.lock().unwrap_or_else(PoisonError::into_inner);
+    guard.admit(request, caller, needed_at(app, request), app.acl.as_deref(), &app.tls)
 }
 
 /// What a request that has passed the check must keep until its answer is complete.
 pub(super) fn pass(app: &App, request: &Parts) -> Pass {
     let tokens = app.tokens.subscribe();
-    let presented = if tokens.borrow().is_some() { presented(request) } else { Vec::new() };
+    let presented =
+        if tokens.borrow().is_some() { presented(request).collect() } else { Vec::new() };
     let needed = (!is_open(request.uri.path())).then(|| needed_at(app, request));
     Pass { presented: presented.iter().map(|text| Token::of(text)).collect(), needed, tokens }
 }
 
 #[cfg(feature = "consensus")]
-pub(crate) fn check_write(app: &App, request: &Parts) -> Result<(), ApiError> {
-    app.guard.lock().unwrap_or_else(PoisonError::into_inner).check_for(request, Access::Write)
+pub(crate) fn check_write(app: &App, caller: &Caller) -> Result<(), ApiError> {
+    check_line(caller, Access::Write, app.acl.is_some())
 }
 
 /// Many clients read a refusal only after they have sent their body. Waiting for a long one would
 /// let anyone occupy memory.
-pub(super) async fn refuse(refusal: ApiError, body: Body) -> Response {
-    if body.size_hint().upper().is_some_and(|bytes| bytes <= REFUSED_BYTES_MAX) {
+pub(crate) async fn refuse(refusal: ApiError, body: Body) -> Response {
+    if is_short(&body) {
         let _ = body_until(body, 0, "", Instant::now() + REFUSED_WAIT).await;
     }
     refusal.into_response()
+}
+
+pub(super) fn is_short(body: &Body) -> bool {
+    body.size_hint().upper().is_some_and(|bytes| bytes <= REFUSED_BYTES_MAX)
+}
+
+/// Refuses a token from the file that allows too little.
+fn check_line(caller: &Caller, needed: Access, has_acl: bool) -> Result<(), ApiError> {
+    let why = match caller.line().filter(|access| *access < needed) {
+        None => return Ok(()),
+        Some(Access::Metrics) => {
+            format!("this token can only read /metrics: expected a {needed} token")
+        }
+        Some(_) => "this token can only read: expected a write token".to_owned(),
+    };
+    Err(if has_acl {
+        ApiError::denied_because(why)
+    } else {
+        ApiError::new(StatusCode::FORBIDDEN, why)
+    })
 }
 
 fn needed_at(app: &App, request: &Parts) -> Access {
@@ -195,7 +256,7 @@ fn needed(request: &Parts, is_transaction: bool) -> Access {
     }
 }
 
-fn is_open(path: &str) -> bool {
+pub(super) fn is_open(path: &str) -> bool {
     OPEN.contains(&path) || path.starts_with(OPEN_FOLDER)
 }
 
@@ -223,17 +284,21 @@ fn proxy_header(headers: &HeaderMap) -> Option<&str> {
     names.find(|name| *name == "forwarded" || name.starts_with("x-forwarded-"))
 }
 
-/// All tokens of a request, wherever clients of Consul put them.
-fn presented(request: &Parts) -> Vec<Vec<u8>> {
+/// All tokens of a request, in the order in which Consul looks for one.
+fn presented(request: &Parts) -> impl Iterator<Item = Vec<u8>> {
     let headers = &request.headers;
     let bearer = headers.get_all(header::AUTHORIZATION).iter().filter_map(|value| {
         let (scheme, token) = value.as_bytes().split_at_checked("Bearer ".len())?;
         scheme.eq_ignore_ascii_case(b"Bearer ").then(|| token.trim_ascii().to_vec())
     });
     let consul = headers.get_all("x-consul-token").iter().map(|value| value.as_bytes().to_vec());
-    let query = Query::parse(request.uri.query().unwrap_or(""));
-    let in_query = query.bytes("token").map(<[u8]>::to_vec);
-    bearer.chain(consul).chain(in_query).filter(|token| !token.is_empty()).collect()
+    let may_have_one = |query: &&str| query.contains("token") || query.contains('%');
+    let query = request.uri.query().filter(may_have_one).map(Query::parse);
+    let in_query = query.and_then(|query| query.bytes("token").map(<[u8]>::to_vec));
+    let is_write =
+        |it: &[u8]| str::from_utf8(it).is_ok_and(|it| it.parse::<tidings_proto::Token>().is_ok());
+    let in_query = in_query.filter(|it| request.uri.path() != RECEIPTS || !is_write(it));
+    in_query.into_iter().chain(consul).chain(bearer).filter(|token| !token.is_empty())
 }
 
 #[cfg(test)]

@@ -5,10 +5,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tidings::merge::Merged;
 use tidings::watch::Change;
-use tidings::{Event, Members};
+use tidings::{Event, Member};
 use tidings_proto::base::policy::{LOGS, RINGS, SERVICES};
 use tidings_proto::state::flag;
 use tidings_proto::wire::codec::Reader;
+use tidings_server::acl;
 use tidings_server::api::conflict::Conflict;
 use tidings_server::api::kv::Key;
 use tidings_server::api::watch::{Line, Record};
@@ -29,8 +30,11 @@ pub(crate) fn line(record: Record, change: &Change) -> Bytes {
     bytes.into()
 }
 
-pub(crate) fn render_snapshot(members: &Members, change: &Change) -> Bytes {
-    line(Record::Snapshot { members: members.iter().map(Into::into).collect() }, change)
+pub(crate) fn render_snapshot<'a>(
+    members: impl Iterator<Item = &'a Member>,
+    change: &Change,
+) -> Bytes {
+    line(Record::Snapshot { members: members.map(Into::into).collect() }, change)
 }
 
 /// The type of an event, one of [`tidings_server::api::watch::TYPES`], or another name for internal events.
@@ -40,15 +44,16 @@ pub(crate) fn kind(event: &Event) -> &'static str {
         Event::Cut(_) => "cut",
         Event::Ownership(_) => "owning",
         Event::User(_) => "event",
-        // Watchers do not see the keys that store flags, services, Raft logs and the ring:
+        // Watchers do not see the keys that store flags, services, Raft logs, the ring and ACLs:
         // flags have their own events, and blocking queries follow services.
         Event::Key { keyspace, .. }
-            if [flag::KEYSPACE, SERVICES, LOGS, RINGS].contains(&&**keyspace) =>
+            if [flag::KEYSPACE, SERVICES, LOGS, RINGS, acl::KEYSPACE].contains(&&**keyspace) =>
         {
             "inner"
         }
         Event::Key { .. } => "key",
         Event::Flag { .. } => "flag",
+        Event::Conflict(lost) if *lost.keyspace == *acl::KEYSPACE => "inner",
         Event::Conflict(_) => "conflict",
         Event::Alarm(_) => "alarm",
     }
@@ -57,18 +62,23 @@ pub(crate) fn kind(event: &Event) -> &'static str {
 fn record(event: &Event, writers: &mut Writers) -> Record {
     match event {
         Event::Member { change, member } => {
-            let member: &tidings::Member = member;
+            let member: &Member = member;
             Record::Member { change: change.as_str().to_owned(), member: member.into() }
         }
         Event::Cut(cut) => Record::Cut {
-            gone: cut.gone.iter().map(|member| member.name.clone()).collect(),
+            gone: cut
+                .gone
+                .iter()
+                .map(|it| it.name.clone())
+                .filter(|it| writers.shows(it))
+                .collect(),
             alive: cut.alive,
         },
         Event::Ownership(owning) => Record::Owning { owning: owning.as_str().to_owned() },
         Event::User(event) => Record::Event {
             name: event.name.clone(),
             payload: BASE64_STANDARD.encode(&event.payload),
-            from: event.from.clone(),
+            from: if writers.shows(&event.from) { event.from.clone() } else { String::new() },
             origin: event.origin.to_string(),
             event_seq: event.seq,
         },

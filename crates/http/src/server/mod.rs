@@ -2,9 +2,11 @@
 
 pub(super) mod answers;
 pub(super) mod app;
+pub(super) mod audited;
 pub(super) mod blocking;
 pub(super) mod body;
 pub(super) mod budget;
+mod caller;
 pub(super) mod can_stop;
 pub(super) mod chunks;
 pub(super) mod error;
@@ -29,6 +31,7 @@ pub(super) mod publication;
 pub(super) mod query;
 pub(super) mod receipt;
 pub(super) mod reload;
+mod routes;
 pub(super) mod samples;
 pub(super) mod serve;
 pub(super) mod session;
@@ -41,4 +44,6 @@ pub(super) mod value;
 
 pub use app::{AgentInfo, App, Setup};
 pub(super) use body::{body_within, json, millis};
+pub(super) use caller::Caller;
 pub(super) use error::ApiError;
+pub(super) use routes::{Need, Routes};

@@ -1,5 +1,6 @@
-//! Ends the answers that are still under way when a reload takes their token away.
+//! Ends the answers that are still under way when their token loses its rights.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -13,7 +14,7 @@ use tokio::sync::watch;
 
 use super::ApiError;
 
-/// What has let a request in.
+/// What has let a request in, on an agent without ACLs.
 pub(super) struct Pass {
     pub(super) presented: Vec<Token>,
     /// `None` for a route that is open to all.
@@ -43,13 +44,7 @@ impl Pass {
             }
             response = answer => response,
         };
-        if response.body().size_hint().exact().is_some() {
-            return response;
-        }
-        response.map(|body| {
-            let withdrawn = Box::pin(async move { self.withdrawn().await });
-            Body::from_stream(Guarded { body: body.into_data_stream(), withdrawn: Some(withdrawn) })
-        })
+        cut_off(response, async move { self.withdrawn().await })
     }
 
     async fn withdrawn(&mut self) {
@@ -66,6 +61,38 @@ impl Pass {
     }
 }
 
+/// The answer, or `None` if the rights change while it waits. Most answers are ready at once, and
+/// do not pay for following the rights.
+pub(super) async fn unless(
+    changed: impl Future<Output = ()>,
+    mut answer: Pin<&mut impl Future<Output = Response>>,
+) -> Option<Response> {
+    if let Poll::Ready(response) = poll_fn(|cx| Poll::Ready(answer.as_mut().poll(cx))).await {
+        return Some(response);
+    }
+    tokio::select! {
+        biased;
+        () = changed => None,
+        response = answer => Some(response),
+    }
+}
+
+/// Makes a body of unknown length break off.
+pub(super) fn cut_off(
+    response: Response,
+    withdrawn: impl Future<Output = ()> + Send + 'static,
+) -> Response {
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    response.map(|body| {
+        Body::from_stream(Guarded {
+            body: body.into_data_stream(),
+            withdrawn: Some(Box::pin(withdrawn)),
+        })
+    })
+}
+
 impl Stream for Guarded {
     type Item = Result<Bytes, axum::Error>;
 
@@ -76,7 +103,9 @@ impl Stream for Guarded {
         }
         self.withdrawn = None;
         // An error and not an end, so that no client takes half a backup for a whole one.
-        Poll::Ready(Some(Err(axum::Error::new(io::Error::other(WITHDRAWN)))))
+        Poll::Ready(Some(Err(axum::Error::new(io::Error::other(
+            "the rights of the token have changed",
+        )))))
     }
 }
 

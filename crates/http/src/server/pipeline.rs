@@ -1,21 +1,24 @@
-//! The steps of every request: the guard, its handler within the budget, and refused methods.
+//! The steps of every request: the guard, its handler within the budget, and the audit log.
 //!
 //! They are plain calls, because each layer of the router costs several allocations per request.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{BoxError, Router};
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
+use tidings_server::acl::Acl;
 
-use super::budget::Budget;
-use super::{ApiError, App, error, guard};
+use super::audited::Audited;
+use super::budget::{Budget, without_blocking};
+use super::{ApiError, App, Caller, Routes, error, guard, pass};
 
 /// The request line and the headers. If they are longer, the answer is 431.
 pub(super) const HEAD_BYTES_MAX: usize = 64 * 1024;
@@ -24,7 +27,7 @@ pub(super) const HEAD_BYTES_MAX: usize = 64 * 1024;
 type Check = fn(&Parts) -> Result<(), ApiError>;
 
 /// Gives a small answer to a GET without the router, if it can.
-type Shortcut = fn(&App, &Uri) -> Option<Response>;
+type Shortcut = fn(&App, &Caller, &Uri) -> Option<Response>;
 
 /// Answers requests, wherever they come from.
 pub struct Pipeline {
@@ -36,13 +39,8 @@ pub struct Pipeline {
 }
 
 impl Pipeline {
-    pub(crate) fn new(
-        app: Arc<App>,
-        routes: Router<Arc<App>>,
-        check: Check,
-        shortcut: Shortcut,
-    ) -> Pipeline {
-        let router = TowerToHyperService::new(routes.with_state(Arc::clone(&app)));
+    pub(crate) fn new(app: Arc<App>, routes: Routes, check: Check, shortcut: Shortcut) -> Pipeline {
+        let router = TowerToHyperService::new(routes.served_by(&app));
         Pipeline { app, check, shortcut, budget: Budget::new(), router }
     }
 
@@ -55,24 +53,102 @@ impl Pipeline {
         if let Err(refusal) = check_head(&head) {
             return refusal.into_response();
         }
-        let checked = guard::check(&self.app, &head, from).and_then(|()| (self.check)(&head));
-        if let Err(refusal) = checked {
-            return Box::pin(guard::refuse(refusal, Body::new(body))).await;
-        }
-        if head.method == Method::GET
-            && let Some(response) = (self.shortcut)(&self.app, &head.uri)
+        let app = &*self.app;
+        let mut caller = guard::identify(app, &head);
+        if let Some(acl) = &app.acl
+            && caller.is_unknown()
+            && !guard::is_open(head.uri.path())
         {
-            return response;
+            caller = caller.now_known_as(Box::pin(acl.resolve_or_sync(caller.token())).await);
         }
-        Box::pin(self.route(head, Body::new(body))).await
+        let audited = Audited::begin(&app.audit, &head, &caller, from);
+        let mut response = match (self.at_once(&head, &caller, from), &app.acl) {
+            (Ok(Some(response)), _) => response,
+            (Ok(None), None) => Box::pin(self.route(head, Body::new(body), &caller)).await,
+            (Ok(None), Some(acl)) => {
+                Box::pin(self.route_under(acl, head, Body::new(body), &mut caller)).await
+            }
+            (Err(refusal), _) => Box::pin(guard::refuse(refusal, Body::new(body))).await,
+        };
+        if let Some(acl) = &app.acl {
+            add_acl_headers(acl, &caller, &mut response);
+        }
+        if let Some(mut audited) = audited {
+            audited.answered(&response);
+        }
+        response
     }
 
-    async fn route(&self, head: Parts, body: Body) -> Response {
-        let (method, uri) = (head.method.clone(), head.uri.clone());
+    /// Refuses a request, answers it, or leaves it to the router.
+    fn at_once(
+        &self,
+        head: &Parts,
+        caller: &Caller,
+        from: SocketAddr,
+    ) -> Result<Option<Response>, ApiError> {
+        guard::check(&self.app, head, caller, from)?;
+        (self.check)(head)?;
+        Ok((head.method == Method::GET)
+            .then(|| (self.shortcut)(&self.app, caller, &head.uri))
+            .flatten())
+    }
+
+    async fn route(&self, head: Parts, body: Body, caller: &Caller) -> Response {
         let pass = guard::pass(&self.app, &head);
-        let answer = self.budget.limit(head, body, |request| self.router.call(request));
-        let response = pass.cover(method.is_safe(), answer).await;
-        error::explain_method(&method, uri.path(), response)
+        let response = pass.cover(head.method.is_safe(), self.handle(&head, body, caller)).await;
+        error::explain_method(&head.method, head.uri.path(), response)
+    }
+
+    fn handle(&self, head: &Parts, body: Body, caller: &Caller) -> impl Future<Output = Response> {
+        self.budget.limit(head, body, move |mut request| {
+            if !caller.is_trusted() {
+                request.extensions_mut().insert(caller.clone());
+            }
+            self.router.call(request)
+        })
+    }
+
+    /// If the rights change while a read waits, it is answered at once with the new ones.
+    async fn route_under(
+        &self,
+        acl: &Arc<Acl>,
+        mut head: Parts,
+        mut body: Body,
+        caller: &mut Caller,
+    ) -> Response {
+        let response = loop {
+            let answered = {
+                let answer = pin!(self.handle(&head, body, caller));
+                match head.method.is_safe() && !caller.is_unknown() {
+                    true => {
+                        pass::unless(acl.changed(caller.token(), caller.rights()), answer).await
+                    }
+                    false => Some(answer.await),
+                }
+            };
+            if let Some(response) = answered {
+                break response;
+            }
+            *caller = caller.now_known_as(acl.resolve(caller.token()));
+            (head.uri, body) = (without_blocking(&head.uri), Body::empty());
+        };
+        let response = error::explain_method(&head.method, head.uri.path(), response);
+        let (acl, caller) = (Arc::clone(acl), caller.clone());
+        pass::cut_off(response, async move { acl.changed(caller.token(), caller.rights()).await })
+    }
+}
+
+fn add_acl_headers(acl: &Acl, caller: &Caller, response: &mut Response) {
+    const POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
+    const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
+    let policy = match acl.allows_by_default() {
+        true => const { HeaderValue::from_static("allow") },
+        false => const { HeaderValue::from_static("deny") },
+    };
+    response.headers_mut().insert(POLICY, policy);
+    // Strangers do not learn that there is more.
+    if caller.is_filtered() && caller.has_token() {
+        response.headers_mut().insert(FILTERED, HeaderValue::from_static("true"));
     }
 }
 

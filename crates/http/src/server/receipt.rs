@@ -79,7 +79,15 @@ pub(crate) fn outcome(
         Ok(receipted) => Ok(Waited { answer: record(&receipted, writers), error: None }),
         Err(Error::Refused(CommandError::NotEnough(receipted))) => {
             let answer = record(&receipted, writers);
-            Ok(Waited { answer, error: Some(CommandError::NotEnough(receipted).to_string()) })
+            let is_whole = answer.missing.len() == receipted.missing.len()
+                && answer.unreachable.len() == receipted.unreachable.len();
+            let error = match is_whole {
+                true => CommandError::NotEnough(receipted).to_string(),
+                false => {
+                    format!("only {} of {} members have confirmed", answer.applied, answer.needed)
+                }
+            };
+            Ok(Waited { answer, error: Some(error) })
         }
         Err(error) => Err(error.into()),
     }
@@ -119,9 +127,9 @@ fn record(receipted: &Receipted, writers: &mut Writers) -> api::Receipt {
         applied: receipted.have.len(),
         needed: receipted.needed,
         elapsed_ms: millis(receipted.elapsed),
-        have: have.collect(),
-        missing: missing.collect(),
-        unreachable: receipted.unreachable.clone(),
+        have: have.filter(|it| writers.shows(&it.name)).collect(),
+        missing: missing.filter(|it| writers.shows(&it.name)).collect(),
+        unreachable: receipted.unreachable.iter().filter(|it| writers.shows(it)).cloned().collect(),
         certificate,
     }
 }

@@ -3,23 +3,21 @@
 //! They contain no data, so they need no token. Their scripts read the interface as other clients
 //! do, and so have the rights of the token that the user enters.
 
-use std::sync::Arc;
-
-use axum::Router;
 use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
 
-use super::server::{ApiError, App};
+use super::server::{ApiError, Need, Routes};
 
-pub(super) fn routes() -> Router<Arc<App>> {
-    Router::new()
-        .route("/", get(|| async { respond("index.html", include_str!("site/index.html")) }))
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .get("/", Need::Nothing, || async {
+            respond("index.html", include_str!("site/index.html"))
+        })
         // Users of Consul look for the page here.
-        .route("/ui", get(|| async { Redirect::temporary("./") }))
-        .route("/ui/", get(|| async { Redirect::temporary("../") }))
-        .route("/ui/{*name}", get(file))
+        .get("/ui", Need::Nothing, || async { Redirect::temporary("./") })
+        .get("/ui/", Need::Nothing, || async { Redirect::temporary("../") })
+        .get("/ui/{*name}", Need::Nothing, file)
 }
 
 async fn file(Path(name): Path<String>) -> Result<Response, ApiError> {

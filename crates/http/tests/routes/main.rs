@@ -1,5 +1,7 @@
 //! Sends requests to the routes of agents that run in memory and in virtual time.
 
+mod acl_api;
+mod acl_state;
 mod aggregates;
 mod answers;
 mod avoiding;
@@ -12,6 +14,7 @@ mod consul_agent;
 mod consul_parameters;
 mod consul_programs;
 mod coordinates;
+mod enrolment;
 mod expiry;
 mod external;
 mod flags;
@@ -24,6 +27,8 @@ mod overview;
 mod queries;
 mod receipts;
 mod registration;
+#[cfg(feature = "store")]
+mod rights;
 mod services;
 mod sessions;
 #[cfg(feature = "store")]

@@ -26,13 +26,23 @@ pub struct Dot {
 /// Finds the members of writers. It searches once per writer, as a long list has few of them.
 pub struct Writers {
     members: Members,
+    shows: Box<dyn Fn(&str) -> bool + Send + Sync>,
     /// The id and the name of each writer's member.
     found: HashMap<NodeId, Option<(NodeId, String)>>,
 }
 
 impl Writers {
     pub fn new(members: Members) -> Writers {
-        Writers { members, found: HashMap::new() }
+        Writers { members, shows: Box::new(|_| true), found: HashMap::new() }
+    }
+
+    /// Treats the members with other names as unknown.
+    pub fn showing(self, shows: impl Fn(&str) -> bool + Send + Sync + 'static) -> Writers {
+        Writers { shows: Box::new(shows), ..self }
+    }
+
+    pub fn shows(&self, name: &str) -> bool {
+        (self.shows)(name)
     }
 
     /// `None` if this agent no longer knows the member.
@@ -54,7 +64,7 @@ impl Writers {
 
     fn find(&mut self, writer: NodeId) -> Option<&(NodeId, String)> {
         let dot = tidings::kv::Dot { origin: writer, seq: 0 };
-        let search = || self.members.iter().find(|member| dot.is_from(member.id));
+        let search = || self.members.iter().find(|it| dot.is_from(it.id) && (self.shows)(&it.name));
         let known = self.found.entry(writer);
         known.or_insert_with(|| search().map(|member| (member.id, member.name.clone()))).as_ref()
     }

@@ -21,7 +21,7 @@ pub struct Definition {
 /// One check: what to do, how often, and when its result counts.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CheckDefinition {
-    pub(crate) id: String,
+    pub id: String,
     pub(crate) name: String,
     pub(crate) notes: String,
     pub(crate) probe: Probe,
@@ -184,6 +184,12 @@ impl Definition {
 }
 
 impl CheckDefinition {
+    /// The node and the id of the service whose health an alias check copies.
+    pub fn alias(&self) -> Option<(Option<&str>, Option<&str>)> {
+        let Probe::Alias { node, service } = &self.probe else { return None };
+        Some((node.as_deref(), service.as_deref()))
+    }
+
     /// `id` and `name` apply if the document has none.
     pub fn read(
         fields: &Fields,

@@ -1,7 +1,6 @@
 //! Follows the node, puts what happens into the queues of the handlers, and begins their runs.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tidings::queries::{Inbox, Request};
@@ -22,6 +21,7 @@ use crate::checks::Registrar;
 use crate::config::handlers::{Handler, Trigger};
 use crate::journal::EventFilter;
 use crate::os;
+use crate::tls::Endpoint;
 
 /// The handlers that apply from now on.
 pub(super) struct Update {
@@ -32,7 +32,7 @@ pub(super) struct Update {
 pub(super) struct Dispatcher {
     node: Node,
     registrar: Arc<Registrar>,
-    http: SocketAddr,
+    http: Endpoint,
     /// In the order of the file, each with a number that is never used again.
     queues: Vec<(u64, Queue)>,
     next_number: u64,
@@ -53,7 +53,7 @@ impl Dispatcher {
     pub(super) fn new(
         node: Node,
         registrar: Arc<Registrar>,
-        http: SocketAddr,
+        http: Endpoint,
         routes: mpsc::Sender<Read>,
     ) -> Dispatcher {
         Dispatcher {

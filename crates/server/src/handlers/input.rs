@@ -1,12 +1,12 @@
 //! What a handler's program gets: variables and standard input, in the formats of Serf's handlers.
 
 use std::ffi::OsStr;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use tidings::{Member, Node};
 
 use super::job::Job;
 use crate::text::escaped;
+use crate::tls::Endpoint;
 
 /// Whether a variable of the agent reaches handlers. Any other one may hold a secret.
 pub(super) fn is_inherited(variable: &OsStr) -> bool {
@@ -16,24 +16,15 @@ pub(super) fn is_inherited(variable: &OsStr) -> bool {
 
 /// The variables that describe the agent. No name is so close to that of a setting that a command
 /// within a handler would take it for a misspelling.
-pub(super) fn variables_of(node: &Node, http: SocketAddr) -> Vec<(String, String)> {
+pub(super) fn variables_of(node: &Node, http: Endpoint) -> Vec<(String, String)> {
     let (members, id) = (node.members(), node.id());
     let own = members.iter().find(|member| member.id == id).or_else(|| members.get(node.name()));
     own.map(|own| agent_variables(own, http)).unwrap_or_default()
 }
 
-/// Where a program on this host reaches a listener.
-pub(super) fn reachable(mut http: SocketAddr) -> SocketAddr {
-    if http.ip().is_unspecified() {
-        let loopback = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-        http.set_ip(loopback[usize::from(http.is_ipv6())]);
-    }
-    http
-}
-
-fn agent_variables(own: &Member, http: SocketAddr) -> Vec<(String, String)> {
+fn agent_variables(own: &Member, http: Endpoint) -> Vec<(String, String)> {
     let mut variables = vec![
-        variable("TIDINGS_HTTP_ADDR", &format!("http://{}", reachable(http))),
+        variable("TIDINGS_HTTP_ADDR", &http.url()),
         variable("TIDINGS_SELF_NAME", &own.name),
         variable("SERF_SELF_NAME", &own.name),
         variable("SERF_SELF_ROLE", own.tag("role").unwrap_or_default()),
@@ -130,7 +121,7 @@ mod tests {
             let mut odd = (*member(&text(), 1, Status::Alive)).clone();
             odd.tags.extend([("role".to_owned(), text()), (text(), text())]);
             assert_eq!(line(&odd).replace(|it| !is_break(it), ""), "\t\t\t\n", "{odd:?}");
-            for (name, value) in agent_variables(&odd, odd.addr) {
+            for (name, value) in agent_variables(&odd, Endpoint { addr: odd.addr, is_tls: false }) {
                 let is_plain = |it: u8| it.is_ascii_uppercase() || it == b'_';
                 assert!(name.bytes().all(is_plain) && !value.contains(is_break), "{odd:?}");
             }

@@ -12,7 +12,6 @@ mod queue;
 mod run;
 mod watch;
 
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc as blocking};
 use std::time::Duration;
@@ -26,12 +25,13 @@ use crate::checks::Registrar;
 use crate::children;
 use crate::config::handlers::Handler;
 use crate::failure::Failure;
+use crate::tls::Endpoint;
 
 /// The handlers of an agent. Dropping this kills the programs that still run.
 pub struct Handlers {
     node: Node,
     registrar: Arc<Registrar>,
-    http: SocketAddr,
+    http: Endpoint,
     routes: mpsc::Sender<Read>,
     /// Starts with the first handler.
     thread: Option<Thread>,
@@ -49,7 +49,7 @@ impl Handlers {
     pub fn new(
         node: Node,
         registrar: Arc<Registrar>,
-        http: SocketAddr,
+        http: Endpoint,
         routes: mpsc::Sender<Read>,
     ) -> Handlers {
         Handlers { node, registrar, http, routes, thread: None }

@@ -1,6 +1,5 @@
 //! Reads the JSON of sessions and transactions.
 
-mod json;
 pub mod session;
 #[cfg(test)]
 mod tests;

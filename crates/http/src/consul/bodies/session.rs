@@ -9,7 +9,7 @@ use tidings_consensus::model::{Behavior, SessionSpec};
 use tidings_settings::duration;
 
 use super::Refusal;
-use super::json::{AnyCase, Object, only_default, or_default, short, unmarked};
+use crate::consul::json::{AnyCase, Object, only_default, or_default, short, unmarked};
 
 /// The check that fails when its node does.
 pub(crate) const NODE_IS_ALIVE: &str = "serfHealth";

@@ -11,7 +11,7 @@ use tidings_consensus::limits::{
 use tidings_consensus::model::{Operation, SessionId};
 
 use super::Refusal;
-use super::json::{AnyCase, Object, only_default, or_default, short, unmarked};
+use crate::consul::json::{AnyCase, Object, only_default, or_default, short, unmarked};
 
 const VERBS: &str = "set, cas, lock, unlock, get, get-or-empty, get-tree, delete, delete-cas, \
     delete-tree, check-index, check-session or check-not-exists";

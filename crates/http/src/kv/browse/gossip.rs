@@ -8,6 +8,7 @@ use tidings::kv::EntryView;
 use super::is_under;
 use super::walk::{Asked, Row, Source, Stretch, preview};
 use crate::kv::render::readable;
+use crate::server::Caller;
 use crate::server::keys::Keys;
 use crate::server::page::Page;
 
@@ -21,6 +22,8 @@ pub(super) struct Gossiped<'a> {
     pub(super) page: &'a Page,
     /// The strong prefixes, under which the keys of gossip do not count.
     pub(super) hidden: &'a [Arc<[u8]>],
+    /// The caller, if it may not read all keys under the prefix.
+    pub(super) narrow: Option<&'a Caller>,
 }
 
 impl Source for Gossiped<'_> {
@@ -42,7 +45,10 @@ impl Source for Gossiped<'_> {
                 break;
             }
             examined += 1;
-            if !self.page.matches(&String::from_utf8_lossy(key)) || is_under(self.hidden, key) {
+            if self.narrow.is_some_and(|caller| !caller.sees_key(&asked.keyspace, key))
+                || !self.page.matches(&String::from_utf8_lossy(key))
+                || is_under(self.hidden, key)
+            {
                 continue;
             }
             match key[depth..].iter().position(|&b| b == b'/').filter(|_| asked.search.is_empty()) {

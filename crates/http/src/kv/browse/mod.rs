@@ -12,7 +12,6 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use axum::routing::{MethodRouter, get};
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use tidings_proto::limits::KEY_BYTES_MAX;
@@ -23,20 +22,28 @@ use super::gossip::check_synced;
 use crate::server::keys::Scope;
 use crate::server::page::Page;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, Need, Routes, json};
 
-pub(crate) fn route() -> MethodRouter<Arc<App>> {
-    get(browse).layer(Extension(Arc::new(Searches::new())))
+pub(crate) fn routes() -> Routes {
+    Routes::new()
+        .get("/v1/tidings/browse/{keyspace}", Need::AnyRight, browse)
+        .sharing(Arc::new(Searches::new()))
 }
 
 async fn browse(
     State(app): State<Arc<App>>,
+    caller: Caller,
     Extension(searches): Extension<Arc<Searches>>,
     Path(keyspace): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
     let page = Page::parse(&query)?;
     let asked = asked(&keyspace, &page, &query)?;
+    let scope = Scope { keyspace: &asked.keyspace, key: &asked.prefix, is_prefix: true };
+    caller.read_keys(scope)?;
+    let narrow = (!caller.noting(caller.sees_whole(scope))).then_some(&caller);
+    // The remembered searches have the keys of all callers.
+    let searches = if narrow.is_some() { Arc::new(Searches::new()) } else { searches };
     app.node
         .query(move |view, _| view.may_read(&keyspace))
         .await?
@@ -45,15 +52,14 @@ async fn browse(
     let (mut stretches, mut warnings) = (Vec::new(), Vec::new());
     #[cfg(feature = "consensus")]
     if is_under(&strong, &asked.prefix) || strong.iter().any(|it| it.starts_with(&asked.prefix)) {
-        let (stretch, warning) = strong::list(&app, &asked, &searches).await;
+        let (stretch, warning) = strong::list(&app, narrow, &asked, &searches).await;
         stretches.extend(stretch);
         warnings.extend(warning);
     }
     if !is_under(&strong, &asked.prefix) {
         app.keys.include(&asked.keyspace).await?;
-        let scope = Scope { keyspace: &asked.keyspace, key: &asked.prefix, is_prefix: true };
         warnings.extend(check_synced(&app, scope).await.err().map(|error| error.text));
-        let mut source = gossip::Gossiped { keys: &app.keys, page: &page, hidden: &strong };
+        let mut source = gossip::Gossiped { keys: &app.keys, page: &page, hidden: &strong, narrow };
         let Ok(stretch) = walk(&mut source, &asked, &searches).await;
         stretches.push(stretch);
     }

@@ -5,17 +5,22 @@ use std::time::Duration;
 
 use tidings_consensus::model::{Glimpse, Pick};
 use tidings_consensus::{Consensus, Error};
+use tidings_server::acl::Resource;
 use tokio::time::Instant;
 
 use super::walk::{Asked, Row, Searches, Source, Stretch, preview, walk};
-use crate::server::App;
 use crate::server::hurried::Hurried;
+use crate::server::{App, Caller};
 
 /// After this time, a search leaves the remaining keys to the next page.
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(800);
+/// The keys of one step if this agent has to filter them.
+const UNFILTERED_KEYS: u64 = 1000;
 
 struct Logged<'a> {
     log: &'a Consensus,
+    /// The caller, if it may not read all keys under the prefix.
+    narrow: Option<&'a Caller>,
     reads: Hurried,
     began: Instant,
 }
@@ -23,12 +28,13 @@ struct Logged<'a> {
 /// What the log has, and a warning if that is outdated or missing.
 pub(super) async fn list(
     app: &App,
+    narrow: Option<&Caller>,
     asked: &Asked,
     searches: &Searches,
 ) -> (Option<Stretch>, Option<String>) {
     const STALE: &str = "no quorum has answered in time, so strong keys may be outdated";
     let (log, reads) = (app.node.consensus(), Hurried::default());
-    let mut source = Logged { log, reads, began: Instant::now() };
+    let mut source = Logged { log, narrow, reads, began: Instant::now() };
     match walk(&mut source, asked, searches).await {
         Ok(stretch) => (Some(stretch), source.reads.is_stale.then(|| STALE.to_owned())),
         Err(error) => (None, Some(format!("strong keys are not listed: {error}"))),
@@ -62,6 +68,16 @@ impl Source for Logged<'_> {
         limit: usize,
     ) -> Result<Stretch, Error> {
         let (from, limit) = (Arc::clone(from), limit as u64);
+        if let Some(caller) = self.narrow {
+            let pick = Pick::Matches { from, limit: UNFILTERED_KEYS, search: asked.search.clone() };
+            let mut found = self.read(asked, pick).await?;
+            found.rows.retain(|row| caller.rights().may_read(Resource::Key, &row.key));
+            return Ok(if asked.search.is_empty() {
+                folded(found, asked.prefix.len())
+            } else {
+                found
+            });
+        }
         let pick = match asked.search.is_empty() {
             true => Pick::Children { from, limit },
             false => Pick::Matches { from, limit, search: asked.search.clone() },
@@ -74,6 +90,20 @@ impl Source for Logged<'_> {
     }
 
     fn may_go_on(&self) -> bool {
-        self.began.elapsed() < SEARCH_TIME_MAX
+        // A page that ends early names the next key, which may be a forbidden one.
+        self.narrow.is_some() || self.began.elapsed() < SEARCH_TIME_MAX
     }
+}
+
+/// Replaces the keys in folders by these folders. `depth` is the length of the prefix.
+fn folded(mut found: Stretch, depth: usize) -> Stretch {
+    for row in &mut found.rows {
+        let Some(slash) = row.key.iter().skip(depth).position(|&b| b == b'/') else { continue };
+        let name = &row.key[..depth + slash];
+        let beyond = [name, &[b'/' + 1]].concat();
+        found.next = found.next.map(|next| next.max(beyond.into()));
+        *row = Row { key: [name, b"/"].concat().into(), bytes: None, preview: None, kind: None };
+    }
+    found.rows.dedup_by(|one, other| one.key == other.key);
+    found
 }

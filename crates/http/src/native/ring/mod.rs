@@ -9,9 +9,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use axum::routing::{get, put};
-use axum::{Extension, Router};
 use tidings::store::{Change, Error, Fate, Plan, RingError, Warning};
+use tidings_server::acl::Resource::Operator;
 use tidings_server::api::ring as api;
 use tidings_server::text;
 use tidings_store::ring::{Layout, Ring, Step};
@@ -19,19 +18,20 @@ use tidings_store::slot::{Partition, slot_of};
 
 use self::nodes::Nodes;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Need, Routes, json};
 
 pub(super) use self::status::summary;
 
 const OWNERS: &str = "/v1/tidings/ring/owners/";
 
-pub(super) fn routes() -> Router<Arc<App>> {
-    Router::new()
-        .route("/v1/tidings/ring", get(status::status).layer(Extension(status::Recent::default())))
-        .route("/v1/tidings/ring/plan", get(plan))
-        .route("/v1/tidings/ring/commit", put(commit))
-        .route(OWNERS, get(owners))
-        .route("/v1/tidings/ring/owners/{*key}", get(owners))
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .get("/v1/tidings/ring", Need::Read(Operator), status::status)
+        .sharing(status::Recent::default())
+        .get("/v1/tidings/ring/plan", Need::Read(Operator), plan)
+        .put("/v1/tidings/ring/commit", Need::Write(Operator), commit)
+        .get(OWNERS, Need::Read(Operator), owners)
+        .get("/v1/tidings/ring/owners/{*key}", Need::Read(Operator), owners)
 }
 
 async fn plan(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {

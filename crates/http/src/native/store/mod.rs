@@ -8,16 +8,15 @@ pub(super) mod patch;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::Map;
 use tidings::store::Error;
+use tidings_server::acl::Resource;
 use tidings_server::api::store::{KIND, TTL_MS};
 use tidings_server::text;
 use tidings_settings::duration;
@@ -28,18 +27,25 @@ use tidings_store::record::Value;
 
 use super::consensus::switch;
 use crate::server::query::{Query, path_bytes};
-use crate::server::{ApiError, App, body_within, json};
+use crate::server::{ApiError, App, Caller, Need, Routes, body_within, json};
 
 pub(super) use self::metrics::metrics;
 
 const PATH: &str = "/v1/tidings/store/";
 
-pub(super) fn routes() -> Router<Arc<App>> {
-    let of_key = || get(read).put(write).patch(update).delete(delete);
-    Router::new()
-        .route(PATH, of_key())
-        .route("/v1/tidings/store/{*key}", of_key())
-        .route("/v1/tidings/store-backup", get(backup::save).put(backup::restore))
+pub(super) fn routes() -> Routes {
+    let keys = [PATH, "/v1/tidings/store/{*key}"].iter().fold(Routes::new(), |routes, path| {
+        routes
+            .get(path, Need::ByName, read)
+            .put(path, Need::ByName, write)
+            .patch(path, Need::ByName, update)
+            .delete(path, Need::ByName, delete)
+    });
+    keys.get("/v1/tidings/store-backup", Need::Backup, backup::save).put(
+        "/v1/tidings/store-backup",
+        Need::Restore,
+        backup::restore,
+    )
 }
 
 /// The key after `prefix`, or else that in `?key=`, which may be empty.
@@ -66,9 +72,14 @@ pub(super) fn refusal(error: io::Error) -> ApiError {
     ApiError { retry_after, ..ApiError::new(status, error.to_string()) }
 }
 
-async fn read(State(app): State<Arc<App>>, uri: Uri, query: Query) -> Result<Response, ApiError> {
+async fn read(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    uri: Uri,
+    query: Query,
+) -> Result<Response, ApiError> {
     let in_base64 = switch(&query, "base64")?;
-    let (done, mut headers) = run(&app, &uri, &query, &["base64"], Operation::Get).await?;
+    let (done, mut headers) = run(&app, &caller, &uri, &query, &["base64"], Operation::Get).await?;
     let Some(Entry { value, left_ms, .. }) = done.entry else {
         return Ok((StatusCode::NOT_FOUND, headers).into_response());
     };
@@ -84,6 +95,7 @@ async fn read(State(app): State<Arc<App>>, uri: Uri, query: Query) -> Result<Res
 
 async fn write(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     query: Query,
     body: Body,
@@ -91,36 +103,47 @@ async fn write(
     let value = Value::Bytes(body_within(body, VALUE_BYTES_MAX, "value").await?[..].into());
     let lifetime = query.text("ttl").map_or(Ok(Lifetime::Unlimited), |it| lifetime("ttl", &it))?;
     let set = Operation::Set { value, lifetime };
-    let (_, headers) = run(&app, &uri, &query, &["ttl"], set).await?;
+    let (_, headers) = run(&app, &caller, &uri, &query, &["ttl"], set).await?;
     Ok((headers, json(&true, false)?).into_response())
 }
 
 async fn update(
     State(app): State<Arc<App>>,
+    caller: Caller,
     uri: Uri,
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let operation = patch::parse(&body_within(body, VALUE_BYTES_MAX, "operation").await?)?;
-    let (done, headers) = run(&app, &uri, &query, &[], operation).await?;
+    let (done, headers) = run(&app, &caller, &uri, &query, &[], operation).await?;
     Ok((headers, json(&done.number, false)?).into_response())
 }
 
-async fn delete(State(app): State<Arc<App>>, uri: Uri, query: Query) -> Result<Response, ApiError> {
-    let (done, headers) = run(&app, &uri, &query, &[], Operation::Delete).await?;
+async fn delete(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    uri: Uri,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let (done, headers) = run(&app, &caller, &uri, &query, &[], Operation::Delete).await?;
     Ok((headers, json(&(done.number > 0), false)?).into_response())
 }
 
 /// `own` are the parameters of this method. Others, such as `cas`, must not look as if they worked.
 async fn run(
     app: &App,
+    caller: &Caller,
     uri: &Uri,
     query: &Query,
     own: &[&str],
     operation: Operation,
 ) -> Result<(Done, HeaderMap), ApiError> {
     query.allow_only(&[&["r", "w", "quorum", "key"], own].concat())?;
-    let (key, level) = (key(uri, PATH, query)?.into(), level::parse(query)?);
+    let (key, level) = (Bytes::from(key(uri, PATH, query)?), level::parse(query)?);
+    match operation {
+        Operation::Get => caller.read(Resource::Store, &key)?,
+        _ => caller.write(Resource::Store, &key)?,
+    }
     let ring = app.node.ring().current().ok_or_else(|| refusal(io::Error::NoRing))?;
     let reply = app.node.store().send(Command::Key { key, operation, level }).await;
     let Reply::Done(done) = reply.map_err(refusal)? else {

@@ -58,6 +58,16 @@ struct Topic {
     listing: Weak<Listing>,
 }
 
+impl<'a> Scope<'a> {
+    pub(crate) fn one(keyspace: &'a str, key: &'a [u8]) -> Scope<'a> {
+        Scope { keyspace, key, is_prefix: false }
+    }
+
+    pub(crate) const fn whole(keyspace: &'a str) -> Scope<'a> {
+        Scope { keyspace, key: b"", is_prefix: true }
+    }
+}
+
 impl Table {
     pub(super) fn new(index_base: u64) -> Table {
         Table {

@@ -4,6 +4,7 @@
 //! The agents of a test share one network and one clock, which end with the last of them. Time
 //! passes only while the test waits: for an answer, in [`eventually`] or in [`sleep`].
 
+mod acl;
 mod shared;
 
 use std::cell::RefCell;
@@ -24,6 +25,7 @@ use tidings_server::config::{self, Loaded, flags};
 use tokio::runtime::{Handle, Runtime};
 use tokio::task::JoinHandle;
 
+pub(crate) use self::acl::MANAGEMENT;
 pub(crate) use self::shared::{Answer, Dice};
 
 /// The limit for every wait, in virtual time.
@@ -46,6 +48,10 @@ pub(crate) fn sleep(time: Duration) {
     World::current().runtime.block_on(async { tokio::time::sleep(time).await });
 }
 
+pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
+    World::current().runtime.block_on(work)
+}
+
 /// A moment in virtual time.
 pub(crate) struct Instant(tokio::time::Instant);
 
@@ -65,6 +71,9 @@ pub(crate) struct Agent {
     name: String,
     /// `None` after a kill.
     router: Option<Arc<Pipeline>>,
+    app: std::sync::Weak<App>,
+    /// What requests present unless they name a token.
+    token: &'static str,
     world: Rc<World>,
 }
 
@@ -77,16 +86,23 @@ impl Agent {
         if loaded.settings.join.is_empty() && Rc::strong_count(&world) > 1 {
             loaded.settings.join.push(format!("{name}:7946"));
         }
-        let (gossip, router) = world.runtime.block_on(within_patience(async {
+        let (gossip, app, router) = world.runtime.block_on(within_patience(async {
             let setup = Setup::read(&loaded).unwrap().with_checks_on(Handle::current());
             let node = loaded.configure(world.network.node(name)).start().await.unwrap();
             let gossip = node.addr().to_string();
             let about = AgentInfo::new(&loaded.settings, loaded.settings.http, None);
             let (reloads, _) = tokio::sync::mpsc::channel(1);
             let app = App::start(node, setup, about, reloads).await.unwrap();
-            (gossip, tidings_http::router(app).await.unwrap())
+            (gossip, Arc::downgrade(&app), tidings_http::router(app).await.unwrap())
         }));
-        Agent { gossip, name: name.to_owned(), router: Some(Arc::new(router)), world }
+        Agent {
+            gossip,
+            name: name.to_owned(),
+            router: Some(Arc::new(router)),
+            app,
+            token: "",
+            world,
+        }
     }
 
     /// `gossip` has the lines of that table in a settings file.
@@ -110,6 +126,14 @@ impl Agent {
     /// Stops the node for good, as SIGSTOP does: it refuses nothing, and answers nothing.
     pub(crate) fn pause(&self) {
         self.world.network.pause(&self.name);
+    }
+
+    pub(crate) fn app(&self) -> Arc<App> {
+        self.app.upgrade().expect("the agent runs")
+    }
+
+    pub(crate) fn router(&self) -> Arc<Pipeline> {
+        Arc::clone(self.router.as_ref().expect("the agent runs"))
     }
 
     pub(crate) fn network(&self) -> &Network {
@@ -141,7 +165,7 @@ impl Agent {
 
     /// Sends a request, which runs while the test goes on.
     pub(crate) fn begin(&self, method: &str, path: &str, body: &[u8]) -> Pending {
-        self.begin_with(method, path, "Host: localhost", body)
+        self.begin_as(self.token, method, path, body)
     }
 
     /// `{name: status}` as this agent sees the cluster.
@@ -156,8 +180,12 @@ impl Agent {
     }
 
     pub(crate) fn watch(&self, query: &str) -> Watch {
+        self.watch_as(self.token, query)
+    }
+
+    pub(crate) fn watch_as(&self, secret: &str, query: &str) -> Watch {
         let response =
-            self.send("GET", &format!("/v1/tidings/watch{query}"), "Host: localhost", b"");
+            self.send("GET", &format!("/v1/tidings/watch{query}"), &acl::headers(secret), b"");
         let response = self.world.runtime.block_on(within_patience(response));
         assert_eq!(response.status(), 200);
         Watch { body: response.into_body(), unread: Vec::new(), world: Rc::clone(&self.world) }
@@ -183,7 +211,7 @@ impl Agent {
         }
         let request = request.header("content-length", body.len());
         let request = request.body(Body::from(body.to_vec())).unwrap();
-        let router = Arc::clone(self.router.as_ref().expect("the agent runs"));
+        let router = self.router();
         async move { router.answer(request, SocketAddr::from(([127, 0, 0, 1], 50_000))).await }
     }
 }
@@ -240,6 +268,19 @@ impl Watch {
         }))
     }
 
+    /// What arrives within a second, and whether the stream then goes on.
+    #[cfg(feature = "store")]
+    pub(crate) fn rest(&mut self) -> (String, bool) {
+        let read = async {
+            while let Some(Ok(frame)) = self.body.frame().await {
+                self.unread.extend(frame.into_data().unwrap());
+            }
+        };
+        let limited = async { tokio::time::timeout(Duration::from_secs(1), read).await };
+        let goes_on = self.world.runtime.block_on(limited).is_err();
+        (String::from_utf8_lossy(&std::mem::take(&mut self.unread)).into_owned(), goes_on)
+    }
+
     pub(crate) fn event(&mut self) -> Value {
         serde_json::from_str(&self.line()).expect("one object per line")
     }
@@ -280,7 +321,7 @@ impl World {
     }
 }
 
-fn load(name: &str, flags: &[&str]) -> Loaded {
+pub(crate) fn load(name: &str, flags: &[&str]) -> Loaded {
     let command = flags::Agent::augment_args(clap::Command::new("agent"));
     let words = [&["agent", "--name", name], flags].concat();
     let mut flags =

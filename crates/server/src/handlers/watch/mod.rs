@@ -6,8 +6,6 @@
 mod follower;
 mod shape;
 
-use std::net::SocketAddr;
-
 use hyper::body::Bytes;
 use tidings::Node;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -16,6 +14,7 @@ use tokio::task::JoinSet;
 use self::follower::Follower;
 use super::{input, run};
 use crate::config::handlers::Handler;
+use crate::tls::Endpoint;
 
 /// A GET of a watch, which the HTTP interface answers without a connection or a token.
 pub struct Read {
@@ -34,14 +33,14 @@ pub struct Answer {
 pub(super) struct Watches {
     node: Node,
     routes: mpsc::Sender<Read>,
-    http: SocketAddr,
+    http: Endpoint,
     /// The present settings of each task, which ends when they are dropped.
     handlers: Vec<watch::Sender<Handler>>,
     tasks: JoinSet<()>,
 }
 
 impl Watches {
-    pub(super) fn new(node: Node, routes: mpsc::Sender<Read>, http: SocketAddr) -> Watches {
+    pub(super) fn new(node: Node, routes: mpsc::Sender<Read>, http: Endpoint) -> Watches {
         Watches { node, routes, http, handlers: Vec::new(), tasks: JoinSet::new() }
     }
 
@@ -74,7 +73,7 @@ async fn serve(
     mut follower: Follower,
     mut current: watch::Receiver<Handler>,
     node: Node,
-    http: SocketAddr,
+    http: Endpoint,
 ) {
     loop {
         let job = tokio::select! {
@@ -85,7 +84,7 @@ async fn serve(
         let Some(job) = job else { return };
         let handler = current.borrow().clone();
         let mut variables = input::variables_of(&node, http);
-        variables.push(("CONSUL_HTTP_ADDR".to_owned(), input::reachable(http).to_string()));
+        variables.push(("CONSUL_HTTP_ADDR".to_owned(), http.for_consul()));
         run::run(&handler, job, variables).await;
     }
 }

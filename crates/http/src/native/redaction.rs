@@ -1,0 +1,97 @@
+//! Removes from the reports of an agent the names that their reader may not see.
+//!
+//! A sentence cannot be filtered, so it is withheld whole. Levels and numbers stay.
+
+use tidings_server::acl::Resource;
+use tidings_server::api::overview::Overview;
+use tidings_server::api::signatures::Signatures;
+use tidings_server::api::status::{Alarm, Consensus, Status};
+use tidings_server::api::verdict::Verdict;
+
+use crate::server::Caller;
+
+const WITHHELD: &str = "The details can name nodes, services or keys that this token may not read.";
+/// The alarms whose text has a key or a keyspace.
+const ABOUT_KEYS: [&str; 6] = [
+    "bit_rot",
+    "bit_rot_mended",
+    "consensus_hidden_key",
+    "merge_hook",
+    "policy_conflict",
+    "two_values",
+];
+
+pub(super) fn withhold(text: &mut String) {
+    WITHHELD.clone_into(text);
+}
+
+/// For lists whose length matters.
+pub(super) fn node(caller: &Caller, name: String) -> String {
+    if caller.sees(Resource::Node, &name) { name } else { "<hidden>".to_owned() }
+}
+
+/// Whether the caller may read the sentences of the alarm or problem with this name.
+pub(super) fn sees_text(caller: &Caller, name: &str) -> bool {
+    // The key can be in any keyspace.
+    let sees_keys = || caller.rights().may_back_up();
+    caller.noting(caller.sees_catalog() && (!ABOUT_KEYS.contains(&name) || sees_keys()))
+}
+
+pub(super) fn verdict(caller: &Caller, mut verdict: Verdict) -> Verdict {
+    for problem in verdict.problems.iter_mut().filter(|it| !sees_text(caller, &it.name)) {
+        let what = format!("This agent reports the problem `{}`.", problem.name);
+        if verdict.summary == problem.what {
+            verdict.summary.clone_from(&what);
+        }
+        problem.what = what;
+        withhold(&mut problem.cost);
+        problem.next = "Ask with a token that may read all of them.".to_owned();
+    }
+    verdict
+}
+
+pub(super) fn overview(caller: &Caller, mut overview: Overview) -> Overview {
+    overview.verdict = verdict(caller, overview.verdict);
+    overview.keyspaces.retain(|name| caller.sees_keyspace(name));
+    alarms(caller, &mut overview.alarms);
+    voters(caller, &mut overview.consensus);
+    if !caller.sees_catalog() {
+        overview.warnings.clear();
+    }
+    overview
+}
+
+pub(super) fn status(caller: &Caller, mut status: Status) -> Status {
+    status.verdict = status.verdict.map(|it| verdict(caller, it));
+    status.keyspaces.retain(|name| caller.sees_keyspace(name));
+    status
+        .delays
+        .retain(|topic, _| topic.strip_prefix("kv/").is_none_or(|it| caller.sees_keyspace(it)));
+    alarms(caller, &mut status.alarms);
+    voters(caller, &mut status.consensus);
+    nodes(caller, &mut status.tombstones.wait_for);
+    status.store.iter_mut().for_each(|store| nodes(caller, &mut store.absent));
+    if !caller.sees_catalog() {
+        status.warnings.clear();
+        status.seeds.clear();
+        status.signatures =
+            status.signatures.map(|it| Signatures { mode: it.mode, ..Signatures::default() });
+    }
+    status
+}
+
+fn alarms(caller: &Caller, alarms: &mut [Alarm]) {
+    let hidden = alarms.iter_mut().filter(|it| !sees_text(caller, &it.alarm));
+    hidden.for_each(|it| withhold(&mut it.text));
+}
+
+fn voters(caller: &Caller, log: &mut Option<Consensus>) {
+    if let Some(log) = log {
+        nodes(caller, &mut log.voters);
+        nodes(caller, &mut log.absent);
+    }
+}
+
+fn nodes(caller: &Caller, names: &mut Vec<String>) {
+    *names = names.drain(..).map(|name| node(caller, name)).collect();
+}

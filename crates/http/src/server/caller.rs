@@ -1,0 +1,212 @@
+//! Who has sent a request, and what that caller may see and change.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use tidings::services::PackedInstance;
+use tidings_proto::base::policy::{DEFAULT_KEYSPACE, EXTERNALS, is_reserved};
+use tidings_server::acl::{self, Resource, Rights};
+use tidings_server::config::tokens::{Access, Token};
+
+use super::keys::Scope;
+use super::{ApiError, App};
+
+/// The clones within one request share their state.
+#[derive(Clone)]
+pub(crate) struct Caller(Arc<Identity>);
+
+/// A token as a request has presented it.
+#[derive(Clone)]
+pub(super) struct Secret {
+    text: Vec<u8>,
+    pub(super) hash: Token,
+}
+
+struct Identity {
+    rights: Arc<Rights>,
+    secret: Option<Secret>,
+    known: Option<acl::Caller>,
+    /// Whether it needs no token.
+    is_trusted: bool,
+    is_filtered: AtomicBool,
+}
+
+impl Secret {
+    pub(super) fn new(text: Vec<u8>) -> Secret {
+        Secret { hash: Token::of(&text), text }
+    }
+}
+
+impl FromRequestParts<Arc<App>> for Caller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Caller, ApiError> {
+        // The pipeline saves the allocation where nobody needs a token.
+        let implied = || app.acl.is_none().then(Caller::trusted);
+        parts.extensions.get().cloned().or_else(implied).ok_or_else(ApiError::denied)
+    }
+}
+
+impl Caller {
+    /// Without `known`, it has no rights.
+    pub(super) fn new(secret: Option<Secret>, known: Option<acl::Caller>) -> Caller {
+        let rights = known.as_ref().map_or_else(Rights::none, |it| Arc::clone(&it.rights));
+        let is_filtered = false.into();
+        Caller(Arc::new(Identity { rights, secret, known, is_trusted: false, is_filtered }))
+    }
+
+    /// The agent itself, or a client of an agent without tokens.
+    pub(crate) fn trusted() -> Caller {
+        static TRUSTED: LazyLock<Arc<Identity>> = LazyLock::new(|| {
+            let (rights, is_filtered) = (Rights::of_access(Access::Write), false.into());
+            Arc::new(Identity { rights, secret: None, known: None, is_trusted: true, is_filtered })
+        });
+        Caller(Arc::clone(&TRUSTED))
+    }
+
+    /// The same secret after it was resolved again.
+    pub(super) fn now_known_as(&self, known: Option<acl::Caller>) -> Caller {
+        Caller::new(self.0.secret.clone(), known)
+    }
+
+    pub(crate) fn rights(&self) -> &Arc<Rights> {
+        &self.0.rights
+    }
+
+    pub(crate) fn known(&self) -> Option<&acl::Caller> {
+        self.0.known.as_ref()
+    }
+
+    /// What its line in the file of tokens allows.
+    pub(crate) fn line(&self) -> Option<Access> {
+        self.known()?.file
+    }
+
+    pub(crate) fn secret(&self) -> Option<&[u8]> {
+        self.0.secret.as_ref().map(|it| &it.text[..])
+    }
+
+    pub(super) fn token(&self) -> Option<Token> {
+        self.0.secret.as_ref().map(|it| it.hash)
+    }
+
+    /// Whether the request itself has a valid token.
+    pub(crate) fn has_token(&self) -> bool {
+        self.0.secret.is_some() && self.0.known.is_some()
+    }
+
+    pub(super) fn is_trusted(&self) -> bool {
+        self.0.is_trusted
+    }
+
+    pub(super) fn is_unknown(&self) -> bool {
+        self.0.known.is_none() && !self.0.is_trusted
+    }
+
+    /// Whether something was left out of its answer.
+    pub(crate) fn is_filtered(&self) -> bool {
+        self.0.is_filtered.load(Ordering::Relaxed)
+    }
+
+    /// Returns `is_visible`, and remembers if it is false.
+    pub(crate) fn noting(&self, is_visible: bool) -> bool {
+        if !is_visible && !self.0.is_trusted {
+            self.0.is_filtered.store(true, Ordering::Relaxed);
+        }
+        is_visible
+    }
+
+    /// A refusal does not have the name, which the caller may not know.
+    pub(crate) fn read(&self, resource: Resource, name: impl AsRef<[u8]>) -> Result<(), ApiError> {
+        ApiError::unless(self.rights().may_read(resource, name), format_args!("{resource} read"))
+    }
+
+    pub(crate) fn write(&self, resource: Resource, name: impl AsRef<[u8]>) -> Result<(), ApiError> {
+        ApiError::unless(self.rights().may_write(resource, name), format_args!("{resource} write"))
+    }
+
+    /// For the items of a list. Ask before a search, or the header tells if hidden ones match.
+    pub(crate) fn sees(&self, resource: Resource, name: impl AsRef<[u8]>) -> bool {
+        self.noting(self.rights().may_read(resource, name))
+    }
+
+    pub(crate) fn sees_all(&self, resource: Resource) -> bool {
+        self.rights().may_read_tree(resource, "")
+    }
+
+    pub(crate) fn sees_catalog(&self) -> bool {
+        self.sees_all(Resource::Node) && self.sees_all(Resource::Service)
+    }
+
+    /// Lookups find a service in any case, so the name in the request does not decide this.
+    pub(crate) fn sees_instance(&self, instance: &PackedInstance) -> bool {
+        self.sees(Resource::Service, instance.service.name())
+            && self.sees(Resource::Node, &instance.host.name)
+    }
+
+    /// Whether it may read the keys of this keyspace. Those of `kv` have rules of their own.
+    pub(crate) fn sees_keyspace(&self, keyspace: &str) -> bool {
+        let is_granted = || self.rights().may_read(Resource::Keyspace, keyspace);
+        match keyspace {
+            DEFAULT_KEYSPACE => true,
+            acl::KEYSPACE => false,
+            // These keys describe nodes and services.
+            _ if is_reserved(keyspace) || keyspace == EXTERNALS => {
+                is_granted() && self.sees_catalog()
+            }
+            _ => is_granted(),
+        }
+    }
+
+    pub(crate) fn sees_key(&self, keyspace: &str, key: &[u8]) -> bool {
+        self.noting(self.sees_whole(Scope { keyspace, key, is_prefix: false }))
+    }
+
+    pub(crate) fn sees_whole(&self, scope: Scope<'_>) -> bool {
+        match (scope.keyspace, scope.is_prefix) {
+            (DEFAULT_KEYSPACE, false) => self.rights().may_read(Resource::Key, scope.key),
+            (DEFAULT_KEYSPACE, true) => self.rights().may_read_tree(Resource::Key, scope.key),
+            (other, _) => self.sees_keyspace(other),
+        }
+    }
+
+    /// Whether it may read no key of this prefix, whichever keys there are.
+    pub(crate) fn is_blind_to(&self, scope: Scope<'_>) -> bool {
+        let is_filtered = scope.is_prefix && scope.keyspace == DEFAULT_KEYSPACE;
+        is_filtered && !self.noting(self.rights().may_read_below(Resource::Key, scope.key))
+    }
+
+    /// A prefix in `kv` always passes, and its keys must be filtered.
+    pub(crate) fn read_keys(&self, scope: Scope<'_>) -> Result<(), ApiError> {
+        match scope.keyspace {
+            DEFAULT_KEYSPACE if scope.is_prefix => Ok(()),
+            DEFAULT_KEYSPACE => self.read(Resource::Key, scope.key),
+            acl::KEYSPACE => Err(ApiError::denied_because(ONLY_ACL_ROUTES)),
+            other => {
+                self.read(Resource::Keyspace, other)?;
+                ApiError::unless(self.sees_keyspace(other), "read on all nodes and services")
+            }
+        }
+    }
+
+    pub(crate) fn write_keys(&self, scope: Scope<'_>) -> Result<(), ApiError> {
+        let all = |resource, prefix: &[u8]| self.rights().may_write_tree(resource, prefix);
+        match scope.keyspace {
+            DEFAULT_KEYSPACE if scope.is_prefix => {
+                ApiError::unless(all(Resource::Key, scope.key), "key write on the whole prefix")
+            }
+            DEFAULT_KEYSPACE => self.write(Resource::Key, scope.key),
+            acl::KEYSPACE => Err(ApiError::denied_because(ONLY_ACL_ROUTES)),
+            EXTERNALS => {
+                self.write(Resource::Keyspace, EXTERNALS)?;
+                let is_met = all(Resource::Node, b"") && all(Resource::Service, b"");
+                ApiError::unless(is_met, "write on all nodes and services")
+            }
+            other => self.write(Resource::Keyspace, other),
+        }
+    }
+}
+
+const ONLY_ACL_ROUTES: &str = "only /v1/acl reaches the keyspace .acl";

@@ -1,0 +1,164 @@
+//! Registers routes. Each names the right that it needs, and there is no other way to add one.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::handler::Handler;
+use axum::http::Method;
+use axum::response::Response;
+use axum::routing::{MethodFilter, on};
+use axum::{Extension, Router, middleware};
+use tidings_server::acl::Resource;
+
+use super::{ApiError, App, Caller, guard, gzip};
+
+/// What a caller needs under ACLs. Without them, the guard decides by the method alone.
+#[derive(Clone, Copy)]
+pub(crate) enum Need {
+    /// Even an unknown token passes.
+    Nothing,
+    /// The handler checks or filters the keys, services or nodes that the request concerns.
+    ByName,
+    /// The same, but a caller without any right is refused, because the answer can be costly.
+    AnyRight,
+    /// On the name of this agent, if the resource has names.
+    Read(Resource),
+    Write(Resource),
+    /// Read on this agent and on all nodes and services, which the answer names in sentences.
+    Cluster,
+    Metrics,
+    Backup,
+    Restore,
+}
+
+#[derive(Debug)]
+pub(crate) struct Routes {
+    router: Router<Arc<App>>,
+    declared: Vec<(Method, String)>,
+}
+
+type Handling = Pin<Box<dyn Future<Output = Response> + Send>>;
+
+/// A function that answers a request.
+pub(crate) trait Answering<T>: Handler<T, Arc<App>, Future = Handling> {}
+
+impl<T, H: Handler<T, Arc<App>, Future = Handling>> Answering<T> for H {}
+
+/// A handler behind its need. Unlike a layer, this allocates nothing.
+#[derive(Clone)]
+struct Checked<H>(Need, H);
+
+impl Routes {
+    pub(crate) fn new() -> Routes {
+        Routes { router: Router::new(), declared: Vec::new() }
+    }
+
+    pub(crate) fn get<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
+        self.add(Method::GET, path, Checked(need, by))
+    }
+
+    pub(crate) fn put<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
+        self.add(Method::PUT, path, Checked(need, by))
+    }
+
+    pub(crate) fn post<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
+        self.add(Method::POST, path, Checked(need, by))
+    }
+
+    pub(crate) fn patch<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
+        self.add(Method::PATCH, path, Checked(need, by))
+    }
+
+    pub(crate) fn delete<T: 'static>(
+        self,
+        path: &str,
+        need: Need,
+        by: impl Answering<T>,
+    ) -> Routes {
+        self.add(Method::DELETE, path, Checked(need, by))
+    }
+
+    pub(crate) fn merge(mut self, other: Routes) -> Routes {
+        self.declared.extend(other.declared);
+        Routes { router: self.router.merge(other.router), ..self }
+    }
+
+    /// The routes so far get this as an [`Extension`].
+    pub(crate) fn sharing(self, state: impl Clone + Send + Sync + 'static) -> Routes {
+        Routes { router: self.router.layer(Extension(state)), ..self }
+    }
+
+    /// The routes so far compress their long answers.
+    pub(crate) fn compressed(self) -> Routes {
+        Routes { router: self.router.layer(middleware::from_fn(gzip::compress)), ..self }
+    }
+
+    /// On an agent without consensus, the paths so far answer 501 to every method.
+    #[cfg(feature = "consensus")]
+    pub(crate) fn needing_consensus(self) -> Routes {
+        let router = self.router.method_not_allowed_fallback(super::strong::wrong_method);
+        Routes { router, ..self }
+    }
+
+    /// Refuses all other paths.
+    pub(crate) fn or_else<T: 'static>(self, refuse: impl Answering<T>) -> Routes {
+        Routes { router: self.router.fallback(refuse), ..self }
+    }
+
+    pub(crate) fn declared(self) -> Vec<(Method, String)> {
+        self.declared
+    }
+
+    pub(crate) fn served_by(self, app: &Arc<App>) -> Router {
+        self.router.with_state(Arc::clone(app))
+    }
+
+    fn add<T: 'static>(mut self, method: Method, path: &str, by: impl Answering<T>) -> Routes {
+        let filter = MethodFilter::try_from(method.clone()).expect("a standard method");
+        self.declared.push((method, path.to_owned()));
+        Routes { router: self.router.route(path, on(filter, by)), ..self }
+    }
+}
+
+impl<T, H: Answering<T>> Handler<T, Arc<App>> for Checked<H> {
+    type Future = Handling;
+
+    fn call(self, request: Request, app: Arc<App>) -> Handling {
+        match self.0.check(&app, &request) {
+            Ok(()) => self.1.call(request, app),
+            Err(refusal) => Box::pin(guard::refuse(refusal, request.into_body())),
+        }
+    }
+}
+
+impl Need {
+    fn check(self, app: &App, request: &Request) -> Result<(), ApiError> {
+        if app.acl.is_none() {
+            return Ok(());
+        }
+        let caller: &Caller = request.extensions().get().ok_or_else(ApiError::denied)?;
+        let (rights, agent) = (caller.rights(), app.node.name());
+        let name = |resource| match resource {
+            Resource::Acl | Resource::Operator | Resource::Keyring => "",
+            _ => agent,
+        };
+        let (is_met, expected) = match self {
+            Need::Nothing => return Ok(()),
+            _ if caller.is_unknown() => return Err(ApiError::unknown_token()),
+            Need::Read(resource) => return caller.read(resource, name(resource)),
+            Need::Write(resource) => return caller.write(resource, name(resource)),
+            // Some handlers read the body before they can refuse, so anyone could fill the memory.
+            Need::ByName if guard::is_short(request.body()) => return Ok(()),
+            Need::ByName | Need::AnyRight => (!rights.is_empty(), "a policy"),
+            Need::Cluster => (
+                rights.may_read(Resource::Agent, agent) && caller.sees_catalog(),
+                "agent read, and read on all nodes and services",
+            ),
+            Need::Metrics => (rights.may_scrape(agent), "agent read"),
+            Need::Backup => (rights.may_back_up(), "acl write"),
+            Need::Restore => (rights.may_restore(), "acl write"),
+        };
+        ApiError::unless(is_met, expected)
+    }
+}

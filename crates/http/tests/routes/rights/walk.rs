@@ -1,0 +1,157 @@
+//! Walks every route with the requests in `walk.txt`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::{Estate, NARROW, accessor, rules};
+use crate::support::{Agent, MANAGEMENT};
+
+const UNKNOWN: &str = "8c1d5a52-6c0e-4f6b-9d55-0b8e5f7a1c34";
+/// The token of another team.
+const FOREIGN: &str = "key_prefix other/ write, service other write, node other write, \
+    session other write, event other write, keyspace other write, agent other write";
+/// What the management token reads to find the effect of a write.
+const STATE: &str = "tidings/snapshot kv/?recurse health/state/any catalog/nodes catalog/node/ext \
+    agent/services agent/checks agent/members session/list tidings/events tidings/aggregate \
+    tidings/store/secret tidings/consensus/prefix acl/tokens acl/policies acl/roles";
+
+struct Step {
+    /// The status without a token, and with the narrow one.
+    statuses: [u16; 2],
+    mark: &'static str,
+    method: &'static str,
+    target: &'static str,
+    body: &'static str,
+}
+
+fn steps() -> Vec<Step> {
+    let lines =
+        include_str!("walk.txt").lines().filter(|it| !it.is_empty() && !it.starts_with('#'));
+    let step = |line: &'static str| {
+        let mut words = line.splitn(6, ' ');
+        let [none, narrow, mark, method, target, body] =
+            [(); 6].map(|()| words.next().unwrap_or(""));
+        let statuses = [none, narrow].map(|status| status.parse().expect(line));
+        method.split(',').map(move |method| Step { statuses, mark, method, target, body })
+    };
+    lines.flat_map(step).collect()
+}
+
+impl Step {
+    /// The status, the text, and whether that shows something forbidden.
+    fn take(&self, estate: &Estate, own: &str, secret: &str) -> (u16, String, bool) {
+        let target = self.target.replace("SESSION", &estate.session).replace("ACCESSOR", own);
+        let (status, text) = estate.agent.sample_as(secret, self.method, &target, self.body);
+        // A 404 may repeat the name that was asked for.
+        let asked = format!("{:?}", target.rsplit('/').next().unwrap());
+        let told = if status == 404 { text.replace(&asked, "") } else { text.clone() };
+        // The second is the first in Base64.
+        let signs = ["secret", "c2VjcmV0", ".acl\"", &estate.hidden.gossip, &estate.session];
+        (status, text, signs.iter().any(|sign| told.contains(sign)))
+    }
+}
+
+fn state(agent: &Agent) -> Vec<String> {
+    let read = |path| {
+        let answer = agent.get(&format!("/v1/{path}"));
+        assert_eq!(answer.status, 200, "{path}: {}", answer.text());
+        answer.text()
+    };
+    STATE.split(' ').map(read).collect()
+}
+
+#[test]
+fn no_route_shows_or_changes_what_is_forbidden() {
+    let estate = Estate::new("deny");
+    let [narrow, foreign] = [NARROW, FOREIGN].map(|it| estate.agent.token_with(&rules(it)));
+    let (own, before) = (accessor(&estate.agent, &narrow), state(&estate.agent));
+    let mut faults = Vec::new();
+    for step in steps() {
+        let [none, narrowed] = step.statuses;
+        let mut ask = |who: &str, secret: &str, is_right: &dyn Fn(u16, &str, bool) -> bool| {
+            let (status, text, shows) = step.take(&estate, &own, secret);
+            if !is_right(status, &text, shows) {
+                faults
+                    .push(format!("{who}: {} {}: {status} {text:.300}", step.method, step.target));
+            }
+        };
+        // This also fills the caches.
+        if step.mark == "!" {
+            ask("management", MANAGEMENT, &|_, _, shows| shows);
+        }
+        let is_worded = |status, text: &str| status != 403 || text.contains("Permission denied");
+        ask("narrow", &narrow, &|it, text, shows| it == narrowed && !shows && is_worded(it, text));
+        ask("none", "", &|status, _, shows| status == none && !shows);
+        ask("foreign", &foreign, &|status, _, shows| step.statuses.contains(&status) && !shows);
+        ask("unknown", UNKNOWN, &|status, text, shows| match step.mark {
+            "o" => status == none && !shows,
+            _ => (status, text) == (403, "ACL not found"),
+        });
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    for (before, after) in before.iter().zip(state(&estate.agent)) {
+        assert_eq!(*before, after);
+    }
+}
+
+#[test]
+fn what_is_denied_stays_hidden_under_the_default_allow() {
+    let estate = Estate::new("allow");
+    let denied = "key_prefix secret deny, key_prefix s/secret deny, key_prefix app/secret deny, \
+        key_prefix s/app/secret deny, service_prefix secret deny, service WEB deny, \
+        node_prefix secret deny, session_prefix secret deny, event secret deny, \
+        keyspace secret-space deny, keyspace flags deny, store_prefix secret deny";
+    let token = estate.agent.token_with(&rules(denied));
+    let own = accessor(&estate.agent, &token);
+    for step in steps().iter().filter(|step| step.method == "GET") {
+        let (status, text, shows) = step.take(&estate, &own, &token);
+        assert!(!shows, "{}: {status} {text}", step.target);
+    }
+    let status = |path: &str, body| estate.agent.sample_as(&token, "PUT", path, body).0;
+    assert_eq!(status("/v1/event/fire/.filtered/secret", "[\"\",\"\",\"\"]\n"), 403);
+    assert_eq!(status("/v1/agent/service/register", r#"{"Name":"SECRET-db"}"#), 403);
+    assert_eq!(status("/v1/catalog/deregister", r#"{"Node":"SECRET-ext"}"#), 403);
+    assert_eq!(status("/v1/tidings/kv/external-services/k", "v"), 403);
+    assert_eq!(status("/v1/tidings/snapshot", ""), 403);
+    assert_eq!(status("/v1/kv/anything", "v"), 200);
+}
+
+#[test]
+fn the_walk_reaches_every_route() {
+    let routes = tidings_http::declared_routes();
+    let mut missed = BTreeSet::from_iter(routes.iter().map(|it| (it.0.as_str(), &it.1)));
+    for Step { method, target, .. } in steps() {
+        let path = target.split('?').next().unwrap();
+        let fitting = routes.iter().map(|it| &it.1).filter(|pattern| fits(pattern, path));
+        // As in the router, fixed text wins against a placeholder.
+        let pattern = fitting.max_by_key(|it| it.find('{').unwrap_or(usize::MAX)).expect(target);
+        missed.remove(&(method, pattern));
+    }
+    assert!(missed.is_empty(), "add these routes to walk.txt: {missed:?}");
+}
+
+fn fits(pattern: &str, path: &str) -> bool {
+    let Some((fixed, rest)) = pattern.split_once('{') else { return pattern == path };
+    let Some(path) = path.strip_prefix(fixed).filter(|it| !it.is_empty()) else { return false };
+    let after = &path[path.find('/').unwrap_or(path.len())..];
+    rest.starts_with('*') || fits(rest.split_once('}').unwrap().1, after)
+}
+
+#[test]
+fn no_route_is_registered_without_its_need() {
+    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
+    let mut registering = Vec::new();
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|it| it == "rs") {
+            let text = std::fs::read_to_string(&path).unwrap();
+            let signs = ["routing::", "Router::", ".route_service(", ".nest", ".fallback"];
+            registering.extend(signs.iter().any(|sign| text.contains(sign)).then_some(path));
+        }
+    }
+    assert!(
+        matches!(&registering[..], [it] if it.ends_with("server/routes.rs")),
+        "{registering:?}"
+    );
+}
