@@ -53,6 +53,20 @@ fn hosts_that_have_all_expired_return_without_a_token_when_an_issuer_does() {
 }
 
 #[test]
+fn a_host_that_renews_late_does_not_report_its_own_earlier_record() {
+    let fleet = Fleet::new();
+    let host = fleet.host("web-1");
+    fleet.disconnect();
+    fleet.admin.pause();
+    sleep(2 * LIFETIME);
+    host.network().resume("admin-1");
+    fleet.connect(&fleet.admin);
+    eventually("it is back", || host.sees("admin-1", "alive").then_some(()));
+    let verdict = host.get("/v1/tidings/verdict").text();
+    assert!(!verdict.contains("uncertified"), "{verdict}");
+}
+
+#[test]
 fn a_key_renews_for_thirty_days_after_the_expiry_and_then_needs_the_token() {
     let fleet = Fleet::new();
     drop(fleet.host("web-1"));

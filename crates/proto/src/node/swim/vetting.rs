@@ -150,6 +150,8 @@ impl SwimCx<'_> {
         match flaw {
             None => return true,
             Some(Flaw::Forged) => self.env.reject_forgery(RECORD),
+            // After a late renewal, peers still have the earlier record of this node.
+            Some(Flaw::Expired) if facts.id == self.env.id => {}
             Some(flaw) if is_live => self.report_uncertified(facts, flaw),
             Some(_) => {}
         }
