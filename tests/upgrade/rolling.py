@@ -18,6 +18,7 @@ import threading
 
 from tests.upgrade.building import previous as previous_release
 from tests.upgrade.contenders import Contenders
+from tests.upgrade.issuers import check_issuers
 from tests.store.history import Outcome, violations
 from tests.store.workload import Entrance, Workload
 from tests.harness import TIDINGS, Cluster, call, free_port, request, wait
@@ -215,6 +216,7 @@ def main():
     previous = previous_release()
     if not previous:
         return print("skipped: the previous release is built from the history of a complete git clone")
+    check_issuers(previous)
     with tempfile.TemporaryDirectory() as directory:
         roles = "--service web --role voter --role store"
         for words in ["keygen keyring", "authority init", *(f"authority issue {it} {roles}" for it in "abc")]:
