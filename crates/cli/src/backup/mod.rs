@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS};
+use tidings_proto::base::policy::{ACL, DEFAULT_KEYSPACE, LOGS};
 use tidings_server::api::status::Status;
 use tidings_server::backup::capture::Capture;
 use tidings_server::backup::file::Reader;
@@ -113,6 +113,10 @@ pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
 /// Saves all keys of an agent. `expected` is about their number.
 pub(crate) fn save_all(agent: &Client, file: &Path, expected: u64) -> Result<(), Failure> {
     save::save(agent, file, &Selection::new(None, None), &Source::default(), Some(expected))
+}
+
+pub(crate) fn save_acl(agent: &Client, file: &Path) -> Result<(), Failure> {
+    save::save(agent, file, &Selection::new(Some(ACL.to_owned()), None), &Source::default(), None)
 }
 
 pub(crate) fn restore_all(agent: &Client, file: &Path) -> Result<(), Failure> {

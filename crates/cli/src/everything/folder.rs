@@ -6,7 +6,9 @@ use std::path::Path;
 
 use tidings_files::{if_present, private};
 use tidings_server::backup::kind::Kind;
-use tidings_server::backup::manifest::{self, Checksum, Manifest};
+use tidings_server::backup::manifest::{
+    self, ACL_FILE, CONSENSUS_FILE, Checksum, Manifest, SNAPSHOT_FILE, STORE_FILE,
+};
 use tidings_server::failure::Failure;
 
 use crate::progress::Progress;
@@ -33,7 +35,7 @@ pub(super) fn discard(folder: &Path) {
     if folder.join(manifest::FILE).exists() {
         return;
     }
-    for name in [manifest::CONSENSUS_FILE, manifest::STORE_FILE, manifest::SNAPSHOT_FILE] {
+    for name in [CONSENSUS_FILE, STORE_FILE, SNAPSHOT_FILE, ACL_FILE] {
         let path = folder.join(name);
         if let Err(error) = if_present(std::fs::remove_file(&path)) {
             warn(&format!("cannot remove {path:?}: {error}"));

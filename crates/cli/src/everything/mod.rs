@@ -1,5 +1,6 @@
 //! `tidings backup` and `tidings restore`: the Raft log, the store and all other keys in one folder.
 
+mod acl;
 mod folder;
 #[cfg(feature = "consensus")]
 mod log;

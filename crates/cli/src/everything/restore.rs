@@ -53,6 +53,7 @@ fn plan<'a>(
         #[cfg(feature = "store")]
         super::ring::plan(agent, cluster, manifest, &flags.folder)?,
         vec![Step::new("write the keys, flags and policies of the snapshot", snapshot)],
+        super::acl::plan(agent, manifest, &flags.folder)?,
     ];
     Ok(parts.into_iter().flatten().collect())
 }

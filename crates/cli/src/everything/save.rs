@@ -34,8 +34,9 @@ fn save_files(agent: &Client, cluster: &Cluster, folder: &Path) -> Result<Manife
         true => Some(super::ring::save(agent, folder)?),
         _ => None,
     };
+    let acl = super::acl::save(agent, folder)?;
     let path = folder.join(SNAPSHOT_FILE);
     backup::save_all(agent, &path, cluster.gossip_keys)?;
     let snapshot = folder::checksum(&path)?;
-    Ok(Manifest { cluster: cluster.name.clone(), taken_ms, consensus, store, snapshot })
+    Ok(Manifest { cluster: cluster.name.clone(), taken_ms, consensus, store, snapshot, acl })
 }
