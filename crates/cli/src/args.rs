@@ -68,6 +68,20 @@ pub(crate) enum Command {
     ForceLeave(force_leave::Flags),
     /// Make the agent read its settings again, and list what changed and what needs a restart.
     Reload(reload::Flags),
+    /// Set up a cluster with TLS, ACLs, signatures, locks and a store, and add hosts to it.
+    #[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
+    #[command(subcommand)]
+    Setup(super::setup::Setup),
+    /// `setup` in a build without it: prints how to get it.
+    #[cfg(not(all(feature = "store", feature = "encryption", feature = "tls")))]
+    #[command(name = "setup", hide = true, disable_help_flag = true)]
+    WithoutSetup {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        _flags: Vec<OsString>,
+    },
+    /// Manage policies, roles and tokens, and import those of Consul.
+    #[command(subcommand)]
+    Acl(super::acl::Acl),
     /// Make tokens for the HTTP and Redis ports. This needs no agent.
     #[command(subcommand)]
     Token(super::token::Token),

@@ -8,7 +8,17 @@ pub(crate) const GROUPS: [(&str, &str, &[&str]); 6] = [
     (
         "Run",
         "tidings agent --join 10.0.0.1",
-        &["agent", "demo", "reload", "can-stop", "leave", "config", "validate", "completions"],
+        &[
+            "agent",
+            "demo",
+            "setup",
+            "reload",
+            "can-stop",
+            "leave",
+            "config",
+            "validate",
+            "completions",
+        ],
     ),
     (
         "Cluster",
@@ -51,13 +61,14 @@ pub(crate) const GROUPS: [(&str, &str, &[&str]); 6] = [
     (
         "Security",
         "tidings keyring add /etc/tidings/keyring",
-        &["keyring", "keygen", "keys", "token", "authority", "certificates"],
+        &["keyring", "keygen", "keys", "acl", "token", "authority", "certificates"],
     ),
     ("Study", "tidings plan --nodes 1000 --profile lan", &["plan", "advise", "sim"]),
 ];
 
-/// The commands that ask no agent.
-const WITHOUT_AGENT: [&str; 10] = [
+/// The commands that ask no agent, or find their own.
+const WITHOUT_AGENT: [&str; 11] = [
+    "setup",
     "agent",
     "demo",
     "config",

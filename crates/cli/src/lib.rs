@@ -1,5 +1,6 @@
 //! The commands, each with its flags in its own file, and what they share to run and to print.
 
+mod acl;
 mod aggregate;
 mod aliases;
 mod anomalies;
@@ -47,6 +48,8 @@ mod rtt;
 mod selector;
 mod service;
 mod services;
+#[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
+mod setup;
 mod status;
 #[cfg(feature = "store")]
 mod store;
@@ -111,6 +114,11 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         Command::Leave(flags) => leave::run(&agent?, &flags),
         Command::ForceLeave(flags) => force_leave::run(&agent?, &flags),
         Command::Reload(flags) => reload::run(&agent?, &flags),
+        #[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
+        Command::Setup(command) => setup::run(command),
+        #[cfg(not(all(feature = "store", feature = "encryption", feature = "tls")))]
+        Command::WithoutSetup { .. } => Err(not_built("`setup` is")),
+        Command::Acl(command) => acl::run(&agent?, command),
         Command::Token(command) => token::run(&command),
         Command::Keyring(command) => keyring::run(agent, &command),
         Command::Keygen(flags) => keygen::run(&flags),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tidings_server::api::overview::{History, States, Zone};
 use tidings_server::api::status::{Consensus, Protocol, Rates, Status, Store};
+use tidings_server::api::verdict::Verdict;
 use tidings_server::failure::Failure;
 
 use super::client::Client;
@@ -54,6 +55,10 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         (false, true) => print_line(&history(&read_json(&json)?)),
         (false, false) => print_line(&screen(&read_json(&json)?, flags.all)),
     }
+}
+
+pub(crate) fn print_verdict(of: &Verdict) -> Result<(), Failure> {
+    print_line(&labelled(verdict::lines(of)))
 }
 
 fn history(history: &History) -> String {

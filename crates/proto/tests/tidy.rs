@@ -20,13 +20,13 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "crates/tidings/src",
         "mutex members merge < errors watch < host < transport < driver \
-         < aggregate questions receipt < kv < flags services session signatures \
+         < aggregate questions receipt < acl kv < flags services session signatures \
          < consensus queries < store strong < node < builder < targets testing < lib < deprecated",
     ),
     (
         "crates/server/src",
-        "connections failure journal log os outbound refused text < api children config < backup \
-         launcher reload_socket verdict < checks < handlers joining",
+        "connections failure journal log os refused text < api children config < outbound < tls \
+         < audit backup launcher reload_socket verdict < checks < acl enrolment < handlers joining",
     ),
     ("crates/http/src", "server < kv ui < consul native"),
     (
@@ -36,17 +36,17 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/redis/src",
-        "budget counts errors glob inline key_count replies < arguments ports requests shape \
-         < refusals < keys session < cluster info table window < scan several < pipeline \
-         < connection",
+        "budget counts errors glob inline key_count permission replies < arguments ports requests \
+         shape < refusals < keys users < logins < identity < session < acl cluster info table \
+         window < scan several < pipeline < connection",
     ),
     (
         "crates/cli/src",
         "lib < aliases client examples flags selector < progress < aggregate anomalies backup \
          certificates config consensus force_leave help join keygen keys keyspace kubernetes lab \
          leave lock maintenance manual members monitor query receipt reload ring rtt services \
-         tags token validate why < authority event flag keyring kv publish service status < demo \
-         store < can_stop everything < args < readiness",
+         tags token validate why < acl authority event flag keyring kv publish service status \
+         < demo setup store < can_stop everything < args < readiness",
     ),
     ("crates/agent/src", "name_service open_files < daemon"),
 ];

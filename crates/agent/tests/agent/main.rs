@@ -1,5 +1,6 @@
 //! Runs the real program on free ports of loopback, and checks what scripts and clients rely on.
 
+mod acl_commands;
 mod advise;
 mod aggregates;
 mod answers;
@@ -33,6 +34,7 @@ mod handlers;
 #[cfg(target_os = "linux")]
 mod history;
 mod http;
+mod https;
 mod key_indexes;
 mod keys;
 mod kill;
@@ -64,6 +66,7 @@ mod rolling;
 mod service_files;
 mod services;
 mod sessions;
+mod setup;
 mod signatures;
 mod sim_epidemic;
 mod sim_paper;

@@ -214,6 +214,6 @@ fn operate(
     block_on(Progress::new().during(doing, agent.call(method, &path, body.into())))
 }
 
-fn prefix(typed: &str) -> Result<String, String> {
+pub(crate) fn prefix(typed: &str) -> Result<String, String> {
     strong::prefix(typed).ok_or_else(|| format!("expected {PREFIX_EXPECTED}"))
 }

@@ -1,7 +1,7 @@
 //! `tidings ring`: shows who owns the keys of the store, and changes that.
 
 pub(super) mod screen;
-mod waiting;
+pub(super) mod waiting;
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;

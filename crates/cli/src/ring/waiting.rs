@@ -78,7 +78,7 @@ fn farewell(name: &str, is_voter: bool) -> String {
 }
 
 /// Whether the first layout serves requests.
-fn has_started(status: &Status) -> bool {
+pub(crate) fn has_started(status: &Status) -> bool {
     let is_ready = |member: &Member| {
         member.report.as_ref().is_none_or(|report| report.ready && report.epoch >= status.epoch)
     };

@@ -4,9 +4,9 @@ use tidings_server::api::status::Alarm;
 use tidings_server::api::verdict::{Level, Verdict};
 use tidings_server::failure::{Failure, print_error};
 
-use super::{Line, labelled};
+use super::{Line, print_verdict};
 use crate::client::Client;
-use crate::{block_on, print_json, print_line, read_json, timestamp};
+use crate::{block_on, print_json, read_json, timestamp};
 
 /// The exit code without a verdict, as for a plugin of Nagios.
 const UNKNOWN: i32 = 3;
@@ -14,8 +14,7 @@ const UNKNOWN: i32 = 3;
 pub(super) fn check(agent: &Client, as_json: bool) -> ! {
     let shown = block_on(agent.get("/v1/tidings/verdict")).and_then(|json| {
         let verdict: Verdict = read_json(&json)?;
-        let printed =
-            if as_json { print_json(&json) } else { print_line(&labelled(lines(&verdict))) };
+        let printed = if as_json { print_json(&json) } else { print_verdict(&verdict) };
         match printed {
             Ok(()) | Err(Failure::PipeClosed) => Ok(verdict.level as i32),
             Err(failure) => Err(failure),

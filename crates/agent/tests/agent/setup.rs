@@ -1,0 +1,154 @@
+//! The files of `tidings setup`. `tests/guides/production.py` runs a cluster with them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+
+use serde_json::{Value, json};
+
+use crate::support::{one_line_failure, tidings};
+
+struct Desk(tempfile::TempDir);
+
+impl Desk {
+    fn with_cluster() -> Desk {
+        let desk = Desk(tempfile::tempdir().unwrap());
+        desk.run("setup init x a=127.0.0.1 b=127.0.0.2 c=127.0.0.3 web=127.0.0.4 --service web");
+        desk
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn attempt(&self, line: &str) -> Output {
+        tidings().args(line.split(' ')).current_dir(&self.0).output().unwrap()
+    }
+
+    fn run(&self, line: &str) -> String {
+        let output = self.attempt(line);
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    }
+
+    fn refuses(&self, line: &str, code: i32, words: &str) {
+        let before = files(self.0.path());
+        let error = one_line_failure(&self.attempt(line), code);
+        assert!(error.contains(words), "{line}: {error}");
+        assert!(files(self.0.path()) == before, "{line} has changed files");
+    }
+
+    fn certificate(&self, host: &str) -> Value {
+        let shown = self.run(&format!("authority show x/hosts/{host}/node.cert --json"));
+        serde_json::from_str(&shown).unwrap()
+    }
+}
+
+fn files(path: &Path) -> BTreeMap<PathBuf, String> {
+    match path.is_dir() {
+        true => path.read_dir().unwrap().flat_map(|it| files(&it.unwrap().path())).collect(),
+        false => [(path.to_owned(), fs::read_to_string(path).unwrap())].into(),
+    }
+}
+
+#[test]
+fn each_host_gets_valid_settings_and_only_the_secrets_that_it_needs() {
+    let desk = Desk(tempfile::tempdir().unwrap());
+    let mut printed =
+        desk.run("setup init x a=fd00::1,a.example.com web=fd00::2 --voters 1 --strong q\"\\/");
+    assert!(printed.contains("survives no failure"), "{printed}");
+    printed += &desk.run("setup add x disk=fd00::3 --store");
+    assert_eq!(desk.path("x").metadata().unwrap().permissions().mode() & 0o777, 0o700);
+    let hosts = ["a", "disk", "web"];
+    let of = |host: &str| desk.path(&format!("x/hosts/{host}"));
+    for (file, holders) in [
+        ("authority/authority.key", &hosts[..0]),
+        ("authority/tls-ca.key", &[]),
+        ("operator.token", &[]),
+        ("recovery.token", &["a"]),
+        ("redis.password", &["a", "disk"]),
+        ("hosts/web/tls.key", &["web"]),
+        ("metrics.token", &hosts),
+        ("keyring", &hosts),
+    ] {
+        let text = desk.read(&format!("x/{file}"));
+        let secret = text.split_whitespace().max_by_key(|it| it.len()).unwrap();
+        let has = |host: &&str| files(&of(host)).values().any(|it| it.contains(secret));
+        assert_eq!(Vec::from_iter(hosts.into_iter().filter(has)), holders, "{file}");
+        assert!(!printed.contains(secret), "{file} is printed");
+    }
+    for host in hosts {
+        let settings = desk.read(&format!("x/hosts/{host}/agent.toml"));
+        let here = of(host).display().to_string();
+        let moved = settings.replace("/etc/tidings", &here).replace("/var/log/tidings", &here);
+        fs::write(desk.path("agent.toml"), moved).unwrap();
+        desk.run("validate agent.toml");
+    }
+    let roles = hosts.map(|host| desk.certificate(host)["roles"].clone());
+    assert_eq!(json!(roles), json!([["voter", "store", "administrator"], ["store"], []]));
+}
+
+#[test]
+fn a_mistake_changes_no_file() {
+    let desk = Desk::with_cluster();
+    fs::create_dir(desk.path("x/hosts/mine")).unwrap();
+    fs::write(desk.path("x/hosts/mine/notes"), "keep").unwrap();
+    for (line, code, words) in [
+        ("init x a=127.0.0.1", 2, "nothing is overwritten"),
+        ("init y a", 2, "NAME=IP"),
+        ("init y a=127.0.0.1:7946", 2, "without a port"),
+        ("init a=127.0.0.1 b=127.0.0.2", 2, "folder before the hosts"),
+        ("init y ../a=127.0.0.1", 2, "as in DNS"),
+        ("init y a=127.0.0.1,", 2, "as in DNS"),
+        ("init y a=0.0.0.0", 2, "one host"),
+        ("init y a=127.0.0.1 b=::1", 2, "only IPv4"),
+        ("init y a=127.0.0.1 --voters 3", 2, "--voters 3"),
+        ("init y a=127.0.0.1 --cluster a\"b", 2, "as in DNS"),
+        ("init y a=127.0.0.1 --service a*b", 1, "a*b"),
+        ("add y d=127.0.0.9", 2, "setup init"),
+        ("add x d=127.0.0.9 A=127.0.0.8", 2, "the name A"),
+        ("add x d=127.0.0.1", 2, "the address 127.0.0.1"),
+        ("add x d=127.0.0.9 mine=127.0.0.8", 2, "nothing is overwritten"),
+        ("renew x a nobody", 2, "nobody"),
+    ] {
+        desk.refuses(&format!("setup {line}"), code, words);
+    }
+    let inventory = desk.read("x/setup.toml");
+    for (from, to, words) in [
+        ("version = 1", "version = 2", "later release"),
+        ("\"web\"", "\"../web\"", "as in DNS"),
+        ("days", "dais", "dais"),
+    ] {
+        fs::write(desk.path("x/setup.toml"), inventory.replace(from, to)).unwrap();
+        desk.refuses("setup renew x", 1, words);
+    }
+    fs::write(desk.path("x/setup.toml"), inventory).unwrap();
+    fs::rename(desk.path("x/authority"), desk.path("offline")).unwrap();
+    desk.refuses("setup add x d=127.0.0.9", 1, "put it back");
+}
+
+#[test]
+fn a_renewal_keeps_terms_and_settings_and_leaves_out_a_revoked_host() {
+    let desk = Desk::with_cluster();
+    desk.run("authority revoke web --key x/authority/authority.key --authorities x/authority/authorities.txt");
+    fs::write(desk.path("x/hosts/a/agent.toml"), "# edited").unwrap();
+    fs::remove_dir_all(desk.path("x/hosts/b")).unwrap();
+    let (old, revoked) = (desk.certificate("a"), files(&desk.path("x/hosts/web")));
+    desk.refuses("setup renew x a web", 1, "web is revoked");
+    assert!(desk.run("setup renew x").contains("web is revoked"));
+
+    assert!(files(&desk.path("x/hosts/web")) == revoked);
+    assert_eq!(desk.read("x/hosts/a/agent.toml"), "# edited");
+    assert_eq!(desk.read("x/hosts/a/authorities.txt"), desk.read("x/authority/authorities.txt"));
+    let [a, b] = ["a", "b"].map(|host| desk.certificate(host));
+    assert_eq!((&b["roles"], &b["services"]), (&old["roles"], &json!(["web"])));
+    let [old, a, b] = [old, a, b].map(|it| it["expires_ms"].as_u64().unwrap());
+    assert!(a > old);
+    assert_eq!((a - b) / 86_400_000, 7);
+}

@@ -1,0 +1,123 @@
+//! The file `setup.toml`: the hosts of a cluster, and what they have in common. It holds no secret.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tidings_server::text;
+
+pub(super) const VERSION: i64 = 1;
+pub(super) const DAY: Duration = Duration::from_secs(86_400);
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Inventory {
+    pub(super) version: i64,
+    pub(super) cluster: String,
+    pub(super) strong: Vec<String>,
+    pub(super) days: u16,
+    /// From then on, `finish` changes nothing.
+    pub(super) founded: bool,
+    pub(super) hosts: Vec<Host>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Host {
+    pub(super) name: String,
+    pub(super) address: IpAddr,
+    /// Further names and addresses in its TLS certificate.
+    pub(super) aliases: Vec<String>,
+    pub(super) voter: bool,
+    pub(super) store: bool,
+}
+
+impl Inventory {
+    pub(super) fn parse(text: &str) -> Result<Inventory, String> {
+        let explain = |error: toml::de::Error| error.message().to_owned();
+        let table: toml::Table = toml::from_str(text).map_err(explain)?;
+        if table.get("version").and_then(toml::Value::as_integer) != Some(VERSION) {
+            return Err(format!(
+                "expected version = {VERSION}; a higher one needs a later release"
+            ));
+        }
+        let inventory: Inventory = table.try_into().map_err(explain)?;
+        inventory.check().map(|()| inventory)
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        check_name(&self.cluster)?;
+        let first = self.voters().next().ok_or("expected at least one voter")?;
+        let (mut names, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+        for host @ Host { name, address, .. } in &self.hosts {
+            host.check()?;
+            // Certificates and some file systems ignore the case.
+            if !names.insert(name.to_ascii_lowercase()) {
+                return Err(format!("two hosts have the name {name}: expected one"));
+            }
+            if !addresses.insert(address) {
+                return Err(format!("two hosts have the address {address}: expected one"));
+            }
+            if address.is_ipv4() != first.address.is_ipv4() {
+                return Err(format!("{address}: expected only IPv4 or only IPv6 addresses"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn voters(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.iter().filter(|host| host.voter)
+    }
+
+    /// Lifetimes differ, by a week in a year, so that a forgotten renewal first costs only one voter.
+    pub(super) fn lifetime(&self, host: &Host) -> Duration {
+        let alike = self.hosts.iter().filter(|it| it.voter == host.voter);
+        let place = alike.take_while(|it| it.name != host.name).count() % 7;
+        DAY * self.days.into() / 52 * (52 - place as u32)
+    }
+}
+
+impl Host {
+    /// Reads `NAME=IP[,ALIAS...]`.
+    pub(super) fn parse(typed: &str) -> Result<Host, String> {
+        let expected = "expected NAME=IP without a port, such as db-1=10.0.0.1";
+        let (name, rest) = typed.split_once('=').ok_or(expected)?;
+        let mut rest = rest.split(',').map(text::trim);
+        let address: IpAddr = rest.next().and_then(|it| it.parse().ok()).ok_or(expected)?;
+        let host = Host {
+            name: text::trim(name).to_owned(),
+            address: address.to_canonical(),
+            aliases: rest.map(str::to_owned).collect(),
+            voter: false,
+            store: false,
+        };
+        host.check().map(|()| host)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if self.address.is_unspecified() || self.address.is_multicast() {
+            return Err(format!("{}: expected the address of one host", self.address));
+        }
+        let aliases = self.aliases.iter().filter(|it| it.parse::<IpAddr>().is_err());
+        aliases.chain([&self.name]).try_for_each(|it| check_name(it))
+    }
+}
+
+pub(super) fn name(typed: &str) -> Result<String, String> {
+    let name = text::trim(typed);
+    check_name(name).map(|()| name.to_owned())
+}
+
+/// Names become folders, settings and parts of certificates, so they are those of DNS.
+fn check_name(name: &str) -> Result<(), String> {
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.trim_matches('-') == label
+            && label.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+    };
+    if name.len() <= tidings_proto::limits::NAME_BYTES_MAX && name.split('.').all(is_label) {
+        return Ok(());
+    }
+    Err(format!("{name:?}: expected a name as in DNS, such as db-1, of at most 128 bytes"))
+}

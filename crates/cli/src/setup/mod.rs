@@ -1,0 +1,95 @@
+//! `tidings setup`: writes the files of a secure cluster, and founds it once its agents run.
+
+mod finish;
+mod folder;
+mod host;
+mod inventory;
+mod settings;
+mod writing;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tidings_server::failure::Failure;
+
+use self::inventory::Host;
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum Setup {
+    /// Write a folder for each host of a new cluster: settings, keys, certificates and tokens.
+    Init(Init),
+    /// Found the Raft log and the ring once the agents run, and print the verdict.
+    Finish {
+        /// The folder of `setup init`.
+        folder: PathBuf,
+        /// How long to wait for the agents, and again for a good verdict.
+        #[arg(long, value_name = "DURATION", default_value = "2m")]
+        #[arg(value_parser = crate::flags::timeout)]
+        timeout: Duration,
+    },
+    /// Write the folders of further hosts.
+    Add(Add),
+    /// Give hosts new certificates for TLS and for signatures.
+    Renew {
+        /// The folder of `setup init`.
+        folder: PathBuf,
+        /// The hosts [default: all that are not revoked].
+        #[arg(value_name = "NAME")]
+        names: Vec<String>,
+    },
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Init {
+    /// A new or empty folder. It will hold all secrets of the cluster.
+    folder: PathBuf,
+    #[command(flatten)]
+    new: NewHosts,
+    /// Name of the cluster.
+    #[arg(long, value_name = "NAME", default_value = "production", value_parser = inventory::name)]
+    cluster: String,
+    /// How many of the hosts, from the first, vote and keep the store [default: up to 3].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
+    voters: Option<u8>,
+    /// A prefix whose keys are in the Raft log, for good; may be repeated.
+    #[arg(long, value_name = "PREFIX", default_values = ["locks/", "service/"])]
+    #[arg(value_parser = crate::consensus::prefix)]
+    strong: Vec<String>,
+    /// The longest life of a certificate, in days.
+    #[arg(long, value_name = "N", default_value_t = 365)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=3650))]
+    days: u16,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Add {
+    /// The folder of `setup init`.
+    folder: PathBuf,
+    #[command(flatten)]
+    new: NewHosts,
+    /// They can vote, and are administrators.
+    #[arg(long)]
+    voter: bool,
+    /// They offer their disks to the store, and open its Redis port.
+    #[arg(long)]
+    store: bool,
+}
+
+#[derive(clap::Args, Debug)]
+struct NewHosts {
+    /// A host and its own address. Further names for its TLS certificate may follow after commas.
+    #[arg(required = true, value_name = "NAME=IP", value_parser = Host::parse)]
+    hosts: Vec<Host>,
+    /// A service that they may offer; `web-*` stands for many. May be repeated.
+    #[arg(long = "service", value_name = "NAME", value_delimiter = ',', default_value = "*")]
+    services: Vec<String>,
+}
+
+pub(crate) fn run(command: Setup) -> Result<(), Failure> {
+    match command {
+        Setup::Init(flags) => writing::init(flags),
+        Setup::Finish { folder, timeout } => finish::run(&folder, timeout),
+        Setup::Add(flags) => writing::add(flags),
+        Setup::Renew { folder, names } => writing::renew(&folder, &names),
+    }
+}

@@ -1,0 +1,74 @@
+//! The settings of a host, with the paths of the Debian package, and those of the operator's shell.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use super::folder::{OPERATOR_TOKEN, TLS_CA, quoted};
+use super::inventory::{Host, Inventory};
+
+pub(super) fn of_agent(inventory: &Inventory, host: &Host) -> String {
+    let (Inventory { cluster, .. }, Host { name, voter, store, .. }) = (inventory, host);
+    let [bind, redis] = [GOSSIP, REDIS_TLS].map(|port| address(host, port));
+    let any = if host.address.is_ipv4() { "0.0.0.0" } else { "[::]" };
+    let join = Vec::from_iter(inventory.voters().map(|it| address(it, GOSSIP)));
+    let [join, strong] = [join, inventory.strong.clone()].map(toml::Value::from);
+    let mut text = format!(
+        r#"# Written by `tidings setup`, which never changes this file again.
+name = "{name}"
+cluster = "{cluster}"
+# The agent that the package starts at first keeps its data one level higher.
+data_dir = "/var/lib/tidings/cluster-{cluster}"
+
+# Between agents.
+bind = "{bind}"
+join = {join}
+seed_majority = true
+keyring = "/etc/tidings/keyring"
+signatures = "require"
+certificate = "/etc/tidings/node.cert"
+authorities = "/etc/tidings/authorities.txt"
+
+# For clients. Those on this host need a token too.
+http = "127.0.0.1:8500"
+https = "{any}:{HTTPS}"
+tls_cert_file = "/etc/tidings/tls.pem"
+tls_key_file = "/etc/tidings/tls.key"
+tls_ca_file = "/etc/tidings/tls-ca.pem"
+acl_default_policy = "deny"
+http_tokens = "/etc/tidings/tokens"
+audit_log = "/var/log/tidings/audit.log"
+
+# Locks and the store.
+strong = {strong}
+voter = {voter}
+store = {store}
+"#
+    );
+    if *store {
+        text += &format!("redis_tls = \"{redis}\"\nredis_users = \"/etc/tidings/redis-users\"\n");
+    }
+    text
+}
+
+pub(super) fn of_shell(folder: &Path, host: &Host) -> String {
+    let [ca, token] = [TLS_CA, OPERATOR_TOKEN].map(|name| quoted(&folder.join(name)));
+    format!(
+        "# Read this file with `.` to give commands the operator's access.\n\
+         export TIDINGS_HTTP_ADDR='{}'\n\
+         export TIDINGS_CACERT={ca}\n\
+         export TIDINGS_TOKEN=\"$(cat {token})\"\n",
+        url(host)
+    )
+}
+
+pub(super) fn url(host: &Host) -> String {
+    format!("https://{}", address(host, HTTPS))
+}
+
+pub(super) fn address(host: &Host, port: u16) -> String {
+    SocketAddr::new(host.address, port).to_string()
+}
+
+const GOSSIP: u16 = 7946;
+pub(super) const HTTPS: u16 = 8501;
+const REDIS_TLS: u16 = 6380;

@@ -1,0 +1,206 @@
+"""Follows docs/start/production.md on fresh hosts, and checks what each section promises.
+
+The package's script prepares each host. Stand-ins replace SSH, and run the lines of the unit as
+its user, without its sandbox. No command of the page gets a second attempt.
+"""
+
+import json
+import re
+import shlex
+import ssl
+import time
+from pathlib import Path
+
+from tests.harness import (
+    CHECKOUT,
+    LOGS,
+    TIDINGS,
+    Host,
+    add_switches,
+    call,
+    network_of,
+    peers,
+    require,
+    steps,
+    wait,
+)
+
+ADDRESSES = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "web-1": "10.0.0.4"}
+SYSTEMCTL = """#!/bin/sh
+as_user="setpriv --reuid {User} --regid {Group} --init-groups --no-new-privs env {Environment}"
+[ "$1" = reload ] && exec $as_user {ExecReload}
+if [ -e /run/tidings.pid ]; then
+    pid=$(cat /run/tidings.pid)
+    kill "$pid"
+    while readlink "/proc/$pid/exe"; do sleep 0.05; done > /dev/null
+    rm -r /run/tidings.pid /run/{RuntimeDirectory}
+fi
+[ "$1" = stop ] && exit
+install -d -o {User} /run/{RuntimeDirectory} /var/lib/{StateDirectory} /var/log/{LogsDirectory}
+umask {UMask}
+$as_user {ExecStart} >> "{logs}/agent-$(hostname).log" 2>&1 &
+echo $! > /run/tidings.pid
+[ "$2" = --no-block ] && exit
+timeout 60 sh -c 'until curl -sf 127.0.0.1:8500/readyz; do sleep 0.1; done' > /dev/null
+"""
+SSH = """#!/bin/sh
+host=${1#root@}; shift
+exec env -i "PATH=$PATH" "on-$host" "$*"
+"""
+SCP = """#!/bin/bash
+[ "$1" = -p ] && shift && keep=--preserve=mode
+to=${!#}; to=${to#root@}
+exec cp $keep "${@:1:$#-1}" "../${to%%:*}${to#*:}"
+"""
+
+
+def install() -> dict[str, Host]:
+    # The unit's user may have no access to the checkout.
+    program = Path("program").resolve()
+    program.touch()
+    call(["mount", "--no-mtab", "--bind", TIDINGS, program])
+    unit = (CHECKOUT / "packaging/tidings.service").read_text()
+    lines = re.findall(r"(?m)^(\w+)=(.*)$", unit.replace("/usr/bin/tidings", str(program)))
+    peers.add_script("systemctl", SYSTEMCTL.format(logs=LOGS, **dict(lines)))
+    peers.add_script("ssh", SSH)
+    peers.add_script("scp", SCP)
+    hosts = {name: Host(name, address) for name, address in ADDRESSES.items()}
+    for name, host in hosts.items():
+        peers.add_script(f"on-{name}", f'#!/bin/sh\nexec {shlex.join(host.inside)} sh -c "$1"\n')
+        host.write("/etc/tidings/agent.toml", (CHECKOUT / "packaging/agent.toml").read_text())
+        host.run("mkdir var/log && mount --no-mtab --bind var/log /var/log")
+        host.run(f"sh {CHECKOUT}/packaging/deb/postinst configure && systemctl restart tidings")
+    return hosts
+
+
+class Operator(Host):
+    def __init__(self) -> None:
+        super().__init__("operator", "10.0.0.100")
+        self.write("/etc/hosts", "".join(f"{ip} {name}\n" for name, ip in ADDRESSES.items()), "a")
+        self.steps = list(steps("start/production"))
+        self.before = "set -e"
+
+    def type(self, command: str) -> str:
+        return self.run(f"{self.before}\n{command}")
+
+    def follow(self, until: str) -> str:
+        """Goes on up to the command with these words, and returns its output."""
+        while True:
+            _, command, expected = self.steps.pop(0)
+            printed = self.type(command)
+            pattern = re.escape(expected or "…").replace("…", ".*")
+            require(re.fullmatch(pattern, printed, re.DOTALL), f"`{command}` printed\n{printed}")
+            if command.startswith(". "):
+                self.before += f"\n{command}"
+            if until in command:
+                return printed
+
+    def fails(self, command: str, words: str) -> None:
+        succeeded, printed = self.attempt(command)
+        require(not succeeded and words in printed, f"`{command}` printed\n{printed}")
+
+    def read(self, name: str) -> str:
+        return (self.directory / "cluster" / name).read_text().strip()
+
+    def status(self, host: str, request: str, token: str) -> int:
+        method, path = request.split()
+        curl = "curl -sS --cacert cluster/tls-ca.pem -o /dev/null -w '%{http_code}'"
+        url = f"https://{host}:8501{path}"
+        return int(self.run(f"{curl} -X {method} -H 'X-Consul-Token: {token}' {url}"))
+
+
+def check_rights(me: Operator, host: Host, shop: str) -> None:
+    for request, token, expected in [
+        ("PUT /v1/kv/shop/price", shop, 200),
+        ("PUT /v1/kv/other", shop, 403),
+        ("GET /v1/kv/shop/price", "", 403),
+        ("GET /v1/kv/shop/price", me.read("metrics.token"), 403),
+        ("GET /v1/kv/shop/price", me.read("dns.token"), 403),
+        ("GET /metrics", me.read("metrics.token"), 200),
+        ("GET /v1/acl/tokens", me.read("operator.token"), 200),
+        ("PUT /v1/acl/bootstrap", "", 403),
+    ]:
+        status = me.status(host.name, request, token)
+        require(status == expected, f"{host}: {request} got {status}, not {expected}")
+    require(host.ask("127.0.0.1:8500", "PUT", "/v1/kv/other")[0] == 403, "loopback is open")
+    require(me.ask(f"{host.address}:8500", "GET", "/healthz")[0] == 0, "plain HTTP is reachable")
+    found = host.run("dig +short @127.0.0.1 -p 8600 c.node.consul")
+    require(found == ADDRESSES["c"], f"DNS on {host} answers {found!r}")
+    audit = host.directory / "var/log/tidings/audit.log"
+    wait(f"{audit} has the write", lambda: "/v1/kv/shop/price" in audit.read_text())
+    secrets = [shop.encode(), me.read("operator.token").encode()]
+    for file in [*host.directory.glob("**/tidings/**/*"), LOGS / f"agent-{host}.log"]:
+        content = file.read_bytes() if file.is_file() else b""
+        require(not any(it in content for it in secrets), f"{file} has a token")
+
+
+def check_renewal(me: Operator) -> None:
+    def expiries() -> dict[str, int]:
+        members = json.loads(me.type("tidings certificates --json"))["members"]
+        return {it["name"]: it["expires_ms"] for it in members}
+
+    before, old = expiries(), me.read("hosts/a/tls.pem")
+    me.follow("systemctl reload")
+    require(me.read("hosts/a/tls.pem") != old, "the TLS certificate is the same")
+    for name, port in [*((it, 8501) for it in ADDRESSES), ("a", 6380)]:
+        with network_of(me.pid):
+            served = ssl.get_server_certificate((ADDRESSES[name], port), timeout=30)
+        require(
+            served.strip() == me.read(f"hosts/{name}/tls.pem"), f"{name}:{port} has the old one"
+        )
+    wait(
+        "all sign with later certificates",
+        lambda: all(expiries()[it] > before[it] for it in ADDRESSES),
+    )
+
+
+def lose_all_disks(me: Operator, shop: str) -> None:
+    wipe = "systemctl stop; rm -r /var/lib/tidings"
+    me.type(f"for host in a b c web-1; do ssh $host '{wipe}' & done; wait")
+    me.type("for host in a b; do ssh $host systemctl start & done; wait")
+    me.fails("tidings setup finish cluster", "was founded before")
+    me.run("sed -i 's/founded = true/founded = false/' cluster/setup.toml")
+    me.fails("tidings setup finish cluster --timeout 0s", "not joined: c;")
+    me.type("ssh c systemctl start")
+    me.follow("tidings restore")
+    require(me.type("tidings store get session/7") == "ada", "the store is not restored")
+    require(me.status("a", "PUT /v1/kv/shop/price", shop) == 200, "the token is not restored")
+    me.type("""echo 'key "x" { policy = "read" }' | tidings acl policy update shop --rules -""")
+    require("ACLs stay" in me.type("tidings restore monday --yes"), "there is no warning")
+    require(me.status("a", "PUT /v1/kv/shop/price", shop) == 403, "a restore gives back a right")
+
+
+def main() -> None:
+    add_switches()
+    peers.offer("dig", "valkey-cli")
+    hosts, me = install(), Operator()
+    began, count = time.monotonic(), len(me.steps)
+    print(me.follow("setup finish"))
+    require(count - len(me.steps) == 4, "the page takes more than four commands")
+    print(f"four steps took {time.monotonic() - began:.0f} s")
+
+    shop = me.follow("acl token create").split()[-1]
+    mode = json.loads(me.type("tidings status --json"))["signatures"]["mode"]
+    require(mode == "require", f"signatures are {mode}")
+    redis = me.attempt("valkey-cli --tls --cacert cluster/tls-ca.pem -h a -p 6380 get session/7")
+    require("NOAUTH" in redis[1], f"without a password, Redis answers {redis}")
+
+    # As after an interruption just before the end, and with the authority offline.
+    me.run("sed -i 's/founded = true/founded = false/' cluster/setup.toml; mv cluster/authority .")
+    me.run("tidings setup finish cluster && tidings setup finish cluster && mv authority cluster")
+
+    me.follow("ssh root@web-1")
+    for host in hosts.values():
+        check_rights(me, host, shop)
+    added = "tidings --http-addr https://web-1:8501"
+    printed = me.type(f"{added} lock locks/report -- {added} store get session/7")
+    require(printed == "ada", f"the added host answers {printed}")
+    check_renewal(me)
+    me.follow("authorities.txt")
+    wait("web-1 is out", lambda: "web-1" in me.type("tidings members --status left"))
+    lose_all_disks(me, shop)
+    require(not me.steps, f"these steps have not run: {me.steps}")
+    print("docs/start/production.md works as written")
+
+
+main()
