@@ -11,6 +11,7 @@ ABSENT: Any = object()
 INDEXES = {"CreateIndex", "ModifyIndex", "LTime"}
 # Only the type of these fields is compared.
 ARBITRARY = {"ContentHash", "Vec", "Error", "Adjustment", "Height", "What"}
+ARBITRARY |= {"Hash", "CreateTime", "ExpirationTime"}
 # The fields that tell the elements of a list apart.
 NAMES = ["Node", "Service", "ServiceID", "CheckID", "Key", "Name", "Datacenter"]
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -77,6 +78,8 @@ def by_name(elements: list[Any]) -> dict[str, Any]:
 def name_of(element: Any) -> str:
     if not isinstance(element, dict):
         return str(element)
+    if "AccessorID" in element:
+        return str(element["Description"])
     if "CheckID" in element:
         return f"{element.get('Node')}/{element['CheckID']}"
     if isinstance(element.get("Service"), str):

@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.harness import Agent, Process, free_port, real_consul, request, wait
+from tests.harness.access import management_file, presenting
 
 NODES = {"n1": ("127.0.0.11", "r1"), "n2": ("127.0.0.12", "r2")}  # address and rack
+MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 
 
 @dataclass
@@ -24,15 +26,20 @@ class Node:
     dns: int = field(default_factory=free_port)
     gossip: int = field(default_factory=free_port)
     id: str = ""
+    token: str = ""  # with ACLs, that of the management
 
     @property
     def services(self) -> Path:
         return self.directory / "services"
 
+    def ask(self, method: str, path: str, body: object = None) -> tuple[int, str]:
+        status, text = request(f"127.0.0.1:{self.http}", method, path, body, presenting(self.token))
+        return status, text
+
     def get(self, path: str) -> Any:
         """The JSON at a path, or None if the agent has none."""
         try:
-            status, text = request(f"127.0.0.1:{self.http}", "GET", path)
+            status, text = self.ask("GET", path)
         except OSError:
             return None
         return json.loads(text) if status == 200 else None
@@ -43,7 +50,8 @@ class Cluster(ABC):
 
     def __init__(self, directory: Path, settings: str) -> None:
         self.settings = settings
-        self.nodes = {name: Node(name, *NODES[name], directory / name) for name in NODES}
+        token = MANAGEMENT if tomllib.loads(settings).keys() & {"acl", "acl_default_policy"} else ""
+        self.nodes = {it: Node(it, *NODES[it], directory / it, token=token) for it in NODES}
         self.processes: dict[str, Any] = {}
         self.written: set[str] = set()  # nodes whose writes the other one may still lack
 
@@ -96,7 +104,7 @@ class Consul(Cluster):
         ports = {"http": node.http, "dns": node.dns, "serf_lan": node.gossip}
         first = self.nodes["n1"]
         join = [] if node is first else [f"{first.address}:{first.gossip}"]
-        settings = {
+        settings: dict[str, Any] = {
             "node_name": node.name,
             # A random ID could start with a name that a case expects to be unknown, such as "bad".
             "node_id": f"0000000{node.name[1]}-0000-0000-0000-000000000000",
@@ -109,6 +117,8 @@ class Consul(Cluster):
             "retry_interval": "1s",
             **tomllib.loads(self.settings),
         }
+        if node.token:
+            settings["acl"]["tokens"] = {"master": node.token, "agent": node.token}
         return [*real_consul.command(node.directory, settings), "-config-dir", str(node.services)]
 
 
@@ -120,20 +130,21 @@ class Tidings(Cluster):
         super().start(topic)
         if tomllib.loads(self.settings).get("voter"):
             first, second = self.nodes.values()
-            address, voters = f"127.0.0.1:{first.http}", {"voters": [first.name]}
-            init = "/v1/tidings/consensus/init"
-            wait("the log is founded", lambda: request(address, "PUT", init, voters)[0] != 500)
+            init, voters = "/v1/tidings/consensus/init", {"voters": [first.name]}
+            wait("the log is founded", lambda: first.ask("PUT", init, voters)[0] != 500)
             wait("both agents reach the log", lambda: second.get("/v1/session/list") == [])
 
     def command(self, node: Node) -> list[str]:
         file = node.directory / "agent.toml"
         file.write_text(self.settings)
+        tokens = node.token and management_file(node.directory / "tokens", node.token)
         first = self.nodes["n1"]
         join = [] if node is first else [f"--join={first.address}:{first.gossip}"]
         return Agent(
             node.name,
             flags=join,
             config=file,
+            http_tokens=tokens,
             profile=None,
             tag=f"rack={node.rack}",
             bind=f"{node.address}:{node.gossip}",
@@ -148,5 +159,6 @@ def view(node: Node) -> str:
     """The replicated data of a node, without indexes and outputs, which are its own."""
     names = [one["Node"] for one in node.get("/v1/catalog/nodes") or []]
     paths = ["kv/?recurse", "health/state/any", *(f"catalog/node/{name}" for name in names)]
+    paths += ["acl/policies", "acl/roles", "acl/tokens"] if node.token else []
     text = json.dumps([node.get(f"/v1/{path}") for path in paths], sort_keys=True)
     return re.sub(r'Index": \d+|"Output": "(\\.|[^"\\])*"', "", text)

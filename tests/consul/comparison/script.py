@@ -6,7 +6,7 @@ from pathlib import Path
 
 CASES = Path(__file__).parent / "cases"
 METHODS = {"GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS"}
-VERBS = METHODS | {"watch", "dig", "consul", "file", "kill", "settings", "everywhere"}
+VERBS = METHODS | {"watch", "dig", "consul", "file", "kill", "as", "settings", "everywhere"}
 OPTION = re.compile(r"(header|until|during|repeat|only|differs|index|keep): (.*)")
 
 

@@ -10,12 +10,14 @@ import shlex
 import subprocess
 import time
 from collections.abc import Mapping
+from functools import partial
 from urllib.parse import quote
 
 from tests.harness import PATIENCE, peers, real_consul
+from tests.harness.access import presenting
 
 from .answers import Answer, indexes, name_of, normalise
-from .clusters import Cluster, Node
+from .clusters import MANAGEMENT, Cluster, Node
 from .script import Step
 
 HEADERS = [
@@ -34,12 +36,16 @@ QUIET_SECONDS = 0.15
 LONG_SECONDS = 8
 # Consul publishes the first coordinates only after up to 35 s.
 UNTIL_SECONDS = 90
+UNORDERED = re.compile("near=|^/v1/session/(list|node)|^/v1/acl/(policies|roles|tokens)")
+# Clients tell the refusals of ACLs apart by these words.
+REFUSALS = re.compile("ACL not found|Permission denied|ACL bootstrap no longer allowed")
 
 
 class Runner:
     def __init__(self, cluster: Cluster, variables: Mapping[str, str]) -> None:
         self.cluster = cluster
-        own: dict[str, str] = {}
+        self.token = cluster.nodes["n1"].token
+        own = {"$MANAGEMENT": MANAGEMENT}
         for name, node in cluster.nodes.items():
             facts = {"ID": node.id, "GOSSIP": node.gossip}
             own |= {f"${fact}_{name.upper()}": str(value) for fact, value in facts.items()}
@@ -61,12 +67,12 @@ class Runner:
                 answer[f"{step.until} within {UNTIL_SECONDS} s in {self.cluster.system}"] = False
                 break
             time.sleep(0.1)
-        if step.verb not in ["GET", "HEAD", "dig", "watch"] or step.until:
+        if step.verb not in ["GET", "HEAD", "dig", "watch", "as"] or step.until:
             self.cluster.written.add(node.name)
         if step.rest.startswith("/v1/catalog/services") and answer["status"] == 200:
             # Consul lists the tags in random order.
             answer["body"] = {name: sorted(tags) for name, tags in answer["body"].items()}
-        if re.search("near=|^/v1/session/(list|node)", step.rest) and answer["status"] == 200:
+        if UNORDERED.search(step.rest) and answer["status"] == 200:
             answer["body"].sort(key=name_of)  # the order depends on round trips or random IDs
         if step.only:
             answer["count"] = len(answer.get("answer", []))
@@ -74,25 +80,32 @@ class Runner:
         return answer
 
     def keep(self, step: Step, answer: Answer) -> Answer:
-        """Gives a name to the ID of a new session, or to the index of a key."""
+        """Gives a name to the ID of a new session or ACL record, or to the index of a key."""
         if step.keep:
             if answer["status"] != 200:
                 raise SystemExit(f"{self.cluster.system} has answered {answer['status']}")
             if isinstance(body := answer["body"], dict):
-                self.variables[step.keep], self.known[body["ID"]] = body["ID"], step.keep
+                names = {"ID": step.keep, "AccessorID": f"{step.keep}_ID", "SecretID": step.keep}
+                for field in names.keys() & body.keys():
+                    self.variables[names[field]] = body[field]
+                    self.known[body[field]] = names[field]
             else:
                 self.variables[step.keep] = str(body[0]["ModifyIndex"])
         return answer
 
     def once(self, step: Step, node: Node) -> Answer:
         rest, text = self.expand(step.rest), self.expand(step.text)
+        headers = presenting(self.token) | step.headers
         match step.verb:
+            case "as":
+                self.token = "" if rest == "nobody" else rest
+                return {}
             case "watch":
                 return self.watch(step, node, rest)
             case "dig":
                 return dig(node, rest)
             case "consul":
-                return consul(node, rest, text)
+                return consul(node, rest, text, self.token)
             case "file":
                 (node.services / rest).write_text(text)
                 return {}
@@ -101,19 +114,20 @@ class Runner:
                 return {}
             case "PUT" | "POST" | "PATCH":
                 target, _, body = rest.partition(" ")
-                return receive(send(node, step.verb, target, body + text, step.headers))[0]
+                return receive(send(node, step.verb, target, body + text, headers))[0]
             case _:
-                return receive(send(node, step.verb, rest, "", step.headers))[0]
+                return receive(send(node, step.verb, rest, "", headers))[0]
 
     def watch(self, step: Step, node: Node, target: str) -> Answer:
         """Parks a blocking query, runs the steps of `during`, and notes what has changed."""
-        before, position = receive(send(node, "GET", target))
+        get = partial(send, node, "GET", headers=presenting(self.token))
+        before, position = receive(get(target))
         parameter = f"index={step.index}" if step.index else position
-        parked = send(node, "GET", f"{target}{'&' if '?' in target else '?'}{parameter}&wait=5m")
+        parked = get(f"{target}{'&' if '?' in target else '?'}{parameter}&wait=5m")
         try:
             statuses = [self.run(inner).get("status") for inner in step.during]
             self.cluster.settle(node)
-            after, new_position = receive(send(node, "GET", target))
+            after, new_position = receive(get(target))
             moved = new_position != position
             due = normalise(before, {}) != normalise(after, {})
             seconds = PATIENCE if due and moved else LONG_SECONDS if step.index else QUIET_SECONDS
@@ -173,6 +187,8 @@ def receive(connection: http.client.HTTPConnection) -> tuple[Answer, str]:
         # Each system words its errors in its own way.
         kept = {name: headers[name] for name in ["Allow", "Location"] if name in headers}
         answer |= {"header": kept, "body": "<message>"}
+        if response.status == 403:
+            answer["words"] = sorted(set(REFUSALS.findall(text)))
     return answer, position
 
 
@@ -193,16 +209,18 @@ def dig(node: Node, arguments: str) -> Answer:
     return answer
 
 
-def consul(node: Node, arguments: str, given: str) -> Answer:
+def consul(node: Node, arguments: str, given: str, token: str) -> Answer:
     """Runs Consul's own command. `| jq` reads its output as JSON."""
     arguments, pipe, _ = arguments.partition(" | jq")
     command = [str(real_consul.install()), *shlex.split(arguments)]
-    done = execute(command, {"CONSUL_HTTP_ADDR": f"127.0.0.1:{node.http}"}, given)
+    env = {"CONSUL_HTTP_ADDR": f"127.0.0.1:{node.http}", "CONSUL_HTTP_TOKEN": token}
+    done = execute(command, env, given)
     if done.returncode:
         return {"status": done.returncode}
     if pipe:
         return {"status": 0, "body": json.loads(done.stdout)}
-    return {"status": 0, "output": lines(re.sub(r"(Index +)[1-9]\d*", r"\1<index>", done.stdout))}
+    printed = re.sub(r"(Index +)[1-9]\d*", r"\1<index>", done.stdout)
+    return {"status": 0, "output": lines(re.sub(r"( Time: +)2.*", r"\1<time>", printed))}
 
 
 def execute(
