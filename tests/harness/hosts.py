@@ -86,6 +86,8 @@ class Sandbox:
 
 
 class Host(Sandbox):
+    agent_address, agent_token = "127.0.0.1:8500", ""
+
     def __init__(self, name: str, address: str) -> None:
         super().__init__(name, "--ipc", "--mount")
         self.address, self.directory, self.started = address, Path(name).resolve(), 0
@@ -137,7 +139,7 @@ class Host(Sandbox):
 
     def ask_agent(self, path: str) -> Any:
         """The answer of this host's agent, or None if it has none."""
-        status, answer = self.ask("127.0.0.1:8500", "GET", path)
+        status, answer = self.ask(self.agent_address, "GET", path, token=self.agent_token)
         return answer if status == 200 else None
 
     def finds(self, service: str, tag: str) -> set[str]:

@@ -6,6 +6,7 @@ from typing import Any
 
 from tests.harness import PREFERRED, Agent, Host, add_switches, call, toml, wait_long
 
+from . import security
 from .guide import AGENT_SETTINGS
 
 # What docs/start/installing.md leaves in the settings.
@@ -19,7 +20,7 @@ INSTALLED_SETTINGS = {
 
 
 class Cluster:
-    def __init__(self, additions: list[dict[str, Any]]) -> None:
+    def __init__(self, additions: list[dict[str, Any]], secure: bool = True) -> None:
         add_switches()
         call(["tidings", "keygen", "keyring"], stdout=subprocess.DEVNULL)
         self.hosts = [Host(name, f"10.0.0.{n}") for n, name in enumerate("abcxyz", 1)]
@@ -29,6 +30,8 @@ class Cluster:
             for host in self.hosts
         }
         settings = {**INSTALLED_SETTINGS, "keyring": str(Path("keyring").resolve())}
+        if secure:
+            settings |= security.prepare(self.hosts)
         for addition in additions:
             settings |= addition
         settings["strong"] = sorted({p for block in additions for p in block.get("strong", [])})
@@ -37,6 +40,8 @@ class Cluster:
             host.write(AGENT_SETTINGS, toml({**settings, "voter": host.name != "a"}))
         self.start(self.hosts)
         self.order("init", self.voters)
+        if secure:
+            security.follow_manual(self.hosts[0])
 
     def start(self, hosts: list[Host]) -> None:
         for host in hosts:

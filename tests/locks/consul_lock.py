@@ -35,6 +35,8 @@ class ConsulLock(Client):
         # As a service manager would, this starts it again when it has lost the lock.
         loop = f"while :; do [ -e {self.program}.off ] || {command}; sleep 2; done"
         first, *others = self.hosts
+        variables = self.guide.file("/etc/default/locks", first)
+        loop = f"set -a\n{variables}{loop}"
         first.start(self.program, ["bash", "-c", loop])
         wait_long(f"{self.name} runs on {first}", self.holders)
         for host in others:

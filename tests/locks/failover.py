@@ -36,6 +36,7 @@ class Run:
         self.cluster = Cluster([block for client in clients for block in client.settings()])
         for client in clients:
             client.hosts = self.cluster.users
+            client.guide.create_token(client.hosts[0])
 
     def each(self, step: Callable[[Client], object]) -> None:
         list(ThreadPoolExecutor().map(step, self.clients))

@@ -11,7 +11,7 @@ AGENT_SETTINGS = "/etc/tidings/agent.toml"
 
 class Guide:
     def __init__(self, name: str) -> None:
-        self.name = name
+        self.name, self.secret = name, "SECRET"
         self.steps = [(first, second) for _, first, second in steps(f"guides/{name}")]
 
     def settings(self) -> list[dict[str, Any]]:
@@ -21,7 +21,16 @@ class Guide:
     def file(self, path: str, host: Host) -> str:
         """The guide shows the file of host a. Others have their own name and address in it."""
         text: str = dict(self.steps)[path].replace("10.0.0.1", host.address)
+        text = text.replace("SECRET", self.secret)
         return text.replace("name: a\n", f"name: {host.name}\n")
+
+    def create_token(self, host: Host) -> None:
+        """Creates the guide's policy and token. From then on, its files have that secret."""
+        create = self.command("acl policy create")[0]
+        rules = create.split()[-1]
+        host.write(rules, self.file(rules, host))
+        host.run(create)
+        self.secret = host.run(self.command("acl token create")[0]).split()[-1]
 
     def command(self, words: str) -> tuple[str, str]:
         """The only command with these words, and its output."""

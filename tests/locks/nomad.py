@@ -29,7 +29,7 @@ class Nomad:
     def __init__(self) -> None:
         # Only in this namespace: Nomad would otherwise change the control groups of the machine.
         call(["umount", "--lazy", "/sys/fs/cgroup"])
-        self.cluster = Cluster(self.guide.settings())
+        self.cluster = Cluster(self.guide.settings(), secure=False)
         self.hosts = self.cluster.users
         self.names = {host.name for host in self.hosts}
         for host in self.hosts:

@@ -1,6 +1,7 @@
 """OpenTofu keeps a large state, and its lock, while the leader of the voters is killed."""
 
 import json
+import os
 import random
 import signal
 import time
@@ -32,6 +33,8 @@ class OpenTofu:
     def __init__(self) -> None:
         self.cluster = Cluster(self.guide.settings())
         self.hosts = self.cluster.users
+        self.guide.create_token(self.hosts[0])
+        os.environ["CONSUL_HTTP_TOKEN"] = self.guide.secret
         for host in self.hosts:
             host.write(f"{FOLDER}/backend.tf", self.guide.file(f"{FOLDER}/backend.tf", host))
             host.write(f"{FOLDER}/main.tf", RESOURCE)
