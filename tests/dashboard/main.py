@@ -8,12 +8,13 @@ from pathlib import Path
 from tests.harness import CHECKOUT, require
 from tests.harness.isolation import PLACE
 
-from . import access, browser, editing, first_steps, names, outage, ring
+from . import access, browser, editing, first_steps, names, outage, policies, ring
 from .user import User
 
 ON_LOOPBACK: dict[str, Callable[[User], None]] = {
     "first-steps": first_steps.test,
     "access": access.test,
+    "policies": policies.test,
     "editing": editing.test,
     "names": names.test,
     "ring": ring.test,

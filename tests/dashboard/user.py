@@ -82,6 +82,7 @@ class User:
     def __init__(self, browser: Browser, pictures: Path | None) -> None:
         self.browser, self.pictures = browser, pictures
         self.agents: list[Agent] = []
+        self.variables: dict[str, str] = {}
         self.temporary = tempfile.TemporaryDirectory()
         self.directory = Path(self.temporary.name)
 
@@ -112,7 +113,7 @@ class User:
             ["bash", "-c", script, TIDINGS],
             check=False,
             cwd=self.directory,
-            env=env,
+            env=env | self.variables,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

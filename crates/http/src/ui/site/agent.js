@@ -4,6 +4,7 @@ import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { hex } from "./text.js";
 
 export const POLL_MS = 2000;
+const REFUSED_POLL_MS = 60000; // each refusal is a line in the audit log
 const PATIENCE_MS = 5000;
 
 let token = sessionStorage.getItem("token");
@@ -13,6 +14,7 @@ export function setToken(entered) {
   token = entered;
   if (token === null) sessionStorage.removeItem("token");
   else sessionStorage.setItem("token", token);
+  dispatchEvent(new Event("token"));
 }
 
 // Text or bytes as one part of a URL.
@@ -48,7 +50,8 @@ export async function request(url, { method, body, also, patience = PATIENCE_MS 
     throw Object.assign(new Error(message), { status: answer.status });
   }
   const total = Number(answer.headers.get("x-tidings-total"));
-  return { data: text ? JSON.parse(text, keepDigits) : null, total };
+  const isFiltered = answer.headers.has("x-consul-results-filtered-by-acls");
+  return { data: text ? JSON.parse(text, keepDigits) : null, total, isFiltered };
 }
 
 // JavaScript would round integers of 64 bits. `JSON.stringify` writes these as they came.
@@ -58,7 +61,7 @@ function keepDigits(_, value, context) {
 }
 
 // Asks for `url` at once, and then again and again while the page is visible; `once` asks only
-// when `url` or `version` changes. After an error, the last `data` stays, with its time `at`.
+// when `url`, `version` or the token changes. After an error, the last `data` stays, with its time `at`.
 // Without a `url`, it asks nothing.
 export function usePoll(url, { once, version, ...options } = {}) {
   const [state, setState] = useState({});
@@ -74,15 +77,17 @@ export function usePoll(url, { once, version, ...options } = {}) {
       if (mine !== turn) return;
       const fresh = answer.error ? answer : { ...answer, url, at: Date.now(), error: null };
       setState((old) => ({ ...(old.url === url && old), ...fresh }));
-      if (!once) timer = setTimeout(askIfSeen, POLL_MS);
+      if (!once) timer = setTimeout(askIfSeen, answer.error?.status === 403 ? REFUSED_POLL_MS : POLL_MS);
     }
     const askIfSeen = () => document.hidden || ask();
     again.current = ask;
     if (!once) document.addEventListener("visibilitychange", askIfSeen);
+    addEventListener("token", ask);
     ask();
     return () => {
       turn++;
       clearTimeout(timer);
+      removeEventListener("token", ask);
       document.removeEventListener("visibilitychange", askIfSeen);
     };
   }, [url, version]);

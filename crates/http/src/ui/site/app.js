@@ -43,9 +43,8 @@ const Unnameable = ({ view, name, parameters: { keyspace } }) => html`<${Card} t
 
 function Page() {
   const route = useRoute();
-  const [tokens, setTokens] = useState(0);
   const [changesToken, setChangesToken] = useState(false);
-  const poll = usePoll(path("tidings/overview"), { version: tokens });
+  const poll = usePoll(path("tidings/overview"));
   const cluster = poll.data;
   const isLocked = poll.error?.status === 403;
   const isOld = useIsOld(poll.at) || Boolean(poll.error);
@@ -58,7 +57,6 @@ function Page() {
   });
   function enter(token) {
     setToken(token);
-    setTokens(tokens + 1);
     setChangesToken(false);
   }
   return html`
@@ -69,11 +67,11 @@ function Page() {
       <${Tabs} label="Views" of=${tabs.map(([name, view]) => [name, link(view), view === tab])} />
       <span id="live">
         ${cluster && !isLocked && (isOld ? "not live" : html`live<span class="version"> · version ${cluster.version}</span>`)}
-        ${hasToken() && !isLocked && html` · <button class="plain" aria-expanded=${changesToken}
+        ${(hasToken() || cluster?.acl) && !isLocked && html` · <button class="plain" aria-expanded=${changesToken}
           onClick=${() => setChangesToken(!changesToken)}>Change token</button>`}
       </span>
     </header>
-    <${Headline} of=${verdict} isBrief=${route.view && !isOld} />
+    <${Headline} of=${verdict} isBrief=${(route.view || cluster?.limited) && !isOld} />
     ${(isLocked || changesToken) && html`<${TokenForm} refusal=${poll.error?.message} enter=${enter} />`}
     ${isOld && !isLocked && html`<${Notice}>
       ${poll.error?.status && html`<${Text} of=${poll.error.message} />${" "}`}
@@ -88,7 +86,8 @@ function verdictOf({ data, error }, isOld) {
   if (error?.status === 403) return { summary: "This agent needs a token." };
   if (error) return { summary: "This page has lost its agent." };
   if (!data) return { summary: "Loading…" };
-  return isOld ? { summary: "Waiting for the agent…" } : data.verdict;
+  if (isOld) return { summary: "Waiting for the agent…" };
+  return data.limited ? { summary: "This token may not read the verdict." } : data.verdict;
 }
 
 // An answer also grows old without an error: while a request hangs, or the page is hidden.
@@ -131,9 +130,9 @@ function TokenForm({ refusal, enter }) {
     setMistake(canSend ? null : "A token has only English letters, digits and symbols, without spaces.");
     if (canSend) enter(token);
   }
-  const isExpected = !hasToken() && refusal?.startsWith("expected");
+  const isExpected = !hasToken() && /^(expected|Permission denied)/.test(refusal);
   return html`<form id="access" onSubmit=${submit}>
-    <label for="token">A token that may read, or one that may write if you want to change keys:</label>
+    <label for="token">Your token, which decides what you can see and change:</label>
     <input id="token" ref=${field} type="password" autocomplete="current-password" required />
     <div class="buttons">
       <button>Continue</button>

@@ -56,6 +56,7 @@ export function Answer({ of, show }) {
   if (!of.at) return of.error ? html`<${Notice}>${of.error.message}<//>` : html`<${Empty}>Loading…<//>`;
   return html`
     ${of.error && html`<p class="notice lag">No answer from the agent. This is from ${clock(of.at)}.</p>`}
+    ${of.isFiltered && html`<${Empty}>This leaves out what your token may not read.<//>`}
     <div key="answer" class=${of.error ? "old" : null}>${show(of.data)}</div>`;
 }
 

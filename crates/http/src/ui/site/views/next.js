@@ -17,7 +17,8 @@ export function Next({ cluster }) {
 
 // `service` is one in trouble, if there is any.
 function steps({ members, services, addr }, failed, service) {
-  const curl = `curl${hasToken() ? ` -H "Authorization: Bearer $TIDINGS_TOKEN"` : ""}`;
+  const trust = location.protocol === "https:" ? ' --cacert "$TIDINGS_CACERT"' : "";
+  const curl = `curl${trust}${hasToken() ? ` -H "Authorization: Bearer $TIDINGS_TOKEN"` : ""}`;
   const url = (route) => quoted(new URL(path(route), location.href).href);
   const isAlone = members.alive + members.suspect + members.failed === 1;
   return [

@@ -21,7 +21,7 @@ export function Overview({ cluster, search }) {
     <${MemberList} cluster=${cluster} search=${search} limit=${SHOWN} action=${all("members")} />
     <${ServiceList} search=${search} limit=${SHOWN} action=${all("services")} />
     <${KeyList} keyspace="kv" prefix="" search=${search} limit=${SHOWN} action=${all("keys")} wide />`;
-  const summary = html`
+  const summary = () => html`
     <${Problems} of=${cluster.verdict.problems} />
     <${Zones} cluster=${cluster} action=${all("members")} />
     <${ServiceList} search="" limit=${SHOWN} action=${all("services")} />
@@ -30,7 +30,10 @@ export function Overview({ cluster, search }) {
     <${Next} cluster=${cluster} />`;
   return html`
     <${Toolbar}><${Search} label="Search members, services and keys" value=${search} /><//>
-    ${search ? found : summary}`;
+    ${cluster.limited && html`<p class="wide when">
+      Problems, alarms and charts need a token with <code>agent</code> read.
+    </p>`}
+    ${search || cluster.limited ? found : summary()}`;
 }
 
 function Zones({ cluster: { zones, zones_total, members }, action }) {

@@ -10,7 +10,7 @@ import { keyspaceFlag } from "./keys.js";
 
 // A trace asks every member, so it is repeated only when the key or the members change.
 export function Spread({ place: { keyspace, bytes, url }, version, members, search }) {
-  const options = { once: true, version: `${version} ${members.failed} ${members.left}`, also: 504 };
+  const options = { once: true, version: `${version} ${members?.failed} ${members?.left}`, also: 504 };
   const found = usePoll(url("tidings/trace", { keyspace, timeout: "700ms" }), options);
   const action = html`<span>
     ${found.at && `asked at ${clock(found.at)} · `}<button class="plain" onClick=${found.again}>Ask again</button>
