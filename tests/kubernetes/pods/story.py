@@ -1,5 +1,6 @@
 """What happens to the cluster, and what must hold after each event."""
 
+import base64
 import signal
 import time
 
@@ -113,6 +114,7 @@ class Story:
                 headers = {"Host": f"{name}:8500"}
                 answer, _ = self.workload.send(self.workload.agent(node), "GET", path, "", headers)
                 require(answer.status == status, f"{name}{path} without a token: {answer.status}")
+        self.scrape()
         # The registration outlasts the container.
         self.cluster.pods[node].stop(signal.SIGKILL)
         self.cluster.pods[node].start()
@@ -124,6 +126,23 @@ class Story:
                 require(found == network.own, f"web is at {found} for {node}")
 
         eventually(resolves)
+
+    def scrape(self) -> None:
+        """Does what the Prometheus Operator would make of the manifest."""
+        self.guide.follow("Scrape the pods", 0)
+        monitor = self.cluster.objects["PodMonitor", "tidings"]["spec"]
+        (endpoint,) = monitor["podMetricsEndpoints"]
+        source = endpoint["authorization"]["credentials"]
+        token = self.cluster.objects["Secret", source["name"]]["data"][source["key"]]
+        headers = {"Authorization": f"Bearer {base64.b64decode(token).decode()}"}
+        closed = ["/v1/kv/?keys", "/v1/catalog/services", "/v1/tidings/consensus/backup"]
+        for pod in self.cluster.pods.values():
+            labels = pod.owner["spec"]["template"]["metadata"]["labels"].items()
+            require(monitor["selector"]["matchLabels"].items() <= labels, f"{pod.name} is left out")
+            to = pod.address, pod.port_number(endpoint["port"])
+            for path in [endpoint["path"], *closed]:
+                status = self.workload.send(to, "GET", path, "", headers)[0].status
+                require(status == (403 if path in closed else 200), f"{pod.name}{path}: {status}")
 
     def change_the_key(self) -> None:
         def reload(expected: int) -> list[str]:
