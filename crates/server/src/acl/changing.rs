@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 use tidings_proto::base::policy::BOOTSTRAPPED;
-use tidings_proto::limits::WRITES_PER_COMMAND_MAX;
 
 use super::records::Stored;
 use super::validating::{checked_id, hash_of, invalid};
@@ -125,8 +124,7 @@ impl Acl {
                 }
             }
         }
-        // A delete takes two writes.
-        for batch in readable.chunks(WRITES_PER_COMMAND_MAX / 2) {
+        for batch in readable.chunks(RESTORED_AT_ONCE) {
             let restored = self.change(by, Change::Restore(batch.to_vec())).await?.records.len();
             outcome.restored += restored as u64;
             outcome.expired += batch.len().saturating_sub(restored) as u64;
@@ -154,5 +152,6 @@ fn unexpected() -> AclError {
     AclError::Unavailable("an administrator has answered with another kind of record".to_owned())
 }
 
+const RESTORED_AT_ONCE: usize = 512;
 const IN_FILE: &str = "the secret still works, because it is in the file http_tokens: remove its \
     line on every agent, and reload";

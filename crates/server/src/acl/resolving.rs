@@ -31,8 +31,8 @@ impl Acl {
     /// An unknown token may have been created on another agent a moment ago.
     pub async fn resolve_or_sync(&self, token: Option<Token>) -> Option<Caller> {
         let is_deleted = token.is_some_and(|it| self.state().deleted_secrets.contains(&it));
-        if !is_deleted && self.resolve(token).is_none() {
-            self.sync().await;
+        if !is_deleted {
+            self.catch_up(|| self.resolve(token).is_some()).await;
         }
         self.resolve(token)
     }
@@ -61,17 +61,26 @@ impl Acl {
         caller.filter(|caller| caller.expires_ms.is_none_or(|at| at > self.now_ms()))
     }
 
+    /// Waits a moment for a record that another agent may have written just now.
+    pub(super) async fn catch_up(&self, has_it: impl Fn() -> bool) {
+        let mut changes = self.changes();
+        tokio::select! {
+            biased;
+            () = async { while !has_it() && changes.changed().await.is_ok() {} } => {}
+            // Gossip gets time too, because the sync may not be due, or its peer may lack the record.
+            _ = async { tokio::join!(self.sync(), sleep(GOSSIP_TIME)) } => {}
+        }
+    }
+
     /// Fetches what a peer has, or waits for the fetch that is under way. Anybody can cause this, so
     /// it begins at most once a second.
-    pub(super) async fn sync(&self) {
+    async fn sync(&self) {
         let Ok(mut last) = timeout(SYNC_TIME, self.synced_at.lock()).await else { return };
         if last.is_none_or(|at| at.elapsed() >= SYNC_PAUSE) {
             let began = *last.insert(Instant::now());
             if let Ok(Some(peer)) = self.replica.peers().await.map(|it| it.into_iter().next()) {
-                // Gossip gets a moment too, because this peer may lack the write as well.
-                let both = async { tokio::join!(self.replica.sync(peer.id), sleep(GOSSIP_TIME)) };
                 // Without an answer, the agent decides by what it has.
-                let _ = timeout_at(began + SYNC_TIME, both).await;
+                let _ = timeout_at(began + SYNC_TIME, self.replica.sync(peer.id)).await;
             }
             *last = Some(Instant::now());
             self.refresh();
@@ -153,5 +162,5 @@ impl State {
 
 const SYNC_PAUSE: Duration = Duration::from_secs(1);
 const SYNC_TIME: Duration = Duration::from_secs(1);
-const GOSSIP_TIME: Duration = Duration::from_millis(50);
+const GOSSIP_TIME: Duration = Duration::from_millis(250);
 const CLOCK_PERIOD: Duration = Duration::from_secs(10);

@@ -46,9 +46,8 @@ impl Acl {
             _ => {}
         }
         let complete = || self.state().complete(put, new.clone(), self.now_ms());
-        if matches!(complete(), Err(AclError::NotFound | AclError::Invalid(_))) {
-            self.sync().await; // what it names may have been created on another agent just now
-        }
+        self.catch_up(|| !matches!(complete(), Err(AclError::NotFound | AclError::Invalid(_))))
+            .await;
         let _turn = self.writing.lock().await;
         self.refresh();
         let record = complete()?;
@@ -60,9 +59,7 @@ impl Acl {
         if is_built_in(kind, &id) {
             return invalid(format!("the {kind} {id} is built in, and cannot be deleted"));
         }
-        if self.state().stamp(kind, &id).is_none() {
-            self.sync().await;
-        }
+        self.catch_up(|| self.state().stamp(kind, &id).is_some()).await;
         // The id is written to every disk, and the delete would have no effect.
         if self.resolve(Some(Token::of(id.as_bytes()))).is_some()
             && self.state().stamp(kind, &id).is_none()
@@ -96,9 +93,7 @@ impl Acl {
         writes.retain(|(key, new)| {
             self.state().values.get(&key[..]).map(|it| &it[..]) != new.as_deref()
         });
-        if !writes.is_empty() {
-            self.write_within_limits(writes).await?;
-        }
+        self.write_within_limits(writes).await?;
         Ok(records)
     }
 
@@ -147,6 +142,7 @@ impl Acl {
     async fn write_within_limits(&self, writes: Writes) -> Result<(), AclError> {
         let is_signed = self.node.query(|view, _| view.is_signed(KEYSPACE)).await?;
         let (records_max, bytes_max) = if is_signed { SIGNED_LIMITS } else { LIMITS };
+        let mut added = 0;
         for (key, value) in &writes {
             let (state, bytes) = (self.state(), value.as_ref().map_or(0, Vec::len));
             if bytes > VALUE_BYTES_MAX {
@@ -155,9 +151,10 @@ impl Acl {
                 ));
             }
             let old = state.values.get(&key[..]).map(|old| old.len());
-            let grows = bytes > old.unwrap_or(0);
-            if grows
-                && (state.bytes + bytes > bytes_max
+            let growth = bytes.saturating_sub(old.unwrap_or(0));
+            added += growth;
+            if growth > 0
+                && (state.bytes + added > bytes_max
                     || old.is_none() && state.values.len() >= records_max)
             {
                 return Err(AclError::Unavailable(format!(
@@ -166,7 +163,11 @@ impl Acl {
                 )));
             }
         }
-        self.write(writes).await
+        // Each signed write hashes all records, and takes any number of keys.
+        for group in writes.chunks(if is_signed { usize::MAX } else { WRITES_PER_COMMAND_MAX }) {
+            self.write(group.to_vec()).await?;
+        }
+        Ok(())
     }
 
     async fn write(&self, writes: Writes) -> Result<(), AclError> {

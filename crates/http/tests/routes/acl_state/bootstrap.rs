@@ -75,6 +75,17 @@ async fn a_management_line_on_one_agent_closes_the_bootstrap_on_all() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn management_lines_on_many_agents_are_no_conflict() {
+    let fixture = Fixture::new(None);
+    let all = with_log(&fixture).await;
+    all.iter().for_each(|member| member.acl.replace_file(Tokens::parse(FILE).ok()));
+    sleep(SECOND).await;
+    for member in &all {
+        assert_eq!(member.node.stats().await.unwrap().conflicts_discarded, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn with_all_voters_dead_tokens_are_checked_and_deleted() {
     for fixture in Fixture::both() {
         let all = with_log(&fixture).await;

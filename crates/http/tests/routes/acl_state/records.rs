@@ -158,6 +158,10 @@ async fn an_unknown_secret_causes_a_sync_but_only_one_a_second() {
             sleep(SECOND / 100).await;
         }
         assert_eq!(syncs().await - before, 5);
+        for secret in ["next", "one more", "the last"] {
+            a.token(secret).await;
+            assert!(b.acl.resolve_or_sync(hash(secret)).await.is_some());
+        }
     }
 }
 

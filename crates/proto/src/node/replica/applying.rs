@@ -7,6 +7,7 @@ use crate::base::clocks::{Dot, Hlc};
 use crate::base::context::Context;
 use crate::base::id::NodeId;
 use crate::base::policy::POLICIES;
+use crate::base::policy::{ACL, BOOTSTRAPPED};
 use crate::config::Damping;
 use crate::dissemination::queue::Topic;
 use crate::io::{Alarm, Conflict, Event};
@@ -259,6 +260,10 @@ impl ReplicaCx<'_> {
     }
 
     pub(crate) fn notify_conflict(&mut self, conflict: Conflict) {
+        // Many agents write this mark, and all with the same value.
+        if *conflict.keyspace == *ACL && *conflict.key == *BOOTSTRAPPED {
+            return;
+        }
         self.env.stats.conflicts_discarded += 1;
         let conflict = Arc::new(conflict);
         if self.replica.conflicts.len() == CONFLICTS_MAX {
