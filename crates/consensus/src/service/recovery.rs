@@ -90,11 +90,9 @@ impl Shared {
         old.sort_by_key(|founding| founding.base);
         let base = old.iter().map(|founding| founding.base).fold(state.index(), u64::max);
         let base = self.cluster.wall_us().max(base.saturating_add(BASE_STEP));
-        for (name, hello) in hellos.iter().filter(|(name, _)| names.contains(name)) {
-            self.discard_copy(name, hello, true).await?;
-        }
-        let (log, voters) = (LogId(self.random_id()?), self.voters_named(&names).await?);
         let (predecessors, inherited) = (lineage(&old), prefixes.clone());
+        self.discard_copies(&names, &predecessors).await?;
+        let (log, voters) = (LogId(self.random_id()?), self.voters_named(&names).await?);
         self.found(Founding { log, base, voters, predecessors, inherited }, Absent::Skip).await?;
 
         let closed = self.close_prefixes(&prefixes).await?;
@@ -118,6 +116,25 @@ impl Shared {
     pub(super) async fn allow_locks(self: &Arc<Self>) -> Result<(), Error> {
         check_recovered(&self.latest_directory().await?)?;
         self.ask_leader(|| Task::AllowLocks).await.map(drop)
+    }
+
+    /// While the old log has a quorum, its leader takes back each voter that has discarded its copy.
+    /// If it wins every round, the founding is refused.
+    async fn discard_copies(&self, names: &[String], logs: &[LogId]) -> Result<(), Error> {
+        for _ in 0..DISCARD_ROUNDS {
+            let mut has_found = false;
+            for name in names {
+                let hello = self.ask_member(name, Request::Hello).await?.into_hello()?;
+                if hello.copy.as_ref().is_some_and(|copy| logs.contains(&copy.founding.log)) {
+                    self.discard_copy(name, &hello, true).await?;
+                    has_found = true;
+                }
+            }
+            if !has_found {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// The founding of the present log, unless an empty successor would discard a copy of it.
@@ -210,3 +227,4 @@ fn time_to_withhold(state: &State) -> Duration {
 
 /// If the clock is behind, the new base still leaves room for so many entries after the backup.
 const BASE_STEP: u64 = 1_000_000;
+const DISCARD_ROUNDS: usize = 3;

@@ -1,5 +1,8 @@
 //! Backups, and the successor of a log that has lost its quorum.
 
+use std::pin::pin;
+use std::task::{Context, Waker};
+
 use tidings_consensus::Error;
 use tidings_consensus::model::{Failure, Transacted};
 
@@ -21,6 +24,23 @@ async fn a_backup_replaces_a_working_log_only_by_force_and_a_damaged_one_never()
     cluster.until_healthy(&VOTERS).await;
     cluster.check_works("a").await;
     assert_eq!(cluster.get("x", "s/late").await, Ok(None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_recovery_succeeds_although_the_old_leader_takes_a_voter_back() {
+    let cluster = Cluster::founded(1).await;
+    let backup = cluster.on("x").backup().await.unwrap();
+    let first = cluster.voters()["a"];
+    let mut recover = pin!(cluster.on("x").recover(names(&VOTERS), backup.to_vec(), true));
+    // It takes one step at a time, until the old log has a new id for the first voter.
+    while cluster.voters()["a"] == first {
+        assert!(recover.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        pass(3).await;
+    }
+    assert!(cluster.on("x").directory().unwrap().founding.predecessors.is_empty());
+    recover.await.unwrap();
+    cluster.until_healthy(&VOTERS).await;
+    cluster.check_works("a").await;
 }
 
 #[tokio::test(start_paused = true)]
