@@ -383,6 +383,9 @@ pub enum Overstep {
 }
 
 fn listed(members: &[Silent]) -> String {
+    if members.is_empty() {
+        return "the time ran out before this node could ask the owners".to_owned();
+    }
     let each: Vec<_> = members.iter().map(|it| format!("{} {}", it.name, it.why)).collect();
     each.join("; ")
 }
