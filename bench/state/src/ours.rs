@@ -255,7 +255,8 @@ impl Link {
             return self.send(from, to, Mail::Datagram(bytes.to_vec()));
         };
         let (_, frames) = packet::open(bytes, &key).expect("a packet of ours");
-        let (of, body) = Frames::new(frames).next().expect("a frame").expect("a whole one");
+        let mut frames = Frames::new(frames).map(|frame| frame.expect("a whole one"));
+        let (of, body) = frames.find(|(of, _)| *of != kind::COORDINATE).expect("a frame");
         match of {
             kind::SHORT_PING => self.pings += 1,
             kind::ACK => {}
@@ -297,8 +298,10 @@ fn written_by(i: usize, keys: &Pairs, facts: &FactStore) -> Vec<(Vec<u8>, Vec<u8
 /// CPU time of the two messages of one exchange between two idle nodes.
 pub fn idle(link: &mut Link, repeats: usize) -> (Sample, Sample) {
     let mut time = Sample::default();
+    link.rest(4000); // until node 0 has pinged node 1
     for _ in 0..repeats {
-        time.push(link.rest(4000) + link.answer(4000));
+        // A node answers only so many pings of one sender at once.
+        time.push((0..100).map(|_| link.rest(40) + link.answer(40)).sum::<f64>() / 100.0);
     }
     let largest = *link.exchanges.iter().max().expect("node 0 has pinged node 1");
     (Sample::count(largest), time)
