@@ -39,7 +39,7 @@ pub enum Error {
     Blocked { reason: String },
     #[error("the node has stopped")]
     Stopped,
-    /// The certificate of the node that has asked lacks a role.
+    /// The certificate of the node that has asked lacks a role, or its token a right.
     #[error("{reason}")]
     Forbidden { reason: String },
 }

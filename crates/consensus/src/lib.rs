@@ -8,11 +8,13 @@
 //! | [`state`] | the state machine, without I/O |
 //! | [`machine`] | the state as the tasks of a voter share it, and who waits for changes |
 //! | [`cluster`] | what consensus needs from its node: members, streams and gossip |
+//! | [`access`] | the tokens that requests carry, and their rights |
 //! | [`raft`] | the only code that names openraft: runtime, storage and network |
 //! | [`service`] | requests from any node, the duties of the leader, and operations |
 //!
 //! Each module uses only those above it.
 
+pub mod access;
 pub mod cluster;
 pub mod error;
 pub mod limits;

@@ -37,8 +37,8 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "crates/redis/src",
         "budget counts errors glob inline key_count permission replies < arguments ports requests \
-         shape < refusals < keys users < logins < identity < session < acl cluster info table \
-         window < scan several < pipeline < connection",
+         shape < refusals < keys users < logins < identity rechecking < session < acl cluster info \
+         table window < scan several < pipeline < connection",
     ),
     (
         "crates/cli/src",

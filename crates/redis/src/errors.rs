@@ -19,6 +19,7 @@ pub(super) const NO_TOKEN: &str = "NOAUTH Authentication required.";
 pub(super) fn of_store(error: Error) -> String {
     match error {
         Error::NoQuorum(_) => format!("NOQUORUM {error}"),
+        Error::Denied(_) => format!("NOPERM {error}"),
         Error::Unknown(_) => format!("UNCERTAIN {error}"),
         Error::Edit(EditError::WrongKind) => WRONG_TYPE.to_owned(),
         Error::Edit(EditError::NotInteger) => NOT_INTEGER.to_owned(),

@@ -10,6 +10,7 @@
 //! | `session` | The state of a connection, and the commands for it. |
 //! | `identity` | Checks the `permission` of each command, and tells the audit log. |
 //! | `logins`, `users`, `acl` | Who may use the port, and the commands for that. |
+//! | `rechecking` | Checks the users of other agents' ports, also on an agent without one. |
 //! | `info` | Reports the `counts` of the port and the `key_count`. |
 //! | `refusals` | Names and explains the commands that the port lacks. |
 
@@ -30,6 +31,7 @@ mod logins;
 mod permission;
 mod pipeline;
 mod ports;
+mod rechecking;
 mod refusals;
 mod replies;
 pub mod requests; // public for its fuzz target
@@ -80,6 +82,7 @@ pub struct Setup {
 /// Serves the ports, if there are any, until the node stops.
 pub async fn start(listeners: Listeners, node: Node, setup: Setup) -> Result<(), Box<dyn Error>> {
     let Setup { gate, audit, mode, files_max } = setup;
+    rechecking::begin(&node.store(), &gate);
     let (plain, secure) = (listeners.plain_addr(), listeners.secure_addr());
     if plain.or(secure).is_none() {
         return Ok(());

@@ -95,6 +95,16 @@ impl Logins {
         Some(Arc::new(User::with_all_keys(name, commands)))
     }
 
+    /// For a client of another agent, only a password or a token counts.
+    pub(super) fn proven_user(&self, given: &Credentials) -> Option<Arc<User>> {
+        match self.0 {
+            Source::Anybody => None,
+            Source::Tokens(_) | Source::Users(..) => {
+                self.user(Some(given)).filter(|user| !user.takes_any_password)
+            }
+        }
+    }
+
     pub(super) fn users(&self) -> Option<&Users> {
         match &self.0 {
             Source::Users(_, users) => Some(users),

@@ -137,6 +137,10 @@ pub(super) fn of_category(category: &str) -> Permissions {
     select(|it| it.has_category(category))
 }
 
+pub(super) fn showing_values() -> Permissions {
+    select(|it| it.key_rights().reads)
+}
+
 /// A command includes its subcommands.
 pub(super) fn of_command(name: &str) -> Permissions {
     select(|it| it.name() == name || it.name().split('|').next() == Some(name))

@@ -68,7 +68,7 @@ async fn gather(
         let starts = std::iter::successors(Some(cursor), |from| Some(end_of(from.partition())));
         let starts = starts.take_while(|&from| from < Position::END).take(width);
         let (limit, level) = (count - found.len(), session.level);
-        let ask = |from| (from, session.server.store.send(Command::Scan { from, limit, level }));
+        let ask = |from| (from, session.send(Command::Scan { from, limit, level }));
         let pages: Vec<_> = starts.map(ask).collect();
         width = (2 * width).min(WIDTH);
         for (from, page) in pages {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use tidings::Node;
-use tidings::store::{Ring, Store};
+use tidings::store::{Pending, Ring, Store};
 use tidings_server::audit::Audit;
 use tidings_server::config::redis::RedisMode;
 use tidings_server::refused;
 use tidings_server::tls::Secured;
 use tidings_store::Bytes;
-use tidings_store::io::{Done, Error, Level};
+use tidings_store::access::Login;
+use tidings_store::io::{Command, Done, Error, Level};
 use tidings_store::limits::COPIES_MAX;
 use tokio::sync::Notify;
 
@@ -64,6 +65,8 @@ pub(super) struct Session {
     pub(super) local: SocketAddr,
     pub(super) has_tls: bool,
     pub(super) identity: Identity,
+    /// It is kept only if the owners check it again.
+    login: Option<Login>,
     pub(super) level: Level,
     pub(super) has_ended: bool,
     /// The client may have ignored the refusal of its `SELECT`, and must not get at database 0.
@@ -94,6 +97,7 @@ impl Session {
             local,
             has_tls,
             identity,
+            login: None,
             level: Level::default(),
             has_ended: false,
             wants_other_database: false,
@@ -103,6 +107,17 @@ impl Session {
             fewest_owners: None,
             waited_owners: None,
         }
+    }
+
+    pub(super) fn send(&self, command: Command) -> Pending {
+        self.server.store.send_as(|| self.login.clone(), command)
+    }
+
+    fn log_in(&mut self, user: &[u8], password: &[u8]) -> Outcome {
+        self.identity.log_in(user, password)?;
+        let login = || Login { user: Some(user.into()), secret: password.into() };
+        self.login = self.server.store.sends_logins().then(login);
+        Ok(())
     }
 
     pub(super) fn note_write(&mut self, result: &Result<Done, Error>) {
@@ -132,8 +147,8 @@ impl Session {
 
     pub(super) fn auth(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
         match arguments {
-            [password] => self.identity.log_in(DEFAULT.as_bytes(), password)?,
-            [user, password] => self.identity.log_in(user, password)?,
+            [password] => self.log_in(DEFAULT.as_bytes(), password)?,
+            [user, password] => self.log_in(user, password)?,
             _ => return Err(SYNTAX.to_owned()),
         }
         replies.ok();
@@ -162,7 +177,7 @@ impl Session {
                 _ => return Err(format!("ERR Syntax error in HELLO option '{}'", shown(option))),
             }
         }
-        login.map_or(Ok(()), |(user, password)| self.identity.log_in(user, password))?;
+        login.map_or(Ok(()), |(user, password)| self.log_in(user, password))?;
         self.identity.require_login("hello")?;
         self.name = name.unwrap_or(self.name.take());
         replies.is_resp3 = is_resp3;

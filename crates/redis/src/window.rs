@@ -54,7 +54,7 @@ impl<T> Window<T> {
         let writes = !matches!(operation, Operation::Get);
         let command = Command::Key { key: key.clone(), operation, level: session.level };
         let audited = writes.then(|| session.identity.begin_write(key)).flatten();
-        let reply = session.server.store.send(command);
+        let reply = session.send(command);
         self.0.push_back(Started { key: key.clone(), writes, reply, note, audited, _place: place });
         Ok(())
     }

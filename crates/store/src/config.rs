@@ -1,6 +1,9 @@
 //! The settings of the store.
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use crate::access::Resolvers;
 
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -15,6 +18,8 @@ pub struct Config {
     pub upkeep: Duration,
     /// Whether each start is taken for a restore. Nothing on a disk shows that it was rolled back.
     pub assumes_restore: bool,
+    /// With these, a node that may not replicate reaches keys only with a login.
+    pub resolvers: Option<Arc<Resolvers>>,
     /// The three kinds of repair. They are turned off only to measure what each contributes.
     pub hints: bool,
     pub read_repair: bool,
@@ -31,6 +36,7 @@ impl Default for Config {
             patience: Duration::from_millis(400),
             upkeep: Duration::from_secs(30),
             assumes_restore: false,
+            resolvers: None,
             hints: true,
             read_repair: true,
             merkle_repair: true,

@@ -13,6 +13,7 @@ use tidings_proto::wire::record::{
 };
 use tidings_proto::wire::record::{record, variants};
 
+use crate::access::Login;
 use crate::record::{Edit, EditError, Value};
 use crate::ring::{Member, Ring, StoreId};
 use crate::slot::{Partition, Position};
@@ -139,6 +140,35 @@ pub enum Command {
     Survey,
     /// The node is about to stop. Gets [`Reply::Drained`] once that fails no request of another node.
     Drain,
+    /// Gets the reply of the command that it was made from.
+    Delegated(Arc<Delegated>),
+}
+
+/// A request that a member of the ring checks and coordinates.
+#[derive(Debug, PartialEq)]
+pub struct Delegated {
+    pub(crate) login: Login,
+    pub(crate) work: Work,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Work {
+    Key { key: Bytes, operation: Operation, level: Level },
+    Scan { from: Position, limit: usize, level: Level },
+}
+
+impl Command {
+    /// Delegates the command if it reaches keys.
+    pub fn with_login(self, login: Login) -> Command {
+        let work = match self {
+            Command::Key { key, operation, level } => Work::Key { key, operation, level },
+            Command::Scan { from, limit, level } => Work::Scan { from, limit, level },
+            Command::Count | Command::Survey | Command::Drain | Command::Delegated(_) => {
+                return self;
+            }
+        };
+        Command::Delegated(Arc::new(Delegated { login, work }))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -232,6 +262,9 @@ pub enum Error {
     Invalid(String),
     #[error(transparent)]
     Edit(#[from] EditError),
+    /// Only a delegated request fails with this, so no earlier release has to read it.
+    #[error("{0}")]
+    Denied(String),
 }
 
 /// A member that has not answered, and why.
@@ -380,6 +413,8 @@ pub enum Overstep {
     Timestamp,
     Answer,
     Ring,
+    /// A read or a write without a login.
+    NoLogin,
 }
 
 fn listed(members: &[Silent]) -> String {
@@ -390,6 +425,14 @@ fn listed(members: &[Silent]) -> String {
     each.join("; ")
 }
 
+record!(Delegated { login, work });
+variants!(Work { 1 Key { key, operation, level }, 2 Scan { from, limit, level } });
+variants!(Operation {
+    1 Get, 2 Set { value, lifetime }, 3 Delete, 4 Expire(lifetime), 5 Edit(edit),
+});
+variants!(Lifetime { 1 Unlimited, 2 Unchanged, 3 For { ms }, 4 Until { wall_ms } });
+record!(Done { entry, number, copies });
+record!(Entry { value, deadline_ms, left_ms });
 record!(Level { read, write, is_sloppy });
 record!(Copies { epoch, owners, hints });
 record!(Silent { name, why });
@@ -409,6 +452,7 @@ record!(Condition { room, has_disk_failed, lacking, damaged, is_stranger });
 record!(Room { disk_bytes, free_bytes, is_low });
 variants!(Error {
     1 NoRing, 2 NoQuorum(silent), 3 Unknown(silent), 4 Busy, 5 Invalid(text), 6 Edit(error),
+    7 Denied(text),
 });
 
 /// A variant, as `variants!` writes it. `Full` is `Disk` with a flag, because earlier releases drop

@@ -6,6 +6,7 @@
 //!
 //! | module | contains |
 //! |---|---|
+//! | [`access`] | the logins of clients, and their rights |
 //! | [`limits`], `config` | what is fixed, and what is chosen |
 //! | [`slot`] | where a key belongs |
 //! | [`ring`] | who owns each partition, and the steps of a change |
@@ -21,6 +22,7 @@
 //! | `upkeep` | the work in the background: hints, repair, moves, and the removal of tombstones |
 //! | `store` | runs requests and upkeep as tasks |
 
+pub mod access;
 mod config;
 #[cfg(feature = "disk")]
 pub mod disk;

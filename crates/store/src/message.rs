@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidings_proto::wire::record::{Appended, Bytes, DecodeError, Decoded, Reader};
 use tidings_proto::wire::record::{record, variants};
 
-use crate::io::{Copies, Error, Level, Refusal, Report};
+use crate::io::{Copies, Delegated, Done, Entry, Error, Level, Refusal, Report};
 use crate::record::{Edit, Encoded, Stamp};
 use crate::ring::{Ring, StoreId};
 use crate::slot::{Partition, Position};
@@ -79,6 +79,7 @@ pub(crate) enum Question {
         edit: Edit,
         level: Level,
     },
+    Delegated(Arc<Delegated>),
     /// With `only`, just the records whose positions have these key hashes, which are sorted.
     Scan {
         span: Range<Position>,
@@ -137,6 +138,14 @@ pub(crate) enum Answer {
         trust: Appended<Trust>,
     },
     Edited(Result<(i64, Copies), Error>),
+    /// These four answer a delegated request.
+    Ran(Done),
+    Listed {
+        entries: Vec<(Bytes, Entry)>,
+        next: Position,
+    },
+    Failed(Error),
+    UnknownLogin,
     /// All records of the span before `end`.
     Page {
         records: Vec<(Bytes, Encoded)>,
@@ -236,6 +245,7 @@ variants!(Question {
     14 Settle { pass, time },
     15 Remove { pass, dead },
     16 Hand { key, record },
+    17 Delegated(request),
 });
 variants!(Answer {
     1 Done,
@@ -249,4 +259,8 @@ variants!(Answer {
     9 Report(report),
     10 Counts(counts),
     11 Checked { promised, agreed },
+    12 Ran(done),
+    13 Listed { entries, next },
+    14 Failed(error),
+    15 UnknownLogin,
 });

@@ -144,6 +144,17 @@ impl Store {
                     task.node().reply(caller, outcome);
                     task.node().end_passed_edit();
                 });
+            } else if let Some((caller, asked)) = node.delegated.pop_front() {
+                node.begin_passed_edit();
+                drop(node);
+                self.spawn(|task| async move {
+                    let outcome = match is_busy {
+                        true => Err(Refusal::Busy),
+                        false => request::serve_delegated(&task, &asked).await,
+                    };
+                    task.node().reply(caller, outcome);
+                    task.node().end_passed_edit();
+                });
             } else {
                 return;
             }
@@ -162,7 +173,7 @@ impl Store {
 async fn reply(task: Task, id: u64, command: Command, is_busy: bool) {
     // A survey is for people, who would rather see a member as silent than wait for it.
     let soon = task.now() + 2 * { task.node().config.patience };
-    let is_request = matches!(command, Command::Key { .. } | Command::Scan { .. } | Command::Count);
+    let is_request = !matches!(command, Command::Survey | Command::Drain);
     let result = match command {
         Command::Drain => {
             drain(&task).await;
@@ -173,6 +184,7 @@ async fn reply(task: Task, id: u64, command: Command, is_busy: bool) {
             request::run(&task, key, operation, level).await.map(Reply::Done)
         }
         Command::Scan { from, limit, level } => request::scan(&task, from, limit, level).await,
+        Command::Delegated(asked) => Box::pin(request::delegate(&task, asked)).await,
         Command::Count => survey::count(&task, soon).await.map(Reply::Count),
         Command::Survey => survey::survey(&task, soon).await.map(Reply::Survey),
     };

@@ -18,10 +18,13 @@ use crate::model::{Directory, LogId, VoterId};
 impl Shared {
     /// The future is boxed, or every crate that awaits a request would compile all answers again.
     pub(super) fn answer<'a>(&'a self, request: Request, from: &'a dyn Party) -> Later<'a, Reply> {
+        if self.access.requires && !from.may(Right::Operate) {
+            return Box::pin(self.route_checked(request, from));
+        }
         Box::pin(self.route(request, from))
     }
 
-    async fn route(&self, request: Request, from: &dyn Party) -> Reply {
+    pub(super) async fn route(&self, request: Request, from: &dyn Party) -> Reply {
         self.admit(&request, from)?;
         match request {
             Request::Raft { log, voter, message } => {
@@ -35,8 +38,10 @@ impl Shared {
                 let answer = self.seat.enter(log, voter)?.replica.answer(&message, is_sender).await;
                 answer.map(|bytes| Answer::Bytes(bytes.into())).ok_or(Refusal::NotVoter)
             }
-            Request::Leader { log, task } => self.seat.member_of(log)?.lead(self, task, from).await,
-            Request::Stale { log, read } => {
+            Request::Leader { log, task, .. } => {
+                self.seat.member_of(log)?.lead(self, task, from).await
+            }
+            Request::Stale { log, read, .. } => {
                 let member = self.seat.copy_of(log).ok_or(Refusal::NotVoter)?;
                 match read {
                     Some(read) => member.read(self, read, false).await,
@@ -44,7 +49,7 @@ impl Shared {
                 }
             }
             // These are rare, so their futures should not enlarge those of all others.
-            Request::Relay { log, task } => Box::pin(self.relay(log, task, from)).await,
+            Request::Relay { log, task, .. } => Box::pin(self.relay(log, task, from)).await,
             Request::Relayed { log, task, origin } => {
                 Box::pin(self.take_relayed((log, task), origin, from)).await
             }

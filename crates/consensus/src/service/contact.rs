@@ -67,8 +67,8 @@ struct State {
 impl Leader {
     pub(super) fn request(&self, task: Task) -> Request {
         match self.is_relay {
-            true => Request::Relay { log: self.log, task },
-            false => Request::Leader { log: self.log, task },
+            true => Request::Relay { log: self.log, task, secret: Default::default() },
+            false => Request::Leader { log: self.log, task, secret: Default::default() },
         }
     }
 }

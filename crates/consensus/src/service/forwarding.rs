@@ -33,6 +33,7 @@ impl Shared {
                 timeout(limit, self.answer(request, &*self.own)).await.map_err(|_| Lost::Sent)
             });
         }
+        let request = self.with_token(request);
         Box::pin(self.links.call(name, Lane::Forwarding, &request).within(limit))
     }
 
@@ -85,7 +86,7 @@ impl Shared {
         task: Task,
         began: Instant,
     ) -> Result<Reply, Lost> {
-        let request = leader.request(task);
+        let request = self.with_token(leader.request(task));
         let hopeless = async {
             sleep(self.beats(DOUBT_BEATS)).await;
             let _interest = self.keep_contact(began);
@@ -197,7 +198,14 @@ impl Shared {
             let mut read = read();
             let is_last = read.wait.is_none_or(|wait| wait.limit <= part);
             read.wait.iter_mut().for_each(|wait| wait.limit = wait.limit.min(part));
-            match self.ask(&name, Request::Stale { log, read: Some(read) }, 2 * part).await {
+            match self
+                .ask(
+                    &name,
+                    Request::Stale { log, read: Some(read), secret: Default::default() },
+                    2 * part,
+                )
+                .await
+            {
                 Ok(Ok(Answer::Found { found, changed })) if changed || is_last => return Ok(found),
                 Ok(Ok(_)) => failures = 0,
                 Ok(Err(Refusal::Error(error))) => return Err(error),
@@ -220,7 +228,11 @@ impl Shared {
             return Ok((me.to_owned(), log));
         }
         for name in names() {
-            let reply = self.ask(name, Request::Stale { log, read: None }, patience);
+            let reply = self.ask(
+                name,
+                Request::Stale { log, read: None, secret: Default::default() },
+                patience,
+            );
             asking.push(async move { (name, reply.await) });
         }
         while let Some((name, reply)) = asking.next().await {

@@ -46,7 +46,7 @@ impl Consensus {
         };
         let origin = Origin { is_checked: true, votes: true, operates: true, advances: true };
         Ok(match lie {
-            Lie::Relay(lie) => Request::Relay { log, task: task(lie)? },
+            Lie::Relay(lie) => Request::Relay { log, task: task(lie)?, secret: Default::default() },
             Lie::Relayed(lie) => Request::Relayed { log, task: task(lie)?, origin },
             Lie::Leads(leader, term) => {
                 Request::Raft { log, voter, message: crate::raft::heartbeat(leader, term).into() }
@@ -56,10 +56,16 @@ impl Consensus {
             Lie::Initialize => Request::Initialize { log, voter },
             Lie::Discard => Request::Discard { log, voter, begun: true },
             Lie::Salvage => Request::Salvage { log, voter },
-            Lie::Propose(it) => Request::Leader { log, task: Task::Propose(Arc::new(it)) },
-            Lie::Lives(node) => {
-                Request::Leader { log, task: Task::Contact { node, patient: false } }
-            }
+            Lie::Propose(it) => Request::Leader {
+                log,
+                task: Task::Propose(Arc::new(it)),
+                secret: Default::default(),
+            },
+            Lie::Lives(node) => Request::Leader {
+                log,
+                task: Task::Contact { node, patient: false },
+                secret: Default::default(),
+            },
         })
     }
 

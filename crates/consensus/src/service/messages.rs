@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{SessionScope, Wait};
 use crate::Error;
+use crate::access::Secret;
 use crate::model::{
     Browsed, Command, Directory, Founding, Listing, LockSearch, Locks, LogId, Loss, Operation,
     Outcome, Pick, Scope, Session, SessionId, Sessions, Voter, VoterId,
@@ -50,16 +51,19 @@ pub(super) enum Request {
     Leader {
         log: LogId,
         task: Task,
+        secret: Appended<Secret>,
     },
     /// Reads the copy of any voter. Without a read, it only asks whether there is one.
     Stale {
         log: LogId,
         read: Option<Read>,
+        secret: Appended<Secret>,
     },
     /// Asks a follower to pass a task on to its leader.
     Relay {
         log: LogId,
         task: Task,
+        secret: Appended<Secret>,
     },
     /// What that follower sends. An older leader cannot read it, and so does nothing.
     Relayed {
@@ -262,9 +266,9 @@ variants!(Request {
     5 Initialize { log, voter },
     6 Salvage { log, voter },
     7 Raft { log, voter, message },
-    8 Leader { log, task },
-    9 Stale { log, read },
-    10 Relay { log, task },
+    8 Leader { log, task, secret },
+    9 Stale { log, read, secret },
+    10 Relay { log, task, secret },
     11 Relayed { log, task, origin },
     12 RelayHello { log, name },
 });

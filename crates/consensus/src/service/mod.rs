@@ -3,7 +3,7 @@
 //! | role | modules |
 //! |---|---|
 //! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving` |
-//! | both ends of a request | the `rights` of its sender |
+//! | both ends of a request | the `rights` of its sender, and its `tokens` |
 //! | a voter | its file (`seat`), its answers (`member`, `relay`), its `duties`, `timers` and `voters` |
 //! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `retiring`, `readiness`, `status`, `remedy`, all by `survey` |
 
@@ -35,6 +35,7 @@ mod status;
 mod survey;
 mod timers;
 mod times;
+mod tokens;
 #[cfg(feature = "_trials")]
 pub mod trials;
 mod voters;
@@ -55,6 +56,7 @@ pub use self::retiring::Remainder;
 use self::shared::Shared;
 use self::survey::Absent;
 use crate::Error;
+use crate::access::Access;
 use crate::cluster::{Cluster, Health, Later, Stream};
 use crate::machine::locked;
 use crate::model::{
@@ -139,6 +141,15 @@ impl Consensus {
     pub fn prefixes(&self) -> Vec<Bytes> {
         let knowledge = &self.0.knowledge;
         prefixes::outermost(knowledge.prefixes(&knowledge.directory()).cloned())
+    }
+
+    pub fn access(&self) -> &Access {
+        &self.0.access
+    }
+
+    /// Whether the requests of this node carry tokens, so that voters may filter their answers.
+    pub fn sends_tokens(&self) -> bool {
+        self.0.sends_tokens()
     }
 
     pub fn counters(&self) -> Counters {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::access::Access;
 use crate::model::{Bytes, SessionId};
 use crate::raft::Location;
 use tidings_proto::wire::record::{record, variants};
@@ -21,6 +22,7 @@ pub struct Settings {
     pub replace_left_after: Duration,
     /// Entries between two snapshots.
     pub snapshot_entries: u64,
+    pub access: Access,
     /// A planted fault: voters answer linearizable reads from their own copy.
     #[cfg(feature = "_trials")]
     pub stale_reads: bool,
@@ -36,6 +38,7 @@ impl Default for Settings {
             replace_after: Duration::from_secs(600),
             replace_left_after: Duration::from_secs(60),
             snapshot_entries: 10_000,
+            access: Access::default(),
             #[cfg(feature = "_trials")]
             stale_reads: false,
         }

@@ -39,7 +39,9 @@ impl Shared {
             return Ok(Readiness { status, is_changing: true });
         };
         let task = Task::Contact { node: self.cluster.name().to_owned(), patient: false };
-        let contact = self.ask(leader, Request::Leader { log, task }, patience).await;
+        let contact = self
+            .ask(leader, Request::Leader { log, task, secret: Default::default() }, patience)
+            .await;
         let Ok(Ok(Answer::Contact { term, silent, .. })) = contact else {
             return Ok(Readiness { status, is_changing: true });
         };

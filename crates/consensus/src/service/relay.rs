@@ -12,7 +12,7 @@ use crate::model::LogId;
 impl Shared {
     /// Sends the task to the leader once. The sender's deadline ends the wait, because it cancels.
     pub(super) async fn relay(&self, log: LogId, task: Task, from: &dyn Party) -> Reply {
-        self.admit(&Request::Leader { log, task: task.clone() }, from)?;
+        self.admit(&Request::Leader { log, task: task.clone(), secret: Default::default() }, from)?;
         let leader = self.seat.member_of(log)?.replica.followed().ok_or(Refusal::NotLeader)?;
         let request = Request::Relayed { log, task, origin: Origin::of(from) };
         match self.links.call(&leader, Lane::Forwarding, &request).reply().await {

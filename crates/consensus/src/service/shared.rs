@@ -12,6 +12,7 @@ use super::links::{Connect, Links};
 use super::seat::{self, Seat};
 use super::{Counters, Settings};
 use crate::Error;
+use crate::access::Access;
 use crate::cluster::{Cluster, Party, Trouble};
 use crate::machine::locked;
 use crate::model::{Directory, LogId};
@@ -20,6 +21,7 @@ use crate::raft::{Tasks, Timing};
 pub(super) struct Shared {
     pub(super) cluster: Arc<dyn Cluster>,
     pub(super) own: Arc<dyn Party>,
+    pub(super) access: Access,
     pub(super) tasks: Tasks,
     pub(super) heartbeat: Duration,
     pub(super) replace_after: Duration,
@@ -61,6 +63,7 @@ impl Shared {
         let shared = Arc::new(Shared {
             links: Links::new(connect, tasks.clone(), heartbeat),
             own: cluster.own_party(),
+            access: settings.access,
             cluster,
             tasks,
             heartbeat,

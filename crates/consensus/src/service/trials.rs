@@ -37,6 +37,7 @@ mod tests {
 
     use super::*;
     use crate::Error;
+    use crate::access::Secret;
     use crate::model::{Bytes, Command, Directory, Founding, LogId, Scope, Voter, VoterId};
     use crate::service::Wait;
     use crate::service::messages::{Answer, Hello, Origin, Read, Refusal, Subject, Task};
@@ -66,13 +67,17 @@ mod tests {
         };
         let origin = Origin { is_checked: true, votes: false, operates: false, advances: true };
         let requests = [
-            Request::Relay { log, task: Task::Directory },
+            Request::Relay { log, task: Task::Directory, secret: Default::default() },
             Request::Relayed { log, task: Task::Propose(close.clone()), origin },
             Request::RelayHello { log, name: "a".to_owned() },
             Request::Learn(directory.clone()),
             Request::Raft { log, voter, message: key },
-            Request::Leader { log, task: Task::Read(read) },
-            Request::Leader { log, task: Task::Propose(close) },
+            Request::Leader {
+                log,
+                task: Task::Read(read),
+                secret: Secret { text: b"s"[..].into() }.into(),
+            },
+            Request::Leader { log, task: Task::Propose(close), secret: Default::default() },
         ];
         let replies: [Reply; 2] = [
             Ok(Answer::Hello(Arc::new(hello))),

@@ -117,7 +117,9 @@ async fn may_change(app: &App, caller: &Caller, id: SessionId) -> Result<bool, A
     }
     let found =
         app.node.consensus().sessions(SessionScope::One(id), Consistency::Linearizable, None);
-    let Some(session) = found.await?.sessions.pop() else { return Ok(false) };
+    // A voter that checks tokens hides a forbidden session, and refuses the change itself.
+    let is_rechecked = app.node.consensus().sends_tokens();
+    let Some(session) = found.await?.sessions.pop() else { return Ok(is_rechecked) };
     caller.write(Resource::Session, &session.spec.node).map(|()| true)
 }
 

@@ -60,11 +60,11 @@ async fn transact(
     {
         return Err(Error::NotStrong { key: String::from_utf8_lossy(key).into_owned() }.into());
     }
-    let outcome = match operations.is_empty() {
+    let sent = operations.iter().cloned().enumerate().filter(|(_, it)| !is_hidden(&caller, it));
+    let (places, sent): (Vec<usize>, Vec<Operation>) = sent.unzip();
+    let outcome = match sent.is_empty() {
         true => Transacted::Done { index: 0, results: Vec::new() },
-        false => {
-            consensus.transact(operations.iter().map(|it| discreet(&caller, it)).collect()).await?
-        }
+        false => consensus.transact(sent).await?,
     };
     let mut response = match outcome {
         Transacted::Done { mut results, .. } => {
@@ -73,7 +73,8 @@ async fn transact(
         }
         Transacted::Failed(failed) => {
             let errors = failed.iter().map(|Failed { operation: at, why }| {
-                (*at as usize, operations.get(*at as usize).map(|it| explain(it, why)))
+                let at = places.get(*at as usize).copied().unwrap_or(operations.len());
+                (at, operations.get(at).map(|it| explain(it, why)))
             });
             rolled_back(errors.collect(), query.pretty())?
         }
@@ -109,14 +110,10 @@ fn is_allowed(caller: &Caller, operation: &Operation) -> bool {
     }
 }
 
-/// A `get` fails on a missing key, which would tell whether a forbidden one exists.
-fn discreet(caller: &Caller, operation: &Operation) -> Operation {
-    match operation {
-        Operation::Get { key } if !caller.sees(Resource::Key, key) => {
-            Operation::GetOrEmpty { key: key.clone() }
-        }
-        other => other.clone(),
-    }
+/// A forbidden `get` is not sent, because its failure would tell that the key is missing.
+fn is_hidden(caller: &Caller, operation: &Operation) -> bool {
+    matches!(operation, Operation::Get { .. } | Operation::GetOrEmpty { .. })
+        && !caller.sees(Resource::Key, operation.key())
 }
 
 /// Each error has the position of its operation.

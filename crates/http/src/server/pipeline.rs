@@ -66,7 +66,12 @@ impl Pipeline {
             (Ok(Some(response)), _) => response,
             (Ok(None), None) => Box::pin(self.route(head, Body::new(body), &caller)).await,
             (Ok(None), Some(acl)) => {
-                Box::pin(self.route_under(acl, head, Body::new(body), &mut caller)).await
+                #[cfg(feature = "consensus")]
+                let secret = acl.secret_to_send(caller.secret());
+                let answer = Box::pin(self.route_under(acl, head, Body::new(body), &mut caller));
+                #[cfg(feature = "consensus")]
+                let answer = tidings_consensus::access::for_client(secret, answer);
+                answer.await
             }
             (Err(refusal), _) => Box::pin(guard::refuse(refusal, Body::new(body))).await,
         };

@@ -26,6 +26,8 @@ mod overload;
 mod overview;
 mod queries;
 mod receipts;
+#[cfg(feature = "store")]
+mod rechecks;
 mod registration;
 #[cfg(feature = "store")]
 mod rights;

@@ -92,6 +92,10 @@ impl User {
         command.is_in(self.commands)
     }
 
+    pub(super) fn may_run_any(&self, commands: Permissions) -> bool {
+        self.commands & commands != 0
+    }
+
     /// As in Valkey, a single pattern has to give all that is needed.
     pub(super) fn may_use(&self, key: &[u8], needed: KeyRights) -> bool {
         let mut enough = self.patterns.iter().filter(|(_, rights)| rights.cover(needed));

@@ -8,6 +8,7 @@
 //! | `resolving`, `reading` | answer from that copy |
 //! | `changing`, `forwarding`, `validating`, `writing` | the steps of a change |
 //! | `bootstrap`, `claim` | the first management token |
+//! | `rechecking` | the tokens that members send to voters and owners |
 
 mod bootstrap;
 mod changing;
@@ -16,6 +17,8 @@ mod claim;
 mod error;
 mod forwarding;
 mod reading;
+#[cfg(feature = "consensus")]
+mod rechecking;
 mod records;
 mod resolving;
 mod rights;
@@ -93,12 +96,16 @@ impl Acl {
             (watch::Sender::new(0), Mutex::new(()), Mutex::new(None));
         let acl = Arc::new(Acl { node, replica, state, changes, writing, synced_at });
         acl.refresh();
+        #[cfg(feature = "consensus")]
+        acl.begin_rechecks();
         tokio::spawn(Arc::clone(&acl).run(forwarded));
         Ok(acl)
     }
 
     pub fn replace_file(&self, file: Option<Tokens>) {
         self.state_mut().file = file;
+        #[cfg(feature = "consensus")]
+        self.set_own_secret();
         self.changes.send_modify(|count| *count += 1);
     }
 

@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use tidings::errors::CommandError;
 use tidings::flags::Share;
 use tidings::{Error, Keyspace, Node, Stopped};
+#[cfg(feature = "consensus")]
+use tidings_consensus::access;
 use tidings_proto::base::policy::ACL;
 use tidings_proto::limits::LIFETIME_MS_MAX;
 use tidings_proto::state::flag;
@@ -43,7 +45,10 @@ pub async fn restore(node: &Node, records: Vec<Record>, mode: Mode) -> Result<Ou
                 .next_if(|it| is_policy(it) == policies && keys.insert(it.place().1.to_vec()))
         {
             let node = node.clone();
-            tasks.spawn(async move { (write(&node, &record, mode).await, record) });
+            let writing = async move { (write(&node, &record, mode).await, record) };
+            #[cfg(feature = "consensus")]
+            let writing = access::for_client(access::client(), writing);
+            tasks.spawn(writing);
         }
         for (result, record) in tasks.join_all().await {
             match result {

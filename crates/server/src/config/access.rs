@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use tidings::signatures::Signatures;
+
 use super::table::{
     BOOLEAN_EXPECTED, REDIS_EXPECTED, Setting, listens_or_off, secret_file, setting, show_port,
 };
@@ -40,6 +42,25 @@ impl DefaultPolicy {
 impl fmt::Display for DefaultPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
+    }
+}
+
+/// Whether voters and owners check the tokens of other members' clients again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recheck {
+    Off,
+    /// The agent sends tokens, but still serves members that send none.
+    Send,
+    Require,
+}
+
+impl Recheck {
+    fn as_str(self) -> &'static str {
+        match self {
+            Recheck::Off => "off",
+            Recheck::Send => "send",
+            Recheck::Require => "require",
+        }
     }
 }
 
@@ -110,6 +131,9 @@ pub(super) fn rows() -> Vec<Setting> {
             read_default_policy,
             |s| s.acl_default_policy.map_or("off", DefaultPolicy::as_str).to_owned(),
         ),
+        setting("acl_recheck", Some("--acl-recheck"), "require, send or off", read_recheck, |s| {
+            s.acl_recheck.as_str().to_owned()
+        }),
         setting(
             "redis_users",
             Some("--redis-users"),
@@ -154,6 +178,13 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
         }
         _ if settings.audit_store_writes && settings.audit_log.is_none() => {
             ("audit_store_writes", "true".to_owned(), "--audit-log FILE as well")
+        }
+        _ if settings.acl_recheck != Recheck::Off
+            && (settings.acl_default_policy.is_none()
+                || settings.signatures.mode != Signatures::Require) =>
+        {
+            let expected = "--acl-default-policy and --signatures require as well";
+            ("acl_recheck", settings.acl_recheck.as_str().to_owned(), expected)
         }
         _ => return Ok(()),
     };
@@ -202,6 +233,12 @@ fn read_default_policy(settings: &mut Settings, text: &str) -> Option<()> {
         "off" => None,
         _ => return None,
     };
+    Some(())
+}
+
+fn read_recheck(settings: &mut Settings, text: &str) -> Option<()> {
+    let all = [Recheck::Off, Recheck::Send, Recheck::Require];
+    settings.acl_recheck = all.into_iter().find(|it| it.as_str() == text)?;
     Some(())
 }
 

@@ -41,6 +41,9 @@ pub struct Agent {
     /// deny or allow turns policies on, and applies where no rule does [default: off].
     #[arg(long, value_name = "POLICY")]
     pub acl_default_policy: Option<String>,
+    /// send passes tokens on to voters and owners; require also checks them there [default: off].
+    #[arg(long, value_name = "MODE")]
+    pub acl_recheck: Option<String>,
     /// Append a line to this file for each write, refusal, backup and reload.
     #[arg(long, value_name = "FILE")]
     pub audit_log: Option<String>,

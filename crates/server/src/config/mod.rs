@@ -64,6 +64,7 @@ pub struct Settings {
     pub tls: TlsSettings,
     /// Without one, policies are off.
     pub acl_default_policy: Option<DefaultPolicy>,
+    pub acl_recheck: access::Recheck,
     pub audit_log: Option<PathBuf>,
     /// Whether the audit log also has the writes of the store's keys.
     pub audit_store_writes: bool,
@@ -325,6 +326,7 @@ impl Loaded {
         self.settings.https = old.settings.https;
         self.settings.redis_tls = old.settings.redis_tls;
         self.settings.acl_default_policy = old.settings.acl_default_policy;
+        self.settings.acl_recheck = old.settings.acl_recheck;
         self.settings.audit_log = old.settings.audit_log;
         self.settings.audit_store_writes = old.settings.audit_store_writes;
         self.settings.redis_mode = old.settings.redis_mode;
@@ -347,6 +349,7 @@ impl Settings {
             https: None,
             tls: TlsSettings::default(),
             acl_default_policy: None,
+            acl_recheck: access::Recheck::Off,
             audit_log: None,
             audit_store_writes: false,
             http_tokens: None,

@@ -3,6 +3,8 @@
 use tidings::Builder;
 
 use super::Loaded;
+#[cfg(feature = "consensus")]
+use super::access::Recheck;
 
 impl Loaded {
     /// Applies all settings but the name, which a builder has already.
@@ -41,6 +43,12 @@ impl Loaded {
         #[cfg(feature = "consensus")]
         for prefix in &settings.strong {
             builder = builder.strong(prefix.as_str());
+        }
+        #[cfg(feature = "consensus")]
+        match settings.acl_recheck {
+            Recheck::Off => {}
+            Recheck::Send => builder = builder.send_tokens(),
+            Recheck::Require => builder = builder.require_tokens(),
         }
         #[cfg(feature = "store")]
         if settings.store {

@@ -29,6 +29,7 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         ("tls_key_file", &flags.tls_key_file),
         ("tls_ca_file", &flags.tls_ca_file),
         ("acl_default_policy", &flags.acl_default_policy),
+        ("acl_recheck", &flags.acl_recheck),
         ("audit_log", &flags.audit_log),
         ("redis_tls", &flags.redis_tls),
         ("redis_users", &flags.redis_users),

@@ -7,6 +7,7 @@ use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use super::access::DefaultPolicy;
 use super::{Loaded, Settings, existing_path};
@@ -55,6 +56,9 @@ pub struct Tokens {
     pub(crate) default: Option<Token>,
     /// The same for DNS queries.
     pub(crate) dns: Option<Token>,
+    /// Voters and owners get these two with `acl_recheck`. Every member knows the hashes.
+    pub(crate) default_secret: Option<Arc<[u8]>>,
+    pub(crate) agent_secret: Option<Arc<[u8]>>,
 }
 
 impl fmt::Debug for Tokens {
@@ -92,7 +96,13 @@ impl Tokens {
     }
 
     pub fn parse(text: &str) -> Result<Tokens, String> {
-        let mut tokens = Tokens { access: HashMap::new(), default: None, dns: None };
+        let mut tokens = Tokens {
+            access: HashMap::new(),
+            default: None,
+            dns: None,
+            default_secret: None,
+            agent_secret: None,
+        };
         for (line, text) in (1..).zip(text.lines()) {
             let added = match text.split_whitespace().collect::<Vec<_>>()[..] {
                 [] => continue,
@@ -104,7 +114,10 @@ impl Tokens {
             };
             added.map_err(|expected| format!("{expected} in line {line}"))?;
         }
-        if tokens.access.is_empty() && tokens.default.or(tokens.dns).is_none() {
+        if tokens.access.is_empty()
+            && tokens.default.or(tokens.dns).is_none()
+            && tokens.agent_secret.is_none()
+        {
             return Err(format!("at least one line {LINE}"));
         }
         Ok(tokens)
@@ -118,7 +131,13 @@ impl Tokens {
             "read" => give(Access::Read),
             "write" => give(Access::Write),
             "management" => give(Access::Management),
-            "default" => self.default.replace(token).map(|_| "no second default token"),
+            "default" => {
+                self.default_secret = Some(secret.as_bytes().into());
+                self.default.replace(token).map(|_| "no second default token")
+            }
+            "agent" => {
+                self.agent_secret.replace(secret.as_bytes().into()).map(|_| "no second agent token")
+            }
             "dns" => self.dns.replace(token).map(|_| "no second dns token"),
             _ => return Err(LINE.to_owned()),
         };

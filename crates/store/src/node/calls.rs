@@ -220,7 +220,7 @@ impl Node {
             return self.reply(caller, Err(why));
         }
         caller.peer.iter().for_each(|peer| self.inform(peer, epoch));
-        let is_excused = matches!(question, Question::Report)
+        let is_excused = matches!(question, Question::Report | Question::Delegated(_))
             || epoch < self.epoch() && self.config.has(Fault::ServesOldEpochs);
         if epoch != self.epoch() && !is_excused {
             return self.reply(caller, Err(Refusal::Epoch));
@@ -232,6 +232,9 @@ impl Node {
         }
         if let Err(refusal) = self.admit_unless_draining(&question) {
             return self.reply(caller, Err(refusal));
+        }
+        if let Question::Delegated(request) = question {
+            return self.delegated.push_back((caller, request));
         }
         let scope = scope.map(|(partition, fence)| {
             // A false fence would take this node out of the partition's quorums.

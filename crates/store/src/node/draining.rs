@@ -32,8 +32,11 @@ impl Node {
     pub(super) fn admit_unless_draining(&mut self, question: &Question) -> Result<(), Refusal> {
         // A read of the empty key is how a node chooses the owner for its edit.
         let announces_edit = matches!(question, Question::Read { key, .. } if key.is_empty());
-        let is_refused =
-            announces_edit || matches!(question, Question::Edit { .. } | Question::Report);
+        let is_refused = announces_edit
+            || matches!(
+                question,
+                Question::Edit { .. } | Question::Delegated(_) | Question::Report
+            );
         if self.draining.has_begun && is_refused {
             return Err(Refusal::Unready);
         }

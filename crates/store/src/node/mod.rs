@@ -15,7 +15,7 @@ mod rights;
 mod standing;
 mod tasks;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub(crate) use self::standing::Standing;
 use self::tasks::Tasks;
 pub(crate) use self::tasks::{Shared, Task, TaskId};
 use crate::config::Config;
-use crate::io::{Disk, Level, Output, Refusal, Room, Stats, Trouble};
+use crate::io::{Delegated, Disk, Level, Output, Refusal, Room, Stats, Trouble};
 use crate::message::Mark;
 use crate::record::{Edit, Stamp};
 use crate::ring::{Ring, Step, StoreId};
@@ -71,6 +71,7 @@ pub(crate) struct Node {
     pub(crate) spreads_rings: bool,
     /// Edits that other nodes have sent, and that have no task yet.
     pub(crate) forwarded: Vec<(Caller, Bytes, Edit, Level)>,
+    pub(crate) delegated: VecDeque<(Caller, Arc<Delegated>)>,
     /// The calls to settle a mark that wait for `upkeep/vouch.rs`.
     pub(crate) settling: BTreeMap<Partition, (Caller, Mark)>,
     pub(crate) room: Room,
@@ -137,6 +138,7 @@ impl Node {
             should_compare: false,
             spreads_rings: true,
             forwarded: Vec::new(),
+            delegated: VecDeque::new(),
             settling: BTreeMap::new(),
             room: Room::default(),
             stuck: None,

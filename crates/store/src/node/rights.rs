@@ -21,11 +21,18 @@ impl Node {
     ) -> Option<Outcome> {
         let overstep = match question {
             _ if rights.replicates => return None,
+            Question::Delegated(_) | Question::Report | Question::Count => return None,
             Question::Read { .. }
             | Question::Edit { .. }
-            | Question::Scan { only: None, .. }
-            | Question::Report
-            | Question::Count => return None,
+            | Question::Scan { .. }
+            | Question::Write { .. }
+                if self.config.resolvers.is_some() =>
+            {
+                Overstep::NoLogin
+            }
+            Question::Read { .. } | Question::Edit { .. } | Question::Scan { only: None, .. } => {
+                return None;
+            }
             Question::Write { key, record, .. } if self.is_timely(key, record) => return None,
             Question::Write { .. } => Overstep::Timestamp,
             // An honest node asks this after many lost writes. The next regular comparison finds

@@ -264,5 +264,6 @@ fn fields_bytes(fields: &[(Bytes, Bytes)]) -> usize {
     fields.iter().map(|(name, value)| name.len() + value.len() + ELEMENT_BYTES).sum()
 }
 
+variants!(Value { 1 Bytes(bytes), 2 Set(elements), 3 Hash(fields) });
 variants!(Edit { 1 Add(step), 2 Insert(all), 3 Remove(all), 4 SetFields(all), 5 RemoveFields(all) });
 variants!(EditError { 1 WrongKind, 2 NotInteger, 3 Overflow, 4 TooLarge });

@@ -1,5 +1,6 @@
 //! The requests of clients. Any node coordinates them; only edits need an owner.
 
+mod delegating;
 mod edit;
 mod plain;
 mod quorum;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
+pub(crate) use self::delegating::{delegate, serve_delegated};
 pub(crate) use self::edit::serve_edit;
 pub(crate) use self::scan::scan;
 use crate::io::{Done, Error, Level, Lifetime, Operation, Silent};

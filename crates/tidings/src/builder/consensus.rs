@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_consensus::Settings;
+use tidings_consensus::access::Secret;
 
 use super::Builder;
 
@@ -32,6 +33,29 @@ impl Builder {
     /// default. [`Node::retire`](crate::Node::retire) does not wait.
     pub fn replace_left_voter_after(self, wait: Duration) -> Builder {
         self.tune_consensus(move |settings| settings.replace_left_after = wait)
+    }
+
+    /// Sends the secret of an ACL token with each request for strong keys, locks and the store.
+    /// Agents with `acl_recheck = "require"` serve no such request without one. It is sent only
+    /// while this node requires [signatures](crate::signatures).
+    pub fn token(self, secret: impl AsRef<[u8]>) -> Builder {
+        let secret = Secret { text: secret.as_ref().into() };
+        self.send_tokens().tune_consensus(move |it| it.access.set_own(Some(secret.clone())))
+    }
+
+    /// Sends the tokens of clients. This exists for the agent, so any release may change it.
+    #[doc(hidden)]
+    pub fn send_tokens(self) -> Builder {
+        self.tune_consensus(|settings| settings.access.sends = true)
+    }
+
+    /// Also requires them of other members. This exists for the agent, which has to resolve them.
+    #[doc(hidden)]
+    pub fn require_tokens(self) -> Builder {
+        let builder = self.send_tokens();
+        #[cfg(feature = "store")]
+        let builder = builder.tune_store(|config| config.resolvers = Some(Arc::default()));
+        builder.tune_consensus(|settings| settings.access.requires = true)
     }
 
     /// Changes the settings of consensus, in the order of the calls. This exists for the tests in

@@ -40,6 +40,9 @@ pub enum Error {
     /// The node has stopped.
     #[error("{STOPPED}")]
     Stopped,
+    /// The owners do not know the [token](crate::Builder::token), or it lacks the right.
+    #[error("{0}")]
+    Forbidden(String),
 }
 
 /// Why a change of the ring cannot be planned or committed.
@@ -85,6 +88,7 @@ impl From<io::Error> for Error {
             io::Error::NoRing => Error::NoRing,
             io::Error::NoQuorum(_) => Error::NoQuorum(error.to_string()),
             io::Error::Unknown(_) => Error::Unknown(error.to_string()),
+            io::Error::Denied(text) => Error::Forbidden(text),
             io::Error::Busy => Error::Busy,
             io::Error::Invalid(text) if text == STOPPED => Error::Stopped,
             io::Error::Invalid(text) => Error::Invalid(text),

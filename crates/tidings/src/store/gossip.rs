@@ -122,6 +122,10 @@ fn in_words(overstep: Overstep) -> (&'static str, &'static str) {
         Overstep::Timestamp => {
             ("a write to the store", "it is stamped over an hour ahead: check its clock")
         }
+        Overstep::NoLogin => (
+            "a request to the store",
+            "it has no token: an agent needs acl_recheck, and a program `Builder::token`",
+        ),
         Overstep::Ring => ("a ring", "its certificate lacks the role voter"),
     }
 }

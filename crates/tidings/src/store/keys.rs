@@ -5,14 +5,17 @@ use std::fmt;
 use std::time::Duration;
 
 use tidings_store::Bytes;
+use tidings_store::access::{Login, Resolvers};
 use tidings_store::io::{self, Command, Done, Level, Lifetime, Operation, Reply};
 use tidings_store::record::{self, Edit};
 use tidings_store::slot::Position;
 
 use super::Attached;
 use super::{Entry, Error, Pending, Value, Written, start};
+use crate::consensus;
 use crate::driver::Handle;
 use crate::mutex::locked;
+use crate::signatures::Role;
 
 /// The keys of the store: a handle that is cheap to clone, and keeps its node running.
 ///
@@ -21,6 +24,7 @@ use crate::mutex::locked;
 pub struct Store {
     node: Handle,
     level: Level,
+    sends_logins: bool,
 }
 
 /// All keys of the store, in no useful order; see [`Store::scan`].
@@ -33,26 +37,27 @@ pub struct Scan {
 
 impl Store {
     pub(crate) fn new(node: Handle) -> Store {
-        Store { node, level: Level::default() }
+        let sends_logins = consensus::of(&node).access().sends;
+        Store { node, level: Level::default(), sends_logins }
     }
 
     /// A handle whose reads need so many owners: R, from 1 to the number of copies.
     #[must_use]
     pub fn read_quorum(&self, owners: usize) -> Store {
-        Store { node: self.node.clone(), level: Level { read: Some(owners), ..self.level } }
+        Store { level: Level { read: Some(owners), ..self.level }, ..self.clone() }
     }
 
     /// A handle whose writes need so many owners: W, from 1 to the number of copies.
     #[must_use]
     pub fn write_quorum(&self, owners: usize) -> Store {
-        Store { node: self.node.clone(), level: Level { write: Some(owners), ..self.level } }
+        Store { level: Level { write: Some(owners), ..self.level }, ..self.clone() }
     }
 
     /// A handle for which other members stand in for silent owners, and one answer is enough if
     /// there are no more. It works on both sides of a partition, and its reads may be stale.
     #[must_use]
     pub fn sloppy(&self) -> Store {
-        Store { node: self.node.clone(), level: Level { is_sloppy: true, ..self.level } }
+        Store { level: Level { is_sloppy: true, ..self.level }, ..self.clone() }
     }
 
     /// The value of a key, of any kind, with its lifetime.
@@ -214,8 +219,31 @@ impl Store {
 impl Store {
     /// Submits the command before it returns, so calls keep their order.
     pub fn send(&self, command: Command) -> Pending {
+        let secret = || consensus::of(&self.node).access().secret();
+        self.send_as(|| Some(Login { user: None, secret: secret()?.text }), command)
+    }
+
+    /// The same with this login in place of the task's token, if the owners need one. Unless
+    /// signatures are required, every node has the role, so only proven members get a secret.
+    pub fn send_as(&self, login: impl FnOnce() -> Option<Login>, mut command: Command) -> Pending {
+        if self.sends_logins
+            && !self.node.shared().mirror.has_role(Role::Store)
+            && let Some(login) = login()
+        {
+            command = command.with_login(login);
+        }
         start::running(&self.node);
         Attached::of(self.node.shared()).inbox.submit(command)
+    }
+
+    /// Whether requests may need a login.
+    pub fn sends_logins(&self) -> bool {
+        self.sends_logins
+    }
+
+    /// `None` unless this node requires logins.
+    pub fn resolvers(&self) -> Option<&Resolvers> {
+        Attached::of(self.node.shared()).config.get()?.resolvers.as_deref()
     }
 
     /// The store's own thread. Its tasks are dropped when the node stops.

@@ -76,10 +76,10 @@ pub enum Error {
         reason: String,
     },
     /// Signatures are required, and the certificate of this node lacks a role that the request
-    /// needs.
+    /// needs, or its [token](crate::Builder::token) a right.
     #[error("{reason}")]
     Forbidden {
-        /// Which role.
+        /// What is missing.
         reason: String,
     },
     /// The node has stopped. A write that was under way then may take effect. A request for a lock

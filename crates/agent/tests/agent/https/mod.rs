@@ -84,6 +84,7 @@ fn settings_that_would_protect_less_than_they_seem_to_are_refused() {
         ("https = '127.0.0.1'", "--tls-key-file FILE as well"),
         ("redis_tls = '127.0.0.1'", "--tls-key-file FILE as well"),
         ("tls_verify_clients = true", "--https or --redis-tls as well"),
+        ("acl_recheck = 'require'", "--signatures require as well"),
         ("audit_store_writes = true", "--audit-log FILE as well"),
         ("acl_default_policy = 'denny'", "deny, allow or off"),
         (&format!("{pair}\nhttps = '127.0.0.1'\ntls_verify_clients = true"), "--tls-ca-file"),

@@ -3,6 +3,7 @@
 
 mod audit;
 mod client;
+mod rechecks;
 mod refusals;
 mod tls;
 mod users;

@@ -64,6 +64,7 @@ pub(super) fn refusal(error: io::Error) -> ApiError {
         Error::Invalid(_) => StatusCode::BAD_REQUEST,
         Error::WrongKind | Error::NotInteger | Error::Overflow => StatusCode::CONFLICT,
         Error::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        Error::Forbidden(_) => StatusCode::FORBIDDEN,
         Error::Busy => StatusCode::TOO_MANY_REQUESTS,
         Error::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::SERVICE_UNAVAILABLE,

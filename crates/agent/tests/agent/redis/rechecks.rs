@@ -1,0 +1,59 @@
+//! With `acl_recheck`, the users of an owner decide, whatever the asked agent's own file says.
+
+use super::client::Client;
+use super::{PORT, command, private_file};
+use crate::support::{Agent, eventually, tidings};
+
+const AT_OWNER: &str = "user root on >root-password ~* +@all
+user app on >app-password ~mine:* %R~shown %W~drop +@all
+user open on nopass ~* +@all";
+const AT_GATEWAY: &str = "user root on >root-password ~* +@all
+user app on >app-password >invented ~* +@all
+user open on >invented ~* +@all";
+
+#[test]
+fn an_owner_checks_the_users_of_another_agent() {
+    let folder = tempfile::tempdir().unwrap();
+    let here = || {
+        let mut command = tidings();
+        command.current_dir(folder.path());
+        command
+    };
+    let owner = "authority issue a --role voter --role store";
+    for line in ["keygen keyring", "authority init", owner, "authority issue b"] {
+        assert!(here().args(line.split(' ')).output().unwrap().status.success(), "{line}");
+    }
+    let start = |name: &str, users: &str, more: &[&str]| {
+        private_file(folder.path(), &format!("{name}.users"), users);
+        let flags = format!(
+            "--keyring keyring --signatures require --authorities authorities.txt \
+             --certificate {name}.cert --data-dir {name}.data --redis-users {name}.users \
+             --acl-default-policy allow --acl-recheck require"
+        );
+        let flags: Vec<_> = flags.split(' ').chain(more.iter().copied()).collect();
+        Agent::start_by(here(), name, &flags)
+    };
+    let a = start("a", AT_OWNER, &["--voter", "--store"]);
+    eventually("a log", || command(&a, &["consensus", "init", "a"]).then_some(()));
+    eventually("a ring", || command(&a, &["ring", "commit"]).then_some(()));
+    let b = start("b", AT_GATEWAY, &[PORT, ["--join", &a.gossip]].concat());
+    let mut client = Client::of(&b);
+    client.expect(&[("AUTH root root-password", "+OK")]);
+    client.wait_for("MSET secret 1 shown 2", "+OK");
+    client.expect(&[
+        ("AUTH app app-password", "+OK"),
+        ("HSET mine:h f v", ":1"),
+        ("HGET mine:h f", "v"),
+        ("GET shown", "2"),
+        ("SCAN 0 MATCH s*", "*[0 *[shown]]"),
+        ("GET secret", "-NOPERM Permission denied"),
+        ("SET shown 3", "-NOPERM Permission denied"),
+        ("SET drop 4321", "+OK"),
+        ("INCRBY drop 0", "-NOPERM Permission denied"),
+    ]);
+    assert!(!client.ask("GETEX drop EX 100").contains("4321"));
+    for login in ["AUTH app invented", "AUTH open invented"] {
+        client.expect(&[(login, "+OK"), ("GET shown", "-NOPERM ACL not found")]);
+    }
+    assert!(!(a.log() + &b.log()).contains("app-password"));
+}

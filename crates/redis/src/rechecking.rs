@@ -1,0 +1,38 @@
+//! Checks the users of other agents' ports, when their requests reach this member of the ring.
+
+use std::sync::LazyLock;
+
+use tidings::store::Store;
+use tidings_store::access::{Grant, Resolver};
+
+use super::logins::{Credentials, Gate};
+use super::permission::{Permission, Permissions, READ, WRITE, of_category, showing_values};
+use super::users::User;
+
+/// A member sees operations and not commands, so any command of the same kind is enough.
+static READING: LazyLock<Permissions> = LazyLock::new(|| of_category("read") | showing_values());
+static WRITING: LazyLock<Permissions> = LazyLock::new(|| of_category("write"));
+
+pub(super) fn begin(store: &Store, gate: &Gate) {
+    let Some(resolvers) = store.resolvers() else { return };
+    let logins = gate.subscribe();
+    let resolver: Resolver = Box::new(move |login| {
+        let credentials = Credentials::new(login.user.as_ref()?, &login.secret);
+        Some(logins.borrow().proven_user(&credentials)?)
+    });
+    resolvers.users.get_or_init(|| resolver);
+}
+
+impl Grant for User {
+    fn may_read(&self, key: &[u8]) -> bool {
+        self.may_run_any(*READING) && self.may_use(key, READ)
+    }
+
+    fn may_write(&self, key: &[u8]) -> bool {
+        self.may_run_any(*WRITING) && self.may_use(key, WRITE)
+    }
+
+    fn may_scan(&self) -> bool {
+        self.may_run(const { Permission::of("scan") })
+    }
+}

@@ -1,0 +1,151 @@
+//! Requests that a member of the ring checks and coordinates for a node that may not replicate.
+//!
+//! That node gets only the result. If it coordinated, a reader would need the right to write, for
+//! the repairs that its reads make.
+
+use std::sync::Arc;
+
+use super::{Request, check, scan};
+use crate::access::Grant;
+use crate::io::{Delegated, Error, Operation, Refusal, Reply, Silent, Work};
+use crate::message::{Answer, Outcome, Question};
+use crate::node::{Ask, Task};
+use crate::record::Edit;
+use crate::ring::{Member, Ring};
+use crate::slot::{Partition, Position};
+
+/// A read asks one more member whenever an answer is late. A write does so only after a refusal.
+pub(crate) async fn delegate(task: &Task, request: Arc<Delegated>) -> Result<Reply, Error> {
+    let (partition, level, writes) = match &request.work {
+        Work::Key { key, operation, level } => {
+            check(key, operation, task.node().now.wall_ms)?;
+            (Partition::of(key), *level, *operation != Operation::Get)
+        }
+        Work::Scan { from, limit, level } if *from >= Position::END => {
+            return scan(task, *from, *limit, *level).await;
+        }
+        Work::Scan { from, level, .. } => (from.partition(), *level, false),
+    };
+    let scans = matches!(request.work, Work::Scan { .. });
+    let own = Request::new(task, partition, level)?;
+    let (ring, patience) = (own.ring(), task.node().config.patience);
+    let members = coordinators(task, &ring, partition);
+    let (mut refusals, mut denial, mut open) = (Vec::new(), None, 0);
+    let mut has_waited = false;
+    while task.now() < own.deadline && (open > 0 || refusals.len() < members.len()) {
+        if let Some(&to) = members.get(refusals.len()) {
+            let question = Question::Delegated(Arc::clone(&request));
+            task.call(refusals.len(), Ask { to, epoch: ring.epoch, scope: None, question });
+            refusals.push(Silent { name: to.name.clone(), why: Refusal::Silent });
+            open += 1;
+        }
+        let until = if writes { own.deadline } else { own.deadline.min(task.now() + patience) };
+        match task.next(until).await {
+            Some((_, Ok(Answer::Ran(done)))) if !scans => return Ok(Reply::Done(done)),
+            Some((_, Ok(Answer::Listed { entries, next }))) if scans => {
+                return Ok(Reply::Page { entries, next });
+            }
+            Some((_, Ok(Answer::Failed(error)))) => return Err(error),
+            Some((at, Ok(Answer::UnknownLogin))) => denial = Some(unknown(&members[at].name)),
+            Some((at, Err(why))) if why != Refusal::Silent => refusals[at].why = why,
+            _ if writes => return Err(Error::Unknown(refusals.pop().into_iter().collect())),
+            Some(_) => {}
+            None => {
+                task.node().peers.note_slow(&members[refusals.len() - 1].name);
+                continue;
+            }
+        }
+        open -= 1;
+        // A new token may not have reached any of them yet.
+        if denial.is_some() && !has_waited && open == 0 && refusals.len() == members.len() {
+            task.pause(patience.min(own.deadline.since(task.now()))).await;
+            (refusals, has_waited) = (Vec::new(), true);
+        }
+    }
+    if members.is_empty() {
+        let silent = |it: &Member| Silent { name: it.name.clone(), why: Refusal::Silent };
+        refusals.extend(ring.read_layout().owners(partition).map(silent));
+    }
+    Err(denial.unwrap_or(Error::NoQuorum(refusals)))
+}
+
+/// A member without the role `store` counts as failed, so it gets no secret.
+fn coordinators<'a>(task: &Task, ring: &'a Ring, partition: Partition) -> Vec<&'a Member> {
+    let (node, layout) = (task.node(), ring.read_layout());
+    let others = layout.members().iter().filter(|it| !layout.owns(it.id, partition));
+    let all = layout.owners(partition).chain(others);
+    let mut live: Vec<_> = all.filter(|it| !node.peers.health(&it.name).has_failed).collect();
+    live.sort_by_key(|it| node.peers.health(&it.name).is_slow);
+    live.truncate(layout.copies() + 1);
+    live
+}
+
+/// A member that requires no logins serves the request as it would serve its single calls.
+pub(crate) async fn serve_delegated(task: &Task, request: &Delegated) -> Outcome {
+    let (resolvers, login) = (task.node().config.resolvers.clone(), &request.login);
+    let grant = match resolvers {
+        Some(resolvers) => match resolvers.of(login).ok_or(Refusal::Unready)?(login) {
+            None => return Ok(Answer::UnknownLogin),
+            known => known,
+        },
+        None => None,
+    };
+    if grant.as_deref().is_some_and(|grant| !allows(grant, &request.work)) {
+        let name = task.node().peers.name().clone();
+        let text = format!("Permission denied: on {name:?}, this token or user lacks the right");
+        return Ok(Answer::Failed(Error::Denied(text)));
+    }
+    let shows = |key: &[u8]| grant.as_deref().is_none_or(|grant| grant.may_read(key));
+    match perform(task, &request.work, shows).await {
+        Err(Error::NoRing) => Err(Refusal::Epoch),
+        result => Ok(result.unwrap_or_else(Answer::Failed)),
+    }
+}
+
+fn allows(grant: &dyn Grant, work: &Work) -> bool {
+    match work {
+        Work::Scan { .. } => grant.may_scan(),
+        Work::Key { key, operation, .. } => match operation {
+            Operation::Get => grant.may_read(key),
+            // It yields the count.
+            Operation::Edit(Edit::Add(_)) => grant.may_read(key) && grant.may_write(key),
+            Operation::Set { .. }
+            | Operation::Delete
+            | Operation::Expire(_)
+            | Operation::Edit(
+                Edit::Insert(_) | Edit::Remove(_) | Edit::SetFields(_) | Edit::RemoveFields(_),
+            ) => grant.may_write(key),
+        },
+    }
+}
+
+async fn perform(task: &Task, work: &Work, shows: impl Fn(&[u8]) -> bool) -> Result<Answer, Error> {
+    match work {
+        Work::Key { key, operation, level } => {
+            check(key, operation, task.node().now.wall_ms)?;
+            let mut request = Request::new(task, Partition::of(key), *level)?;
+            // The other node should get the reason for a failure before it gives up.
+            request.deadline = request.deadline - task.node().config.timeout / 4;
+            let mut done = match operation {
+                Operation::Edit(_) => request.edit(key, operation).await?,
+                _ => request.in_turn(key, operation, false).await?,
+            };
+            done.entry = done.entry.filter(|_| shows(key));
+            Ok(Answer::Ran(done))
+        }
+        Work::Scan { from, limit, level } => {
+            let Reply::Page { mut entries, next } = scan(task, *from, *limit, *level).await? else {
+                unreachable!("a scan gets `Reply::Page`")
+            };
+            entries.retain(|(key, _)| shows(key));
+            Ok(Answer::Listed { entries, next })
+        }
+    }
+}
+
+fn unknown(member: &str) -> Error {
+    Error::Denied(format!(
+        "ACL not found: {member:?} does not know this token or user; one from a file must be in \
+         the files of the ring's members too"
+    ))
+}
