@@ -20,3 +20,12 @@ fn an_invalid_parameter_is_refused_and_nothing_is_written() {
         assert_eq!(a.get(path).status, status, "{path}");
     }
 }
+
+#[test]
+fn a_present_version_gets_a_second_receipt_although_nothing_has_changed() {
+    let a = Agent::start("a", &[]);
+    assert_eq!(a.put("/v1/kv/k", b"v").status, 200);
+    for _ in 0..2 {
+        assert_eq!(a.get("/v1/tidings/receipt?key=k").status, 200);
+    }
+}

@@ -227,9 +227,11 @@ impl ReceiptsCx<'_> {
     fn wait(&mut self, waiting: PendingReceipt) {
         self.receipts.last_number += 1;
         let number = self.receipts.last_number;
+        let needs_version = waiting.survey.is_none();
         self.receipts.waiting.insert(number, waiting);
         self.receipts.recheck = true;
-        self.register_self(number);
+        // The timers look for versions only when the store changes.
+        if needs_version { self.resolve_versions() } else { self.register_self(number) }
     }
 
     /// Registers this node as a member to be asked, so that it answers in the same way as the
