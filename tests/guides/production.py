@@ -87,7 +87,8 @@ class Operator(Host):
         """Goes on up to the command with these words, and returns its output."""
         while True:
             _, command, expected = self.steps.pop(0)
-            printed = self.type(command)
+            # These lines appear only if the agents are slow.
+            printed = re.sub(r"(?m)^tidings: waiting for .*\n", "", self.type(command))
             pattern = re.escape(expected or "…").replace("…", ".*")
             require(re.fullmatch(pattern, printed, re.DOTALL), f"`{command}` printed\n{printed}")
             if command.startswith(". "):
@@ -188,6 +189,8 @@ def main() -> None:
     # As after an interruption just before the end, and with the authority offline.
     me.run("sed -i 's/founded = true/founded = false/' cluster/setup.toml; mv cluster/authority .")
     me.run("tidings setup finish cluster && tidings setup finish cluster && mv authority cluster")
+    me.run("cp -rp cluster stale && cat /proc/sys/kernel/random/uuid > stale/operator.token")
+    me.fails("tidings setup finish stale", "if it was deleted")
 
     me.follow("ssh root@web-1")
     for host in hosts.values():

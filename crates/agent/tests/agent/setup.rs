@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Output;
+use std::process::{Output, Stdio};
 
 use serde_json::{Value, json};
 
@@ -92,6 +93,20 @@ fn each_host_gets_valid_settings_and_only_the_secrets_that_it_needs() {
     }
     let roles = hosts.map(|host| desk.certificate(host)["roles"].clone());
     assert_eq!(json!(roles), json!([["voter", "store", "administrator"], ["store"], []]));
+}
+
+#[test]
+fn finish_says_what_it_waits_for_without_a_terminal() {
+    let desk = Desk::with_cluster();
+    let mut command = tidings();
+    command.args(["setup", "finish", "x"]).current_dir(&desk.0).stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    let line = BufReader::new(child.stderr.take().unwrap()).lines().next();
+    child.kill().unwrap();
+    child.wait().unwrap();
+    let line = line.unwrap().unwrap();
+    assert!(line.contains("waiting for the agents") && !line.contains("gave up"), "{line}");
+    assert!(line.contains("127.0.0.3:8501"), "{line}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use tidings_server::api::status::Status;
 use tidings_server::api::verdict::{Level, Verdict};
 use tidings_server::api::{consensus, ring};
 use tidings_server::config::strong::ALL_KEYS;
-use tidings_server::failure::Failure;
+use tidings_server::failure::{Failure, print_error};
 use tidings_server::outbound::ClientTls;
 
 use super::folder::{DNS_TOKEN, ENV, Folder, OPERATOR_TOKEN, RECOVERY_TOKEN, TLS_CA, quoted};
@@ -43,6 +43,7 @@ pub(super) fn run(path: &Path, timeout: Duration) -> Result<(), Failure> {
                   docs/start/production.md#restore-the-cluster, or begin again with `tidings setup init`",
             ));
         }
+        check_tokens(agent, &folder).await?;
         report(agent, timeout).await
     })?;
     print_line(&format!("next: run `. {}` to use the cluster", quoted(&folder.path(ENV))))
@@ -106,6 +107,26 @@ async fn create_token(agent: &Client, secret: &str, of: &str, policy: &str) -> R
     }
     let known = agent.with_token(secret)?.get("/v1/acl/token/self").await;
     known.map(drop).map_err(|it| it.after(&format!("the token {of:?}")))
+}
+
+/// A token that was deleted after the founding is not created again, because it may have leaked.
+async fn check_tokens(agent: &Client, folder: &Folder) -> Result<(), Failure> {
+    if let Err(failure) = check_token(agent, folder, DNS_TOKEN).await {
+        // The hosts may have got another one, or use no DNS.
+        warn(&failure.to_string());
+    }
+    check_token(agent, folder, OPERATOR_TOKEN).await
+}
+
+async fn check_token(agent: &Client, folder: &Folder, file: &str) -> Result<(), Failure> {
+    let known = agent.with_token(&folder.secret(file)?)?.get("/v1/acl/token/self").await;
+    known.map(drop).map_err(|why| {
+        Failure::Failed(format!(
+            "the token in {} does not work: {why}; if it was deleted, put the secret of another \
+             one there, which `tidings acl token create` makes with {RECOVERY_TOKEN}",
+            quoted(&folder.path(file))
+        ))
+    })
 }
 
 async fn found_log(agent: &Client, inventory: &Inventory, exists: bool) -> Result<(), Failure> {
@@ -173,21 +194,25 @@ async fn step(doing: &str, work: impl Future<Output = Result<(), Failure>>) -> R
     })
 }
 
-/// Tries again until the time is over, and then fails with the last reason.
+/// Tries again until the time is over. It prints each new reason, and fails with the last one.
 async fn until<T, F>(what: &str, timeout: Duration, attempt: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
 {
     let (began, waiting) = (Instant::now(), format!("waiting for {what}"));
-    let attempts = async {
-        loop {
-            match attempt().await {
-                Err(_) if began.elapsed() < timeout => tokio::time::sleep(PAUSE).await,
-                last => return last.map_err(|it| it.after(&format!("gave up {waiting}"))),
-            }
+    let (mut progress, mut said, mut said_at) = (Progress::new(), String::new(), began);
+    loop {
+        let why = match progress.during(&waiting, attempt()).await {
+            Err(why) if began.elapsed() < timeout => why.to_string(),
+            last => return last.map_err(|it| it.after(&format!("gave up {waiting}"))),
+        };
+        if why != said && said_at.elapsed() >= QUIET {
+            progress.erase();
+            print_error(&format!("{waiting}: {why}"));
+            (said, said_at) = (why, Instant::now());
         }
-    };
-    Progress::new().during(&waiting, attempts).await
+        tokio::time::sleep(PAUSE).await;
+    }
 }
 
 async fn get<T: DeserializeOwned>(agent: &Client, path: &str) -> Result<T, Failure> {
@@ -197,4 +222,6 @@ async fn get<T: DeserializeOwned>(agent: &Client, path: &str) -> Result<T, Failu
 const LOG: &str = "/v1/tidings/consensus";
 const RING: &str = "/v1/tidings/ring";
 const VERDICT: &str = "/v1/tidings/verdict";
+/// The least time before a reason is printed, and between two of them.
+const QUIET: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(250);
