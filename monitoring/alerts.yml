@@ -218,6 +218,7 @@ groups:
           action: >-
             `tidings certificates` shows the dates. Run `tidings authority issue NAME` again, which keeps
             the terms, and copy the file there. A member with an expired certificate is refused.
+            A host that has enrolled renews by itself, and `tidings status` there says why it cannot.
 
       - alert: TidingsDataRejected
         expr: count by (job) (tidings_alarm_age_seconds{alarm=~"rejected"} < 15 * 60)

@@ -1,6 +1,7 @@
 //! Runs the real program on free ports of loopback, and checks what scripts and clients rely on.
 
 mod acl_commands;
+mod acl_forgotten;
 mod advise;
 mod aggregates;
 mod answers;

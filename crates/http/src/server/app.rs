@@ -114,6 +114,7 @@ pub struct AgentInfo {
     pub(crate) data_dir: Option<String>,
     /// Whether signatures are on.
     pub(crate) signs: bool,
+    pub(crate) is_acl_chosen: bool,
     votes_or_stores: bool,
     #[cfg(feature = "consensus")]
     pub(crate) is_voter: bool,
@@ -240,6 +241,7 @@ impl AgentInfo {
             profile: Mutex::new(settings.profile.clone()),
             data_dir: settings.data_dir.as_ref().map(|dir| dir.display().to_string()),
             signs: settings.signatures.is_on(),
+            is_acl_chosen: settings.is_acl_chosen,
             votes_or_stores: settings.voter || settings.store,
             #[cfg(feature = "consensus")]
             is_voter: settings.voter,

@@ -155,7 +155,8 @@ fn of_signatures(alarm: &str) -> &'static str {
              files of authorities and the clocks"
         }
         "certificate_expires" => {
-            "run `tidings authority issue` again, and copy the file to this host"
+            "if this host has enrolled, correct what `renewal_failing` reports; otherwise \
+             run `tidings authority issue` again, and copy the file to this host"
         }
         "revoked" => "change the key of the keyring, and copy the file of authorities to all hosts",
         "rejected" => {

@@ -227,6 +227,7 @@ fn read_redis_tls(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_default_policy(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.is_acl_chosen = true;
     settings.acl_default_policy = match text {
         "allow" => Some(DefaultPolicy::Allow),
         "deny" => Some(DefaultPolicy::Deny),

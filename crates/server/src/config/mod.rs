@@ -64,6 +64,8 @@ pub struct Settings {
     pub tls: TlsSettings,
     /// Without one, policies are off.
     pub acl_default_policy: Option<DefaultPolicy>,
+    /// Whether `acl_default_policy` was given, even as `off`.
+    pub is_acl_chosen: bool,
     pub acl_recheck: access::Recheck,
     pub audit_log: Option<PathBuf>,
     /// Whether the audit log also has the writes of the store's keys.
@@ -326,6 +328,7 @@ impl Loaded {
         self.settings.https = old.settings.https;
         self.settings.redis_tls = old.settings.redis_tls;
         self.settings.acl_default_policy = old.settings.acl_default_policy;
+        self.settings.is_acl_chosen = old.settings.is_acl_chosen;
         self.settings.acl_recheck = old.settings.acl_recheck;
         self.settings.audit_log = old.settings.audit_log;
         self.settings.audit_store_writes = old.settings.audit_store_writes;
@@ -349,6 +352,7 @@ impl Settings {
             https: None,
             tls: TlsSettings::default(),
             acl_default_policy: None,
+            is_acl_chosen: false,
             acl_recheck: access::Recheck::Off,
             audit_log: None,
             audit_store_writes: false,

@@ -57,6 +57,10 @@ impl Health {
         self.expires_ms.saturating_sub(now_ms) <= (self.life_ms() / 5).min(NOTICE_MS_MAX)
     }
 
+    pub fn is_early(&self, now_ms: u64) -> bool {
+        now_ms < self.begins_ms
+    }
+
     fn life_ms(&self) -> u64 {
         self.expires_ms.saturating_sub(self.begins_ms)
     }
@@ -112,11 +116,14 @@ impl Tls {
         Ok(changed)
     }
 
-    /// Reads the files again in the last quarter of the certificate's life, because a Secret of
-    /// Kubernetes or a timer replaces them and tells nobody. Run it on the thread that reloads.
+    /// Reads the files again before the certificate's life and in its last quarter, because a
+    /// Secret of Kubernetes or a timer replaces them and tells nobody. Run it on the thread
+    /// that reloads.
     pub async fn follow_files(self) {
         while let Some((shared, health)) = self.0.as_ref().zip(self.health()) {
-            if health.expires_ms.saturating_sub(os::unix_ms()) <= health.life_ms() / 4 {
+            let now_ms = os::unix_ms();
+            let left_ms = health.expires_ms.saturating_sub(now_ms);
+            if health.is_early(now_ms) || left_ms <= health.life_ms() / 4 {
                 let settings = shared.state().settings.clone();
                 match self.reload(&settings) {
                     Ok(changed) if changed.is_empty() => {}

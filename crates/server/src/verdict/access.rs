@@ -9,7 +9,7 @@ pub(super) fn problems(access: &Access) -> impl Iterator<Item = Option<Problem>>
     tls(access).into_iter().chain(acl(access)).chain(enrolment(access)).chain([audit(access)])
 }
 
-fn tls(access: &Access) -> [Option<Problem>; 2] {
+fn tls(access: &Access) -> [Option<Problem>; 3] {
     let refused = access.tls_refused.as_ref().map(|why| {
         let what = format!("this agent has refused its new files for TLS: {why}");
         let cost = "clients still get the old certificate, and a restart may fail";
@@ -25,10 +25,17 @@ fn tls(access: &Access) -> [Option<Problem>; 2] {
         let next = "replace `tls_cert_file` and `tls_key_file`, and run `tidings reload`";
         problem(name, level, &what, cost, next)
     });
-    [refused, ending]
+    let early = access.is_tls_early.then(|| {
+        let what = "the TLS certificate of this agent is not valid yet";
+        let cost = "clients cannot connect with TLS, unless this host's clock is behind";
+        let next = "compare the clocks of this host and the certificate's issuer. If this one is \
+            right, replace `tls_cert_file` and `tls_key_file`, and run `tidings reload`";
+        problem("tls_not_yet_valid", Critical, what, cost, next)
+    });
+    [refused, early, ending]
 }
 
-fn acl(access: &Access) -> [Option<Problem>; 3] {
+fn acl(access: &Access) -> [Option<Problem>; 4] {
     let missing = access.lacks_acl.then(|| {
         let what = "this agent has no copy of the tokens and policies yet";
         let cost = "it accepts only the tokens of its file";
@@ -48,7 +55,14 @@ fn acl(access: &Access) -> [Option<Problem>; 3] {
             Replace such tokens, and delete them";
         problem("acl_duplicates", Warning, what, cost, next)
     });
-    [missing, unreadable, duplicates]
+    let ignored = access.ignores_acl.then(|| {
+        let what = "the cluster has ACLs, but this agent does not apply them";
+        let cost = "its clients can read and write what the policies forbid";
+        let next = "set `acl_default_policy` as on the other agents, or to `off` if you want no \
+            ACLs here, and restart this agent";
+        problem("acl_not_applied", Critical, what, cost, next)
+    });
+    [ignored, missing, unreadable, duplicates]
 }
 
 fn enrolment(access: &Access) -> [Option<Problem>; 2] {

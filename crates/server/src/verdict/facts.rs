@@ -38,10 +38,14 @@ pub struct Own {
 /// About TLS, policies, enrolment and the audit log of the agent itself.
 #[derive(Default)]
 pub struct Access {
+    /// Its TLS certificate is not valid yet.
+    pub is_tls_early: bool,
     /// The time that its TLS certificate has left, once that is due for renewal.
     pub tls_left: Option<Duration>,
     /// Why the files on disk are not in use.
     pub tls_refused: Option<String>,
+    /// The cluster has ACL records, and its settings say nothing about policies.
+    pub ignores_acl: bool,
     /// Policies are on, and it has no copy of them.
     pub lacks_acl: bool,
     pub acl_unreadable: usize,

@@ -87,6 +87,8 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
     let access = Access {
         tls_left: Some(Duration::from_secs(600)),
         tls_refused: why.clone(),
+        is_tls_early: false,
+        ignores_acl: true,
         lacks_acl: true,
         acl_unreadable: 1,
         acl_duplicates: 1,
@@ -97,7 +99,7 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
     let mut facts = Facts { access, ..Facts::default() };
     let (problems, page) =
         (judge(&facts).problems, include_str!("../../../../docs/reference/alarms.md"));
-    assert_eq!(problems.len(), 8);
+    assert_eq!(problems.len(), 9);
     assert_eq!(problems.iter().filter(|it| it.what.ends_with("the cause.")).count(), 4);
     for problem in problems {
         let row = format!("| `{}` | {} |", problem.name, problem.level.as_str());

@@ -3,6 +3,8 @@
 use std::process::Command;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 use super::expect;
 use super::site::{Site, YEAR, ask};
 use crate::support::{Agent, eventually, free_address, one_line_failure, skip};
@@ -61,6 +63,27 @@ fn an_agent_starts_with_an_expired_certificate_and_takes_a_renewed_one_by_itself
     let expiry: f64 = gauge.unwrap().rsplit(' ').next().unwrap().parse().unwrap();
     let left = expiry - jiff::Timestamp::now().as_second() as f64;
     assert!((400.0..=600.0).contains(&left), "{left}");
+}
+
+#[test]
+fn a_certificate_that_is_not_valid_yet_is_a_problem_until_its_file_is_replaced() {
+    let site = Site::new("");
+    let body = String::from_iter(site.read("agent.pem").lines().filter(|it| !it.starts_with('-')));
+    let mut der = BASE64_STANDARD.decode(body).unwrap();
+    // This finds the first date. The agent does not check the signature of its own certificate.
+    let at = der.windows(4).position(|it| it == [0x30, 30, 0x17, 13]).unwrap() + 4;
+    let tomorrow = (jiff::Timestamp::now() + YEAR / 365).strftime("%y%m%d%H%M%SZ").to_string();
+    der[at..at + 13].copy_from_slice(tomorrow.as_bytes());
+    let body = BASE64_STANDARD.encode(der);
+    site.write(
+        "agent.pem",
+        format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n"),
+    );
+    let agent = site.start(&[]);
+    wait_for_problem(&agent, "tls_not_yet_valid", true);
+    let renewed = site.renew(YEAR);
+    wait_for_problem(&agent, "tls_not_yet_valid", false);
+    assert!(site.serves(&site.https, &renewed));
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
     let doubted = members.iter().any(is_missed).then(|| members.clone());
     let free_bytes = app.free_space.bytes().await;
     let own = app.node.query(move |view, _| own(view, doubted.as_ref(), free_bytes)).await?;
-    let access = access::known(app).await;
+    let access = access::known(app).await?;
     let failed = members.iter().filter(|it| it.status == Status::Failed);
     Ok(Facts {
         own,
