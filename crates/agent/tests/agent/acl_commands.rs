@@ -76,7 +76,8 @@ fn commands_give_rights_and_take_them_away() {
 
     it.run("policy update web --name site --description pages");
     assert!(it.run("policy read site").ends_with(&format!("pages\n\n{RULES}")));
-    it.run("role update staff --remove --policy site");
+    let narrowed = it.attempt("role update staff --remove --policy site");
+    assert!(one_line_failure(&narrowed, 0).contains("warning"), "no second member has the update");
     assert!(it.run("role list").contains("  service db:dc1, node a:dc1"));
     it.run(&format!("token update {id} --policy site"));
     assert!(it.may_write(secret) && !it.may_write(&clone));

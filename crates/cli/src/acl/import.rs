@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tidings_server::acl::{ANONYMOUS, MANAGEMENT_POLICY};
 use tidings_server::failure::{Failure, print_error};
 
-use super::records::{GRANTS, Kind, datacenters, items, read_list, read_record, text};
+use super::records::{GRANTS, Kind, datacenters, items, read_list, read_record, text, warning_of};
 use crate::client::{Answer, Client};
 use crate::progress::Progress;
 use crate::{counted, plain, print_line, warn};
@@ -168,6 +168,9 @@ impl Import<'_> {
             if ![StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE]
                 .contains(&answer.status)
             {
+                if let Some(warning) = warning_of(&answer) {
+                    warn(&plain(&format!("{path}: {warning}")));
+                }
                 return Ok(answer);
             }
             tokio::time::sleep(RETRY_PAUSE).await;

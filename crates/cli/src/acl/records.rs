@@ -9,8 +9,8 @@ use tidings_server::acl::ANONYMOUS;
 use tidings_server::failure::Failure;
 use tidings_server::text::{trim, word};
 
-use crate::client::{Client, segment};
-use crate::{plain, read_json};
+use crate::client::{Answer, Client, segment};
+use crate::{plain, read_json, warn};
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Kind {
@@ -76,8 +76,7 @@ impl Kind {
     /// Returns the agent's warning, if it has one.
     pub(super) async fn delete(self, agent: &Client, id: &str) -> Result<Option<String>, Failure> {
         let answer = agent.answer(Method::DELETE, &self.path(id), Bytes::new()).await?;
-        let warning = answer.headers.get("x-tidings-warning");
-        let warning = warning.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
+        let warning = warning_of(&answer);
         answer.into_body().map(|_| warning)
     }
 
@@ -102,13 +101,24 @@ impl Kind {
             _ => "more than one",
         };
         let given = if self == Kind::Token { "this accessor".into() } else { format!("{typed:?}") };
-        let advice = format!("`tidings acl {noun} list` shows all");
+        let advice = format!(
+            "`tidings acl {noun} list` shows all that this agent has, and `delete --force` \
+             takes any whole ID"
+        );
         Err(Failure::Failed(format!("{how_many} {noun} matches {given}; {advice}")))
     }
 }
 
 pub(super) async fn put(agent: &Client, path: &str, body: &Value) -> Result<Value, Failure> {
-    read_record(&agent.put(path, body.to_string()).await?)
+    let answer = agent.answer(Method::PUT, path, body.to_string().into()).await?;
+    if let Some(warning) = warning_of(&answer) {
+        warn(&warning);
+    }
+    read_record(&answer.into_body()?)
+}
+
+pub(super) fn warning_of(answer: &Answer) -> Option<String> {
+    answer.headers.get("x-tidings-warning").map(|it| plain(&String::from_utf8_lossy(it.as_bytes())))
 }
 
 pub(super) fn read_record(json: &[u8]) -> Result<Value, Failure> {

@@ -20,7 +20,7 @@ use tidings_server::failure::{Failure, print_error};
 use super::{Import, ROUTE, Records};
 use crate::client::Client;
 use crate::progress::{Bar, Progress};
-use crate::{block_on, confirm, counted, plain, print_line, read_json};
+use crate::{block_on, confirm, counted, plain, print_line, read_json, warn};
 
 /// A request is sent when it has this size.
 const BATCH_BYTES: usize = 128 * 1024;
@@ -146,6 +146,7 @@ async fn send(
 ) -> Result<String, Failure> {
     let (total, mut records) = (checked.keys, checked.writes()?.peekable());
     let (mut restored, mut expired, mut refused) = (0, 0, 0);
+    let (mut deleted, mut warning) = (0, None);
     let (mut progress, mut printed) = (Progress::new(), String::new());
     while records.peek().is_some() {
         let bar = Bar(restored as f64 / total as f64);
@@ -155,6 +156,8 @@ async fn send(
         let outcome = outcome.map_err(|it| if restored == 0 { it } else { it.after(&stopped) })?;
         restored += outcome.restored;
         expired += outcome.expired;
+        deleted += outcome.deleted;
+        warning = warning.or(outcome.warning);
         refused += outcome.refused.len();
         for reason in outcome.refused {
             if reason != printed {
@@ -165,8 +168,13 @@ async fn send(
         }
     }
     progress.erase();
+    if let Some(warning) = warning {
+        warn(&plain(&warning));
+    }
+    let deleted =
+        if deleted == 0 { String::new() } else { format!(", {deleted} had been deleted for good") };
     let expired = if expired == 0 { String::new() } else { format!(", {expired} had expired") };
-    let summary = format!("{done} {}{expired}", counted(restored, "key"));
+    let summary = format!("{done} {}{expired}{deleted}", counted(restored, "key"));
     match refused {
         0 => Ok(summary),
         _ => Err(Failure::Failed(format!("{summary}, and the agent refused {refused}"))),

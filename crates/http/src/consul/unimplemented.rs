@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use tidings_server::audit::without_secrets;
 
 use crate::server::query::{cleaned, moved};
 use crate::server::{ApiError, App};
@@ -49,6 +50,7 @@ fn refusal(app: &App, path: &str) -> ApiError {
     if NEED_A_NAME.iter().any(|known| path.strip_prefix("/v1/") == Some(known)) {
         return ApiError::bad(format!("Missing name: expected {path}NAME"));
     }
+    let path = &without_secrets(path, true);
     let mut parts = path.strip_prefix("/v1/").unwrap_or_default().split('/');
     let instead = match (parts.next().unwrap_or_default(), parts.next().unwrap_or_default()) {
         ("session" | "txn", _) if !app.uses_consensus() => {

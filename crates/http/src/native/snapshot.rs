@@ -96,6 +96,8 @@ pub(super) async fn restore(
         })?;
     outcome.restored += earlier.restored;
     outcome.expired += earlier.expired;
+    outcome.deleted += earlier.deleted;
+    outcome.warning = outcome.warning.or(earlier.warning);
     outcome.refused.extend(earlier.refused);
     let status = if outcome.refused.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
     Ok((status, json(&outcome, query.pretty())?).into_response())

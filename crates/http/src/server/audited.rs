@@ -24,6 +24,10 @@ const STORE: &str = "/v1/tidings/store/";
 #[cfg_attr(not(feature = "consensus"), allow(dead_code))]
 pub(crate) struct Denial;
 
+/// The extension of an answer with the ID or accessor of a new policy, role or token.
+#[derive(Clone)]
+pub(crate) struct Created(pub(crate) String);
+
 /// Writes the line when it is dropped, so that a client cannot hide a write by hanging up.
 pub(super) struct Audited<'a> {
     audit: &'a Audit,
@@ -35,6 +39,7 @@ pub(super) struct Audited<'a> {
     /// 0 until there is an answer.
     status: u16,
     is_refused: bool,
+    created: Option<String>,
 }
 
 impl<'a> Audited<'a> {
@@ -55,6 +60,7 @@ impl<'a> Audited<'a> {
                 uri: head.uri.clone(),
                 status: 0,
                 is_refused: false,
+                created: None,
             })
         })
     }
@@ -62,6 +68,7 @@ impl<'a> Audited<'a> {
     pub(super) fn answered(&mut self, response: &Response) {
         let status = response.status();
         self.status = status.as_u16();
+        self.created = response.extensions().get::<Created>().map(|it| it.0.clone());
         self.is_refused = matches!(status, StatusCode::FORBIDDEN | StatusCode::MISDIRECTED_REQUEST)
             || response.extensions().get::<Denial>().is_some();
     }
@@ -81,6 +88,13 @@ impl Drop for Audited<'_> {
         let who = self.caller.known().filter(|_| has_acted).map(|it| &*it.accessor);
         let client = Client { from: self.from, who, subject: self.subject.as_deref() };
         let target = self.uri.path_and_query().map_or("", |target| target.as_str());
-        self.audit.http(&client, self.method.as_str(), target, self.status, kind);
+        self.audit.http(
+            &client,
+            self.method.as_str(),
+            target,
+            self.status,
+            kind,
+            self.created.as_deref(),
+        );
     }
 }

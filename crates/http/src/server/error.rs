@@ -9,6 +9,7 @@ use tidings::errors::CommandError;
 use tidings::flags::FlagRefused;
 use tidings::kv::Dot;
 use tidings::{Error, Stopped};
+use tidings_server::audit::without_secrets;
 
 use super::{App, session};
 
@@ -214,7 +215,7 @@ pub(super) fn explain_method(method: &Method, path: &str, mut response: Response
         return response;
     }
     let allowed = response.headers().get(header::ALLOW).cloned();
-    let text = format!("method {method} is not allowed on {path}");
+    let text = format!("method {method} is not allowed on {}", without_secrets(path, true));
     let mut refusal = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, text).into_response();
     if let Some(allowed) = allowed {
         refusal.headers_mut().insert(header::ALLOW, allowed);

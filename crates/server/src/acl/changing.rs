@@ -24,6 +24,13 @@ pub struct Deleted {
     pub warning: Option<String>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Saved<T> {
+    pub record: T,
+    /// Why an update could be undone. It is one line of ASCII.
+    pub warning: Option<String>,
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Change {
@@ -47,10 +54,12 @@ impl Acl {
         by: Option<&[u8]>,
         put: Put,
         policy: Policy,
-    ) -> Result<Policy, AclError> {
+    ) -> Result<Saved<Policy>, AclError> {
         let new = Stored::Policy { policy, parsed: Rules::default() };
-        match self.change(by, Change::Put(put, new.into())).await?.records.pop() {
-            Some(Stored::Policy { policy, .. }) => Ok(policy),
+        let Changed { mut records, warning } =
+            self.change(by, Change::Put(put, new.into())).await?;
+        match records.pop() {
+            Some(Stored::Policy { policy, .. }) => Ok(Saved { record: policy, warning }),
             _ => Err(unexpected()),
         }
     }
@@ -60,9 +69,13 @@ impl Acl {
         by: Option<&[u8]>,
         put: Put,
         role: Role,
-    ) -> Result<Role, AclError> {
-        match self.change(by, Change::Put(put, Stored::Role { role }.into())).await?.records.pop() {
-            Some(Stored::Role { role }) => Ok(self.state().shown_role(&role)),
+    ) -> Result<Saved<Role>, AclError> {
+        let Changed { mut records, warning } =
+            self.change(by, Change::Put(put, Stored::Role { role }.into())).await?;
+        match records.pop() {
+            Some(Stored::Role { role }) => {
+                Ok(Saved { record: self.state().shown_role(&role), warning })
+            }
             _ => Err(unexpected()),
         }
     }
@@ -74,7 +87,7 @@ impl Acl {
         put: Put,
         token: AclToken,
         secret: Option<&str>,
-    ) -> Result<AclToken, AclError> {
+    ) -> Result<Saved<AclToken>, AclError> {
         let secret =
             secret.filter(|&secret| (&*token.accessor, secret) != (ANONYMOUS, "anonymous"));
         if secret.is_some_and(|secret| self.token(secret).is_some()) {
@@ -102,10 +115,11 @@ impl Acl {
     /// Creates the first management token.
     pub async fn bootstrap(&self, secret: &str) -> Result<AclToken, AclError> {
         self.check_not_bootstrapped().await?;
-        self.token_of(self.make_or_forward(None, Change::Bootstrap(hash_of(secret)?)).await?)
+        let changed = self.make_or_forward(None, Change::Bootstrap(hash_of(secret)?)).await?;
+        Ok(self.token_of(changed)?.record)
     }
 
-    /// Writes the records of a snapshot of `.acl`. Those that were deleted since count as expired.
+    /// Writes the records of a snapshot of `.acl`, except those that were deleted since.
     pub async fn restore(
         &self,
         by: Option<&[u8]>,
@@ -125,9 +139,11 @@ impl Acl {
             }
         }
         for batch in readable.chunks(RESTORED_AT_ONCE) {
-            let restored = self.change(by, Change::Restore(batch.to_vec())).await?.records.len();
+            let changed = self.change(by, Change::Restore(batch.to_vec())).await?;
+            let restored = changed.records.len();
+            outcome.warning = outcome.warning.or(changed.warning);
             outcome.restored += restored as u64;
-            outcome.expired += batch.len().saturating_sub(restored) as u64;
+            outcome.deleted += batch.len().saturating_sub(restored) as u64;
         }
         Ok(outcome)
     }
@@ -140,9 +156,11 @@ impl Acl {
         }
     }
 
-    fn token_of(&self, mut changed: Changed) -> Result<AclToken, AclError> {
+    fn token_of(&self, mut changed: Changed) -> Result<Saved<AclToken>, AclError> {
         match changed.records.pop() {
-            Some(Stored::Token { token, .. }) => Ok(self.state().shown_token(&token)),
+            Some(Stored::Token { token, .. }) => {
+                Ok(Saved { record: self.state().shown_token(&token), warning: changed.warning })
+            }
             _ => Err(unexpected()),
         }
     }
@@ -152,6 +170,6 @@ fn unexpected() -> AclError {
     AclError::Unavailable("an administrator has answered with another kind of record".to_owned())
 }
 
-const RESTORED_AT_ONCE: usize = 512;
+const RESTORED_AT_ONCE: usize = tidings::acl::VALUES_MAX;
 const IN_FILE: &str = "the secret still works, because it is in the file http_tokens: remove its \
     line on every agent, and reload";

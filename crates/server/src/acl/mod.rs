@@ -38,7 +38,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-pub use self::changing::{Deleted, Put};
+pub use self::changing::{Deleted, Put, Saved};
 pub use self::error::AclError;
 pub use self::reading::Health;
 pub use self::records::{

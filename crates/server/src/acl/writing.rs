@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidings::acl::Inquiry;
+use tidings::acl::{Inquiry, Values};
 use tidings::errors::CommandError;
 use tidings::{Error, NodeId};
 use tidings_proto::limits::{VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX};
@@ -21,13 +21,47 @@ type Writes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 impl Acl {
     pub(super) async fn make(&self, change: Change) -> Result<Changed, AclError> {
         self.check_ready().await?;
+        // The loss of a new record gives no right back.
+        let is_new = matches!(change, Change::Put(Put::Create, _) | Change::Bootstrap(_));
         let records = match change {
             Change::Put(put, new) => vec![self.put(put, *new).await?],
-            Change::Delete(kind, id) => return self.remove(kind, checked_id(kind, &id)?).await,
+            Change::Delete(kind, id) => vec![self.remove(kind, checked_id(kind, &id)?).await?],
             Change::Restore(records) => self.write_back(records).await?,
             Change::Bootstrap(hash) => vec![self.create_first_token(hash).await?],
         };
-        Ok(Changed { records, warning: None })
+        let warning =
+            if is_new || records.is_empty() { None } else { self.confirm(&records).await? };
+        if let Some((record, warning)) = records.first().zip(warning) {
+            tracing::warn!("acl: {}: {warning}", record.key());
+        }
+        Ok(Changed { records, warning: warning.map(str::to_owned) })
+    }
+
+    /// Waits until the loss of one host cannot undo these records, or else returns a warning.
+    async fn confirm(&self, records: &[Stored]) -> Result<Option<&'static str>, AclError> {
+        let mut values = Values::default();
+        for record in records {
+            // A repeated delete keeps the value of the first one.
+            let key = record.key().into_bytes();
+            match self.state().values.get(&key[..]) {
+                Some(value) => values.push(&key, value),
+                None => values.push(&key, &encode(record)),
+            }
+        }
+        let peers = self.replica.peers().await?;
+        let ask = |inquiry, asks_all: bool| {
+            let others = peers.iter().filter(|it| asks_all || it.is_administrator).map(|it| it.id);
+            let members = [self.node.id()].into_iter().chain(others).take(ASKED_MAX).collect();
+            self.count(members, inquiry, true, 2)
+        };
+        let stored = ask(Inquiry::HasValues(values.clone()), true);
+        if !self.node.query(|view, _| view.is_signed(KEYSPACE)).await? {
+            return Ok((stored.await < 2).then_some(ONE_DISK));
+        }
+        // Other members drop their copies when the signer is revoked. Until then, these copies
+        // protect against the loss of its disk.
+        let (_, signed) = tokio::join!(stored, ask(Inquiry::HasSigned(values), false));
+        Ok((signed < 2).then_some(ONE_SIGNATURE))
     }
 
     pub(super) async fn check_ready(&self) -> Result<(), AclError> {
@@ -55,7 +89,7 @@ impl Acl {
         Ok(record)
     }
 
-    async fn remove(&self, kind: Kind, id: String) -> Result<Changed, AclError> {
+    async fn remove(&self, kind: Kind, id: String) -> Result<Stored, AclError> {
         if is_built_in(kind, &id) {
             return invalid(format!("the {kind} {id} is built in, and cannot be deleted"));
         }
@@ -73,13 +107,7 @@ impl Acl {
         if !self.state().values.contains_key(&key[..]) {
             self.write(writes_of(&record)).await?;
         }
-        let peers = self.replica.peers().await?.into_iter().map(|peer| peer.id);
-        let members = [self.node.id()].into_iter().chain(peers).take(ASKED_MAX).collect();
-        let is_safe = self.count(members, Inquiry::HasStored(key), true, 2).await >= 2;
-        if !is_safe {
-            tracing::warn!("acl: {}: {UNSAFE}", record.key());
-        }
-        Ok(Changed { records: vec![record], warning: (!is_safe).then(|| UNSAFE.to_owned()) })
+        Ok(record)
     }
 
     /// Returns the records that are in effect afterwards.
@@ -204,7 +232,10 @@ async fn parse(text: String) -> Result<Rules, AclError> {
     parsed.or_else(|error| invalid(format!("rules: {error}")))
 }
 
-const UNSAFE: &str = "fewer than two members have confirmed that this delete is on their disk, so \
+const ONE_SIGNATURE: &str = "fewer than two administrators have confirmed that they have signed and \
+    stored this change, so losing or revoking one could undo it: start or add a second \
+    administrator, and repeat it";
+const ONE_DISK: &str = "fewer than two members have confirmed that this change is on their disk, so \
     the loss of one host could undo it: repeat it when two members with a data directory are in reach";
 /// Records and bytes beyond which only deletes are accepted. A signed document has room for those.
 const LIMITS: (usize, usize) = (1_000_000, 256 << 20);

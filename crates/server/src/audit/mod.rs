@@ -11,6 +11,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use serde::Serialize;
 
+pub use self::target::without_secrets;
 pub use self::writer::Health;
 use self::writer::{Queue, Rank};
 use crate::config::Loaded;
@@ -61,10 +62,28 @@ struct Line<'a> {
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Event<'a> {
-    Http { port: &'static str, method: &'a str, path: String, status: u16 },
-    Redis { port: &'static str, command: String, key: Option<String>, result: &'a str },
-    Reload { result: &'static str, changed: Option<&'a [String]> },
-    Gap { lost: u64, omitted: u64 },
+    Http {
+        port: &'static str,
+        method: &'a str,
+        path: String,
+        status: u16,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        created: Option<&'a str>,
+    },
+    Redis {
+        port: &'static str,
+        command: String,
+        key: Option<String>,
+        result: &'a str,
+    },
+    Reload {
+        result: &'static str,
+        changed: Option<&'a [String]>,
+    },
+    Gap {
+        lost: u64,
+        omitted: u64,
+    },
 }
 
 impl Audit {
@@ -87,15 +106,24 @@ impl Audit {
     }
 
     /// `target` is the path with its query. The status is 0 if the client left before the answer.
-    pub fn http(&self, client: &Client<'_>, method: &str, target: &str, status: u16, kind: Kind) {
+    /// `created` is the ID or accessor of a new policy, role or token.
+    pub fn http(
+        &self,
+        client: &Client<'_>,
+        method: &str,
+        target: &str,
+        status: u16,
+        kind: Kind,
+        created: Option<&str>,
+    ) {
         // A stranger can also cause redirections and 404s, which change nothing either.
         let is_refused = client.who.is_none() && matches!(status, 300..=499 | 501);
         let kind = if is_refused { Kind::Refusal } else { kind };
         self.request(client, kind, || {
-            let mut path = target::without_secrets(target, status >= 400);
+            let mut path = without_secrets(target, status >= 400);
             path.truncate(path.floor_char_boundary(kind.bytes_max()));
             let method = &method[..method.floor_char_boundary(REFUSED_BYTES_MAX)];
-            Event::Http { port: "http", method, path, status }
+            Event::Http { port: "http", method, path, status, created }
         });
     }
 

@@ -10,7 +10,8 @@ const BEFORE_SECRET: [&str; 3] = ["/v1/acl/info/", "/v1/acl/destroy/", "/v1/acl/
 const HIDDEN: &str = "<hidden>";
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
-pub(super) fn without_secrets(target: &str, has_failed: bool) -> String {
+/// Hides the parts of a path and query that may be a secret.
+pub fn without_secrets(target: &str, has_failed: bool) -> String {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     // A request often fails because it has the secret in place of the accessor.
     let mistaken = (has_failed && path != "/v1/acl/token/self").then_some("/v1/acl/token/");

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use self::attachment::Attached;
 pub(crate) use self::attachment::{attach, start};
-pub use self::peers::{Inquiry, Peer};
+pub use self::peers::{Inquiry, Peer, VALUES_MAX, Values};
 use crate::driver::{DriverRequest, Handle};
 use crate::errors::{Error, Stopped};
 use crate::mutex::locked;

@@ -1,10 +1,12 @@
 //! What members ask each other about access control. Every node answers, also if it checks no
 //! tokens itself.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::base::policy::{ACL, BOOTSTRAPPED};
 use tidings_proto::io::Status;
+use tidings_proto::signed::Subject;
 use tidings_proto::trust::certificate::Role;
 use tidings_proto::{NodeId, View};
 use tokio::time::{sleep, timeout};
@@ -19,11 +21,19 @@ use crate::questions;
 pub enum Inquiry {
     /// Is this key on your disk? The member waits a moment for it.
     HasStored(Vec<u8>),
+    /// The same for certain values.
+    HasValues(Values),
+    /// Have you signed these values yourself, and is that on your disk?
+    HasSigned(Values),
     /// Do you know that a management token has existed? A member that is not synced cannot say no.
     IsBootstrapped,
     /// Has your clock passed this time?
     HasPassed(u64),
 }
+
+/// Keys, each with the hash of a value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Values(Vec<(Vec<u8>, [u8; 32])>);
 
 /// Another member that is alive.
 #[derive(Clone, Debug)]
@@ -89,6 +99,8 @@ impl Inquiry {
     fn encode(&self) -> Vec<u8> {
         match self {
             Inquiry::HasStored(key) => [&b"s"[..], key].concat(),
+            Inquiry::HasValues(values) => values.encode(b'v'),
+            Inquiry::HasSigned(values) => values.encode(b'g'),
             Inquiry::IsBootstrapped => b"b".to_vec(),
             Inquiry::HasPassed(ms) => [&b"t"[..], &ms.to_le_bytes()].concat(),
         }
@@ -99,6 +111,8 @@ impl Inquiry {
             [b's', key @ ..] if key.len() <= tidings_proto::limits::KEY_BYTES_MAX => {
                 Some(Inquiry::HasStored(key.to_vec()))
             }
+            [b'v', values @ ..] => Values::decode(values).map(Inquiry::HasValues),
+            [b'g', values @ ..] => Values::decode(values).map(Inquiry::HasSigned),
             [b'b'] => Some(Inquiry::IsBootstrapped),
             [b't', ms @ ..] => Some(Inquiry::HasPassed(u64::from_le_bytes(ms.try_into().ok()?))),
             _ => None,
@@ -107,10 +121,57 @@ impl Inquiry {
 
     pub(super) async fn answer(self, node: &WeakHandle) -> Option<bool> {
         match self {
-            Inquiry::HasStored(key) => timeout(ANSWER_TIME, store(node, key)).await.ok()?.ok(),
+            Inquiry::HasStored(key) => store(node, move |view| has_key(view, &key)).await,
+            Inquiry::HasValues(values) => store(node, move |view| values.are_shown(view)).await,
+            Inquiry::HasSigned(values) => store(node, move |view| values.are_signed(view)).await,
             Inquiry::IsBootstrapped => node.query(is_bootstrapped).await.ok()?,
             Inquiry::HasPassed(ms) => node.query(move |view| view.now().wall_ms > ms).await.ok(),
         }
+    }
+}
+
+impl Values {
+    /// Adds a key.
+    pub fn push(&mut self, key: &[u8], value: &[u8]) {
+        self.0.push((key.to_vec(), blake3::hash(value).into()));
+    }
+
+    fn encode(&self, tag: u8) -> Vec<u8> {
+        let mut bytes = vec![tag];
+        for (key, hash) in &self.0 {
+            bytes.extend([&hash[..], &(key.len() as u32).to_le_bytes(), key].concat());
+        }
+        bytes
+    }
+
+    fn decode(mut bytes: &[u8]) -> Option<Values> {
+        let mut values = Vec::new();
+        while !bytes.is_empty() && values.len() < VALUES_MAX {
+            let (hash, rest) = bytes.split_first_chunk()?;
+            let (length, rest) = rest.split_first_chunk()?;
+            let (key, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+            values.push((key.to_vec(), *hash));
+            bytes = rest;
+        }
+        // A repeated key would make the node hash one large value many times.
+        values.sort();
+        values.dedup();
+        bytes.is_empty().then_some(Values(values))
+    }
+
+    fn are_in(&self, get: impl Fn(&[u8]) -> Option<Arc<[u8]>>) -> bool {
+        self.0.iter().all(|(key, hash)| get(key).is_some_and(|value| blake3::hash(&value) == *hash))
+    }
+
+    fn are_shown(&self, view: &View<'_>) -> bool {
+        self.are_in(|key| view.entry(ACL, key)?.value)
+    }
+
+    fn are_signed(&self, view: &View<'_>) -> bool {
+        let Some(trust) = view.trust() else { return false };
+        let subject = Subject::of(ACL, trust.certificate.name());
+        let own = view.documents().find(|it| it.root.subject == subject);
+        self.are_in(|key| own?.content.items.get(key)?.value.clone())
     }
 }
 
@@ -124,15 +185,31 @@ fn is_bootstrapped(view: &View<'_>) -> Option<bool> {
     (is_so || view.synced()).then_some(is_so)
 }
 
-/// Waits for a key, and then for the disk. Returns false if the node has no working disk.
-async fn store(node: &WeakHandle, key: Vec<u8>) -> Result<bool, Stopped> {
-    let has = move |view: &View<'_>| match &key[..] {
+fn has_key(view: &View<'_>, key: &[u8]) -> bool {
+    match key {
         BOOTSTRAPPED => is_marked(view),
         key => view.entry(ACL, key).is_some_and(|entry| entry.value.is_some()),
-    };
-    while !node.query(has.clone()).await? {
-        sleep(POLL).await;
     }
+}
+
+/// Waits a moment for a condition, and then for the disk.
+async fn store(
+    node: &WeakHandle,
+    has: impl Fn(&View<'_>) -> bool + Clone + Send + Sync + 'static,
+) -> Option<bool> {
+    let stored = async {
+        let mut pause = POLL;
+        while !node.query(has.clone()).await? {
+            sleep(pause).await;
+            pause += POLL;
+        }
+        commit(node).await
+    };
+    timeout(ANSWER_TIME, stored).await.ok()?.ok()
+}
+
+/// Returns false if the node has no working disk.
+async fn commit(node: &WeakHandle) -> Result<bool, Stopped> {
     node.send_request(DriverRequest::Commit).await?;
     let mut needed = None;
     while let Some((begun, stored)) = node.query(|view| view.transactions()).await? {
@@ -148,3 +225,5 @@ async fn store(node: &WeakHandle, key: Vec<u8>) -> Result<bool, Stopped> {
 pub(super) const PREFIX: &[u8] = b"\0.acl\x01";
 pub(super) const FORWARDED: u8 = b'f';
 const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// The most keys in one inquiry.
+pub const VALUES_MAX: usize = 512;

@@ -8,7 +8,9 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use tidings_server::acl::{Acl, AclError, Kind, Link, Put};
+use tidings_server::audit::without_secrets;
 
+use crate::server::audited::Created;
 use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
 use crate::server::body::json_body;
 use crate::server::budget::Footprint;
@@ -34,7 +36,7 @@ impl FromRequestParts<Arc<App>> for Call {
         let Some(acl) = app.acl.clone() else {
             // Clients recognise the words before the semicolon.
             let why = "ACL support disabled; set acl_default_policy, see docs/operating/acl.md";
-            let text = format!("{}: {why}", parts.uri.path());
+            let text = format!("{}: {why}", without_secrets(parts.uri.path(), true));
             return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text));
         };
         let caller = Caller::from_request_parts(parts, app).await?;
@@ -82,8 +84,23 @@ impl Call {
 
     pub(super) async fn delete(self, kind: Kind) -> Result<Response, ApiError> {
         let deleted = self.acl.delete(self.caller.secret(), kind, &self.id()).await?;
-        let mut response = self.one(&Value::Bool(true))?;
-        if let Some(warning) = deleted.warning {
+        self.changed(&Value::Bool(true), deleted.warning)
+    }
+
+    /// The path of a creation lacks the new ID, so the audit log takes it from the answer.
+    pub(super) fn created(&self, record: &Value, id: String) -> Result<Response, ApiError> {
+        let mut response = self.one(record)?;
+        response.extensions_mut().insert(Created(id));
+        Ok(response)
+    }
+
+    pub(super) fn changed(
+        &self,
+        body: &Value,
+        warning: Option<String>,
+    ) -> Result<Response, ApiError> {
+        let mut response = self.one(body)?;
+        if let Some(warning) = warning {
             let warning = HeaderValue::try_from(warning).map_err(ApiError::internal)?;
             response.headers_mut().insert("x-tidings-warning", warning);
         }

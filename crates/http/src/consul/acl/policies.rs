@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use tidings_server::acl::Policy;
+use tidings_server::acl::{Policy, Put, Saved};
 
 use super::call::{Call, not_found};
 use super::{bodies, shapes};
@@ -25,5 +25,9 @@ pub(super) async fn read_named(call: Call) -> Result<Response, ApiError> {
 pub(super) async fn write(call: Call, body: Body) -> Result<Response, ApiError> {
     let mut policy: Policy = bodies::required(body).await?;
     let put = call.put(&mut policy.id)?;
-    call.one(&shapes::policy(&call.acl.put_policy(call.caller.secret(), put, policy).await?))
+    let Saved { record, warning } = call.acl.put_policy(call.caller.secret(), put, policy).await?;
+    match put {
+        Put::Create => call.created(&shapes::policy(&record), record.id),
+        Put::Update => call.changed(&shapes::policy(&record), warning),
+    }
 }

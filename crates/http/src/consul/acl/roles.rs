@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use tidings_server::acl::Role;
+use tidings_server::acl::{Put, Role, Saved};
 
 use super::call::Call;
 use super::{bodies, shapes};
@@ -29,7 +29,11 @@ pub(super) async fn read_named(call: Call) -> Result<Response, ApiError> {
 pub(super) async fn write(call: Call, body: Body) -> Result<Response, ApiError> {
     let mut role: Role = bodies::required(body).await?;
     let put = call.put(&mut role.id)?;
-    call.one(&shapes::role(&call.acl.put_role(call.caller.secret(), put, role).await?))
+    let Saved { record, warning } = call.acl.put_role(call.caller.secret(), put, role).await?;
+    match put {
+        Put::Create => call.created(&shapes::role(&record), record.id),
+        Put::Update => call.changed(&shapes::role(&record), warning),
+    }
 }
 
 fn answer(call: &Call, role: Option<Role>) -> Result<Response, ApiError> {

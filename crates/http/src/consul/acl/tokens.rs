@@ -65,8 +65,8 @@ pub(super) async fn write(call: Call, body: Body) -> Result<Response, ApiError> 
         return create(&call, token, secret).await;
     }
     let secret = Some(secret.as_str()).filter(|it| !["", HIDDEN].contains(it));
-    let token = call.acl.put_token(call.caller.secret(), put, token, secret).await?;
-    call.one(&shapes::token(&token, HIDDEN))
+    let saved = call.acl.put_token(call.caller.secret(), put, token, secret).await?;
+    call.changed(&shapes::token(&saved.record, HIDDEN), saved.warning)
 }
 
 pub(super) async fn clone(call: Call, body: Body) -> Result<Response, ApiError> {
@@ -82,13 +82,14 @@ pub(super) async fn clone(call: Call, body: Body) -> Result<Response, ApiError> 
 pub(super) async fn bootstrap(call: Call, body: Body) -> Result<Response, ApiError> {
     let Bootstrap { secret } = bodies::optional(body).await?;
     let secret = given_or_random(secret)?;
-    call.one(&shapes::token(&call.acl.bootstrap(&secret).await?, &secret))
+    let token = call.acl.bootstrap(&secret).await?;
+    call.created(&shapes::token(&token, &secret), token.accessor)
 }
 
 async fn create(call: &Call, token: AclToken, secret: String) -> Result<Response, ApiError> {
     let secret = given_or_random(secret)?;
-    let token = call.acl.put_token(call.caller.secret(), Put::Create, token, Some(&secret)).await?;
-    call.one(&shapes::token(&token, &secret))
+    let saved = call.acl.put_token(call.caller.secret(), Put::Create, token, Some(&secret)).await?;
+    call.created(&shapes::token(&saved.record, &secret), saved.record.accessor)
 }
 
 fn given_or_random(secret: String) -> Result<String, acl::AclError> {

@@ -99,7 +99,8 @@ async fn with_all_voters_dead_tokens_are_checked_and_deleted() {
         assert!(e.reads("secret", "k") && !e.reads("narrow", "k") && !e.accepts("wrong"));
         sleep(60 * SECOND).await;
         assert!(e.reads("secret", "k"));
-        assert_eq!(e.delete(&token).await, None);
+        // Only one administrator is left to sign it.
+        assert_eq!(e.delete(&token).await.is_some(), fixture.mode.is_some());
         assert!(!e.accepts("secret") && !all[3].accepts("secret"));
     }
 }

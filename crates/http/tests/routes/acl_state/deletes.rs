@@ -33,12 +33,12 @@ async fn a_deleted_token_is_refused_on_fifty_agents_within_a_second() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_delete_without_a_warning_survives_the_loss_of_its_agent() {
+async fn a_delete_survives_the_loss_of_the_only_administrators_disk() {
     for fixture in Fixture::both() {
         let [a, _b] = fixture.cluster(["admin", "b"]).await;
         let (token, _) = (a.token("secret").await, a.token("kept").await);
         sleep(2 * SECOND).await;
-        assert_eq!(a.delete(&token).await, None);
+        assert_eq!(a.delete(&token).await.is_some(), fixture.mode.is_some());
         fixture.network.erase_disk("admin");
         let b = fixture.restart("b").await;
         assert!(b.accepts("kept") && !b.accepts("secret"));
@@ -46,16 +46,17 @@ async fn a_delete_without_a_warning_survives_the_loss_of_its_agent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_delete_warns_until_a_second_disk_has_it() {
+async fn a_delete_or_an_update_warns_until_a_second_disk_has_it() {
     for fixture in Fixture::both() {
-        let [a, b] = fixture.cluster(["admin", "b"]).await;
-        let token = a.token("secret").await;
+        let [a, b] = fixture.cluster(["admin-1", "admin-2"]).await;
+        let (other, token) = (a.token("other").await, a.token("secret").await);
         until("it arrives", || b.accepts("secret")).await;
-        fixture.network.stall_disk("b");
-        assert!(a.delete(&token).await.unwrap().contains("fewer than two members"));
+        fixture.network.stall_disk("admin-2");
+        assert!(a.update(&other).await.unwrap().contains("fewer than two"));
+        assert!(a.delete(&token).await.unwrap().contains("fewer than two"));
         assert!(!a.accepts("secret") && !b.accepts("secret"));
-        fixture.network.repair_disk("b");
-        assert_eq!(a.delete(&token).await, None);
+        fixture.network.repair_disk("admin-2");
+        assert_eq!((a.delete(&token).await, a.update(&other).await), (None, None));
     }
 }
 
@@ -82,7 +83,7 @@ async fn an_agent_that_is_cut_off_never_revives_a_token_even_with_its_clock_ahea
         until("it arrives", || b.accepts("secret")).await;
         fixture.network.partition(["admin-2"]);
         fixture.network.set_clock_error("admin-2", 86_400_000);
-        assert_eq!(a.delete(&token).await, None);
+        assert_eq!(a.delete(&token).await.is_some(), fixture.mode.is_some());
         sleep(150 * SECOND).await;
         assert!(b.accepts("secret"));
         b.acl.put_token(ROOT, Put::Update, token.clone(), None).await.unwrap();
@@ -109,7 +110,7 @@ async fn restored_disks_never_revive_a_token() {
         let token = a.token("secret").await;
         sleep(2 * SECOND).await;
         let old = network.snapshot("admin");
-        assert_eq!(a.delete(&token).await, None);
+        assert_eq!(a.delete(&token).await.is_some(), fixture.mode.is_some());
         sleep(150 * SECOND).await; // long enough for a garbage collection
         network.roll_back("admin", &old);
         network.partition(["admin"]);

@@ -105,11 +105,11 @@ impl Fixture {
 impl Member {
     pub(super) async fn policy(&self, name: &str, rules: &str) -> Result<Policy, AclError> {
         let policy = Policy { name: name.into(), rules: rules.into(), ..Policy::default() };
-        self.acl.put_policy(ROOT, Put::Create, policy).await
+        self.acl.put_policy(ROOT, Put::Create, policy).await.map(|it| it.record)
     }
 
     pub(super) async fn create(&self, secret: &str, token: AclToken) -> Result<AclToken, AclError> {
-        self.acl.put_token(ROOT, Put::Create, token, Some(secret)).await
+        self.acl.put_token(ROOT, Put::Create, token, Some(secret)).await.map(|it| it.record)
     }
 
     /// A token without rights.
@@ -120,6 +120,11 @@ impl Member {
     /// Returns the warning.
     pub(super) async fn delete(&self, token: &AclToken) -> Option<String> {
         self.acl.delete(ROOT, Kind::Token, &token.accessor).await.unwrap().warning
+    }
+
+    /// Returns the warning.
+    pub(super) async fn update(&self, token: &AclToken) -> Option<String> {
+        self.acl.put_token(ROOT, Put::Update, token.clone(), None).await.unwrap().warning
     }
 
     pub(super) fn accepts(&self, secret: &str) -> bool {

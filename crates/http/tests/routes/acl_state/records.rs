@@ -62,7 +62,7 @@ async fn rights_follow_roles_identities_and_datacenters() {
         grants.nodes.push(NodeIdentity { name: name.into(), datacenter: datacenter.into() });
     }
     let role = Role { name: "r".into(), grants, ..Role::default() };
-    let role = a.acl.put_role(ROOT, Put::Create, role).await.unwrap();
+    let role = a.acl.put_role(ROOT, Put::Create, role).await.unwrap().record;
     let roles = vec![Link { id: role.id.clone(), name: String::new() }];
     a.create("secret", AclToken { roles, ..AclToken::default() }).await.unwrap();
     let rights = a.acl.resolve(hash("secret")).unwrap().rights;

@@ -77,10 +77,47 @@ async fn records_and_deletes_survive_the_way_to_require_and_back() {
         sleep(SECOND).await;
         assert!(b.accepts("kept") && !b.accepts("first"));
         if mode == Require {
-            assert_eq!(b.delete(&second).await, None);
+            assert!(b.delete(&second).await.unwrap().contains("two administrators"));
         }
     }
     let new = fixture.start("new").await;
     until("it syncs", || new.accepts("kept")).await;
     assert!(!new.accepts("first") && !new.accepts("second"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_without_a_warning_survives_the_revocation_of_its_signer() {
+    for deletes in [true, false] {
+        let fixture = Fixture::new(Some(Require));
+        let [a, _b] = fixture.cluster(["admin-1", "admin-2"]).await;
+        a.token("kept").await;
+        let mut token = a.create("secret", with_policies(&["global-management"])).await.unwrap();
+        sleep(2 * SECOND).await;
+        token.grants.policies.clear();
+        assert_eq!(if deletes { a.delete(&token).await } else { a.update(&token).await }, None);
+        fixture.network.erase_disk("admin-1");
+        let b = fixture.restart("admin-2").await;
+        fixture.revoke("admin-1", &b).await;
+        let b = fixture.restart("admin-2").await;
+        assert!(b.accepts("kept") && !b.reads("secret", "k"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_disk_of_an_ordinary_member_does_not_end_the_warning() {
+    let fixture = Fixture::new(Some(Require));
+    let [a, _b, d] = fixture.cluster(["admin-1", "admin-2", "d"]).await;
+    let token = a.token("secret").await;
+    sleep(2 * SECOND).await;
+    fixture.network.crash("admin-2");
+    for warning in [d.update(&token).await, a.delete(&token).await] {
+        assert!(warning.unwrap().contains("two administrators"));
+    }
+    fixture.revoke("admin-1", &d).await;
+    let b = fixture.start("admin-2").await;
+    let _c = fixture.start_with(fixture.node("admin-3").join(["d:7946"]), Some(FILE)).await;
+    sleep(60 * SECOND).await;
+    assert!(b.accepts("secret"), "this is what the warning is about");
+    assert_eq!(d.delete(&token).await, None);
+    assert!(!b.accepts("secret"));
 }

@@ -20,7 +20,8 @@ fn a_snapshot_moves_tokens_to_another_cluster_and_revives_none() {
     assert_eq!(b.put(ROUTE, &a.get(OF_ACL).body).status, 200);
     for agent in [&a, &b] {
         let outcome = agent.put(ROUTE, &before.body).json();
-        assert!(outcome["restored"] == 3 && outcome["expired"] == 1, "{outcome}");
+        assert!(outcome["restored"] == 3 && outcome["deleted"] == 1, "{outcome}");
+        assert!(outcome["expired"] == 0 && outcome["warning"].is_string(), "{outcome}");
         let status = |secret: &str| agent.request_as(secret, "GET", "/v1/kv/k", b"").status;
         assert_eq!((status(&kept), status(&deleted)), (404, 403));
     }

@@ -57,3 +57,28 @@ fn writes_refusals_and_backups_are_logged_without_secrets() {
     ];
     assert_eq!(Vec::from_iter(shown), expected);
 }
+
+#[test]
+fn a_new_record_is_named_and_a_secret_in_a_path_is_not_repeated() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let agent = Agent::start_with_acl("a", "deny", &["--audit-log", file.path().to_str().unwrap()]);
+    agent.wait_until_ready();
+    let create = |path: &str, body: &[u8], field: &str| {
+        let id = agent.put(&format!("/v1/acl/{path}"), body).json()[field].take();
+        agent.app().audit.flush();
+        let log = std::fs::read_to_string(&file).unwrap();
+        assert!(log.contains(&format!(r#""created":{id}"#)), "{log}");
+        id.as_str().unwrap().to_owned()
+    };
+    create("policy", br#"{"Name":"p"}"#, "ID");
+    create("role", br#"{"Name":"r"}"#, "ID");
+    let original = create("token", b"{}", "AccessorID");
+    create(&format!("token/{original}/clone"), b"{}", "AccessorID");
+    let routes = [("GET", "info"), ("PUT", "destroy"), ("PUT", "clone"), ("POST", "token")];
+    for (method, route) in routes {
+        for caller in [MANAGEMENT, ""] {
+            let answer = agent.request_as(caller, method, &format!("/v1/acl/{route}/hush"), b"");
+            assert!(answer.status >= 400 && !answer.text().contains("hush"), "{}", answer.text());
+        }
+    }
+}
