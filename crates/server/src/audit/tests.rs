@@ -36,7 +36,7 @@ fn a_url_loses_its_secrets_and_values_and_keeps_what_it_does() {
         ("/v1/acl/token/S", true, "/v1/acl/token/<hidden>"),
         ("/v1/acl/token/accessor", false, "/v1/acl/token/accessor"),
     ] {
-        assert_eq!(target::without_secrets(target, has_failed), shown);
+        assert_eq!(without_secrets(target, has_failed), shown);
     }
 }
 

@@ -227,3 +227,36 @@ pub(super) const FORWARDED: u8 = b'f';
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The most keys in one inquiry.
 pub const VALUES_MAX: usize = 512;
+
+#[cfg(test)]
+mod tests {
+    use tidings_proto::base::rng::Rng;
+
+    use super::*;
+
+    #[test]
+    fn an_inquiry_is_read_back_and_no_damage_reads_as_the_same() {
+        let mut rng = Rng::from_u64(1);
+        for _ in 0..1000 {
+            let mut values = Values::default();
+            for _ in 0..rng.index(4) {
+                values.push(&rng.bytes32()[..rng.index(33)], &rng.bytes16());
+            }
+            values.0.sort();
+            for inquiry in [
+                Inquiry::HasStored(rng.bytes16().to_vec()),
+                Inquiry::HasValues(values.clone()),
+                Inquiry::HasSigned(values),
+                Inquiry::IsBootstrapped,
+                Inquiry::HasPassed(rng.u64()),
+            ] {
+                let (mut bytes, whole) = (inquiry.encode(), Some(inquiry));
+                assert_eq!(Inquiry::decode(&bytes), whole);
+                let at = rng.index(bytes.len());
+                assert_ne!(Inquiry::decode(&bytes[..at]), whole);
+                bytes[at] ^= 1 << rng.index(8);
+                assert_ne!(Inquiry::decode(&bytes), whole);
+            }
+        }
+    }
+}
