@@ -27,6 +27,9 @@ pub const REMOVALS: &str = ".removals";
 /// The keyspace of access control: the agent's policies, roles and tokens.
 #[doc(hidden)]
 pub const ACL: &str = ".acl";
+/// The keyspace whose keys identify a cluster among other sites. Only gateways write it.
+#[doc(hidden)]
+pub const SITE: &str = ".site";
 /// The key in [`ACL`] that says that a management token has existed. It gives no right and has to
 /// outlast every administrator, so it is never signed.
 #[doc(hidden)]

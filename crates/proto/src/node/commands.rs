@@ -3,7 +3,7 @@
 use super::Node;
 use super::env::BytesFor;
 use super::env::Phase;
-use crate::base::policy::{ACL, LOGS, RINGS};
+use crate::base::policy::{ACL, LOGS, RINGS, SITE};
 use crate::io::{Command, CommandError, CommandId, Input, Reply};
 use crate::state::flag;
 
@@ -31,7 +31,9 @@ impl Node {
             Command::Flag { name, change } => {
                 return self.replica().change_flag(id, name, change);
             }
-            Command::Write { keyspace, writes } if matches!(&*keyspace, LOGS | RINGS | ACL) => {
+            Command::Write { keyspace, writes }
+                if matches!(&*keyspace, LOGS | RINGS | ACL | SITE) =>
+            {
                 return self.replica().write_reserved(id, &keyspace, writes, true);
             }
             Command::Write { keyspace, writes } => {

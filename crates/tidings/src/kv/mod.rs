@@ -18,7 +18,7 @@ use std::time::Duration;
 use tidings_proto::View;
 pub use tidings_proto::base::clocks::{Dot, Hlc, Run};
 use tidings_proto::base::operation::{Kind, Operation};
-use tidings_proto::base::policy::{ACL, LOGS, RINGS};
+use tidings_proto::base::policy::{ACL, LOGS, RINGS, SITE};
 pub use tidings_proto::base::policy::{Consistency, Mode, Policy, PolicyError, Values};
 pub use tidings_proto::io::Conflict;
 use tidings_proto::io::{Awaited, Command, CommandError, Receipt, Reply, Stats};
@@ -176,8 +176,8 @@ impl Keyspace {
 
     /// Writes several keys as one atomic group; `None` deletes.
     pub async fn write(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<Token, Error> {
-        // The core takes this command for the records of logs, rings and access control, too.
-        if matches!(&*self.name, LOGS | RINGS | ACL) {
+        // The core takes this command for the records of logs, rings, access control and sites.
+        if matches!(&*self.name, LOGS | RINGS | ACL | SITE) {
             return Err(CommandError::Reserved { keyspace: self.name.clone() }.into());
         }
         self.written(Command::Write { keyspace: self.name.clone(), writes }).await
