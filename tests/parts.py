@@ -50,6 +50,7 @@ PARTS = [
     Part("kubernetes/ipv4", "kubernetes.pods.all ipv4", 90, LIGHT, KUBECTL, root=True),
     Part("kubernetes/ipv6", "kubernetes.pods.all ipv6", 85, LIGHT, KUBECTL, root=True),
     Part("kubernetes/outages", "kubernetes.pods.all outages", 65, LIGHT, KUBECTL, root=True),
+    Part("kubernetes/secure", "kubernetes.pods.all secure", 30, LIGHT, KUBECTL, root=True),
     Part("kubernetes/recovery", "kubernetes.pods.all recovery", 60, LIGHT, KUBECTL, root=True,
          on_request=True),
     Part("locks/patroni", "locks.failover patroni", 120, ORDINARY, PATRONI, root=True),

@@ -20,8 +20,9 @@ from multiprocessing.connection import Client
 given = sys.stdin.read() if "-" in sys.argv else ""
 with Client("{socket}") as test:
     test.send((sys.argv[1:], os.getcwd(), given))
-    code, printed = test.recv()
-print(printed, end="")
+    code, printed, errors = test.recv()
+print(printed, end="", flush=True)
+print(errors, end="", file=sys.stderr)
 sys.exit(code)
 """
 
@@ -57,7 +58,7 @@ class Guide:
 
     def run(self, command: str, variables: dict[str, str]) -> str:
         if command.startswith("cd "):
-            self.directory = Path(command.removeprefix("cd ")).expanduser()
+            self.directory /= Path(command.removeprefix("cd ")).expanduser()
             return ""
         done = subprocess.run(
             ["bash", "-e", "-o", "pipefail", "-c", command],
@@ -78,16 +79,16 @@ class Guide:
             with listener.accept() as caller:
                 caller.send(self.kubectl(*caller.recv()))
 
-    def kubectl(self, words: list[str], directory: str, given: str) -> tuple[int, str]:
+    def kubectl(self, words: list[str], directory: str, given: str) -> tuple[int, str, str]:
         def offline(*words: str, given: str = "") -> str:
             command = [self.real_kubectl, *words]
             return subprocess.check_output(command, cwd=directory, input=given, text=True)
 
-        def apply(yaml: str) -> tuple[int, str]:
+        def apply(yaml: str) -> tuple[int, str, str]:
             # An empty patch turns YAML into JSON.
             text = offline("patch", "--local", "-f-", "--type=merge", "-p{}", "-ojson", given=yaml)
             self.cluster.apply(objects(text))
-            return 0, ""
+            return 0, "", ""
 
         pods = {pod.name: pod for pod in self.cluster.pods.values()}
         match words:
@@ -98,21 +99,24 @@ class Guide:
             case ["apply", "-f", path]:
                 return apply(Path(directory, path).read_text())
             case ["-n", "tidings", "create", "secret", *rest] if "--dry-run=client" in rest:
-                return 0, offline(*words)
+                return 0, offline(*words), ""
             case ["-n", "tidings", "get", "pods", "-o", "name"]:
-                return 0, "".join(f"pod/{name}\n" for name in pods)
+                return 0, "".join(f"pod/{name}\n" for name in pods), ""
             case ["-n", "tidings", "rollout", "status", owner]:
                 wanted = self.cluster.wanted().items()
                 places = [place for place, (it, _) in wanted if reference(it) == owner]
                 self.cluster.wait_until_ready(places)
-                return (0, "") if places else (1, f"there is no {owner}")
+                return (0, "", "") if places else (1, "", f"there is no {owner}")
+            case ["-n", "tidings", "exec", "-i", name, "--", *command]:
+                done = pods[name].execute(command, given)
+                return done.returncode, done.stdout, done.stderr
             case (
                 ["-n", "tidings", "exec", name, "--", *command]
                 | ["-n", "tidings", "exec", name, "-c", "agent", "--", *command]
             ):
                 done = pods[name.removeprefix("pod/")].execute(command)
-                return done.returncode, done.stdout + done.stderr
-        return 1, f"the stand-in for kubectl does not know {words}"
+                return done.returncode, done.stdout, done.stderr
+        return 1, "", f"the stand-in for kubectl does not know {words}"
 
 
 def reference(it: Object) -> str:

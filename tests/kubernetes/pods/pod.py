@@ -4,6 +4,7 @@ import http.client
 import os
 import re
 import signal
+import ssl
 import subprocess
 import threading
 import time
@@ -125,12 +126,14 @@ class Pod:
         self.stopping = threading.Event()
         threading.Thread(target=self.supervise, args=[self.stopping], daemon=True).start()
 
-    def execute(self, command: list[str]) -> subprocess.CompletedProcess[str]:
+    def execute(self, command: list[str], given: str = "") -> subprocess.CompletedProcess[str]:
         # Unlike chroot, this can enter a directory. It keeps only the user's own group.
         enter = ["unshare", f"--root={self.root}", f"--wd={self.container.get('workingDir', '/')}"]
         user = "--setuid={runAsUser} --setgid={runAsGroup}".format(**self.security).split()
         command = [*self.inside, "setpriv", "--no-new-privs", *enter, *user, *command]
-        return subprocess.run(command, check=False, env=self.env, capture_output=True, text=True)
+        return subprocess.run(
+            command, check=False, env=self.env, input=given, capture_output=True, text=True
+        )
 
     def port_number(self, port: int | str) -> int:
         named = {it["name"]: int(it["containerPort"]) for it in self.container["ports"]}
@@ -138,7 +141,13 @@ class Pod:
 
     def passes(self, probe: Object) -> bool:
         target = authority(self.address, self.port_number(probe["httpGet"]["port"]))
-        connection = http.client.HTTPConnection(target, timeout=probe.get("timeoutSeconds", 1))
+        timeout = probe.get("timeoutSeconds", 1)
+        connection = http.client.HTTPConnection(target, timeout=timeout)
+        if probe["httpGet"].get("scheme") == "HTTPS":
+            # A kubelet verifies no certificate.
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            connection = http.client.HTTPSConnection(target, timeout=timeout, context=context)
         try:
             connection.request("GET", probe["httpGet"]["path"])
             return 200 <= connection.getresponse().status < 400
