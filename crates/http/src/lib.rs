@@ -79,6 +79,7 @@ pub fn router(app: Arc<App>) -> impl Future<Output = Result<Pipeline, Stopped>> 
         let shared = Arc::clone(&app);
         tokio::spawn(async move { shared.samples.take(&shared.node).await });
         tokio::spawn(native::keep_watch(Arc::clone(&app)));
+        tokio::spawn(native::announce_ignored_acls(Arc::clone(&app)));
         tokio::spawn(native::follow(Arc::clone(&app), changes));
         if let Some(questions) = app.node.questions() {
             tokio::spawn(native::answer(Arc::clone(&app.registrar), questions));

@@ -53,6 +53,7 @@ pub struct Builder {
     lacks_seeds: bool,
     data_dir: Option<PathBuf>,
     tags: Vec<(String, String)>,
+    acl_tag: Option<String>,
     config: Config,
     cluster: Option<String>,
     watch_buffer: usize,
@@ -90,6 +91,7 @@ impl Builder {
             lacks_seeds: false,
             data_dir: None,
             tags: Vec::new(),
+            acl_tag: None,
             config: Config::lan(),
             cluster: None,
             watch_buffer: WATCH_BUFFER,
@@ -177,6 +179,14 @@ impl Builder {
     /// Adds a tag, which describes this node to the others.
     pub fn tag(mut self, key: impl Into<String>, value: impl ToString) -> Builder {
         self.tags.push((key.into(), value.to_string()));
+        self
+    }
+
+    /// Tells the other members how the agent checks tokens. It is in the node's first record, so
+    /// that no start looks like one without these checks.
+    #[doc(hidden)]
+    pub fn acl_tag(mut self, value: String) -> Builder {
+        self.acl_tag = Some(value);
         self
     }
 

@@ -25,5 +25,8 @@ fn an_agent_that_ignores_the_acls_of_its_cluster_says_so_unless_they_are_set_to_
     let created = create.output().unwrap();
     assert!(created.status.success(), "{created:?}");
     eventually("the problem", || says_so(&forgotten).then_some(()));
-    assert!(!says_so(&Agent::start("c", &["--join", &a.gossip, "--acl-default-policy", "off"])));
+    let off = Agent::start("c", &["--join", &a.gossip, "--acl-default-policy", "off"]);
+    eventually("another agent reports it", || says_so(&off).then_some(()));
+    let summary = off.get("/v1/tidings/verdict").json()["summary"].take();
+    assert_eq!(summary, "The cluster has ACLs, but they are not applied at b.");
 }

@@ -167,3 +167,22 @@ fn a_renewal_keeps_terms_and_settings_and_leaves_out_a_revoked_host() {
     assert!(a > old);
     assert_eq!((a - b) / 86_400_000, 7);
 }
+
+#[test]
+fn a_host_that_is_added_later_gets_the_rechecks_of_its_cluster() {
+    let desk = Desk::with_cluster();
+    let rechecks =
+        |host: &str| desk.read(&format!("{host}/agent.toml")).contains("acl_recheck = \"require\"");
+    desk.run("setup init y a=127.0.0.1 --recheck");
+    desk.run("setup add y d=127.0.0.5 --voter");
+    assert!(rechecks("y/hosts/a") && rechecks("y/hosts/d"));
+
+    let settings = desk.read("x/setup.toml");
+    for (line, host, expected) in
+        [("", "d=127.0.0.5", false), ("recheck = true", "e=127.0.0.6", true)]
+    {
+        fs::write(desk.path("x/setup.toml"), settings.replace("recheck = false", line)).unwrap();
+        desk.run(&format!("setup add x {host}"));
+        assert_eq!(rechecks(&format!("x/hosts/{}", &host[..1])), expected);
+    }
+}

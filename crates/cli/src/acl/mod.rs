@@ -13,7 +13,7 @@ use tidings_server::failure::{Failure, print_error};
 
 use self::changes::{Description, Grants, NewToken, PolicyFields, read_secret};
 use self::records::Kind;
-use super::client::Client;
+use super::client::{Client, segment};
 use super::flags::Json;
 use super::{block_on, confirm, plain, print_line, warn};
 
@@ -41,6 +41,12 @@ pub(crate) enum Acl {
         /// The address of a Consul agent. CONSUL_HTTP_TOKEN needs `acl = "write"` there.
         #[arg(long, value_name = "URL")]
         from: String,
+    },
+    /// Forget old deletes, to make room. Older backups can then bring their records back.
+    Prune {
+        /// Keep younger deletes; at least 1d.
+        #[arg(long, value_name = "DURATION", default_value = "30d")]
+        older_than: String,
     },
 }
 
@@ -165,6 +171,11 @@ pub(crate) fn run(agent: &Client, command: Acl) -> Result<(), Failure> {
             Acl::Role(command) => role(agent, command).await,
             Acl::Token(command) => token(agent, command).await,
             Acl::Import { from } => import::run(&Client::consul(&from)?, agent).await,
+            Acl::Prune { older_than } => {
+                let path = format!("/v1/tidings/acl/deletes?older_than={}", segment(&older_than));
+                let answer = records::read_record(&agent.patient().delete(&path).await?)?;
+                print_line(&format!("deletes forgotten: {}", answer["pruned"]))
+            }
             Acl::Bootstrap { secret_file, output } => {
                 let body = json!({ "BootstrapSecret": read_secret(secret_file.as_deref())? });
                 print_secret(&records::put(agent, "/v1/acl/bootstrap", &body).await?, &output)

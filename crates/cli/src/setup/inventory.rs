@@ -17,6 +17,9 @@ pub(super) struct Inventory {
     pub(super) cluster: String,
     pub(super) strong: Vec<String>,
     pub(super) days: u16,
+    /// Whether new hosts get `acl_recheck`.
+    #[serde(default)]
+    pub(super) recheck: bool,
     /// From then on, `finish` changes nothing.
     pub(super) founded: bool,
     pub(super) hosts: Vec<Host>,

@@ -59,6 +59,9 @@ pub(crate) struct Init {
     #[arg(long, value_name = "N", default_value_t = 365)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=3650))]
     days: u16,
+    /// Let voters and the store check each token again, so that root on another host needs one.
+    #[arg(long)]
+    recheck: bool,
 }
 
 #[derive(clap::Args, Debug)]

@@ -44,6 +44,9 @@ voter = {voter}
 store = {store}
 "#
     );
+    if inventory.recheck {
+        text += "acl_recheck = \"require\"\n";
+    }
     if *store {
         text += &format!("redis_tls = \"{redis}\"\nredis_users = \"/etc/tidings/redis-users\"\n");
     }

@@ -17,7 +17,7 @@ use crate::progress::Progress;
 use crate::{counted, print_line, table, warn};
 
 pub(super) fn init(flags: Init) -> Result<(), Failure> {
-    let Init { folder, mut new, cluster, voters, strong, days } = flags;
+    let Init { folder, mut new, cluster, voters, strong, days, recheck } = flags;
     let (path, count) = (text::path(folder), new.hosts.len());
     if path.to_str().is_some_and(|it| Host::parse(it).is_ok()) {
         return Err(Failure::Misuse(format!("{path:?}: expected a folder before the hosts")));
@@ -29,7 +29,8 @@ pub(super) fn init(flags: Init) -> Result<(), Failure> {
     }
     new.hosts[..voters].iter_mut().for_each(|it| (it.voter, it.store) = (true, true));
     let hosts = new.hosts.clone();
-    let inventory = Inventory { version: VERSION, cluster, strong, days, founded: false, hosts };
+    let inventory =
+        Inventory { version: VERSION, cluster, strong, days, recheck, founded: false, hosts };
     inventory.check().map_err(Failure::Misuse)?;
 
     let draft = Draft::begin(&path)?;

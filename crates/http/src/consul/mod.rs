@@ -31,7 +31,7 @@ pub(super) mod watches;
 use tidings_server::acl::Resource::{Agent, Node, Operator};
 
 use super::kv;
-use super::server::Need::{ByName, Nothing, Read, Write};
+use super::server::Need::{Backup, ByName, Nothing, Read, Write};
 use super::server::Routes;
 
 pub use acl::trials as acl_trials;
@@ -52,7 +52,8 @@ pub(super) fn routes() -> Routes {
     let routes = routes.merge(sessions::routes()).merge(txn::routes());
     routes
         .get("/v1/agent/members", ByName, members::members)
-        .get("/v1/agent/monitor", Read(Agent), monitor::monitor)
+        // Lines cannot be filtered, and can name whatever a backup holds.
+        .get("/v1/agent/monitor", Backup, monitor::monitor)
         .get("/v1/agent/self", Read(Agent), agent::this_agent)
         .put("/v1/agent/join/{addr}", Write(Agent), agent::join)
         .put("/v1/agent/leave", Write(Agent), agent::leave)

@@ -51,7 +51,7 @@ use super::server::{Routes, guard};
 
 pub use ready::ready;
 pub(super) use reports::answer;
-pub(super) use verdict::keep_watch;
+pub(super) use verdict::{announce_ignored_acls, keep_watch};
 pub(super) use watch::follow;
 
 pub(super) fn routes() -> Routes {

@@ -12,7 +12,8 @@ use crate::server::Caller;
 
 const WITHHELD: &str = "The details can name nodes, services or keys that this token may not read.";
 /// The alarms whose text has a key or a keyspace.
-const ABOUT_KEYS: [&str; 6] = [
+const ABOUT_KEYS: [&str; 7] = [
+    "acl_delete_lost",
     "bit_rot",
     "bit_rot_mended",
     "consensus_hidden_key",

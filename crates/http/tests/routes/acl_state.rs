@@ -5,6 +5,7 @@ mod bootstrap;
 mod deletes;
 mod fixture;
 mod records;
+mod room;
 mod rules;
 mod signed;
 mod snapshots;

@@ -3,6 +3,7 @@
 
 mod agents;
 mod library;
+mod verdict;
 
 use std::time::{Duration, SystemTime};
 
@@ -91,6 +92,9 @@ impl Cluster {
 
     /// Returns the path of the certificate.
     fn issue(&self, name: &str) -> String {
+        if self.dir.path().join(name).exists() {
+            return self.path(name);
+        }
         let network_epoch = SystemTime::UNIX_EPOCH + Duration::from_secs(1_893_456_000);
         let mut terms = Terms::new(name).issued_at(network_epoch);
         if SERVERS.contains(&name) {

@@ -1,5 +1,6 @@
 //! Tests that the verdict names each trouble in time and without traffic, and that it ends.
 
+mod acls;
 #[cfg(feature = "store")]
 mod quorums;
 
@@ -30,7 +31,7 @@ fn within<T>(seconds: u64, agent: &Agent, look: impl Fn(Value) -> Option<T>) -> 
 
 /// Waits for a problem with this text, and for its gauge. Returns its advice.
 #[track_caller]
-fn expect(agent: &Agent, level: &str, name: &str, text: &str) -> String {
+pub(crate) fn expect(agent: &Agent, level: &str, name: &str, text: &str) -> String {
     let is_it = |it: &&Value| it["name"] == name && it["what"].as_str().unwrap().contains(text);
     let problem = within(15, agent, |it| it["problems"].as_array()?.iter().find(is_it).cloned());
     let gauge = format!("tidings_problem{{name=\"{name}\",level=\"{level}\"}} 1\n");
@@ -39,7 +40,7 @@ fn expect(agent: &Agent, level: &str, name: &str, text: &str) -> String {
 }
 
 #[track_caller]
-fn expect_calm(agent: &Agent) {
+pub(crate) fn expect_calm(agent: &Agent) {
     let have_ended = || alarms(agent).iter().all(|it| it["open"] == false);
     within(60, agent, |it| (it["level"] == "ok" && have_ended()).then_some(()));
     let page = agent.get("/metrics").text();

@@ -1,5 +1,7 @@
 //! The changes that users can ask for. Each is checked here, and made here or by an administrator.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use tidings_proto::base::policy::BOOTSTRAPPED;
 
@@ -38,12 +40,15 @@ pub(super) enum Change {
     Delete(Kind, String),
     Restore(Vec<Stored>),
     Bootstrap(Token),
+    Prune { older_than: Duration },
 }
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Changed {
     pub(super) records: Vec<Stored>,
     pub(super) warning: Option<String>,
+    #[serde(default)]
+    pub(super) pruned: usize,
 }
 
 /// `by` is the secret of the caller, who needs `acl` write. A change is in effect on this agent
@@ -56,7 +61,7 @@ impl Acl {
         policy: Policy,
     ) -> Result<Saved<Policy>, AclError> {
         let new = Stored::Policy { policy, parsed: Rules::default() };
-        let Changed { mut records, warning } =
+        let Changed { mut records, warning, .. } =
             self.change(by, Change::Put(put, new.into())).await?;
         match records.pop() {
             Some(Stored::Policy { policy, .. }) => Ok(Saved { record: policy, warning }),
@@ -70,7 +75,7 @@ impl Acl {
         put: Put,
         role: Role,
     ) -> Result<Saved<Role>, AclError> {
-        let Changed { mut records, warning } =
+        let Changed { mut records, warning, .. } =
             self.change(by, Change::Put(put, Stored::Role { role }.into())).await?;
         match records.pop() {
             Some(Stored::Role { role }) => {
@@ -105,11 +110,16 @@ impl Acl {
         id: &str,
     ) -> Result<Deleted, AclError> {
         let id = checked_id(kind, id)?;
-        let Changed { records, warning } = self.change(by, Change::Delete(kind, id)).await?;
+        let Changed { records, warning, .. } = self.change(by, Change::Delete(kind, id)).await?;
         let is_in_file = matches!(records[..], [Stored::Deleted { hash: hash @ Some(_), .. }] if self.resolve(hash).is_some());
         let warnings =
             Vec::from_iter(warning.as_deref().into_iter().chain(is_in_file.then_some(IN_FILE)));
         Ok(Deleted { warning: (!warnings.is_empty()).then(|| warnings.join("; ")) })
+    }
+
+    /// Forgets old deletes, so that they take no room. Returns their number.
+    pub async fn prune(&self, by: Option<&[u8]>, older_than: Duration) -> Result<usize, AclError> {
+        Ok(self.change(by, Change::Prune { older_than }).await?.pruned)
     }
 
     /// Creates the first management token.

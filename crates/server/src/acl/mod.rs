@@ -7,6 +7,7 @@
 //! | `records`, `state` | the format of the keyspace, and this agent's copy |
 //! | `resolving`, `reading` | answer from that copy |
 //! | `changing`, `forwarding`, `validating`, `writing` | the steps of a change |
+//! | `room` | the limits, and forgetting old deletes |
 //! | `bootstrap`, `claim` | the first management token |
 //! | `rechecking` | the tokens that members send to voters and owners |
 
@@ -22,6 +23,7 @@ mod rechecking;
 mod records;
 mod resolving;
 mod rights;
+mod room;
 mod rules;
 mod state;
 mod table;

@@ -60,6 +60,11 @@ impl Acl {
         self.role(&id)
     }
 
+    /// The keys of the records whose delete this agent has seen, and the keyspace has lost.
+    pub fn revived(&self) -> Vec<String> {
+        self.state().revived.iter().cloned().collect()
+    }
+
     pub fn health(&self) -> Health {
         let state = self.state();
         let repeated = |kind| {

@@ -31,6 +31,8 @@ pub(super) struct State {
     /// The keys of deleted records. They stay here even if the keyspace loses the delete.
     deleted: HashSet<String>,
     pub(super) deleted_secrets: HashSet<Token>,
+    /// The deleted records that the keyspace has again. Other agents may accept them.
+    pub(super) revived: BTreeSet<String>,
     pub(super) unreadable: BTreeSet<String>,
 }
 
@@ -71,12 +73,14 @@ impl State {
         values.retain(|key, value| self.values.get(key) != value.as_ref());
         let (has_changed, mut linked) = (!values.is_empty(), HashSet::new());
         for (key, value) in values {
-            linked.extend(self.set(&String::from_utf8_lossy(&key), value.as_deref()));
+            let name = String::from_utf8_lossy(&key);
+            linked.extend(self.set(&name, value.as_deref()));
             self.bytes -= self.values.remove(&key).map_or(0, |old| key.len() + old.len());
             if let Some(value) = value {
                 self.bytes += key.len() + value.len();
-                self.values.insert(key, value);
+                self.values.insert(Arc::clone(&key), value);
             }
+            self.review_delete(name.strip_prefix(DELETED).unwrap_or(&name));
         }
         if !linked.is_empty() {
             self.forget_rights(linked);
@@ -136,6 +140,15 @@ impl State {
             _ => {}
         }
         (kind != Kind::Token).then(|| id.to_owned())
+    }
+
+    fn review_delete(&mut self, record: &str) {
+        let has = |key: &str| self.values.contains_key(key.as_bytes());
+        if self.deleted.contains(record) && has(record) && !has(&format!("{DELETED}{record}")) {
+            self.revived.insert(record.to_owned());
+        } else {
+            self.revived.remove(record);
+        }
     }
 
     fn insert(&mut self, stored: Stored) {

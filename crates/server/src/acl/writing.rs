@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::changing::{Change, Changed};
 use super::records::{Stored, encode};
+use super::room::limits;
 use super::state::is_built_in;
 use super::validating::{checked_id, invalid};
 use super::{Acl, AclError, KEYSPACE, Kind, Put, Rules};
@@ -28,13 +29,19 @@ impl Acl {
             Change::Delete(kind, id) => vec![self.remove(kind, checked_id(kind, &id)?).await?],
             Change::Restore(records) => self.write_back(records).await?,
             Change::Bootstrap(hash) => vec![self.create_first_token(hash).await?],
+            Change::Prune { older_than } => {
+                return Ok(Changed {
+                    pruned: self.forget_deletes(older_than).await?,
+                    ..Changed::default()
+                });
+            }
         };
         let warning =
             if is_new || records.is_empty() { None } else { self.confirm(&records).await? };
         if let Some((record, warning)) = records.first().zip(warning) {
             tracing::warn!("acl: {}: {warning}", record.key());
         }
-        Ok(Changed { records, warning: warning.map(str::to_owned) })
+        Ok(Changed { records, warning: warning.map(str::to_owned), pruned: 0 })
     }
 
     /// Waits until the loss of one host cannot undo these records, or else returns a warning.
@@ -100,8 +107,12 @@ impl Acl {
         {
             return invalid("this is the secret of a token: expected its accessor");
         }
-        let hash =
-            self.state().tokens.get(&id).filter(|_| kind == Kind::Token).and_then(|it| it.hash);
+        // A token whose first delete was lost is in the keyspace, but not among the tokens.
+        let key = kind.key(&id).into_bytes();
+        let hash = match self.state().values.get(&key[..]).and_then(|it| Stored::read(&key, it)) {
+            Some(Stored::Token { hash, .. }) => hash,
+            _ => None,
+        };
         let record = Stored::Deleted { kind, id, hash };
         let key = record.key().into_bytes();
         if !self.state().values.contains_key(&key[..]) {
@@ -167,9 +178,9 @@ impl Acl {
         count
     }
 
-    async fn write_within_limits(&self, writes: Writes) -> Result<(), AclError> {
+    pub(super) async fn write_within_limits(&self, writes: Writes) -> Result<(), AclError> {
         let is_signed = self.node.query(|view, _| view.is_signed(KEYSPACE)).await?;
-        let (records_max, bytes_max) = if is_signed { SIGNED_LIMITS } else { LIMITS };
+        let (records_max, bytes_max) = limits(is_signed);
         let mut added = 0;
         for (key, value) in &writes {
             let (state, bytes) = (self.state(), value.as_ref().map_or(0, Vec::len));
@@ -187,7 +198,8 @@ impl Acl {
             {
                 return Err(AclError::Unavailable(format!(
                     "the keyspace {KEYSPACE} is full: expected at most {records_max} records, \
-                     deleted ones included, and {bytes_max} bytes"
+                     deleted ones included, and {bytes_max} bytes; `tidings acl prune` forgets \
+                     old deletes"
                 )));
             }
         }
@@ -237,9 +249,6 @@ const ONE_SIGNATURE: &str = "fewer than two administrators have confirmed that t
     administrator, and repeat it";
 const ONE_DISK: &str = "fewer than two members have confirmed that this change is on their disk, so \
     the loss of one host could undo it: repeat it when two members with a data directory are in reach";
-/// Records and bytes beyond which only deletes are accepted. A signed document has room for those.
-const LIMITS: (usize, usize) = (1_000_000, 256 << 20);
-const SIGNED_LIMITS: (usize, usize) = (45_000, 12 << 20);
 const EXPIRED_KEPT_MS: u64 = 3_600_000;
 const PATIENCE: Duration = Duration::from_secs(3);
 const ASKED_AT_ONCE: usize = 5;

@@ -46,7 +46,7 @@ impl fmt::Display for DefaultPolicy {
 }
 
 /// Whether voters and owners check the tokens of other members' clients again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Recheck {
     Off,
     /// The agent sends tokens, but still serves members that send none.
@@ -55,7 +55,11 @@ pub enum Recheck {
 }
 
 impl Recheck {
-    fn as_str(self) -> &'static str {
+    pub(super) fn named(text: &str) -> Option<Recheck> {
+        [Recheck::Off, Recheck::Send, Recheck::Require].into_iter().find(|it| it.as_str() == text)
+    }
+
+    pub(super) fn as_str(self) -> &'static str {
         match self {
             Recheck::Off => "off",
             Recheck::Send => "send",
@@ -238,8 +242,7 @@ fn read_default_policy(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_recheck(settings: &mut Settings, text: &str) -> Option<()> {
-    let all = [Recheck::Off, Recheck::Send, Recheck::Require];
-    settings.acl_recheck = all.into_iter().find(|it| it.as_str() == text)?;
+    settings.acl_recheck = Recheck::named(text)?;
     Some(())
 }
 

@@ -15,6 +15,7 @@ pub mod redis;
 pub mod signatures;
 mod slips;
 mod sources;
+pub mod stance;
 mod store;
 pub mod strong;
 mod table;

@@ -5,6 +5,7 @@ use tidings::Builder;
 use super::Loaded;
 #[cfg(feature = "consensus")]
 use super::access::Recheck;
+use super::stance::Stance;
 
 impl Loaded {
     /// Applies all settings but the name, which a builder has already.
@@ -32,6 +33,9 @@ impl Loaded {
             builder = builder.signatures(signing);
         } else if self.is_default("signatures") {
             builder = builder.refuse_forgotten_signatures();
+        }
+        if let Some(stance) = Stance::of(settings) {
+            builder = builder.acl_tag(stance.to_string());
         }
         #[cfg(feature = "consensus")]
         if settings.voter {

@@ -1,12 +1,18 @@
 //! The problems of TLS, policies, enrolment and the audit log.
 
+use tidings_proto::base::shell::word;
+
 use super::facts::Access;
-use super::words::{expiry, problem};
+use super::gaps;
+use super::words::{expiry, listed, problem};
 use crate::api::verdict::Level::{Critical, Warning};
 use crate::api::verdict::Problem;
 
+const ACL_PERCENT_WARNED: usize = 80;
+
 pub(super) fn problems(access: &Access) -> impl Iterator<Item = Option<Problem>> {
-    tls(access).into_iter().chain(acl(access)).chain(enrolment(access)).chain([audit(access)])
+    let acl = gaps::problems(&access.gaps).into_iter().chain(acl(access));
+    tls(access).into_iter().chain(acl).chain(enrolment(access)).chain([audit(access)])
 }
 
 fn tls(access: &Access) -> [Option<Problem>; 3] {
@@ -35,7 +41,7 @@ fn tls(access: &Access) -> [Option<Problem>; 3] {
     [refused, early, ending]
 }
 
-fn acl(access: &Access) -> [Option<Problem>; 4] {
+fn acl(access: &Access) -> [Option<Problem>; 5] {
     let missing = access.lacks_acl.then(|| {
         let what = "this agent has no copy of the tokens and policies yet";
         let cost = "it accepts only the tokens of its file";
@@ -55,14 +61,25 @@ fn acl(access: &Access) -> [Option<Problem>; 4] {
             Replace such tokens, and delete them";
         problem("acl_duplicates", Warning, what, cost, next)
     });
-    let ignored = access.ignores_acl.then(|| {
-        let what = "the cluster has ACLs, but this agent does not apply them";
-        let cost = "its clients can read and write what the policies forbid";
-        let next = "set `acl_default_policy` as on the other agents, or to `off` if you want no \
-            ACLs here, and restart this agent";
-        problem("acl_not_applied", Critical, what, cost, next)
+    let revived = access.acl_revived.first().map(|first| {
+        let what = format!("the delete of {} has been lost", listed(&access.acl_revived));
+        let cost = "agents that have not seen it, or have restarted since, accept what was deleted";
+        let (kind, id) = first.split_once('/').unwrap_or_default();
+        let next = format!("repeat each delete: `tidings acl {kind} delete --force {}`", word(id));
+        problem("acl_delete_lost", Critical, &what, cost, &next)
     });
-    [ignored, missing, unreadable, duplicates]
+    [missing, unreadable, revived, duplicates, acl_room(access.acl_percent_used)]
+}
+
+fn acl_room(percent: usize) -> Option<Problem> {
+    let (name, level, cost) = match percent {
+        ..ACL_PERCENT_WARNED => return None,
+        100.. => ("acl_full", Critical, "no token, policy or role can be created"),
+        _ => ("acl_nearly_full", Warning, "at the limit, no token, policy or role can be created"),
+    };
+    let what = format!("the ACL records and their deletes take {percent} % of their limit");
+    let next = "delete those that you do not need, and forget old deletes with `tidings acl prune`";
+    Some(problem(name, level, &what, cost, next))
 }
 
 fn enrolment(access: &Access) -> [Option<Problem>; 2] {

@@ -2,6 +2,7 @@
 
 use tidings::watch::Alarm;
 
+use super::gaps::TOKENLESS_COST;
 use super::words::problem;
 use crate::api::remedies::remedy;
 use crate::api::verdict::{Level, Problem};
@@ -24,7 +25,15 @@ pub(super) fn problem_of(alarm: &Alarm) -> Option<Problem> {
         | "store_full" => Level::Critical,
         _ => Level::Warning,
     };
-    Some(problem(name, level, &format!("alarm: {alarm}"), cost(name), remedy(name)))
+    let (cost, next) = match alarm {
+        // A forgotten setting is the usual cause, and no reason to revoke the host.
+        Alarm::Rejected { reason, .. } if reason.starts_with("it has no token") => (
+            TOKENLESS_COST,
+            "give that member what the alarm names, and restart it. If it has that, examine its host",
+        ),
+        _ => (cost(name), remedy(name)),
+    };
+    Some(problem(name, level, &format!("alarm: {alarm}"), cost, next))
 }
 
 fn cost(alarm: &str) -> &'static str {

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tidings::watch::Alarm;
 
+use super::gaps::Gaps;
+
 #[derive(Default)]
 pub struct Facts {
     pub own: Own,
@@ -44,12 +46,16 @@ pub struct Access {
     pub tls_left: Option<Duration>,
     /// Why the files on disk are not in use.
     pub tls_refused: Option<String>,
-    /// The cluster has ACL records, and its settings say nothing about policies.
-    pub ignores_acl: bool,
+    /// Unlike the other facts here, these concern all members.
+    pub gaps: Gaps,
     /// Policies are on, and it has no copy of them.
     pub lacks_acl: bool,
     pub acl_unreadable: usize,
     pub acl_duplicates: usize,
+    /// The keys of records that are back although it has seen their delete.
+    pub acl_revived: Vec<String>,
+    /// How much of the nearer limit the records take, deletes included.
+    pub acl_percent_used: usize,
     pub renewal_fault: Option<String>,
     pub issuer_obstacle: Option<String>,
     pub audit_fault: Option<String>,

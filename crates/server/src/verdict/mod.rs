@@ -3,6 +3,7 @@
 mod access;
 mod alarms;
 pub mod facts;
+pub mod gaps;
 mod gossip;
 mod quorums;
 #[cfg(test)]

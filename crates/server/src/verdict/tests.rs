@@ -88,7 +88,9 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
         tls_left: Some(Duration::from_secs(600)),
         tls_refused: why.clone(),
         is_tls_early: false,
-        ignores_acl: true,
+        gaps: gaps_of(&["a unset", "b allow off", "voter-1 deny require", "voter-2"]),
+        acl_revived: vec!["token/1".into()],
+        acl_percent_used: 80,
         lacks_acl: true,
         acl_unreadable: 1,
         acl_duplicates: 1,
@@ -99,7 +101,7 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
     let mut facts = Facts { access, ..Facts::default() };
     let (problems, page) =
         (judge(&facts).problems, include_str!("../../../../docs/reference/alarms.md"));
-    assert_eq!(problems.len(), 9);
+    assert_eq!(problems.len(), 14);
     assert_eq!(problems.iter().filter(|it| it.what.ends_with("the cause.")).count(), 4);
     for problem in problems {
         let row = format!("| `{}` | {} |", problem.name, problem.level.as_str());
@@ -107,4 +109,27 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
     }
     facts.access.tls_left = Some(Duration::ZERO);
     assert_eq!(found(&facts)[0], "critical tls_expired");
+}
+
+/// Each member is its name and its tag. Voters have names that say so.
+fn gaps_of(members: &[&str]) -> gaps::Gaps {
+    gaps::Gaps::among(|| {
+        members.iter().map(|it| {
+            let (name, tag) = it.split_once(' ').map_or((*it, None), |it| (it.0, Some(it.1)));
+            tidings::acl::Announced { name, keeps_data: name.starts_with("voter"), tag }
+        })
+    })
+}
+
+#[test]
+fn a_member_that_announces_nothing_is_blamed_only_if_it_keeps_data_under_rechecks() {
+    let found = |members: &[&str]| {
+        let access = Access { gaps: gaps_of(members), ..Access::default() };
+        found(&Facts { access, ..Facts::default() }).join(", ")
+    };
+    assert_eq!(found(&["a deny off", "old", "voter-old", "later unknown-word"]), "");
+    assert_eq!(found(&["a allow off", "voter allow off"]), "");
+    assert_eq!(found(&["a deny send", "old", "voter deny require later-word"]), "");
+    assert_eq!(found(&["a deny send", "b deny off", "voter-old"]), "warning acl_recheck_missing");
+    assert_eq!(found(&["voter allow require"]), "critical acl_recheck_missing");
 }

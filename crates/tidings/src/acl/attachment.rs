@@ -60,11 +60,11 @@ impl Attached {
 impl Attachment for Follower {
     fn note(&mut self, event: &Event, _me: NodeId) {
         if let Event::Key { keyspace, key, value, .. } = event
-            && self.attached.forwarded.get().is_some()
             && **keyspace == *ACL
-            && **key != *BOOTSTRAPPED
         {
-            locked(&self.attached.changes).values.insert(Arc::clone(key), value.clone());
+            if self.attached.forwarded.get().is_some() && **key != *BOOTSTRAPPED {
+                locked(&self.attached.changes).values.insert(Arc::clone(key), value.clone());
+            }
             self.attached.arrived.notify_one();
         }
     }

@@ -1,6 +1,7 @@
 //! Carries the agent's policies, roles and tokens, without looking into them. This exists for the
 //! agent, so any release may change it.
 
+mod announced;
 mod attachment;
 mod peers;
 
@@ -13,6 +14,7 @@ use tidings_proto::base::policy::{ACL, BOOTSTRAPPED};
 use tidings_proto::io::Command;
 use tokio::sync::mpsc;
 
+pub use self::announced::{Announced, TAG, announced};
 use self::attachment::Attached;
 pub(crate) use self::attachment::{attach, start};
 pub use self::peers::{Inquiry, Peer, VALUES_MAX, Values};
@@ -46,7 +48,7 @@ impl AclReplica {
         std::mem::take(&mut locked(&self.attached().changes))
     }
 
-    /// Waits until there may be changes to take.
+    /// Waits until the keyspace may have changed. This works without `follow` too.
     pub async fn arrived(&self) {
         self.attached().arrived.notified().await;
     }

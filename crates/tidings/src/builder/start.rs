@@ -107,6 +107,7 @@ impl Builder {
     ) -> Result<Identity, StartError> {
         let (id, replaces, name) = (recovered.id, recovered.replaces, self.name.clone());
         let mut tags = self.tags.clone();
+        tags.extend(self.acl_tag.clone().map(|value| (crate::acl::TAG.to_owned(), value)));
         tags.extend(secure::announced(keyring).map(|ids| (secure::KEYS_TAG.to_owned(), ids)));
         let boot = u64::from_le_bytes(random(host)?);
         Ok(Identity { id, name, addr, tags, boot, replaces, fresh: id == fresh_id })

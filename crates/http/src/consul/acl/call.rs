@@ -6,9 +6,10 @@ use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tidings_server::acl::{Acl, AclError, Kind, Link, Put};
 use tidings_server::audit::without_secrets;
+use tidings_settings::duration;
 
 use crate::server::audited::Created;
 use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
@@ -85,6 +86,15 @@ impl Call {
     pub(super) async fn delete(self, kind: Kind) -> Result<Response, ApiError> {
         let deleted = self.acl.delete(self.caller.secret(), kind, &self.id()).await?;
         self.changed(&Value::Bool(true), deleted.warning)
+    }
+
+    /// Consul has no such route.
+    pub(super) async fn prune(self) -> Result<Response, ApiError> {
+        self.query.allow_only(&["older_than"])?;
+        let age = self.query.text("older_than").as_deref().and_then(duration::parse);
+        let age =
+            age.ok_or_else(|| ApiError::bad("older_than: expected a duration such as 30d"))?;
+        self.one(&json!({ "pruned": self.acl.prune(self.caller.secret(), age).await? }))
     }
 
     /// The path of a creation lacks the new ID, so the audit log takes it from the answer.

@@ -1,10 +1,15 @@
 //! Gathers the facts about TLS, policies, enrolment and the audit log.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use tidings::acl::{AclReplica, TAG, announced};
+use tidings::errors::Stopped;
 use tidings_server::acl::KEYSPACE;
+use tidings_server::config::stance::Stance;
 use tidings_server::os;
 use tidings_server::verdict::facts::Access;
+use tidings_server::verdict::gaps::Gaps;
 
 use crate::server::{ApiError, App};
 
@@ -15,17 +20,22 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
     let (tls, now_ms) = (app.tls.health(), os::unix_ms());
     let ending = tls.as_ref().filter(|it| it.expires_soon(now_ms));
     let acl = app.acl.as_ref().map(|acl| acl.health());
-    let ignores_acl = acl.is_none()
-        && !app.about.is_acl_chosen
-        && app
-            .node
-            .query(|view, _| view.entries(KEYSPACE, b"").any(|it| it.value.is_some()))
-            .await?;
+    let (mut gaps, is_signed) = app
+        .node
+        .query(|view, _| (Gaps::among(|| announced(view)), view.is_signed(KEYSPACE)))
+        .await?;
+    // Its tags may have no room for the announcement.
+    let me = app.node.name();
+    if is_unset(app) && gaps.unapplied.iter().all(|it| it != me) && has_records(app).await? {
+        gaps.unapplied.push(me.to_owned());
+    }
     Ok(Access {
         is_tls_early: tls.as_ref().is_some_and(|it| it.is_early(now_ms)),
         tls_left: ending.map(|it| Duration::from_millis(it.expires_ms.saturating_sub(now_ms))),
         tls_refused: tls.and_then(|it| it.refused),
-        ignores_acl,
+        gaps,
+        acl_revived: app.acl.as_ref().map(|acl| acl.revived()).unwrap_or_default(),
+        acl_percent_used: app.acl.as_ref().map_or(0, |acl| acl.percent_used(is_signed)),
         lacks_acl: acl.is_some_and(|it| !it.has_copy) && app.about.started.elapsed() > FIRST_SYNC,
         acl_unreadable: acl.map_or(0, |it| it.unreadable),
         acl_duplicates: acl.map_or(0, |it| it.duplicates),
@@ -33,4 +43,30 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
         issuer_obstacle: app.enrolment.obstacle(&app.node).await,
         audit_fault: app.audit.health().and_then(|it| it.fault),
     })
+}
+
+/// Tells the other members if this agent ignores their ACLs. In a cluster without any, this neither
+/// wakes nor sends anything.
+pub(crate) async fn announce_ignored_acls(app: Arc<App>) -> Result<(), Stopped> {
+    if !is_unset(&app) {
+        return Ok(());
+    }
+    let replica = AclReplica::new(app.node.clone());
+    while !has_records(&app).await? {
+        tokio::select! {
+            () = replica.arrived() => {}
+            _ = app.node.stopped() => return Ok(()),
+        }
+    }
+    let failed = |error| tracing::warn!("cannot announce that this agent applies no ACLs: {error}");
+    app.node.announce(TAG, Stance::Unset.to_string(), failed).await.unwrap_or_else(failed);
+    Ok(())
+}
+
+fn is_unset(app: &App) -> bool {
+    app.acl.is_none() && !app.about.is_acl_chosen
+}
+
+async fn has_records(app: &App) -> Result<bool, Stopped> {
+    app.node.query(|view, _| view.entries(KEYSPACE, b"").any(|it| it.value.is_some())).await
 }

@@ -22,6 +22,7 @@ use tidings_server::api::verdict::Verdict;
 use tidings_server::verdict::facts::{Facts, Own, Services};
 use tidings_server::verdict::judge;
 
+pub(crate) use self::access::announce_ignored_acls;
 pub(crate) use self::watching::keep_watch;
 use super::ready::why_outside;
 use super::service_counts::ServiceCounts;

@@ -118,6 +118,8 @@ async fn the_disk_of_an_ordinary_member_does_not_end_the_warning() {
     let _c = fixture.start_with(fixture.node("admin-3").join(["d:7946"]), Some(FILE)).await;
     sleep(60 * SECOND).await;
     assert!(b.accepts("secret"), "this is what the warning is about");
+    assert!(!d.accepts("secret"));
+    assert_eq!(d.acl.revived(), [format!("token/{}", token.accessor)]);
     assert_eq!(d.delete(&token).await, None);
-    assert!(!b.accepts("secret"));
+    assert!(!b.accepts("secret") && d.acl.revived().is_empty());
 }

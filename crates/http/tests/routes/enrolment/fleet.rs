@@ -114,7 +114,7 @@ impl Fleet {
         let begin = Enrolled::begin_with(&loaded.settings, self.wires.clone(), &clock);
         let enrolled = block_on(async { tokio::time::timeout(PATIENCE, begin).await });
         let enrolled = enrolled.map_err(|_| "it waits")?.map_err(|it| it.to_string())?;
-        let agent = Agent::start(name, &flags);
+        let agent = Agent::start_with_acl(name, "deny", &flags);
         let app = agent.app();
         if let Some(enrolled) = enrolled {
             let keep =

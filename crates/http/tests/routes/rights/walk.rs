@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::{Estate, NARROW, accessor, rules};
-use crate::support::{Agent, MANAGEMENT};
+use crate::support::{Agent, MANAGEMENT, private_file};
 
 const UNKNOWN: &str = "8c1d5a52-6c0e-4f6b-9d55-0b8e5f7a1c34";
 /// The token of another team.
@@ -114,6 +114,20 @@ fn what_is_denied_stays_hidden_under_the_default_allow() {
     assert_eq!(status("/v1/tidings/kv/external-services/k", "v"), 403);
     assert_eq!(status("/v1/tidings/snapshot", ""), 403);
     assert_eq!(status("/v1/kv/anything", "v"), 200);
+    assert_eq!(estate.agent.sample_as(&token, "GET", "/v1/agent/monitor", "").0, 403);
+}
+
+#[test]
+fn only_those_who_may_read_everything_follow_the_log() {
+    let file = private_file(&format!(
+        "management {MANAGEMENT}\nread reads-all-data\nmetrics only-the-metrics"
+    ));
+    let flags = ["--acl-default-policy", "deny", "--http-tokens", file.path().to_str().unwrap()];
+    let agent = Agent::start("a", &flags);
+    for (secret, status) in [(MANAGEMENT, 200), ("reads-all-data", 200), ("only-the-metrics", 403)]
+    {
+        assert_eq!(agent.sample_as(secret, "GET", "/v1/agent/monitor", "").0, status, "{secret}");
+    }
 }
 
 #[test]

@@ -1,0 +1,93 @@
+//! Finds the members that check tokens less strictly than their cluster.
+
+use tidings::acl::Announced;
+
+use super::words::{listed, problem};
+use crate::api::verdict::Level::{Critical, Warning};
+use crate::api::verdict::Problem;
+use crate::config::access::{DefaultPolicy, Recheck};
+use crate::config::stance::Stance;
+
+/// The names of live members, by what they lack.
+#[derive(Default)]
+pub struct Gaps {
+    pub unapplied: Vec<String>,
+    /// They allow by default, while another member denies.
+    pub(super) allowing: Vec<String>,
+    /// Voters, spares and stores without rechecks, while `rechecking` uses them.
+    pub(super) unchecked: Vec<String>,
+    /// The others that send no tokens, while a voter or a store requires them.
+    pub(super) tokenless: Vec<String>,
+    /// A member with the strictest `acl_recheck`, unless that is off.
+    pub(super) rechecking: Option<(String, Recheck)>,
+}
+
+impl Gaps {
+    /// Programs and earlier releases announce nothing. That counts against them only if they keep
+    /// data in a cluster with rechecks, because they then do serve everybody.
+    pub fn among<'a, I: Iterator<Item = Announced<'a>>>(members: impl Fn() -> I) -> Gaps {
+        let stances = || members().map(|it| (it, it.tag.and_then(Stance::read)));
+        let (mut some_deny, mut some_refuse, mut strictest) = (false, false, (Recheck::Off, ""));
+        for (member, stance) in stances() {
+            if let Some(Stance::Applies(default, recheck)) = stance {
+                some_deny |= default == DefaultPolicy::Deny;
+                some_refuse |= member.keeps_data && recheck == Recheck::Require;
+                strictest = strictest.max((recheck, member.name));
+            }
+        }
+        let rechecking = (strictest.0 != Recheck::Off).then(|| (strictest.1.into(), strictest.0));
+        let mut gaps = Gaps { rechecking, ..Gaps::default() };
+        for (Announced { name, keeps_data, .. }, stance) in stances() {
+            let checks = stance == Some(Stance::Applies(DefaultPolicy::Deny, Recheck::Require));
+            let allows = matches!(stance, Some(Stance::Applies(DefaultPolicy::Allow, _)));
+            let sends_none = matches!(stance, Some(Stance::Applies(_, Recheck::Off)));
+            let add =
+                |names: &mut Vec<String>, is_so: bool| names.extend(is_so.then(|| name.into()));
+            add(&mut gaps.unapplied, stance == Some(Stance::Unset));
+            add(&mut gaps.allowing, some_deny && allows);
+            add(&mut gaps.unchecked, gaps.rechecking.is_some() && keeps_data && !checks);
+            add(&mut gaps.tokenless, some_refuse && !keeps_data && sends_none);
+        }
+        for names in
+            [&mut gaps.unapplied, &mut gaps.allowing, &mut gaps.unchecked, &mut gaps.tokenless]
+        {
+            names.sort();
+        }
+        gaps
+    }
+}
+
+pub(super) fn problems(gaps: &Gaps) -> [Option<Problem>; 4] {
+    let at = |names: &[String]| (!names.is_empty()).then(|| listed(names));
+    let unapplied = at(&gaps.unapplied).map(|names| {
+        let what = format!("the cluster has ACLs, but they are not applied at {names}");
+        let cost = "clients there can read and write what the policies forbid";
+        let next = "set `acl_default_policy` there as on the other agents, or to `off` if you want \
+            no ACLs there, and restart";
+        problem("acl_not_applied", Critical, &what, cost, next)
+    });
+    let allowing = at(&gaps.allowing).map(|names| {
+        let what = format!("other agents deny by default, but the default is `allow` at {names}");
+        let cost = "clients there need no token for whatever no rule forbids";
+        let next = "give all agents the same `acl_default_policy`, and restart those that change";
+        problem("acl_defaults_differ", Warning, &what, cost, next)
+    });
+    let unchecked = at(&gaps.unchecked).zip(gaps.rechecking.as_ref()).map(|(names, (by, mode))| {
+        let what = format!("`acl_recheck` is on at {by}, but tokens are not checked again at {names}");
+        let cost = "root on any member reaches strong keys or the store there without a token";
+        let next = "once all agents have `acl_recheck`, set it to `require` and \
+            `acl_default_policy` to `deny` there, and restart one at a time. Upgrade an older agent \
+            first. If you want no rechecks, remove the setting from all agents";
+        // While agents only send, nobody has been promised the protection yet.
+        let level = if *mode == Recheck::Require { Critical } else { Warning };
+        problem("acl_recheck_missing", level, &what, cost, next)
+    });
+    let tokenless = at(&gaps.tokenless).map(|names| {
+        let what = format!("voters or owners require tokens, but none are sent by {names}");
+        let next = "set `acl_recheck = \"send\"` there, and restart";
+        problem("acl_tokens_not_sent", Critical, &what, TOKENLESS_COST, next)
+    });
+    [unapplied, unchecked, tokenless, allowing]
+}
+
+pub(super) const TOKENLESS_COST: &str = "clients there cannot use strong keys, locks or the store";
