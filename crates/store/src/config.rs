@@ -88,4 +88,8 @@ pub enum Fault {
     TrustsDamaged,
     /// An owner that knows of its restore counts in quorums before it has copied.
     TrustsRestored,
+    /// An owner keeps no shadow of a blind write.
+    KeepsNoShadow,
+    /// A blind delete that finds nothing writes no tombstone.
+    TrustsAbsence,
 }

@@ -138,6 +138,10 @@ pub enum Command {
     Count,
     /// Gets [`Reply::Survey`].
     Survey,
+    /// Gets [`Reply::Conflicts`] with some of those that this node knows, from this position on.
+    Conflicts { from: Position },
+    /// Ends the conflict of a key, which keeps its present value. Gets [`Reply::Dismissed`].
+    Dismiss { key: Bytes },
     /// The node is about to stop. Gets [`Reply::Drained`] once that fails no request of another node.
     Drain,
     /// Gets the reply of the command that it was made from.
@@ -163,9 +167,12 @@ impl Command {
         let work = match self {
             Command::Key { key, operation, level } => Work::Key { key, operation, level },
             Command::Scan { from, limit, level } => Work::Scan { from, limit, level },
-            Command::Count | Command::Survey | Command::Drain | Command::Delegated(_) => {
-                return self;
-            }
+            Command::Count
+            | Command::Survey
+            | Command::Conflicts { .. }
+            | Command::Dismiss { .. }
+            | Command::Drain
+            | Command::Delegated(_) => return self,
         };
         Command::Delegated(Arc::new(Delegated { login, work }))
     }
@@ -216,7 +223,29 @@ pub enum Reply {
     /// become tombstones.
     Count(u64),
     Survey(Survey),
+    /// `next` is [`Position::END`] after the last one.
+    Conflicts {
+        conflicts: Vec<Conflict>,
+        next: Position,
+    },
+    Dismissed,
     Drained,
+}
+
+/// A key whose acknowledged writes have lost to a record that may be older than they are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Conflict {
+    pub key: Bytes,
+    pub acknowledged: Version,
+    pub present: Version,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Version {
+    /// `None` if the key is deleted or has expired.
+    pub entry: Option<Entry>,
+    /// The time of its last timestamp; 0 if there is no record.
+    pub stamp_ms: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -386,6 +415,10 @@ pub enum Trouble {
     Waiting {
         partitions: usize,
         owners: Vec<String>,
+    },
+    /// So many keys of this node have a [`Conflict`].
+    Conflicts {
+        keys: u64,
     },
     /// This node refuses additions.
     Full(Room),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidings_proto::wire::record::{Bytes, Wire};
 
-use crate::message::{self, Call, Fence, Mark, Message, Question};
+use crate::message::{self, Call, Fence, Intent, Mark, Message, Question};
 use crate::record::{Encoded, Record, Stamp};
 use crate::ring::{Ring, StoreId};
 use crate::slot::Partition;
@@ -17,6 +17,7 @@ pub enum Lie {
     /// A delete with the last timestamp that there is.
     LastDelete,
     Hand,
+    DropShadow,
     Sums,
     /// The first round of a removal of tombstones.
     Check,
@@ -31,17 +32,19 @@ impl Lie {
         let question = match self {
             Lie::Ring(ring) => {
                 Message::Ring(ring).put(&mut packet);
-                Question::Read { key, known: None }
+                Question::read_of(&key)
             }
             Lie::Fence => {
                 let mark = Mark { epoch, time: u64::MAX };
                 fence = Fence { promised: mark, settled: mark };
-                Question::Read { key, known: None }
+                Question::read_of(&key)
             }
             Lie::LastDelete => {
-                Question::Write { key, record: delete(u64::MAX), is_repair: false.into() }
+                let (is_repair, intent) = (false.into(), Intent::default().into());
+                Question::Write { key, record: delete(u64::MAX), is_repair, intent }
             }
-            Lie::Hand => Question::Hand { key, record: delete(1) },
+            Lie::Hand => Question::Hand { key, record: delete(1), is_late: false.into() },
+            Lie::DropShadow => Question::Shadow { key, record: None },
             Lie::Sums => Question::Slots,
             Lie::Check => Question::Check { pass: 1, dead: Vec::new() },
         };

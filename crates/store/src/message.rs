@@ -61,17 +61,27 @@ pub(crate) enum Question {
     Read {
         key: Bytes,
         known: Option<u128>,
+        wants_shadow: Appended<bool>,
     },
     /// `is_repair` if it only passes on what was read.
     Write {
         key: Bytes,
         record: Encoded,
         is_repair: Appended<bool>,
+        intent: Appended<Intent>,
     },
     /// A write that leaves no hint if it fails, because the caller keeps the record until it is taken.
     Hand {
         key: Bytes,
         record: Encoded,
+        /// The caller has been removed from the ring.
+        is_late: Appended<bool>,
+    },
+    /// Adds to the shadow of a key, or drops it. Only a node that has shown a shadow, or its lack of
+    /// one, can read this question.
+    Shadow {
+        key: Bytes,
+        record: Option<Encoded>,
     },
     /// An edit that an owner has to coordinate.
     Edit {
@@ -120,6 +130,21 @@ pub(crate) enum Question {
     },
 }
 
+/// What the write of a client means for the shadow of its key (`node/shadows.rs`).
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Intent {
+    /// The write builds on a record that was read, instead of starting a generation.
+    pub(crate) is_edit: bool,
+    /// It relies on an owner that may have been rolled back, while another owner is silent.
+    pub(crate) is_blind: bool,
+}
+
+impl Question {
+    pub(crate) fn read_of(key: &Bytes) -> Question {
+        Question::Read { key: key.clone(), known: None, wants_shadow: Appended(None) }
+    }
+}
+
 pub(crate) type Outcome = Result<Answer, Refusal>;
 
 #[derive(Debug)]
@@ -131,6 +156,8 @@ pub(crate) enum Answer {
         is_known: bool,
         trust: Trust,
         wall_ms: u64,
+        /// Only if the caller wants it, and the release of this node keeps shadows.
+        shadow: Appended<Option<Encoded>>,
     },
     /// The write is durable. `newest` is the latest timestamp that the owner had before.
     Held {
@@ -224,13 +251,14 @@ const NAME_BYTES_MAX: usize = 1024;
 
 record!(Call { id, to, epoch, scope, question });
 record!(Fence { promised, settled });
+record!(Intent { is_edit, is_blind });
 record!(Mark { epoch, time });
 record!(PartitionSum { sum, fence, trust, vouched, is_damaged });
 variants!(Message { 1 Call(call), 2 Reply { id, epoch, fence, result, wall_ms }, 3 Ring(ring) });
 variants!(Trust { 1 Whole, 2 Warming, 3 Lacking });
 variants!(Question {
-    1 Read { key, known },
-    2 Write { key, record, is_repair },
+    1 Read { key, known, wants_shadow },
+    2 Write { key, record, is_repair, intent },
     3 Edit { key, edit, level },
     4 Scan { span, limit, only },
     5 Total { with },
@@ -244,12 +272,13 @@ variants!(Question {
     13 Promise { pass, time },
     14 Settle { pass, time },
     15 Remove { pass, dead },
-    16 Hand { key, record },
+    16 Hand { key, record, is_late },
     17 Delegated(request),
+    18 Shadow { key, record },
 });
 variants!(Answer {
     1 Done,
-    2 Record { record, is_known, trust, wall_ms },
+    2 Record { record, is_known, trust, wall_ms, shadow },
     3 Held { newest, trust },
     4 Edited(result),
     5 Page { records, end, trust, wall_ms, vouched, vouched_ms },

@@ -17,7 +17,9 @@ use crate::node::{Node, Shared, Task, TaskId, drain};
 use crate::record::Encoded;
 use crate::request;
 use crate::ring::{Ring, StoreId};
-use crate::upkeep::{alarms, collect, compare, conduct, copy, hints, strays, survey, sweep, vouch};
+use crate::upkeep::{
+    alarms, collect, compare, conduct, conflicts, copy, hints, strays, survey, sweep, vouch,
+};
 
 pub struct Store {
     shared: Shared,
@@ -47,6 +49,7 @@ impl Store {
             store.spawn(collect::run);
             store.spawn(vouch::run);
             store.spawn(conduct::run);
+            store.spawn(conflicts::run);
         }
         store.resume();
         Ok(store)
@@ -187,6 +190,8 @@ async fn reply(task: Task, id: u64, command: Command, is_busy: bool) {
         Command::Delegated(asked) => Box::pin(request::delegate(&task, asked)).await,
         Command::Count => survey::count(&task, soon).await.map(Reply::Count),
         Command::Survey => survey::survey(&task, soon).await.map(Reply::Survey),
+        Command::Conflicts { from } => Box::pin(conflicts::list(&task, from)).await,
+        Command::Dismiss { key } => Box::pin(conflicts::dismiss(&task, key)).await,
     };
     let mut node = task.node();
     node.stats.requests += u64::from(is_request);

@@ -50,6 +50,7 @@ impl Node {
             self.damage.clone().map(|reason| Trouble::FileDamaged { reason }),
             self.room.is_low.then_some(Trouble::Full(self.room)),
             self.stuck.clone(),
+            self.shadows.trouble(),
             self.compare_clocks(),
         ];
         causes.into_iter().flatten().collect()

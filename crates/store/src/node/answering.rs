@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Range;
 
 use tidings_proto::anti_entropy::merkle;
-use tidings_proto::wire::record::Reader;
+use tidings_proto::wire::record::{Appended, Reader};
 
 use super::standing::Stored;
 use super::{Node, Scope};
@@ -12,7 +12,7 @@ use crate::config::Fault;
 use crate::io::{Condition, Refusal, Report};
 use crate::limits::KEY_BYTES_MAX;
 use crate::message::{Answer, Mark, PartitionSum, Question, Trust};
-use crate::record::Stamp;
+use crate::record::{Encoded, Stamp};
 use crate::ring::StoreId;
 use crate::shelf::{Note, Shelf, Size};
 use crate::slot::{Partition, Position};
@@ -43,24 +43,32 @@ impl Node {
         };
         self.admit(scope)?;
         let is_read = matches!(question, Question::Read { .. } | Question::Scan { .. });
-        let is_fresh =
-            matches!(question, Question::Write { is_repair, .. } if is_repair.0 != Some(true));
+        let partition = scope.partition;
         let (answer, key) = match question {
-            Question::Read { key, known } => (self.read(scope.partition, &key, known)?, Some(key)),
-            Question::Write { key, record, .. } | Question::Hand { key, record }
-                if key.len() <= KEY_BYTES_MAX =>
-            {
+            Question::Read { key, known, wants_shadow } => {
+                (self.read(partition, &key, known, wants_shadow.0 == Some(true))?, Some(key))
+            }
+            Question::Write { key, record, is_repair, intent } if key.len() <= KEY_BYTES_MAX => {
                 let (old, _) = self.hold(scope, &key, &record)?;
-                if is_fresh {
+                if is_repair.0 != Some(true) {
                     self.note_fresh(&key, &record)?;
+                    let intent = intent.0.unwrap_or_default();
+                    self.shadow_write(partition, &key, &record, old.as_ref(), intent)?;
                 }
-                let newest = old.map_or(Stamp::default(), |old| old.newest());
-                // It may have lost a later timestamp, above which the writer would have to go.
-                let trust = match self.trust(scope.partition) {
-                    Trust::Lacking if !self.is_lacking(scope.partition) => Trust::Whole,
-                    trust => trust,
-                };
-                (Answer::Held { newest, trust: trust.into() }, Some(key))
+                (self.held(partition, old), Some(key))
+            }
+            Question::Hand { key, record, is_late } if key.len() <= KEY_BYTES_MAX => {
+                (self.take_stray(scope, &key, &record, is_late.0 == Some(true))?, Some(key))
+            }
+            Question::Shadow { key, record }
+                if key.len() <= KEY_BYTES_MAX && Partition::of(&key) == partition =>
+            {
+                self.admit_commit()?;
+                match record {
+                    Some(record) => self.add_to_shadow(partition, &key, &record)?,
+                    None => self.drop_shadow(partition, &key),
+                }
+                (Answer::Done, Some(key))
             }
             other => (self.answer_for_partition(scope, other)?, None),
         };
@@ -70,7 +78,8 @@ impl Node {
             None => self.shelf.journal.last_commit(),
             Some(key) => {
                 let standing = self.shelf.commit_of_note(Note::Standing(scope.partition));
-                self.with_shelf(|shelf| shelf.commit_of(&key))?.max(standing).max(ring)
+                let notes = standing.max(ring).max(self.commit_of_shadow(partition, &key));
+                self.with_shelf(|shelf| shelf.commit_of(&key))?.max(notes)
             }
         };
         Ok((answer, commit))
@@ -81,11 +90,45 @@ impl Node {
         partition: Partition,
         key: &[u8],
         known: Option<u128>,
+        wants_shadow: bool,
     ) -> Result<Answer, Refusal> {
         let Shown { content: record, trust, .. } = self.show(partition, |shelf| shelf.get(key))?;
         let is_known = known.is_some() && known == record.as_ref().map(|it| it.digest(key));
         let record = record.filter(|_| !is_known);
-        Ok(Answer::Record { record, is_known, trust, wall_ms: self.now.wall_ms })
+        let shadow = Appended(wants_shadow.then(|| self.shadow(partition, key)).transpose()?);
+        Ok(Answer::Record { record, is_known, trust, wall_ms: self.now.wall_ms, shadow })
+    }
+
+    fn take_stray(
+        &mut self,
+        scope: Scope,
+        key: &[u8],
+        record: &Encoded,
+        is_late: bool,
+    ) -> Result<Answer, Refusal> {
+        // The shadows went when its sender was removed, and it may bring what it was hiding.
+        if is_late
+            && Partition::of(key) == scope.partition
+            && let Some(own) = self.with_shelf(|shelf| shelf.get(key))?
+            && record.newest() > own.newest()
+            && self.shadow(scope.partition, key)?.is_none()
+        {
+            self.admit_commit()?;
+            self.add_to_shadow(scope.partition, key, &own)?;
+        }
+        let (old, _) = self.hold(scope, key, record)?;
+        Ok(self.held(scope.partition, old))
+    }
+
+    /// `old` is the record before the write.
+    fn held(&self, partition: Partition, old: Option<Encoded>) -> Answer {
+        // It may have lost a later timestamp, above which the writer would have to go.
+        let trust = match self.trust(partition) {
+            Trust::Lacking if !self.is_lacking(partition) => Trust::Whole,
+            trust => trust,
+        };
+        let newest = old.map_or(Stamp::default(), |old| old.newest());
+        Answer::Held { newest, trust: trust.into() }
     }
 
     /// Reads for another node. While commits fail, it shows what the disk has, so that one write
@@ -265,6 +308,9 @@ impl Node {
                 report.strays += summary.records();
             }
         }
+        // A member that leaves has to hand these over too.
+        let foreign = self.shadows.partitions().filter(|&it| !self.standing(it).is_owned);
+        report.strays += foreign.count() as u64;
         report
     }
 }

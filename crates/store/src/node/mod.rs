@@ -12,6 +12,7 @@ mod hints;
 mod lanes;
 mod peers;
 mod rights;
+mod shadows;
 mod standing;
 mod tasks;
 
@@ -34,6 +35,7 @@ use self::hints::Hints;
 use self::lanes::Lanes;
 pub(crate) use self::lanes::{LaneId, Place, Turn, Weight};
 use self::peers::Peers;
+use self::shadows::Shadows;
 pub(crate) use self::standing::Standing;
 use self::tasks::Tasks;
 pub(crate) use self::tasks::{Shared, Task, TaskId};
@@ -54,6 +56,7 @@ pub(crate) struct Node {
     pub(crate) shelf: Shelf,
     pub(crate) peers: Peers,
     pub(crate) hints: Hints,
+    pub(crate) shadows: Shadows,
     pub(crate) tasks: Tasks,
     pub(crate) stats: Stats,
     pub(crate) outputs: Vec<Output>,
@@ -118,6 +121,7 @@ impl Node {
         let mut shelf = Shelf::new(disk);
         let id = identity(&mut shelf, &mut rng)?;
         let (ring, standings) = (shelf.note(Note::Ring)?, Standing::load(&mut shelf, &mut rng)?);
+        let shadows = Shadows::load(&mut shelf)?;
         let mut node = Node {
             config,
             id,
@@ -126,6 +130,7 @@ impl Node {
             shelf,
             peers: Peers::new(name),
             hints: Hints::default(),
+            shadows,
             tasks: Tasks::default(),
             stats: Stats::default(),
             outputs: Vec::new(),

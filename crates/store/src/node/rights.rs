@@ -40,6 +40,7 @@ impl Node {
             Question::Compare => return Some(Ok(Answer::Done)),
             Question::Scan { .. }
             | Question::Hand { .. }
+            | Question::Shadow { .. }
             | Question::Total { .. }
             | Question::Partitions(_)
             | Question::Slots

@@ -96,6 +96,23 @@ impl Record {
         self.plain.as_ref().map(|_| self.generation).into_iter().chain(birth).min()
     }
 
+    /// Whether an edit that has led to this record can have begun with `earlier`.
+    pub(crate) fn continues(&self, earlier: &Record) -> bool {
+        // An edit of an expired record starts a generation at its last timestamp.
+        self.generation <= earlier.newest()
+    }
+
+    /// Whether this record has won over something in `other`, or has lost it. Otherwise it has at
+    /// most further edits and earlier writes.
+    pub(crate) fn overrides(&self, other: &Record) -> bool {
+        let first_birth = other.merging.as_ref().and_then(|merging| merging.first_birth());
+        let mut both = self.clone();
+        both.join(other);
+        self.newest() > other.newest()
+            || first_birth.is_some_and(|birth| birth <= self.generation)
+            || both != *self
+    }
+
     /// Whether its value needs more space than that of the record which it replaces.
     pub(crate) fn outgrows(&self, old: Option<&Record>) -> bool {
         let bytes = |record: &Record| record.value().map(|value| value.bytes());

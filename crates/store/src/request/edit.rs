@@ -12,7 +12,7 @@ use super::rounds::Reading;
 use super::{Request, Stop, check};
 use crate::io::{Copies, Done, Error, Level, Operation, Refusal, Silent};
 use crate::limits::VALUE_BYTES_MAX;
-use crate::message::{Answer, Question};
+use crate::message::{Answer, Intent, Question};
 use crate::node::{Ask, Task};
 use crate::record::{Edit, EditError, Encoded, Record, Writer};
 use crate::ring::Member;
@@ -42,6 +42,7 @@ struct Applied {
     numbers: Vec<Result<i64, EditError>>,
     /// That of the partition at the time. While it stays, the copy has not lost the edits.
     secret: u64,
+    intent: Intent,
 }
 
 impl Request<'_> {
@@ -74,7 +75,7 @@ impl Request<'_> {
                 Err(error) => return vec![Err(error); edits.len()],
             }
         };
-        let written = self.spread(key, applied.record, applied.secret).await;
+        let written = self.spread(key, applied.record, applied.secret, applied.intent).await;
         let written = self.conclude(written).map(|copies| copies.flatten().unwrap_or(read));
         let result = |number: Result<i64, EditError>| {
             Ok(Done { entry: None, number: number?, copies: written.clone()? })
@@ -94,12 +95,13 @@ impl Request<'_> {
         key: &Bytes,
         mut record: Option<Encoded>,
         secret: u64,
+        intent: Intent,
     ) -> Result<Option<Copies>, Stop> {
         while let Some(sent) = &record {
             self.has_written = true;
-            match self.write(key, sent).await {
+            match self.write(key, sent, intent).await {
                 Err(Stop::Fenced) => {}
-                written => return Ok(Some(written?.0)),
+                written => return Ok(Some(written?.0.copies)),
             }
             // The copy here has gone through the removal. If it is gone, all owners had the edits.
             let mut node = self.task.node();
@@ -147,7 +149,7 @@ impl Request<'_> {
         if let Some(record) = &record {
             node.hold(self.scope, key, record).map_err(|why| node.own_refusal(why))?;
         }
-        Ok(Applied { record, numbers, secret })
+        Ok(Applied { record, numbers, secret, intent: reading.intent() })
     }
 
     pub(super) async fn pass_on(&mut self, key: &Bytes, edit: &Edit) -> Result<Done, Error> {

@@ -15,6 +15,7 @@ use tidings_proto::wire::record::Bytes;
 
 pub(crate) use self::delegating::{delegate, serve_delegated};
 pub(crate) use self::edit::serve_edit;
+pub(crate) use self::rounds::entry_of;
 pub(crate) use self::scan::scan;
 use crate::io::{Done, Error, Level, Lifetime, Operation, Silent};
 use crate::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX, VALUE_BYTES_MAX};

@@ -5,6 +5,7 @@ use tidings_proto::wire::record::Bytes;
 use super::{Request, Stop};
 use crate::config::Fault;
 use crate::io::{Copies, Done, Lifetime};
+use crate::message::Intent;
 use crate::record::{Encoded, Record, Stamp, Value};
 
 impl Request<'_> {
@@ -16,7 +17,7 @@ impl Request<'_> {
             // The answer is right without it; only a later read could then show an earlier write.
             let deadline = self.deadline.min(self.task.now() + self.patience());
             let repair = Request { deadline, ..*self };
-            let _ = repair.write(key, record).await;
+            let _ = repair.write(key, record, reading.intent()).await;
         }
         Ok(Done { entry: reading.entry(), number: 0, copies: reading.copies })
     }
@@ -64,8 +65,9 @@ impl Request<'_> {
             found.get_or_insert(Done { entry, number: changes.into(), copies: reading.copies });
         let deletes = lifetime == (Lifetime::For { ms: 0 })
             || deadline_ms.is_some_and(|deadline_ms| deadline_ms <= reading.wall_ms);
-        // Only a strict majority proves that there is nothing to delete.
-        let may_exist = reading.record.is_some() || self.level != Default::default();
+        // Only a strict majority that has forgotten nothing proves that there is nothing to delete.
+        let is_blind = reading.is_blind && !self.task.node().config.has(Fault::TrustsAbsence);
+        let may_exist = reading.record.is_some() || self.level != Default::default() || is_blind;
         if deletes && may_exist {
             done.copies = self.replace(key, reading.newest_time(), Record::tombstone).await?;
         } else if let Some(record) = &reading.record {
@@ -75,7 +77,7 @@ impl Request<'_> {
             }
             // Also without a change: what the answer rests on may be on too few disks.
             self.has_written = true;
-            done.copies = self.write(key, &Encoded::new(record)).await?.0;
+            done.copies = self.write(key, &Encoded::new(record), reading.intent()).await?.0.copies;
         }
         Ok(done.clone())
     }
@@ -83,7 +85,8 @@ impl Request<'_> {
     /// Writes a new generation.
     ///
     /// If an owner has a later timestamp, it may be of a write that was acknowledged before this one
-    /// began, and a second round goes above it. What is later still is concurrent, and may win.
+    /// began, and a second round goes above it. What is later still is concurrent, and may win. A
+    /// write that turns out to be blind takes one more round, in which the owners keep its shadow.
     async fn replace(
         &mut self,
         key: &Bytes,
@@ -91,14 +94,22 @@ impl Request<'_> {
         record: impl Fn(Stamp) -> Record,
     ) -> Result<Copies, Stop> {
         self.has_written = true;
-        let stamp = self.stamp_above(above);
-        let (copies, newest) = self.write(key, &Encoded::new(record(stamp))).await?;
-        if newest <= stamp || self.task.node().config.has(Fault::NoSecondRound) {
-            return Ok(copies);
+        let partition = self.scope.partition;
+        let mut stamp = self.stamp_above(above);
+        let mut may_rise = !self.task.node().config.has(Fault::NoSecondRound);
+        let is_blind = self.task.node().shadows.expects_blind(partition);
+        let mut intent = Intent { is_edit: false, is_blind };
+        loop {
+            let (round, newest) = self.write(key, &Encoded::new(record(stamp)), intent).await?;
+            self.task.node().shadows.expect_blind(partition, round.is_blind);
+            if newest > stamp && std::mem::take(&mut may_rise) {
+                self.task.node().stats.second_rounds += 1;
+                stamp = self.stamp_above(newest.time);
+            } else if intent.is_blind || !round.is_blind {
+                return Ok(round.copies);
+            }
+            intent.is_blind |= round.is_blind;
         }
-        self.task.node().stats.second_rounds += 1;
-        let stamp = self.stamp_above(newest.time);
-        Ok(self.write(key, &Encoded::new(record(stamp))).await?.0)
     }
 
     pub(super) fn stamp_above(&self, time: u64) -> Stamp {

@@ -21,6 +21,13 @@ pub(super) trait Round {
     fn take(&mut self, from: &Member, answer: Answer) -> Option<Trust>;
 }
 
+/// A round that has had its quorum.
+pub(super) struct Gathered {
+    pub(super) copies: Copies,
+    /// It may have missed an acknowledged write; see `node/shadows.rs`.
+    pub(super) is_blind: bool,
+}
+
 /// The progress of a round under one ring.
 struct Quorum<'a> {
     writes: bool,
@@ -52,11 +59,11 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_mi
 
 impl Request<'_> {
     /// If the ring changes meanwhile, the round starts again with the new owners.
-    pub(super) async fn gather<R: Round>(&self, round: &mut R) -> Result<Copies, Stop> {
+    pub(super) async fn gather<R: Round>(&self, round: &mut R) -> Result<Gathered, Stop> {
         loop {
             let ring = self.ring();
-            if let Some(copies) = self.gather_under(&ring, round).await? {
-                return Ok(copies);
+            if let Some(gathered) = self.gather_under(&ring, round).await? {
+                return Ok(gathered);
             }
         }
     }
@@ -65,7 +72,7 @@ impl Request<'_> {
         &self,
         ring: &Ring,
         round: &mut R,
-    ) -> Result<Option<Copies>, Stop> {
+    ) -> Result<Option<Gathered>, Stop> {
         let (task, scope, began) = (self.task, self.scope, self.task.now());
         let mut quorum = Quorum::new(&task.node(), ring, scope.partition, self.level, R::WRITES);
         let settled = task.node().fence(scope.partition).settled;
@@ -98,7 +105,8 @@ impl Request<'_> {
             if !R::WRITES && node.fence(scope.partition).settled > settled {
                 return Err(if is_late { Stop::Silent(quorum.silent(true)) } else { Stop::Fenced });
             } else if quorum.is_met(&node, is_late) && !quorum.has_unasked_owner() {
-                return Ok(Some(quorum.copies(ring.epoch)));
+                let is_blind = quorum.is_blind() && self.is_ordered(ring);
+                return Ok(Some(Gathered { copies: quorum.copies(ring.epoch), is_blind }));
             } else if node.is_fenced(scope) && !is_late {
                 return Err(Stop::Fenced);
             } else if node.epoch() != ring.epoch && !is_late {
@@ -117,6 +125,11 @@ impl Request<'_> {
                 }
             };
         }
+    }
+
+    /// Whether real time orders the writes of this level. Otherwise the clocks do anyway.
+    fn is_ordered(&self, ring: &Ring) -> bool {
+        !self.level.is_sloppy && self.level.write.is_none_or(|it| it >= ring.layout.majority())
     }
 }
 
@@ -194,6 +207,11 @@ impl<'a> Quorum<'a> {
                 matches!(it.state, State::Answered(Trust::Whole | Trust::Warming))
             }),
         }
+    }
+
+    fn is_blind(&self) -> bool {
+        !self.are_enough(|voice| voice.state == State::Answered(Trust::Whole))
+            && self.voices.iter().any(|voice| !matches!(voice.state, State::Answered(_)))
     }
 
     fn has_unasked_owner(&self) -> bool {

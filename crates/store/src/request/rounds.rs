@@ -1,11 +1,11 @@
 //! The two rounds of which requests for one key consist: reading it, and writing its record.
 
-use tidings_proto::wire::record::Bytes;
+use tidings_proto::wire::record::{Appended, Bytes};
 
-use super::quorum::Round;
+use super::quorum::{Gathered, Round};
 use super::{Request, Stop};
 use crate::io::{Copies, Entry};
-use crate::message::{Answer, Question, Trust};
+use crate::message::{Answer, Intent, Question, Trust};
 use crate::record::{Encoded, Record, Stamp};
 use crate::ring::Member;
 
@@ -23,12 +23,14 @@ pub(super) struct Reading {
     /// In the order of their answers.
     pub(super) answered: Vec<Member>,
     pub(super) copies: Copies,
+    pub(super) is_blind: bool,
 }
 
 struct Writing<'a> {
     key: &'a Bytes,
     record: &'a Encoded,
     is_repair: bool,
+    intent: Intent,
     newest: Stamp,
 }
 
@@ -44,8 +46,10 @@ impl Request<'_> {
             wall_ms,
             answered: Vec::new(),
             copies: Copies::default(),
+            is_blind: false,
         };
-        reading.copies = self.gather(&mut reading).await?;
+        Gathered { copies: reading.copies, is_blind: reading.is_blind } =
+            self.gather(&mut reading).await?;
         Ok(reading)
     }
 
@@ -54,9 +58,10 @@ impl Request<'_> {
         &self,
         key: &Bytes,
         record: &Encoded,
-    ) -> Result<(Copies, Stamp), Stop> {
-        let mut writing =
-            Writing { key, record, is_repair: !self.has_written, newest: Stamp::default() };
+        intent: Intent,
+    ) -> Result<(Gathered, Stamp), Stop> {
+        let is_repair = !self.has_written;
+        let mut writing = Writing { key, record, is_repair, intent, newest: Stamp::default() };
         Ok((self.gather(&mut writing).await?, writing.newest))
     }
 }
@@ -64,6 +69,11 @@ impl Request<'_> {
 impl Reading {
     pub(super) fn entry(&self) -> Option<Entry> {
         entry_of(self.record.as_ref()?, self.wall_ms)
+    }
+
+    /// That of a write which builds on this reading.
+    pub(super) fn intent(&self) -> Intent {
+        Intent { is_edit: true, is_blind: self.is_blind }
     }
 
     pub(super) fn is_unanimous(&self) -> bool {
@@ -75,7 +85,7 @@ impl Reading {
     }
 }
 
-pub(super) fn entry_of(record: &Record, wall_ms: u64) -> Option<Entry> {
+pub(crate) fn entry_of(record: &Record, wall_ms: u64) -> Option<Entry> {
     let (value, deadline_ms) = (record.value()?, record.deadline_ms());
     let left_ms = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(wall_ms));
     (!record.has_expired(wall_ms)).then_some(Entry { value, deadline_ms, left_ms })
@@ -88,11 +98,12 @@ impl Round for Reading {
         Question::Read {
             key: self.key.clone(),
             known: self.first.as_ref().map(|it| it.digest(&self.key)),
+            wants_shadow: Appended(None),
         }
     }
 
     fn take(&mut self, from: &Member, answer: Answer) -> Option<Trust> {
-        let Answer::Record { record, is_known, trust, wall_ms } = answer else { return None };
+        let Answer::Record { record, is_known, trust, wall_ms, .. } = answer else { return None };
         self.wall_ms = self.wall_ms.min(wall_ms);
         self.answered.push(from.clone());
         self.has_gap |= record.is_none() && !is_known;
@@ -113,6 +124,7 @@ impl Round for Writing<'_> {
             key: self.key.clone(),
             record: self.record.clone(),
             is_repair: self.is_repair.into(),
+            intent: self.intent.into(),
         }
     }
 

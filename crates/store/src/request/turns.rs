@@ -67,7 +67,7 @@ impl Request<'_> {
             ring.owners(self.scope.partition).filter(|it| is_up(&it.name)).collect();
         task.begin_round();
         for (tag, &to) in owners.iter().enumerate() {
-            let question = Question::Read { key: key.clone(), known: None };
+            let question = Question::read_of(key);
             task.call(tag, Ask { to, epoch: ring.epoch, scope, question });
         }
         for _ in &owners {

@@ -5,6 +5,7 @@
 
 mod decoded;
 mod journal;
+mod shadows;
 mod sums;
 
 use std::io;

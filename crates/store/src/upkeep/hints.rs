@@ -45,8 +45,7 @@ async fn send_batch(task: &Task, ring: &Ring, to: &Member) -> bool {
         if let Some(from) =
             holder(&node, ring, partition, to).filter(|_| ring.owns(to.id, partition))
         {
-            let (scope, question) =
-                (node.scope(partition), Question::Read { key: key.clone(), known: None });
+            let (scope, question) = (node.scope(partition), Question::read_of(&key));
             reads.push(Ask { to: from, epoch: ring.epoch, scope: Some(scope), question });
             keys.push((key, scope));
         }
@@ -55,7 +54,8 @@ async fn send_batch(task: &Task, ring: &Ring, to: &Member) -> bool {
     for ((key, scope), outcome) in keys.into_iter().zip(task.ask_all(reads, Time::NEVER).await) {
         match outcome {
             Ok(Answer::Record { record: Some(record), .. }) => {
-                let question = Question::Write { key, record, is_repair: true.into() };
+                let (is_repair, intent) = (true.into(), Default::default());
+                let question = Question::Write { key, record, is_repair, intent };
                 writes.push(Ask { to, epoch: ring.epoch, scope: Some(scope), question });
             }
             Ok(_) => {}

@@ -4,6 +4,7 @@ pub(crate) mod alarms;
 pub(crate) mod collect;
 pub(crate) mod compare;
 pub(crate) mod conduct;
+pub(crate) mod conflicts;
 pub(crate) mod copy;
 pub(crate) mod hints;
 mod pull;

@@ -57,6 +57,7 @@ async fn deliver(
 ) -> Result<bool, Refusal> {
     let mut is_complete = owners.len() == ring.owners(partition).count()
         || task.node().config.has(Fault::DropsStrays);
+    let is_late = (!task.node().is_member()).into();
     let mut span = partition.positions();
     while !span.is_empty() {
         let (scope, page) = {
@@ -68,7 +69,7 @@ async fn deliver(
         span.start = page.end;
         let asks = owners.iter().flat_map(|&to| {
             page.records.iter().map(move |Found { key, record, .. }| {
-                let question = Question::Hand { key: key.clone(), record: record.clone() };
+                let question = Question::Hand { key: key.clone(), record: record.clone(), is_late };
                 Ask { to, epoch: ring.epoch, scope: Some(scope), question }
             })
         });

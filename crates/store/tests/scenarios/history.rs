@@ -1,6 +1,6 @@
 //! What clients have asked for, and what they were answered.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidings_proto::Time;
 use tidings_store::Bytes;
@@ -25,6 +25,8 @@ pub(crate) struct History {
     pub(crate) has_removed_member: bool,
     /// From when on the owners were equal.
     pub(crate) settled: Option<Time>,
+    /// The keys for which the store then reports a conflict.
+    pub(crate) conflicts: BTreeSet<Bytes>,
 }
 
 pub(crate) struct Call {

@@ -3,6 +3,7 @@
 mod busy;
 mod clients;
 mod clocks;
+mod conflicts;
 mod failures;
 mod faults;
 mod format;

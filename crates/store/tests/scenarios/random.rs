@@ -10,6 +10,7 @@ use crate::history::Call;
 use crate::scenario::Scenario;
 
 const OUTDATED: &str = "nodes that discard outdated records";
+const CONFLICTS: &str = "keys that end with a conflict";
 
 #[test]
 fn random_scenarios_break_no_rule() {
@@ -39,10 +40,10 @@ fn random_scenarios_break_no_rule() {
         panic!("{failed:?} fail. To replay one: SEEDS={seed}..{} {replay}", seed + 1);
     }
     if chosen.is_none() {
-        // One seed in fifty takes this path. The short run has `restores` for it.
-        reached.retain(|&path, _| is_soak || path != OUTDATED);
+        // Few seeds take these paths. The short run has `restores` and `conflicts` for them.
+        reached.retain(|path, _| is_soak || ![OUTDATED, CONFLICTS].contains(path));
         let taken = reached.values().filter(|&&count| count > 0).count();
-        assert_eq!(taken, 19 + usize::from(is_soak), "{reached:#?}");
+        assert_eq!(taken, 19 + 2 * usize::from(is_soak), "{reached:#?}");
     }
 }
 
@@ -87,6 +88,7 @@ fn paths(
         ("strays delivered", world.count(|it| it.strays_delivered)),
         ("tombstones removed", world.count(|it| it.tombstones_removed)),
         (OUTDATED, troubles(|it| matches!(it, Trouble::Outdated { .. }))),
+        (CONFLICTS, history.conflicts.len() as u64),
         ("disks that recover", troubles(|it| *it == Trouble::DiskRecovered)),
     ];
     counts.into_iter().chain(events.clone())

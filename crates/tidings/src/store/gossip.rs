@@ -82,6 +82,7 @@ impl Gossip {
             Trouble::Damaged { slot } => Alarm::StoreDamaged { slot },
             Trouble::FileDamaged { reason } => Alarm::StoreFileDamaged { reason },
             Trouble::DeletesLost { partitions } => Alarm::StoreDeletesLost { partitions },
+            Trouble::Conflicts { keys } => Alarm::StoreConflicts { keys },
             Trouble::Waiting { partitions, owners } => Alarm::StoreWaiting { partitions, owners },
             Trouble::Full(Room { disk_bytes, free_bytes, .. }) => {
                 Alarm::StoreFull { disk_bytes, free_bytes }

@@ -402,11 +402,17 @@ pub enum Alarm {
         /// What went wrong.
         reason: String,
     },
+    /// Records from an owner that was silent have replaced acknowledged writes, and may be older
+    /// than these. The store keeps the writes until an operator has decided.
+    StoreConflicts {
+        /// The number of such keys at this member.
+        keys: u64,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 59;
+    pub const KINDS: usize = 60;
 
     /// An alarm that is not raised again for this long has ended, unless its cause is known to last.
     #[doc(hidden)]
@@ -475,6 +481,7 @@ impl Alarm {
             Alarm::RedisRefused { .. } => 56,
             Alarm::JoinCommandFailed { .. } => 57,
             Alarm::WatchFailed { .. } => 58,
+            Alarm::StoreConflicts { .. } => 59,
         }
     }
 }

@@ -72,6 +72,7 @@ impl Alarm {
         "redis_refused",
         "join_command_failed",
         "watch_failed",
+        "store_conflicts",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -89,6 +90,7 @@ impl Alarm {
             | Alarm::StoreCopiesMissing { .. }
             | Alarm::StoreFull { .. }
             | Alarm::StoreWaiting { .. }
+            | Alarm::StoreConflicts { .. }
             | Alarm::RedisRefused { .. }
             | Alarm::ConsensusNearlyFull { .. } => String::new(),
             Alarm::CertificateExpires { left } => left.is_zero().to_string(),
@@ -278,6 +280,10 @@ impl Alarm {
                 f,
                 "the latest writes of {partitions} partitions may be lost, and deleted keys may have \
                  returned"
+            ),
+            Alarm::StoreConflicts { keys } => write!(
+                f,
+                "records that may be older have replaced acknowledged writes; keys: {keys}"
             ),
             Alarm::StoreClock { name, by, is_ahead } => {
                 let side = if *is_ahead { "ahead" } else { "behind" };

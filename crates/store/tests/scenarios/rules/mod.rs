@@ -7,6 +7,7 @@ mod answered;
 mod cells;
 mod deleted;
 mod expiry;
+mod explained;
 mod fresh;
 mod kept;
 mod once;
@@ -22,6 +23,7 @@ pub(crate) enum Rule {
     Answered,
     Deleted,
     Expiry,
+    Explained,
     Fresh,
     Kept,
     Once,
@@ -36,6 +38,7 @@ pub(crate) fn conclude(world: &mut World, history: &mut History) -> Findings {
     let unsettled = settled::wait(world, history);
     let mut findings = Findings::from_iter(unsettled.map(|text| (Rule::Settled, text)));
     findings.extend(answered::check(world, history).map(|text| (Rule::Answered, text)));
+    findings.extend(explained::check(history).map(|text| (Rule::Explained, text)));
     for sight in cells::sights(history) {
         let verdicts = [
             (Rule::Deleted, deleted::is_broken(&sight)),

@@ -10,6 +10,7 @@
 //! - An edit merges within the generation that it has read. So if it may have missed a `Set` or a
 //!   `Delete`, that one may win. A removal takes only the elements that it has seen.
 //! - A write from before a rollback survives, but later ones may miss it as they miss a sloppy one.
+//!   If it wins over a later strict `Set` or `Delete`, the store reports a conflict.
 
 use tidings_proto::Time;
 use tidings_store::io::Operation;
@@ -83,8 +84,12 @@ impl<'a> Sight<'a> {
             || done.number == 1
             || !later.call.is_strict();
         let is_later_by_clocks = self.history.has_right_clocks() && end + ms(2) < later.call.start;
+        let is_unreported = self.is_final()
+            && later.call.is_strict()
+            && earlier.is_strict()
+            && !self.history.conflicts.contains(&earlier.key);
         match replaces(later.call) {
-            true => has_written && is_later_by_clocks,
+            true => has_written && is_later_by_clocks || is_unreported,
             false => later.content.is_some() && self.is_removal(earlier),
         }
     }

@@ -1,5 +1,5 @@
-//! After the faults end, every change finishes, and the owners end up equal, without hints, strays or
-//! tombstones. Then every request succeeds.
+//! After the faults end, every change finishes, and the owners end up equal, without hints, strays,
+//! tombstones or needless shadows. Then every request succeeds.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,6 +20,7 @@ pub(super) fn wait(world: &mut World, history: &mut History) -> Option<String> {
     world.run_until(PATIENCE, |world| flaw(world, &keys).is_none());
     let flaw = flaw(world, &keys);
     history.take_replies(world);
+    let flaw = flaw.or_else(|| note_conflicts(world, history));
     history.settled = Some(world.now);
     let mut reads = Vec::new();
     for key in &keys {
@@ -30,6 +31,22 @@ pub(super) fn wait(world: &mut World, history: &mut History) -> Option<String> {
     history.take_replies(world);
     let failed = reads.iter().map(|id| &history.calls[id]).find(|call| call.done().is_none());
     flaw.or(failed.map(|call| format!("a read fails: {call}")))
+}
+
+/// Only the shadows of conflicts stay.
+fn note_conflicts(world: &mut World, history: &mut History) -> Option<String> {
+    let end = world.now + PATIENCE;
+    loop {
+        let conflicts = world.conflicts().map(|all| BTreeSet::from_iter(all.into_keys()));
+        let shadowed = world.shadowed();
+        if conflicts.as_ref() == Ok(&shadowed) {
+            history.conflicts = shadowed;
+            return None;
+        } else if world.now > end {
+            return Some(format!("{shadowed:?} have shadows, and the conflicts are {conflicts:?}"));
+        }
+        world.run(ms(500));
+    }
 }
 
 pub(crate) fn flaw(world: &World, keys: &BTreeSet<Bytes>) -> Option<String> {

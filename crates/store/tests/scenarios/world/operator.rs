@@ -1,13 +1,16 @@
 //! What an operator and a patient client do in a world.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::Time;
-use tidings_store::io::{Command, Done, Error, Input, Level, Lifetime, Operation, Reply, Room};
+use tidings_store::io::{
+    Command, Conflict, Done, Error, Input, Level, Lifetime, Operation, Reply, Room,
+};
 use tidings_store::record::Value;
 use tidings_store::ring::{Layout, Member, Ring, StoreId};
-use tidings_store::slot::{PARTITIONS, Partition};
+use tidings_store::slot::{PARTITIONS, Partition, Position};
 use tidings_store::{Bytes, Config};
 
 use super::{Content, MemoryDisk, World, ms};
@@ -71,6 +74,33 @@ impl World {
         let next = next.filter(|_| impasse.partitions > 0);
         self.trace(|| format!("the operator finds {impasse:?}"));
         next.map(|ring| self.decide(Arc::new(ring))).is_some()
+    }
+
+    /// What the members that run have to report.
+    pub(crate) fn conflicts(&mut self) -> Result<BTreeMap<Bytes, Conflict>, Error> {
+        let mut all = BTreeMap::new();
+        for node in 0..self.guest() {
+            let mut from = Position::default();
+            while self.is_up(node) && from < Position::END {
+                let reply = self.command(node, Command::Conflicts { from })?;
+                let Reply::Conflicts { conflicts, next } = reply else { panic!("{reply:?}") };
+                all.extend(conflicts.into_iter().map(|it| (it.key.clone(), it)));
+                from = next;
+            }
+        }
+        Ok(all)
+    }
+
+    /// The keys that have a shadow on some disk.
+    pub(crate) fn shadowed(&self) -> BTreeSet<Bytes> {
+        let mut keys = BTreeSet::new();
+        for disk in self.machines.iter().filter_map(|it| it.disk.as_ref()) {
+            let content = disk.content();
+            keys.extend(
+                content.keys().filter(|it| it.starts_with(b"\xFFs")).map(|it| it[8..].into()),
+            );
+        }
+        keys
     }
 
     /// Starts a machine with an earlier state of its disk.

@@ -38,6 +38,7 @@ async fn a_member_without_roles_does_not_replicate_and_forges_no_ring_and_no_fen
     let upkeep = "a call for the upkeep of the store";
     for (lie, is_served, what) in [
         (Lie::Hand, false, upkeep),
+        (Lie::DropShadow, false, upkeep),
         (Lie::Sums, false, upkeep),
         (Lie::Check, false, upkeep),
         (Lie::LastDelete, false, "a write to the store"),

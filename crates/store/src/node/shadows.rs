@@ -1,0 +1,150 @@
+//! Second copies of the writes that a hidden record could replace.
+//!
+//! A write is *blind* if its quorum needs an owner that has not compared since its start, while
+//! another owner is silent. The first may have been rolled back, and the second may have an earlier
+//! record that wrong clocks have stamped later. So the owners keep a *shadow* of the key, which only
+//! the writes of clients change, and no repair. `upkeep/conflicts.rs` compares it with the record
+//! once all owners answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use tidings_proto::Time;
+
+use super::Node;
+use crate::config::Fault;
+use crate::io::{Refusal, Trouble};
+use crate::message::Intent;
+use crate::record::Encoded;
+use crate::shelf::Shelf;
+use crate::slot::{Partition, Position};
+
+#[derive(Default)]
+pub(crate) struct Shadows {
+    /// The partitions that have some. Writes to all others cost no look at the disk.
+    partitions: BTreeMap<Partition, Checks>,
+    /// The partitions in which the last write that this node has coordinated was blind.
+    blind: BTreeSet<Partition>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Checks {
+    next: Time,
+    /// What the last check has found.
+    conflicts: u64,
+}
+
+impl Shadows {
+    pub(super) fn load(shelf: &mut Shelf) -> io::Result<Shadows> {
+        let (mut shadows, mut from) = (Shadows::default(), Position::default());
+        while let Some(key) = shelf.shadowed(from..Position::END, 1)?.0.pop() {
+            shadows.partitions.insert(Partition::of(&key), Checks::default());
+            from = Partition::of(&key).positions().end;
+        }
+        Ok(shadows)
+    }
+
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = Partition> {
+        self.partitions.keys().copied()
+    }
+
+    pub(crate) fn is_due(&self, partition: Partition, now: Time) -> bool {
+        self.partitions.get(&partition).is_some_and(|checks| checks.next <= now)
+    }
+
+    /// The next check is due at that time, or once a shadow changes.
+    pub(crate) fn postpone(&mut self, partition: Partition, next: Time) {
+        self.partitions.entry(partition).and_modify(|checks| checks.next = next);
+    }
+
+    pub(crate) fn expects_blind(&self, partition: Partition) -> bool {
+        self.blind.contains(&partition)
+    }
+
+    pub(crate) fn expect_blind(&mut self, partition: Partition, is_blind: bool) {
+        match is_blind {
+            true => self.blind.insert(partition),
+            false => self.blind.remove(&partition),
+        };
+    }
+
+    pub(super) fn trouble(&self) -> Option<Trouble> {
+        let keys = self.partitions.values().map(|checks| checks.conflicts).sum();
+        (keys > 0).then_some(Trouble::Conflicts { keys })
+    }
+}
+
+impl Node {
+    pub(super) fn shadow(
+        &mut self,
+        partition: Partition,
+        key: &[u8],
+    ) -> Result<Option<Encoded>, Refusal> {
+        match self.shadows.partitions.contains_key(&partition) {
+            true => self.with_shelf(|shelf| shelf.shadow(key)),
+            false => Ok(None),
+        }
+    }
+
+    /// Follows the write of a client. `old` is this node's record before it.
+    pub(super) fn shadow_write(
+        &mut self,
+        partition: Partition,
+        key: &[u8],
+        record: &Encoded,
+        old: Option<&Encoded>,
+        intent: Intent,
+    ) -> Result<(), Refusal> {
+        let belongs = match self.shadow(partition, key)? {
+            // An edit of a hidden record must not pass that record off as the write of a client.
+            Some(shadow) => !intent.is_edit || record.continues(&shadow),
+            // A write that has lost here goes above the winner, or is concurrent with it.
+            None => intent.is_blind && old.is_none_or(|old| old.newest() <= record.newest()),
+        };
+        if belongs { self.add_to_shadow(partition, key, record) } else { Ok(()) }
+    }
+
+    pub(super) fn add_to_shadow(
+        &mut self,
+        partition: Partition,
+        key: &[u8],
+        record: &Encoded,
+    ) -> Result<(), Refusal> {
+        let old = self.shadow(partition, key)?;
+        let new = old.as_ref().map_or_else(|| record.clone(), |old| old.joined(record));
+        if self.room.is_low && new.outgrows(old.as_deref()) {
+            return Err(Refusal::Full);
+        }
+        if old.as_ref() != Some(&new) && !self.config.has(Fault::KeepsNoShadow) {
+            self.shelf.set_shadow(key, Some(&new));
+            self.shadows.partitions.entry(partition).or_default().next = Time::ZERO;
+        }
+        Ok(())
+    }
+
+    pub(super) fn drop_shadow(&mut self, partition: Partition, key: &[u8]) {
+        if let Some(checks) = self.shadows.partitions.get_mut(&partition) {
+            checks.next = Time::ZERO;
+            self.shelf.set_shadow(key, None);
+        }
+    }
+
+    /// Notes what a check of the whole partition has found.
+    pub(crate) fn end_check(
+        &mut self,
+        partition: Partition,
+        conflicts: u64,
+    ) -> Result<(), Refusal> {
+        if self.with_shelf(|shelf| shelf.shadowed(partition.positions(), 1))?.0.is_empty() {
+            self.shadows.partitions.remove(&partition);
+        }
+        self.shadows.partitions.entry(partition).and_modify(|it| it.conflicts = conflicts);
+        Ok(())
+    }
+
+    /// The commit after which the shadow of a key is durable.
+    pub(super) fn commit_of_shadow(&self, partition: Partition, key: &[u8]) -> u64 {
+        let may_exist = self.shadows.partitions.contains_key(&partition);
+        if may_exist { self.shelf.commit_of_shadow(key) } else { 0 }
+    }
+}

@@ -1,0 +1,236 @@
+//! Compares shadows with their records, once all owners answer.
+//!
+//! The shadows of a key together have every write that was acknowledged since the first blind one.
+//! If the record agrees with them, they go. Otherwise something has won that no client has sent to
+//! these owners. It can be a later write that was sloppy or has failed, or an earlier one that a
+//! rollback has hidden. The disks can look the same in both cases, so all owners keep the shadow
+//! until a client replaces the value or an operator decides.
+
+use std::time::Duration;
+
+use tidings_proto::Time;
+use tidings_proto::wire::record::{Appended, Bytes};
+
+use super::{BREATH, INTERVAL, is_down, ready, upkeep_pause};
+use crate::io::{Conflict, Error, Refusal, Reply, Silent, Version};
+use crate::message::{Answer, Question};
+use crate::node::{Ask, Node, Task};
+use crate::record::{Encoded, Record};
+use crate::request::entry_of;
+use crate::ring::{Member, Ring};
+use crate::slot::{Partition, Position};
+
+/// Keys at a time. Their values may be large, so these are few.
+const BATCH: usize = 32;
+
+/// Those who may have a record or a shadow of a partition: its owners, and this node.
+struct Holders<'a> {
+    task: &'a Task,
+    ring: &'a Ring,
+    partition: Partition,
+    members: Vec<Member>,
+    /// When to give up on an answer.
+    until: Time,
+}
+
+/// What they have of one key.
+struct Sight {
+    key: Bytes,
+    record: Option<Encoded>,
+    shadow: Option<Encoded>,
+    /// The shadow of each holder. An earlier release has no answer to that.
+    shadows: Vec<Appended<Option<Encoded>>>,
+}
+
+pub(crate) async fn run(task: Task) {
+    loop {
+        let ring = ready(&task).await;
+        let partitions: Vec<_> = task.node().shadows.partitions().collect();
+        for partition in partitions {
+            let begins = begin_check(&mut task.node(), &ring, partition);
+            if begins && check(&Holders::new(&task, &ring, partition, Time::NEVER)).await.is_err() {
+                // The status names the owner that does not answer.
+                task.node().shadows.postpone(partition, Time::ZERO);
+            }
+        }
+        task.rest(INTERVAL).await;
+    }
+}
+
+/// Some of the conflicts in the first partition from this position on that has shadows here.
+pub(crate) async fn list(task: &Task, from: Position) -> Result<Reply, Error> {
+    let ring = task.node().ring.clone().ok_or(Error::NoRing)?;
+    let Some(partition) = task.node().shadows.partitions().find(|it| it.positions().end > from)
+    else {
+        return Ok(Reply::Conflicts { conflicts: Vec::new(), next: Position::END });
+    };
+    let holders = Holders::new(task, &ring, partition, deadline(task));
+    let (keys, next) = holders.own_keys(from).map_err(refused)?;
+    let sights = holders.look(keys).await.map_err(refused)?;
+    let wall_ms = task.node().now.wall_ms;
+    let conflicts = sights.iter().filter_map(|sight| sight.conflict(wall_ms)).collect();
+    Ok(Reply::Conflicts { conflicts, next })
+}
+
+pub(crate) async fn dismiss(task: &Task, key: Bytes) -> Result<Reply, Error> {
+    let ring = task.node().ring.clone().ok_or(Error::NoRing)?;
+    let holders = Holders::new(task, &ring, Partition::of(&key), deadline(task));
+    let sights = holders.look(vec![key]).await.map_err(refused)?;
+    let dropped = holders.set_shadows(&sights, |_, _| None).await;
+    dropped.map(|()| Reply::Dismissed).map_err(|silent| Error::Unknown(vec![silent]))
+}
+
+/// Returns whether the partition is due, and all its owners are up.
+fn begin_check(node: &mut Node, ring: &Ring, partition: Partition) -> bool {
+    let is_due =
+        node.shadows.is_due(partition, node.now.mono) || !node.standing(partition).is_owned;
+    let begins = is_due && !ring.owners(partition).any(|owner| is_down(node, owner));
+    if begins {
+        let next = node.now.mono + upkeep_pause(node);
+        node.shadows.postpone(partition, next);
+    }
+    begins
+}
+
+async fn check(holders: &Holders<'_>) -> Result<(), Silent> {
+    let (task, span) = (holders.task, holders.partition.positions());
+    let (mut from, mut conflicts) = (span.start, 0);
+    while from < span.end {
+        let (keys, next) = holders.own_keys(from)?;
+        let sights = holders.look(keys).await?;
+        let wall_ms = task.node().now.wall_ms;
+        let (doubtful, clear): (Vec<_>, Vec<_>) =
+            sights.into_iter().partition(|sight| sight.conflict(wall_ms).is_some());
+        holders.set_shadows(&clear, |_, _| None).await?;
+        conflicts += confirm(holders, doubtful).await?;
+        from = next;
+        task.pause(BREATH).await;
+    }
+    task.node().end_check(holders.partition, conflicts).map_err(|why| holders.own_refusal(why))
+}
+
+/// Counts the conflicts that last, and gives their shadows to all owners. A write that is under way
+/// looks like a conflict only until it has reached a shadow.
+async fn confirm(holders: &Holders<'_>, doubtful: Vec<Sight>) -> Result<u64, Silent> {
+    if doubtful.is_empty() {
+        return Ok(0);
+    }
+    let task = holders.task;
+    let is_known = |it: &Sight| it.shadows.iter().all(|own| own.0 == Some(it.shadow.clone()));
+    let patience = task.node().config.patience;
+    task.pause(if doubtful.iter().all(is_known) { Duration::ZERO } else { patience }).await;
+    let again = holders.look(doubtful.iter().map(|it| it.key.clone()).collect()).await?;
+    let wall_ms = task.node().now.wall_ms;
+    let lasts = |(now, before): &(Sight, Sight)| {
+        now.shadow == before.shadow && now.conflict(wall_ms).is_some()
+    };
+    let lasting: Vec<_> = again.into_iter().zip(doubtful).filter(lasts).map(|it| it.0).collect();
+    let owns = |member: &Member| holders.ring.owns(member.id, holders.partition);
+    // This node drops its own only afterwards, if it is no owner any more.
+    let spread = |sight: &Sight, _: &Member| sight.shadow.clone();
+    holders.set_shadows(&lasting, spread).await?;
+    holders.set_shadows(&lasting, |it, to| spread(it, to).filter(|_| owns(to))).await?;
+    Ok(lasting.len() as u64)
+}
+
+impl<'a> Holders<'a> {
+    fn new(task: &'a Task, ring: &'a Ring, partition: Partition, until: Time) -> Holders<'a> {
+        let mut members: Vec<_> = ring.owners(partition).cloned().collect();
+        let node = task.node();
+        if !ring.owns(node.id, partition) && node.shelf.journal.has_disk() {
+            let name = node.peers.name().clone();
+            members.push(Member { id: node.id, name, zone: "".into(), weight: 0 });
+        }
+        Holders { task, ring, partition, members, until }
+    }
+
+    /// The next keys of which this node has a shadow, and where the ones after them begin.
+    fn own_keys(&self, from: Position) -> Result<(Vec<Bytes>, Position), Silent> {
+        let all = self.partition.positions();
+        let span = from.max(all.start)..all.end;
+        let keys = self.task.node().with_shelf(|shelf| shelf.shadowed(span, BATCH));
+        keys.map_err(|why| self.own_refusal(why))
+    }
+
+    async fn look(&self, keys: Vec<Bytes>) -> Result<Vec<Sight>, Silent> {
+        let read = |key: &Bytes| Question::Read {
+            key: key.clone(),
+            known: None,
+            wants_shadow: true.into(),
+        };
+        let calls = keys.iter().flat_map(|key| self.members.iter().map(move |to| (to, read(key))));
+        let mut answers = self.ask_all(calls.collect()).await?.into_iter();
+        let merged = |a: Option<Encoded>, b| a.into_iter().chain(b).reduce(|a, b| a.joined(&b));
+        let mut sights = Vec::with_capacity(keys.len());
+        for key in keys {
+            let mut sight = Sight { key, record: None, shadow: None, shadows: Vec::new() };
+            for (from, answer) in self.members.iter().zip(&mut answers) {
+                let Answer::Record { record, shadow, .. } = answer else {
+                    return Err(Silent { name: from.name.clone(), why: Refusal::Invalid });
+                };
+                sight.record = merged(sight.record, record);
+                sight.shadow = merged(sight.shadow, shadow.0.clone().flatten());
+                sight.shadows.push(shadow);
+            }
+            sights.push(sight);
+        }
+        Ok(sights)
+    }
+
+    /// Changes the shadows that differ from the wanted ones.
+    async fn set_shadows(
+        &self,
+        sights: &[Sight],
+        wanted: impl Fn(&Sight, &Member) -> Option<Encoded>,
+    ) -> Result<(), Silent> {
+        let mut calls = Vec::new();
+        for sight in sights {
+            for (to, own) in self.members.iter().zip(&sight.shadows) {
+                let record = wanted(sight, to);
+                if own.0.as_ref().is_some_and(|own| *own != record) {
+                    calls.push((to, Question::Shadow { key: sight.key.clone(), record }));
+                }
+            }
+        }
+        self.ask_all(calls).await.map(drop)
+    }
+
+    /// Fails unless all answer.
+    async fn ask_all(&self, calls: Vec<(&Member, Question)>) -> Result<Vec<Answer>, Silent> {
+        let (epoch, scope) = (self.ring.epoch, Some(self.task.node().scope(self.partition)));
+        let asked: Vec<_> = calls.iter().map(|(to, _)| *to).collect();
+        let asks = calls.into_iter().map(|(to, question)| Ask { to, epoch, scope, question });
+        let outcomes = self.task.ask_all(asks.collect(), self.until).await;
+        let named = |(to, outcome): (&Member, Result<_, _>)| {
+            outcome.map_err(|why| Silent { name: to.name.clone(), why })
+        };
+        asked.into_iter().zip(outcomes).map(named).collect()
+    }
+
+    fn own_refusal(&self, why: Refusal) -> Silent {
+        Silent { name: self.task.node().peers.name().clone(), why }
+    }
+}
+
+impl Sight {
+    fn conflict(&self, wall_ms: u64) -> Option<Conflict> {
+        let (shadow, none) = (self.shadow.as_deref()?, Record::default());
+        let record = self.record.as_deref().unwrap_or(&none);
+        if !record.overrides(shadow) {
+            return None;
+        }
+        let [acknowledged, present] = [shadow, record]
+            .map(|it| Version { entry: entry_of(it, wall_ms), stamp_ms: it.newest().time >> 16 });
+        let key = self.key.clone();
+        (acknowledged.entry != present.entry).then_some(Conflict { key, acknowledged, present })
+    }
+}
+
+fn deadline(task: &Task) -> Time {
+    let node = task.node();
+    node.now.mono + node.config.timeout
+}
+
+fn refused(silent: Silent) -> Error {
+    Error::NoQuorum(vec![silent])
+}

@@ -1,0 +1,202 @@
+//! Owners that do not know of their restore acknowledge writes while the third is silent. Whatever that
+//! one brings back, the writes are kept and reported.
+
+use tidings_store::Fault;
+use tidings_store::io::{Command, Level, Lifetime, Operation, Reply, Trouble};
+use tidings_store::record::{Edit, Value};
+
+use crate::scenario::config;
+use crate::world::{World, ms};
+use crate::{bytes, text};
+
+#[test]
+fn a_write_that_loses_to_a_hidden_record_is_kept_and_reported() {
+    for restored in [&[0][..], &[0, 1]] {
+        for (fault, is_kept) in [(None, true), (Some(Fault::KeepsNoShadow), false)] {
+            let mut world = hiding(fault, restored, DAY_MS, set("hidden"));
+            world.set(0, "key", "later").unwrap();
+            bring_back(&mut world);
+            assert_eq!(world.get(0, "key"), Ok(text("hidden")));
+            assert_eq!(conflict(&mut world), is_kept.then(|| [text("later"), text("hidden")]));
+            assert_eq!(world.troubles.contains(&Trouble::Conflicts { keys: 1 }), is_kept);
+        }
+    }
+}
+
+#[test]
+fn every_kind_of_write_is_kept_against_every_kind_of_hidden_one() {
+    let hour = Operation::Expire(Lifetime::For { ms: 3_600_000 });
+    let add = |step| Operation::Edit(Edit::Add(step));
+    for (hidden, later, acknowledged, present) in [
+        (set("7"), Operation::Delete, None, text("7")),
+        (set("7"), add(1), text("2"), text("7")),
+        (set("7"), hour.clone(), text("1"), text("7")),
+        (Operation::Delete, set("5"), text("5"), None),
+        (add(10), set("5"), text("5"), text("15")),
+        (add(10), Operation::Delete, None, text("10")),
+        (hour, set("5"), text("5"), text("5")),
+    ] {
+        let mut world = hiding(None, &[0, 1], DAY_MS, hidden);
+        world.strict(world.guest(), "key", later).unwrap();
+        bring_back(&mut world);
+        assert_eq!(conflict(&mut world), Some([acknowledged, present]));
+    }
+}
+
+#[test]
+fn with_right_clocks_there_is_no_conflict_and_the_shadows_go() {
+    let add = |step| Operation::Edit(Edit::Add(step));
+    for (hidden, later, expected) in [
+        (set("7"), set("5"), text("5")),
+        (set("7"), add(1), text("8")),
+        (add(10), add(1), text("12")),
+        (add(10), Operation::Delete, None),
+    ] {
+        let mut world = hiding(None, &[0, 1], 0, hidden);
+        world.strict(0, "key", later).unwrap();
+        assert_eq!(world.shadowed().len(), 1);
+        bring_back(&mut world);
+        assert_eq!(world.get(0, "key"), Ok(expected));
+        assert!(world.shadowed().is_empty());
+        assert!(!world.troubles.iter().any(|it| matches!(it, Trouble::Conflicts { .. })));
+    }
+}
+
+#[test]
+fn a_delete_that_finds_nothing_still_ends_a_hidden_value() {
+    for (fault, expected) in [(None, None), (Some(Fault::TrustsAbsence), text("hidden"))] {
+        let mut world = World::cluster(1, config(fault), 3, 0);
+        let snapshots = [0, 1].map(|node| world.snapshot(node));
+        world.set(KEEPER, "key", "hidden").unwrap();
+        world.run(ms(100));
+        world.crash(KEEPER);
+        snapshots.into_iter().zip(0..).for_each(|(it, node)| world.roll_back(node, it));
+        world.run(ms(3000));
+        assert_eq!(world.strict(0, "key", Operation::Delete).unwrap().number, 0);
+        bring_back(&mut world);
+        assert_eq!(world.get(0, "key"), Ok(expected));
+    }
+}
+
+#[test]
+fn a_conflict_outlasts_edits_restarts_and_the_replacement_of_all_owners() {
+    let mut world = hiding(None, &[0, 1], DAY_MS, set("7"));
+    world.set(0, "key", "5").unwrap();
+    restart(&mut world, &[0, 1]);
+    bring_back(&mut world);
+    world.strict(0, "key", Operation::Edit(Edit::Add(1))).unwrap();
+    world.crash(1);
+    restart(&mut world, &[KEEPER]);
+    world.strict(KEEPER, "key", Operation::Edit(Edit::Add(1))).unwrap();
+    world.start(1);
+    assert!(world.change_to(&[3, 4, 5], 3));
+    assert!(world.run_until(ms(60_000), |it| it.ring().step().is_none()));
+    (0..3).for_each(|node| world.crash(node));
+    assert_eq!(conflict(&mut world), Some([text("5"), text("9")]));
+}
+
+#[test]
+fn a_new_value_or_a_dismissal_ends_the_conflict_and_its_alarm() {
+    for writes in [true, false] {
+        let mut world = hiding(None, &[0, 1], DAY_MS, set("hidden"));
+        world.set(0, "key", "later").unwrap();
+        bring_back(&mut world);
+        if writes {
+            world.set(world.guest(), "key", "later").unwrap();
+        } else {
+            let dismiss = Command::Dismiss { key: bytes("key") };
+            assert_eq!(world.command(KEEPER, dismiss), Ok(Reply::Dismissed));
+        }
+        world.run(ms(3000));
+        world.troubles.clear();
+        world.run(ms(30_000));
+        assert_eq!((world.shadowed().len(), &world.troubles[..]), (0, &[][..]));
+        assert_eq!(world.get(1, "key"), Ok(text(if writes { "later" } else { "hidden" })));
+    }
+}
+
+#[test]
+fn a_member_that_returns_after_its_removal_replaces_nothing_in_silence() {
+    let mut world = hiding(None, &[0, 1], DAY_MS, set("hidden"));
+    world.set(0, "key", "later").unwrap();
+    assert!(world.change_to(&[0, 1, 3], 3));
+    assert!(world.run_until(ms(60_000), |it| it.ring().step().is_none()));
+    assert!(world.run_until(ms(10_000), |it| it.shadowed().is_empty()));
+    bring_back(&mut world);
+    assert_eq!(conflict(&mut world), Some([text("later"), text("hidden")]));
+}
+
+#[test]
+fn later_writes_that_miss_one_shadow_are_no_conflict() {
+    let mut world = hiding(None, &[0, 1], 0, set("hidden"));
+    world.set(0, "key", "later").unwrap();
+    world.crash(0);
+    world.start(KEEPER);
+    world.run(ms(3000));
+    world.set(1, "key", "1").unwrap();
+    world.strict(KEEPER, "key", Operation::Edit(Edit::Add(1))).unwrap();
+    world.start(0);
+    world.run(ms(5000));
+    assert_eq!((world.get(0, "key"), world.shadowed().len()), (Ok(text("2")), 0));
+}
+
+#[test]
+fn only_strict_writes_beside_a_restarted_and_a_silent_owner_get_a_shadow() {
+    let mut world = World::cluster(1, config(None), 3, 0);
+    world.crash(KEEPER);
+    world.run(ms(3000));
+    world.set(0, "whole", "1").unwrap();
+    restart(&mut world, &[0]);
+    let sloppy = Level { is_sloppy: true, ..Level::default() };
+    world.request(0, "sloppy", set("1"), sloppy).unwrap();
+    world.request(0, "one", set("1"), Level { write: Some(1), ..Level::default() }).unwrap();
+    world.set(0, "blind", "1").unwrap();
+    assert_eq!(Vec::from_iter(world.shadowed()), [bytes("blind")]);
+}
+
+/// The key has 1. Only [`KEEPER`] has the hidden write, and is down. The other owners have missed
+/// the write, or have been restored.
+fn hiding(fault: Option<Fault>, restored: &[usize], ahead_ms: i64, hidden: Operation) -> World {
+    let mut world = World::cluster(1, config(fault), 3, 3);
+    world.set(0, "key", "1").unwrap();
+    world.run(ms(100));
+    let snapshots = Vec::from_iter(restored.iter().map(|&node| (node, world.snapshot(node))));
+    world.machines.iter_mut().for_each(|it| it.clock_error_ms = ahead_ms);
+    world.run(ms(5000));
+    world.isolate(&[1]);
+    world.run(ms(100));
+    world.strict(KEEPER, "key", hidden).unwrap();
+    world.crash(KEEPER);
+    world.machines.iter_mut().for_each(|it| it.clock_error_ms = 0);
+    snapshots.into_iter().for_each(|(node, it)| world.roll_back(node, it));
+    world.reconnect();
+    // By then, no node remembers the wrong time.
+    world.run(ms(90_000));
+    world
+}
+
+fn bring_back(world: &mut World) {
+    world.start(KEEPER);
+    world.run(ms(10_000));
+}
+
+fn restart(world: &mut World, nodes: &[usize]) {
+    for &node in nodes {
+        world.crash(node);
+        world.start(node);
+    }
+    world.run(ms(3000));
+}
+
+/// The acknowledged and the present value of the key.
+fn conflict(world: &mut World) -> Option<[Option<Value>; 2]> {
+    let conflict = world.conflicts().unwrap().remove(&bytes("key"))?;
+    Some([conflict.acknowledged, conflict.present].map(|it| Some(it.entry?.value)))
+}
+
+fn set(text: &str) -> Operation {
+    Operation::Set { value: Value::Bytes(bytes(text)), lifetime: Lifetime::Unlimited }
+}
+
+const KEEPER: usize = 2;
+const DAY_MS: i64 = 86_400_000;

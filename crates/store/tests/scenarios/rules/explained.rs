@@ -1,0 +1,20 @@
+//! A conflict has a cause: a write without a strict acknowledgement, a lost write, or a member that
+//! has returned after its removal.
+
+use tidings_store::io::Operation;
+
+use crate::history::{Call, History};
+
+pub(super) fn check(history: &History) -> impl Iterator<Item = String> {
+    let has_lost = history.rollback.is_some() || history.has_damaged || history.has_wiped;
+    let is_doubtful = |call: &Call| {
+        let is_ordered = call.is_strict() && call.done().is_some();
+        call.operation != Operation::Get && !is_ordered && !call.was_refused()
+    };
+    let has_cause = move |key| {
+        let mut calls = history.calls.values();
+        has_lost || history.has_removed_member || calls.any(|it| it.key == key && is_doubtful(it))
+    };
+    let unexplained = history.conflicts.iter().filter(move |&key| !has_cause(key.clone()));
+    unexplained.map(|key| format!("{} has a conflict without a cause", key.escape_ascii()))
+}
