@@ -1,11 +1,14 @@
 //! The clients of the store, and their requests. All use the default quorums.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidings::store::{Entry, Error, Store, Value};
 use tidings_proto::base::rng::Rng;
+use tidings_store::io::{Command, Conflict, Reply};
+use tidings_store::slot::Position;
 use tokio::time::sleep;
 
 use super::copies::Copies;
@@ -23,6 +26,8 @@ pub(super) struct Request {
     pub(super) outcome: Outcome,
     /// When it began and when it ended, with the owners that its node knew.
     pub(super) copies: [Copies; 2],
+    /// Once the owners agree: whether the store reports a conflict for the key.
+    pub(super) has_conflict: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +100,23 @@ impl World {
         Act::Set { value: record.value, lifetime }
     }
 
+    /// `None` unless the nodes of all servers can list them.
+    pub(super) async fn conflicts(&self) -> Option<BTreeSet<usize>> {
+        let mut found = BTreeSet::new();
+        for machine in self.servers() {
+            let (store, mut from) = (self.cluster.node(machine)?.store(), Position::default());
+            while from < Position::END {
+                let reply = store.send(Command::Conflicts { from }).await.ok()?;
+                let Reply::Conflicts { conflicts, next } = reply else { panic!("{reply:?}") };
+                let keys = &self.record().keys;
+                let place = |it: &Conflict| keys.iter().position(|key| *key.as_bytes() == *it.key);
+                found.extend(conflicts.iter().filter_map(place));
+                from = next;
+            }
+        }
+        Some(found)
+    }
+
     /// Returns whether it was acknowledged.
     pub(super) async fn request(&self, machine: usize, key: usize, act: Act) -> bool {
         let Some(node) = self.cluster.node(machine) else { return false };
@@ -120,7 +142,8 @@ impl World {
         };
         self.cluster.count(what, 1);
         let (ended, copies) = (self.cluster.tick(), [before, copies()]);
-        let request = Request { machine, key, began, ended, act, outcome, copies };
+        let has_conflict = self.record().conflicts.as_ref().map(|keys| keys.contains(&key));
+        let request = Request { machine, key, began, ended, act, outcome, copies, has_conflict };
         let is_acknowledged = request.is_acknowledged();
         self.record().requests.push(request);
         is_acknowledged

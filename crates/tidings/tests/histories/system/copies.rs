@@ -17,6 +17,8 @@ pub(super) struct Copies {
     /// For each machine, the timestamp of its value or tombstone. A tombstone that was collected
     /// still counts, because its fence remains.
     stamps: Vec<Stamp>,
+    /// For each machine, its shadow of the key.
+    shadows: Vec<Option<Bytes>>,
     owners: Vec<usize>,
 }
 
@@ -66,6 +68,16 @@ impl Blow {
 
     pub(super) fn takes_last(&self, key: usize, least: Stamp) -> bool {
         self.takes_one(key, least) && self.after[key].owners_with(least) == 0
+    }
+
+    /// Whether the key had shadows, and no owner has its own any more.
+    pub(super) fn takes_shadows(&self, key: usize) -> bool {
+        let Some((before, after)) = self.before.get(key).zip(self.after.get(key)) else {
+            return false;
+        };
+        let keeps =
+            |&it: &usize| after.shadows[it].is_some() && after.shadows[it] == before.shadows[it];
+        before.shadows != after.shadows && !after.owners.iter().any(keeps)
     }
 
     pub(super) fn describe(&self, key: usize) -> Option<String> {
@@ -164,8 +176,10 @@ impl World {
             let last = versions.last().and_then(Option::as_ref).or(collected(&versions));
             last.map(generation).unwrap_or_default()
         };
+        let shadow = [&SHADOWS[..], &place(key)].concat();
         Copies {
             stamps: self.all_versions(key).map(stamp).collect(),
+            shadows: (0..self.cluster.size()).map(|it| self.stored(it, &shadow)).collect(),
             owners: owners.filter_map(|owner| self.machine_of(owner)).collect(),
         }
     }
@@ -208,12 +222,13 @@ fn place(key: &str) -> Vec<u8> {
 }
 
 impl fmt::Display for Copies {
-    /// Owners have a star.
+    /// Owners have a star, and machines with a shadow a plus.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let disks = self.stamps.iter().enumerate().skip(1).map(|(machine, stamp)| {
             let star = if self.owners.contains(&machine) { "*" } else { "" };
             let ms = (stamp.time > 0).then(|| (stamp.time >> 16) as i64 - FIRST_WALL_MS);
-            format!("{star}{}:{}", NAMES[machine], ms.map_or("-".into(), |ms| ms.to_string()))
+            let plus = if self.shadows[machine].is_some() { "+" } else { "" };
+            format!("{star}{}{plus}:{}", NAMES[machine], ms.map_or("-".into(), |ms| ms.to_string()))
         });
         write!(f, "[{}]", disks.collect::<Vec<_>>().join(" "))
     }
@@ -221,4 +236,5 @@ impl fmt::Display for Copies {
 
 /// Of three owners.
 const MAJORITY: usize = 2;
+const SHADOWS: [u8; 2] = [0xFF, b's'];
 const RING: [u8; 4] = [0xFF, b'r', 0, 0];

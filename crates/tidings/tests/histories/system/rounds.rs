@@ -107,6 +107,7 @@ impl World {
         self.record().dismisses_clients = true;
         within("answers all requests to the store", store.join_all()).await?;
         within("has owners that agree, without tombstones", self.settle()).await?;
+        within("lists its conflicts", self.note_conflicts()).await?;
         within("serves every key, and through every node", self.read_all(rng)).await?;
         let finishing = strong.into_iter().map(Client::finish).collect::<JoinSet<_>>();
         within("accepts strong writes through every node", finishing.join_all()).await.map(drop)
@@ -117,6 +118,7 @@ impl World {
         self.cluster.admit_clients();
         let mut record = self.record();
         record.dismisses_clients = false;
+        record.conflicts = None;
         let withholds_locks = record.rounds.last().is_some_and(Round::ends_withholding_locks);
         record.rounds.push(Round { withholds_locks, ..Round::default() });
         record.rounds.len() as u32 - 1
@@ -127,6 +129,16 @@ impl World {
             self.mend_ring().await;
             let Some(flaw) = self.unsettled() else { return };
             self.cluster.trace(&format!("the owners do not agree yet: {flaw}"));
+        }
+    }
+
+    async fn note_conflicts(&self) {
+        loop {
+            if let Some(keys) = self.conflicts().await {
+                self.cluster.count("seeds with a conflict", (!keys.is_empty()).into());
+                return self.record().conflicts = Some(keys);
+            }
+            sleep(PAUSE).await;
         }
     }
 

@@ -34,7 +34,9 @@ pub(super) enum Excuse {
     CopiesDestroyed,
     /// A rollback has taken one copy of the quorum, and repair had not replaced it yet.
     NotYetRepaired,
-    /// The same, although the members assume restores: they have forgotten who the owners are.
+    /// The store keeps the write that has lost to a hidden one, and reports that.
+    Conflict,
+    /// As `NotYetRepaired`, although the members assume restores: they have forgotten who the owners are.
     RingRolledBack,
     /// The clock of the node that set the deadline was slow, or those of two nodes were fast.
     ClockPastLease,
@@ -147,13 +149,19 @@ impl Case<'_> {
         let needs_to_see = write.outcome == Outcome::Absent || had_wrong_clock;
         // If no disk had the record, only a later snapshot can have brought it back.
         let was_destroyed = write.copies.iter().all(|copies| !copies.any_has(least));
-        let excuse = self.excuse_ignorance().or(was_destroyed.then_some(Excuse::CopiesDestroyed));
+        let mut since = self.blows().filter(|blow| blow.at > write.began);
+        let was_destroyed = was_destroyed || since.any(|blow| blow.takes_shadows(write.key));
+        let is_reported = self.read.has_conflict == Some(true);
+        let excuse = (is_reported.then_some(Excuse::Conflict))
+            .or(self.excuse_ignorance())
+            .or(was_destroyed.then_some(Excuse::CopiesDestroyed));
         excuse.filter(|_| was_hidden && needs_to_see)
     }
 
     /// Members that assume a restore wait for the other owners, if they still know who those are.
+    /// Once the owners agree, repair has had its time.
     fn excuse_ignorance(&self) -> Option<Excuse> {
-        if !self.record.assumes_restores {
+        if !self.record.assumes_restores && self.read.has_conflict.is_none() {
             return Some(Excuse::NotYetRepaired);
         }
         self.blows().any(|blow| blow.takes_ring).then_some(Excuse::RingRolledBack)
@@ -226,6 +234,7 @@ impl Excuse {
             Excuse::VotersDestroyed => "seeds excused: a quorum of the log was destroyed",
             Excuse::CopiesDestroyed => "seeds excused: all copies of a write were destroyed",
             Excuse::NotYetRepaired => "seeds excused: a rollback was not repaired yet",
+            Excuse::Conflict => "seeds excused: a write is kept as a conflict",
             Excuse::RingRolledBack => "seeds excused: the ring was rolled back",
             Excuse::ClockPastLease => "seeds excused: a clock moved past a lease",
         }

@@ -1,6 +1,6 @@
 //! The cluster of one history, and the record of its requests and faults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -51,6 +51,8 @@ pub(super) struct Record {
     pub(super) backup: Vec<u8>,
     /// Whether the members of the store take each start for a restore.
     pub(super) assumes_restores: bool,
+    /// The keys whose conflict the store reports, from when the owners agree to the end of the round.
+    pub(super) conflicts: Option<BTreeSet<usize>>,
     pub(super) dismisses_clients: bool,
     /// The first nodes on different sides that have both owned.
     pub(super) two_owners: Option<String>,
