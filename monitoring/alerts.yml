@@ -239,7 +239,7 @@ groups:
             or tidings_alarm_age_seconds{alarm=~"consensus_(storage|nearly_full|foreign_log)"}
             or tidings_alarm_age_seconds{alarm=~"consensus_(hidden_key|voter_(replaced|rolled_back))"}
             or tidings_alarm_age_seconds{alarm=~"store_(disk|damaged|outdated|foreign_ring)"}
-            or tidings_alarm_age_seconds{alarm=~"store_(waiting|deletes_lost|clock)"}
+            or tidings_alarm_age_seconds{alarm=~"store_(waiting|deletes_lost|conflicts|clock)"}
             or tidings_alarm_age_seconds{alarm=~"revoked"}
           ) < 15 * 60)
         labels: {severity: warning, problem: "{{ $labels.alarm }}"}

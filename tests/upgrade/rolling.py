@@ -25,7 +25,7 @@ from tests.harness import TIDINGS, Cluster, call, free_port, request, wait
 
 LARGE = "x" * 100_000  # too large for a datagram, so it travels over a stream
 UNREADABLE = {"drop_version", "drop_malformed", "drop_checksum", "drop_plain", "drop_unknown_key", "drop_broken"}
-DAMAGE = r"alarm: (unreadable|rejected|store_(disk|damaged|outdated|deletes_lost|foreign_ring)|consensus_(storage|foreign_log|voter_r\w+)):.*"
+DAMAGE = r"alarm: (unreadable|rejected|store_(disk|damaged|outdated|deletes_lost|conflicts|foreign_ring)|consensus_(storage|foreign_log|voter_r\w+)):.*"
 
 
 def command(agent, *words):

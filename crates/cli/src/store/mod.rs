@@ -1,6 +1,7 @@
 //! `tidings store`: reads and writes the keys of the partitioned store, and backs them up.
 
 pub(crate) mod backup;
+mod conflicts;
 mod list;
 
 use std::ffi::{OsStr, OsString};
@@ -59,6 +60,8 @@ pub(crate) enum Store {
     },
     /// List the keys, in no order. This reads the whole store, even with a prefix.
     List(list::Flags),
+    /// List or end the conflicts that this agent's member keeps after a restore.
+    Conflicts(conflicts::Flags),
     #[command(flatten)]
     Ring(super::ring::Ring),
     /// Save all keys with their kinds and deadlines.
@@ -112,6 +115,7 @@ pub(crate) fn run(agent: &Client, command: Store) -> Result<(), Failure> {
             }
         }
         Store::List(flags) => list::run(agent, &flags),
+        Store::Conflicts(flags) => conflicts::run(agent, &flags),
         Store::Ring(command) => super::ring::run(agent, command),
         Store::Backup { file } => backup::save(agent, &file),
         Store::Restore { file, dry_run } => backup::restore(agent, &file, dry_run),

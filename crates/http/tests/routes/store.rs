@@ -1,9 +1,11 @@
 //! Tests the keys of the partitioned store.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Agent, Answer, eventually};
+use crate::support::{Agent, Answer, eventually, sleep};
 use crate::voters::Voters;
 
 /// The only voter, `a`, which keeps no keys, and the directories of the agents that do.
@@ -31,8 +33,7 @@ impl Cluster {
 
     /// Starts an agent with a store, and waits until a plan would include that store.
     fn offer(&self, name: &str) -> Agent {
-        let (data, seed) = (self.path(name), &self.agent().gossip);
-        let agent = Agent::start(name, &["--store", "--data-dir", &data, "--join", seed]);
+        let agent = self.start(name);
         eventually("the store is offered", || {
             let plan = self.agent().get("/v1/tidings/ring/plan?force");
             let plan = (plan.status == 200).then(|| plan.json())?;
@@ -40,6 +41,11 @@ impl Cluster {
             plan["members"].as_array()?.iter().any(is_new).then_some(())
         });
         agent
+    }
+
+    fn start(&self, name: &str) -> Agent {
+        let (data, seed) = (self.path(name), &self.agent().gossip);
+        Agent::start(name, &["--store", "--data-dir", &data, "--join", seed])
     }
 
     fn path(&self, name: &str) -> String {
@@ -59,6 +65,7 @@ impl Cluster {
 }
 
 const RING: &str = "/v1/tidings/ring";
+const CONFLICTS: &str = "/v1/tidings/store-conflicts";
 
 #[test]
 fn bytes_are_kept_as_they_are() {
@@ -142,4 +149,56 @@ fn a_plan_names_each_member_that_uneven_zones_overload() {
     warnings.sort();
     let of = |name| format!("{name} gets 133 % of its share, because the zones are uneven");
     assert_eq!(warnings, ["b", "c"].map(of));
+}
+
+#[test]
+fn writes_that_lose_to_hidden_records_are_reported_until_an_operator_has_chosen() {
+    let (cluster, [x, y, z]) = Cluster::with(["x", "y", "z"]);
+    let (network, keys) = (cluster.agent().network().clone(), ["cart", "gone", "other"]);
+    let write = |method, key: &str, value: &str| {
+        let is_done = || (cluster.key(method, key, value.as_bytes()).status == 200).then_some(());
+        eventually("it is written", is_done);
+    };
+    let set_clocks = |ahead_ms| {
+        ["a", "x", "y", "z"].iter().for_each(|it| network.set_clock_error(it, ahead_ms));
+        sleep(Duration::from_secs(90));
+    };
+    let snapshots = ["x", "y"].map(|name| (name, network.snapshot(name)));
+    set_clocks(1_800_000);
+    keys.iter().for_each(|key| write("PUT", &format!("{key}?w=3"), "hidden"));
+    drop((x, y, z));
+    set_clocks(0);
+    let [x, _y] = snapshots.map(|(name, snapshot)| {
+        network.roll_back(name, &snapshot);
+        cluster.start(name)
+    });
+    write("PUT", "cart?ttl=2h", "later");
+    write("DELETE", "gone", "");
+    write("PUT", "other", "later");
+
+    let z = cluster.start("z");
+    let has_alarm =
+        |agent: &Agent| agent.get("/v1/tidings/verdict").text().contains("store_conflicts");
+    eventually("all owners report", || (has_alarm(&x) && has_alarm(&z)).then_some(()));
+    let ask = |method, query: &str| x.request(method, &format!("{CONFLICTS}?{query}"), b"");
+    let cart = &ask("GET", "key=cart").json()["conflicts"][0];
+    assert_eq!([&cart["acknowledged"]["start"], &cart["present"]["start"]], ["later", "hidden"]);
+    assert!(cart["acknowledged"]["stamp_ms"].as_u64() < cart["present"]["stamp_ms"].as_u64());
+    assert_eq!([ask("PUT", "").status, ask("GET", "from=x").status], [400; 2]);
+
+    assert_eq!(ask("PUT", "key=other&keep=present").json()["conflicts"][0]["key"], "other");
+    let (mut from, mut ended) = (json!(0), 0);
+    while !from.is_null() {
+        let mut part = ask("PUT", &format!("keep=acknowledged&from={from}")).json();
+        ended += part["conflicts"].as_array().unwrap().len();
+        from = part["next"].take();
+    }
+    assert_eq!(ended, 2);
+    let [cart, gone, other] = keys.map(|key| cluster.key("GET", key, b""));
+    assert_eq!((&*cart.text(), gone.status, &*other.text()), ("later", 404, "hidden"));
+    assert!(cart.header("x-tidings-ttl-ms").is_some());
+    sleep(Duration::from_secs(60));
+    for agent in [&x, &z] {
+        assert!(!agent.get("/v1/tidings/verdict").text().contains("store_conflicts"));
+    }
 }

@@ -126,6 +126,9 @@ fn store_remedy(alarm: &str) -> &'static str {
         "store_waiting" => {
             "start those owners, or run the command that `tidings ring status` names"
         }
+        "store_conflicts" => {
+            "run `tidings store conflicts` at this agent, and choose the values with --keep"
+        }
         "store_deletes_lost" => {
             "repeat the writes and deletes that matter, such as revoked sessions"
         }

@@ -1,6 +1,6 @@
-//! The headers and requests of `/v1/tidings/store` and `/v1/tidings/store-backup`.
+//! The headers and requests of `/v1/tidings/store` and the routes beside it.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The epoch of the ring that has served a request.
@@ -28,4 +28,34 @@ pub struct Patch {
     pub with: Option<Value>,
     /// A field of a hash.
     pub field: Option<String>,
+}
+
+/// A part of the list of `/v1/tidings/store-conflicts`.
+#[derive(Default, Deserialize, Serialize)]
+pub struct Conflicts {
+    pub conflicts: Vec<Conflict>,
+    /// The `from` of the next part. The last part has none.
+    pub next: Option<u64>,
+}
+
+#[derive(Deserialize, Serialize)]
+pub struct Conflict {
+    /// Bytes that are not UTF-8 are replaced.
+    pub key: String,
+    pub key_b64: String,
+    pub acknowledged: Version,
+    pub present: Version,
+}
+
+#[derive(Deserialize, Serialize)]
+pub struct Version {
+    /// `bytes`, `set` or `hash`; none if the key is deleted or has expired.
+    pub kind: Option<String>,
+    /// The number of its bytes, elements or fields.
+    pub size: usize,
+    /// The first bytes of a plain value, as text.
+    pub start: String,
+    pub ttl_ms: Option<u64>,
+    /// The time of its last timestamp, which a wrong clock may have given.
+    pub stamp_ms: Option<u64>,
 }

@@ -63,6 +63,7 @@ fn cost(alarm: &str) -> &'static str {
             "the keys of this member depend on their other owners"
         }
         "store_deletes_lost" => "clients may read old values and deleted keys",
+        "store_conflicts" => "clients may read older values of those keys",
         "store_clock" => "keys may expire at the wrong time",
         "store_foreign_ring" => "agents that follow different rings have different keys",
         "redis_refused" => "the client has got an error, which its framework may hide",

@@ -1,6 +1,7 @@
 //! The partitioned store with real agents: its ring, its keys over HTTP, and its backups.
 
 mod backup;
+mod conflicts;
 mod files;
 mod keys;
 mod listing;
@@ -40,8 +41,7 @@ impl Cluster {
 
     /// Starts an agent with a store, and waits until a plan would include that store.
     fn offer(&self, name: &str, folder: &str) -> Agent {
-        let (data, seed) = (self.path(folder), &self.agent().gossip);
-        let agent = Agent::start(name, &["--store", "--data-dir", &data, "--join", seed]);
+        let agent = self.start(name, folder);
         eventually("the store is offered", || {
             let plan = self.agent().get("/v1/tidings/ring/plan?force");
             let plan = (plan.status == 200).then(|| plan.json())?;
@@ -49,6 +49,11 @@ impl Cluster {
             plan["members"].as_array()?.iter().any(is_new).then_some(())
         });
         agent
+    }
+
+    fn start(&self, name: &str, folder: &str) -> Agent {
+        let (data, seed) = (self.path(folder), &self.agent().gossip);
+        Agent::start(name, &["--store", "--data-dir", &data, "--join", seed])
     }
 
     fn path(&self, name: &str) -> String {

@@ -14,10 +14,10 @@ use tidings_server::api::snapshot::Outcome;
 use tidings_server::api::store::NEXT;
 use tidings_server::backup::store::{BLOCK_BYTES_MAX, Item, Reader, Writer};
 use tidings_server::os;
-use tidings_store::io::{self, Command, Entry, Level, Lifetime, Operation, Reply};
+use tidings_store::io::{Command, Entry, Level, Lifetime, Operation, Reply};
 use tidings_store::slot::Position;
 
-use super::refusal;
+use super::{refusal, start_of_part, store};
 use crate::server::query::Query;
 use crate::server::{ApiError, App, body_within, json};
 
@@ -32,10 +32,7 @@ const WRITES_MAX: usize = 256;
 
 pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     query.allow_only(&["from"])?;
-    let typed = query.text("from").unwrap_or_else(|| "0".to_owned());
-    let from = typed.parse().ok().map(Position).filter(|from| *from < Position::END);
-    let wrong = || ApiError::bad(format!("from={typed:?}: expected the header {NEXT} of a part"));
-    let (mut from, store) = (from.ok_or_else(wrong)?, store(&app)?);
+    let (mut from, store) = (start_of_part(&query, &format!("the header {NEXT}"))?, store(&app)?);
     let mut part = Writer::new(Vec::new()).map_err(ApiError::internal)?;
     let (began, mut bytes) = (Instant::now(), 0);
     loop {
@@ -76,11 +73,6 @@ pub(super) async fn restore(
         }
     }
     json(&outcome, query.pretty())
-}
-
-/// Starts nothing while there is no ring.
-fn store(app: &App) -> Result<Store, ApiError> {
-    app.node.ring().current().map(|_| app.node.store()).ok_or_else(|| refusal(io::Error::NoRing))
 }
 
 async fn write(store: &Store, items: &[Item], outcome: &mut Outcome) -> Result<(), ApiError> {

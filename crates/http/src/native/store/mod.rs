@@ -1,6 +1,7 @@
 //! `/v1/tidings/store`: reads and writes the keys of the partitioned store.
 
 mod backup;
+mod conflicts;
 mod level;
 mod metrics;
 pub(super) mod patch;
@@ -15,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::Map;
-use tidings::store::Error;
+use tidings::store::{Error, Store};
 use tidings_server::acl::Resource;
 use tidings_server::api::store::{KIND, TTL_MS};
 use tidings_server::text;
@@ -24,6 +25,7 @@ use tidings_store::Bytes;
 use tidings_store::io::{self, Command, Done, Entry, Lifetime, Operation, Reply};
 use tidings_store::limits::VALUE_BYTES_MAX;
 use tidings_store::record::Value;
+use tidings_store::slot::Position;
 
 use super::consensus::switch;
 use crate::server::query::{Query, path_bytes};
@@ -41,11 +43,22 @@ pub(super) fn routes() -> Routes {
             .patch(path, Need::ByName, update)
             .delete(path, Need::ByName, delete)
     });
-    keys.get("/v1/tidings/store-backup", Need::Backup, backup::save).put(
-        "/v1/tidings/store-backup",
-        Need::Restore,
-        backup::restore,
-    )
+    keys.get("/v1/tidings/store-backup", Need::Backup, backup::save)
+        .put("/v1/tidings/store-backup", Need::Restore, backup::restore)
+        .get("/v1/tidings/store-conflicts", Need::Backup, conflicts::list)
+        .put("/v1/tidings/store-conflicts", Need::Restore, conflicts::end)
+}
+
+/// Starts nothing while there is no ring.
+fn store(app: &App) -> Result<Store, ApiError> {
+    app.node.ring().current().map(|_| app.node.store()).ok_or_else(|| refusal(io::Error::NoRing))
+}
+
+/// Where a part of a long answer begins. `source` says how a client learns that.
+fn start_of_part(query: &Query, source: &str) -> Result<Position, ApiError> {
+    let typed = query.text("from").unwrap_or_else(|| "0".to_owned());
+    let from = typed.parse().ok().map(Position).filter(|from| *from < Position::END);
+    from.ok_or_else(|| ApiError::bad(format!("from={typed:?}: expected {source} of a part")))
 }
 
 /// The key after `prefix`, or else that in `?key=`, which may be empty.

@@ -1,0 +1,99 @@
+//! `/v1/tidings/store-conflicts`: lists and ends the conflicts that this member of the store keeps.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use tidings::store::Store;
+use tidings_server::api::store as api;
+use tidings_store::io::{Command, Conflict, Entry, Level, Lifetime, Operation, Reply, Version};
+use tidings_store::record::Value;
+use tidings_store::slot::Position;
+
+use super::{refusal, start_of_part, store};
+use crate::server::query::Query;
+use crate::server::{ApiError, App, json};
+
+/// So many bytes of a value are shown.
+const START_BYTES: usize = 256;
+
+pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    query.allow_only(&["from", "key"])?;
+    let (conflicts, next) = find(&store(&app)?, &query).await?;
+    json(&api::Conflicts { conflicts: conflicts.iter().map(shown).collect(), next }, query.pretty())
+}
+
+/// Answers with the conflicts that it has ended.
+pub(super) async fn end(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    query.allow_only(&["from", "key", "keep"])?;
+    let restores = match query.text("keep").unwrap_or_default().as_str() {
+        "acknowledged" => true,
+        "present" => false,
+        other => {
+            return Err(ApiError::bad(format!("keep={other:?}: expected acknowledged or present")));
+        }
+    };
+    let store = store(&app)?;
+    let (conflicts, next) = find(&store, &query).await?;
+    if restores {
+        let write = |it: &Conflict| {
+            let operation = writing(it.acknowledged.entry.as_ref());
+            Command::Key { key: it.key.clone(), operation, level: Level::default() }
+        };
+        send_all(&store, conflicts.iter().map(write)).await?;
+    }
+    send_all(&store, conflicts.iter().map(|it| Command::Dismiss { key: it.key.clone() })).await?;
+    json(&api::Conflicts { conflicts: conflicts.iter().map(shown).collect(), next }, query.pretty())
+}
+
+/// The conflict of the key in the query, or else one part of all and the start of the next.
+async fn find(store: &Store, query: &Query) -> Result<(Vec<Conflict>, Option<u64>), ApiError> {
+    let key = query.bytes("key");
+    let from = key.map_or_else(|| start_of_part(query, "`next`"), |it| Ok(Position::of(it)))?;
+    let reply = store.send(Command::Conflicts { from }).await.map_err(refusal)?;
+    let Reply::Conflicts { mut conflicts, next } = reply else {
+        unreachable!("a list of conflicts has its own reply")
+    };
+    conflicts.retain(|it| key.is_none_or(|key| *it.key == *key));
+    Ok((conflicts, (key.is_none() && next < Position::END).then_some(next.0)))
+}
+
+async fn send_all(store: &Store, commands: impl Iterator<Item = Command>) -> Result<(), ApiError> {
+    for reply in commands.map(|command| store.send(command)).collect::<Vec<_>>() {
+        reply.await.map_err(refusal)?;
+    }
+    Ok(())
+}
+
+fn writing(entry: Option<&Entry>) -> Operation {
+    let Some(Entry { value, deadline_ms, .. }) = entry else { return Operation::Delete };
+    let lifetime = deadline_ms.map_or(Lifetime::Unlimited, |wall_ms| Lifetime::Until { wall_ms });
+    Operation::Set { value: value.clone(), lifetime }
+}
+
+fn shown(conflict: &Conflict) -> api::Conflict {
+    api::Conflict {
+        key: String::from_utf8_lossy(&conflict.key).into_owned(),
+        key_b64: BASE64_STANDARD.encode(&conflict.key),
+        acknowledged: shown_version(&conflict.acknowledged),
+        present: shown_version(&conflict.present),
+    }
+}
+
+fn shown_version(Version { entry, stamp_ms }: &Version) -> api::Version {
+    let (kind, size, start) = match entry.as_ref().map(|entry| &entry.value) {
+        None => (None, 0, &[][..]),
+        Some(Value::Bytes(all)) => (Some("bytes"), all.len(), &all[..all.len().min(START_BYTES)]),
+        Some(Value::Set(elements)) => (Some("set"), elements.len(), &[][..]),
+        Some(Value::Hash(fields)) => (Some("hash"), fields.len(), &[][..]),
+    };
+    api::Version {
+        kind: kind.map(str::to_owned),
+        size,
+        start: String::from_utf8_lossy(start).into_owned(),
+        ttl_ms: entry.as_ref().and_then(|entry| entry.left_ms),
+        stamp_ms: (*stamp_ms > 0).then_some(*stamp_ms),
+    }
+}
