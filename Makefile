@@ -84,14 +84,14 @@ check-python: target/python/installed
 	./.ci/python
 
 check-clippy:
-	for feature in "" consensus disk encryption serde store testing; do \
+	for feature in "" consensus disk encryption serde sites store testing; do \
 		$(CARGO) clippy -p tidings --locked --no-default-features --features "$$feature" -- -D warnings || exit; \
 	done
 	$(CARGO) clippy -p tidings --all-targets --locked -- -D warnings # with the API as users see it
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
 
 check-docs:
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc -p tidings -p tidings-proto --no-deps --locked --features consensus,serde,store,testing
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc -p tidings -p tidings-proto --no-deps --locked --features consensus,serde,sites,store,testing
 
 check-api:                  ## the rules for the public API, and that it has all that releases have offered
 	./release/api

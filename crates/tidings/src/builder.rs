@@ -4,6 +4,8 @@ mod advertised;
 #[cfg(feature = "consensus")]
 mod consensus;
 mod signing;
+#[cfg(feature = "sites")]
+mod sites;
 mod start;
 #[cfg(feature = "store")]
 mod store;
@@ -67,6 +69,8 @@ pub struct Builder {
     refuses_signed_dir: bool,
     #[cfg(feature = "consensus")]
     consensus: crate::consensus::Options,
+    #[cfg(feature = "sites")]
+    sites: sites::Options,
     #[cfg(feature = "store")]
     store: crate::store::Options,
     /// `None`: the node runs on this machine.
@@ -104,6 +108,8 @@ impl Builder {
             refuses_signed_dir: false,
             #[cfg(feature = "consensus")]
             consensus: Default::default(),
+            #[cfg(feature = "sites")]
+            sites: Default::default(),
             #[cfg(feature = "store")]
             store: Default::default(),
             #[cfg(feature = "testing")]

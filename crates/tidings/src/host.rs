@@ -5,6 +5,8 @@
 
 pub(crate) mod clock;
 pub(crate) mod disk;
+#[cfg(feature = "sites")]
+mod files;
 #[cfg(feature = "testing")]
 pub(crate) mod memory;
 #[cfg(target_os = "linux")]
@@ -209,6 +211,16 @@ impl Host {
             Host::Real { .. } => Poll::Ready(()),
             #[cfg(feature = "testing")]
             Host::Virtual(machine) => machine.poll_running(_cx),
+        }
+    }
+
+    /// The same for the tasks of sites.
+    #[cfg(feature = "sites")]
+    pub(crate) fn poll_resumed(&self, _cx: &mut Context<'_>) -> Poll<()> {
+        match self {
+            Host::Real { .. } => Poll::Ready(()),
+            #[cfg(feature = "testing")]
+            Host::Virtual(machine) => machine.poll_resumed(_cx),
         }
     }
 

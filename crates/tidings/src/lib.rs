@@ -32,6 +32,7 @@
 //! | a question to many instances, and their answers | [`Node::queries`] |
 //! | a lock, a leader, or keys with compare-and-set and transactions | the module `strong` |
 //! | more data than one node holds, such as sessions and carts | the module `store` |
+//! | the services of another cluster | the module `sites` |
 //!
 //! # Tests
 //!
@@ -58,6 +59,7 @@
 //! | `disk` | yes | [`Builder::data_dir`] |
 //! | `encryption` | yes | [`Builder::keyring`]; needs a C compiler |
 //! | `serde` | no | `Keyspace::typed`, and `Serialize` for [`Members`] and [`stats::Stats`] |
+//! | `sites` | no | the module `sites`: gateways to other clusters, and copies of their services |
 //! | `store` | no | the module `store`: keys that are partitioned over the nodes; implies `consensus` |
 //! | `testing` | no | the module `testing` |
 //!
@@ -83,7 +85,7 @@
 //! | subsystems | [`aggregate`], [`questions`], [`receipt`] | those that need only a handle |
 //! | | `acl`, [`kv`] | replicated keys |
 //! | | [`flags`], [`services`], [`session`], [`signatures`] | those that build on keys |
-//! | | `consensus`, [`queries`] | those that read the catalog of services |
+//! | | `consensus`, [`queries`], `sites` | those that read the catalog of services |
 //! | | `store`, `strong` | those that need the Raft log |
 //! | top | `node` | [`Node`], which leads to every subsystem |
 //! | | `builder` | [`Builder`], which attaches and starts them |
@@ -109,6 +111,8 @@ pub mod receipt;
 pub mod services;
 pub mod session;
 pub mod signatures;
+#[cfg(feature = "sites")]
+pub mod sites;
 #[cfg(feature = "store")]
 pub mod store;
 #[cfg(feature = "consensus")]

@@ -2,6 +2,8 @@
 
 use crate::queries::trials as queries;
 use crate::signatures::trials as authority;
+#[cfg(feature = "sites")]
+use crate::sites::trials as sites;
 use crate::transport::lasting::trials as lasting;
 use crate::transport::secure::{specimens, trials as secure};
 
@@ -13,7 +15,7 @@ pub struct Target {
     pub samples: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 7] = [
+pub const TARGETS: [Target; if cfg!(feature = "sites") { 8 } else { 7 }] = [
     Target { name: "keyring", run: secure::keyring, samples: secure::keyrings },
     Target {
         name: "encrypted_packet",
@@ -24,6 +26,8 @@ pub const TARGETS: [Target; 7] = [
     Target { name: "credentials", run: specimens::credentials, samples: specimens::samples },
     Target { name: "lasting_stream", run: lasting::stream, samples: lasting::samples },
     Target { name: "query_message", run: queries::message, samples: queries::samples },
+    #[cfg(feature = "sites")]
+    Target { name: "site_message", run: sites::message, samples: sites::samples },
     Target {
         name: "authority_files",
         run: authority::authority_files,

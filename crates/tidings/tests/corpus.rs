@@ -1,5 +1,5 @@
 //! The committed corpus of `fuzz/` for keyrings, encrypted packets, handshakes, credentials, lasting
-//! streams and queries, and mutations of it, through the same functions that cargo-fuzz calls.
+//! streams, queries and sites, and mutations of it, through the same functions that cargo-fuzz calls.
 //! `WRITE_CORPUS=1` regenerates it; `SOAK=1` mutates fifty times as much.
 
 use std::fs;

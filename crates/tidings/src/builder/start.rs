@@ -28,6 +28,17 @@ impl Builder {
     /// Starts the node on the current tokio runtime, which needs time and I/O enabled. The node
     /// then looks for its cluster; [`Node::joined`] waits for that.
     pub async fn start(self) -> Result<Node, StartError> {
+        let node = self.start_node().await?;
+        #[cfg(feature = "sites")]
+        if let Err(error) = Box::pin(self.start_gateway(&node)).await {
+            node.stop().await;
+            return Err(error);
+        }
+        Ok(node)
+    }
+
+    /// A gateway starts two nodes.
+    pub(super) async fn start_node(&self) -> Result<Node, StartError> {
         let (node, starting, known) = self.launch().await?;
         let ready = self.ready(&node, starting, known).await;
         if ready.is_err() {
@@ -113,12 +124,16 @@ impl Builder {
         Ok(Identity { id, name, addr, tags, boot, replaces, fresh: id == fresh_id })
     }
 
-    fn cluster_name(&self) -> &str {
+    pub(super) fn cluster_name(&self) -> &str {
         self.cluster.as_ref().unwrap_or(&self.config.cluster)
     }
 
     /// The machine on which the node will run.
     fn host(&self, bind: SocketAddr) -> Result<Host, StartError> {
+        #[cfg(all(feature = "testing", feature = "sites"))]
+        if let Some(Host::Virtual(machine)) = &self.sites.beside {
+            return Ok(Host::Virtual(machine.guest(&self.name)));
+        }
         #[cfg(feature = "testing")]
         if let Some(network) = &self.network {
             return Ok(Host::Virtual(network.machine(&self.name)));
@@ -192,6 +207,8 @@ impl Builder {
         config.check()?;
         #[cfg(feature = "consensus")]
         self.consensus.check(config.durable)?;
+        #[cfg(feature = "sites")]
+        self.check_sites()?;
         #[cfg(feature = "store")]
         self.store.check(config.durable)?;
         if self.name.is_empty() || self.name.len() > NAME_BYTES_MAX {

@@ -7,6 +7,8 @@ use crate::driver::{Handle, Launch};
 use crate::errors::StartError;
 use crate::kv::Hooks;
 use crate::services::Publisher;
+#[cfg(feature = "sites")]
+use crate::sites;
 #[cfg(feature = "store")]
 use crate::store;
 use crate::{acl, queries, questions};
@@ -22,6 +24,13 @@ impl Builder {
         launch.keep(queries::State::default());
         #[cfg(feature = "consensus")]
         consensus::attach(launch, seed);
+        #[cfg(feature = "sites")]
+        sites::attach(
+            launch,
+            &publisher.catalog,
+            self.sites.name.as_deref(),
+            self.sites.gateway.as_ref(),
+        );
         #[cfg(feature = "store")]
         store::attach(launch, seed);
         publisher
@@ -46,6 +55,8 @@ impl Builder {
             Some(self.consensus.start(node, &self.config, dir, known, rings).await?),
             #[cfg(feature = "store")]
             self.store.start(node, dir).await?,
+            #[cfg(feature = "sites")]
+            self.sites.in_pool.clone().or_else(|| sites::State::of(node.shared()).served_at_home()),
         ];
         node.shared().streams.start(protocols.into_iter().flatten());
         Ok(())

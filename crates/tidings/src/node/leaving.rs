@@ -19,6 +19,8 @@ impl Node {
     /// Announces that this node leaves, and stops gossiping. Releases the node's leases
     /// first. Call [`Node::stop`] afterwards. Further calls wait for the result of the first one.
     pub async fn leave(&self) -> Result<(), Error> {
+        #[cfg(feature = "sites")]
+        crate::sites::State::of(self.shared()).leave().await;
         // The node leaves even if a lease cannot be released.
         let _ = tokio::time::timeout(LEASES_WAIT, self.shared().leaving.announce()).await;
         #[cfg(feature = "consensus")]

@@ -18,6 +18,8 @@ use crate::queries::Queries;
 use crate::questions::{self, Question};
 use crate::receipt::{Receipt, Receipted, Waiting, receipted};
 use crate::services::{self, Catalog, Discovery, Services};
+#[cfg(feature = "sites")]
+use crate::sites::{self, Sites};
 #[cfg(feature = "store")]
 use crate::store::{Ring, Store};
 #[cfg(feature = "consensus")]
@@ -36,7 +38,13 @@ impl Node {
 
     /// Finds the instances of a service on all nodes.
     pub fn discover(&self, service: impl Into<String>) -> Discovery {
-        Discovery::new(self.catalog(), service.into())
+        Discovery {
+            catalog: self.catalog(),
+            name: service.into(),
+            healthy: false,
+            #[cfg(feature = "sites")]
+            sites: sites::State::of(self.shared()).clone(),
+        }
     }
 
     /// All services of the cluster.
@@ -129,6 +137,20 @@ impl Node {
     /// Who owns the keys of the [`store`](crate::store), and changes of that.
     pub fn ring(&self) -> Ring {
         Ring::new(self.handle.clone())
+    }
+}
+
+#[cfg(feature = "sites")]
+impl Node {
+    /// The other clusters that the gateways of this one know; see [`sites`].
+    pub fn sites(&self) -> Sites {
+        Sites::new(self.handle.clone())
+    }
+
+    /// The second node of a gateway. This exists for the agent, so any release may change it.
+    #[doc(hidden)]
+    pub fn pool(&self) -> Option<Node> {
+        sites::State::of(self.shared()).pool_node().map(|handle| Node { handle })
     }
 }
 

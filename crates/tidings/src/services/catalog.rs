@@ -168,7 +168,7 @@ impl Catalog {
     }
 
     /// Nodes that have published services and are not members.
-    pub(super) fn absent_owners(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn absent_owners(&self) -> BTreeSet<NodeId> {
         let state = locked(&self.state);
         state.owners.iter().filter(|(_, o)| o.host.is_none()).map(|(id, _)| *id).collect()
     }

@@ -32,6 +32,8 @@ mod outputs;
 mod packed;
 mod publisher;
 mod record;
+#[cfg(feature = "sites")]
+mod shipped;
 mod tags;
 mod topics;
 
@@ -231,16 +233,15 @@ impl Services {
 /// The instances of one service; see [`Node::discover`].
 #[derive(Clone, Debug)]
 pub struct Discovery {
-    catalog: Arc<Catalog>,
-    name: String,
-    healthy: bool,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) name: String,
+    pub(crate) healthy: bool,
+    /// The state of sites, whose type this layer cannot name.
+    #[cfg(feature = "sites")]
+    pub(crate) sites: Arc<dyn std::any::Any + Send + Sync>,
 }
 
 impl Discovery {
-    pub(crate) fn new(catalog: Arc<Catalog>, name: String) -> Discovery {
-        Discovery { catalog, name, healthy: false }
-    }
-
     /// Only instances whose checks all pass, without [those on silent hosts](avoid_suspects).
     pub fn healthy(mut self) -> Discovery {
         self.healthy = true;
@@ -258,7 +259,7 @@ impl Discovery {
         InstanceWatch { discovery: self.clone(), listing, last: None }
     }
 
-    fn select(&self, listing: &Listing) -> Vec<Arc<Instance>> {
+    pub(crate) fn select(&self, listing: &Listing) -> Vec<Arc<Instance>> {
         let wanted = |i: &&Arc<Instance>| !self.healthy || i.health() == Health::Passing;
         let mut instances = listing.instances.iter().filter(wanted).cloned().collect();
         if self.healthy {

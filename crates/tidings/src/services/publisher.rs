@@ -119,7 +119,7 @@ pub(super) struct Own {
 
 /// What the publisher needs. It does not keep the node running.
 pub(crate) struct Publisher {
-    catalog: Arc<Catalog>,
+    pub(crate) catalog: Arc<Catalog>,
     disturbed: watch::Receiver<u64>,
     leaving: DepartureWatch,
     link: WeakHandle,

@@ -230,7 +230,7 @@ fn order((a, a_id): Place<'_>, (b, b_id): Place<'_>) -> Ordering {
 }
 
 /// The order of Consul.
-fn order_in_any_case(a: Place<'_>, b: Place<'_>) -> Ordering {
+pub(super) fn order_in_any_case(a: Place<'_>, b: Place<'_>) -> Ordering {
     let lower = |byte: u8| byte.to_ascii_lowercase();
     let compare = |a: &str, b: &str| a.bytes().map(lower).cmp(b.bytes().map(lower));
     compare(&a.0.name, &b.0.name).then_with(|| compare(a.1, b.1)).then_with(|| order(a, b))

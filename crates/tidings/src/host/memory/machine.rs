@@ -150,10 +150,12 @@ impl Machine {
         Ok(found)
     }
 
-    /// The addresses of all other nodes that run now.
+    /// The addresses of all other nodes that run now. The pool of gateways is joined only by seeds.
     pub(crate) fn neighbours(&self) -> Vec<SocketAddr> {
         let state = self.network.lock();
         let others = state.machines.iter().enumerate().filter(|(at, _)| *at != self.at);
+        let is_guest = state.machines[self.at].host.is_some();
+        let others = others.filter(|(_, machine)| !is_guest && machine.host.is_none());
         let addr = |(_, machine): (usize, &MachineState)| {
             machine.running.as_ref().map(|running| SocketAddr::from((machine.ip, running.port)))
         };

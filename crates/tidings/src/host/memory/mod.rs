@@ -1,6 +1,8 @@
 //! The host of tests: machines, a network and disks in memory, with the faults that a test chooses.
 
 mod disk;
+#[cfg(feature = "sites")]
+mod gateways;
 pub(crate) mod machine;
 mod pipe;
 #[cfg(all(feature = "_trials", feature = "store"))]
@@ -33,6 +35,9 @@ use crate::mutex::locked;
 ///
 /// Packets take 1 to 3 ms, and none is lost, until the test changes that. Methods panic if they get
 /// an unknown machine or a number out of range.
+///
+/// A gateway `a` of the site `east` has a second address, under the name `a.east`. What happens to
+/// `a` happens to both, and a partition of `a.east` cuts only its way to other gateways.
 #[derive(Clone)]
 pub struct Network {
     state: Arc<Mutex<State>>,
@@ -57,6 +62,8 @@ struct State {
 
 struct MachineState {
     name: String,
+    /// For the second node of a gateway: the place and the name of the machine of the first.
+    host: Option<(usize, String)>,
     ip: Ipv4Addr,
     /// Random numbers for the programs on this machine.
     rng: Rng,
@@ -68,6 +75,8 @@ struct MachineState {
     running: Option<Running>,
     disks: BTreeMap<PathBuf, Arc<Mutex<Files>>>,
     disk_condition: Arc<Mutex<Condition>>,
+    #[cfg(feature = "sites")]
+    files: BTreeMap<PathBuf, Vec<u8>>,
     #[cfg(feature = "consensus")]
     voter_disks: BTreeMap<PathBuf, tidings_consensus::raft::MemoryDisk>,
     #[cfg(feature = "store")]
@@ -170,6 +179,8 @@ impl Network {
         self.crash(machine);
         for machine in self.lock().named(machine) {
             machine.disks.clear();
+            #[cfg(feature = "sites")]
+            machine.files.clear();
             #[cfg(feature = "consensus")]
             machine.voter_disks.clear();
             #[cfg(feature = "store")]
@@ -280,6 +291,7 @@ impl State {
         let (at, ip) = (self.machines.len(), self.next_address());
         self.machines.push(MachineState {
             name: name.to_owned(),
+            host: None,
             ip,
             rng: Rng::fork(&self.seed, &format!("machine {at}")),
             side: 0,
@@ -288,6 +300,8 @@ impl State {
             running: None,
             disks: BTreeMap::new(),
             disk_condition: Arc::default(),
+            #[cfg(feature = "sites")]
+            files: BTreeMap::new(),
             #[cfg(feature = "consensus")]
             voter_disks: BTreeMap::new(),
             #[cfg(feature = "store")]
@@ -313,7 +327,8 @@ impl State {
             known,
             "no node {name:?} on this network: expected a name given to `Network::node`"
         );
-        self.machines.iter_mut().filter(move |machine| machine.name == name)
+        let is_guest = move |it: &MachineState| it.host.as_ref().is_some_and(|host| host.1 == name);
+        self.machines.iter_mut().filter(move |machine| machine.name == name || is_guest(machine))
     }
 
     #[track_caller]

@@ -57,7 +57,7 @@ impl ExternalNode {
         }
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(in crate::services) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for text in [&self.name, &self.address, &self.id] {
             put_bytes(&mut out, text.as_bytes());
@@ -72,7 +72,7 @@ impl ExternalNode {
     }
 
     /// Later versions may append fields, which this one ignores.
-    pub(super) fn decode(bytes: &[u8]) -> Decoded<ExternalNode> {
+    pub(in crate::services) fn decode(bytes: &[u8]) -> Decoded<ExternalNode> {
         let mut r = Reader::new(bytes);
         let mut node = ExternalNode::new(text(&mut r, "name")?, text(&mut r, "address")?);
         node.id = text(&mut r, "id")?;

@@ -1,0 +1,150 @@
+//! Finds the instances of a service in another site.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::copies::{CopyReader, Held};
+use super::error::{Fault, SiteError};
+use super::message::Topic;
+use super::state::State;
+use crate::services::{Discovery, Instance, InstanceWatch, Listing};
+
+/// The instances of one service in a named site; see [`Discovery::in_site`].
+#[derive(Clone)]
+pub struct SiteDiscovery {
+    local: Discovery,
+    state: Arc<State>,
+    site: String,
+    allows_stale: bool,
+}
+
+/// Returns the instances of a service in a named site after each change.
+pub struct SiteWatch {
+    discovery: SiteDiscovery,
+    source: Source,
+    last: Option<Result<Vec<Arc<Instance>>, SiteError>>,
+}
+
+enum Source {
+    Local(InstanceWatch),
+    /// With what the last call has seen of it.
+    Copy(CopyReader, Option<Held>),
+    /// The next call tries to open the copy.
+    Closed,
+}
+
+impl Discovery {
+    /// The instances in the site of this name, which may be this node's own.
+    pub fn in_site(self, site: impl Into<String>) -> SiteDiscovery {
+        let state = Arc::clone(&self.sites).downcast().expect("the node has given it the state");
+        SiteDiscovery { local: self, state, site: site.into(), allows_stale: false }
+    }
+}
+
+impl SiteDiscovery {
+    /// Only instances whose checks all pass, as with [`Discovery::healthy`].
+    pub fn healthy(self) -> SiteDiscovery {
+        SiteDiscovery { local: self.local.healthy(), ..self }
+    }
+
+    /// While the site is unreachable, its last known instances answer for 24 hours.
+    pub fn allow_stale(self) -> SiteDiscovery {
+        SiteDiscovery { allows_stale: true, ..self }
+    }
+
+    /// The instances now. The first call fetches them, which takes less than four seconds. This node
+    /// then follows their changes, until nobody has asked for an hour.
+    ///
+    /// # Errors
+    ///
+    /// Fails while the site is unreachable. So an empty list always means that it has no instance.
+    pub async fn instances(&self) -> Result<Vec<Arc<Instance>>, SiteError> {
+        match self.state.is_own(&self.site) {
+            true => Ok(self.local.instances()),
+            false => self.select(&self.open()?.settled().await),
+        }
+    }
+
+    /// Follows the instances: first those of now, then again after each change.
+    pub fn watch(&self) -> SiteWatch {
+        SiteWatch { discovery: self.clone(), source: Source::Closed, last: None }
+    }
+
+    fn open(&self) -> Result<CopyReader, SiteError> {
+        self.state.copy(&self.site, Topic::Service(self.local.name.to_lowercase()))
+    }
+
+    fn select(&self, held: &Held) -> Result<Vec<Arc<Instance>>, SiteError> {
+        let packed = held.usable(self.allows_stale)?.listing();
+        let instances = packed.named(&self.local.name).map(|it| it.unpack()).collect();
+        Ok(self.local.select(&Listing { index: packed.index, instances }))
+    }
+}
+
+impl SiteWatch {
+    /// The instances after the next change, or why they are unknown now. The watch goes on after an
+    /// error. `None` once the node has stopped.
+    pub async fn next(&mut self) -> Option<Result<Vec<Arc<Instance>>, SiteError>> {
+        loop {
+            let next = self.look().await?;
+            if next.as_ref().is_err_and(|error| error.fault == Fault::Stopped) {
+                return None;
+            }
+            let is_known = match (&self.last, &next) {
+                (Some(Err(last)), Err(next)) => last.fault == next.fault,
+                (last, next) => last.as_ref() == Some(next),
+            };
+            if !is_known {
+                return Some(self.last.insert(next).clone());
+            }
+            if matches!(self.source, Source::Closed) {
+                tokio::time::sleep(REOPEN_PAUSE).await;
+            }
+        }
+    }
+
+    async fn look(&mut self) -> Option<Result<Vec<Arc<Instance>>, SiteError>> {
+        let discovery = &self.discovery;
+        loop {
+            self.source = match &mut self.source {
+                Source::Local(watch) => return watch.next().await.map(Ok),
+                Source::Copy(_, Some(held)) if held.has_stopped() => return None,
+                Source::Copy(copy, known) => {
+                    let held = match known {
+                        None => copy.settled().await,
+                        // An old copy expires without a change.
+                        Some(known) => {
+                            let changed =
+                                tokio::time::timeout(AGE_PERIOD, copy.changed_from(known));
+                            changed.await.unwrap_or_else(|_| known.clone())
+                        }
+                    };
+                    return Some(discovery.select(known.insert(held)));
+                }
+                Source::Closed if discovery.state.is_own(&discovery.site) => {
+                    Source::Local(discovery.local.watch())
+                }
+                Source::Closed => match discovery.open() {
+                    Ok(copy) => Source::Copy(copy, None),
+                    Err(error) => return Some(Err(error)),
+                },
+            };
+        }
+    }
+}
+
+impl fmt::Debug for SiteDiscovery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (service, site) = (&self.local.name, &self.site);
+        f.debug_struct("SiteDiscovery").field("service", service).field("site", site).finish()
+    }
+}
+
+impl fmt::Debug for SiteWatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SiteWatch").field(&self.discovery).finish()
+    }
+}
+
+const REOPEN_PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
+const AGE_PERIOD: std::time::Duration = std::time::Duration::from_secs(600);

@@ -1,0 +1,195 @@
+//! Sites: several clusters that answer for each other.
+//!
+//! A *site* is an ordinary cluster. A few of its nodes are *gateways*, each of which runs a second
+//! node in the *pool*, the small cluster of all gateways. Nothing crosses between sites until
+//! somebody asks for it, so the cost of a member depends only on its own site and on what it reads.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let network = tidings::testing::Network::seeded(1);
+//! use tidings::Service;
+//! use tidings::sites::Gateway;
+//!
+//! let west = network.node("w").cluster("west").site("west").data_dir("data");
+//! let west = west.gateway(Gateway::new("127.0.0.1:7947")).start().await?;
+//! west.services().register(Service::new("web", 8080)).await?;
+//!
+//! let east = network.node("e").cluster("east").join(["e:7946"]).site("east").data_dir("data");
+//! let east = east.gateway(Gateway::new("127.0.0.1:7947").join(["w.west:7947"])).start().await?;
+//! # tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+//!
+//! let instances = east.discover("web").in_site("west").instances().await?;
+//! assert_eq!(instances[0].host.name, "w");
+//! # Ok(()) }
+//! ```
+//!
+//! Every member of every site in the pool can read the services of a gateway's site.
+
+// Each part uses only those in the groups above its own.
+mod error;
+mod gateway;
+mod listing;
+mod planted;
+mod shown;
+mod tasks;
+
+mod message;
+mod records;
+mod roster;
+
+mod content;
+mod link;
+
+mod copies;
+mod route;
+
+mod asking;
+mod following;
+mod hosting;
+mod kept;
+mod pool;
+
+mod sources;
+mod upkeep;
+
+mod state;
+
+mod discovery;
+mod health;
+mod serving;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+pub(crate) mod trials;
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+pub use self::discovery::{SiteDiscovery, SiteWatch};
+pub use self::error::{Fault, SiteError};
+pub use self::gateway::Gateway;
+pub(crate) use self::gateway::is_site_name;
+pub use self::listing::{Counts, PoolMember, Site};
+#[cfg(feature = "_trials")]
+#[doc(hidden)]
+pub use self::planted::Bug;
+use self::serving::Side;
+pub(crate) use self::state::{State, attach};
+#[doc(hidden)]
+pub use self::{
+    content::Content,
+    copies::{CopyReader, Held},
+    health::SiteHealth,
+    hosting::{Inquiry, Origin, Visibility},
+    message::{ANSWER_BYTES_MAX, Call, Topic},
+};
+use crate::driver::Handle;
+use crate::members::Status;
+use crate::transport::lasting::{Handler, Protocol};
+
+/// The sites that the gateways of this cluster know; see [`Node::sites`](crate::Node::sites).
+#[derive(Clone, Debug)]
+pub struct Sites {
+    node: Handle,
+}
+
+impl Sites {
+    pub(crate) fn new(node: Handle) -> Sites {
+        Sites { node }
+    }
+
+    /// The name of this node's site: that of [`Builder::site`](crate::Builder::site), or else that
+    /// of its gateways.
+    pub fn name(&self) -> Option<String> {
+        self.state().name()
+    }
+
+    /// Whether this cluster has a gateway that has not left.
+    pub fn has_gateways(&self) -> bool {
+        let state = self.state();
+        state.is_gateway || state.roster.all().iter().any(|it| it.status != Status::Left)
+    }
+
+    /// All sites, also unreachable ones: this one first, then the others by their round trip. Only a
+    /// gateway of this site is asked.
+    pub async fn list(&self) -> Result<Vec<Site>, SiteError> {
+        self.state().list(false).await
+    }
+
+    /// The same, but each site is asked for its members. This takes at most three seconds, however
+    /// many sites are silent.
+    pub async fn survey(&self) -> Result<Vec<Site>, SiteError> {
+        self.state().list(true).await
+    }
+
+    /// Makes all sites forget this one and their copies of it, so another cluster can take its name.
+    ///
+    /// # Errors
+    ///
+    /// Fails unless this node is a gateway, and while a gateway of that site answers.
+    pub async fn remove(&self, site: &str) -> Result<(), SiteError> {
+        let elsewhere = || SiteError::new(site, Fault::Refused, "only a gateway can remove a site");
+        self.state().pool().ok_or_else(elsewhere)?.remove(&site.to_ascii_lowercase()).await
+    }
+
+    fn state(&self) -> &Arc<State> {
+        State::of(self.node.shared())
+    }
+}
+
+/// These exist for the agent, so any release may change them.
+impl Sites {
+    /// Whether this cluster has had a gateway lately, so that a name may be that of a site.
+    #[doc(hidden)]
+    pub fn is_used(&self) -> bool {
+        let state = self.state();
+        state.is_gateway || !state.roster.is_empty() || state.copies.size().0 > 0
+    }
+
+    /// Reads a copy of something in another site, and starts it if there is none.
+    #[doc(hidden)]
+    pub fn copy(&self, site: &str, topic: Topic) -> Result<CopyReader, SiteError> {
+        self.state().copy(site, topic)
+    }
+
+    /// Asks the program on a gateway of another site.
+    #[doc(hidden)]
+    pub async fn call(&self, call: Call) -> Result<Vec<u8>, SiteError> {
+        self.state().call(call).await
+    }
+
+    /// What other sites ask of a [hosted](Gateway::hosted) gateway. Only the first call returns it.
+    #[doc(hidden)]
+    pub fn inquiries(&self) -> Option<mpsc::Receiver<Inquiry>> {
+        self.state().sources.hosting.take()
+    }
+
+    /// Says what other sites may see from now on.
+    #[doc(hidden)]
+    pub fn export(&self, visibility: Arc<dyn Visibility>) {
+        self.state().sources.hosting.visibility.change(|shown| *shown = Some(visibility));
+    }
+
+    /// What is wrong, as far as this node knows.
+    #[doc(hidden)]
+    pub fn health(&self) -> SiteHealth {
+        SiteHealth::of(self.state())
+    }
+}
+
+impl State {
+    /// What a gateway serves to the members of its site.
+    pub(crate) fn served_at_home(self: &Arc<State>) -> Option<(Protocol, Handler)> {
+        self.is_gateway.then(|| serving::served(self, Side::Site))
+    }
+
+    /// What its second node serves to other gateways.
+    pub(crate) fn served_in_pool(self: &Arc<State>) -> (Protocol, Handler) {
+        serving::served(self, Side::Pool)
+    }
+}
+
+/// The name of the cluster of gateways. No site may have it, so none can merge with the pool.
+pub(crate) const POOL_CLUSTER: &str = ".pool";
+/// The folder of the pool's node in the data directory of a gateway.
+pub(crate) const POOL_FOLDER: &str = "pool";

@@ -1,0 +1,66 @@
+//! Prefixes of another site that gateways keep on disk.
+
+use tidings::sites::Call;
+use tokio::time::sleep;
+
+use crate::world::{World, call, seconds, within};
+
+async fn kept(world: &World, name: &str) -> Option<Vec<u8>> {
+    let call = Call { kept_key: Some(b"config/".to_vec()), ..call(false, "forwarded") };
+    world.node(name).sites().call(call).await.ok()
+}
+
+async fn set(world: &World, key: &str, value: &str) {
+    world.node("w3").keyspace("kv").set(key, value).await.unwrap();
+}
+
+/// The cut lasts twenty minutes, or with `SOAK=1` a week.
+#[tokio::test(start_paused = true)]
+async fn a_kept_prefix_answers_through_a_long_cut_with_restarts_and_is_equal_soon_after() {
+    let world = World::of_two(1, |gateway| gateway.keep("West", "config/")).await;
+    for (key, value) in [("config/a", "1"), ("config/b", "2"), ("other", "x")] {
+        set(&world, key, value).await;
+    }
+    let mut watch = world.node("e4").discover("web").in_site("west").watch();
+    assert!(watch.next().await.unwrap().is_ok());
+    sleep(seconds(2)).await;
+    world.cut_west();
+    set(&world, "config/c", "3").await;
+    world.node("w3").keyspace("kv").delete("config/a").await.unwrap();
+    world.offer("w4", 2).await;
+    let cut = if std::env::var_os("SOAK").is_some() { 7 * 86_400 } else { 1200 };
+    for name in ["e1", "w1", "e2", "w2"] {
+        sleep(seconds(cut / 4 - 60)).await;
+        world.restart(name).await;
+        for _ in 0..60 {
+            for asker in ["e1", "e2", "e3"] {
+                assert_eq!(kept(&world, asker).await.as_deref(), Some(&b"12"[..]), "{asker}");
+            }
+            sleep(seconds(1)).await;
+        }
+    }
+    assert!(world.node("e1").sites().health().kept[0].contains("west:config/ is old"));
+    world.network.heal();
+    within(15, "all copies are equal", async || {
+        let both = [kept(&world, "e1").await, kept(&world, "e2").await];
+        both.iter().all(|it| it.as_deref() == Some(b"23"))
+            && world.ports("e4").await == Ok(vec![1, 2])
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_is_reported_and_the_file_catches_up_afterwards() {
+    let world = World::of_two(2, |gateway| gateway.keep("west", "config/")).await;
+    world.network.fill_disk("e1");
+    set(&world, "config/a", "1").await;
+    sleep(seconds(3)).await;
+    assert_eq!(kept(&world, "e1").await.unwrap(), b"1");
+    assert!(world.node("e1").sites().health().kept[0].contains("sites.kept"));
+    world.network.repair_disk("e1");
+    sleep(seconds(1)).await;
+    assert_eq!(world.node("e1").sites().health().kept, [""; 0]);
+    world.cut_west();
+    world.restart("e1").await;
+    assert_eq!(kept(&world, "e1").await.unwrap(), b"1");
+}

@@ -1,0 +1,7 @@
+//! Sites on the network in memory: gateways, copies, identities and faults, in virtual time.
+
+mod copies;
+mod identity;
+mod kept;
+mod seeded;
+mod world;
