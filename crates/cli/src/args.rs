@@ -15,7 +15,7 @@ use super::flags::Json;
 use super::lab::{advise, plan, sim::Sim};
 use super::{
     aggregate, backup, config, demo, event, flag, force_leave, join, keygen, keyspace, kv, manual,
-    members, monitor, receipt, reload, rtt, services, status, tags, validate, why,
+    members, monitor, receipt, reload, rtt, services, sites, status, tags, validate, why,
 };
 
 pub(crate) const HTTP_ADDR_DEFAULT: &str = "http://127.0.0.1:8500";
@@ -58,6 +58,8 @@ pub(crate) enum Command {
     Why(why::Flags),
     /// Estimate the round trip between two members.
     Rtt(rtt::Flags),
+    /// Show the sites that the gateways know, and whether they answer.
+    Sites(sites::Flags),
     /// Make the agent join a cluster through one of its nodes.
     Join(join::Flags),
     /// Make the agent leave the cluster and stop. A voter first gives its place to a spare.

@@ -29,6 +29,7 @@ pub(crate) const GROUPS: [(&str, &str, &[&str]); 6] = [
             "why",
             "anomalies",
             "rtt",
+            "sites",
             "monitor",
             "query",
             "join",

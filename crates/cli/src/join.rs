@@ -11,6 +11,9 @@ pub(crate) struct Flags {
     /// Addresses of nodes, HOST:PORT [default port: 7946].
     #[arg(required = true, value_name = "ADDR")]
     addrs: Vec<String>,
+    /// On a gateway: join the gateways of other sites, and not their clusters [default port: 7947].
+    #[arg(long)]
+    wan: bool,
 }
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
@@ -20,9 +23,10 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
             return Err(Failure::Misuse(text));
         }
     }
+    let wan = if flags.wan { "?wan=1" } else { "" };
     let (mut joined, mut failed) = (Vec::new(), Vec::new());
     for addr in flags.addrs.iter().map(|addr| addr.trim()) {
-        match block_on(agent.put(&format!("/v1/agent/join/{}", segment(addr)), "")) {
+        match block_on(agent.put(&format!("/v1/agent/join/{}{wan}", segment(addr)), "")) {
             Ok(_) => joined.push(addr),
             Err(Failure::Failed(text)) => failed.push(text),
             Err(other) => return Err(other),

@@ -50,6 +50,7 @@ mod service;
 mod services;
 #[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
 mod setup;
+mod sites;
 mod status;
 #[cfg(feature = "store")]
 mod store;
@@ -108,6 +109,7 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         Command::Trace(flags) => kv::trace(&agent?, &flags),
         Command::Anomalies(flags) => anomalies::run(&agent?, &flags),
         Command::Why(flags) => why::run(&agent?, &flags),
+        Command::Sites(flags) => sites::run(&agent?, &flags),
         Command::Rtt(flags) => rtt::run(&agent?, &flags),
         Command::Join(flags) => join::run(&agent?, &flags),
         Command::CanStop(flags) => can_stop::run(&agent?, &flags),

@@ -58,6 +58,7 @@ fn relies_on_gossip(command: &Command) -> bool {
         | Command::Maintenance(_)
         | Command::Why(_)
         | Command::Rtt(_)
+        | Command::Sites(_)
         | Command::Trace(_)
         | Command::ForceLeave(_)
         | Command::Keys(_)

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
-use tidings::services::{Catalog, Health, Host, PackedInstance};
+use tidings::services::{Catalog, Health, Host, PackedInstance, PackedListing};
 use tidings::{Member, Node, NodeId, Status};
 use tidings_server::acl::{Acl, Resource, Rights};
 use tidings_server::config::tokens::Access;
@@ -17,6 +17,8 @@ use super::names::below;
 pub(super) struct Directory {
     pub(super) node: Node,
     pub(super) acl: Option<Arc<Acl>>,
+    #[cfg(feature = "sites")]
+    pub(super) sites: tidings::sites::Sites,
     catalog: Arc<Catalog>,
     /// The worst health of an instance that is found.
     health_max: Health,
@@ -51,6 +53,8 @@ struct Owners {
 impl Directory {
     pub(super) fn new(node: Node, only_passing: bool) -> Directory {
         Directory {
+            #[cfg(feature = "sites")]
+            sites: node.sites(),
             catalog: node.catalog(),
             node,
             acl: None,
@@ -71,16 +75,8 @@ impl Directory {
         service: &str,
         tag: Option<&str>,
     ) -> Vec<Arc<PackedInstance>> {
-        let has_tag =
-            |i: &PackedInstance| tag.is_none_or(|tag| i.service.tags().any(|t| same(t, tag)));
-        let usable = |i: &&Arc<PackedInstance>| i.health <= self.health_max && has_tag(i);
-        let listing = self.catalog.packed(service);
-        let mut instances: Vec<_> = listing.instances.iter().filter(usable).cloned().collect();
-        if let Some(rights) = self.acl.as_ref().map(|acl| acl.dns()) {
-            instances.retain(|i| sees(&rights, i.service.name(), &i.host.name));
-        }
-        PackedInstance::avoid_suspects(&mut instances);
-        fastrand::shuffle(&mut instances);
+        let rights = self.acl.as_ref().map(|acl| acl.dns());
+        let mut instances = self.usable(&self.catalog.packed(service), tag, rights.as_deref());
         if instances.windows(2).any(|pair| pair[0].host.id != pair[1].host.id) {
             self.measure(&instances).await;
             let known = &locked(&self.distances).known;
@@ -89,6 +85,25 @@ impl Directory {
             let near = nearest.saturating_add(EQUALLY_NEAR);
             instances.sort_by_cached_key(|i| distance(i).is_some_and(|d| d > near));
         }
+        instances
+    }
+
+    /// The healthy instances of a listing, in random order.
+    pub(super) fn usable(
+        &self,
+        listing: &PackedListing,
+        tag: Option<&str>,
+        rights: Option<&Rights>,
+    ) -> Vec<Arc<PackedInstance>> {
+        let has_tag =
+            |i: &PackedInstance| tag.is_none_or(|tag| i.service.tags().any(|t| same(t, tag)));
+        let usable = |i: &&Arc<PackedInstance>| i.health <= self.health_max && has_tag(i);
+        let mut instances: Vec<_> = listing.instances.iter().filter(usable).cloned().collect();
+        if let Some(rights) = rights {
+            instances.retain(|i| sees(rights, i.service.name(), &i.host.name));
+        }
+        PackedInstance::avoid_suspects(&mut instances);
+        fastrand::shuffle(&mut instances);
         instances
     }
 
@@ -115,9 +130,6 @@ impl Directory {
 
     /// The nodes of these instances whose names can lead to another node.
     pub(super) fn ambiguous_hosts(&self, instances: &[Arc<PackedInstance>]) -> HashSet<NodeId> {
-        // `machine` always finds a member whose name is in lower case.
-        let is_doubtful =
-            |host: &&Host| host.external.is_some() || host.name.contains(char::is_uppercase);
         let mut hosts = instances.iter().map(|i| &*i.host).filter(is_doubtful).peekable();
         if hosts.peek().is_none() {
             return HashSet::new();
@@ -223,6 +235,11 @@ impl Directory {
 /// Instances whose round trip is at most this much longer than the shortest are equally near.
 const EQUALLY_NEAR: Duration = Duration::from_millis(2);
 const DISTANCES_KEPT: Duration = Duration::from_secs(1);
+
+/// Whether its name can lead to another node. That of a member in lower case never does.
+pub(super) fn is_doubtful(host: &&Host) -> bool {
+    host.external.is_some() || host.name.contains(char::is_uppercase)
+}
 
 pub(super) fn sees(rights: &Rights, service: &str, node: &str) -> bool {
     rights.may_read(Resource::Service, service) && rights.may_read(Resource::Node, node)

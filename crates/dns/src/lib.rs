@@ -2,7 +2,7 @@
 //! `node-1.node.consul`.
 //!
 //! These answers come from the catalog and the member table of this node, so they never wait for
-//! another node. Queries are handled on a separate thread, so that clients cannot delay gossip.
+//! another node of this site. Queries are handled on a separate thread, so that clients cannot delay gossip.
 //!
 //! | Part | Job |
 //! |---|---|
@@ -10,6 +10,7 @@
 //! | `responder` | Has `zone` or `recursors` answer a query. |
 //! | `recursors` | Asks other servers about other names. |
 //! | `zone` | Reads a name (`names`), looks it up (`directory`, `addresses`) and makes `records`. |
+//! | `sites` | Looks up the names of other sites in copies. Only the first query of one waits. |
 //! | `reply` | Encodes an answer. It and `records` find names by a `key`. |
 
 mod addresses;
@@ -22,6 +23,8 @@ mod recursors;
 mod reply;
 mod responder;
 mod server;
+#[cfg(feature = "sites")]
+mod sites;
 mod socket;
 mod zone;
 

@@ -38,8 +38,7 @@ impl Domain {
 
     /// Reads a name of this domain. `None` if nothing can have it.
     pub fn subject(&self, name: &Name) -> Option<Subject> {
-        let own = name.iter().take(name.iter().len().checked_sub(self.name.iter().len())?);
-        let texts: Vec<String> = own.map(|l| String::from_utf8_lossy(l).to_lowercase()).collect();
+        let texts = self.labels(name)?;
         let labels: Vec<&str> = texts.iter().map(String::as_str).collect();
         if labels.is_empty() {
             return Some(Subject::Domain);
@@ -55,6 +54,29 @@ impl Domain {
             }
             _ => None,
         })
+    }
+
+    /// Reads a name as one of another datacenter, and returns the domain of that.
+    #[cfg(feature = "sites")]
+    pub(super) fn elsewhere(&self, name: &Name) -> Option<(Domain, Subject)> {
+        let texts = self.labels(name)?;
+        let labels: Vec<&str> = texts.iter().map(String::as_str).collect();
+        let ([before @ .., site, "dc"] | [before @ .., site]) = &labels[..] else { return None };
+        let is_other = *site != self.datacenter && !["service", "node"].contains(site);
+        let subject =
+            without_datacenter(before).filter(|_| is_other && self.subject(name).is_none())?;
+        Some((Domain { name: self.name.clone(), datacenter: (*site).to_owned() }, subject))
+    }
+
+    #[cfg(feature = "sites")]
+    pub(super) fn site(&self) -> &str {
+        &self.datacenter
+    }
+
+    /// Those before the domain, in lower case.
+    fn labels(&self, name: &Name) -> Option<Vec<String>> {
+        let own = name.iter().take(name.iter().len().checked_sub(self.name.iter().len())?);
+        Some(own.map(|label| String::from_utf8_lossy(label).to_lowercase()).collect())
     }
 
     /// Such as `web.service.dc1.consul.` `None` if DNS cannot hold the name.

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::reply::{Answer, Transport, framed, leads_to_address};
 
+#[derive(Clone)]
 pub struct Recursors {
     servers: Arc<[SocketAddr]>,
     timeout: Duration,

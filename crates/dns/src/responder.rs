@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::pin::Pin;
+use std::sync::Arc;
 
 use hickory_proto::op::{Message, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, RecordType};
@@ -10,9 +11,13 @@ use super::recursors::Recursors;
 use super::reply::{Answer, Reply, Transport};
 use super::zone::Zone;
 
+#[derive(Clone)]
 pub struct Responder {
-    zone: Zone,
+    zone: Arc<Zone>,
     recursors: Recursors,
+    /// The queries that may wait for the first answer of another site.
+    #[cfg(feature = "sites")]
+    turns_abroad: Arc<tokio::sync::Semaphore>,
     /// Chooses the records of truncated replies. It differs between agents, which spreads the load.
     seed: u64,
 }
@@ -21,7 +26,7 @@ pub enum Outcome {
     /// The bytes are no query.
     Silence,
     Ready(Vec<u8>),
-    /// The reply waits for a recursor, which must not delay other queries.
+    /// The reply waits for a recursor or another site, which must not delay other queries.
     Later {
         bytes_max: usize,
         reply: Pin<Box<dyn Future<Output = Vec<u8>> + Send>>,
@@ -32,7 +37,13 @@ impl Responder {
     pub fn new(zone: Zone, recursors: Recursors) -> Responder {
         let mut hasher = DefaultHasher::new();
         zone.node_name().hash(&mut hasher);
-        Responder { zone, recursors, seed: hasher.finish() }
+        Responder {
+            zone: Arc::new(zone),
+            recursors,
+            #[cfg(feature = "sites")]
+            turns_abroad: Arc::new(tokio::sync::Semaphore::new(WAITING_ABROAD_MAX)),
+            seed: hasher.finish(),
+        }
     }
 
     pub async fn respond(&self, bytes: &[u8], transport: Transport) -> Outcome {
@@ -41,15 +52,58 @@ impl Responder {
             Err(outcome) => return outcome,
         };
         let reply = self.reply_to(&query, transport);
-        let bytes_max = reply.bytes_max();
         if let Some(code) = refusal(&query) {
             return Outcome::Ready(reply.encode(Answer::error(code)));
         }
         let asked = &query.queries[0];
-        let answer = match asked.query_class {
-            DNSClass::IN | DNSClass::ANY => self.zone.answer(asked, self.recursors.exist()).await,
-            _ => Some(Answer::error(ResponseCode::Refused)),
+        if !matches!(asked.query_class, DNSClass::IN | DNSClass::ANY) {
+            return Outcome::Ready(reply.encode(Answer::error(ResponseCode::Refused)));
+        }
+        #[cfg(feature = "sites")]
+        if let Some(abroad) = self.zone.abroad(asked) {
+            return self.respond_abroad(query, transport, reply, abroad).await;
+        }
+        let answer = self.zone.answer(asked, self.recursors.exist()).await;
+        self.finish(query, transport, reply, answer)
+    }
+
+    /// Without a turn to wait, a copy that is still on its way gives SERVFAIL.
+    #[cfg(feature = "sites")]
+    async fn respond_abroad(
+        &self,
+        query: Message,
+        transport: Transport,
+        reply: Reply,
+        abroad: super::sites::Abroad,
+    ) -> Outcome {
+        let turns = (!abroad.is_settled()).then(|| Arc::clone(&self.turns_abroad));
+        let Some(turn) = turns.and_then(|turns| turns.try_acquire_owned().ok()) else {
+            let answer = self.zone.answer_abroad(&query.queries[0], &abroad).await;
+            return self.finish(query, transport, reply, Some(answer));
         };
+        let (responder, bytes_max) = (self.clone(), reply.bytes_max());
+        let reply = Box::pin(async move {
+            abroad.settle().await;
+            drop(turn);
+            let answer = responder.zone.answer_abroad(&query.queries[0], &abroad).await;
+            match responder.finish(query, transport, reply, Some(answer)) {
+                Outcome::Later { reply, .. } => reply.await,
+                Outcome::Ready(reply) => reply,
+                Outcome::Silence => unreachable!("every query gets a reply"),
+            }
+        });
+        Outcome::Later { bytes_max, reply }
+    }
+
+    /// Has the recursors add what the zone lacks.
+    fn finish(
+        &self,
+        query: Message,
+        transport: Transport,
+        reply: Reply,
+        answer: Option<Answer>,
+    ) -> Outcome {
+        let (asked, bytes_max) = (&query.queries[0], reply.bytes_max());
         let needs_recursor = answer.as_ref().is_none_or(|answer| !answer.outside.is_empty());
         let turn = needs_recursor.then(|| self.recursors.turn()).flatten();
         match (answer, turn) {
@@ -115,6 +169,9 @@ fn refusal(query: &Message) -> Option<ResponseCode> {
     }
     query.edns.as_ref().is_some_and(|edns| edns.version() > 0).then_some(ResponseCode::BADVERS)
 }
+
+#[cfg(feature = "sites")]
+const WAITING_ABROAD_MAX: usize = 1024;
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,6 @@
 //! The records of the agent's domains, and the reverse names of the cluster's addresses.
 
+use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,15 +9,20 @@ use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::rdata::name::{NS, PTR};
 use hickory_proto::rr::rdata::{SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
-use tidings::Node;
+use tidings::services::PackedInstance;
+use tidings::{Node, NodeId};
 use tidings_server::acl::{Acl, Resource};
 use tidings_server::config::dns::DnsAnswers;
 
 use super::addresses::Addresses;
-use super::directory::{Directory, sees};
+#[cfg(feature = "sites")]
+use super::directory::is_doubtful;
+use super::directory::{Directory, Machine, sees};
 use super::names::{Domain, Subject, readings};
 use super::records::{Found, Question, address, seconds, text};
 use super::reply::{Answer, leads_to_address};
+#[cfg(feature = "sites")]
+use super::sites::{Abroad, Finding};
 
 pub struct Zone {
     directory: Directory,
@@ -74,6 +80,44 @@ impl Zone {
                 }
             }
         };
+        Some(self.conclude(found, question, own_domain).await)
+    }
+
+    /// `None` unless the name may be one of another site.
+    #[cfg(feature = "sites")]
+    pub(super) fn abroad(&self, asked: &Query) -> Option<Abroad> {
+        Abroad::open(&self.directory, self.domain_of(&asked.name)?, &asked.name)
+    }
+
+    /// Answers with what the copies have now.
+    #[cfg(feature = "sites")]
+    pub(super) async fn answer_abroad(&self, asked: &Query, abroad: &Abroad) -> Answer {
+        let question =
+            Question { name: &asked.name, domain: &abroad.domain, kind: asked.query_type };
+        let found = match abroad.find(&self.directory) {
+            Finding::Outage => return Answer::error(ResponseCode::ServFail),
+            Finding::Nothing => None,
+            Finding::Branch => Some(Found::default()),
+            Finding::Node(it) => {
+                let (addresses, tags) = (Addresses::of_host(&it.host), it.host.tags.clone());
+                Some(self.machine(question, Machine { addresses, tags }))
+            }
+            Finding::Instances(service, instances) => {
+                // Only the other site knows whether these have namesakes.
+                let hosts = instances.iter().map(|it| &*it.host);
+                let ambiguous = hosts.filter(is_doubtful).map(|host| host.id).collect();
+                Some(self.instances(question, &service, &instances, || ambiguous))
+            }
+        };
+        self.conclude(found, question, Some(&abroad.domain)).await
+    }
+
+    async fn conclude(
+        &self,
+        found: Option<Found>,
+        Question { domain, kind, .. }: Question<'_>,
+        own_domain: Option<&Domain>,
+    ) -> Answer {
         let mut answer = match found {
             Some(found) => self.complete(found, kind).await,
             // An agent that has not joined cannot know that a name does not exist.
@@ -88,7 +132,7 @@ impl Zone {
             let record = |soa| Record::from_rdata(domain.name.clone(), ttl, soa);
             answer.authority = own_domain.and_then(|domain| self.soa(domain)).map(record);
         }
-        Some(answer)
+        answer
     }
 
     /// One domain may be inside the other.
@@ -156,20 +200,22 @@ impl Zone {
                     || directory.has_services_below(&labels)
             }
             Subject::Node(name) => match directory.machine(&name) {
-                Some(machine) => {
-                    let mut all = question.addresses(machine.addresses.into_iter());
-                    let is_alias = all.iter().any(|data| matches!(data, RData::CNAME(_)));
-                    if !is_alias || question.kind == RecordType::TXT {
-                        all.extend(machine.tags.iter().filter_map(|(key, value)| text(key, value)));
-                    }
-                    return Some(question.found(all, self.settings.node_ttl));
-                }
+                Some(machine) => return Some(self.machine(question, machine)),
                 None => directory.has_machines_below(&name),
             },
             Subject::Tag(tag) => is_protocol(&tag),
             Subject::Branch => true,
         };
         has_children.then(Found::default)
+    }
+
+    fn machine(&self, question: Question<'_>, machine: Machine) -> Found {
+        let mut all = question.addresses(machine.addresses.into_iter());
+        let is_alias = all.iter().any(|data| matches!(data, RData::CNAME(_)));
+        if !is_alias || question.kind == RecordType::TXT {
+            all.extend(machine.tags.iter().filter_map(|(key, value)| text(key, value)));
+        }
+        question.found(all, self.settings.node_ttl)
     }
 
     /// Each agent is the name server of its own view.
@@ -192,16 +238,26 @@ impl Zone {
 
     async fn service(&self, asked: Question<'_>, name: &str, tag: Option<&str>) -> Option<Found> {
         let instances = self.directory.instances(name, tag).await;
-        let ttl = service_ttl(&self.settings.service_ttl, name);
         if instances.is_empty() {
+            let ttl = service_ttl(&self.settings.service_ttl, name);
             return (name == "consul" && tag.is_none()).then(|| self.this_agent(asked, ttl))?;
         }
+        Some(self.instances(asked, name, &instances, || self.directory.ambiguous_hosts(&instances)))
+    }
+
+    fn instances(
+        &self,
+        asked: Question<'_>,
+        service: &str,
+        instances: &[Arc<PackedInstance>],
+        ambiguous: impl FnOnce() -> HashSet<NodeId>,
+    ) -> Found {
+        let ttl = service_ttl(&self.settings.service_ttl, service);
         if asked.kind == RecordType::SRV {
-            let ambiguous = self.directory.ambiguous_hosts(&instances);
-            return Some(asked.locations(&instances, &ambiguous, ttl));
+            return asked.locations(instances, &ambiguous(), ttl);
         }
         let all = instances.iter().filter_map(|i| Addresses::of_instance(i, asked.name));
-        Some(asked.found(asked.addresses(all), ttl))
+        asked.found(asked.addresses(all), ttl)
     }
 
     /// The service `consul` names Consul's servers. Here, every agent can answer in their place.

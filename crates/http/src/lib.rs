@@ -34,6 +34,8 @@ pub use consul::acl_trials; // for its fuzz target
 pub use consul::bodies; // for its fuzz target
 pub use consul::catalog_trials; // for its fuzz target
 pub use consul::filter; // for its fuzz target
+#[cfg(feature = "sites")]
+pub use consul::sites::trial as site_trial; // for its fuzz target
 pub use native::ready;
 pub use native::trials as native_trials; // for its fuzz target
 pub use server::guard::Guard;
@@ -84,7 +86,15 @@ pub fn router(app: Arc<App>) -> impl Future<Output = Result<Pipeline, Stopped>> 
         if let Some(questions) = app.node.questions() {
             tokio::spawn(native::answer(Arc::clone(&app.registrar), questions));
         }
-        Ok(Pipeline::new(app, routes(), consul::check_parameters, kv::consul::quick_read))
+        #[cfg(feature = "sites")]
+        if let Some(inquiries) = app.node.sites().inquiries() {
+            tokio::spawn(consul::sites::serve(Arc::clone(&app), inquiries));
+        }
+        let pipeline =
+            Pipeline::new(app, routes(), consul::check_parameters, kv::consul::quick_read);
+        #[cfg(feature = "sites")]
+        let pipeline = pipeline.with_detour(consul::sites::leads_abroad, consul::sites::routes());
+        Ok(pipeline)
     }
 }
 

@@ -32,8 +32,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("crates/http/src", "server < kv ui < consul native"),
     (
         "crates/dns/src",
-        "key < clients names reply socket < addresses recursors < directory records < zone < \
-         responder < server",
+        "key < clients names reply socket < addresses recursors < directory records < sites \
+         < zone < responder < server",
     ),
     (
         "crates/redis/src",
@@ -46,7 +46,7 @@ const LAYERS: &[(&str, &str)] = &[
         "lib < aliases client examples flags selector < progress < aggregate anomalies backup \
          certificates config consensus force_leave help join keygen keys keyspace kubernetes lab \
          leave lock maintenance manual members monitor query receipt reload ring rtt services \
-         tags token validate why < acl authority event flag keyring kv publish service status \
+         sites tags token validate why < acl authority event flag keyring kv publish service status \
          < demo setup store < can_stop everything < args < readiness",
     ),
     ("crates/agent/src", "name_service open_files < daemon"),

@@ -2,6 +2,8 @@
 //! at the end.
 
 mod networks;
+#[cfg(feature = "sites")]
+mod pool;
 mod ports;
 mod reloading;
 mod renewal;
@@ -221,6 +223,9 @@ async fn start(loaded: &Loaded) -> Result<(Node, Joining), Failure> {
     let (mut joining, builder) = Joining::prepare(&loaded.settings, builder).await;
     let node = builder.start().await.map_err(|error: StartError| {
         let text = match &error {
+            StartError::Bind { addr, source } if loaded.settings.sites.bind == Some(*addr) => {
+                format!("wan {addr}: {}", bind_reason(source, "Serf", "--wan"))
+            }
             StartError::Bind { addr, source } => {
                 format!("gossip {addr}: {}", bind_reason(source, "Serf", "--bind"))
             }

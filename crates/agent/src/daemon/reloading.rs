@@ -68,6 +68,10 @@ async fn reload_security(
     let rekeyed = reload_keyring(settings, &app.node, force).await?;
     done.changed.extend(rekeyed.changed.then(|| "keyring".to_owned()));
     done.cut_off = rekeyed.cut_off;
+    #[cfg(feature = "sites")]
+    if super::pool::reload(&settings.sites, &app.node, force).await? {
+        done.changed.push("wan_keyring".to_owned());
+    }
     if settings.gossip_allow != newer.settings.gossip_allow {
         networks::reload(&newer.settings.gossip_allow, &app.node, force).await?;
         settings.gossip_allow.clone_from(&newer.settings.gossip_allow);

@@ -4,6 +4,7 @@ mod client;
 mod records;
 mod recursors;
 mod rights;
+mod sites;
 #[cfg(target_os = "linux")]
 mod sockets;
 

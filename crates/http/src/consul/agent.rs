@@ -8,11 +8,11 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
-use tidings::Error;
 use tidings::errors::{CommandError, JoinFailure};
 use tidings::stats::Stats;
+use tidings::{Error, Node};
 use tidings_proto::View;
-use tidings_server::config::contact;
+use tidings_server::config::{contact, sites};
 
 use super::coordinates::Coord;
 use super::members::{MemberRecord, VERSION};
@@ -144,7 +144,10 @@ fn stats(
 pub(super) async fn join(
     State(app): State<Arc<App>>,
     Path(addr): Path<String>,
+    query: Query,
 ) -> Result<Response, ApiError> {
+    let node = node_for(&app, &query)?;
+    let contact = if query.has("wan") { sites::contact } else { contact };
     let expected = || ApiError::bad(format!("address {addr:?}: expected HOST:PORT"));
     let target = contact(&addr).ok_or_else(expected)?;
     let addrs: Vec<_> = match target.parse() {
@@ -158,7 +161,7 @@ pub(super) async fn join(
         },
     };
     let has_address = !addrs.is_empty();
-    match app.node.join(addrs).await {
+    match node.join(addrs).await {
         Ok(_) => Ok(StatusCode::OK.into_response()),
         // The address leads to this agent. Scripts give all agents the same list of addresses.
         Err(Error::Refused(CommandError::JoinFailed {
@@ -180,7 +183,7 @@ pub(super) async fn force_leave(
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    app.node.force_leave(name, query.has("prune")).await?;
+    node_for(&app, &query)?.force_leave(name, query.has("prune")).await?;
     Ok(StatusCode::OK.into_response())
 }
 
@@ -188,4 +191,18 @@ pub(super) async fn force_leave(
 pub(super) async fn reload(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     reloaded(&app, false).await?;
     Ok(StatusCode::OK.into_response())
+}
+
+/// With `wan`, that in the pool. Consul takes it even for `wan=false`.
+fn node_for(app: &App, query: &Query) -> Result<Node, ApiError> {
+    if !query.has("wan") {
+        return Ok(app.node.clone());
+    }
+    #[cfg(feature = "sites")]
+    if let Some(pool) = app.node.pool() {
+        return Ok(pool);
+    }
+    let text = "?wan: there is no WAN pool on this agent: expected a gateway, which has the setting \
+        `wan`; see docs/guides/sites.md";
+    Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text))
 }

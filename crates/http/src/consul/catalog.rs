@@ -54,11 +54,19 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-/// `/v1/catalog/datacenters`: there is only one.
+/// `/v1/catalog/datacenters`: this one first, then the others by their round trip.
 pub(super) async fn datacenters(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
+    #[cfg(feature = "sites")]
+    if app.node.sites().has_gateways() {
+        // The reason names gateways, and anybody may ask here.
+        let lost = |_| ApiError::internal("No path to the gateways: `tidings sites` says why");
+        let sites = app.node.sites().list().await.map_err(lost)?;
+        let others = sites.iter().skip(1).map(|site| site.name.as_str());
+        return json(&Vec::from_iter([app.datacenter()].into_iter().chain(others)), query.pretty());
+    }
     json(&[app.datacenter()], query.pretty())
 }
 
@@ -86,7 +94,7 @@ fn services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
 
 /// The instances of a service, in the order of `/v1/health/service`.
 fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    let datacenter = wanted.app.datacenter();
+    let datacenter = wanted.datacenter;
     wanted.list(wanted.instances().iter().map(|it| shape::catalog_entry(it, datacenter)))
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use tidings::Service;
 use tidings::services::{Check, ExternalNode, Health, Registration, Weights};
@@ -25,10 +25,15 @@ const BODY_BYTES_MAX: usize = 256 * 1024;
 pub(super) async fn register(
     State(app): State<Arc<App>>,
     caller: Caller,
-    query: Query,
+    uri: Uri,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let (node, fields) = request(&app, &query, body).await?;
+    let body = body_within(body, BODY_BYTES_MAX, "request").await?;
+    #[cfg(feature = "sites")]
+    if let Some(answer) = super::sites::change_catalog(&app, &caller, &uri, &body).await {
+        return answer;
+    }
+    let (node, fields) = request(&app, &uri, &body).await?;
     let registration = addition(node.clone(), &fields)?;
     may_register(&app, &caller, &node, &fields)?;
     app.node.services().external().register(registration).await?;
@@ -39,10 +44,15 @@ pub(super) async fn register(
 pub(super) async fn deregister(
     State(app): State<Arc<App>>,
     caller: Caller,
-    query: Query,
+    uri: Uri,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let (node, fields) = request(&app, &query, body).await?;
+    let body = body_within(body, BODY_BYTES_MAX, "request").await?;
+    #[cfg(feature = "sites")]
+    if let Some(answer) = super::sites::change_catalog(&app, &caller, &uri, &body).await {
+        return answer;
+    }
+    let (node, fields) = request(&app, &uri, &body).await?;
     let external = app.node.services().external();
     let (ids, known) = (removal(&fields)?, External::new(&app, &caller, &node));
     let verdict = match &ids {
@@ -85,10 +95,9 @@ fn may_register(app: &App, caller: &Caller, name: &str, fields: &Fields) -> Resu
     Ok(())
 }
 
-async fn request(app: &App, query: &Query, body: Body) -> Result<(String, Fields), ApiError> {
-    let body = body_within(body, BODY_BYTES_MAX, "request").await?;
-    let request = parse(&body, app.datacenter())?;
-    may_look_up(app, query).await?;
+async fn request(app: &App, uri: &Uri, body: &[u8]) -> Result<(String, Fields), ApiError> {
+    let request = parse(body, app.datacenter())?;
+    may_look_up(app, &Query::parse(uri.query().unwrap_or_default())).await?;
     Ok(request)
 }
 
@@ -99,7 +108,7 @@ fn parse(body: &[u8], own_datacenter: &str) -> Result<(String, Fields), ApiError
         return Err(ApiError::bad(fields.refuse("Node", "the name of the node")));
     };
     let datacenter = fields.text("Datacenter").map_err(ApiError::bad)?;
-    if let Some(other) = datacenter.filter(|name| name != own_datacenter) {
+    if let Some(other) = datacenter.filter(|name| !name.eq_ignore_ascii_case(own_datacenter)) {
         let text = format!("No path to datacenter: {other:?} is not {own_datacenter:?}");
         return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
     }

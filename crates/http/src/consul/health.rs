@@ -42,7 +42,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 
 /// The instances of a service.
 fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    let (mut instances, datacenter) = (wanted.instances(), wanted.app.datacenter());
+    let (mut instances, datacenter) = (wanted.instances(), wanted.datacenter);
     if wanted.passing()? {
         instances.retain(|it| it.health() == Health::Passing);
         if instances.iter().any(|it| it.host.avoided) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use tidings::Stopped;
@@ -43,7 +44,7 @@ pub(super) enum Source {
 }
 
 /// One request.
-struct Lookup {
+pub(super) struct Lookup {
     app: Arc<App>,
     caller: Caller,
     endpoint: &'static Endpoint,
@@ -52,12 +53,14 @@ struct Lookup {
     /// The same for all requests that get the same answer with the same rights.
     key: String,
     accepts_gzip: bool,
+    /// The name of another site, and the copy of the service there.
+    copy: Option<(String, Arc<PackedListing>)>,
 }
 
 pub(super) fn routes(endpoints: &'static [Endpoint]) -> Routes {
     endpoints.iter().fold(Routes::new(), |routes, endpoint| {
         let handler = move |State(app), caller: Caller, request: Request| {
-            Lookup::new(app, caller, endpoint, &request).answer()
+            Lookup::new(app, caller, endpoint, &request.into_parts().0).answer()
         };
         match endpoint.path.ends_with('/') {
             true => routes.get(&format!("{}{{*name}}", endpoint.path), Need::ByName, handler),
@@ -80,23 +83,37 @@ pub(super) async fn may_look_up(app: &App, query: &Query) -> Result<(), ApiError
 }
 
 impl Lookup {
-    fn new(
+    pub(super) fn new(
         app: Arc<App>,
         caller: Caller,
         endpoint: &'static Endpoint,
-        request: &Request,
+        request: &Parts,
     ) -> Lookup {
-        let name = path_bytes(request.uri().path(), endpoint.path);
+        let name = path_bytes(request.uri.path(), endpoint.path);
         let name = String::from_utf8_lossy(&name).into_owned();
-        let query = Query::parse(request.uri().query().unwrap_or_default());
-        let mut key = request.uri().path().to_owned();
+        let query = Query::parse(request.uri.query().unwrap_or_default());
+        let mut key = request.uri.path().to_owned();
         for parameter in PARAMETERS {
             for value in query.all(parameter) {
                 let _ = write!(key, "?{parameter}{}={value}", value.len()); // never fails
             }
         }
-        let accepts_gzip = gzip::accepts(request.headers());
-        Lookup { app, caller, endpoint, name, query, key, accepts_gzip }
+        let accepts_gzip = gzip::accepts(&request.headers);
+        Lookup { app, caller, endpoint, name, query, key, accepts_gzip, copy: None }
+    }
+
+    /// Answers from this copy, and not from the catalog.
+    #[cfg(feature = "sites")]
+    pub(super) fn of_copy(self, site: &str, listing: Arc<PackedListing>) -> Lookup {
+        let key = format!("{}?dc{}={site}", self.key, site.len());
+        Lookup { key, copy: Some((site.to_owned(), listing)), ..self }
+    }
+
+    /// The index and the answer, without waiting and in the order of the names.
+    pub(super) fn answer_now(&self) -> Result<(u64, Response), ApiError> {
+        let answer = self.current(true)?;
+        let index = self.index(&answer);
+        Ok((index, self.response(index, answer.body.as_ref().expect("asked for"))))
     }
 
     async fn answer(self) -> Result<Response, ApiError> {
@@ -109,8 +126,7 @@ impl Lookup {
             Box::pin(self.wait(wait)).await?;
         }
         let Some(near) = self.query.text("near").filter(|node| !node.is_empty()) else {
-            let answer = self.current(true)?;
-            return Ok(self.response(self.index(&answer), answer.body.as_ref().expect("asked for")));
+            return Ok(self.answer_now()?.1);
         };
         // Round trips change all the time, so this order is neither kept nor part of the index.
         let index = self.index(&*self.current(false)?);
@@ -142,7 +158,8 @@ impl Lookup {
         let App { catalog, answers, .. } = &*self.app;
         let (version, key) = match self.endpoint.source {
             Source::Service => {
-                let listing = catalog.packed(&self.name);
+                let copy = self.copy.as_ref().map(|(_, listing)| Arc::clone(listing));
+                let listing = copy.unwrap_or_else(|| catalog.packed(&self.name));
                 (listing.index, self.key_with_rights(Some(&listing)))
             }
             Source::Registrations => (*catalog.registered().borrow(), self.key_with_rights(None)),
@@ -186,14 +203,11 @@ impl Lookup {
 
     fn render(&self, distances: Distances) -> Result<Vec<u8>, ApiError> {
         let Lookup { app, caller, endpoint, name, query, .. } = self;
-        let body = (endpoint.render)(&Selection::new(
-            app,
-            caller,
-            name,
-            query,
-            endpoint.element,
-            distances,
-        )?);
+        let mut wanted = Selection::new(app, caller, name, query, endpoint.element, distances)?;
+        if let Some((site, listing)) = &self.copy {
+            (wanted.datacenter, wanted.copy) = (site, Some(Arc::clone(listing)));
+        }
+        let body = (endpoint.render)(&wanted);
         // The catalog of a node that has stopped is empty, which must not reach a proxy.
         if *app.catalog.latest().borrow() == 0 {
             return Err(Stopped.into());

@@ -36,7 +36,7 @@ pub(super) struct MemberRecord {
     delegate_cur: u8,
 }
 
-/// `/v1/agent/members`. With `wan`, Consul lists its servers. Here every member answers as one.
+/// `/v1/agent/members`. With `wan` it lists the gateways, and without any, all members as such.
 pub(super) async fn members(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -45,6 +45,12 @@ pub(super) async fn members(
     let filter = Filter::parse(&query, Element::Member)?;
     // Consul takes every value as true, except an empty one.
     let wan = query.bytes("wan").is_some_and(|value| !value.is_empty());
+    #[cfg(feature = "sites")]
+    if wan && app.node.sites().has_gateways() {
+        let mut records = pool(&app, &caller).await?;
+        records.retain(|record| filter.admits(record));
+        return json(&records, query.pretty());
+    }
     let (members, datacenter) = (app.node.members(), app.datacenter());
     let record = |member: &Member| {
         let record = MemberRecord::new(member, datacenter);
@@ -57,6 +63,38 @@ pub(super) async fn members(
     let visible = members.iter().filter(|it| caller.sees(Resource::Node, &it.name));
     let records = visible.map(record).filter(|record| filter.admits(record));
     json(&records.collect::<Vec<_>>(), query.pretty())
+}
+
+/// The gateways of all sites whose nodes the caller sees there.
+#[cfg(feature = "sites")]
+async fn pool(app: &App, caller: &Caller) -> Result<Vec<MemberRecord>, ApiError> {
+    let lost = |_| ApiError::internal("No path to the gateways: `tidings sites` says why");
+    let mut records = Vec::new();
+    for site in app.node.sites().list().await.map_err(lost)? {
+        let there = caller.in_site(app, &site.name)?;
+        for gateway in site.gateways {
+            let node = gateway.name.rsplit_once('.').map_or("", |(node, _)| node);
+            if caller.noting(there.rights().may_read(Resource::Node, node)) {
+                let tidings::sites::PoolMember { id, name, addr, status, .. } = gateway;
+                // Consul's tools take the members of its pool for servers.
+                let tags = [("role".to_owned(), "consul".to_owned())].into();
+                let (incarnation, confirmed, suppressed, protocol) = (0, true, false, PROTOCOL);
+                let member = Member {
+                    id,
+                    name,
+                    addr,
+                    tags,
+                    status,
+                    incarnation,
+                    confirmed,
+                    suppressed,
+                    protocol,
+                };
+                records.push(MemberRecord::new(&member, &site.name));
+            }
+        }
+    }
+    Ok(records)
 }
 
 impl MemberRecord {

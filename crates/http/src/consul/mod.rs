@@ -22,6 +22,8 @@ mod services;
 #[cfg(feature = "consensus")]
 mod sessions;
 mod shape;
+#[cfg(feature = "sites")]
+pub(super) mod sites;
 mod status;
 #[cfg(feature = "consensus")]
 mod txn;

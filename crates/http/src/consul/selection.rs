@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use tidings::services::{Host, Instance, PackedInstance};
+use tidings::services::{Host, Instance, PackedInstance, PackedListing};
 use tidings::{Member, NodeId, Status};
 use tidings_server::acl::Resource;
 
@@ -25,6 +25,9 @@ pub(super) struct Selection<'a> {
     /// The end of the path.
     pub(super) name: &'a str,
     pub(super) filter: Filter,
+    pub(super) datacenter: &'a str,
+    /// The service in another site, which takes the place of the catalog.
+    pub(super) copy: Option<Arc<PackedListing>>,
     query: &'a Query,
     /// All of them, in lower case.
     tags: Vec<String>,
@@ -53,7 +56,19 @@ impl<'a> Selection<'a> {
         };
         let (tags, node_meta) = (tags.collect(), query.all("node-meta").map(pair).collect());
         let filter = Filter::parse(query, element)?;
-        Ok(Selection { app, caller, name, filter, query, tags, node_meta, distances })
+        let (datacenter, copy) = (app.datacenter(), None);
+        Ok(Selection {
+            app,
+            caller,
+            name,
+            filter,
+            datacenter,
+            copy,
+            query,
+            tags,
+            node_meta,
+            distances,
+        })
     }
 
     /// Whether only healthy instances are wanted. `passing`, `passing=` and `passing=1` mean that.
@@ -71,7 +86,7 @@ impl<'a> Selection<'a> {
 
     /// The wanted instances of the service with this name in any case.
     pub(super) fn instances(&self) -> Vec<Arc<Instance>> {
-        let listing = self.app.catalog.packed(self.name);
+        let listing = self.copy.clone().unwrap_or_else(|| self.app.catalog.packed(self.name));
         let wanted = listing.instances.iter().filter(|instance| self.admits(instance));
         self.distances.sorted(wanted.map(|it| it.unpack()).collect(), |instance| instance.host.id)
     }

@@ -4,6 +4,8 @@
 
 pub(super) mod browse;
 pub(super) mod consul;
+#[cfg(feature = "sites")]
+pub(super) mod copied;
 mod gossip;
 pub(super) mod native;
 mod render;

@@ -30,6 +30,8 @@ mod rtt;
 mod service_counts;
 mod services;
 mod signatures;
+#[cfg(feature = "sites")]
+mod sites;
 mod snapshot;
 mod status;
 #[cfg(feature = "store")]
@@ -58,6 +60,8 @@ pub(super) fn routes() -> Routes {
     let routes = data().merge(discovery()).merge(caught_up::routes());
     #[cfg(feature = "consensus")]
     let routes = routes.merge(consensus::routes());
+    #[cfg(feature = "sites")]
+    let routes = routes.merge(sites::routes());
     #[cfg(feature = "store")]
     let routes = routes.merge(ring::routes()).merge(store::routes());
     routes

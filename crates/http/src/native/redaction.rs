@@ -12,11 +12,12 @@ use crate::server::Caller;
 
 const WITHHELD: &str = "The details can name nodes, services or keys that this token may not read.";
 /// The alarms whose text has a key or a keyspace.
-const ABOUT_KEYS: [&str; 7] = [
+const ABOUT_KEYS: [&str; 8] = [
     "acl_delete_lost",
     "bit_rot",
     "bit_rot_mended",
     "consensus_hidden_key",
+    "kept_prefix_behind",
     "merge_hook",
     "policy_conflict",
     "two_values",

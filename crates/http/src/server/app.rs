@@ -110,6 +110,8 @@ pub struct AgentInfo {
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) cluster: String,
     pub(crate) datacenter: String,
+    #[cfg(feature = "sites")]
+    pub(crate) wan_access: tidings_server::config::sites::WanAccess,
     pub(crate) profile: Mutex<String>,
     pub(crate) data_dir: Option<String>,
     /// Whether signatures are on.
@@ -238,6 +240,8 @@ impl AgentInfo {
             dns,
             cluster: settings.gossip.cluster.clone(),
             datacenter: settings.datacenter.clone(),
+            #[cfg(feature = "sites")]
+            wan_access: settings.sites.access,
             profile: Mutex::new(settings.profile.clone()),
             data_dir: settings.data_dir.as_ref().map(|dir| dir.display().to_string()),
             signs: settings.signatures.is_on(),

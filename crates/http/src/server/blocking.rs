@@ -141,7 +141,7 @@ impl Wait {
     }
 
     /// How long the client waits for a change of data that has this index now.
-    fn patience(self, index: u64, kind: IndexKind) -> Option<Duration> {
+    pub(crate) fn patience(self, index: u64, kind: IndexKind) -> Option<Duration> {
         match (self.index.cmp(&index.max(1)), kind) {
             (Ordering::Equal, _) => Some(self.wait + jitter(self.wait)),
             (Ordering::Greater, IndexKind::Counter) => Some(self.wait.min(WAIT_AHEAD)),

@@ -66,6 +66,28 @@ impl Caller {
         Caller(Arc::clone(&TRUSTED))
     }
 
+    /// A gateway of another site. It has no token.
+    #[cfg(feature = "sites")]
+    pub(crate) fn of_site(gateway: &str, rights: Arc<Rights>) -> Caller {
+        let accessor = format!("{SITE_ACCESSOR}{gateway}").into();
+        Caller::new(None, Some(acl::Caller { rights, accessor, file: None, expires_ms: None }))
+    }
+
+    #[cfg(feature = "sites")]
+    pub(crate) fn is_other_site(&self) -> bool {
+        self.known().is_some_and(|known| known.accessor.starts_with(SITE_ACCESSOR))
+    }
+
+    /// The same caller with the rights that its token has in another site now.
+    #[cfg(feature = "sites")]
+    pub(crate) fn in_site(&self, app: &App, site: &str) -> Result<Caller, ApiError> {
+        let Some(acl) = app.acl.as_ref().filter(|_| !self.is_trusted()) else {
+            return Ok(self.clone());
+        };
+        let known = acl.resolve_in(self.token(), site).ok_or_else(ApiError::unknown_token)?;
+        Ok(self.now_known_as(Some(known)))
+    }
+
     /// The same secret after it was resolved again.
     pub(super) fn now_known_as(&self, known: Option<acl::Caller>) -> Caller {
         Caller::new(self.0.secret.clone(), known)
@@ -209,4 +231,7 @@ impl Caller {
     }
 }
 
+/// No accessor of a token has a colon.
+#[cfg(feature = "sites")]
+const SITE_ACCESSOR: &str = "site:";
 const ONLY_ACL_ROUTES: &str = "only /v1/acl reaches the keyspace .acl";

@@ -23,11 +23,16 @@ use super::{ApiError, App, Caller, Routes, error, guard, pass};
 /// The request line and the headers. If they are longer, the answer is 431.
 pub(super) const HEAD_BYTES_MAX: usize = 64 * 1024;
 
+const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
+
 /// Refuses a request for its parameters.
 type Check = fn(&Parts) -> Result<(), ApiError>;
 
 /// Gives a small answer to a GET without the router, if it can.
 type Shortcut = fn(&App, &Caller, &Uri) -> Option<Response>;
+
+/// Whether a request is for another site.
+type Turn = fn(&App, &Parts) -> bool;
 
 /// Answers requests, wherever they come from.
 pub struct Pipeline {
@@ -36,12 +41,50 @@ pub struct Pipeline {
     shortcut: Shortcut,
     budget: Budget,
     router: TowerToHyperService<Router>,
+    detour: Option<(Turn, TowerToHyperService<Router>)>,
 }
 
 impl Pipeline {
     pub(crate) fn new(app: Arc<App>, routes: Routes, check: Check, shortcut: Shortcut) -> Pipeline {
         let router = TowerToHyperService::new(routes.served_by(&app));
-        Pipeline { app, check, shortcut, budget: Budget::new(), router }
+        Pipeline { app, check, shortcut, budget: Budget::new(), router, detour: None }
+    }
+
+    /// After the guard, the requests that take this turn go to these routes.
+    #[cfg(feature = "sites")]
+    pub(crate) fn with_detour(self, turn: Turn, routes: Routes) -> Pipeline {
+        let router = TowerToHyperService::new(routes.served_by(&self.app));
+        Pipeline { detour: Some((turn, router)), ..self }
+    }
+
+    /// Answers a request of another site. `admitted` takes the place of the guard.
+    #[cfg(feature = "sites")]
+    pub(crate) async fn answer_site(
+        &self,
+        request: Request,
+        caller: &Caller,
+        from: SocketAddr,
+        admitted: Result<(), ApiError>,
+    ) -> Response {
+        let (head, body) = request.into_parts();
+        let audited = Audited::begin(&self.app.audit, &head, caller, from);
+        let answer = self.handle(&head, body, caller);
+        // The empty secret is anonymous. Without one, the agent would send its own token.
+        #[cfg(feature = "consensus")]
+        let secret = self.app.acl.as_ref().and_then(|acl| acl.secret_to_send(Some(b"")));
+        #[cfg(feature = "consensus")]
+        let answer = tidings_consensus::access::for_client(secret, answer);
+        let mut response = match admitted.and_then(|()| (self.check)(&head)) {
+            Ok(()) => answer.await,
+            Err(refusal) => refusal.into_response(),
+        };
+        if caller.is_filtered() {
+            response.headers_mut().insert(FILTERED, HeaderValue::from_static("true"));
+        }
+        if let Some(mut audited) = audited {
+            audited.answered(&response);
+        }
+        response
     }
 
     /// The boxes keep the future small, which is copied several times for every request.
@@ -105,11 +148,13 @@ impl Pipeline {
     }
 
     fn handle(&self, head: &Parts, body: Body, caller: &Caller) -> impl Future<Output = Response> {
+        let detour = self.detour.as_ref().filter(|(turn, _)| turn(&self.app, head));
+        let router = detour.map_or(&self.router, |(_, router)| router);
         self.budget.limit(head, body, move |mut request| {
             if !caller.is_trusted() {
                 request.extensions_mut().insert(caller.clone());
             }
-            self.router.call(request)
+            router.call(request)
         })
     }
 
@@ -145,7 +190,6 @@ impl Pipeline {
 
 fn add_acl_headers(acl: &Acl, caller: &Caller, response: &mut Response) {
     const POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
-    const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
     let policy = match acl.allows_by_default() {
         true => const { HeaderValue::from_static("allow") },
         false => const { HeaderValue::from_static("deny") },

@@ -91,7 +91,8 @@ impl Query {
     /// `consistent` is accepted: some clients always send it and cannot do without an answer, such as
     /// Traefik. The header `X-Consul-Effective-Consistency` says that the answer is not consistent.
     pub(crate) fn check_common(&self, datacenter: &str) -> Result<(), ApiError> {
-        if let Some(dc) = self.text("dc").filter(|dc| !dc.is_empty() && dc != datacenter) {
+        let is_other = |dc: &String| !dc.is_empty() && !dc.eq_ignore_ascii_case(datacenter);
+        if let Some(dc) = self.text("dc").filter(is_other) {
             let text = format!("No path to datacenter: {dc:?} is not {datacenter:?}");
             return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
         }

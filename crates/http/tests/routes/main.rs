@@ -33,6 +33,8 @@ mod registration;
 mod rights;
 mod services;
 mod sessions;
+#[cfg(all(feature = "sites", feature = "store"))]
+mod sites;
 #[cfg(feature = "store")]
 mod store;
 #[cfg(feature = "consensus")]

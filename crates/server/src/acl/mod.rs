@@ -10,6 +10,7 @@
 //! | `room` | the limits, and forgetting old deletes |
 //! | `bootstrap`, `claim` | the first management token |
 //! | `rechecking` | the tokens that members send to voters and owners |
+//! | `sites` | rights in other sites, and those of other sites |
 
 mod bootstrap;
 mod changing;
@@ -25,6 +26,7 @@ mod resolving;
 mod rights;
 mod room;
 mod rules;
+mod sites;
 mod state;
 mod table;
 pub mod trials; // for the fuzz target
@@ -50,6 +52,7 @@ pub use self::records::{
 pub use self::resolving::Caller;
 pub use self::rights::Rights;
 pub use self::rules::{Resource, Rules};
+pub use self::sites::WAN_POLICY;
 use self::state::State;
 use crate::config::Settings;
 use crate::config::access::DefaultPolicy;

@@ -110,14 +110,16 @@ impl State {
     fn caller_of(&self, accessor: &str) -> Option<Caller> {
         let known = self.tokens.get(accessor).filter(|_| self.has_copy)?;
         let caller = known.caller.get_or_init(|| {
-            let (rights, expires_ms) = (self.rights_of(&known.token)?, known.token.expires_ms);
+            let rights = self.rights_of(&known.token, &|name| name == self.options.datacenter)?;
+            let expires_ms = known.token.expires_ms;
             Some(Caller { rights, accessor: accessor.into(), file: None, expires_ms })
         });
         caller.clone()
     }
 
     /// `None` if a policy or a role is missing without being deleted, because it may deny something.
-    fn rights_of(&self, token: &AclToken) -> Option<Arc<Rights>> {
+    /// `is_meant` knows the datacenter in which the rights apply.
+    pub(super) fn rights_of(&self, token: &AclToken, is_meant: IsMeant<'_>) -> Option<Arc<Rights>> {
         let mut grants = vec![&token.grants];
         for link in token.roles.iter().filter(|it| !self.is_deleted(Kind::Role, &it.id)) {
             grants.push(&self.roles.get(&link.id)?.grants);
@@ -125,20 +127,21 @@ impl State {
         let (links, mut policies) = (grants.iter().flat_map(|it| &it.policies), BTreeMap::new());
         for link in links.filter(|it| !self.is_deleted(Kind::Policy, &it.id)) {
             let (policy, tables) = self.policies.get(&link.id)?;
-            if self.is_in(&policy.datacenters) {
+            if is_in(&policy.datacenters, is_meant) {
                 policies.insert(&link.id, Arc::clone(tables));
             }
         }
-        let rules: Vec<Rule> = grants.iter().flat_map(|it| self.rules_of_identities(it)).collect();
+        let rules: Vec<Rule> =
+            grants.iter().flat_map(|it| self.rules_of_identities(it, is_meant)).collect();
         let identities = (!rules.is_empty()).then(|| Arc::new(Tables::of(&rules)));
         let tables = policies.into_values().chain(identities).collect();
         Some(Rights::of_tables(tables, self.options.allows_by_default))
     }
 
-    fn rules_of_identities(&self, grants: &Grants) -> Vec<Rule> {
+    fn rules_of_identities(&self, grants: &Grants, is_meant: IsMeant<'_>) -> Vec<Rule> {
         use Resource::{Node, Service};
         let mut rules = Vec::new();
-        for service in grants.services.iter().filter(|it| self.is_in(&it.datacenters)) {
+        for service in grants.services.iter().filter(|it| is_in(&it.datacenters, is_meant)) {
             rules.extend([
                 Rule::exact(Service, &service.name, Level::Write),
                 Rule::exact(Service, &format!("{}-sidecar-proxy", service.name), Level::Write),
@@ -146,7 +149,7 @@ impl State {
                 Rule::all(Node, Level::Read),
             ]);
         }
-        for node in grants.nodes.iter().filter(|it| it.datacenter == self.options.datacenter) {
+        for node in grants.nodes.iter().filter(|it| is_meant(&it.datacenter)) {
             rules.extend([
                 Rule::exact(Node, &node.name, Level::Write),
                 Rule::all(Service, Level::Read),
@@ -154,10 +157,12 @@ impl State {
         }
         rules
     }
+}
 
-    fn is_in(&self, datacenters: &[String]) -> bool {
-        datacenters.is_empty() || datacenters.contains(&self.options.datacenter)
-    }
+type IsMeant<'a> = &'a dyn Fn(&str) -> bool;
+
+fn is_in(datacenters: &[String], is_meant: IsMeant<'_>) -> bool {
+    datacenters.is_empty() || datacenters.iter().any(|name| is_meant(name))
 }
 
 const SYNC_PAUSE: Duration = Duration::from_secs(1);

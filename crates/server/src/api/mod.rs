@@ -28,6 +28,7 @@ pub mod search;
 pub mod security;
 pub mod services;
 pub mod signatures;
+pub mod sites;
 pub mod snapshot;
 pub mod status;
 #[cfg(feature = "store")]

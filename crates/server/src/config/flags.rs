@@ -118,6 +118,18 @@ pub struct Agent {
     #[arg(long, value_name = "CIDR")]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub gossip_allow: Vec<String>,
+    /// Name of this cluster among other sites, the same on all its agents [default: dc1].
+    #[arg(long, value_name = "NAME")]
+    pub datacenter: Option<String>,
+    /// Be a gateway to other sites, at this address; needs --data-dir [default: off].
+    #[arg(long, value_name = "IP[:PORT]")]
+    pub wan: Option<String>,
+    /// A gateway of another site, retried forever; may be repeated.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub wan_join: Vec<String>,
+    /// Encrypt between gateways with the keys of this file, the same in all sites.
+    #[arg(long, value_name = "FILE")]
+    pub wan_keyring: Option<String>,
     /// File or directory that defines services and their checks.
     #[arg(long, value_name = "PATH")]
     pub services: Option<String>,

@@ -13,6 +13,7 @@ mod node;
 pub(crate) mod program;
 pub mod redis;
 pub mod signatures;
+pub mod sites;
 mod slips;
 mod sources;
 pub mod stance;
@@ -75,8 +76,9 @@ pub struct Settings {
     pub(crate) http_tokens: Option<PathBuf>,
     /// Names under which clients reach HTTP.
     pub http_hosts: Vec<String>,
-    /// The name of the cluster for clients of Consul.
+    /// The name of the cluster for clients of Consul, and among other sites.
     pub datacenter: String,
+    pub sites: sites::SiteSettings,
     /// The address for DNS queries.
     pub dns: Option<SocketAddr>,
     /// Networks that may ask DNS besides this host.
@@ -201,6 +203,8 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     bind_ipv6_if_needed(&mut loaded);
     failures.extend(strong::check(&loaded).err());
     failures.extend(store::check(&loaded).err());
+    failures.extend(sites::check(&loaded).err());
+    loaded.slips.extend(sites::warning(&loaded));
     failures.extend(access::check(&loaded).err());
     loaded.slips.extend(access::warnings(&loaded));
     loaded
@@ -322,6 +326,7 @@ impl Loaded {
         self.settings.store_weight = old.settings.store_weight;
         self.settings.store_assume_restored = old.settings.store_assume_restored;
         self.settings.datacenter = old.settings.datacenter;
+        self.settings.sites = old.settings.sites;
         (self.settings.dns, self.settings.dns_clients) =
             (old.settings.dns, old.settings.dns_clients);
         self.settings.dns_answers = old.settings.dns_answers;
@@ -360,6 +365,7 @@ impl Settings {
             http_tokens: None,
             http_hosts: Vec::new(),
             datacenter: "dc1".to_owned(),
+            sites: sites::SiteSettings::default(),
             dns: Some(SocketAddr::from(([127, 0, 0, 1], DNS_PORT_DEFAULT))),
             dns_clients: Vec::new(),
             dns_answers: DnsAnswers::default(),
@@ -555,15 +561,19 @@ fn bare_ip(text: &str) -> Option<IpAddr> {
 
 /// Reads an address to contact. The port is optional.
 pub fn contact(text: &str) -> Option<String> {
+    contact_at(text, GOSSIP_PORT_DEFAULT)
+}
+
+fn contact_at(text: &str, usual_port: u16) -> Option<String> {
     if let Ok(addr) = text.parse::<SocketAddr>() {
         return (addr.port() != 0).then(|| text.to_owned());
     }
     if let Some(ip) = bare_ip(text) {
-        return Some(SocketAddr::new(ip, GOSSIP_PORT_DEFAULT).to_string());
+        return Some(SocketAddr::new(ip, usual_port).to_string());
     }
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) => (host, port.parse::<u16>().ok().filter(|p| *p != 0)?),
-        None => (text, GOSSIP_PORT_DEFAULT),
+        None => (text, usual_port),
     };
     let letters = host.chars().all(|c| c.is_alphanumeric() || "-._".contains(c));
     // Digits and dots alone must form a valid IPv4 address.

@@ -61,6 +61,11 @@ impl Loaded {
                 builder = builder.store_assume_restored();
             }
         }
+        #[cfg(feature = "sites")]
+        {
+            builder = builder.site(&settings.datacenter);
+            builder = settings.sites.gateway().into_iter().fold(builder, Builder::gateway);
+        }
         for (key, value) in &settings.tags {
             builder = builder.tag(key.clone(), value.clone());
         }

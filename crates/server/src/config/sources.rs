@@ -43,6 +43,9 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         ("certificate", &flags.certificate),
         ("authorities", &flags.authorities),
         ("services", &flags.services),
+        ("datacenter", &flags.datacenter),
+        ("wan", &flags.wan),
+        ("wan_keyring", &flags.wan_keyring),
     ];
     let table = settings();
     let flag_of = |key: &str| table.iter().find(|s| s.key == key).and_then(|s| s.flag);
@@ -62,6 +65,7 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         ("strong", &flags.strong),
         ("protected_keyspaces", &flags.protect),
         ("gossip_allow", &flags.gossip_allow),
+        ("wan_join", &flags.wan_join),
     ];
     let lists = lists.map(|(key, items)| (key, (!items.is_empty()).then(|| items.join(","))));
     let single = single.map(|(key, text)| (key, text.clone()));
@@ -321,7 +325,7 @@ fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
 const KEYSPACE_KEYS: [&str; 5] = ["kind", "consistency", "lifetime", "mode", "hot"];
 
 /// Settings that a file can give as an array.
-const LISTS: [&str; 9] = [
+const LISTS: [&str; 12] = [
     "dns_clients",
     "dns_recursors",
     "dns_service_ttl",
@@ -331,6 +335,9 @@ const LISTS: [&str; 9] = [
     "join",
     "protected_keyspaces",
     "strong",
+    "wan_allow",
+    "wan_join",
+    "wan_keep",
 ];
 
 /// Converts a value of the file to the text that a flag would have.

@@ -75,6 +75,7 @@ pub(super) fn settings() -> Vec<Setting> {
     table.push(super::join::timeout_row());
     table.extend(super::leaving::rows());
     table.extend(super::signatures::rows());
+    table.extend(super::sites::rows());
     table.extend(
         super::dns::ROWS
             .map(|(key, expected, read, show)| setting(key, None, expected, read, show)),
@@ -127,7 +128,9 @@ fn names_and_addresses() -> Vec<Setting> {
         }),
         setting("redis", Some("--redis"), REDIS_EXPECTED, read_redis, |s| show_port(s.redis)),
         setting("redis_mode", Some("--redis-mode"), MODE_EXPECTED, read_mode, show_mode),
-        setting("datacenter", None, DATACENTER_EXPECTED, read_datacenter, |s| s.datacenter.clone()),
+        setting("datacenter", Some("--datacenter"), DATACENTER_EXPECTED, read_datacenter, |s| {
+            s.datacenter.clone()
+        }),
     ]
 }
 
@@ -193,7 +196,7 @@ const ADVERTISE_EXPECTED: &str =
 const HOSTS_EXPECTED: &str = "names of hosts without ports, such as tidings.example";
 const DNS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:8600, or off";
 const DNS_CLIENTS_EXPECTED: &str = "networks such as 10.0.0.0/8";
-const ALLOW_EXPECTED: &str = "networks such as 10.0.0.0/8, or IP addresses";
+pub(super) const ALLOW_EXPECTED: &str = "networks such as 10.0.0.0/8, or IP addresses";
 pub(super) const REDIS_EXPECTED: &str = match cfg!(feature = "store") {
     true => "IP:PORT such as 127.0.0.1:6379, or off",
     false => "off, or a build with the store: run `make build`, then use target/release/tidings",
@@ -201,7 +204,7 @@ pub(super) const REDIS_EXPECTED: &str = match cfg!(feature = "store") {
 const DATACENTER_EXPECTED: &str = "1 to 64 letters, digits, dashes and underscores";
 const JOIN_EXPECTED: &str = "HOST:PORT such as 10.0.0.7:7946";
 const LEVEL_EXPECTED: &str = "off, error, warn, info, debug or trace";
-const KEYRING_EXPECTED: &str = "the path of a file that `tidings keygen FILE` makes";
+pub(super) const KEYRING_EXPECTED: &str = "the path of a file that `tidings keygen FILE` makes";
 pub(super) const BOOLEAN_EXPECTED: &str = "true or false";
 pub(super) const KEYS_EXPECTED: &str = "a loopback address, or --keyring FILE to encrypt (`tidings \
                              keygen FILE` makes it), or --plaintext";
@@ -260,18 +263,25 @@ fn read_dns_clients(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_gossip_allow(settings: &mut Settings, text: &str) -> Option<()> {
-    let networks = text.split(',').map(text::trim).filter(|network| !network.is_empty());
-    let read = |text: &str| text.parse().ok().or_else(|| bare_ip(text).map(IpNet::from));
-    settings.gossip_allow = networks.map(read).collect::<Option<_>>()?;
+    settings.gossip_allow = networks(text)?;
     Some(())
 }
 
+/// A list of networks and single addresses.
+pub(super) fn networks(text: &str) -> Option<Vec<IpNet>> {
+    let networks = text.split(',').map(text::trim).filter(|network| !network.is_empty());
+    let read = |text: &str| text.parse().ok().or_else(|| bare_ip(text).map(IpNet::from));
+    networks.map(read).collect()
+}
+
 fn read_datacenter(settings: &mut Settings, text: &str) -> Option<()> {
-    let is_name =
-        |text: &&str| text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
-    let fits = (1..=64).contains(&text.len());
-    settings.datacenter = Some(text).filter(|text| fits && is_name(text))?.to_owned();
+    settings.datacenter = Some(text).filter(|text| is_datacenter(text))?.to_owned();
     Some(())
+}
+
+pub(super) fn is_datacenter(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    (1..=64).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
 /// An address that one host can listen on. It gets `port` if it has none.

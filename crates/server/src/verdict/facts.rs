@@ -15,6 +15,8 @@ pub struct Facts {
     pub failed: Vec<String>,
     pub services: Services,
     pub quorums: Quorums,
+    #[cfg(feature = "sites")]
+    pub sites: Sites,
     /// The open ones, oldest first.
     pub alarms: Vec<Alarm>,
 }
@@ -68,6 +70,21 @@ pub struct Services {
     pub unavailable: Vec<String>,
     /// The others of which a check warns or fails on a live member.
     pub ailing: Vec<String>,
+}
+
+/// About gateways and other sites.
+#[cfg(feature = "sites")]
+#[derive(Default)]
+pub struct Sites {
+    /// That of the agent's own site.
+    pub name: String,
+    pub health: tidings::sites::SiteHealth,
+    /// The agent has started only just now.
+    pub is_starting: bool,
+    /// The time that its certificate for the pool has left, once that is due for renewal.
+    pub certificate_left: Option<Duration>,
+    /// It is a gateway with ACLs, and cannot tell what other sites may do.
+    pub lacks_policy: bool,
 }
 
 /// About the Raft log and the store.

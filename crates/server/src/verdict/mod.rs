@@ -6,6 +6,8 @@ pub mod facts;
 pub mod gaps;
 mod gossip;
 mod quorums;
+#[cfg(feature = "sites")]
+mod sites;
 #[cfg(test)]
 mod tests;
 mod words;
@@ -33,6 +35,8 @@ pub fn judge(facts: &Facts) -> Verdict {
         found.push(cut_off);
         found.extend(losses);
         found.extend(gossip::services(&facts.services));
+        #[cfg(feature = "sites")]
+        found.extend(sites::problems(&facts.sites));
     }
     let mut problems = Vec::from_iter(found.into_iter().flatten());
     for alarm in facts.alarms.iter().rev().filter(|it| gossip::cause_of(it, facts).is_none()) {

@@ -239,6 +239,11 @@ impl Feed {
         self.show(Held { content, fault: Some(error), lost });
     }
 
+    /// For a source, which must not offer what it may no longer be allowed to.
+    pub(super) fn withdraw(&self, error: SiteError) {
+        self.show(Held { fault: Some(error), ..Held::default() });
+    }
+
     fn show(&self, new: Held) {
         // After the end of the node, nothing may replace the notice of that.
         if self.copy.held.read(|old| old.differs_from(&new) && !old.has_stopped()) {

@@ -19,6 +19,7 @@ use super::route::Lease;
 /// `lease` gives the route on which the site is reached now.
 pub(super) async fn follow(feed: Feed, lease: impl Fn(&str) -> Result<Lease, SiteError>) {
     let (site, mut heard_at) = (feed.site(), Instant::now());
+    let mut pause = RETRY_PAUSE;
     loop {
         let lease = match lease(site) {
             Ok(lease) => lease,
@@ -44,14 +45,15 @@ pub(super) async fn follow(feed: Feed, lease: impl Fn(&str) -> Result<Lease, Sit
             () = lease.replaced(&link) => None,
         };
         if has_completed {
-            heard_at = link.heard_at();
+            (heard_at, pause) = (link.heard_at(), RETRY_PAUSE);
         }
         // Only one change of gateway stays unnoticed, or gateways that keep failing would hide
         // that the copy is old.
         match error.filter(|_| !link.has_ended()) {
             Some(error) => {
                 feed.fail(error, heard_at);
-                let _ = timeout(REFUSED_PAUSE, lease.replaced(&link)).await; // either is a new try
+                let _ = timeout(pause, lease.replaced(&link)).await; // either is a new try
+                pause = (pause * 2).min(REFUSED_PAUSE_MAX);
             }
             None if has_completed || !feed.held().is_settled() => {}
             None => feed.fail(SiteError::unreachable(site, "its gateways keep failing"), heard_at),
@@ -120,6 +122,6 @@ fn complete(feed: &Feed, items: &Items, Condition { has_content, fault }: Condit
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// After a copy was too large or unreadable, each further try costs a whole snapshot.
-const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(120);
 /// How long the next part of a version may take.
 const PART_WAIT: Duration = Duration::from_secs(30);

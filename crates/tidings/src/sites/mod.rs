@@ -164,10 +164,10 @@ impl Sites {
         self.state().sources.hosting.take()
     }
 
-    /// Says what other sites may see from now on.
+    /// Says what other sites may see from now on. With `None`, this gateway serves them nothing.
     #[doc(hidden)]
-    pub fn export(&self, visibility: Arc<dyn Visibility>) {
-        self.state().sources.hosting.visibility.change(|shown| *shown = Some(visibility));
+    pub fn export(&self, visibility: Option<Arc<dyn Visibility>>) {
+        self.state().sources.hosting.visibility.change(|shown| *shown = visibility);
     }
 
     /// What is wrong, as far as this node knows.

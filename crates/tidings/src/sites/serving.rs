@@ -111,6 +111,9 @@ impl Port {
             reason = pool.standing.wait(|it| self.refusal(&state, &pool, it, &hello)) => {
                 io::Error::other(reason)
             }
+            () = state.sources.hosting.visibility.until(Option::is_none), if self.side == Side::Pool => {
+                io::Error::other(NO_RULES)
+            }
             error = pump.run((sender, receiver), end) => error,
         })
     }
@@ -128,7 +131,7 @@ impl Port {
         } else if in_pool && it.is_alone {
             Some(ALONE.to_owned())
         } else if in_pool && state.sources.hosting.visibility.read(Option::is_none) {
-            Some("it does not know yet what other sites may read".to_owned())
+            Some(NO_RULES.to_owned())
         } else {
             None
         }
@@ -234,6 +237,7 @@ async fn pass_on(copy: &CopyReader, channel: &mut Channel) -> Result<(), Closed>
     }
 }
 
+const NO_RULES: &str = "it does not know what other sites may read";
 const BEAT_PERIOD: Duration = Duration::from_secs(1);
 const HELLO_WAIT: Duration = Duration::from_secs(10);
 /// Time from the first piece of a request to its last.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::content::Items;
 use super::copies::Feed;
@@ -89,13 +89,13 @@ impl Sources {
         let (versions, mut read) = mpsc::channel(1);
         let inquiry = Inquiry::Keys { prefix: prefix.to_vec(), versions };
         if let Err(error) = self.hosting.inquire(feed.site(), inquiry).await {
-            return feed.fail(error, Instant::now());
+            return feed.withdraw(error);
         }
         while let Some(pairs) = read.recv().await {
             show(feed, pairs);
             sleep(SERVICE_PAUSE).await;
         }
-        feed.fail(SiteError::unreachable(feed.site(), "its gateway stops"), Instant::now());
+        feed.withdraw(SiteError::unreachable(feed.site(), "its gateway stops"));
     }
 }
 
@@ -110,7 +110,7 @@ fn show(feed: &Feed, pairs: Result<Pairs, SiteError>) {
     });
     match items {
         Ok(items) => feed.publish(items, None),
-        Err(error) => feed.fail(error, Instant::now()),
+        Err(error) => feed.withdraw(error),
     }
 }
 

@@ -194,6 +194,10 @@ impl State {
     pub(super) async fn list(&self, asks_each: bool) -> Result<Vec<Site>, SiteError> {
         let site = self.name().unwrap_or_default();
         if let Some(pool) = self.pool() {
+            // A gateway that has not seen the pool would say that there is no other site.
+            if pool.standing.read(|standing| standing.records.bound.is_empty()) {
+                pool.lease(&site)?;
+            }
             return Ok(pool.list(asks_each).await);
         }
         match self.ask(&site, Request::List { asks_each }).await? {

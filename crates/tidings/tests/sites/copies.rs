@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidings::sites::{Fault, Gateway};
+use tidings::sites::{Fault, Gateway, Topic};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::world::{World, call, ports, seconds, within};
@@ -158,6 +158,21 @@ async fn large_calls_travel_in_pieces_and_one_beyond_the_limit_is_refused() {
     assert!(first.unwrap() == large && second.unwrap() == b"r");
     assert_eq!(sites.call(call(true, vec![0; 5 << 20])).await.unwrap_err().fault, Fault::TooLarge);
     assert_eq!(world.calls.lock().unwrap().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_drops_the_copy_that_was_read_longest_ago_and_keeps_those_in_use() {
+    let world = World::of_two(9, |it| it).await;
+    let sites = world.node("e3").sites();
+    let open = |number: usize| sites.copy("west", Topic::Service(number.to_string()));
+    let mut readers = Vec::from_iter((0..4096).map(|number| open(number).unwrap()));
+    assert_eq!(open(4096).err().unwrap().fault, Fault::TooLarge);
+    readers.pop();
+    assert_eq!(world.ports("e3").await, Ok(vec![1]));
+    assert_eq!(sites.health().copies, 4096);
+    for reader in &readers {
+        assert!(reader.settled().await.usable(false).is_ok());
+    }
 }
 
 #[tokio::test(start_paused = true)]

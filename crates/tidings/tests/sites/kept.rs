@@ -1,9 +1,11 @@
 //! Prefixes of another site that gateways keep on disk.
 
-use tidings::sites::Call;
+use std::sync::Arc;
+
+use tidings::sites::{Call, Gateway, Inquiry};
 use tokio::time::sleep;
 
-use crate::world::{World, call, seconds, within};
+use crate::world::{Everything, World, call, seconds, within};
 
 async fn kept(world: &World, name: &str) -> Option<Vec<u8>> {
     let call = Call { kept_key: Some(b"config/".to_vec()), ..call(false, "forwarded") };
@@ -47,6 +49,29 @@ async fn a_kept_prefix_answers_through_a_long_cut_with_restarts_and_is_equal_soo
             && world.ports("e4").await == Ok(vec![1, 2])
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prefix_that_outgrows_the_limit_is_reported_and_its_last_copy_stays() {
+    let world = World::new(3);
+    let gateway = Gateway::new("127.0.0.1:7947").hosted();
+    let west = world.network.node("w1").cluster("w").site("west").data_dir("data");
+    let west = west.gateway(gateway.clone()).start().await.unwrap();
+    world.add("e", 1, "east", Some(gateway.join(["w1.west:7947"]).keep("west", "config/"))).await;
+    west.sites().export(Some(Arc::new(Everything)));
+    let Some(Inquiry::Keys { versions, .. }) = west.sites().inquiries().unwrap().recv().await
+    else {
+        panic!("expected the prefix")
+    };
+    let pair = |n: u8, value: &Arc<[u8]>| ([b"config/", &[n][..]].concat().into(), value.clone());
+    versions.send(Ok(vec![pair(0, &b"1"[..].into())])).await.unwrap();
+    within(5, "it is kept", async || kept(&world, "e1").await.as_deref() == Some(b"1")).await;
+    let large = vec![0; 1 << 20].into();
+    versions.send(Ok((0..33).map(|n| pair(n, &large)).collect())).await.unwrap();
+    let east = world.node("e1").sites();
+    within(5, "it is reported", async || east.health().too_large.is_some()).await;
+    assert_eq!(kept(&world, "e1").await.unwrap(), b"1");
+    assert!(east.health().copy_bytes < 1000);
 }
 
 #[tokio::test(start_paused = true)]

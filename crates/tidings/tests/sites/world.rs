@@ -17,7 +17,7 @@ pub(crate) struct World {
     nodes: RefCell<BTreeMap<String, (Builder, Node)>>,
 }
 
-struct Everything;
+pub(crate) struct Everything;
 
 pub(crate) fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
@@ -97,7 +97,7 @@ impl World {
 
     async fn start(&self, name: String, builder: Builder) -> Node {
         let node = builder.clone().start().await.unwrap();
-        node.sites().export(Arc::new(Everything));
+        node.sites().export(Some(Arc::new(Everything)));
         if let Some(mut inquiries) = node.sites().inquiries() {
             let (calls, node, cluster) = (self.calls.clone(), node.clone(), name[..1].to_owned());
             tokio::spawn(async move {

@@ -58,17 +58,7 @@ const SEGMENT: Unsupported = Unsupported {
     why: "there are no network segments",
     ..PEER
 };
-/// Consul changes the pool that links its datacenters even for `wan=false`.
-const WAN: Unsupported = Unsupported {
-    name: "wan",
-    neutral: &[],
-    why: "there is no WAN pool, so a join would merge both clusters and their keys, and a \
-          force-leave would remove a member of the cluster itself; run one cluster per \
-          datacenter, or one for all with the profile `wan`",
-    ..PEER
-};
-const UNSUPPORTED: [Unsupported; 7] =
-    [NAMESPACE, PARTITION, PEER, SG, SAMENESS_GROUP, SEGMENT, WAN];
+const UNSUPPORTED: [Unsupported; 6] = [NAMESPACE, PARTITION, PEER, SG, SAMENESS_GROUP, SEGMENT];
 
 /// Runs before the handler of every request.
 pub(crate) fn check(request: &Parts) -> Result<(), ApiError> {

@@ -2,7 +2,7 @@
 //!
 //! docs/reference/consul.md has the same table. `pretty` and `token` work everywhere.
 
-use super::{NAMESPACE, PARTITION, PEER, SAMENESS_GROUP, SEGMENT, SG, Unsupported, WAN};
+use super::{NAMESPACE, PARTITION, PEER, SAMENESS_GROUP, SEGMENT, SG, Unsupported};
 
 /// Names are separated by spaces.
 pub(super) struct Route {
@@ -54,8 +54,8 @@ pub(super) const ROUTES: &[Route] = &[
     put("agent/leave agent/reload", "", "", &[]),
     get("agent/members", "wan filter", "", &[PARTITION, SEGMENT]),
     get("agent/monitor", "loglevel logjson", "", &[]),
-    put("agent/join", "", "", &[PARTITION, WAN]),
-    put("agent/force-leave", "prune", "", &[PARTITION, WAN]),
+    put("agent/join", "wan", "", &[PARTITION]),
+    put("agent/force-leave", "prune wan", "", &[PARTITION]),
     put("agent/maintenance", "enable reason", "", &[]),
     get("agent/services agent/checks", "filter", "", TENANT),
     get("agent/service", "hash wait", "", TENANT),

@@ -73,7 +73,7 @@ fn a_refusal_depends_on_the_route_and_the_value() {
         ("DELETE", "/v1/kv/a?recurse&ns=%2A", 400),
         ("GET", "/v1/health/service/web?peer=east", 501),
         ("GET", "/v1/health/service/web?peer=", 200),
-        ("PUT", "/v1/agent/join/a?wan=false", 501),
+        ("PUT", "/v1/agent/join/a?wan&partition=team", 400),
         ("GET", "/v1/agent/members?wan=1&segment=_all", 200),
         // Go's client sends its namespace with every request.
         ("GET", "/v1/status/leader?ns=team", 200),

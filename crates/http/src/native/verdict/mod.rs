@@ -8,6 +8,8 @@ mod causes;
 #[cfg(feature = "consensus")]
 mod log;
 mod quorums;
+#[cfg(feature = "sites")]
+mod sites;
 mod watching;
 
 use std::sync::Arc;
@@ -66,6 +68,8 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
             ailing: services.ailing.clone(),
         },
         quorums,
+        #[cfg(feature = "sites")]
+        sites: sites::known(app).await,
         alarms: app.journal.open_alarms().into_iter().map(|it| it.alarm).collect(),
     })
 }

@@ -230,7 +230,7 @@ const RULES: &[(&str, Rule)] = &[
         "retry_join_wan start_join_wan retry_interval_wan retry_max_wan advertise_addr_wan* \
          serf_wan ports.serf_wan gossip_wan reconnect_timeout_wan translate_wan_addrs \
          primary_gateways* peering segment segments partition",
-        Unsupported("run one cluster per datacenter, or one for all with the profile `wan`"),
+        Unsupported("run one cluster per datacenter, and join them with `wan` and `wan_join`"),
     ),
     (
         "advertise_addr_ipv6 tagged_addresses",

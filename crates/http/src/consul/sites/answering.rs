@@ -1,0 +1,223 @@
+//! Answers the requests of other sites with the ordinary routes.
+//!
+//! They get what `wan_access` grants, narrowed by the policy `wan-access` if this site has ACLs.
+//! They never act with a token or a role of this gateway.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::body::{Body, to_bytes};
+use axum::http::{Method, Request, StatusCode};
+use axum::response::{IntoResponse, Response};
+use tidings::sites::{ANSWER_BYTES_MAX, Inquiry, Origin, Visibility};
+use tidings_server::acl::{Resource, Rights, WAN_POLICY};
+use tidings_server::checks::Fields;
+use tidings_server::config::sites::WanAccess;
+use tidings_server::config::tokens::Access;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+
+use super::forwarding::without;
+use super::keeping;
+use super::message::{Answered, Forwarded};
+use super::target::Target;
+use crate::server::pipeline::Pipeline;
+use crate::server::{ApiError, App, Caller};
+
+pub(super) struct Host {
+    pub(super) app: Arc<App>,
+    /// With a budget of its own, so that other sites cannot use up that of this agent's clients.
+    routes: Pipeline,
+}
+
+struct Exported(Arc<Rights>);
+
+/// Runs until the node stops.
+pub(crate) async fn serve(app: Arc<App>, mut inquiries: mpsc::Receiver<Inquiry>) {
+    let (routes, check) = (crate::consul::routes(), crate::consul::check_parameters);
+    let routes = Pipeline::new(Arc::clone(&app), routes, check, |_, _, _| None);
+    let host = Arc::new(Host { app, routes });
+    let [pool, kept] = [(); 2].map(|()| Arc::new(Semaphore::new(ANSWERED_MAX)));
+    let accept = async {
+        while let Some(inquiry) = inquiries.recv().await {
+            let host = Arc::clone(&host);
+            match inquiry {
+                Inquiry::Keys { prefix, versions } => {
+                    tokio::spawn(async move { keeping::feed(&host, &prefix, versions).await });
+                }
+                Inquiry::Call { origin, bytes, answer } => {
+                    let places = if matches!(origin, Origin::Pool(_)) { &pool } else { &kept };
+                    let place = Arc::clone(places).try_acquire_owned().ok();
+                    tokio::spawn(async move { host.call(origin, bytes, answer, place).await });
+                }
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = host.keep_exporting() => {}
+        () = accept => {}
+        _ = host.app.node.stopped() => {}
+    }
+}
+
+impl Host {
+    /// Answers one request of the gateway with this name.
+    pub(super) async fn answer(&self, from: &str, request: Forwarded) -> Response {
+        let Forwarded { method, mut uri, body } = request;
+        let pool = self.app.node.pool().map(|pool| pool.members());
+        let addr = pool.and_then(|members| Some(members.get(from)?.addr));
+        let addr = addr.unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)));
+        loop {
+            let rights = self.rights();
+            let mut request = Request::new(Body::from(body.clone()));
+            (*request.method_mut(), *request.uri_mut()) = (method.clone(), uri.clone());
+            let admitted = self.admit((&method, uri.path()), &body, rights.as_deref()).await;
+            let caller = Caller::of_site(from, rights.clone().unwrap_or_else(Rights::none));
+            let answer = self.routes.answer_site(request, &caller, addr, admitted);
+            tokio::select! {
+                biased;
+                () = self.rights_changed(&rights), if method.is_safe() => {}
+                response = answer => return response,
+            }
+            // A read that waits is answered at once with the new rights.
+            match without(&uri, |pair| pair.has("index")) {
+                Ok(at_once) => uri = at_once,
+                Err(error) => return error.into_response(),
+            }
+        }
+    }
+
+    /// `None` while this agent cannot know them.
+    pub(super) fn rights(&self) -> Option<Arc<Rights>> {
+        match &self.app.acl {
+            Some(acl) => acl.rights_of_other_sites(),
+            None => Some(Rights::of_access(Access::Write)),
+        }
+    }
+
+    /// `place` is missing if too many requests are under way.
+    async fn call(
+        &self,
+        origin: Origin,
+        bytes: Vec<u8>,
+        mut answer: oneshot::Sender<Vec<u8>>,
+        place: Option<OwnedSemaphorePermit>,
+    ) {
+        let request = Forwarded::decode(&bytes).map_err(|error| {
+            ApiError::bad(format!("a gateway cannot read the request ({error}): upgrade it"))
+        });
+        drop(bytes);
+        let is_read = request.as_ref().is_ok_and(|request| request.method.is_safe());
+        let busy = || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "a gateway is busy");
+        let response = async {
+            match (request, origin, &place) {
+                (Err(error), ..) => error.into_response(),
+                (.., None) => busy().into_response(),
+                (Ok(request), Origin::Pool(from), _) => self.answer(&from, request).await,
+                (Ok(request), Origin::Kept(copy), _) => {
+                    keeping::read(&copy, &request.uri).await.into_response()
+                }
+            }
+        };
+        // A write that has begun runs to its end.
+        let response = tokio::select! {
+            biased;
+            () = answer.closed(), if is_read => return,
+            response = response => response,
+        };
+        let _ = answer.send(whole(response).await.encode()); // the other site no longer waits
+    }
+
+    async fn admit(
+        &self,
+        (method, path): (&Method, &str),
+        body: &[u8],
+        rights: Option<&Rights>,
+    ) -> Result<(), ApiError> {
+        let site = self.app.datacenter();
+        let refuse = |why: String| Err(ApiError::denied_because(format!("site {site:?}: {why}")));
+        let Some(target) = Target::of(method, path) else {
+            return refuse("this route is not for other sites".to_owned());
+        };
+        let (needed, granted) = (target.access(body), self.app.about.wan_access);
+        if needed > granted {
+            return refuse(format!("its wan_access is {granted}: expected {needed}"));
+        }
+        let Some(rights) = rights else {
+            let text = format!("site {site:?}: its gateway cannot read the policy `{WAN_POLICY}`");
+            return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text));
+        };
+        if rights.is_empty() {
+            return refuse(format!(
+                "it has ACLs, and no policy `{WAN_POLICY}` that grants anything"
+            ));
+        }
+        if needed == WanAccess::Write && self.has_roles().await? {
+            return refuse("its gateway's certificate has roles, so it makes no writes".to_owned());
+        }
+        let has_node =
+            || Fields::parse(body).and_then(|it| it.text("Node")).is_ok_and(|it| it.is_some());
+        if path == "/v1/session/create" && !has_node() {
+            return Err(ApiError::bad(format!(
+                "a session in {site:?}: expected Node, a member there"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Voters, owners and other members would take a write for one of this gateway.
+    async fn has_roles(&self) -> Result<bool, ApiError> {
+        let has_roles = self.app.node.query(|view, _| {
+            view.trust().is_some_and(|trust| !trust.certificate.grant.roles.is_empty())
+        });
+        Ok(has_roles.await?)
+    }
+
+    /// Tells the library what the copies in other sites may have.
+    async fn keep_exporting(&self) {
+        loop {
+            let rights = self.rights();
+            self.app.node.sites().export(rights.clone().map(|it| Arc::new(Exported(it)) as _));
+            self.rights_changed(&rights).await;
+        }
+    }
+
+    async fn rights_changed(&self, known: &Option<Arc<Rights>>) {
+        if let Some(mut changes) = self.app.acl.as_ref().map(|acl| acl.changes()) {
+            while self.rights() == *known && changes.changed().await.is_ok() {}
+            if self.rights() != *known {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+impl Visibility for Exported {
+    fn service(&self, name: &str) -> bool {
+        self.0.may_read(Resource::Service, name)
+    }
+
+    fn node(&self, name: &str) -> bool {
+        self.0.may_read(Resource::Node, name)
+    }
+}
+
+/// Reads an answer to its end. One that is too long becomes an error.
+pub(super) async fn whole(response: Response) -> Answered {
+    let (head, body) = response.into_parts();
+    match to_bytes(body, BODY_BYTES_MAX).await {
+        Ok(body) => Answered { status: head.status, headers: head.headers, body },
+        Err(error) => {
+            let limit = ANSWER_BYTES_MAX >> 20;
+            let text = format!("an answer for another site: {error}: expected at most {limit} MiB");
+            let status = StatusCode::INTERNAL_SERVER_ERROR;
+            Answered { status, headers: Default::default(), body: text.into() }
+        }
+    }
+}
+
+/// Requests of other sites at once, and reads of kept prefixes. Further ones get 503.
+const ANSWERED_MAX: usize = 8192;
+/// This leaves room for the headers.
+const BODY_BYTES_MAX: usize = ANSWER_BYTES_MAX - 4096;

@@ -1,0 +1,66 @@
+//! Requests with `?dc=` for another site, and those that other sites send here.
+//!
+//! | file | job |
+//! |---|---|
+//! | `target` | which routes cross between sites, and the `wan_access` that each needs |
+//! | `message` | the encoding of a forwarded request and of its answer |
+//! | `rights` | checks the caller of this agent, and filters what another site has answered |
+//! | `forwarding`, `copies` | answer that caller: through the other site, or from a copy |
+//! | `answering`, `keeping` | answer other sites, and the reads of kept prefixes |
+
+mod answering;
+mod copies;
+mod forwarding;
+mod keeping;
+mod message;
+mod rights;
+mod target;
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::response::Response;
+
+pub(crate) use self::answering::serve;
+pub(super) use self::forwarding::change_catalog;
+pub use self::message::trial;
+use self::target::Target;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, Caller, Routes, guard};
+
+/// Answers the requests for which [`leads_abroad`].
+pub(crate) fn routes() -> Routes {
+    Routes::new().or_else(answer)
+}
+
+/// Most requests name no site, and pass this without an allocation.
+pub(crate) fn leads_abroad(app: &App, head: &Parts) -> bool {
+    let query = head.uri.query().filter(|query| query.contains("dc=") || query.contains('%'));
+    query.is_some_and(|query| other_site(app, &Query::parse(query)).is_some())
+        && Target::of(&head.method, head.uri.path()).is_some()
+        && app.node.sites().is_used()
+}
+
+fn other_site(app: &App, query: &Query) -> Option<String> {
+    query.text("dc").filter(|site| !site.is_empty() && !site.eq_ignore_ascii_case(app.datacenter()))
+}
+
+async fn answer(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let (head, body) = request.into_parts();
+    let query = Query::parse(head.uri.query().unwrap_or_default());
+    let found = other_site(&app, &query).zip(Target::of(&head.method, head.uri.path()));
+    let (site, target) = found.ok_or_else(|| ApiError::internal("the request names no site"))?;
+    let asked = forwarding::Asked { app: &app, caller: &caller, site: &site, head: &head, query };
+    if let Err(refusal) = asked.check(target) {
+        return Ok(guard::refuse(refusal, body).await);
+    }
+    match target {
+        Target::Service(endpoint) => copies::look_up(asked, endpoint).await,
+        _ => asked.forward(target, body).await,
+    }
+}

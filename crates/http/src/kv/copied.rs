@@ -1,0 +1,77 @@
+//! Answers a read from the copy of another site's keys, which has each entry as JSON.
+
+use std::sync::Arc;
+
+use axum::response::Response;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use tidings_server::api::kv::Entry;
+use tidings_server::api::writers::Writers;
+
+use super::CONSUL_KEYSPACE;
+use super::gossip::scope;
+use super::render::{Found, render};
+use crate::server::budget::Footprint;
+use crate::server::query::Query;
+use crate::server::{ApiError, Caller, blocking};
+
+/// Each entry with its key and its value.
+struct Copied(Vec<(Arc<[u8]>, Option<Arc<[u8]>>, Entry)>);
+
+/// `below` has the keys that begin with `key`, in order.
+pub(crate) fn read<'a>(
+    index: u64,
+    below: impl Iterator<Item = (&'a Arc<[u8]>, &'a Arc<[u8]>)>,
+    key: &[u8],
+    query: &Query,
+) -> Result<Response, ApiError> {
+    let scope = scope(CONSUL_KEYSPACE, key, query);
+    if !scope.is_prefix && key.is_empty() {
+        return Err(ApiError::bad("Missing key name"));
+    }
+    let decode = |(key, json): (&Arc<[u8]>, &Arc<[u8]>)| {
+        let entry =
+            serde_json::from_slice::<Entry>(json).ok().filter(|it| *it.key_bytes() == **key)?;
+        let value =
+            entry.value.as_ref().map(|text| BASE64_STANDARD.decode(text)).transpose().ok()?;
+        Some((Arc::clone(key), value.map(Arc::from), Entry { value: None, ..entry }))
+    };
+    let found = below.take_while(|(own, _)| scope.is_prefix || ***own == *key).map(decode);
+    let unreadable = || ApiError::internal("a kept key is unreadable: upgrade this gateway");
+    let found = Copied(found.collect::<Option<_>>().ok_or_else(unreadable)?);
+    render(&Caller::trusted(), found, blocking::headers(index), scope, query, None)
+}
+
+impl Found for Copied {
+    fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    fn key(&self, at: usize) -> &[u8] {
+        &self.0[at].0
+    }
+
+    fn value(&self, at: usize) -> Option<Arc<[u8]>> {
+        self.0[at].1.clone()
+    }
+
+    fn record(&self, at: usize, _: Option<&mut Writers>) -> Entry {
+        let (_, value, entry) = &self.0[at];
+        Entry {
+            key: entry.key.clone(),
+            key_b64: entry.key_b64.clone(),
+            value: value.as_ref().map(|value| BASE64_STANDARD.encode(value)),
+            session: entry.session.clone(),
+            dot: None,
+            member: None,
+            kind: None,
+            context: None,
+            ..*entry
+        }
+    }
+
+    fn footprint(&self) -> Footprint {
+        let sizes = self.0.iter().map(|(_, value, _)| value.as_ref().map_or(0, |it| it.len()));
+        Footprint::new(sizes.clone().sum(), sizes.max().unwrap_or(0), None)
+    }
+}

@@ -1,0 +1,27 @@
+//! Gathers the facts about gateways and other sites, without asking any of them.
+
+use std::time::Duration;
+
+use tidings_server::verdict::facts::Sites;
+
+use crate::server::App;
+
+/// A new gateway has so long to join its site and the pool.
+const FIRST_JOIN: Duration = Duration::from_secs(10);
+
+pub(super) async fn known(app: &App) -> Sites {
+    let pool = app.node.pool();
+    let certificate_left = match &pool {
+        // If its node has ended, the health says so.
+        Some(pool) => pool.query(|view, _| super::certificate_left(view)).await.unwrap_or(None),
+        None => None,
+    };
+    let acl = app.acl.as_ref().filter(|_| pool.is_some());
+    Sites {
+        name: app.datacenter().to_owned(),
+        health: app.node.sites().health(),
+        is_starting: app.about.started.elapsed() < FIRST_JOIN,
+        certificate_left,
+        lacks_policy: acl.is_some_and(|acl| acl.rights_of_other_sites().is_none()),
+    }
+}
