@@ -367,6 +367,8 @@ pub struct Condition {
     pub damaged: Vec<Partition>,
     /// The ring names this node, but with the id of a store that it has lost.
     pub is_stranger: bool,
+    /// The keys in which its last checks have found a [`Conflict`].
+    pub conflicts: Appended<u64>,
 }
 
 /// Counters since the start.
@@ -481,7 +483,7 @@ record!(Report {
     bytes,
     condition
 });
-record!(Condition { room, has_disk_failed, lacking, damaged, is_stranger });
+record!(Condition { room, has_disk_failed, lacking, damaged, is_stranger, conflicts });
 record!(Room { disk_bytes, free_bytes, is_low });
 variants!(Error {
     1 NoRing, 2 NoQuorum(silent), 3 Unknown(silent), 4 Busy, 5 Invalid(text), 6 Edit(error),

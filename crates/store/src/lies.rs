@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tidings_proto::wire::record::{Bytes, Wire};
 
-use crate::message::{self, Call, Fence, Intent, Mark, Message, Question};
-use crate::record::{Encoded, Record, Stamp};
+use crate::message::{self, Call, Fence, Mark, Message, Question};
+use crate::record::{Encoded, Intent, Record, Stamp};
 use crate::ring::{Ring, StoreId};
 use crate::slot::Partition;
 
@@ -44,7 +44,7 @@ impl Lie {
                 Question::Write { key, record: delete(u64::MAX), is_repair, intent }
             }
             Lie::Hand => Question::Hand { key, record: delete(1), is_late: false.into() },
-            Lie::DropShadow => Question::Shadow { key, record: None },
+            Lie::DropShadow => Question::Shadow { key, shadow: None },
             Lie::Sums => Question::Slots,
             Lie::Check => Question::Check { pass: 1, dead: Vec::new() },
         };

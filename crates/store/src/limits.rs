@@ -24,3 +24,6 @@ pub(crate) const WAITING_ANSWERS_MAX: usize = 65_536;
 /// Bytes of the keys that a node remembers for one member that has missed writes. Beyond them, it
 /// asks that member to compare sums instead.
 pub(crate) const HINT_BYTES_MAX: usize = 4 << 20;
+/// Bytes of the removed elements and fields that a shadow names. Beyond them, it forgets the oldest,
+/// and reports no conflict if one of those returns.
+pub(crate) const SHADOW_REMOVALS_BYTES_MAX: usize = VALUE_BYTES_MAX;

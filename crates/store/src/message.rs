@@ -7,7 +7,7 @@ use tidings_proto::wire::record::{Appended, Bytes, DecodeError, Decoded, Reader}
 use tidings_proto::wire::record::{record, variants};
 
 use crate::io::{Copies, Delegated, Done, Entry, Error, Level, Refusal, Report};
-use crate::record::{Edit, Encoded, Stamp};
+use crate::record::{Edit, Encoded, Intent, Shadow, Stamp};
 use crate::ring::{Ring, StoreId};
 use crate::slot::{Partition, Position};
 
@@ -81,7 +81,7 @@ pub(crate) enum Question {
     /// one, can read this question.
     Shadow {
         key: Bytes,
-        record: Option<Encoded>,
+        shadow: Option<Arc<Shadow>>,
     },
     /// An edit that an owner has to coordinate.
     Edit {
@@ -130,15 +130,6 @@ pub(crate) enum Question {
     },
 }
 
-/// What the write of a client means for the shadow of its key (`node/shadows.rs`).
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Intent {
-    /// The write builds on a record that was read, instead of starting a generation.
-    pub(crate) is_edit: bool,
-    /// It relies on an owner that may have been rolled back, while another owner is silent.
-    pub(crate) is_blind: bool,
-}
-
 impl Question {
     pub(crate) fn read_of(key: &Bytes) -> Question {
         Question::Read { key: key.clone(), known: None, wants_shadow: Appended(None) }
@@ -157,7 +148,7 @@ pub(crate) enum Answer {
         trust: Trust,
         wall_ms: u64,
         /// Only if the caller wants it, and the release of this node keeps shadows.
-        shadow: Appended<Option<Encoded>>,
+        shadow: Appended<Option<Arc<Shadow>>>,
     },
     /// The write is durable. `newest` is the latest timestamp that the owner had before.
     Held {
@@ -251,7 +242,6 @@ const NAME_BYTES_MAX: usize = 1024;
 
 record!(Call { id, to, epoch, scope, question });
 record!(Fence { promised, settled });
-record!(Intent { is_edit, is_blind });
 record!(Mark { epoch, time });
 record!(PartitionSum { sum, fence, trust, vouched, is_damaged });
 variants!(Message { 1 Call(call), 2 Reply { id, epoch, fence, result, wall_ms }, 3 Ring(ring) });
@@ -274,7 +264,7 @@ variants!(Question {
     15 Remove { pass, dead },
     16 Hand { key, record, is_late },
     17 Delegated(request),
-    18 Shadow { key, record },
+    18 Shadow { key, shadow },
 });
 variants!(Answer {
     1 Done,

@@ -39,7 +39,7 @@ pub(super) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     match &flags.keep {
         _ if flags.output.json => print_json(&to_json(&conflicts)?),
         _ if conflicts.is_empty() => confirm("this agent keeps no conflicts"),
-        Some(which) => confirm(&format!("ended {count} with the {which} value")),
+        Some(which) => print_line(&format!("ended {count} with the {which} value")),
         None => {
             let header = ["KEY", "ACKNOWLEDGED", "STAMPED", "PRESENT", "STAMPED"];
             let rows = table(&header, conflicts.iter().map(row).collect());
@@ -71,20 +71,17 @@ fn fetch(agent: &Client, flags: &Flags) -> Result<Vec<Conflict>, Failure> {
 }
 
 fn row(Conflict { key, acknowledged, present, .. }: &Conflict) -> Vec<String> {
-    vec![plain(key), value(acknowledged), stamp(acknowledged), value(present), stamp(present)]
+    vec![shortened(key), value(acknowledged), stamp(acknowledged), value(present), stamp(present)]
 }
 
 fn value(version: &Version) -> String {
-    let size = version.size as u64;
+    let (size, start) = (version.size as u64, shortened(&version.start));
+    let own = if start.is_empty() { String::new() } else { format!(" with {start}") };
     let value = match version.kind.as_deref() {
         None => "no value".to_owned(),
-        Some("set") => format!("a set of {}", counted(size, "element")),
-        Some("hash") => format!("a hash of {}", counted(size, "field")),
-        Some(_) => {
-            let start: String = version.start.chars().take(SHOWN_CHARS).collect();
-            let dots = if start.len() < version.size { "..." } else { "" };
-            format!("\"{}\"{dots}", plain(&start))
-        }
+        Some("set") => format!("{}{own}", counted(size, "element")),
+        Some("hash") => format!("{}{own}", counted(size, "field")),
+        Some(_) => format!("\"{start}\""),
     };
     let lifetime = version.ttl_ms.map(|ms| format!(" for {} s", ms.div_ceil(1000)));
     value + &lifetime.unwrap_or_default()
@@ -96,4 +93,10 @@ fn stamp(version: &Version) -> String {
     time.map_or_else(|| "-".to_owned(), |time| format!("{time:.0}"))
 }
 
-const SHOWN_CHARS: usize = 32;
+fn shortened(text: &str) -> String {
+    let start: String = text.chars().take(SHOWN_CHARS).collect();
+    plain(&start) + if start.len() < text.len() { "..." } else { "" }
+}
+
+/// `--json` has more.
+const SHOWN_CHARS: usize = 60;

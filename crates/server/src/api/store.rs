@@ -53,7 +53,7 @@ pub struct Version {
     pub kind: Option<String>,
     /// The number of its bytes, elements or fields.
     pub size: usize,
-    /// The first bytes of a plain value, as text.
+    /// The first bytes of a plain value, or of the elements or fields that the other version lacks.
     pub start: String,
     pub ttl_ms: Option<u64>,
     /// The time of its last timestamp, which a wrong clock may have given.

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
 use tidings_proto::anti_entropy::merkle;
 use tidings_proto::wire::record::{Appended, Reader};
@@ -12,7 +13,7 @@ use crate::config::Fault;
 use crate::io::{Condition, Refusal, Report};
 use crate::limits::KEY_BYTES_MAX;
 use crate::message::{Answer, Mark, PartitionSum, Question, Trust};
-use crate::record::{Encoded, Stamp};
+use crate::record::{Encoded, Intent, Shadow, Stamp};
 use crate::ring::StoreId;
 use crate::shelf::{Note, Shelf, Size};
 use crate::slot::{Partition, Position};
@@ -53,19 +54,21 @@ impl Node {
                 if is_repair.0 != Some(true) {
                     self.note_fresh(&key, &record)?;
                     let intent = intent.0.unwrap_or_default();
-                    self.shadow_write(partition, &key, &record, old.as_ref(), intent)?;
+                    self.shadow_write(partition, &key, &record, old.as_ref(), &intent)?;
                 }
                 (self.held(partition, old), Some(key))
             }
             Question::Hand { key, record, is_late } if key.len() <= KEY_BYTES_MAX => {
                 (self.take_stray(scope, &key, &record, is_late.0 == Some(true))?, Some(key))
             }
-            Question::Shadow { key, record }
+            Question::Shadow { key, shadow }
                 if key.len() <= KEY_BYTES_MAX && Partition::of(&key) == partition =>
             {
                 self.admit_commit()?;
-                match record {
-                    Some(record) => self.add_to_shadow(partition, &key, &record)?,
+                match shadow {
+                    Some(shadow) => {
+                        self.add_to_shadow(partition, &key, Arc::unwrap_or_clone(shadow))?
+                    }
                     None => self.drop_shadow(partition, &key),
                 }
                 (Answer::Done, Some(key))
@@ -95,7 +98,8 @@ impl Node {
         let Shown { content: record, trust, .. } = self.show(partition, |shelf| shelf.get(key))?;
         let is_known = known.is_some() && known == record.as_ref().map(|it| it.digest(key));
         let record = record.filter(|_| !is_known);
-        let shadow = Appended(wants_shadow.then(|| self.shadow(partition, key)).transpose()?);
+        let shadow = wants_shadow.then(|| self.shadow(partition, key)).transpose()?;
+        let shadow = Appended(shadow.map(|shadow| shadow.map(Arc::new)));
         Ok(Answer::Record { record, is_known, trust, wall_ms: self.now.wall_ms, shadow })
     }
 
@@ -114,7 +118,7 @@ impl Node {
             && self.shadow(scope.partition, key)?.is_none()
         {
             self.admit_commit()?;
-            self.add_to_shadow(scope.partition, key, &own)?;
+            self.add_to_shadow(scope.partition, key, Shadow::of(&own, &Intent::default()))?;
         }
         let (old, _) = self.hold(scope, key, record)?;
         Ok(self.held(scope.partition, old))
@@ -296,6 +300,7 @@ impl Node {
                     .flat_map(|it| it.members())
                     .any(|it| it.name == *self.peers.name()),
             lacking,
+            conflicts: self.shadows.conflicts().into(),
         };
         report.condition = condition.into();
         for partition in self.shelf.sums.used() {

@@ -2,7 +2,7 @@
 //!
 //! A write is *blind* if its quorum needs an owner that has not compared since its start, while
 //! another owner is silent. The first may have been rolled back, and the second may have an earlier
-//! record that wrong clocks have stamped later. So the owners keep a *shadow* of the key, which only
+//! write that wins, by its timestamp or by the rules of merging. So the owners keep a *shadow* of the key, which only
 //! the writes of clients change, and no repair. `upkeep/conflicts.rs` compares it with the record
 //! once all owners answer.
 
@@ -14,8 +14,7 @@ use tidings_proto::Time;
 use super::Node;
 use crate::config::Fault;
 use crate::io::{Refusal, Trouble};
-use crate::message::Intent;
-use crate::record::Encoded;
+use crate::record::{Encoded, Intent, Shadow};
 use crate::shelf::Shelf;
 use crate::slot::{Partition, Position};
 
@@ -68,8 +67,12 @@ impl Shadows {
         };
     }
 
-    pub(super) fn trouble(&self) -> Option<Trouble> {
-        let keys = self.partitions.values().map(|checks| checks.conflicts).sum();
+    pub(crate) fn conflicts(&self) -> u64 {
+        self.partitions.values().map(|checks| checks.conflicts).sum()
+    }
+
+    pub(crate) fn trouble(&self) -> Option<Trouble> {
+        let keys = self.conflicts();
         (keys > 0).then_some(Trouble::Conflicts { keys })
     }
 }
@@ -79,7 +82,7 @@ impl Node {
         &mut self,
         partition: Partition,
         key: &[u8],
-    ) -> Result<Option<Encoded>, Refusal> {
+    ) -> Result<Option<Shadow>, Refusal> {
         match self.shadows.partitions.contains_key(&partition) {
             true => self.with_shelf(|shelf| shelf.shadow(key)),
             false => Ok(None),
@@ -91,28 +94,44 @@ impl Node {
         &mut self,
         partition: Partition,
         key: &[u8],
-        record: &Encoded,
+        sent: &Encoded,
         old: Option<&Encoded>,
-        intent: Intent,
+        intent: &Intent,
     ) -> Result<(), Refusal> {
-        let belongs = match self.shadow(partition, key)? {
-            // An edit of a hidden record must not pass that record off as the write of a client.
-            Some(shadow) => !intent.is_edit || record.continues(&shadow),
+        let before = self.shadow(partition, key)?;
+        let shadow = match before.clone() {
+            Some(mut shadow) => {
+                shadow.take(sent, intent);
+                shadow
+            }
             // A write that has lost here goes above the winner, or is concurrent with it.
-            None => intent.is_blind && old.is_none_or(|old| old.newest() <= record.newest()),
+            None if intent.is_blind && old.is_none_or(|old| old.newest() <= sent.newest()) => {
+                Shadow::of(sent, intent)
+            }
+            None => return Ok(()),
         };
-        if belongs { self.add_to_shadow(partition, key, record) } else { Ok(()) }
+        self.replace_shadow(partition, key, before, shadow)
     }
 
     pub(super) fn add_to_shadow(
         &mut self,
         partition: Partition,
         key: &[u8],
-        record: &Encoded,
+        other: Shadow,
     ) -> Result<(), Refusal> {
-        let old = self.shadow(partition, key)?;
-        let new = old.as_ref().map_or_else(|| record.clone(), |old| old.joined(record));
-        if self.room.is_low && new.outgrows(old.as_deref()) {
+        let before = self.shadow(partition, key)?;
+        let shadow = before.iter().fold(other, Shadow::joined);
+        self.replace_shadow(partition, key, before, shadow)
+    }
+
+    fn replace_shadow(
+        &mut self,
+        partition: Partition,
+        key: &[u8],
+        old: Option<Shadow>,
+        new: Shadow,
+    ) -> Result<(), Refusal> {
+        if self.room.is_low && new.record.outgrows(old.as_ref().map(|old| &*old.record)) {
             return Err(Refusal::Full);
         }
         if old.as_ref() != Some(&new) && !self.config.has(Fault::KeepsNoShadow) {

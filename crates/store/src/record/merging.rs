@@ -69,6 +69,12 @@ impl Merging {
         self.values.iter().map(Merged::parts).sum()
     }
 
+    /// How many operations its writers have applied.
+    pub(super) fn operations(&self) -> u64 {
+        let of = |writer| self.values.iter().map(move |value| value.context().upto(writer));
+        self.births.keys().flat_map(|&writer| of(writer)).fold(0, u64::saturating_add)
+    }
+
     pub(super) fn first_birth(&self) -> Option<Stamp> {
         self.births.iter().map(|(&tie, &time)| Stamp { time, tie }).min()
     }

@@ -9,6 +9,7 @@
 
 mod codec;
 mod merging;
+mod shadow;
 mod value;
 
 use tidings_proto::wire::record::Bytes;
@@ -16,6 +17,7 @@ use tidings_proto::wire::record::Bytes;
 pub use self::codec::Encoded;
 use self::merging::Merging;
 pub(crate) use self::merging::Writer;
+pub(crate) use self::shadow::{Intent, Shadow};
 pub use self::value::{Edit, EditError, Value, integer};
 
 /// The time of a write, and a random number that orders writes of the same time.
@@ -94,23 +96,6 @@ impl Record {
     pub(crate) fn oldest_write(&self) -> Option<Stamp> {
         let birth = self.merging.as_ref().and_then(|merging| merging.first_birth());
         self.plain.as_ref().map(|_| self.generation).into_iter().chain(birth).min()
-    }
-
-    /// Whether an edit that has led to this record can have begun with `earlier`.
-    pub(crate) fn continues(&self, earlier: &Record) -> bool {
-        // An edit of an expired record starts a generation at its last timestamp.
-        self.generation <= earlier.newest()
-    }
-
-    /// Whether this record has won over something in `other`, or has lost it. Otherwise it has at
-    /// most further edits and earlier writes.
-    pub(crate) fn overrides(&self, other: &Record) -> bool {
-        let first_birth = other.merging.as_ref().and_then(|merging| merging.first_birth());
-        let mut both = self.clone();
-        both.join(other);
-        self.newest() > other.newest()
-            || first_birth.is_some_and(|birth| birth <= self.generation)
-            || both != *self
     }
 
     /// Whether its value needs more space than that of the record which it replaces.

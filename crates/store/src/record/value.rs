@@ -58,7 +58,7 @@ pub(crate) struct Plan {
 }
 
 /// The value of a record, without a copy of its elements.
-enum Shown<'a> {
+pub(super) enum Shown<'a> {
     Bytes(Bytes),
     Set(&'a Merged),
     Hash(&'a Merged),
@@ -152,7 +152,7 @@ impl Record {
         Ok(())
     }
 
-    fn shown(&self) -> Option<Shown<'_>> {
+    pub(super) fn shown(&self) -> Option<Shown<'_>> {
         let plain = self.plain.as_ref().map(|plain| &plain.bytes);
         let Some(merging) = &self.merging else { return plain.cloned().map(Shown::Bytes) };
         let start = plain.map_or(Some(0), |bytes| integer(bytes));
@@ -237,6 +237,15 @@ impl Value {
 }
 
 impl Edit {
+    /// The elements or fields that it concerns.
+    pub(crate) fn names(&self) -> Vec<Bytes> {
+        match self {
+            Edit::Add(_) => Vec::new(),
+            Edit::Insert(all) | Edit::Remove(all) | Edit::RemoveFields(all) => all.clone(),
+            Edit::SetFields(all) => all.iter().map(|(name, _)| name.clone()).collect(),
+        }
+    }
+
     /// As [`Value::bytes`].
     pub fn bytes(&self) -> usize {
         match self {

@@ -12,9 +12,9 @@ use super::rounds::Reading;
 use super::{Request, Stop, check};
 use crate::io::{Copies, Done, Error, Level, Operation, Refusal, Silent};
 use crate::limits::VALUE_BYTES_MAX;
-use crate::message::{Answer, Intent, Question};
+use crate::message::{Answer, Question};
 use crate::node::{Ask, Task};
-use crate::record::{Edit, EditError, Encoded, Record, Writer};
+use crate::record::{Edit, EditError, Encoded, Intent, Record, Writer};
 use crate::ring::Member;
 use crate::slot::Partition;
 
@@ -75,7 +75,7 @@ impl Request<'_> {
                 Err(error) => return vec![Err(error); edits.len()],
             }
         };
-        let written = self.spread(key, applied.record, applied.secret, applied.intent).await;
+        let written = self.spread(key, applied.record, applied.secret, &applied.intent).await;
         let written = self.conclude(written).map(|copies| copies.flatten().unwrap_or(read));
         let result = |number: Result<i64, EditError>| {
             Ok(Done { entry: None, number: number?, copies: written.clone()? })
@@ -95,7 +95,7 @@ impl Request<'_> {
         key: &Bytes,
         mut record: Option<Encoded>,
         secret: u64,
-        intent: Intent,
+        intent: &Intent,
     ) -> Result<Option<Copies>, Stop> {
         while let Some(sent) = &record {
             self.has_written = true;
@@ -123,6 +123,7 @@ impl Request<'_> {
         let (secret, wall_ms) = (node.standing(self.scope.partition).secret, reading.wall_ms);
         let live = before.as_ref().filter(|record| !record.has_expired(wall_ms));
         let mut bytes = live.map_or(0, |record| record.bytes().len());
+        let mut intent = Intent { base: Some(record.newest()), ..reading.intent() };
         let mut numbers = Vec::with_capacity(edits.len());
         for edit in edits {
             let plan = record.plan(edit, wall_ms).and_then(|plan| {
@@ -138,6 +139,7 @@ impl Request<'_> {
                 let applied = record.to_mut().apply(plan, Writer { secret, stamp }, wall_ms);
                 applied.map_err(|error| Stop::Failed(error.into()))?;
             }
+            intent.names.extend(plan.iter().flat_map(|_| edit.names()));
             numbers.push(plan.map(|plan| plan.yielded));
         }
         let record = match record {
@@ -146,10 +148,13 @@ impl Request<'_> {
             // Also without a change: what the answers rest on may be on too few disks.
             Cow::Borrowed(_) => before.clone(),
         };
+        // A removal that has found no key leaves a shadow too.
+        let is_noted = intent.is_blind && !intent.names.is_empty();
+        let record = record.or_else(|| is_noted.then(|| Encoded::new(Record::default())));
         if let Some(record) = &record {
             node.hold(self.scope, key, record).map_err(|why| node.own_refusal(why))?;
         }
-        Ok(Applied { record, numbers, secret, intent: reading.intent() })
+        Ok(Applied { record, numbers, secret, intent })
     }
 
     pub(super) async fn pass_on(&mut self, key: &Bytes, edit: &Edit) -> Result<Done, Error> {

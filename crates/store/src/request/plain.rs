@@ -5,8 +5,7 @@ use tidings_proto::wire::record::Bytes;
 use super::{Request, Stop};
 use crate::config::Fault;
 use crate::io::{Copies, Done, Lifetime};
-use crate::message::Intent;
-use crate::record::{Encoded, Record, Stamp, Value};
+use crate::record::{Encoded, Intent, Record, Stamp, Value};
 
 impl Request<'_> {
     pub(super) async fn get(&self, key: &Bytes) -> Result<Done, Stop> {
@@ -17,7 +16,7 @@ impl Request<'_> {
             // The answer is right without it; only a later read could then show an earlier write.
             let deadline = self.deadline.min(self.task.now() + self.patience());
             let repair = Request { deadline, ..*self };
-            let _ = repair.write(key, record, reading.intent()).await;
+            let _ = repair.write(key, record, &reading.intent()).await;
         }
         Ok(Done { entry: reading.entry(), number: 0, copies: reading.copies })
     }
@@ -72,12 +71,13 @@ impl Request<'_> {
             done.copies = self.replace(key, reading.newest_time(), Record::tombstone).await?;
         } else if let Some(record) = &reading.record {
             let mut record = Record::clone(record);
-            if changes {
+            // A hidden deadline has to lose even if the key seems to have none.
+            if changes || is_blind && lifetime == Lifetime::Unlimited && reading.entry().is_some() {
                 record.set_deadline(self.stamp_above(reading.newest_time()), deadline_ms);
             }
             // Also without a change: what the answer rests on may be on too few disks.
             self.has_written = true;
-            done.copies = self.write(key, &Encoded::new(record), reading.intent()).await?.0.copies;
+            done.copies = self.write(key, &Encoded::new(record), &reading.intent()).await?.0.copies;
         }
         Ok(done.clone())
     }
@@ -98,9 +98,9 @@ impl Request<'_> {
         let mut stamp = self.stamp_above(above);
         let mut may_rise = !self.task.node().config.has(Fault::NoSecondRound);
         let is_blind = self.task.node().shadows.expects_blind(partition);
-        let mut intent = Intent { is_edit: false, is_blind };
+        let mut intent = Intent { is_blind, ..Intent::default() };
         loop {
-            let (round, newest) = self.write(key, &Encoded::new(record(stamp)), intent).await?;
+            let (round, newest) = self.write(key, &Encoded::new(record(stamp)), &intent).await?;
             self.task.node().shadows.expect_blind(partition, round.is_blind);
             if newest > stamp && std::mem::take(&mut may_rise) {
                 self.task.node().stats.second_rounds += 1;

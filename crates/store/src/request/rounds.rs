@@ -5,8 +5,8 @@ use tidings_proto::wire::record::{Appended, Bytes};
 use super::quorum::{Gathered, Round};
 use super::{Request, Stop};
 use crate::io::{Copies, Entry};
-use crate::message::{Answer, Intent, Question, Trust};
-use crate::record::{Encoded, Record, Stamp};
+use crate::message::{Answer, Question, Trust};
+use crate::record::{Encoded, Intent, Record, Stamp};
 use crate::ring::Member;
 
 /// What the owners have.
@@ -30,7 +30,7 @@ struct Writing<'a> {
     key: &'a Bytes,
     record: &'a Encoded,
     is_repair: bool,
-    intent: Intent,
+    intent: &'a Intent,
     newest: Stamp,
 }
 
@@ -58,7 +58,7 @@ impl Request<'_> {
         &self,
         key: &Bytes,
         record: &Encoded,
-        intent: Intent,
+        intent: &Intent,
     ) -> Result<(Gathered, Stamp), Stop> {
         let is_repair = !self.has_written;
         let mut writing = Writing { key, record, is_repair, intent, newest: Stamp::default() };
@@ -73,7 +73,8 @@ impl Reading {
 
     /// That of a write which builds on this reading.
     pub(super) fn intent(&self) -> Intent {
-        Intent { is_edit: true, is_blind: self.is_blind }
+        let base = self.record.as_ref().map_or(Stamp::default(), |record| record.newest());
+        Intent { is_blind: self.is_blind, base: Some(base), names: Vec::new() }
     }
 
     pub(super) fn is_unanimous(&self) -> bool {
@@ -124,7 +125,7 @@ impl Round for Writing<'_> {
             key: self.key.clone(),
             record: self.record.clone(),
             is_repair: self.is_repair.into(),
-            intent: self.intent.into(),
+            intent: self.intent.clone().into(),
         }
     }
 

@@ -1,21 +1,21 @@
-//! The records that `node/shadows.rs` keeps beside those of the same keys.
+//! The shadows that `node/shadows.rs` keeps beside the records of the same keys.
 
 use std::io;
 use std::ops::Range;
 
-use tidings_proto::wire::record::Bytes;
+use tidings_proto::wire::record::{Bytes, Wire};
 
 use super::{NOTES, Shelf, damaged, prefix, split};
-use crate::record::Encoded;
+use crate::record::Shadow;
 use crate::slot::Position;
 
 impl Shelf {
-    pub(crate) fn shadow(&mut self, key: &[u8]) -> io::Result<Option<Encoded>> {
-        self.journal.get(&name(key))?.map(|it| Encoded::stored(it).map_err(damaged)).transpose()
+    pub(crate) fn shadow(&mut self, key: &[u8]) -> io::Result<Option<Shadow>> {
+        self.journal.get(&name(key))?.map(|it| Shadow::decode(&it).map_err(damaged)).transpose()
     }
 
-    pub(crate) fn set_shadow(&mut self, key: &[u8], record: Option<&Encoded>) {
-        self.journal.put(name(key).into(), record.map(|record| record.bytes().clone()));
+    pub(crate) fn set_shadow(&mut self, key: &[u8], shadow: Option<&Shadow>) {
+        self.journal.put(name(key).into(), shadow.map(|shadow| shadow.encode().into()));
     }
 
     /// As `Journal::commit_of`.

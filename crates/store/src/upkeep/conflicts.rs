@@ -6,6 +6,7 @@
 //! rollback has hidden. The disks can look the same in both cases, so all owners keep the shadow
 //! until a client replaces the value or an operator decides.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::Time;
@@ -15,7 +16,7 @@ use super::{BREATH, INTERVAL, is_down, ready, upkeep_pause};
 use crate::io::{Conflict, Error, Refusal, Reply, Silent, Version};
 use crate::message::{Answer, Question};
 use crate::node::{Ask, Node, Task};
-use crate::record::{Encoded, Record};
+use crate::record::{Encoded, Record, Shadow};
 use crate::request::entry_of;
 use crate::ring::{Member, Ring};
 use crate::slot::{Partition, Position};
@@ -36,13 +37,14 @@ struct Holders<'a> {
 /// What they have of one key.
 struct Sight {
     key: Bytes,
-    record: Option<Encoded>,
-    shadow: Option<Encoded>,
+    record: Encoded,
+    shadow: Option<Arc<Shadow>>,
     /// The shadow of each holder. An earlier release has no answer to that.
-    shadows: Vec<Appended<Option<Encoded>>>,
+    shadows: Vec<Appended<Option<Arc<Shadow>>>>,
 }
 
 pub(crate) async fn run(task: Task) {
+    let mut reported = None;
     loop {
         let ring = ready(&task).await;
         let partitions: Vec<_> = task.node().shadows.partitions().collect();
@@ -52,6 +54,11 @@ pub(crate) async fn run(task: Task) {
                 // The status names the owner that does not answer.
                 task.node().shadows.postpone(partition, Time::ZERO);
             }
+        }
+        let trouble = task.node().shadows.trouble();
+        if trouble != reported {
+            trouble.iter().for_each(|it| task.node().report(it.clone()));
+            reported = trouble;
         }
         task.rest(INTERVAL).await;
     }
@@ -122,7 +129,10 @@ async fn confirm(holders: &Holders<'_>, doubtful: Vec<Sight>) -> Result<u64, Sil
     let again = holders.look(doubtful.iter().map(|it| it.key.clone()).collect()).await?;
     let wall_ms = task.node().now.wall_ms;
     let lasts = |(now, before): &(Sight, Sight)| {
-        now.shadow == before.shadow && now.conflict(wall_ms).is_some()
+        let Some((shadow, earlier)) = now.shadow.as_ref().zip(before.shadow.as_ref()) else {
+            return false;
+        };
+        shadow.is_still_missing(earlier, &now.record, wall_ms)
     };
     let lasting: Vec<_> = again.into_iter().zip(doubtful).filter(lasts).map(|it| it.0).collect();
     let owns = |member: &Member| holders.ring.owns(member.id, holders.partition);
@@ -160,16 +170,17 @@ impl<'a> Holders<'a> {
         };
         let calls = keys.iter().flat_map(|key| self.members.iter().map(move |to| (to, read(key))));
         let mut answers = self.ask_all(calls.collect()).await?.into_iter();
-        let merged = |a: Option<Encoded>, b| a.into_iter().chain(b).reduce(|a, b| a.joined(&b));
         let mut sights = Vec::with_capacity(keys.len());
         for key in keys {
-            let mut sight = Sight { key, record: None, shadow: None, shadows: Vec::new() };
+            let record = Encoded::new(Record::default());
+            let mut sight = Sight { key, record, shadow: None, shadows: Vec::new() };
             for (from, answer) in self.members.iter().zip(&mut answers) {
                 let Answer::Record { record, shadow, .. } = answer else {
                     return Err(Silent { name: from.name.clone(), why: Refusal::Invalid });
                 };
-                sight.record = merged(sight.record, record);
-                sight.shadow = merged(sight.shadow, shadow.0.clone().flatten());
+                sight.record = record.iter().fold(sight.record, |a, b| a.joined(b));
+                let both = sight.shadow.into_iter().chain(shadow.0.clone().flatten());
+                sight.shadow = both.reduce(|a, b| Arc::new(Arc::unwrap_or_clone(a).joined(&b)));
                 sight.shadows.push(shadow);
             }
             sights.push(sight);
@@ -181,14 +192,14 @@ impl<'a> Holders<'a> {
     async fn set_shadows(
         &self,
         sights: &[Sight],
-        wanted: impl Fn(&Sight, &Member) -> Option<Encoded>,
+        wanted: impl Fn(&Sight, &Member) -> Option<Arc<Shadow>>,
     ) -> Result<(), Silent> {
         let mut calls = Vec::new();
         for sight in sights {
             for (to, own) in self.members.iter().zip(&sight.shadows) {
-                let record = wanted(sight, to);
-                if own.0.as_ref().is_some_and(|own| *own != record) {
-                    calls.push((to, Question::Shadow { key: sight.key.clone(), record }));
+                let shadow = wanted(sight, to);
+                if own.0.as_ref().is_some_and(|own| *own != shadow) {
+                    calls.push((to, Question::Shadow { key: sight.key.clone(), shadow }));
                 }
             }
         }
@@ -214,15 +225,11 @@ impl<'a> Holders<'a> {
 
 impl Sight {
     fn conflict(&self, wall_ms: u64) -> Option<Conflict> {
-        let (shadow, none) = (self.shadow.as_deref()?, Record::default());
-        let record = self.record.as_deref().unwrap_or(&none);
-        if !record.overrides(shadow) {
-            return None;
-        }
-        let [acknowledged, present] = [shadow, record]
+        let record = &*self.record;
+        let expected = self.shadow.as_ref()?.missing_in(record, wall_ms)?;
+        let [acknowledged, present] = [&expected, record]
             .map(|it| Version { entry: entry_of(it, wall_ms), stamp_ms: it.newest().time >> 16 });
-        let key = self.key.clone();
-        (acknowledged.entry != present.entry).then_some(Conflict { key, acknowledged, present })
+        Some(Conflict { key: self.key.clone(), acknowledged, present })
     }
 }
 

@@ -44,6 +44,70 @@ fn every_kind_of_write_is_kept_against_every_kind_of_hidden_one() {
 }
 
 #[test]
+fn an_edit_that_a_hidden_one_undoes_is_kept_although_the_clocks_are_right_and_edits_go_on() {
+    let names = |all: &[&str]| Vec::from_iter(all.iter().map(|it| bytes(it)));
+    let pairs =
+        |all: &[(&str, &str)]| Vec::from_iter(all.iter().map(|it| (bytes(it.0), bytes(it.1))));
+    let insert = |all| Operation::Edit(Edit::Insert(names(all)));
+    let assign = |all| Operation::Edit(Edit::SetFields(pairs(all)));
+    let (elements, fields) = (|all| Value::Set(names(all)), |all| Value::Hash(pairs(all)));
+    let remove = Operation::Edit(Edit::Remove(names(&["x"])));
+    let unset = Operation::Edit(Edit::RemoveFields(names(&["f"])));
+    let add = Operation::Edit(Edit::Add(1));
+    let (more, other) = (insert(&["z"]), assign(&[("h", "2")]));
+    for (hidden, later, afterwards, expected) in [
+        (set("900"), insert(&["x"]), add.clone(), elements(&["x"])),
+        (set("text"), add.clone(), Operation::Get, Value::Bytes(bytes("1"))),
+        (assign(&[("f", "0")]), insert(&["x"]), other.clone(), elements(&["x"])),
+        (insert(&["x", "y"]), remove, more, elements(&["y", "z"])),
+        (
+            assign(&[("f", "0"), ("g", "0")]),
+            unset,
+            other.clone(),
+            fields(&[("g", "0"), ("h", "2")]),
+        ),
+    ] {
+        let mut world = hiding_in("new", None, &[0, 1], 0, hidden);
+        world.strict(0, "new", later).unwrap();
+        world.start(KEEPER);
+        world.run(ms(150));
+        world.strict(KEEPER, "new", afterwards).unwrap();
+        world.run(ms(10_000));
+        let conflict = world.conflicts().unwrap().remove(&bytes("new")).unwrap();
+        assert_eq!(conflict.acknowledged.entry.unwrap().value, expected);
+    }
+    // Either value of a field can win a merge.
+    for [hidden, later] in [["1", "2"], ["2", "1"]] {
+        let mut world = hiding_in(
+            "new",
+            None,
+            &[0, 1],
+            0,
+            Operation::Edit(Edit::SetFields(pairs(&[("f", hidden)]))),
+        );
+        world.strict(0, "new", Operation::Edit(Edit::SetFields(pairs(&[("f", later)])))).unwrap();
+        bring_back(&mut world);
+        let conflict = world.conflicts().unwrap().remove(&bytes("new"));
+        let kept =
+            conflict.map_or(world.get(0, "new").unwrap(), |it| Some(it.acknowledged.entry?.value));
+        assert_eq!(kept, Some(Value::Hash(pairs(&[("f", later)]))));
+    }
+    let mut world = hiding_in("new", None, &[0, 1], 0, assign(&[("f", "0")]));
+    world.strict(0, "new", other).unwrap();
+    bring_back(&mut world);
+    assert_eq!(world.get(0, "new"), Ok(Some(fields(&[("f", "0"), ("h", "2")]))));
+    assert!(world.shadowed().is_empty());
+}
+
+#[test]
+fn a_key_that_was_to_stay_loses_a_hidden_deadline() {
+    let mut world = hiding(None, &[0, 1], 0, Operation::Expire(Lifetime::For { ms: 3_600_000 }));
+    world.strict(0, "key", Operation::Expire(Lifetime::Unlimited)).unwrap();
+    bring_back(&mut world);
+    assert_eq!(world.strict(0, "key", Operation::Get).unwrap().entry.unwrap().deadline_ms, None);
+}
+
+#[test]
 fn with_right_clocks_there_is_no_conflict_and_the_shadows_go() {
     let add = |step| Operation::Edit(Edit::Add(step));
     for (hidden, later, expected) in [
@@ -157,6 +221,16 @@ fn only_strict_writes_beside_a_restarted_and_a_silent_owner_get_a_shadow() {
 /// The key has 1. Only [`KEEPER`] has the hidden write, and is down. The other owners have missed
 /// the write, or have been restored.
 fn hiding(fault: Option<Fault>, restored: &[usize], ahead_ms: i64, hidden: Operation) -> World {
+    hiding_in("key", fault, restored, ahead_ms, hidden)
+}
+
+fn hiding_in(
+    key: &str,
+    fault: Option<Fault>,
+    restored: &[usize],
+    ahead_ms: i64,
+    hidden: Operation,
+) -> World {
     let mut world = World::cluster(1, config(fault), 3, 3);
     world.set(0, "key", "1").unwrap();
     world.run(ms(100));
@@ -165,7 +239,7 @@ fn hiding(fault: Option<Fault>, restored: &[usize], ahead_ms: i64, hidden: Opera
     world.run(ms(5000));
     world.isolate(&[1]);
     world.run(ms(100));
-    world.strict(KEEPER, "key", hidden).unwrap();
+    world.strict(KEEPER, key, hidden).unwrap();
     world.crash(KEEPER);
     world.machines.iter_mut().for_each(|it| it.clock_error_ms = 0);
     snapshots.into_iter().for_each(|(node, it)| world.roll_back(node, it));

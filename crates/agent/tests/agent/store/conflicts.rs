@@ -25,10 +25,11 @@ fn a_conflict_is_shown_and_ended() {
         |args: &[&str]| run(&[&["store", "conflicts", "--http-addr", &x.http], args].concat());
     let printed = |args: &[&str]| String::from_utf8(conflicts(args).stdout).unwrap();
     let list = eventually("it is listed", || Some(printed(&[])).filter(|it| it.contains("cart")));
-    assert!(list.contains(r#""tea\n""#) && list.contains(r#"ccc"..."#), "{list}");
+    assert!(list.contains(r#""tea\n""#) && list.contains("ccc..."), "{list}");
     assert!(one_line_failure(&conflicts(&["other"]), 1).contains("no conflict"));
     assert_eq!(conflicts(&["--keep", "both"]).status.code(), Some(2));
-    assert!(printed(&["--keep", "acknowledged", "--json"]).contains("cart"));
+    let ended = printed(&["--keep", "acknowledged"]);
+    assert_eq!(ended, "ended 1 conflict with the acknowledged value\n");
     assert_eq!(z.get("/v1/tidings/store/cart").text(), "tea\n");
     assert_eq!(printed(&["--json"]).trim(), "[]");
 }

@@ -1,5 +1,6 @@
 //! `/v1/tidings/store-conflicts`: lists and ends the conflicts that this member of the store keeps.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -77,23 +78,40 @@ fn shown(conflict: &Conflict) -> api::Conflict {
     api::Conflict {
         key: String::from_utf8_lossy(&conflict.key).into_owned(),
         key_b64: BASE64_STANDARD.encode(&conflict.key),
-        acknowledged: shown_version(&conflict.acknowledged),
-        present: shown_version(&conflict.present),
+        acknowledged: shown_version(&conflict.acknowledged, &conflict.present),
+        present: shown_version(&conflict.present, &conflict.acknowledged),
     }
 }
 
-fn shown_version(Version { entry, stamp_ms }: &Version) -> api::Version {
-    let (kind, size, start) = match entry.as_ref().map(|entry| &entry.value) {
-        None => (None, 0, &[][..]),
-        Some(Value::Bytes(all)) => (Some("bytes"), all.len(), &all[..all.len().min(START_BYTES)]),
-        Some(Value::Set(elements)) => (Some("set"), elements.len(), &[][..]),
-        Some(Value::Hash(fields)) => (Some("hash"), fields.len(), &[][..]),
+fn shown_version(version: &Version, other: &Version) -> api::Version {
+    let [value, other] = [version, other].map(|it| it.entry.as_ref().map(|entry| &entry.value));
+    let (kind, size) = match value {
+        None => (None, 0),
+        Some(Value::Bytes(bytes)) => (Some("bytes"), bytes.len()),
+        Some(Value::Set(elements)) => (Some("set"), elements.len()),
+        Some(Value::Hash(fields)) => (Some("hash"), fields.len()),
     };
+    let own = value.map(|value| distinction(value, other)).unwrap_or_default();
     api::Version {
         kind: kind.map(str::to_owned),
         size,
-        start: String::from_utf8_lossy(start).into_owned(),
-        ttl_ms: entry.as_ref().and_then(|entry| entry.left_ms),
-        stamp_ms: (*stamp_ms > 0).then_some(*stamp_ms),
+        start: String::from_utf8_lossy(&own[..own.len().min(START_BYTES)]).into_owned(),
+        ttl_ms: version.entry.as_ref().and_then(|entry| entry.left_ms),
+        stamp_ms: Some(version.stamp_ms).filter(|&ms| ms > 0),
+    }
+}
+
+/// A plain value, or the elements or fields that the other value lacks.
+fn distinction(value: &Value, other: Option<&Value>) -> Vec<u8> {
+    let parts = |value: Option<&Value>| match value {
+        Some(Value::Set(all)) => all.iter().map(|it| it.to_vec()).collect(),
+        Some(Value::Hash(all)) => {
+            all.iter().map(|(name, it)| [name, &b"="[..], it].concat()).collect()
+        }
+        _ => BTreeSet::new(),
+    };
+    match value {
+        Value::Bytes(bytes) => bytes.to_vec(),
+        _ => Vec::from_iter(&parts(Some(value)) - &parts(other)).join(&b", "[..]),
     }
 }

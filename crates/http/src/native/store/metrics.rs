@@ -42,7 +42,7 @@ fn counters(stats: Stats) -> [(&'static str, &'static str, u64); 11] {
 }
 
 fn gauges(report: &Report) -> [(&'static str, &'static str, u64); 13] {
-    let Condition { room, has_disk_failed, lacking, damaged, is_stranger } =
+    let Condition { room, has_disk_failed, lacking, damaged, is_stranger, .. } =
         report.condition.0.clone().unwrap_or_default();
     let is_ready = report.is_loaded
         && report.is_warm

@@ -1,5 +1,5 @@
-//! A conflict has a cause: a write without a strict acknowledgement, a lost write, or a member that
-//! has returned after its removal.
+//! A conflict has a cause: a write without a strict acknowledgement, a lost write, or a change of the
+//! ring, after which a former owner can have an old shadow.
 
 use tidings_store::io::Operation;
 
@@ -13,7 +13,7 @@ pub(super) fn check(history: &History) -> impl Iterator<Item = String> {
     };
     let has_cause = move |key| {
         let mut calls = history.calls.values();
-        has_lost || history.has_removed_member || calls.any(|it| it.key == key && is_doubtful(it))
+        has_lost || history.has_changed_ring || calls.any(|it| it.key == key && is_doubtful(it))
     };
     let unexplained = history.conflicts.iter().filter(move |&key| !has_cause(key.clone()));
     unexplained.map(|key| format!("{} has a conflict without a cause", key.escape_ascii()))

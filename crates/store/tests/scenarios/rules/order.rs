@@ -10,7 +10,7 @@
 //! - An edit merges within the generation that it has read. So if it may have missed a `Set` or a
 //!   `Delete`, that one may win. A removal takes only the elements that it has seen.
 //! - A write from before a rollback survives, but later ones may miss it as they miss a sloppy one.
-//!   If it wins over a later strict `Set` or `Delete`, the store reports a conflict.
+//!   If it undoes a later strict write, the store reports a conflict.
 
 use tidings_proto::Time;
 use tidings_store::io::Operation;
@@ -88,9 +88,17 @@ impl<'a> Sight<'a> {
             && later.call.is_strict()
             && earlier.is_strict()
             && !self.history.conflicts.contains(&earlier.key);
+        // The removal has then changed the generation that wins.
+        let may_follow_unseen = self
+            .calls
+            .iter()
+            .any(|it| replaces(it) && it.start <= end && it.done().is_none() && !it.was_refused());
         match replaces(later.call) {
             true => has_written && is_later_by_clocks || is_unreported,
-            false => later.content.is_some() && self.is_removal(earlier),
+            false => {
+                later.content.is_some() && self.is_removal(earlier) && !may_follow_unseen
+                    || is_unreported && self.calls.iter().all(|it| !expiry::sets_deadline(it))
+            }
         }
     }
 
