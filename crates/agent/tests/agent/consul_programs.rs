@@ -87,7 +87,7 @@ fn validate_warns_only_of_functions_that_are_on() {
     });
     assert_eq!(unsupported(&consul), [""; 0]);
     (consul["ports"]["grpc"], consul["retry_join_wan"]) = (json!(8502), json!(["10.1.0.1"]));
-    let expected = "addresses.grpc advertise_addr_wan ports.grpc ports.serf_wan retry_interval_wan \
-        retry_join_wan retry_max_wan";
+    consul["translate_wan_addrs"] = json!(true);
+    let expected = "addresses.grpc ports.grpc translate_wan_addrs";
     assert_eq!(unsupported(&consul).join(" "), expected);
 }

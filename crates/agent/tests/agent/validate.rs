@@ -282,6 +282,22 @@ fn translated(consul: &str) -> (i32, Value, String) {
 }
 
 #[test]
+fn a_server_of_federated_datacenters_becomes_a_gateway() {
+    let (code, settings, all) = translated(
+        r#"datacenter = "east" serf_wan = "10.0.0.1" advertise_addr_wan = "192.0.2.1"
+        retry_join_wan = ["gw.west.example:8302", "[2001:db8::1]"] retry_interval_wan = "30s""#,
+    );
+    assert_eq!(code, 0, "{all}");
+    let expected = json!({
+        "datacenter": "east", "data_dir": "/var/lib/tidings", "keyring": "/etc/tidings/keyring",
+        "wan": "10.0.0.1:7947", "wan_advertise": "192.0.2.1", "wan_keyring": "/etc/tidings/wan.key",
+        "wan_join": ["gw.west.example", "[2001:db8::1]"],
+    });
+    assert_eq!(settings, expected);
+    assert_eq!(translated(r#"advertise_addr_wan = "192.0.2.1""#).1.get("wan_advertise"), None);
+}
+
+#[test]
 fn tls_and_acls_are_translated_from_the_old_and_the_new_names() {
     let old = r#"cert_file = "/a.pem" key_file = "/a.key" ca_file = "/ca.pem"
         verify_incoming = false verify_incoming_https = true tls_min_version = "tls12"

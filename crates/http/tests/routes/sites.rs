@@ -234,6 +234,28 @@ fn the_pool_is_listed_joined_and_left_apart_from_the_clusters() {
 }
 
 #[test]
+fn a_site_that_was_restored_from_a_snapshot_answers_once_the_old_one_is_removed() {
+    let keeping = Site { settings: "wan_keep = ['west:config/']", ..Site::default() };
+    let mut sites = Sites::start(keeping, WRITABLE);
+    sites.west_gateway.put("/v1/kv/config/a", b"1");
+    let snapshot = sites.west_gateway.get("/v1/tidings/snapshot").body;
+    sleep(Duration::from_secs(2));
+    sites.west_gateway.kill();
+    sites.west.kill();
+    let new = WRITABLE.gateway("new", "west", &sites.dirs, &["--wan-join", "eg.east"]);
+    sleep(Duration::from_secs(20));
+    let read = |query: &str| sites.east.get(&format!("/v1/kv/config/a?dc=west&raw&{query}"));
+    assert_eq!(read("stale").text(), "1", "the empty cluster wipes nothing");
+    assert_eq!(new.put("/v1/tidings/snapshot", &snapshot).status, 200);
+    sleep(Duration::from_secs(5));
+    assert!(problem(&new, "site_conflict").is_some() && read("").status == 500);
+    assert_eq!(sites.east_gateway.request("DELETE", "/v1/tidings/sites/west", b"").status, 200);
+    eventually("it answers", || (read("").text() == "1").then_some(()));
+    let is_well = |it: &Agent| it.get("/v1/tidings/verdict").json()["level"] == "ok";
+    eventually("all is well", || (is_well(&new) && is_well(&sites.east_gateway)).then_some(()));
+}
+
+#[test]
 fn a_namesake_and_an_agent_with_another_datacenter_are_reported() {
     let sites = Sites::start(Site::default(), Site::default());
     let namesake = Site::default().gateway("xg", "west", &sites.dirs, &["--wan-join", "eg.east"]);

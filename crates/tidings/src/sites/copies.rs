@@ -97,7 +97,7 @@ impl Copies {
         let task = self.tasks.spawn(async move {
             let fed = async {
                 fed.await;
-                std::future::pending().await
+                std::future::pending::<()>().await;
             };
             tokio::select! {
                 biased;

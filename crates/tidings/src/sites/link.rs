@@ -290,3 +290,49 @@ const WINDOW: usize = 8;
 const PIECE_OVERHEAD_BYTES: usize = 128;
 /// A peer that reads nothing for this long loses its link.
 const WRITE_STALL_MAX: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn flooded(room: &Arc<Semaphore>) -> (Arc<Link>, Pump, Vec<Channel>) {
+        let ((link, pump), mut accepted) =
+            (Link::new(vec![room.clone()], Counts::default()), vec![]);
+        let mut accept = |channel| {
+            accepted.push(channel);
+            Ok(())
+        };
+        let offered = (0..2 * CHANNELS_MAX as u64).filter(|id| link.offer(*id, &mut accept));
+        assert_eq!(offered.count(), CHANNELS_MAX);
+        (link, pump, accepted)
+    }
+
+    #[test]
+    fn a_flood_of_channels_and_unfinished_messages_takes_bounded_memory_until_its_link_ends() {
+        let room = Arc::new(Semaphore::new(1 << 20));
+        let (link, pump, channels) = flooded(&room);
+        let piece = [0; PIECE_BYTES_MAX];
+        assert_eq!((0..100).filter(|id| link.take(*id, &piece, false)).count(), 31);
+        let empty = (0..10_000).filter(|_| link.take(200, &[], true)).count();
+        assert!(empty < PIECE_BYTES_MAX / PIECE_OVERHEAD_BYTES, "{empty} empty messages");
+        drop((pump, channels));
+        assert_eq!(room.available_permits(), 1 << 20);
+        assert!(link.has_ended() && link.open().is_err());
+    }
+
+    #[tokio::test]
+    async fn a_short_message_overtakes_a_long_one() {
+        let (link, mut pump) = Link::new(Vec::new(), Counts::default());
+        for bytes in [100 * PIECE_BYTES_MAX, 1] {
+            let mut channel = link.open().unwrap();
+            tokio::spawn(async move { channel.send(&vec![0; bytes]).await });
+        }
+        for _ in 0..2 * WINDOW {
+            let (frame, _) = pump.outgoing.recv().await.unwrap();
+            if let Ok(Some(Frame::Piece { channel: 2, .. })) = Frame::decode(&frame) {
+                return;
+            }
+        }
+        panic!("the short message waits for the long one");
+    }
+}

@@ -97,9 +97,9 @@ async fn watchers_get_the_next_change_within_five_seconds_whichever_gateway_is_l
             }
             sleep(seconds(3)).await;
             if freezes {
-                world.network.pause(name)
+                world.network.pause(name);
             } else {
-                world.network.crash(name)
+                world.network.crash(name);
             }
             let began = Instant::now();
             world.offer("w4", 2).await;

@@ -189,7 +189,7 @@ impl Host {
                 return;
             }
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 

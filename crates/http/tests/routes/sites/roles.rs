@@ -67,9 +67,7 @@ fn locks_and_transactions_work_in_another_site_and_its_strong_keys_can_be_kept()
     let faults = || sites.east_gateway.app().node.sites().health().kept;
     eventually("the prefix is followed", || faults().is_empty().then_some(()));
     let kept = || sites.east.get("/v1/kv/s/?keys&dc=west&stale");
-    eventually("it is kept", || {
-        (kept().text() == json!(["s/a", "s/lock"]).to_string()).then_some(())
-    });
+    eventually("it is kept", || (kept().text() == r#"["s/a","s/lock"]"#).then_some(()));
     sites.cut();
     assert_eq!(sites.east.get("/v1/kv/s/lock?raw&dc=west&stale").text(), "mine");
 }

@@ -5,6 +5,7 @@
 mod access;
 mod cloud;
 mod rules;
+mod sites;
 mod switches;
 mod templates;
 mod watches;
@@ -166,6 +167,7 @@ impl Translation<'_> {
             Kind::TlsVersion => self.tls_version(value)?,
             Kind::Token(word) => self.token(word)?,
             Kind::VerifyClients => self.verify_clients(value)?,
+            Kind::Wan => self.wan(key, value)?,
             Kind::Watch => {
                 let datacenter = self.last.get("datacenter").and_then(|it| it.as_str());
                 let (table, read) =

@@ -40,6 +40,7 @@ pub(super) enum Kind {
     /// The word that begins its line in the file of tokens.
     Token(&'static str),
     VerifyClients,
+    Wan,
     Watch,
 }
 
@@ -226,9 +227,13 @@ const RULES: &[(&str, Rule)] = &[
         "http_config.* unix_sockets",
         Unsupported("put a proxy in front of the agent, or limit clients with `http_tokens`"),
     ),
+    ("retry_join_wan start_join_wan advertise_addr_wan serf_wan", Special(Kind::Wan)),
     (
-        "retry_join_wan start_join_wan retry_interval_wan retry_max_wan advertise_addr_wan* \
-         serf_wan ports.serf_wan gossip_wan reconnect_timeout_wan translate_wan_addrs \
+        "retry_interval_wan retry_max_wan ports.serf_wan",
+        Needless("a gateway has the port 7947, and tries its seeds forever"),
+    ),
+    (
+        "advertise_addr_wan_* gossip_wan reconnect_timeout_wan translate_wan_addrs \
          primary_gateways* peering segment segments partition",
         Unsupported("run one cluster per datacenter, and join them with `wan` and `wan_join`"),
     ),

@@ -20,8 +20,7 @@ const DEPENDENT: &[(&str, &str, &str)] = &[
     ),
     ("ca_path tls.* tls_*", "ports.https", HTTPS_OFF),
     (
-        "retry_interval_wan retry_max_wan advertise_addr_wan* serf_wan ports.serf_wan gossip_wan \
-         reconnect_timeout_wan primary_gateways_interval",
+        "advertise_addr_wan_* gossip_wan reconnect_timeout_wan primary_gateways_interval",
         "retry_join_wan start_join_wan primary_gateways translate_wan_addrs",
         "no setting joins another datacenter",
     ),
