@@ -64,7 +64,6 @@ impl Query {
     }
 
     /// Refuses parameters other than these and those of every route.
-    #[cfg(feature = "store")]
     pub(crate) fn allow_only(&self, own: &[&str]) -> Result<(), ApiError> {
         let known = [own, &["pretty", "token"]].concat();
         let Some(name) = self.names().find(|name| !known.contains(&name.as_str())) else {

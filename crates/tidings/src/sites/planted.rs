@@ -2,6 +2,7 @@
 
 /// This exists for the tests in this repository, so any release may change it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "_trials"), expect(unreachable_pub))]
 pub enum Bug {
     /// A write is sent again at the next gateway.
     RepeatsWrites,
