@@ -98,8 +98,8 @@ impl Node {
         let Shown { content: record, trust, .. } = self.show(partition, |shelf| shelf.get(key))?;
         let is_known = known.is_some() && known == record.as_ref().map(|it| it.digest(key));
         let record = record.filter(|_| !is_known);
-        let shadow = wants_shadow.then(|| self.shadow(partition, key)).transpose()?;
-        let shadow = Appended(shadow.map(|shadow| shadow.map(Arc::new)));
+        let shadow = wants_shadow.then(|| self.show(partition, |shelf| shelf.shadow(key)));
+        let shadow = Appended(shadow.transpose()?.map(|shown| shown.content.map(Arc::new)));
         Ok(Answer::Record { record, is_known, trust, wall_ms: self.now.wall_ms, shadow })
     }
 

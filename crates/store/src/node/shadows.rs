@@ -120,7 +120,9 @@ impl Node {
         other: Shadow,
     ) -> Result<(), Refusal> {
         let before = self.shadow(partition, key)?;
-        let shadow = before.iter().fold(other, Shadow::joined);
+        let is_released = other.is_released;
+        let mut shadow = before.iter().fold(other, Shadow::joined);
+        shadow.is_released = is_released;
         self.replace_shadow(partition, key, before, shadow)
     }
 

@@ -16,6 +16,9 @@ use crate::limits::SHADOW_REMOVALS_BYTES_MAX;
 pub(crate) struct Shadow {
     /// The writes, merged.
     pub(crate) record: Encoded,
+    /// It is about to be dropped. Until then it follows the writes, because other owners may not
+    /// know that yet.
+    pub(crate) is_released: bool,
     /// Whether one of them concerns more than elements or fields: the value, a count or the deadline.
     is_whole: bool,
     /// The last time that a client has replaced the value, or that it has expired.
@@ -54,7 +57,7 @@ impl Shadow {
     /// The shadow of a first write, which has sent this record.
     pub(crate) fn of(sent: &Encoded, intent: &Intent) -> Shadow {
         let (record, cleared, parts) = (sent.clone(), Stamp::default(), BTreeMap::new());
-        let mut shadow = Shadow { record, is_whole: false, cleared, parts };
+        let mut shadow = Shadow { record, is_released: false, is_whole: false, cleared, parts };
         shadow.take(sent, intent);
         shadow
     }
@@ -69,6 +72,7 @@ impl Shadow {
         }
         let is_known = !self.is_whole || intent.base.is_none_or(|base| base <= newest);
         self.is_whole |= intent.names.is_empty();
+        self.is_released &= !intent.is_blind;
         if is_known {
             self.record = self.record.joined(sent);
         }
@@ -85,6 +89,7 @@ impl Shadow {
     /// Merges the shadow of another owner.
     pub(crate) fn joined(mut self, other: &Shadow) -> Shadow {
         self.record = self.record.joined(&other.record);
+        self.is_released &= other.is_released;
         self.is_whole |= other.is_whole;
         self.cleared = self.cleared.max(other.cleared);
         self.add_parts(other.parts.clone());
@@ -211,6 +216,7 @@ impl Wire for Shadow {
     fn put(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
         self.record.put(out);
+        self.is_released.put(out);
         self.is_whole.put(out);
         self.cleared.put(out);
         self.parts.put(out);
@@ -222,6 +228,7 @@ impl Wire for Shadow {
         }
         Ok(Shadow {
             record: Wire::read(from)?,
+            is_released: Wire::read(from)?,
             is_whole: Wire::read(from)?,
             cleared: Wire::read(from)?,
             parts: Wire::read(from)?,

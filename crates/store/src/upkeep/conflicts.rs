@@ -83,7 +83,7 @@ pub(crate) async fn dismiss(task: &Task, key: Bytes) -> Result<Reply, Error> {
     let ring = task.node().ring.clone().ok_or(Error::NoRing)?;
     let holders = Holders::new(task, &ring, Partition::of(&key), deadline(task));
     let sights = holders.look(vec![key]).await.map_err(refused)?;
-    let dropped = holders.set_shadows(&sights, |_, _| None).await;
+    let dropped = holders.drop_shadows(&sights).await;
     dropped.map(|()| Reply::Dismissed).map_err(|silent| Error::Unknown(vec![silent]))
 }
 
@@ -108,7 +108,7 @@ async fn check(holders: &Holders<'_>) -> Result<(), Silent> {
         let wall_ms = task.node().now.wall_ms;
         let (doubtful, clear): (Vec<_>, Vec<_>) =
             sights.into_iter().partition(|sight| sight.conflict(wall_ms).is_some());
-        holders.set_shadows(&clear, |_, _| None).await?;
+        holders.drop_shadows(&clear).await?;
         conflicts += confirm(holders, doubtful).await?;
         from = next;
         task.pause(BREATH).await;
@@ -137,9 +137,8 @@ async fn confirm(holders: &Holders<'_>, doubtful: Vec<Sight>) -> Result<u64, Sil
     let lasting: Vec<_> = again.into_iter().zip(doubtful).filter(lasts).map(|it| it.0).collect();
     let owns = |member: &Member| holders.ring.owns(member.id, holders.partition);
     // This node drops its own only afterwards, if it is no owner any more.
-    let spread = |sight: &Sight, _: &Member| sight.shadow.clone();
-    holders.set_shadows(&lasting, spread).await?;
-    holders.set_shadows(&lasting, |it, to| spread(it, to).filter(|_| owns(to))).await?;
+    holders.set_shadows(&lasting, |it, _, _| it.shadow.clone()).await?;
+    holders.set_shadows(&lasting, |_, to, own| own.filter(|_| owns(to)).cloned()).await?;
     Ok(lasting.len() as u64)
 }
 
@@ -188,17 +187,30 @@ impl<'a> Holders<'a> {
         Ok(sights)
     }
 
+    /// All have to release theirs first. One that stayed alone would miss writes, and take them for
+    /// conflicts.
+    async fn drop_shadows(&self, sights: &[Sight]) -> Result<(), Silent> {
+        let released = |own: &Arc<Shadow>| {
+            let mut shadow = Shadow::clone(own);
+            shadow.is_released = true;
+            Arc::new(shadow)
+        };
+        self.set_shadows(sights, |_, _, own| own.map(released)).await?;
+        self.set_shadows(sights, |_, _, _| None).await
+    }
+
     /// Changes the shadows that differ from the wanted ones.
     async fn set_shadows(
         &self,
         sights: &[Sight],
-        wanted: impl Fn(&Sight, &Member) -> Option<Arc<Shadow>>,
+        wanted: impl Fn(&Sight, &Member, Option<&Arc<Shadow>>) -> Option<Arc<Shadow>>,
     ) -> Result<(), Silent> {
         let mut calls = Vec::new();
         for sight in sights {
             for (to, own) in self.members.iter().zip(&sight.shadows) {
-                let shadow = wanted(sight, to);
-                if own.0.as_ref().is_some_and(|own| *own != shadow) {
+                let Some(own) = &own.0 else { continue };
+                let shadow = wanted(sight, to, own.as_ref());
+                if *own != shadow {
                     calls.push((to, Question::Shadow { key: sight.key.clone(), shadow }));
                 }
             }
@@ -226,7 +238,8 @@ impl<'a> Holders<'a> {
 impl Sight {
     fn conflict(&self, wall_ms: u64) -> Option<Conflict> {
         let record = &*self.record;
-        let expected = self.shadow.as_ref()?.missing_in(record, wall_ms)?;
+        let shadow = self.shadow.as_ref().filter(|shadow| !shadow.is_released)?;
+        let expected = shadow.missing_in(record, wall_ms)?;
         let [acknowledged, present] = [&expected, record]
             .map(|it| Version { entry: entry_of(it, wall_ms), stamp_ms: it.newest().time >> 16 });
         Some(Conflict { key: self.key.clone(), acknowledged, present })

@@ -205,6 +205,18 @@ fn later_writes_that_miss_one_shadow_are_no_conflict() {
 }
 
 #[test]
+fn a_shadow_that_a_full_disk_cannot_drop_is_no_conflict() {
+    let mut world = hiding(None, &[0, 1], 0, set("hidden"));
+    world.set(0, "key", "later").unwrap();
+    world.machines[0].is_full = true;
+    bring_back(&mut world);
+    world.set(1, "key", "last").unwrap();
+    world.machines[0].is_full = false;
+    restart(&mut world, &[0]);
+    assert_eq!((conflict(&mut world), world.shadowed().len()), (None, 0));
+}
+
+#[test]
 fn only_strict_writes_beside_a_restarted_and_a_silent_owner_get_a_shadow() {
     let mut world = World::cluster(1, config(None), 3, 0);
     world.crash(KEEPER);
