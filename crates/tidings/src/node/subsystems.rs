@@ -43,7 +43,7 @@ impl Node {
             name: service.into(),
             healthy: false,
             #[cfg(feature = "sites")]
-            sites: sites::State::of(self.shared()).clone(),
+            sites: Arc::new(std::panic::AssertUnwindSafe(sites::State::of(self.shared()).clone())),
         }
     }
 

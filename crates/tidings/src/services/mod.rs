@@ -236,9 +236,10 @@ pub struct Discovery {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) name: String,
     pub(crate) healthy: bool,
-    /// The state of sites, whose type this layer cannot name.
+    /// The state of sites, whose type this layer cannot name. No code of a program runs under its
+    /// locks, so a panic there leaves it intact.
     #[cfg(feature = "sites")]
-    pub(crate) sites: Arc<dyn std::any::Any + Send + Sync>,
+    pub(crate) sites: Arc<std::panic::AssertUnwindSafe<Arc<dyn std::any::Any + Send + Sync>>>,
 }
 
 impl Discovery {

@@ -36,7 +36,7 @@ enum Source {
 impl Discovery {
     /// The instances in the site of this name, which may be this node's own.
     pub fn in_site(self, site: impl Into<String>) -> SiteDiscovery {
-        let state = Arc::clone(&self.sites).downcast().expect("the node has given it the state");
+        let state = Arc::clone(&self.sites.0).downcast().expect("the node has given it the state");
         SiteDiscovery { local: self, state, site: site.into(), allows_stale: false }
     }
 }

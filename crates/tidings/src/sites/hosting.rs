@@ -12,11 +12,9 @@ use super::shown::Shown;
 use crate::mutex::locked;
 
 /// What other sites may see of the catalog.
-pub trait Visibility: Send + Sync {
-    /// Whether they may see the service of this name.
-    fn service(&self, name: &str) -> bool;
-    /// Whether they may see the node of this name.
-    fn node(&self, name: &str) -> bool;
+pub struct Visibility {
+    pub(super) service: Box<dyn Fn(&str) -> bool + Send + Sync>,
+    pub(super) node: Box<dyn Fn(&str) -> bool + Send + Sync>,
 }
 
 /// A request for the program on a gateway.
@@ -49,18 +47,31 @@ pub enum Origin {
 
 pub(super) struct Hosting {
     /// `None` while the program has not said what other sites may see.
-    pub(super) visibility: Shown<Option<Arc<dyn Visibility>>>,
+    pub(super) visibility: Shown<Option<Arc<Visibility>>>,
     /// `None` if the program answers no calls.
     inquiries: Option<mpsc::Sender<Inquiry>>,
     untaken: Mutex<Option<mpsc::Receiver<Inquiry>>>,
 }
 
-struct Everything;
+impl Visibility {
+    /// Each function says whether they may see the service or the node of a name.
+    pub fn new(
+        service: impl Fn(&str) -> bool + Send + Sync + 'static,
+        node: impl Fn(&str) -> bool + Send + Sync + 'static,
+    ) -> Visibility {
+        Visibility { service: Box::new(service), node: Box::new(node) }
+    }
+
+    /// All services and nodes.
+    pub fn everything() -> Visibility {
+        Visibility::new(|_| true, |_| true)
+    }
+}
 
 impl Hosting {
     pub(super) fn new(is_hosted: bool) -> Hosting {
         let (inquiries, untaken) = is_hosted.then(|| mpsc::channel(WAITING_MAX)).unzip();
-        let visibility = (!is_hosted).then(|| Arc::new(Everything) as _);
+        let visibility = (!is_hosted).then(|| Arc::new(Visibility::everything()));
         Hosting { visibility: Shown::new(visibility), inquiries, untaken: Mutex::new(untaken) }
     }
 
@@ -92,16 +103,6 @@ impl Hosting {
         let inquiries =
             inquiries.ok_or_else(|| SiteError::new(site, Fault::Denied, only_services))?;
         inquiries.send(inquiry).await.map_err(|_| SiteError::unreachable(site, "its gateway stops"))
-    }
-}
-
-impl Visibility for Everything {
-    fn service(&self, _: &str) -> bool {
-        true
-    }
-
-    fn node(&self, _: &str) -> bool {
-        true
     }
 }
 

@@ -166,8 +166,8 @@ impl Sites {
 
     /// Says what other sites may see from now on. With `None`, this gateway serves them nothing.
     #[doc(hidden)]
-    pub fn export(&self, visibility: Option<Arc<dyn Visibility>>) {
-        self.state().sources.hosting.visibility.change(|shown| *shown = visibility);
+    pub fn export(&self, visibility: Option<Visibility>) {
+        self.state().sources.hosting.visibility.change(|shown| *shown = visibility.map(Arc::new));
     }
 
     /// What is wrong, as far as this node knows.

@@ -33,7 +33,7 @@ impl Sources {
         loop {
             let visibility = self.hosting.visibility.wait(Option::clone).await;
             changes.mark_unchanged();
-            let pairs = self.read(&feed, &*visibility);
+            let pairs = self.read(&feed, &visibility);
             // The catalog of a node that has stopped is empty, which must not reach another site.
             if *self.catalog.latest().borrow() == 0 {
                 return;
@@ -50,21 +50,21 @@ impl Sources {
         }
     }
 
-    fn read(&self, feed: &Feed, sees: &dyn Visibility) -> Result<Pairs, SiteError> {
+    fn read(&self, feed: &Feed, sees: &Visibility) -> Result<Pairs, SiteError> {
         match feed.topic() {
             Topic::Service(name) => {
                 let listing = self.catalog.packed(name);
-                let named = listing.instances.iter().filter(|it| sees.service(it.service.name()));
+                let named = listing.instances.iter().filter(|it| (sees.service)(it.service.name()));
                 let mut named = named.peekable();
-                if named.peek().is_none() && !sees.service(name) {
+                if named.peek().is_none() && !(sees.service)(name) {
                     let reason =
                         "its policy `wan-access` does not let other sites read this service";
                     return Err(SiteError::new(feed.site(), Fault::Denied, reason));
                 }
-                Ok(named.filter(|it| sees.node(&it.host.name)).map(|it| it.ship()).collect())
+                Ok(named.filter(|it| (sees.node)(&it.host.name)).map(|it| it.ship()).collect())
             }
             Topic::Node(name) => {
-                let host = self.host(name).filter(|host| sees.node(&host.name));
+                let host = self.host(name).filter(|host| (sees.node)(&host.name));
                 Ok(Vec::from_iter(host.map(|host| PackedInstance::of_host(host).ship())))
             }
             Topic::Keys(_) => unreachable!("the program reads the keys"),

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use tidings::sites::{Call, Gateway, Inquiry};
+use tidings::sites::{Call, Gateway, Inquiry, Visibility};
 use tokio::time::sleep;
 
-use crate::world::{Everything, World, call, seconds, within};
+use crate::world::{World, call, seconds, within};
 
 async fn kept(world: &World, name: &str) -> Option<Vec<u8>> {
     let call = Call { kept_key: Some(b"config/".to_vec()), ..call(false, "forwarded") };
@@ -58,7 +58,7 @@ async fn a_prefix_that_outgrows_the_limit_is_reported_and_its_last_copy_stays() 
     let west = world.network.node("w1").cluster("w").site("west").data_dir("data");
     let west = west.gateway(gateway.clone()).start().await.unwrap();
     world.add("e", 1, "east", Some(gateway.join(["w1.west:7947"]).keep("west", "config/"))).await;
-    west.sites().export(Some(Arc::new(Everything)));
+    west.sites().export(Some(Visibility::everything()));
     let Some(Inquiry::Keys { versions, .. }) = west.sites().inquiries().unwrap().recv().await
     else {
         panic!("expected the prefix")

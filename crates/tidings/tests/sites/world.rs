@@ -17,8 +17,6 @@ pub(crate) struct World {
     nodes: RefCell<BTreeMap<String, (Builder, Node)>>,
 }
 
-pub(crate) struct Everything;
-
 pub(crate) fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
@@ -97,7 +95,7 @@ impl World {
 
     async fn start(&self, name: String, builder: Builder) -> Node {
         let node = builder.clone().start().await.unwrap();
-        node.sites().export(Some(Arc::new(Everything)));
+        node.sites().export(Some(Visibility::everything()));
         if let Some(mut inquiries) = node.sites().inquiries() {
             let (calls, node, cluster) = (self.calls.clone(), node.clone(), name[..1].to_owned());
             tokio::spawn(async move {
@@ -158,15 +156,5 @@ pub(crate) async fn within(limit: u64, what: &str, is_met: impl AsyncFn() -> boo
     while !is_met().await {
         assert!(began.elapsed() < seconds(limit), "not within {limit} s: {what}");
         sleep(Duration::from_millis(100)).await;
-    }
-}
-
-impl Visibility for Everything {
-    fn service(&self, _: &str) -> bool {
-        true
-    }
-
-    fn node(&self, _: &str) -> bool {
-        true
     }
 }

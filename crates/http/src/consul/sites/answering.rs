@@ -29,8 +29,6 @@ pub(super) struct Host {
     routes: Pipeline,
 }
 
-struct Exported(Arc<Rights>);
-
 /// Runs until the node stops.
 pub(crate) async fn serve(app: Arc<App>, mut inquiries: mpsc::Receiver<Inquiry>) {
     let (routes, check) = (crate::consul::routes(), crate::consul::check_parameters);
@@ -177,7 +175,7 @@ impl Host {
     async fn keep_exporting(&self) {
         loop {
             let rights = self.rights();
-            self.app.node.sites().export(rights.clone().map(|it| Arc::new(Exported(it)) as _));
+            self.app.node.sites().export(rights.clone().map(visibility));
             self.rights_changed(&rights).await;
         }
     }
@@ -193,14 +191,12 @@ impl Host {
     }
 }
 
-impl Visibility for Exported {
-    fn service(&self, name: &str) -> bool {
-        self.0.may_read(Resource::Service, name)
-    }
-
-    fn node(&self, name: &str) -> bool {
-        self.0.may_read(Resource::Node, name)
-    }
+fn visibility(rights: Arc<Rights>) -> Visibility {
+    let sees = |resource| {
+        let rights = Arc::clone(&rights);
+        move |name: &str| rights.may_read(resource, name)
+    };
+    Visibility::new(sees(Resource::Service), sees(Resource::Node))
 }
 
 /// Reads an answer to its end. One that is too long becomes an error.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidings::sites::{Call, Gateway, Inquiry};
+use tidings::sites::{Call, Gateway, Inquiry, Visibility};
 
 use super::{Site, Sites, WRITABLE, register};
 use crate::support::{Agent, MANAGEMENT, block_on, eventually, private_file, sleep};
@@ -205,7 +205,7 @@ fn no_token_travels_and_nonsense_from_another_site_passes_no_filter() {
     let north = sites.east.network().node("ng").cluster("north").join(["ng:7946"]).data_dir("data");
     let north = block_on(north.site("north").gateway(gateway).start()).unwrap();
     let mut inquiries = north.sites().inquiries().unwrap();
-    north.sites().export(Some(std::sync::Arc::new(Nothing)));
+    north.sites().export(Some(Visibility::everything()));
     eventually("north is known", || {
         sites.east.get("/v1/catalog/datacenters").json().get(2).map(drop)
     });
@@ -245,16 +245,4 @@ fn a_read_token_writes_nothing_in_another_site() {
         [403; 2]
     );
     assert_eq!(agent.get("/v1/health/service/web?dc=west").status, 403);
-}
-
-struct Nothing;
-
-impl tidings::sites::Visibility for Nothing {
-    fn service(&self, _: &str) -> bool {
-        false
-    }
-
-    fn node(&self, _: &str) -> bool {
-        false
-    }
 }
