@@ -98,8 +98,9 @@ impl Node {
         let Shown { content: record, trust, .. } = self.show(partition, |shelf| shelf.get(key))?;
         let is_known = known.is_some() && known == record.as_ref().map(|it| it.digest(key));
         let record = record.filter(|_| !is_known);
-        let shadow = wants_shadow.then(|| self.show(partition, |shelf| shelf.shadow(key)));
-        let shadow = Appended(shadow.transpose()?.map(|shown| shown.content.map(Arc::new)));
+        // While commits fail, nobody knows which state of the shadow will last.
+        let shadow = || self.admit_commit().and_then(|()| self.shadow(partition, key));
+        let shadow = Appended(wants_shadow.then(shadow).transpose()?.map(|it| it.map(Arc::new)));
         Ok(Answer::Record { record, is_known, trust, wall_ms: self.now.wall_ms, shadow })
     }
 
