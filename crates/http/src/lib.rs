@@ -108,6 +108,7 @@ fn routes() -> Routes {
     Routes::new()
         .merge(ui::routes())
         .merge(consul::routes())
+        .merge(consul::own_acl_routes())
         .merge(native::routes())
         .or_else(consul::no_endpoint)
 }

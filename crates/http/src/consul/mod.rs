@@ -36,6 +36,7 @@ use super::kv;
 use super::server::Need::{Backup, ByName, Nothing, Read, Write};
 use super::server::Routes;
 
+pub(super) use acl::own_routes as own_acl_routes;
 pub use acl::trials as acl_trials;
 pub use external::trials as catalog_trials;
 pub(super) use parameters::check as check_parameters;

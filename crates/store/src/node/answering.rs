@@ -67,7 +67,7 @@ impl Node {
                 self.admit_commit()?;
                 match shadow {
                     Some(shadow) => {
-                        self.add_to_shadow(partition, &key, Arc::unwrap_or_clone(shadow))?
+                        self.add_to_shadow(partition, &key, Arc::unwrap_or_clone(shadow))?;
                     }
                     None => self.drop_shadow(partition, &key),
                 }

@@ -88,7 +88,6 @@ impl Call {
         self.changed(&Value::Bool(true), deleted.warning)
     }
 
-    /// Consul has no such route.
     pub(super) async fn prune(self) -> Result<Response, ApiError> {
         self.query.allow_only(&["older_than"])?;
         let age = self.query.text("older_than").as_deref().and_then(duration::parse);

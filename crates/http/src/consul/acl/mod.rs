@@ -39,5 +39,9 @@ pub(super) fn routes() -> Routes {
         .put("/v1/acl/role", WRITE, roles::write)
         .put("/v1/acl/role/{id}", WRITE, roles::write)
         .delete("/v1/acl/role/{id}", WRITE, |call: Call| call.delete(Kind::Role))
-        .delete("/v1/tidings/acl/deletes", WRITE, Call::prune)
+}
+
+/// Those that Consul lacks.
+pub(crate) fn own_routes() -> Routes {
+    Routes::new().delete("/v1/tidings/acl/deletes", WRITE, Call::prune)
 }
