@@ -38,11 +38,12 @@ fn all_64_bits_of_flags_reach_other_agents_and_the_disk() {
 #[test]
 fn the_memory_of_deleted_values_is_given_back() {
     let agent = Agent::start("a", &[]);
-    // Not asked of the agent: each answer moves what lies on its heap.
+    // Not asked of the agent: each answer moves what lies on its heap. The pages of the program
+    // do not count, because the kernel drops and loads them as it likes.
     let resident = || {
         let status = std::fs::read_to_string(format!("/proc/{}/status", agent.process.id()));
         let status = status.unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
         line.split_whitespace().next().unwrap().parse::<u64>().unwrap() * 1024
     };
     let before = resident();
