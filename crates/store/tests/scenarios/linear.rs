@@ -64,6 +64,11 @@ struct Keys {
 /// Each write without an answer doubles the search, so a group takes no more after so many.
 const UNKNOWN_MAX: usize = 7;
 
+/// Those of all groups are in one slot.
+pub(crate) fn keys_of(group: usize) -> [String; 3] {
+    ["lock", "count", "hash"].map(|name| format!("{{0}}{name}{group}"))
+}
+
 impl Ledger {
     /// Returns the number of the event, and the command to send.
     pub(crate) fn begin(&mut self, rng: &mut Rng, now: i64) -> (usize, Command) {
@@ -117,8 +122,8 @@ impl Ledger {
         is_ok
     }
 
-    /// The events of a group, if they were not linearizable at that time.
-    pub(crate) fn flaw(&self, group: usize, until: i64) -> Option<String> {
+    /// How many answers a group had at that time, or its events if they were not linearizable.
+    pub(crate) fn judge(&self, group: usize, until: i64) -> Result<u64, String> {
         let events = self.events.iter().filter(|it| it.group == group && it.began < until);
         let operation = |call_time, return_time, op| porcupine_rs::Operation::<Keys> {
             client_id: None,
@@ -137,8 +142,10 @@ impl Ledger {
                 _ => operation(*began, *ended, Some((*call, answer.clone()))),
             });
         }
-        (!check_operations(&all))
-            .then(|| Vec::from_iter(events.map(|it| format!("{it:?}"))).join("\n    "))
+        if !check_operations(&all) {
+            return Err(Vec::from_iter(events.map(|it| format!("{it:?}"))).join("\n    "));
+        }
+        Ok(all.iter().filter(|it| it.op.is_some() && it.return_time < until).count() as u64)
     }
 
     fn add(&mut self, group: usize, call: Call, began: i64) -> (usize, Command) {
@@ -148,8 +155,7 @@ impl Ledger {
 
     fn command(&self, group: usize, call: Call) -> Command {
         let text = |text: String| Bytes::from(text.as_bytes());
-        let [lock, count, hash] =
-            ["lock", "count", "hash"].map(|name| Key::from(text(format!("{{0}}{name}{group}"))));
+        let [lock, count, hash] = keys_of(group).map(|name| Key::from(text(name)));
         let set = |token: i64, only| Action::Set {
             value: Value::Bytes(text(token.to_string())),
             lifetime: Lifetime::Unlimited,

@@ -4,5 +4,5 @@ use crate::history::{History, moment};
 
 pub(super) fn check(history: &History) -> impl Iterator<Item = String> {
     let until = history.rollback.filter(|_| !history.knows_rollback).map_or(i64::MAX, moment);
-    (0..=history.ledger.group).filter_map(move |group| history.ledger.flaw(group, until))
+    (0..=history.ledger.group).filter_map(move |group| history.ledger.judge(group, until).err())
 }

@@ -8,6 +8,7 @@ use tidings_store::ring::{Member, Ring, StoreId};
 use tidings_store::slot::{Partition, Position};
 use tidings_store::{Bytes, Wire};
 
+use super::linear::keys_of;
 use super::world::{FIRST_WALL_MS, World};
 use crate::cluster::NAMES;
 
@@ -25,8 +26,10 @@ pub(super) struct Copies {
 /// A fault that has taken something from disks.
 pub(super) struct Blow {
     pub(super) at: i64,
-    /// How many disks of stores it has hit.
-    pub(super) disks: usize,
+    /// The machines from which it has taken a part of the order: a vote, or a result.
+    pub(super) takes_votes: Vec<usize>,
+    /// Whether the owners agreed on the order before it, and so had made up for earlier faults.
+    pub(super) finds_order_whole: bool,
     /// These machines cannot know of it, nor of an earlier loss. A wiped or damaged store does.
     pub(super) rolled_back: Vec<usize>,
     /// A victim follows another ring afterwards.
@@ -104,6 +107,7 @@ impl World {
         let rings =
             || (0..self.cluster.size()).map(|it| self.stored(it, &RING)).collect::<Vec<_>>();
         let (before, rings_before, collected) = (copies(), rings(), self.collected());
+        let (orders, finds_order_whole) = (self.orders_on_disks(), self.is_order_whole(&ring));
         fault();
         let is_rollback = !rolled_back.is_empty();
         let takes_ring = is_rollback && rings() != rings_before;
@@ -112,8 +116,17 @@ impl World {
         self.cluster.count("rollbacks past a collection", takes_fence.into());
         let at = self.cluster.tick();
         let rolled_back = rolled_back.to_vec();
-        let disks = victims.iter().filter(|&&machine| machine > 0).count();
-        let blow = Blow { at, disks, rolled_back, takes_ring, before, after: copies() };
+        let left = self.orders_on_disks();
+        let takes_votes = victims.iter().copied().filter(|&it| left[it] != orders[it]).collect();
+        let blow = Blow {
+            at,
+            takes_votes,
+            finds_order_whole,
+            rolled_back,
+            takes_ring,
+            before,
+            after: copies(),
+        };
         self.record().blows.push(blow);
     }
 
@@ -163,6 +176,23 @@ impl World {
         record.ring.clone().expect("the first ring comes before all faults")
     }
 
+    /// For each machine, the pending batch, the promise and the records of the ledger's keys.
+    fn orders_on_disks(&self) -> Vec<Vec<Option<Bytes>>> {
+        let [high, low] = ordered_partition().slots().start.to_be_bytes();
+        let notes = [b'w', b'v'].map(|kind| vec![0xFF, kind, high, low]);
+        let keys = (0..=self.record().ledger.group).flat_map(keys_of);
+        let places: Vec<_> = notes.into_iter().chain(keys.map(|key| place(&key))).collect();
+        let disk = |machine| places.iter().map(|place| self.stored(machine, place)).collect();
+        (0..self.cluster.size()).map(disk).collect()
+    }
+
+    fn is_order_whole(&self, ring: &Ring) -> bool {
+        let disks = self.orders_on_disks();
+        let disk = |owner| self.machine_of(owner).map(|machine| &disks[machine]);
+        let all: Vec<_> = ring.owners(ordered_partition()).map(disk).collect();
+        all.iter().all(|it| it.is_some() && *it == all[0])
+    }
+
     /// An owner from which the ring does not read passes its records on, but vouches for no delete.
     fn copies_for_good(&self, key: &str, ring: &Ring) -> Copies {
         let partition = Partition::of(key.as_bytes());
@@ -202,6 +232,10 @@ impl World {
         let (place, network) = (place(key), &self.cluster.network);
         NAMES[..self.cluster.size()].iter().map(move |name| network.store_versions(name, &place))
     }
+}
+
+fn ordered_partition() -> Partition {
+    Partition::of(keys_of(0)[0].as_bytes())
 }
 
 /// The tombstone with which these versions have ended.

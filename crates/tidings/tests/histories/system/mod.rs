@@ -128,7 +128,7 @@ fn an_ordered_command_that_runs_twice_is_found() {
         Disaster::Ordinary(crate::faults::Fault::Loss),
         Disaster::Ordinary(crate::faults::Fault::OneWayLinks),
     ];
-    find(Fault::NoReceipt, script, 1, |it| matches!(it, Failure::Store(Rule::Linear, _)));
+    find(Fault::NoReceipt, script, 2, |it| matches!(it, Failure::Store(Rule::Linear, _)));
 }
 
 #[test]

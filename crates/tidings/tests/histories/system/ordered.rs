@@ -8,12 +8,13 @@ use tidings_proto::base::rng::Rng;
 use tidings_store::io::{self, Command};
 use tokio::time::sleep;
 
+use super::copies::Blow;
 use super::linear::Ledger;
 use super::operator::PAUSE;
 use super::rules::{Excuse, Rule};
 use super::world::{Record, World};
 use crate::faults::millis;
-use crate::history::Failure;
+use crate::history::{Failure, Tally};
 
 impl World {
     pub(super) async fn use_order(self: Arc<Self>, machine: usize, mut rng: Rng) {
@@ -55,24 +56,53 @@ impl World {
     }
 }
 
-/// A history is excused from the loss of a second disk on, or from a rollback that goes unnoticed or
-/// takes the ring.
-pub(super) fn check(record: &Record, excuses: &mut BTreeSet<Excuse>) -> Result<(), Failure> {
+/// A group that has an excuse must still be linearizable up to that fault.
+pub(super) fn check(
+    record: &Record,
+    tally: &mut Tally,
+    excuses: &mut BTreeSet<Excuse>,
+) -> Result<(), Failure> {
     for group in 0..=record.ledger.group {
-        let Some(flaw) = record.ledger.flaw(group, i64::MAX) else { continue };
         let began = record.mended.iter().rfind(|(first, _)| *first <= group).map_or(0, |it| it.1);
-        let mut disks = 0;
-        let excuse = record.blows.iter().filter(|blow| blow.at > began).find_map(|blow| {
-            disks += blow.disks;
-            let is_unnoticed = blow.is_rollback() && !record.assumes_restores;
-            let excuse = (disks > 1)
-                .then_some(Excuse::VotesDestroyed)
-                .or(is_unnoticed.then_some(Excuse::BlindVote))
-                .or(blow.takes_ring.then_some(Excuse::RingRolledBack));
-            Some((blow.at, excuse?))
-        });
-        let excuse = excuse.filter(|(at, _)| record.ledger.flaw(group, *at).is_none());
-        excuses.insert(excuse.ok_or(Failure::Store(Rule::Linear, flaw))?.1);
+        let blows: Vec<_> = record.blows.iter().filter(|blow| blow.at > began).collect();
+        let excuse = first_excuse(&blows, record.assumes_restores);
+        let strict = record.ledger.judge(group, excuse.map_or(i64::MAX, |(at, _)| at));
+        let strict = strict.map_err(|flaw| failure(&blows, &flaw))?;
+        let mut passed = strict;
+        if let Some((_, excuse)) = excuse {
+            match record.ledger.judge(group, i64::MAX) {
+                Ok(all) => passed = all,
+                Err(_) => drop(excuses.insert(excuse)),
+            }
+        }
+        *tally.entry("ordered commands that no fault could excuse").or_default() += strict;
+        *tally.entry("ordered commands that are linearizable").or_default() += passed;
     }
     Ok(())
+}
+
+/// A second disk loses votes before the first has caught up, or an owner cannot know of its loss.
+fn first_excuse(blows: &[&Blow], assumes_restores: bool) -> Option<(i64, Excuse)> {
+    let mut behind = BTreeSet::<usize>::new();
+    blows.iter().find_map(|blow| {
+        if blow.finds_order_whole {
+            behind.clear();
+        }
+        behind.extend(&blow.takes_votes);
+        let is_unnoticed =
+            !assumes_restores && blow.rolled_back.iter().any(|it| behind.contains(it));
+        let excuse = (behind.len() > 1)
+            .then_some(Excuse::VotesDestroyed)
+            .or(is_unnoticed.then_some(Excuse::BlindVote));
+        Some((blow.at, excuse?))
+    })
+}
+
+fn failure(blows: &[&Blow], flaw: &str) -> Failure {
+    let line = |Blow { at, takes_votes, finds_order_whole, rolled_back, .. }: &Blow| {
+        let state = if *finds_order_whole { "agree" } else { "differ" };
+        format!("{at}: owners {state}, {takes_votes:?} lose votes, {rolled_back:?} are rolled back")
+    };
+    let lines: Vec<_> = blows.iter().map(|blow| line(blow)).chain([flaw.to_owned()]).collect();
+    Failure::Store(Rule::Linear, lines.join("\n    "))
 }

@@ -45,7 +45,7 @@ pub(super) fn run(seed: u64, plot: Plot) -> Result<History, Failure> {
     let mut excuses = BTreeSet::new();
     record.two_owners.clone().map_or(Ok(()), |nodes| Err(Failure::TwoOwners(nodes)))?;
     rules::check(&record, &mut excuses)?;
-    ordered::check(&record, &mut excuses)?;
+    ordered::check(&record, &mut history.tally, &mut excuses)?;
     strong::check(&record.rounds, &mut history, &mut excuses).map_err(Failure::Violation)?;
     panic.map_or(Ok(()), |panic| Err(Failure::Panic(panic)))?;
     reached.map_err(Failure::Stuck)?;
