@@ -18,6 +18,8 @@ mtype = { Take, Change, Delete }
 #define effect(old) (command == Delete -> Nothing : \
     ((old == Nothing) == (command == Take) -> command_value : old))
 
+#define answer(old) (LONE_DELETES && command == Delete && old != Nothing -> Initial : old)
+
 #define state(value, is_set, seen) (16 * (value) + 8 * (is_set) + (seen))
 #define its_value (at / 16)
 #define its_set (at / 8 % 2)
@@ -44,7 +46,8 @@ inline explore() {
             if
             :: possible[at] != 0 ->
                 when(set_value && (!its_set || set_repeats), allow(set_value, 1, its_seen));
-                when(command && its_seen == Unseen, allow(effect(its_value), its_set, its_value));
+                when(command && its_seen == Unseen,
+                    allow(effect(its_value), its_set, answer(its_value)));
                 when(is_due && has_deadline(its_value), allow(Nothing, its_set, its_seen))
             :: else
             fi
@@ -83,6 +86,6 @@ inline get_returns(value) {
 
 inline command_returns(value) {
     printm(command); printf(" %d returns value %d\n", command_value, value);
-    command = 0; command_value = 0;
-    retain(its_seen == value, state(its_value, its_set, Unseen))
+    retain(its_seen == answer(value), state(its_value, its_set, Unseen));
+    command = 0; command_value = 0
 }

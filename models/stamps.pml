@@ -1,4 +1,4 @@
-/* The results of ordered commands among the other records of one key (rules S1 to S8 of README.md).
+/* The results of ordered commands among the other records of one key (rules S1 to S9 of README.md).
  *
  * It takes from ballots.pml that batches run one after another, and that a deposed leader may
  * write a decided batch again at any time. SET, GET and the removal of tombstones follow the store.
@@ -7,9 +7,10 @@
 
 hidden byte COMMANDS, SETS, GETS, PASSES; /* at most 3, 2, 9 and 2 */
 hidden byte DELETES;        /* the plain write is a tombstone */
+hidden byte LONE_DELETES;   /* an ordered DEL shows only whether it found a value, and follows S9 */
 hidden byte EXPIRES;        /* the first value and those of SET have a deadline */
 hidden byte WRONG_CLOCKS;   /* so many owners say anything about the deadline, each time */
-hidden byte RISING;         /* the clock of a SET is ahead of the stamps of earlier SETs */
+hidden byte RISING;         /* the clock of a SET is ahead of the stamps of earlier SETs and DELs */
 hidden byte RESTORES;       /* at most 1 */
 hidden byte SETS_ONCE;      /* demands that a SET which stamps again still takes effect once */
 hidden byte REPAIR_FAILS;   /* a GET answers although it could not write back */
@@ -23,6 +24,7 @@ hidden byte NO_EARLY_SCOPE, NO_SLOWEST_CLOCK, NO_SECOND_READ, NO_BURIAL, NO_GENE
  * At the same stamp a tombstone wins, as in Record::join. */
 #define stamp(time, tie) (128 * (time) + 32 * (tie))
 #define OneStep 8
+#define DeleteTime 4 /* above the clock of the first SET */
 #define stamp_of(record) ((record) / 8 * 8)
 #define time_of(record) ((record) / 128)
 #define value_of(record) (record == 0 -> Nothing : record % 8)
@@ -99,6 +101,7 @@ inline run_command() {
     :: effect(old) == (NO_BURIAL -> old : value_of(ordered.record)) ->
         sent[command_value].record = (ordered.differs && !NO_WRITE_BACK -> ordered.record : 0)
     :: else ->
+        when(LONE_DELETES && command == Delete, raise(base, stamp(DeleteTime, 0)));
         if
         :: NO_STEP -> base = stamp(time_of(base) + 2, 0)
         /* Like a lease, it beats the record that it has read but not that record's burial. */
@@ -206,6 +209,7 @@ inline stamp_above(time) {
     fi;
     d_step {
         when(RISING, raise(n, max(2, time_of(sent[sets - 1].record)) + 1));
+        for (each : FirstCommand .. 5) { when(RISING, raise(n, time_of(sent[each].record))) }
         raise(n, max(time, fence_time[sent[sets].scope]) + 1);
         set_repeats = setter.round != Idle && !SETS_ONCE;
         set_value = (DELETES -> Nothing : sets);

@@ -7,7 +7,7 @@ use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire, rec
 
 use crate::access::Login;
 use crate::io::{Error, Silent};
-use crate::message::Trust;
+use crate::message::{Mark, Trust};
 use crate::receipts::{CommandId, Receipts};
 use crate::record::{Encoded, Intent};
 use crate::ring::StoreId;
@@ -42,9 +42,11 @@ pub(crate) struct Pledge {
 pub(crate) struct Batch {
     pub(crate) changes: Arc<Vec<Change>>,
     pub(crate) receipts: Receipts,
+    /// What its leader had promised before it read the keys.
+    pub(crate) promised: Mark,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Change {
     pub(crate) key: Bytes,
     pub(crate) record: Encoded,
@@ -126,19 +128,41 @@ pub(crate) enum Ordered {
     Failed(Error),
 }
 
+impl Batch {
+    /// Gives up its changes. A command that is sent again then has an unknown outcome.
+    pub(crate) fn abandon(&mut self) {
+        if !std::mem::take(&mut self.changes).is_empty() {
+            self.receipts.forget_verdicts();
+        }
+    }
+
+    /// Lets its values count as repairs, which a review may drop. So it acknowledges none of them.
+    pub(crate) fn demote(&mut self) {
+        let values = Arc::make_mut(&mut self.changes).iter_mut().filter(|it| it.record.has_value());
+        if values.filter_map(|it| it.intent.take()).count() > 0 {
+            self.receipts.forget_verdicts();
+        }
+    }
+}
+
 impl Wire for Batch {
     fn put(&self, out: &mut Vec<u8>) {
         out.reserve(256);
         out.push(VERSION);
         self.changes.put(out);
         self.receipts.put(out);
+        self.promised.put(out);
     }
 
     fn read(from: &mut Reader<'_>) -> Decoded<Batch> {
         if from.u8("a batch")? != VERSION {
             return Err(DecodeError::Invalid("the version of a batch"));
         }
-        Ok(Batch { changes: Wire::read(from)?, receipts: Wire::read(from)? })
+        Ok(Batch {
+            changes: Wire::read(from)?,
+            receipts: Wire::read(from)?,
+            promised: Wire::read(from)?,
+        })
     }
 }
 

@@ -99,6 +99,12 @@ pub enum Fault {
     NoPromise,
     /// A new leader does not write the batch that it finds.
     NoFinish,
+    /// It writes a batch from before a removal of tombstones.
+    FinishesOutdated,
+    /// After a blind ballot, the batch that it finds counts as new writes of clients.
+    FinishesAsFresh,
+    /// An ordered delete goes only above what it has read.
+    DeletesOnlySeen,
     /// The vote of an owner counts in full before it has heard the others after its start.
     VotesUnheard,
     /// An owner that pulls a partition leaves out the promise and the pending batch.

@@ -30,7 +30,7 @@ pub(crate) struct Receipts {
 struct Sender {
     latest_ms: u64,
     first_open: u64,
-    /// The encoded verdicts, or no bytes for one that is too large.
+    /// The encoded verdicts, or no bytes for one that is too large or in doubt.
     verdicts: BTreeMap<u64, Bytes>,
 }
 
@@ -67,6 +67,12 @@ impl Receipts {
         sender.first_open = sender.first_open.max(first_open);
         let bytes = Some(verdict.encode()).filter(|it| it.len() <= RECEIPT_BYTES_MAX);
         sender.verdicts.insert(id.number, bytes.unwrap_or_default().into());
+    }
+
+    /// The commands still do not run again.
+    pub(crate) fn forget_verdicts(&mut self) {
+        let verdicts = self.senders.values_mut().flat_map(|it| it.verdicts.values_mut());
+        verdicts.for_each(|verdict| *verdict = Bytes::default());
     }
 
     /// Forgets the commands that have ended, and old senders. Near the limit, verdicts go first.

@@ -9,7 +9,7 @@ mod running;
 
 use std::sync::Arc;
 
-use tidings_proto::wire::record::{Bytes, Wire};
+use tidings_proto::wire::record::Wire;
 
 use self::choosing::{Chosen, choose};
 use self::round::{Halt, Votes};
@@ -80,7 +80,7 @@ impl Leader<'_> {
         let reading = self.read(rank.ballot, chosen).await?;
         let mut run = Run::new(&task.node(), chosen, &reading, receipts);
         let verdicts: Vec<_> = chosen.tickets.iter().map(|ticket| run.command(ticket)).collect();
-        let (batch, is_needed) = run.end();
+        let (batch, is_needed) = run.end(self.scope.promised);
         let mut copies = reading.votes.copies;
         if is_needed {
             rank.number += 1;
@@ -104,13 +104,11 @@ impl Leader<'_> {
         let ballot = self.task.node().new_ballot(self.scope.partition);
         let votes = self.round(Motion::Prepare(ballot)).await?;
         let found = votes.all.into_iter().filter_map(|vote| vote.pending).max_by_key(|it| it.rank);
-        let bytes: Bytes = found.map_or_else(|| Batch::default().encode().into(), |it| it.batch);
-        let mut batch = Batch::decode(&bytes).map_err(|_| self.refusal(Refusal::Invalid))?;
-        if self.task.node().config.has(Fault::NoFinish) {
-            batch.changes = Arc::default();
-        }
+        let batch = found.map(|it| Batch::decode(&it.batch)).transpose();
+        let mut batch = batch.map_err(|_| self.refusal(Refusal::Invalid))?.unwrap_or_default();
+        self.task.node().inherit(self.scope.partition, &mut batch, votes.is_blind);
         let rank = Rank { ballot, number: 0 };
-        self.decide(Pending { rank, batch: bytes }, &batch).await?;
+        self.decide(Pending { rank, batch: batch.encode().into() }, &batch).await?;
         Ok(Term { rank, receipts: batch.receipts })
     }
 

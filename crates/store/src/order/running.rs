@@ -6,10 +6,11 @@ use std::sync::Arc;
 use tidings_proto::wire::record::Bytes;
 
 use super::{Chosen, Reading, too_large};
-use crate::ballot::{Batch, Change, Ordered};
+use crate::ballot::{Batch, Change, Order, Ordered};
 use crate::config::Fault;
 use crate::io::Error;
 use crate::limits::{TRANSACTION_BYTES_MAX, TRANSACTION_WORK_MAX};
+use crate::message::Mark;
 use crate::node::{Node, Ticket};
 use crate::receipts::{Receipts, Seen};
 use crate::transaction::{Action, Draft, If, Transaction, Verdict, Yield};
@@ -86,7 +87,7 @@ impl<'a> Run<'a> {
     }
 
     /// Also returns whether the answers have to wait until the batch is decided.
-    pub(super) fn end(mut self) -> (Batch, bool) {
+    pub(super) fn end(mut self, promised: Mark) -> (Batch, bool) {
         let mut changes = Vec::new();
         for ((key, draft), (read, differs)) in self.drafts.into_iter().zip(&self.reading.records) {
             // What an answer rests on has to be on a quorum of disks.
@@ -97,7 +98,7 @@ impl<'a> Run<'a> {
         }
         self.receipts.trim(self.wall_ms);
         let is_needed = self.is_needed || !changes.is_empty();
-        (Batch { changes: Arc::new(changes), receipts: self.receipts }, is_needed)
+        (Batch { changes: Arc::new(changes), receipts: self.receipts, promised }, is_needed)
     }
 
     /// Undoes a command that goes beyond a limit. Most cannot, and need no copy of their keys.
@@ -138,6 +139,7 @@ impl<'a> Run<'a> {
         let by_clock = self.reading.moment.is_blind && is_unconditional(transaction)
             || self.fault == Some(Fault::StampsFromClock);
         let least_time = if by_clock { self.wall_ms << 16 } else { 0 };
+        let delete_time = self.delete_time(order);
         let wall_ms = match self.fault {
             Some(Fault::TakesSlowestClock) => self.reading.moment.wall_ms,
             _ => order.wall_ms,
@@ -145,7 +147,7 @@ impl<'a> Run<'a> {
         let mut results = Vec::with_capacity(stepped.len());
         for (name, (_, action)) in stepped.iter().zip(&transaction.steps) {
             let draft = self.draft(name);
-            draft.least_time = least_time;
+            (draft.least_time, draft.delete_time) = (least_time, delete_time);
             let result = draft.apply(action, wall_ms);
             if is_wide(action) {
                 cost.add(draft, result.as_ref().ok())?;
@@ -153,6 +155,17 @@ impl<'a> Run<'a> {
             results.push(result);
         }
         Ok(Verdict::Ran(results))
+    }
+
+    /// A lone delete has the same answer and effect after any `SET`. So it may go above those that it
+    /// has not seen, and has to if they were sloppy.
+    fn delete_time(&self, Order { transaction, wall_ms, .. }: &Order) -> u64 {
+        let is_lone = transaction.steps.len() == 1 && is_unconditional(transaction);
+        if !is_lone || self.fault == Some(Fault::DeletesOnlySeen) {
+            return 0;
+        }
+        // It stays below this millisecond, so that the next `SET` needs no second round.
+        (self.wall_ms.min(*wall_ms) << 16).saturating_sub(1 << 8)
     }
 
     fn draft(&mut self, name: &Bytes) -> &mut Draft {

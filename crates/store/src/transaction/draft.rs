@@ -30,6 +30,8 @@ pub struct Draft {
     moment: Moment,
     /// The next results are stamped above this time too.
     pub(crate) least_time: u64,
+    /// The same, only for the tombstone of a delete.
+    pub(crate) delete_time: u64,
 }
 
 /// What the owners have said when the keys of a batch were read.
@@ -123,7 +125,16 @@ impl Draft {
         let read = read.unwrap_or_else(|| Encoded::new(Record::default()));
         let changed = read.has_expired(moment.wall_ms).then(|| Arc::new(read.buried()));
         let bytes = if changed.is_some() { 0 } else { read.bytes().len() };
-        Draft { read, changed, intent: None, bytes, writes: 0, moment, least_time: 0 }
+        Draft {
+            read,
+            changed,
+            intent: None,
+            bytes,
+            writes: 0,
+            moment,
+            least_time: 0,
+            delete_time: 0,
+        }
     }
 
     pub(crate) fn look(&self, shows_entry: bool) -> Yield {
@@ -225,6 +236,7 @@ impl Draft {
     fn delete(&mut self) -> bool {
         let existed = self.exists();
         if existed || self.moment.is_blind {
+            self.least_time = self.least_time.max(self.delete_time);
             self.replace(None, None);
         }
         existed

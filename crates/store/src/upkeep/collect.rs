@@ -121,13 +121,18 @@ async fn pass(
     }
     let mut dead: Vec<_> =
         dead.into_iter().zip(agreed).filter_map(|(it, all)| all.then_some(it)).collect();
-    if ring.has_ordering() && !dead.is_empty() && !task.node().config.has(Fault::NoBarrier) {
+    let has_barriers = ring.has_ordering() && !task.node().config.has(Fault::NoBarrier);
+    if has_barriers && !dead.is_empty() {
         let expired = dead.extract_if(.., |(key, _)| expired.contains(key)).map(|(key, _)| key);
         barrier(task, partition, expired.collect()).await.map_err(|_| Refusal::Unready)?;
     }
     if !dead.is_empty() {
         let settle = |is_early: bool| Question::Settle { pass, time, is_early: is_early.into() };
         round(task, ring, partition, |_| Question::Promise { pass, time }).await?;
+        // After this one, only a rollback can make a batch with an earlier promise the last.
+        if has_barriers {
+            barrier(task, partition, Vec::new()).await.map_err(|_| Refusal::Unready)?;
+        }
         // Ordered results go above what is vouched for, so no earlier write may arrive after that.
         if ring.has_ordering() {
             round(task, ring, partition, |_| settle(true)).await?;

@@ -43,6 +43,8 @@ pub(crate) struct Call {
     pub(crate) operation: Operation,
     pub(crate) level: Level,
     pub(crate) is_ordered: bool,
+    /// An ordered `Delete` without a `Get` in its transaction. It shows only whether it found a value.
+    pub(crate) is_lone_delete: bool,
     pub(crate) start: Time,
     pub(crate) reply: Option<(Time, Result<Done, Error>)>,
 }
@@ -63,9 +65,12 @@ impl History {
                 Operation::Set { lifetime, .. } => lifetime == Lifetime::Unchanged,
                 _ => operation != Operation::Get,
             };
+        let is_lone_delete = is_ordered && operation == Operation::Delete && world.rng.chance(0.7);
         let command = match operation {
             // The rules want to know what it has read.
-            Operation::Set { .. } | Operation::Delete | Operation::Expire(_) if is_ordered => {
+            Operation::Set { .. } | Operation::Delete | Operation::Expire(_)
+                if is_ordered && !is_lone_delete =>
+            {
                 let steps =
                     [Action::Get, operation.clone().into()].map(|it| (key.clone().into(), it));
                 Command::Transact(
@@ -77,7 +82,16 @@ impl History {
             }
             _ => Command::Key { key: key.clone().into(), operation: operation.clone(), level },
         };
-        let call = Call { node, key, operation, level, is_ordered, start: world.now, reply: None };
+        let call = Call {
+            node,
+            key,
+            operation,
+            level,
+            is_ordered,
+            is_lone_delete,
+            start: world.now,
+            reply: None,
+        };
         let id = world.submit(node, command);
         world.trace(|| format!("#{id} {call}"));
         self.calls.insert(id, call);

@@ -59,6 +59,41 @@ fn a_pending_batch_brings_no_deleted_key_back() {
 }
 
 #[test]
+fn a_batch_from_a_snapshot_brings_no_deleted_key_back_after_blind_ballots() {
+    needs(&[Fault::FinishesOutdated, Fault::FinishesAsFresh], 1, |world, [a, b, c]| {
+        let without_key = world.snapshot(b);
+        assert!(world.acquires(a, "first"));
+        let with_batch = world.snapshot(a);
+        world.act(a, DELETE).unwrap();
+        assert!(world.run_until(ms(5000), |world| world.has_removed(c)));
+        world.run(ms(100));
+        world.crash(c);
+        world.roll_back(a, with_batch);
+        world.roll_back(b, without_key);
+        assert_eq!(world.act(a, Action::Get).unwrap().number, 1);
+        world.start(c);
+        world.run(ms(5000));
+        world.crash(a);
+        world.acquires(b, "second")
+    });
+}
+
+#[test]
+fn a_delete_beats_an_earlier_sloppy_set_that_it_has_not_seen() {
+    needs(&[Fault::DeletesOnlySeen], 1, |world, [a, _, c]| {
+        [Operation::Delete, Operation::Expire(Lifetime::For { ms: 0 })].into_iter().all(|delete| {
+            world.set(a, KEY, "first").unwrap();
+            world.isolate(&[c]);
+            world.request(c, KEY, plain("unseen"), SLOPPY).unwrap();
+            assert_eq!(world.strict(a, KEY, delete).unwrap().number, 1);
+            world.reconnect();
+            world.run(ms(5000));
+            world.get(c, KEY) == Ok(None)
+        })
+    });
+}
+
+#[test]
 fn a_result_beats_a_tombstone_that_only_some_owners_have_removed() {
     needs(&[Fault::NoFloor], 1, |world, [a, _, c]| {
         world.set(a, KEY, "first").unwrap();

@@ -82,6 +82,7 @@ fn written(call: &Call) -> Cells {
 fn shown(call: &Call) -> Option<Cells> {
     let (_, done) = call.done()?;
     match call.operation {
+        Operation::Delete if call.is_lone_delete && done.number == 1 => None,
         Operation::Edit(Edit::Add(_)) => Some(digits(done.number)),
         Operation::Get | Operation::Delete | Operation::Expire(_) => {
             Some(done.entry.as_ref().map(|it| cells_of(&call.key, &it.value)).unwrap_or_default())

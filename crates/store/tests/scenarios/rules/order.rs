@@ -9,7 +9,7 @@
 //!   that stays: a new member can accept a timestamp from before a removal of tombstones.
 //! - An edit merges within the generation that it has read. So if it may have missed a `Set` or a
 //!   `Delete`, that one may win. A removal takes only the elements that it has seen.
-//! - An ordered command is not stamped by a clock, so it overrides only what it has seen.
+//! - An ordered command that shows or keeps a part of the value overrides only what it has seen.
 //! - A write from before a rollback survives, but later ones may miss it as they miss a sloppy one.
 //!   If it undoes a later strict write, the store reports a conflict.
 
@@ -84,7 +84,7 @@ impl<'a> Sight<'a> {
         let has_written = later.call.operation != Operation::Delete
             || done.number == 1
             || !later.call.is_strict();
-        let is_later_by_clocks = !later.call.is_ordered
+        let is_later_by_clocks = (!later.call.is_ordered || later.call.is_lone_delete)
             && self.history.has_right_clocks()
             && end + ms(2) < later.call.start;
         let is_unreported = self.is_final()
