@@ -52,6 +52,8 @@ pub(crate) struct Change {
     pub(crate) record: Encoded,
     /// `None` if no client has changed the record.
     pub(crate) intent: Option<Intent>,
+    /// `false` if it may be from a snapshot. See `node/fresh.rs`.
+    pub(crate) is_fresh: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -136,10 +138,14 @@ impl Batch {
         }
     }
 
-    /// Lets its values count as repairs, which a review may drop. So it acknowledges none of them.
+    /// Lets a review drop its values. Blind ones may lie below a fence, and are not acknowledged.
     pub(crate) fn demote(&mut self) {
-        let values = Arc::make_mut(&mut self.changes).iter_mut().filter(|it| it.record.has_value());
-        if values.filter_map(|it| it.intent.take()).count() > 0 {
+        let mut needs_notes = false;
+        for Change { record, intent, is_fresh, .. } in Arc::make_mut(&mut self.changes) {
+            *is_fresh = false;
+            needs_notes |= record.has_value() && intent.as_ref().is_some_and(|it| it.is_blind);
+        }
+        if needs_notes {
             self.receipts.forget_verdicts();
         }
     }
@@ -171,7 +177,7 @@ const VERSION: u8 = 1;
 record!(Ballot { epoch, counter, random, leader });
 record!(Rank { ballot, number });
 record!(Pledge { promised, rank });
-record!(Change { key, record, intent });
+record!(Change { key, record, intent, is_fresh });
 record!(Pending { rank, batch });
 record!(Vote { trust, is_full, wall_ms, vouched, pending, differences });
 record!(Order {

@@ -202,14 +202,13 @@ impl Node {
     }
 
     fn write_change(&mut self, scope: Scope, change: &Change) -> Result<(), Refusal> {
-        let Change { key, record, intent } = change;
+        let Change { key, record, intent, is_fresh } = change;
         if key.len() > NAME_BYTES_MAX {
             return Err(Refusal::Invalid);
         }
         let (old, has_changed) = self.hold(scope, key, record)?;
         let Some(intent) = intent else { return Ok(()) };
-        // A new leader writes an old batch again, whose keys may have been deleted since a snapshot.
-        if has_changed {
+        if has_changed && *is_fresh {
             self.note_fresh(key, record)?;
         }
         self.shadow_write(scope.partition, key, record, old.as_ref(), intent)

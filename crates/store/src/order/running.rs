@@ -94,7 +94,8 @@ impl<'a> Run<'a> {
             let is_shaky = *differs && self.fault != Some(Fault::NoWriteBack);
             let (changed, intent) = draft.end();
             let record = changed.or_else(|| read.clone().filter(|_| is_shaky));
-            changes.extend(record.map(|record| Change { key: key.clone(), record, intent }));
+            let change = |record| Change { key: key.clone(), record, intent, is_fresh: true };
+            changes.extend(record.map(change));
         }
         self.receipts.trim(self.wall_ms);
         let is_needed = self.is_needed || !changes.is_empty();

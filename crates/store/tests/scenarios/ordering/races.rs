@@ -79,6 +79,25 @@ fn a_batch_from_a_snapshot_brings_no_deleted_key_back_after_blind_ballots() {
 }
 
 #[test]
+fn a_batch_that_a_blind_ballot_finishes_leaves_no_conflict() {
+    needs(&[], 10, |world, [a, b, c]| {
+        [b, c].into_iter().for_each(|node| world.crash(node));
+        world.start(b);
+        world.run(ms(1000));
+        assert!(world.acquires(a, "first"));
+        world.submit(a, on_key(Action::Append(bytes("+"))));
+        let moment = world.upto(ms(12));
+        world.run(moment);
+        world.crash(a);
+        world.start(a);
+        world.act(a, Action::Get).unwrap();
+        world.start(c);
+        world.run(ms(3000));
+        world.conflicts().unwrap().is_empty()
+    });
+}
+
+#[test]
 fn a_delete_beats_an_earlier_sloppy_set_that_it_has_not_seen() {
     needs(&[Fault::DeletesOnlySeen], 1, |world, [a, _, c]| {
         [Operation::Delete, Operation::Expire(Lifetime::For { ms: 0 })].into_iter().all(|delete| {
