@@ -130,27 +130,6 @@ pub(crate) enum Ordered {
     Failed(Error),
 }
 
-impl Batch {
-    /// Gives up its changes. A command that is sent again then has an unknown outcome.
-    pub(crate) fn abandon(&mut self) {
-        if !std::mem::take(&mut self.changes).is_empty() {
-            self.receipts.forget_verdicts();
-        }
-    }
-
-    /// Lets a review drop its values. Blind ones may lie below a fence, and are not acknowledged.
-    pub(crate) fn demote(&mut self) {
-        let mut needs_notes = false;
-        for Change { record, intent, is_fresh, .. } in Arc::make_mut(&mut self.changes) {
-            *is_fresh = false;
-            needs_notes |= record.has_value() && intent.as_ref().is_some_and(|it| it.is_blind);
-        }
-        if needs_notes {
-            self.receipts.forget_verdicts();
-        }
-    }
-}
-
 impl Wire for Batch {
     fn put(&self, out: &mut Vec<u8>) {
         out.reserve(256);

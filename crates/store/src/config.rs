@@ -103,6 +103,8 @@ pub enum Fault {
     FinishesOutdated,
     /// After a blind ballot, the batch that it finds counts as new writes of clients.
     FinishesAsFresh,
+    /// It begins a shadow for a blind result that was replaced since.
+    ShadowsReplaced,
     /// An ordered delete goes only above what it has read.
     DeletesOnlySeen,
     /// The vote of an owner counts in full before it has heard the others after its start.

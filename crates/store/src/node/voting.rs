@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 
 use tidings_proto::wire::record::Bytes;
 
 use super::{Node, Scope};
-use crate::ballot::{Ballot, Batch, Change, Motion, Pending, Pledge, Rank, Vote};
+use crate::ballot::{Ballot, Change, Motion, Pending, Pledge, Rank, Vote};
 use crate::config::Fault;
 use crate::io::Refusal;
 use crate::key::NAME_BYTES_MAX;
@@ -135,21 +134,6 @@ impl Node {
             self.shelf.set_note(Note::Pending(partition), pending);
         }
         Ok(())
-    }
-
-    /// Checks the batch that a new leader has found. It may be from a snapshot, and its keys may have
-    /// been deleted since.
-    pub(crate) fn inherit(&self, partition: Partition, batch: &mut Batch, is_blind: bool) {
-        // Each removal of tombstones has a batch decided under its promise before anyone vouches.
-        let is_outdated = batch.promised < self.standing(partition).stored.vouched;
-        let is_trusted = [Fault::FinishesOutdated, Fault::NoBarrier].map(|it| self.config.has(it));
-        if self.config.has(Fault::NoFinish) {
-            batch.changes = Arc::default();
-        } else if is_outdated && !is_trusted.contains(&true) {
-            batch.abandon();
-        } else if is_blind && !self.config.has(Fault::FinishesAsFresh) {
-            batch.demote();
-        }
     }
 
     /// The owners have copied what this node had pledged for the partitions that it has given up.

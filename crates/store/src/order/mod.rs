@@ -4,6 +4,7 @@
 //! `request/ordered.rs` that of the node with the client.
 
 mod choosing;
+mod inheriting;
 mod round;
 mod running;
 
@@ -106,7 +107,7 @@ impl Leader<'_> {
         let found = votes.all.into_iter().filter_map(|vote| vote.pending).max_by_key(|it| it.rank);
         let batch = found.map(|it| Batch::decode(&it.batch)).transpose();
         let mut batch = batch.map_err(|_| self.refusal(Refusal::Invalid))?.unwrap_or_default();
-        self.task.node().inherit(self.scope.partition, &mut batch, votes.is_blind);
+        self.inherit(ballot, &mut batch, votes.is_blind).await?;
         let rank = Rank { ballot, number: 0 };
         self.decide(Pending { rank, batch: batch.encode().into() }, &batch).await?;
         Ok(Term { rank, receipts: batch.receipts })

@@ -98,6 +98,26 @@ fn a_batch_that_a_blind_ballot_finishes_leaves_no_conflict() {
 }
 
 #[test]
+fn a_blind_batch_that_is_written_again_takes_no_later_set_for_a_conflict() {
+    needs(&[Fault::ShadowsReplaced], 1, |world, [a, b, c]| {
+        [b, c].into_iter().for_each(|node| world.crash(node));
+        world.start(b);
+        world.run(ms(1000));
+        assert!(world.acquires(a, "first"));
+        world.start(c);
+        world.run(ms(4000));
+        assert!(world.shadowed().is_empty());
+        world.network.cuts.insert((GUEST, b));
+        world.set(GUEST, KEY, "second").unwrap();
+        world.crash(a);
+        world.act(b, Action::Get).unwrap();
+        world.start(a);
+        world.run(ms(3000));
+        world.conflicts().unwrap().is_empty()
+    });
+}
+
+#[test]
 fn a_delete_beats_an_earlier_sloppy_set_that_it_has_not_seen() {
     needs(&[Fault::DeletesOnlySeen], 1, |world, [a, _, c]| {
         [Operation::Delete, Operation::Expire(Lifetime::For { ms: 0 })].into_iter().all(|delete| {
