@@ -1,4 +1,4 @@
-"""Measures the store beside Valkey and etcd. Each part makes one section of the page."""
+"""Measures the store beside Valkey, Kvrocks and etcd. Each part makes one section of the page."""
 
 import argparse
 import os
@@ -8,85 +8,33 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
 from contextlib import ExitStack, redirect_stdout
 from pathlib import Path
-from statistics import mean, median
-from typing import NamedTuple
+from statistics import mean
 
 import loads
+from beside_kvrocks import commands
 from beside_peers import progress
+from large_values import collections
 from loads import CLIENTS, Load, Result
+from rounds import (
+    FAULTY,
+    FULL,
+    QUICK,
+    Plan,
+    fill,
+    in_turns,
+    load_of,
+    rate_table,
+    ratio,
+    row,
+    spread,
+)
 from stores import VALKEY_VERSION, Store, Tidings, Valkey, ValkeyCluster
 from voters import ETCD_VERSION, FAILURES, Etcd
 
-FILL_SECONDS = 480
 # Long enough for both systems to declare the node failed.
 SECONDS_AFTER = {"killed": 4, "silent": 10}
-# The runs in which Tidings has failed a request or answered wrongly.
-FAULTY: list[str] = []
-
-
-class Plan(NamedTuple):
-    keys: int
-    most_keys: int
-    rounds: int
-    round_seconds: int
-
-
-FULL = Plan(500_000, 5_000_000, 5, 4)
-QUICK = Plan(2_000, 20_000, 1, 1)
-
-
-def spread(values: Sequence[float], digits: int = 0) -> str:
-    low, middle, high = (f"{pick(values):,.{digits}f}" for pick in (min, median, max))
-    return f"{middle} ({low}–{high})" if len(values) > 1 else middle
-
-
-def row(*cells: object) -> str:
-    return f"| {' | '.join(map(str, cells))} |"
-
-
-def load_of(mode: str, store: Store, option: str = "") -> Load:
-    return Load(mode, [node.redis for node in store.entrances()], store.nodes, option)
-
-
-def fill(store: Store, first: int, keys: int) -> None:
-    progress(f"filling {store.scratch.name} to {keys:,} keys")
-    result = loads.run(load_of("fill", store, str(first)), keys, FILL_SECONDS)
-    progress(f"{result.rate:,.0f} keys per second; {result.errors} writes were repeated")
-    store.settle()
-
-
-def in_turns(plan: Plan, work: dict[str, Load]) -> dict[str, list[Result]]:
-    """Each round begins with another load."""
-    names = list(work)
-    results: dict[str, list[Result]] = {name: [] for name in names}
-    for number in range(plan.rounds):
-        for name in names[number % len(names) :] + names[: number % len(names)]:
-            time.sleep(0.3)  # for what the previous system still writes in the background
-            result = loads.run(work[name], plan.keys, plan.round_seconds)
-            progress(f"{name}: {result.rate:,.0f} per second, {result.faults} faults")
-            results[name].append(result)
-    return results
-
-
-def rate_table(title: str, results: dict[str, list[Result]]) -> str:
-    cpu = ["µs of CPU, servers", "µs of CPU, client"]
-    lines = [row(title, "per second", *cpu, "errors", "misses", "wrong"), "|---|" + "--:|" * 6]
-    for name, runs in results.items():
-        servers = f"{median(it.servers_cpu / it.answers for it in runs) * 1e6:,.0f}"
-        client = f"{median(it.client_cpu / it.answers for it in runs) * 1e6:,.0f}"
-        faults = map(sum, zip(*((it.errors, it.misses, it.wrong) for it in runs), strict=True))
-        lines.append(row(name, spread([it.rate for it in runs]), servers, client, *faults))
-    return "\n".join(lines)
-
-
-def ratio(name: str, ours: list[Result], theirs: list[Result]) -> str:
-    times = median(it.rate for it in ours) / median(it.rate for it in theirs)
-    if any(it.faults for it in ours):
-        FAULTY.append(name)
-    return row(name, f"{times:.2f}")
 
 
 def rates(plan: Plan, root: Path, stack: ExitStack) -> str:
@@ -263,6 +211,8 @@ figures come from `ring plan`.
 
 PARTS = {
     "rates": ("Writes and reads", rates),
+    "commands": ("Commands, beside Kvrocks", commands),
+    "collections": ("Large hashes and sets", collections),
     "kill": ("After a node fails", kills),
     "memory": ("Memory", memory),
     "balance": ("Balance and joins", balance),
@@ -274,7 +224,7 @@ def page(old: str, measured: dict[str, str]) -> str:
     sections = dict(re.findall(r"(?ms)^## (.*?)\n\n(.*?\n)(?=\n## |\Z)", old)) | measured
     titles = [title for title, _ in PARTS.values() if title in sections]
     return f"""\
-# The store, beside Valkey and etcd
+# The store, beside Valkey, Kvrocks and etcd
 
 Written by `make bench-store`, with Valkey {VALKEY_VERSION} and etcd {ETCD_VERSION}. Each section \
 comes from one run. Servers and clients share
@@ -282,7 +232,8 @@ loopback, one disk and a machine with {os.cpu_count()} cores. Keys have 20 bytes
 that hardly compress. Caches have their default
 sizes. Only Tidings encrypts the traffic between its nodes. Cells have the median and the range.
 
-One program sends all requests and verifies every reply. A fault is an error, a miss, or a value \
+Unless a section names another, one program sends all requests and verifies every reply. \
+A fault is an error, a miss, or a value \
 that is damaged, belongs to another
 key, or is older than a write that was acknowledged in the same round. Rates count only correct \
 replies.

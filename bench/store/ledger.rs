@@ -11,24 +11,34 @@ const VERSION_DIGITS: usize = 16;
 pub enum Request {
     Set(usize, u64),
     Get(usize),
+    /// `SET NX` of a key that is named after this version, and so is new.
+    Create(u64),
+    Count(usize),
 }
 
 impl Request {
     /// The order of the names has nothing to do with that of the numbers.
     pub fn key(self) -> String {
-        let (Request::Set(key, _) | Request::Get(key)) = self;
-        format!("key:{:016x}", mix(key as u64))
+        match self {
+            Request::Set(key, _) | Request::Get(key) => format!("key:{:016x}", mix(key as u64)),
+            Request::Create(version) => format!("new:{:016x}", mix(version)),
+            Request::Count(key) => format!("sum:{:016x}", mix(key as u64)),
+        }
     }
 
     pub fn value(self) -> Option<String> {
-        let Request::Set(key, version) = self else { return None };
+        let (key, version) = match self {
+            Request::Set(key, version) => (key, version),
+            Request::Create(version) => (0, version),
+            Request::Get(_) | Request::Count(_) => return None,
+        };
         Some(String::from_utf8(value(key, version)).expect("ASCII"))
     }
 }
 
 pub struct Ledger {
     clients: usize,
-    /// The last acknowledged version of each key, or 0. Versions rise, also from run to run.
+    /// The last acknowledged version or count of each key, or 0. Both rise, also from run to run.
     acknowledged: Vec<u64>,
     version: u64,
     random: u64,
@@ -89,6 +99,11 @@ impl Ledger {
         Request::Set(key, self.version)
     }
 
+    pub fn create(&mut self) -> Request {
+        self.version += 1;
+        Request::Create(self.version)
+    }
+
     pub fn record(&mut self, request: Request, reply: &Reply) {
         match (request, reply) {
             (Request::Set(key, version), Reply::Done) => {
@@ -96,6 +111,13 @@ impl Ledger {
                 self.successes += 1;
             }
             (Request::Get(key), Reply::Value(read)) if self.is_current(key, read) => {
+                self.successes += 1;
+            }
+            (Request::Create(_), Reply::Done) => self.successes += 1,
+            (Request::Count(key), &Reply::Number(count @ 1..))
+                if !self.has(key) || count as u64 == self.acknowledged[key] + 1 =>
+            {
+                self.acknowledged[key] = count as u64;
                 self.successes += 1;
             }
             (Request::Get(_), Reply::Nil) => self.misses += 1,

@@ -8,6 +8,8 @@
 //! | `fill` | writes every key, in pipelines; fails after the seconds | the first key |
 //! | `write` | writes, and then reads the written keys back | `waitaof` |
 //! | `read` | reads | a command to send first, such as `QUORUM R 1` |
+//! | `create` | sends `SET NX` for new keys | the same |
+//! | `count` | sends `INCR` | the same |
 //! | `persist` | writes and reads, and repeats each request until it succeeds | |
 //! | `etcd` | as `write`, over gRPC | |
 
@@ -62,7 +64,9 @@ fn main() {
     let done = match mode.as_str() {
         "fill" => load.fill(ledger),
         "write" => load.write(ledger),
-        "read" => load.read(ledger),
+        "read" => load.repeat(ledger, |it, client| Request::Get(it.random_key(client))),
+        "create" => load.repeat(ledger, |it, _| it.create()),
+        "count" => load.repeat(ledger, |it, client| Request::Count(it.random_key(client))),
         "persist" => load.persist(ledger),
         "etcd" => load.etcd(ledger),
         _ => fail("unknown mode; the top of bench/store/load.rs lists them"),
@@ -120,14 +124,18 @@ impl Load<'_> {
         Ok(ledger)
     }
 
-    fn read(&self, mut ledger: Ledger) -> io::Result<Ledger> {
+    fn repeat(
+        &self,
+        mut ledger: Ledger,
+        next: fn(&mut Ledger, usize) -> Request,
+    ) -> io::Result<Ledger> {
         let mut connections = self.connect()?;
         if !self.option.is_empty() {
             connections.iter_mut().try_for_each(|it| it.configure(self.option))?;
         }
         ledger.start();
         pump::run(&mut connections, 1, &mut ledger, |ledger, client| {
-            (ledger.elapsed() < self.time).then(|| Request::Get(ledger.random_key(client)))
+            (ledger.elapsed() < self.time).then(|| next(ledger, client))
         })?;
         ledger.stop();
         Ok(ledger)

@@ -1,4 +1,4 @@
-//! As much of the Redis protocol as `GET`, `SET`, `WAITAOF` and redirections need.
+//! As much of the Redis protocol as `GET`, `SET`, `INCR`, `WAITAOF` and redirections need.
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -43,8 +43,12 @@ impl Connection {
     /// Returns the number of replies that will come.
     pub fn queue(&mut self, request: Request) -> io::Result<usize> {
         let Some(value) = request.value() else {
-            return self.push(&["GET", &request.key()]).map(|()| 1);
+            let name = if matches!(request, Request::Count(_)) { "INCR" } else { "GET" };
+            return self.push(&[name, &request.key()]).map(|()| 1);
         };
+        if let Request::Create(_) = request {
+            return self.push(&["SET", &request.key(), &value, "NX"]).map(|()| 1);
+        }
         self.push(&["SET", &request.key(), &value])?;
         if self.waits_for_disks {
             return self.push(&["WAITAOF", "1", "1", "0"]).map(|()| 2);

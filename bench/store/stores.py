@@ -1,4 +1,4 @@
-"""Clusters of Tidings and of Valkey on loopback."""
+"""Clusters of Tidings and of Valkey, and Kvrocks, on loopback."""
 
 import shutil
 import socket
@@ -11,6 +11,7 @@ from voters import Server
 
 from tests.harness import TIDINGS, call, free_port, peers, wait
 
+KVROCKS_VERSION = peers.version("kvrocks")
 VALKEY_VERSION = peers.version("valkey")
 
 
@@ -70,8 +71,10 @@ class Tidings(Store):
         stack: ExitStack,
         zones: int = 1,
         spare: int = 0,
+        name: str = "Tidings",
+        program: Path = Path(TIDINGS),
     ) -> None:
-        super().__init__("Tidings", Path(TIDINGS), count + spare, root, stack)
+        super().__init__(name, program, count + spare, root, stack)
         self.zones, self.nodes, self.spare = zones, self.nodes[:count], self.nodes[count:]
         # With a copy of their own, the nodes share its pages with no other process.
         self.program = str(shutil.copy(self.program, self.scratch / "tidings"))
@@ -120,6 +123,28 @@ class Tidings(Store):
 
         for node in self.nodes:
             wait(f"{node.title} sees all members ready", lambda one=node: is_settled(one))
+
+
+class Kvrocks(Store):
+    def __init__(self, root: Path, stack: ExitStack) -> None:
+        super().__init__("Kvrocks", peers.path("kvrocks"), 1, root, stack)
+        self.flushes = "no"
+        self.start(self.nodes[0])
+
+    def flush_each_write(self) -> None:
+        """Only a start takes this setting, and with it a fill would take minutes."""
+        self.flushes = "yes"
+        self.nodes[0].kill()
+        self.start(self.nodes[0])
+
+    def start(self, node: Node) -> None:
+        command = [self.program, "--bind", "127.0.0.1", "--port", str(node.redis_port)]
+        command += ["--dir", str(node.directory), "--rocksdb.write_options.sync", self.flushes]
+        node.start(command)
+        self.settle()
+
+    def settle(self) -> None:
+        wait("Kvrocks answers", lambda: self.nodes[0].say("PING") == "+PONG")
 
 
 class Valkey(Store):

@@ -137,6 +137,7 @@ PEERS = {
     "etcd": Peer(conda, "etcd=3.4.16 --no-deps", "bin/etcd"),
     "kubernetes-client": Peer(conda, "kubernetes-client=1.34.3 --no-deps", "bin/kubectl"),
     "kubernetes-server": Peer(conda, "kubernetes-server=1.34.3 --no-deps", "bin/kube-apiserver"),
+    "kvrocks": Peer(conda, "kvrocks=2.14.0", "bin/kvrocks"),
     "nomad": Peer(conda, "nomad=1.11.3 --no-deps", "bin/nomad"),
     "opentofu": Peer(conda, "opentofu=1.11.5 --no-deps", "bin/tofu"),
     # Debian builds Prometheus without its discovery through Consul.
