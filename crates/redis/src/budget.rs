@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
 /// What each connection may hold without being counted.
 pub(super) const FREE_BYTES: usize = 64 * 1024;
 /// Beyond this, large requests are refused, and clients with unread replies have to read first.
@@ -16,16 +14,16 @@ const READS_AHEAD_MAX: usize = 256;
 #[derive(Clone, Default)]
 pub(super) struct Budget(Arc<AtomicUsize>);
 
-/// The places for reads that do not wait for the operation before them.
-pub(super) struct ReadsAhead(Arc<Semaphore>);
+/// The places for reads that do not wait for the operation before them. Each copy holds one.
+pub(super) struct ReadsAhead(Arc<()>);
 
 impl ReadsAhead {
     pub(super) fn new() -> ReadsAhead {
-        ReadsAhead(Arc::new(Semaphore::new(READS_AHEAD_MAX)))
+        ReadsAhead(Arc::new(()))
     }
 
-    pub(super) fn take(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.0).try_acquire_owned().ok()
+    pub(super) fn take(&self) -> Option<ReadsAhead> {
+        (Arc::strong_count(&self.0) <= READS_AHEAD_MAX).then(|| ReadsAhead(Arc::clone(&self.0)))
     }
 }
 

@@ -1,7 +1,5 @@
 //! Encodes the replies of a connection, in RESP2 or RESP3, and keeps them until they are sent.
 
-use std::io::Write;
-
 use redis_protocol::resp2::types::BorrowedFrame as Frame;
 use redis_protocol::resp3::types::{BorrowedFrame as Frame3, VerbatimStringFormat};
 use redis_protocol::{resp2, resp3};
@@ -48,7 +46,10 @@ impl Replies {
     }
 
     pub(super) fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
-        self.frame(&Frame::BulkString(bytes.as_ref()));
+        self.header('$', bytes.as_ref().len());
+        self.buffer.reserve(bytes.as_ref().len() + 2);
+        self.buffer.extend_from_slice(bytes.as_ref());
+        self.buffer.extend_from_slice(b"\r\n");
     }
 
     pub(super) fn optional(&mut self, bytes: Option<impl AsRef<[u8]>>) {
@@ -116,7 +117,16 @@ impl Replies {
     }
 
     fn header(&mut self, kind: char, count: usize) {
-        write!(self.buffer, "{kind}{count}\r\n").expect("a vector takes all bytes");
+        self.buffer.push(kind as u8);
+        self.digits(count);
+        self.buffer.extend_from_slice(b"\r\n");
+    }
+
+    fn digits(&mut self, number: usize) {
+        if number >= 10 {
+            self.digits(number / 10);
+        }
+        self.buffer.push(b'0' + (number % 10) as u8);
     }
 
     /// Apart from null, these frames are the same in both versions.

@@ -1,13 +1,10 @@
 //! Cuts the bytes of a connection into requests.
 //!
 //! The decoder of the library recurses, allocates what a header announces, and starts again after
-//! each read. So the headers are checked first, as they arrive, and it gets only complete, flat
-//! arrays within the limits.
+//! each read. Here the headers are checked once, as they arrive, and only complete, flat arrays
+//! within the limits are copied.
 
 use std::sync::Arc;
-
-use redis_protocol::resp2::decode::decode_range;
-use redis_protocol::resp2::types::RangeFrame;
 
 use super::inline;
 
@@ -147,17 +144,7 @@ impl Requests {
         if std::mem::take(&mut self.is_skipping) {
             return None;
         }
-        let argument = |frame: &RangeFrame| match *frame {
-            RangeFrame::BulkString((from, to)) if array[to..].starts_with(b"\r\n") => {
-                Some(Arc::from(&array[from..to]))
-            }
-            _ => None,
-        };
-        let arguments = match decode_range(array) {
-            Ok(Some((RangeFrame::Array(frames), _))) => frames.iter().map(argument).collect(),
-            _ => None,
-        };
-        arguments.map(Request::Command).or_else(|| malformed("invalid CRLF in request"))
+        words_of(array).map(Request::Command).or_else(|| malformed("invalid CRLF in request"))
     }
 
     /// Passes a header. `Some(None)` if it has no acceptable number.
@@ -167,9 +154,7 @@ impl Requests {
             return (rest.len() >= HEADER_BYTES_MAX).then_some(None);
         };
         self.checked += end + 1;
-        let digits = rest[1..end].strip_suffix(b"\r").and_then(|it| str::from_utf8(it).ok());
-        let digits = digits.filter(|it| *it == "0" || !it.starts_with(['+', '0']) && *it != "-0");
-        Some(digits.and_then(|it| it.parse().ok()).filter(|&number| number <= LENGTH_MAX))
+        Some(number(&rest[1..end]).filter(|&number| number <= LENGTH_MAX))
     }
 
     fn skip_beyond(&mut self, most: usize, size: usize, what: &str, unit: &str) -> Option<Request> {
@@ -179,6 +164,33 @@ impl Requests {
         self.is_skipping = true;
         Some(Request::TooLarge(format!("{what} of {size} {unit}: expected at most {most}")))
     }
+}
+
+/// The headers of the array have passed the check.
+fn words_of(mut array: &[u8]) -> Option<Vec<Arc<[u8]>>> {
+    let length = |rest: &mut &[u8]| {
+        let end = rest.iter().position(|&byte| byte == b'\n')?;
+        usize::try_from(number(rest.split_off(..=end)?.get(1..end)?)?).ok()
+    };
+    let mut words = Vec::with_capacity(length(&mut array)?);
+    while !array.is_empty() {
+        let bytes = length(&mut array)?;
+        words.push(array.split_off(..bytes + 2)?.strip_suffix(b"\r\n")?.into());
+    }
+    Some(words)
+}
+
+/// A number as Redis writes it, before a carriage return.
+fn number(text: &[u8]) -> Option<i64> {
+    let (sign, digits) = match text.strip_suffix(b"\r")? {
+        b"0" => return Some(0),
+        digits @ [b'1'..=b'9', ..] => (1, digits),
+        signed @ [b'-', b'1'..=b'9', ..] => (-1, &signed[1..]),
+        _ => return None,
+    };
+    digits.iter().try_fold(0_i64, |sum, &digit| {
+        sum.checked_mul(10)?.checked_add(sign * i64::from(char::from(digit).to_digit(10)?))
+    })
 }
 
 fn malformed(why: &str) -> Option<Request> {

@@ -8,8 +8,8 @@ use tidings_store::Bytes;
 use tidings_store::io::{Command, Copies, Done, Error, Level, Lifetime, Operation, Reply};
 use tidings_store::key::Key;
 use tidings_store::transaction::{Action, If, Transacted, Transaction, Verdict, Yield};
-use tokio::sync::OwnedSemaphorePermit;
 
+use super::budget::ReadsAhead;
 use super::errors;
 use super::identity::AuditedWrite;
 use super::session::Session;
@@ -26,7 +26,7 @@ struct Started<T> {
     reply: Pending,
     note: T,
     audited: Option<Box<AuditedWrite>>,
-    _place: Option<OwnedSemaphorePermit>,
+    _place: Option<ReadsAhead>,
 }
 
 impl<T> Window<T> {
