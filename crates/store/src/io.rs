@@ -36,6 +36,13 @@ pub mod notes {
 /// Reads what [`Output::Persist`] has written. A commit that has not ended may be visible or not.
 pub trait Disk: Send {
     fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>>;
+    /// Visits the value of each key, with its place in the list.
+    fn get_all(&mut self, keys: &[&[u8]], visit: &mut Visitor<'_>) -> io::Result<()> {
+        for (place, key) in keys.iter().enumerate() {
+            visit(place, self.get(key)?.as_deref());
+        }
+        Ok(())
+    }
     /// Visits the keys from `start` to before `end` in order, until `visit` returns false.
     fn scan(
         &mut self,
@@ -48,6 +55,8 @@ pub trait Disk: Send {
         false
     }
 }
+
+pub type Visitor<'a> = dyn FnMut(usize, Option<&[u8]>) + 'a;
 
 #[derive(Debug)]
 pub enum Input<'a> {
@@ -422,6 +431,8 @@ pub struct Stats {
     pub busy: u64,
     pub second_rounds: u64,
     pub read_repairs: u64,
+    /// Reads that were answered in a bundle.
+    pub confirmed_reads: u64,
     pub hints_sent: u64,
     /// Records that a comparison or a copy has changed here.
     pub records_pulled: u64,

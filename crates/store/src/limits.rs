@@ -34,6 +34,12 @@ pub const COPIES_MAX: usize = 7;
 
 /// Requests that one node coordinates at once. Further ones fail with `Error::Busy`.
 pub const REQUESTS_MAX: usize = 8192;
+/// Reads that are under way in bundles, beside those requests. Further ones become such requests.
+pub(crate) const BUNDLED_READS_MAX: usize = 2048;
+/// Further keys go into another bundle, and an owner refuses a question with more.
+pub(crate) const BUNDLE_KEYS_MAX: usize = 256;
+/// A longer record gets an ordinary read.
+pub(crate) const BUNDLED_RECORD_BYTES_MAX: usize = 8 << 10;
 /// Bytes of writes that wait for the disk. An owner refuses further writes until they are done.
 pub(crate) const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 /// Answers that wait for the disk. An owner refuses further calls that would have to wait.

@@ -134,7 +134,7 @@ pub(crate) enum Question {
         pass: u64,
         dead: Vec<(Bytes, u128)>,
     },
-    /// These four are asked only under a ring with ordering.
+    /// These five are asked only under a ring with ordering.
     Order(Arc<Order>),
     Vote {
         motion: Motion,
@@ -142,6 +142,15 @@ pub(crate) enum Question {
     },
     Pending,
     Ping,
+    Confirm(Arc<Vec<Claim>>),
+}
+
+/// What the caller has under a key, and its fence for that partition.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    pub(crate) key: Bytes,
+    pub(crate) digest: Option<u128>,
+    pub(crate) fence: Fence,
 }
 
 impl Question {
@@ -208,6 +217,11 @@ pub(crate) enum Answer {
     /// The owner has promised this ballot.
     Outbid(Ballot),
     Pending(Option<Pending>),
+    /// Whether the owner has the same as each claim, durably and with full trust.
+    Confirmed {
+        agreed: Vec<bool>,
+        wall_ms: u64,
+    },
 }
 
 /// Whether an owner has all writes that it has acknowledged.
@@ -263,6 +277,7 @@ const VERSION: u8 = 1;
 const NAME_BYTES_MAX: usize = 1024;
 
 record!(Call { id, to, epoch, scope, question });
+record!(Claim { key, digest, fence });
 record!(Fence { promised, settled });
 record!(Mark { epoch, time });
 record!(PartitionSum { sum, fence, trust, vouched, is_damaged, pledge });
@@ -287,7 +302,7 @@ variants!(Question {
     16 Hand { key, record, is_late },
     17 Delegated(request),
     18 Shadow { key, shadow },
-    19 Order(order), 20 Vote { motion, insists }, 21 Pending, 22 Ping,
+    19 Order(order), 20 Vote { motion, insists }, 21 Pending, 22 Ping, 23 Confirm(claims),
 });
 variants!(Answer {
     1 Done,
@@ -306,4 +321,5 @@ variants!(Answer {
     14 Failed(error),
     15 UnknownLogin,
     16 Transacted(done), 17 Ordered(answer), 18 Voted(vote), 19 Outbid(ballot), 20 Pending(batch),
+    21 Confirmed { agreed, wall_ms },
 });

@@ -24,6 +24,7 @@ use crate::{order, request};
 pub struct Store {
     shared: Shared,
     suspended: BTreeMap<TaskId, Pin<Box<dyn Future<Output = ()> + Send>>>,
+    bundles: request::Bundles,
 }
 
 impl Store {
@@ -38,7 +39,7 @@ impl Store {
     ) -> io::Result<Store> {
         let has_disk = disk.is_some();
         let shared = Shared::new(Node::open(config, name, Rng::from_seed(seed), disk, now)?);
-        let mut store = Store { shared, suspended: BTreeMap::new() };
+        let mut store = Store { shared, suspended: BTreeMap::new(), bundles: Default::default() };
         store.spawn(hints::run);
         store.spawn(alarms::run);
         if has_disk {
@@ -73,10 +74,15 @@ impl Store {
             Input::Persisted(result) => node.end_commit(result),
             Input::Room(room) => node.set_room(room),
             Input::NoFiles(reason) => node.lose_files(reason),
+            Input::Command { id, command }
+                if self.bundles.add(&mut node, id, &command).is_some() =>
+            {
+                return;
+            }
             Input::Command { id, command } => {
                 let is_busy = node.tasks.len() >= REQUESTS_MAX;
                 drop(node);
-                self.spawn(|task| reply(task, id, command, is_busy));
+                self.spawn(|task| reply(task, id, command, now.mono, is_busy));
                 return self.resume();
             }
         }
@@ -86,6 +92,10 @@ impl Store {
 
     /// Appends what the inputs since the last call have caused.
     pub fn outputs(&mut self, outputs: &mut Vec<Output>) {
+        for bundle in self.bundles.take() {
+            self.spawn(|task| bundle.run(task));
+            self.resume();
+        }
         let mut node = self.shared.node();
         node.end_turn();
         outputs.append(&mut node.outputs);
@@ -134,6 +144,9 @@ impl Store {
                 drop(node);
                 let future = self.suspended.remove(&id).expect("only suspended tasks are woken");
                 self.poll(id, future);
+            } else if let Some((id, command, began)) = node.unconfirmed.pop_front() {
+                drop(node);
+                self.spawn(|task| reply(task, id, command, began, is_busy));
             } else if let Some((caller, asked)) = node.orders.arrived.pop_front() {
                 let partition = asked.partition;
                 if let Some(outcome) = request::refusal_of(&mut node, &asked) {
@@ -181,7 +194,7 @@ impl Store {
     }
 }
 
-async fn reply(task: Task, id: u64, command: Command, is_busy: bool) {
+async fn reply(task: Task, id: u64, command: Command, began: Time, is_busy: bool) {
     // A survey is for people, who would rather see a member as silent than wait for it.
     let soon = task.now() + 2 * { task.node().config.patience };
     let is_request = !matches!(command, Command::Survey | Command::Drain);
@@ -192,7 +205,7 @@ async fn reply(task: Task, id: u64, command: Command, is_busy: bool) {
         }
         _ if is_busy => Err(Error::Busy),
         Command::Key { key, operation, level } => {
-            request::run(&task, key, operation, level).await.map(Reply::Done)
+            request::run(&task, key, operation, level, began).await.map(Reply::Done)
         }
         Command::Scan { from, limit, level } => {
             request::scan(&task, from, limit, level).await.map(Reply::Page)

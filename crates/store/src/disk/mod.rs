@@ -38,7 +38,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tidings_files::{private, sync_folder};
 
-use self::cache::Cache;
+use self::cache::{Cache, FETCH_KEYS};
 use self::directory::Directory;
 use self::engine::Engine;
 use self::progress::Meter;
@@ -46,6 +46,7 @@ pub use self::progress::Observer;
 use self::space::Space;
 use self::tree::Tree;
 pub use self::writer::Writer;
+use crate::io::Visitor;
 use crate::{Bytes, Disk};
 
 /// Locks a directory and opens its files; see [`Files`].
@@ -112,16 +113,25 @@ impl Files {
 
 impl Disk for Reader {
     fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        // The lock is held throughout, so that an old value cannot replace that of a commit.
         let mut view = self.shared.view();
-        if let Some(value) = view.recent.get(key) {
-            return Ok(Some(value));
+        let hash = view.recent.hash(key);
+        match view.recent.get(key, hash) {
+            Some(value) => Ok(value.map(Bytes::from)),
+            None => view.load(key),
         }
-        let value = view.read(|tree| tree.get(key))?;
-        if let Some(value) = &value {
-            view.recent.set(key, Some(value));
+    }
+
+    fn get_all(&mut self, keys: &[&[u8]], visit: &mut Visitor<'_>) -> io::Result<()> {
+        for (first, keys) in (0..).step_by(FETCH_KEYS).zip(keys.chunks(FETCH_KEYS)) {
+            let mut view = self.shared.view();
+            for (place, (key, hash)) in (first..).zip(keys.iter().zip(view.recent.fetch(keys))) {
+                match view.recent.get(key, hash) {
+                    Some(value) => visit(place, value),
+                    None => visit(place, view.load(key)?.as_deref()),
+                }
+            }
         }
-        Ok(value)
+        Ok(())
     }
 
     fn scan(
@@ -153,6 +163,13 @@ impl Shared {
 }
 
 impl View {
+    /// The lock is held throughout, so that an old value cannot replace that of a commit.
+    fn load(&mut self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        let value = self.read(|tree| tree.get(key))?;
+        self.recent.set(key, value.as_deref());
+        Ok(value)
+    }
+
     fn read<T>(&self, action: impl FnOnce(&Tree) -> io::Result<T>) -> io::Result<T> {
         let Some(engine) = &self.engine else {
             return Err(io::Error::other("the files of the store are being opened again"));

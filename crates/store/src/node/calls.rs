@@ -255,6 +255,10 @@ impl Node {
                 return self.reply(caller, Err(Refusal::Unready));
             }
             Question::Order(order) => return self.orders.arrived.push_back((caller, order)),
+            Question::Confirm(claims) => {
+                let outcome = self.confirm(&claims);
+                return self.reply(caller, outcome);
+            }
             Question::Ping => return self.reply(caller, Ok(Answer::Done)),
             _ => {}
         }

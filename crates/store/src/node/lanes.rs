@@ -146,6 +146,11 @@ impl Node {
         place
     }
 
+    pub(crate) fn has_lane(&self, key: &Bytes, level: Level) -> bool {
+        let lane = self.lanes.lanes.get(&LaneId::new(key, level, false));
+        lane.is_some_and(|lane| lane.requests > 0 || self.now.mono < lane.rests_until)
+    }
+
     /// Whether a lane has served or kept waiting more than one request, or expects to.
     pub(crate) fn is_lane_shared(&mut self, id: &LaneId) -> bool {
         let lane = self.lanes.lane(id);

@@ -5,6 +5,7 @@ mod answering;
 mod calls;
 mod clocks;
 mod collecting;
+mod confirming;
 mod damage;
 mod draining;
 mod fresh;
@@ -47,7 +48,7 @@ use self::tasks::Tasks;
 pub(crate) use self::tasks::{Shared, Task, TaskId};
 use crate::ballot::Pledge;
 use crate::config::Config;
-use crate::io::{Delegated, Disk, Level, Output, Refusal, Room, Silent, Stats, Trouble};
+use crate::io::{Command, Delegated, Disk, Level, Output, Refusal, Room, Silent, Stats, Trouble};
 use crate::message::Mark;
 use crate::record::{Edit, Stamp};
 use crate::ring::{Ring, Step, StoreId};
@@ -83,6 +84,9 @@ pub(crate) struct Node {
     /// Edits that other nodes have sent, and that have no task yet.
     pub(crate) forwarded: Vec<(Caller, Bytes, Edit, Level)>,
     pub(crate) delegated: VecDeque<(Caller, Arc<Delegated>)>,
+    /// Reads that their bundles have given up, with their ids and when they began.
+    pub(crate) unconfirmed: VecDeque<(u64, Command, Time)>,
+    pub(crate) bundled_reads: usize,
     /// The calls to settle a mark that wait for `upkeep/vouch.rs`.
     pub(crate) settling: BTreeMap<Partition, (Caller, Mark)>,
     pub(crate) room: Room,
@@ -157,6 +161,8 @@ impl Node {
             spreads_rings: true,
             forwarded: Vec::new(),
             delegated: VecDeque::new(),
+            unconfirmed: VecDeque::new(),
+            bundled_reads: 0,
             settling: BTreeMap::new(),
             room: Room::default(),
             stuck: None,

@@ -30,6 +30,7 @@ impl Node {
             }
             Question::Order(_) => Overstep::NoLogin,
             Question::Read { .. }
+            | Question::Confirm(_)
             | Question::Edit { .. }
             | Question::Scan { .. }
             | Question::Write { .. }
@@ -37,7 +38,10 @@ impl Node {
             {
                 Overstep::NoLogin
             }
-            Question::Read { .. } | Question::Edit { .. } | Question::Scan { only: None, .. } => {
+            Question::Read { .. }
+            | Question::Confirm(_)
+            | Question::Edit { .. }
+            | Question::Scan { only: None, .. } => {
                 return None;
             }
             Question::Write { key, record, .. } if self.is_timely(key, record) => return None,

@@ -75,6 +75,13 @@ impl Encoded {
 }
 
 impl Record {
+    /// Decodes a record only if it has no counter, set or hash, which take long to decode.
+    pub(crate) fn plain(bytes: &[u8]) -> Option<Record> {
+        let [VERSION, fields @ .., 0] = bytes else { return None };
+        let (generation, (plain, lease)) = Wire::decode(fields).ok()?;
+        Some(Record { generation, plain, lease, ..Record::default() })
+    }
+
     /// Whether it is `other` after further edits, so that the two need no merge.
     fn absorbs(&self, other: &Record) -> bool {
         let both = self.merging.as_ref().zip(other.merging.as_ref());

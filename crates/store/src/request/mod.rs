@@ -1,5 +1,6 @@
 //! The requests of clients. Any node coordinates them; edits and ordered commands need an owner.
 
+mod bundles;
 mod delegating;
 mod edit;
 mod ordered;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
+pub(crate) use self::bundles::Bundles;
 pub(crate) use self::delegating::{delegate, serve_delegated};
 pub(crate) use self::edit::serve_edit;
 pub(crate) use self::ordered::{barrier, refusal_of, transact};
@@ -49,9 +51,11 @@ pub(crate) async fn run(
     key: Key,
     operation: Operation,
     level: Level,
+    began: Time,
 ) -> Result<Done, Error> {
     check(&key.bytes, &operation, task.node().now.wall_ms)?;
     let mut request = Request::new(task, Partition::of(&key.bytes), level)?;
+    request.deadline = began + task.node().config.timeout;
     if let Some(result) = request.try_ordered(&key, &operation, None).await {
         return result;
     }

@@ -53,6 +53,21 @@ impl Journal {
         }
     }
 
+    /// As [`Disk::get_all`], but without the keys that wait for the disk.
+    pub(crate) fn visit_durable(
+        &mut self,
+        keys: &[&[u8]],
+        mut visit: impl FnMut(usize, Option<&[u8]>),
+    ) -> io::Result<()> {
+        let Some(disk) = &mut self.disk else { return Ok(()) };
+        let batches = [&self.committing, &self.staged];
+        disk.get_all(keys, &mut |place, value| {
+            if !batches.iter().any(|batch| batch.changes.contains_key(keys[place])) {
+                visit(place, value);
+            }
+        })
+    }
+
     /// As [`Disk::scan`].
     pub(crate) fn scan(
         &mut self,

@@ -92,6 +92,23 @@ impl Shelf {
         Ok(())
     }
 
+    /// As `Journal::visit_durable`. It neither copies nor decodes the records.
+    pub(crate) fn visit_durable(
+        &mut self,
+        keys: &[&[u8]],
+        visit: impl FnMut(usize, Option<&[u8]>),
+    ) -> io::Result<()> {
+        let lengths = keys.iter().map(|key| POSITION_BYTES + key.len());
+        let mut bytes = Vec::with_capacity(lengths.clone().sum());
+        for key in keys {
+            bytes.extend(prefix(Position::of(key)));
+            bytes.extend_from_slice(key);
+        }
+        let mut rest = &bytes[..];
+        let names = lengths.map(|length| rest.split_off(..length).expect("it was just written"));
+        self.journal.visit_durable(&Vec::from_iter(names), visit)
+    }
+
     /// As `Journal::commit_of`.
     pub(crate) fn commit_of(&mut self, key: &[u8]) -> io::Result<u64> {
         let name = self.find(key)?.name.clone();

@@ -1,5 +1,6 @@
 //! Whole clusters of stores in virtual time.
 
+mod bundles;
 mod busy;
 mod clients;
 mod clocks;

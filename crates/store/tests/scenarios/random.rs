@@ -52,7 +52,7 @@ fn sweep(orders: bool) {
         // Few seeds take these paths. The short run has `restores` and `conflicts` for them.
         reached.retain(|path, _| is_soak || ![OUTDATED, CONFLICTS].contains(path));
         let taken = reached.values().filter(|&&count| count > 0).count();
-        assert_eq!(taken, 19 + 3 * usize::from(orders) + 2 * usize::from(is_soak), "{reached:#?}");
+        assert_eq!(taken, 19 + 4 * usize::from(orders) + 2 * usize::from(is_soak), "{reached:#?}");
     }
 }
 
@@ -95,6 +95,7 @@ fn paths(
         ("ballots", world.count(|it| it.ballots)),
         ("second rounds", world.count(|it| it.second_rounds)),
         ("read repairs", world.count(|it| it.read_repairs)),
+        ("reads in bundles", world.count(|it| it.confirmed_reads)),
         ("hints sent", world.count(|it| it.hints_sent)),
         ("records pulled", world.count(|it| it.records_pulled)),
         ("strays delivered", world.count(|it| it.strays_delivered)),
