@@ -22,6 +22,8 @@ pub(super) struct Chosen {
     /// When a command that was left for a resting key can run.
     pub(super) rests_until: Option<Time>,
     bytes: usize,
+    /// Whether a busy key has held commands back. Otherwise a fault has delayed the last batch.
+    is_crowded: bool,
 }
 
 /// A command waits for the next batch if it would take this one beyond that size. Smaller ones pass it.
@@ -29,7 +31,8 @@ const BATCH_BYTES: usize = 2 * VALUE_BYTES_MAX;
 
 /// It also answers the commands that cannot run here.
 pub(super) fn choose(node: &mut Node, ring: &Ring, partition: Partition) -> Chosen {
-    let (mut chosen, now) = (Chosen::default(), node.now.mono);
+    let is_crowded = !node.orders.of(partition).resting.is_empty();
+    let (mut chosen, now) = (Chosen { is_crowded, ..Chosen::default() }, node.now.mono);
     node.orders.of(partition).resting.retain(|_, until| *until > now);
     for ticket in node.orders.take_queue(partition) {
         match chosen.admit(node, ring, &ticket) {
@@ -63,7 +66,8 @@ impl Chosen {
         } else if known > order.known && known.leader != node.id {
             return answer(Ordered::Declined { known, silent: Vec::new(), may_have_run: false });
         } else if node.now.mono > it.overdue {
-            return answer(Ordered::Failed(Error::Busy));
+            let stalled = Error::NoQuorum(node.as_silent(Refusal::Busy));
+            return answer(Ordered::Failed(if self.is_crowded { Error::Busy } else { stalled }));
         }
         node.admit_leading(order.partition).map_err(Err)?;
         let resting = &node.orders.of(order.partition).resting;

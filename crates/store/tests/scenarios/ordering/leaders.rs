@@ -58,6 +58,17 @@ fn without_a_quorum_a_command_names_the_silent_owners_and_never_runs() {
 }
 
 #[test]
+fn a_command_behind_a_stalled_batch_names_its_leader_and_blames_no_load() {
+    let (mut world, [a, ..]) = cluster(1, Config::default());
+    world.submit(a, on_key(COUNT));
+    world.run(ms(1));
+    let id = world.submit(a, on_key(COUNT));
+    world.machines[a].paused_until = world.now + ms(2500);
+    let result = world.wait_for(id);
+    assert!(matches!(&result, Err(Error::NoQuorum(silent)) if silent.len() == 1), "{result:?}");
+}
+
+#[test]
 fn slow_disks_start_no_duel() {
     let (mut world, _) = cluster(1, Config::default());
     let slow = |world: &mut World| world.machines.iter_mut().for_each(|it| it.disk_delay = ms(400));
