@@ -61,7 +61,11 @@ pub(crate) fn in_virtual_time<T>(history: impl Future<Output = T>) -> (T, Option
     let runtime = runtime.enable_time().start_paused(true).build().unwrap();
     let outcome = runtime.block_on(history);
     drop(runtime);
-    (outcome, PANIC.take())
+    (outcome, take_panic())
+}
+
+pub(crate) fn take_panic() -> Option<String> {
+    PANIC.take()
 }
 
 async fn play(cluster: &Arc<Cluster>, seed: u64) -> Result<(), &'static str> {

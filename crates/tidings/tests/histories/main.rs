@@ -14,10 +14,11 @@ mod system;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use cluster::Planted;
 use faults::Fault;
-use history::{Failure, History, Tally};
+use history::{Failure, History, Tally, take_panic};
 use model::Violation;
 
 /// Each of these must happen, or the histories prove less than they claim.
@@ -58,7 +59,9 @@ fn seeds(quick: u64) -> Range<u64> {
 fn sweep(seeds: Range<u64>, filter: &str, run: impl Fn(u64) -> Result<History, Failure>) -> Tally {
     let (mut total, mut failed) = (Tally::new(), BTreeMap::new());
     for seed in seeds.clone() {
-        match run(seed) {
+        // One seed must not end a long sweep.
+        let outcome = catch_unwind(AssertUnwindSafe(|| run(seed)));
+        match outcome.unwrap_or_else(|_| Err(Failure::Panic(take_panic().unwrap_or_default()))) {
             Ok(history) => {
                 history.tally.iter().for_each(|(what, n)| *total.entry(what).or_default() += n);
             }

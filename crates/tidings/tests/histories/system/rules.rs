@@ -42,7 +42,7 @@ pub(super) enum Excuse {
     RingRolledBack,
     /// The clock of the node that set the deadline was slow, or those of two nodes were fast.
     ClockPastLease,
-    /// Two disks or more have lost votes on ordered commands.
+    /// A second disk has lost votes on ordered commands before the first had caught up.
     VotesDestroyed,
     /// An owner may have voted without knowing of its rollback.
     BlindVote,
