@@ -54,6 +54,13 @@ fn an_unknown_write_takes_effect_once_at_any_later_time_or_never() {
 }
 
 #[test]
+fn unknown_writes_that_no_read_shows_cost_no_search_and_can_still_explain_a_refusal() {
+    let unknown = (2..60).map(|value| (set(value), Unknown));
+    accepts(&[vec![(set(1), Done)], unknown.collect(), vec![(GET, Value(1))]].concat());
+    accepts(&[(set(1), Unknown), (Cas { key: 0, expected: 0, value: 2 }, Refused)]);
+}
+
+#[test]
 fn a_condition_decides_whether_a_write_succeeds() {
     let cas = |expected, value| Cas { key: 0, expected, value };
     accepts(&[(cas(0, 1), Done), (cas(0, 2), Refused), (GET, Value(1))]);

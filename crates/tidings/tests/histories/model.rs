@@ -108,7 +108,14 @@ pub(crate) fn check(history: &[Event], limit: Duration) -> Result<(), Violation>
     for mut events in groups.into_values() {
         events.sort_by_key(|event| event.began);
         check_tokens(&events)?;
-        match porcupine_rs::check_operations_timeout(&operations(&events), limit) {
+        let search =
+            |all: &[Event]| porcupine_rs::check_operations_timeout(&operations(all), limit);
+        // Unknown writes may never have taken effect, so an order without some of them will do.
+        let likely = without_unseen(&events);
+        if likely.len() < events.len() && matches!(search(&likely), CheckResult::Ok) {
+            continue;
+        }
+        match search(&events) {
             CheckResult::Ok => {}
             CheckResult::Illegal => return Err(Violation::NotLinearizable(events)),
             CheckResult::Unknown => return Err(Violation::Undecided(events)),
@@ -151,6 +158,27 @@ fn check_tokens(events: &[Event]) -> Result<(), Violation> {
         }
     }
     Ok(())
+}
+
+/// Leaves out the writes that have no answer, and whose value no read has shown.
+fn without_unseen(events: &[Event]) -> Vec<Event> {
+    let is_seen = |value| {
+        events.iter().any(|event| match event.answer {
+            Answer::Value(shown) => shown == value,
+            Answer::Listed { values, .. } => values.contains(&value),
+            _ => false,
+        })
+    };
+    let stays = |event: &&Event| match event.call {
+        Call::Set { value, .. }
+        | Call::Cas { value, .. }
+        | Call::CasBoth { value, .. }
+        | Call::SetHolding { value, .. } => {
+            event.answer != Answer::Unknown || value == 0 || is_seen(value)
+        }
+        _ => true,
+    };
+    events.iter().filter(stays).cloned().collect()
 }
 
 fn operations(events: &[Event]) -> Vec<Operation<Group>> {
