@@ -26,7 +26,7 @@ pub(super) struct Copies {
 /// A fault that has taken something from disks.
 pub(super) struct Blow {
     pub(super) at: i64,
-    /// The machines from which it has taken a part of the order: a vote, or a result.
+    /// The machines from which it has taken a vote, a result, or the proof of a delete.
     pub(super) takes_votes: Vec<usize>,
     /// Whether the owners agreed on the order before it, and so had made up for earlier faults.
     pub(super) finds_order_whole: bool,
@@ -117,7 +117,10 @@ impl World {
         let at = self.cluster.tick();
         let rolled_back = rolled_back.to_vec();
         let left = self.orders_on_disks();
-        let takes_votes = victims.iter().copied().filter(|&it| left[it] != orders[it]).collect();
+        // A damaged store vouches for no delete any more, even if it can still read all records.
+        let is_voided = |it: usize| !is_rollback && orders[it].iter().any(Option::is_some);
+        let has_lost = |&it: &usize| left[it] != orders[it] || is_voided(it);
+        let takes_votes = victims.iter().copied().filter(has_lost).collect();
         let blow = Blow {
             at,
             takes_votes,
