@@ -24,6 +24,8 @@ use crate::transaction::{Transacted, Transaction};
 pub mod notes {
     /// The format and the id. They never change, so a copy of them can replace damaged ones.
     pub const IDENTITY: [[u8; 4]; 2] = [[0xFF, b'f', 0, 0], [0xFF, b'i', 0, 0]];
+    /// How the keys of pending batches begin. Each batch writes one, and only a new leader reads it.
+    pub const PENDING: [u8; 2] = [0xFF, b'w'];
     /// Whoever salvages damaged files adds this key, with a text that names the file and the damage.
     /// Any other key may then be missing or have an earlier value, but none has a false one.
     pub const DAMAGE_FOUND: [u8; 4] = [0xFF, b'd', 0, 0];

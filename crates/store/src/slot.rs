@@ -110,7 +110,8 @@ impl Wire for Position {
 }
 
 fn crc16(bytes: &[u8]) -> u16 {
-    const XMODEM: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
+    type Sliced = crc::Crc<u16, crc::Table<16>>;
+    static XMODEM: Sliced = Sliced::new(&crc::CRC_16_XMODEM);
     XMODEM.checksum(bytes)
 }
 

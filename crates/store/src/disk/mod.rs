@@ -46,7 +46,7 @@ pub use self::progress::Observer;
 use self::space::Space;
 use self::tree::Tree;
 pub use self::writer::Writer;
-use crate::io::Visitor;
+use crate::io::{Visitor, notes};
 use crate::{Bytes, Disk};
 
 /// Locks a directory and opens its files; see [`Files`].
@@ -166,8 +166,15 @@ impl View {
     /// The lock is held throughout, so that an old value cannot replace that of a commit.
     fn load(&mut self, key: &[u8]) -> io::Result<Option<Bytes>> {
         let value = self.read(|tree| tree.get(key))?;
-        self.recent.set(key, value.as_deref());
+        self.remember(key, value.as_deref());
         Ok(value)
+    }
+
+    /// Pending batches would only displace records.
+    fn remember(&mut self, key: &[u8], value: Option<&[u8]>) {
+        if !key.starts_with(&notes::PENDING) {
+            self.recent.set(key, value);
+        }
     }
 
     fn read<T>(&self, action: impl FnOnce(&Tree) -> io::Result<T>) -> io::Result<T> {

@@ -91,7 +91,7 @@ impl Writer {
         let head_file = self.head.insert(head_file);
         let head = self.engine.tree.commit(changes)?;
         let mut view = self.shared.view();
-        changes.iter().for_each(|(key, value)| view.recent.set(key, value.as_deref()));
+        changes.iter().for_each(|(key, value)| view.remember(key, value.as_deref()));
         drop(view);
         head_file.write(head)?;
         let notes = || changes.iter().filter(|(key, _)| key[0] == 0xFF);

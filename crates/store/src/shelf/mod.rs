@@ -286,7 +286,7 @@ impl Note {
             Note::Ring => [NOTES, b'r', 0, 0],
             Note::Standing(partition) => of(b'p', partition),
             Note::Promise(partition) => of(b'v', partition),
-            Note::Pending(partition) => of(b'w', partition),
+            Note::Pending(partition) => of(notes::PENDING[1], partition),
             Note::DamageFound => notes::DAMAGE_FOUND,
             Note::DamageUnderRepair => notes::DAMAGE_UNDER_REPAIR,
         }
