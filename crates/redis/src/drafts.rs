@@ -7,6 +7,7 @@ use tidings_server::refused;
 use tidings_store::Bytes;
 use tidings_store::io::{Entry, Error};
 use tidings_store::key::{Database, Key};
+use tidings_store::record::Edit;
 use tidings_store::transaction::{Action, Draft, Yield};
 
 use super::errors::{self, Outcome};
@@ -66,7 +67,10 @@ impl Drafts {
         let (draft, wall_ms) = found.expect("the keys of a command are read before it runs");
         let done = draft.apply(&action, *wall_ms)?;
         let is_unmet = done.number == 0 && matches!(action, Action::Set { .. });
-        if action.writes() && !is_unmet {
+        if let Action::Pop { .. } = action {
+            // From a split set, the owners would draw other elements.
+            self.steps.push((key, Action::Edit(Edit::Remove(done.items.clone()))));
+        } else if action.writes() && !is_unmet {
             self.steps.push((key, action));
         }
         Ok(done)

@@ -26,7 +26,7 @@ use super::replies::Replies;
 use super::session::{Server, Session};
 use super::shape::check_values;
 use super::table::{Run, Spec};
-use super::window::transacted;
+use super::window::{WHOLE, transacted};
 
 /// Further jobs wait for the next commit.
 const BATCH_MAX: usize = 64;
@@ -208,7 +208,10 @@ async fn commit(
         }
         let Transacted { verdict, copies } = caller.send(server, guards, steps).await?;
         match verdict {
-            Verdict::Changed(read) => known = Some(read),
+            Verdict::Changed(read) => {
+                let is_whole = read.iter().flat_map(|it| &it.entry).all(|it| it.excerpt.is_none());
+                known = is_whole.then_some(read);
+            }
             Verdict::Ran(results) => {
                 if let Some(error) = results.into_iter().find_map(Result::err) {
                     return Err(format!("UNCERTAIN the owners have left out a write: {error}"));
@@ -313,7 +316,7 @@ impl Caller {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let steps = keys.iter().map(|key| (key.clone(), Action::Get)).collect();
+        let steps = keys.iter().map(|key| (key.clone(), WHOLE)).collect();
         let Verdict::Ran(results) = self.send(server, Vec::new(), steps).await?.verdict else {
             return Err(errors::MISFIT.to_owned());
         };

@@ -16,7 +16,7 @@ use super::shape::Shape;
 pub(super) type Call = Outcome<(Action, Shape)>;
 
 pub(super) fn read(shape: Shape) -> Call {
-    Ok((Action::Get, shape))
+    Ok((shape.selection().map_or(Action::Get, Action::Select), shape))
 }
 
 pub(super) fn edit(edit: Edit) -> Call {
@@ -127,8 +127,8 @@ pub(super) fn getrange(arguments: &[Bytes]) -> Call {
 }
 
 pub(super) fn scan(of: Collection, arguments: &[Bytes]) -> Call {
-    cursor(&arguments[0])?;
-    read(Shape::Scan(of, arguments[1..].to_vec()))
+    let from = cursor(&arguments[0])?.try_into().unwrap_or(usize::MAX);
+    read(Shape::Scan(of, from, arguments[1..].to_vec()))
 }
 
 pub(super) fn sample(of: Collection, arguments: &[Bytes]) -> Call {

@@ -1,6 +1,7 @@
 //! The replies that need more than a look-up: ranges, scans and samples of one value.
 
 use tidings_store::Bytes;
+use tidings_store::record::Selection;
 
 use super::arguments::{ScanOptions, integer, keyword};
 use super::errors::{Outcome, SYNTAX};
@@ -9,6 +10,8 @@ use super::replies::Replies;
 
 /// A larger sample with repetitions is refused.
 const REPEATED_MAX: u64 = 65_536;
+/// A larger sample is drawn from the whole value.
+const SMALL_SAMPLE: u64 = 256;
 /// A scan of one value is refused if matching could take more steps, because the store waits.
 const STEPS_MAX: usize = 1 << 26;
 
@@ -38,16 +41,13 @@ pub(super) fn range(bytes: &[u8], first: i64, last: i64) -> &[u8] {
     bytes.get(place(first)..bytes.len().min(place(last) + 1)).unwrap_or_default()
 }
 
-/// The store reads a value as a whole, so one page has all of it.
+/// Unless the value is split, one page has all of it.
 pub(super) fn scan(
-    of: Collection,
     mut parts: Vec<Part<'_>>,
-    options: &[Bytes],
+    options: &ScanOptions<'_>,
+    next: usize,
     replies: &mut Replies,
 ) -> Outcome {
-    // Valkey does not look at the options for a missing key.
-    let options = if parts.is_empty() { &[] } else { options };
-    let options = ScanOptions::read(options, (of == Collection::Hash).then_some("novalues"))?;
     if let Some(pattern) = options.pattern {
         if parts.iter().map(|(name, _)| name.len() * pattern.len()).sum::<usize>() > STEPS_MAX {
             return Err("ERR the pattern is too long for so large a value: shorten it".to_owned());
@@ -57,12 +57,27 @@ pub(super) fn scan(
     let words =
         parts.into_iter().flat_map(|(name, it)| [Some(name), it.filter(|_| options.has_values)]);
     replies.array(2);
-    replies.bulk("0");
+    replies.bulk(next.to_string());
     replies.list(Vec::from_iter(words.flatten()).into_iter());
     Ok(())
 }
 
+impl Collection {
+    pub(super) fn options(self, given: &[Bytes]) -> Outcome<ScanOptions<'_>> {
+        ScanOptions::read(given, (self == Collection::Hash).then_some("novalues"))
+    }
+}
+
 impl Sample {
+    pub(super) fn selection(&self) -> Selection {
+        match self.count.map_or(1, i64::unsigned_abs) {
+            count @ ..=SMALL_SAMPLE => {
+                Selection::Sample { count: count as usize, seed: fastrand::u64(..) }
+            }
+            _ => Selection::Whole,
+        }
+    }
+
     pub(super) fn read(of: Collection, arguments: &[Bytes]) -> Outcome<Sample> {
         if of == Collection::Set && arguments.len() > 1 {
             return Err(SYNTAX.to_owned());

@@ -13,7 +13,7 @@ use super::session::Session;
 use super::sets::{self, Combined};
 use super::shape::{Shape, check_values, string};
 use super::table::{Each, Run};
-use super::window::Window;
+use super::window::{WHOLE, Window};
 
 pub(super) type Steps = Vec<(Bytes, Action)>;
 
@@ -42,10 +42,10 @@ pub(super) fn plan(run: Run, arguments: &[Bytes]) -> Outcome<(Steps, Answer)> {
         Run::Keys(Each::Set) => {
             (assignments("mset", arguments)?, Answer::One(Shape::Ok, Yield::default()))
         }
-        Run::Sets(how) => (each(arguments, Action::Get), Answer::Members(Combined::new(how))),
+        Run::Sets(how) => (each(arguments, WHOLE), Answer::Members(Combined::new(how))),
         Run::Sintercard => {
             let (keys, combined, limit) = sets::sintercard(arguments)?;
-            (each(keys, Action::Get), Answer::Cardinality(combined, limit))
+            (each(keys, WHOLE), Answer::Cardinality(combined, limit))
         }
         _ => unreachable!("this command has no steps"),
     };

@@ -3,7 +3,7 @@
 use tidings_store::Bytes;
 use tidings_store::io::Error;
 use tidings_store::limits::VALUE_BYTES_MAX;
-use tidings_store::record::{EditError, Value};
+use tidings_store::record::{EditError, PIECES, Selection, Value};
 use tidings_store::transaction::Yield;
 
 use super::budget::Budget;
@@ -44,12 +44,32 @@ pub(super) enum Shape {
     FieldNames,
     FieldValues,
     FieldLength(Bytes),
-    /// With the options, which are read only if the key exists.
-    Scan(Collection, Vec<Bytes>),
+    /// With the cursor and the options, which are checked only if the key exists.
+    Scan(Collection, usize, Vec<Bytes>),
     Sample(Collection, Sample),
 }
 
 impl Shape {
+    /// What it needs of a set or a hash.
+    pub(super) fn selection(&self) -> Option<Selection> {
+        Some(match self {
+            Shape::IsMember(name)
+            | Shape::Field(name)
+            | Shape::HasField(name)
+            | Shape::FieldLength(name) => Selection::Names(vec![name.clone()]),
+            Shape::AreMembers(names) | Shape::Fields(names) => Selection::Names(names.clone()),
+            Shape::Cardinality | Shape::FieldCount => Selection::Count,
+            Shape::Members | Shape::AllFields | Shape::FieldNames | Shape::FieldValues => {
+                Selection::Whole
+            }
+            Shape::Scan(of, from, options) => {
+                Selection::Page { from: *from, count: of.options(options).map_or(1, |it| it.count) }
+            }
+            Shape::Sample(_, sample) => sample.selection(),
+            _ => return None,
+        })
+    }
+
     pub(super) fn error(&self, error: Error) -> String {
         match (self, error) {
             (Shape::FieldSum, Error::Edit(EditError::NotInteger)) => {
@@ -65,6 +85,8 @@ impl Shape {
     /// After an error, it has written nothing.
     pub(super) fn write(&self, done: &Yield, budget: &Budget, replies: &mut Replies) -> Outcome {
         let value = done.entry.as_ref().map(|entry| &entry.value);
+        let excerpt = done.entry.as_ref().and_then(|entry| entry.excerpt.as_deref());
+        let count = |shown: usize| excerpt.map_or(shown, |it| it.count) as i64;
         match self {
             Shape::Ok => replies.ok(),
             Shape::Met if done.number > 0 => replies.ok(),
@@ -83,7 +105,7 @@ impl Shape {
             Shape::IsMember(member) => {
                 replies.integer(members(value)?.binary_search(member).is_ok().into());
             }
-            Shape::Cardinality => replies.integer(members(value)?.len() as i64),
+            Shape::Cardinality => replies.integer(count(members(value)?.len())),
             Shape::Field(name) => replies.optional(field(fields(value)?, name)),
             Shape::Fields(names) => {
                 let fields = fields(value)?;
@@ -93,7 +115,7 @@ impl Shape {
                 values.into_iter().for_each(|value| replies.optional(value));
             }
             Shape::HasField(name) => replies.integer(field(fields(value)?, name).is_some().into()),
-            Shape::FieldCount => replies.integer(fields(value)?.len() as i64),
+            Shape::FieldCount => replies.integer(count(fields(value)?.len())),
             Shape::Length => replies.integer(length(string(value)?)),
             Shape::Range(first, last) => {
                 replies.bulk(reading::range(string(value)?.map_or(&[], |it| it), *first, *last));
@@ -108,7 +130,11 @@ impl Shape {
             Shape::FieldNames => replies.list(fields(value)?.iter().map(|(name, _)| name)),
             Shape::FieldValues => replies.list(fields(value)?.iter().map(|(_, value)| value)),
             Shape::FieldLength(name) => replies.integer(length(field(fields(value)?, name))),
-            Shape::Scan(of, options) => reading::scan(*of, parts(*of, value)?, options, replies)?,
+            Shape::Scan(of, _, options) => {
+                let (parts, next) = (parts(*of, value)?, excerpt.map_or(0, |it| it.next % PIECES));
+                // Valkey does not look at the options for a missing key.
+                reading::scan(parts, &of.options(value.map_or(&[], |_| options))?, next, replies)?;
+            }
             Shape::Sample(of, sample) => {
                 let drawn = sample.draw(parts(*of, value)?);
                 let bytes = drawn.iter().map(|(name, it)| name.len() + length(*it) as usize);

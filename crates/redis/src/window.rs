@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use tidings::store::Pending;
 use tidings_store::Bytes;
-use tidings_store::io::{Command, Copies, Done, Error, Level, Lifetime, Operation, Reply};
+use tidings_store::io::{Command, Copies, Done, Entry, Error, Level, Lifetime, Operation, Reply};
 use tidings_store::key::Key;
+use tidings_store::record::Selection;
 use tidings_store::transaction::{Action, If, Transacted, Transaction, Verdict, Yield};
 
 use super::budget::ReadsAhead;
@@ -17,12 +18,15 @@ use super::session::Session;
 /// A connection with so many operations under way waits for the oldest.
 pub(super) const WIDTH: usize = 64;
 
+pub(super) const WHOLE: Action = Action::Select(Selection::Whole);
+
 /// `T` is what the caller needs to know when an operation has ended.
 pub(super) struct Window<T>(VecDeque<Started<T>>);
 
 struct Started<T> {
     key: Bytes,
     writes: bool,
+    wants_whole: bool,
     reply: Pending,
     note: T,
     audited: Option<Box<AuditedWrite>>,
@@ -53,11 +57,19 @@ impl<T> Window<T> {
         if needs_place && place.is_none() || !self.admits(session, key) {
             return Some((action, note));
         }
-        let writes = action.writes();
+        let (writes, wants_whole) = (action.writes(), action == WHOLE);
         let command = command(session.identity.key(key), action, session.level);
         let audited = writes.then(|| session.identity.begin_write(key)).flatten();
         let reply = session.send(command);
-        self.0.push_back(Started { key: key.clone(), writes, reply, note, audited, _place: place });
+        self.0.push_back(Started {
+            key: key.clone(),
+            writes,
+            wants_whole,
+            reply,
+            note,
+            audited,
+            _place: place,
+        });
         None
     }
 
@@ -66,8 +78,15 @@ impl<T> Window<T> {
         &mut self,
         session: &mut Session,
     ) -> Option<(T, Result<Yield, Error>)> {
-        let Started { writes, reply, note, audited, _place, .. } = self.0.pop_front()?;
-        let result = reply.await.and_then(yielded);
+        let Started { key, writes, wants_whole, reply, note, audited, _place } =
+            self.0.pop_front()?;
+        let mut result = reply.await.and_then(yielded);
+        if let Ok((done, copies)) = &mut result
+            && let Some(first) = done.entry.take_if(|it| wants_whole && it.excerpt.is_some())
+        {
+            let whole = Box::pin(read_rest(session, &key, first)).await;
+            result = whole.map(|entry| (Yield { entry, ..Yield::default() }, *copies));
+        }
         if let Some(mut write) = audited {
             let error = result.as_ref().err().cloned();
             write.reply = Some(error.map_or_else(|| "OK".to_owned(), errors::of_store));
@@ -86,7 +105,7 @@ impl<T> Window<T> {
 /// Whether the action also works without ordering.
 pub(super) fn is_plain(action: &Action) -> bool {
     match action {
-        Action::Get | Action::Edit(_) => true,
+        Action::Get | Action::Select(_) | Action::Edit(_) => true,
         Action::Set { only, gets, .. } | Action::Delete { only, gets } => {
             *only == If::Always && !gets
         }
@@ -109,9 +128,17 @@ pub(super) fn transacted(reply: Reply) -> Transacted {
     }
 }
 
+async fn read_rest(session: &Session, key: &Bytes, first: Entry) -> Result<Option<Entry>, Error> {
+    let (key, send) = (session.identity.key(key), |command| session.send(command));
+    let whole = session.server.store.whole_by(send, &key, Some(first), session.level).await?;
+    let text = "the value is too large while other clients hold much memory: use HSCAN or SSCAN";
+    if session.server.budget.is_spent() { Err(Error::Invalid(text.to_owned())) } else { Ok(whole) }
+}
+
 fn command(key: Key, action: Action, level: Level) -> Command {
     let operation = match (is_plain(&action), action) {
         (true, Action::Get) => Operation::Get,
+        (true, Action::Select(selection)) => Operation::Select(selection),
         (true, Action::Set { value, lifetime, .. }) => Operation::Set { value, lifetime },
         (true, Action::Delete { .. }) => Operation::Delete,
         (true, Action::Expire { lifetime, .. }) => Operation::Expire(lifetime),

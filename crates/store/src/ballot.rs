@@ -44,6 +44,8 @@ pub(crate) struct Batch {
     pub(crate) receipts: Receipts,
     /// What its leader had promised before it read the keys.
     pub(crate) promised: Mark,
+    /// Elements have moved out of a head, so no reader may find it before a quorum has the pieces.
+    pub(crate) has_moved: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -137,6 +139,7 @@ impl Wire for Batch {
         self.changes.put(out);
         self.receipts.put(out);
         self.promised.put(out);
+        self.has_moved.put(out);
     }
 
     fn read(from: &mut Reader<'_>) -> Decoded<Batch> {
@@ -147,6 +150,7 @@ impl Wire for Batch {
             changes: Wire::read(from)?,
             receipts: Wire::read(from)?,
             promised: Wire::read(from)?,
+            has_moved: Wire::read(from)?,
         })
     }
 }

@@ -18,6 +18,8 @@ pub struct Config {
     /// The time between two comparisons with the other owners, and between two searches for
     /// tombstones.
     pub upkeep: Duration,
+    /// With ordering, a set or a hash with more elements or fields is split into pieces.
+    pub split_above: usize,
     /// Whether each start is taken for a restore. Nothing on a disk shows that it was rolled back.
     pub assumes_restore: bool,
     /// With these, a node that may not replicate reaches keys only with a login.
@@ -38,6 +40,7 @@ impl Default for Config {
             patience: Duration::from_millis(400),
             heartbeat: Duration::from_millis(50),
             upkeep: Duration::from_secs(30),
+            split_above: 1024,
             assumes_restore: false,
             resolvers: None,
             hints: true,
@@ -119,6 +122,8 @@ pub enum Fault {
     NoBarrier,
     /// An ordered command answers from a record that too few owners have.
     NoWriteBack,
+    /// A batch writes a head together with the pieces into which its elements have moved.
+    HeadWithPieces,
     /// A command that is sent again runs again.
     NoReceipt,
     /// It leaves no receipt if it changes nothing.

@@ -15,7 +15,7 @@ use tidings_proto::wire::record::{record, variants};
 
 use crate::access::Login;
 use crate::key::{Database, Key, KeyCounts};
-use crate::record::{Edit, EditError, Record, Value};
+use crate::record::{Edit, EditError, Excerpt, Record, Selection, Value};
 use crate::ring::{Member, Ring, StoreId};
 use crate::slot::{Partition, Position};
 use crate::transaction::{Transacted, Transaction};
@@ -126,7 +126,8 @@ pub enum Output {
     /// Write all changes durably and atomically; `None` deletes. The next one follows only after
     /// [`Input::Persisted`].
     Persist(Vec<(Bytes, Option<Bytes>)>),
-    /// Each command gets one, within `Config::timeout`.
+    /// Each command gets one, within `Config::timeout`. An edit that has to be divided has that time
+    /// for each part.
     Reply {
         id: u64,
         result: Result<Reply, Error>,
@@ -197,7 +198,9 @@ impl Command {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operation {
+    /// Of a split set or hash, it yields only [`Selection::Kind`].
     Get,
+    Select(Selection),
     /// Replaces the value. It reads first only for [`Lifetime::Unchanged`].
     Set {
         value: Value,
@@ -217,6 +220,12 @@ pub enum Lifetime {
     Unchanged,
     For { ms: u64 },
     Until { wall_ms: u64 },
+}
+
+impl Operation {
+    pub fn writes(&self) -> bool {
+        !matches!(self, Operation::Get | Operation::Select(_))
+    }
 }
 
 impl Lifetime {
@@ -258,7 +267,7 @@ pub enum Reply {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Page {
-    /// Of all databases.
+    /// Of all databases, as [`Operation::Get`] yields them.
     pub entries: Vec<(Key, Entry)>,
     /// Keys whose delete only some of the asked owners have, so that others may still show a value.
     pub doubtful: Vec<Key>,
@@ -301,13 +310,26 @@ pub struct Entry {
     pub deadline_ms: Option<u64>,
     /// The time until the deadline, by the slowest clock among the nodes that were asked.
     pub left_ms: Option<u64>,
+    /// Present if `value` is only a part of a split set or hash.
+    pub excerpt: Option<Arc<Excerpt>>,
 }
 
 impl Entry {
     pub(crate) fn of(record: &Record, wall_ms: u64) -> Option<Entry> {
-        let (value, deadline_ms) = (record.value()?, record.deadline_ms());
+        Entry::selected(record, &Selection::Kind, record, wall_ms)
+    }
+
+    /// As `Record::select`.
+    pub(crate) fn selected(
+        record: &Record,
+        selection: &Selection,
+        closed: &Record,
+        wall_ms: u64,
+    ) -> Option<Entry> {
+        let (value, excerpt) = record.select(selection, closed)?;
+        let (deadline_ms, excerpt) = (record.deadline_ms(), excerpt.map(Arc::new));
         let left_ms = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(wall_ms));
-        (!record.has_expired(wall_ms)).then_some(Entry { value, deadline_ms, left_ms })
+        (!record.has_expired(wall_ms)).then_some(Entry { value, deadline_ms, left_ms, excerpt })
     }
 }
 
@@ -422,6 +444,8 @@ pub struct Condition {
     pub is_stranger: bool,
     /// The keys in which its last checks have found a [`Conflict`].
     pub conflicts: Appended<u64>,
+    /// The split sets and hashes of which it has a record.
+    pub split_values: Appended<u64>,
 }
 
 /// Counters since the start.
@@ -448,6 +472,8 @@ pub struct Stats {
     /// The ballots that this node has begun as a leader, and the batches that it has had decided.
     pub ballots: u64,
     pub batches: u64,
+    /// The sets and hashes that it has split as a leader.
+    pub splits: u64,
 }
 
 /// What an operator should know. A cause that lasts is reported again every 20 s.
@@ -528,11 +554,12 @@ variants!(Work {
 });
 variants!(Operation {
     1 Get, 2 Set { value, lifetime }, 3 Delete, 4 Expire(lifetime), 5 Edit(edit),
+    6 Select(selection),
 });
 variants!(Lifetime { 1 Unlimited, 2 Unchanged, 3 For { ms }, 4 Until { wall_ms } });
 record!(Done { entry, number, copies });
 record!(Page { entries, doubtful, withheld, next });
-record!(Entry { value, deadline_ms, left_ms });
+record!(Entry { value, deadline_ms, left_ms, excerpt });
 record!(Level { read, write, is_sloppy });
 record!(Copies { epoch, owners, hints });
 record!(Silent { name, why });
@@ -548,7 +575,15 @@ record!(Report {
     bytes,
     condition
 });
-record!(Condition { room, has_disk_failed, lacking, damaged, is_stranger, conflicts });
+record!(Condition {
+    room,
+    has_disk_failed,
+    lacking,
+    damaged,
+    is_stranger,
+    conflicts,
+    split_values
+});
 record!(Room { disk_bytes, free_bytes, is_low });
 variants!(Error {
     1 NoRing, 2 NoQuorum(silent), 3 Unknown(silent), 4 Busy, 5 Invalid(text), 6 Edit(error),

@@ -3,6 +3,8 @@
 //! In database 0, the name is the key. In the others, it begins with two bytes in braces that give
 //! it the slot of the key, the random id of the ring, and the number of the database. Any fixed
 //! prefix could be the start of a key that an earlier release has stored.
+//!
+//! The pieces of a split value have such names too, with a number that no database has.
 
 use std::fmt;
 use std::sync::LazyLock;
@@ -10,7 +12,7 @@ use std::sync::LazyLock;
 use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire, record};
 
 use crate::limits::{DATABASES, KEY_BYTES_MAX};
-use crate::slot::{SLOTS, slot_of};
+use crate::slot::{Position, SLOTS, slot_of};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Database(u8);
@@ -19,6 +21,13 @@ pub struct Database(u8);
 pub struct Key {
     pub database: Database,
     pub bytes: Bytes,
+}
+
+/// A split value, as the names of its pieces show it. They leave out the key, which may be long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Family {
+    pub(crate) head: Position,
+    pub(crate) id: u64,
 }
 
 /// The number of keys in each database.
@@ -41,10 +50,23 @@ impl Database {
 
     /// `None` if the name is just a key of database 0.
     pub(crate) fn in_name(name: &[u8], ring_id: u64) -> Option<Database> {
-        let [b'{', _, _, b'}', id @ .., number] = *name.first_chunk::<PREFIX_BYTES>()? else {
-            return None;
-        };
-        Database::new(number).filter(|_| id == ring_id.to_le_bytes())
+        Database::new(number_in(name, ring_id)?)
+    }
+}
+
+impl Family {
+    /// `None` unless it is the name of a piece.
+    pub(crate) fn in_name(name: &[u8], ring_id: u64) -> Option<Family> {
+        number_in(name, ring_id).filter(|&number| number == PIECE)?;
+        let (key_hash, rest) = name[PREFIX_BYTES..].split_first_chunk()?;
+        let head = Position::first_of(slot_of(name)).0 | u64::from(u32::from_le_bytes(*key_hash));
+        Some(Family { head: Position(head), id: u64::from_le_bytes(*rest.first_chunk()?) })
+    }
+
+    pub(crate) fn name_of(self, piece: usize, ring_id: u64) -> Bytes {
+        let (key_hash, piece) = (self.head.key_hash().to_le_bytes(), (piece as u16).to_le_bytes());
+        let rest = [&key_hash[..], &self.id.to_le_bytes(), &piece].concat();
+        prefixed(self.head.slot(), ring_id, PIECE, &rest)
     }
 }
 
@@ -58,12 +80,10 @@ impl Key {
 
     pub fn name(&self, ring_id: u64) -> Bytes {
         // A client that has learned the id must not reach another database with it.
-        if self.database == Database::ZERO && Database::in_name(&self.bytes, ring_id).is_none() {
+        if self.database == Database::ZERO && number_in(&self.bytes, ring_id).is_none() {
             return self.bytes.clone();
         }
-        let [a, b] = TAGS[usize::from(slot_of(&self.bytes))];
-        let tag = [b'{', a, b, b'}'];
-        [&tag[..], &ring_id.to_le_bytes(), &[self.database.0], &self.bytes].concat().into()
+        prefixed(slot_of(&self.bytes), ring_id, self.database.0, &self.bytes)
     }
 }
 
@@ -94,10 +114,23 @@ impl Wire for Database {
     }
 }
 
+fn prefixed(slot: u16, ring_id: u64, number: u8, rest: &[u8]) -> Bytes {
+    let [a, b] = TAGS[usize::from(slot)];
+    [&[b'{', a, b, b'}'][..], &ring_id.to_le_bytes(), &[number], rest].concat().into()
+}
+
+fn number_in(name: &[u8], ring_id: u64) -> Option<u8> {
+    let [b'{', _, _, b'}', id @ .., number] = *name.first_chunk::<PREFIX_BYTES>()? else {
+        return None;
+    };
+    (id == ring_id.to_le_bytes()).then_some(number)
+}
+
 record!(Key { database, bytes });
 
 pub(crate) const NAME_BYTES_MAX: usize = PREFIX_BYTES + KEY_BYTES_MAX;
 const PREFIX_BYTES: usize = 13;
+const PIECE: u8 = 0xFF;
 
 /// For each slot, the highest two bytes that have it and close no brace. They are on the disks.
 static TAGS: LazyLock<Vec<[u8; 2]>> = LazyLock::new(|| {

@@ -4,8 +4,15 @@
 pub const KEY_BYTES_MAX: usize = 4096;
 /// Databases have the numbers below this, and any other is refused.
 pub const DATABASES: usize = 16;
-/// A longer value is refused, and so is an addition that makes a set or a hash longer.
+/// A longer value or edit is refused. So is an addition that makes a set or a hash longer, if that
+/// cannot be split.
 pub const VALUE_BYTES_MAX: usize = tidings_proto::limits::VALUE_BYTES_MAX;
+/// The same for a set or a hash that is split into pieces.
+pub const COLLECTION_BYTES_MAX: usize = 32 << 20;
+/// Unordered additions to a split value are refused while so much waits to be moved into its pieces.
+pub(crate) const HEAD_BYTES_MAX: usize = 2 << 20;
+/// A transaction is refused if the pieces that it needs are longer. A single edit is divided.
+pub(crate) const PIECES_BYTES_MAX: usize = 3 << 20;
 /// Concurrent additions can take a record beyond [`VALUE_BYTES_MAX`]. Owners refuse to go past this.
 pub const RECORD_BYTES_MAX: usize = 4 << 20;
 /// A transaction is refused if it is longer, or the records of its keys, or its results.
@@ -47,6 +54,6 @@ pub(crate) const WAITING_ANSWERS_MAX: usize = 65_536;
 /// Bytes of the keys that a node remembers for one member that has missed writes. Beyond them, it
 /// asks that member to compare sums instead.
 pub(crate) const HINT_BYTES_MAX: usize = 4 << 20;
-/// Bytes of the removed elements and fields that a shadow names. Beyond them, it forgets the oldest,
-/// and reports no conflict if one of those returns.
+/// Bytes of the removed elements and fields that a shadow names, or of all for a split value. Beyond
+/// them, it forgets the oldest, and reports no conflict about those.
 pub(crate) const SHADOW_REMOVALS_BYTES_MAX: usize = VALUE_BYTES_MAX;

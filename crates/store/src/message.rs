@@ -99,7 +99,10 @@ pub(crate) enum Question {
         span: Range<Position>,
         limit: usize,
         only: Option<Vec<u64>>,
+        skips_pieces: Appended<bool>,
     },
+    /// The names of pieces, each with the digest of a copy that the caller has.
+    Pieces(Vec<(Bytes, Option<u128>)>),
     /// The sum of all partitions that this member and the receiver own.
     Total {
         with: StoreId,
@@ -192,6 +195,11 @@ pub(crate) enum Answer {
         wall_ms: u64,
         vouched: Appended<Mark>,
         vouched_ms: Appended<u64>,
+    },
+    /// For the first of the names, `record` and `is_known` as above.
+    Pieces {
+        found: Vec<(Option<Encoded>, bool)>,
+        trust: Trust,
     },
     Sums {
         sums: Vec<u128>,
@@ -287,7 +295,7 @@ variants!(Question {
     1 Read { key, known, wants_shadow },
     2 Write { key, record, is_repair, intent },
     3 Edit { key, edit, level },
-    4 Scan { span, limit, only },
+    4 Scan { span, limit, only, skips_pieces },
     5 Total { with },
     6 Partitions(all),
     7 Slots,
@@ -303,6 +311,7 @@ variants!(Question {
     17 Delegated(request),
     18 Shadow { key, shadow },
     19 Order(order), 20 Vote { motion, insists }, 21 Pending, 22 Ping, 23 Confirm(claims),
+    24 Pieces(names),
 });
 variants!(Answer {
     1 Done,
@@ -322,4 +331,5 @@ variants!(Answer {
     15 UnknownLogin,
     16 Transacted(done), 17 Ordered(answer), 18 Voted(vote), 19 Outbid(ballot), 20 Pending(batch),
     21 Confirmed { agreed, wall_ms },
+    22 Pieces { found, trust },
 });

@@ -17,7 +17,7 @@ use crate::node::{Node, Shared, Task, TaskId, drain};
 use crate::record::Encoded;
 use crate::ring::{Ring, StoreId};
 use crate::upkeep::{
-    alarms, collect, compare, conduct, conflicts, copy, hints, strays, survey, sweep, vouch,
+    alarms, collect, compare, conduct, conflicts, copy, hints, strays, survey, sweep, tidy, vouch,
 };
 use crate::{order, request};
 
@@ -51,6 +51,7 @@ impl Store {
             store.spawn(vouch::run);
             store.spawn(conduct::run);
             store.spawn(conflicts::run);
+            store.spawn(tidy::run);
         }
         store.resume();
         Ok(store)

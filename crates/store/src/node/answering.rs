@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use tidings_proto::anti_entropy::merkle;
-use tidings_proto::wire::record::{Appended, Reader};
+use tidings_proto::wire::record::{Appended, Bytes, Reader};
 
 use super::standing::Stored;
 use super::{Node, Scope};
 use crate::config::Fault;
 use crate::io::{Condition, Refusal, Report};
-use crate::key::NAME_BYTES_MAX;
+use crate::key::{Family, NAME_BYTES_MAX};
 use crate::message::{Answer, Mark, PartitionSum, Question, Trust};
 use crate::record::{Encoded, Intent, Shadow, Stamp};
 use crate::ring::StoreId;
@@ -47,6 +47,7 @@ impl Node {
         let partition = scope.partition;
         let (answer, key) = match question {
             Question::Vote { motion, insists } => return self.vote(scope, motion, insists),
+            Question::Pieces(names) => return self.pieces(partition, &names),
             Question::Read { key, known, wants_shadow } => {
                 (self.read(partition, &key, known, wants_shadow.0 == Some(true))?, Some(key))
             }
@@ -103,6 +104,31 @@ impl Node {
         let shadow = || self.admit_commit().and_then(|()| self.shadow(partition, key));
         let shadow = Appended(wants_shadow.then(shadow).transpose()?.map(|it| it.map(Arc::new)));
         Ok(Answer::Record { record, is_known, trust, wall_ms: self.now.wall_ms, shadow })
+    }
+
+    fn pieces(
+        &mut self,
+        partition: Partition,
+        names: &[(Bytes, Option<u128>)],
+    ) -> Result<(Answer, u64), Refusal> {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        let Shown { content: commit, trust, .. } = self.show(partition, |shelf| {
+            let mut commit = shelf.commit_of_note(Note::Standing(partition));
+            for (name, known) in names.iter().take(PAGE_RECORDS_MAX) {
+                let record = shelf.get(name)?;
+                commit = commit.max(shelf.commit_of(name)?);
+                bytes += record.as_ref().map_or(0, |it| it.bytes().len());
+                let is_known =
+                    known.is_some() && *known == record.as_ref().map(|it| it.digest(name));
+                found.push((record.filter(|_| !is_known), is_known));
+                if bytes >= PAGE_BYTES {
+                    break;
+                }
+            }
+            Ok(commit)
+        })?;
+        let commit = if self.has_disk_failed() { 0 } else { commit };
+        Ok((Answer::Pieces { found, trust }, commit.max(self.shelf.commit_of_note(Note::Ring))))
     }
 
     fn take_stray(
@@ -173,11 +199,14 @@ impl Node {
             fits.then_some(span).ok_or(Refusal::Invalid)
         };
         match question {
-            Question::Scan { span, limit, only } => {
+            Question::Scan { span, limit, only, skips_pieces } => {
                 let (span, records) = (within(span)?, limit.clamp(1, PAGE_RECORDS_MAX));
-                let wanted = |at: Position| {
-                    only.as_ref()
-                        .is_none_or(|only| only.binary_search(&at.key_hash().into()).is_ok())
+                let (skips, ring_id) = (skips_pieces.0 == Some(true), self.shelf.sums.ring_id);
+                let wanted = |(at, name): (Position, &[u8])| {
+                    !(skips && Family::in_name(name, ring_id).is_some())
+                        && only
+                            .as_ref()
+                            .is_none_or(|only| only.binary_search(&at.key_hash().into()).is_ok())
                 };
                 let size = Size { records, bytes: PAGE_BYTES };
                 let Shown { content: page, trust, vouched } =
@@ -308,6 +337,7 @@ impl Node {
                     .any(|it| it.name == *self.peers.name()),
             lacking,
             conflicts: self.shadows.conflicts().into(),
+            split_values: (self.shelf.sums.families().count() as u64).into(),
         };
         report.condition = condition.into();
         for partition in self.shelf.sums.used() {

@@ -226,6 +226,8 @@ impl Lane {
         let own = match operation {
             Operation::Set { value, .. } => value.bytes(),
             Operation::Edit(edit) => edit.bytes(),
+            // Only one that needs many pieces takes a turn of its own.
+            Operation::Select(_) => LOAD_MAX,
             _ => 0,
         };
         record.max(own).max(LOAD_MIN)
@@ -234,7 +236,7 @@ impl Lane {
     fn begin(&mut self, id: &LaneId, operation: &Operation, deadline: Time) -> Turn {
         let load = self.load_of(id, operation);
         self.load += load;
-        Turn { others: Vec::new(), deadline, load, writes: *operation != Operation::Get }
+        Turn { others: Vec::new(), deadline, load, writes: operation.writes() }
     }
 
     /// Adds the waiting requests that can share the rounds of `first`, and that last beyond `soon`.
@@ -283,7 +285,7 @@ impl Sharing {
             Operation::Expire(Lifetime::For { ms: 1.. }) => Some(Sharing::Lifetimes),
             Operation::Edit(edit) if edit.is_removal() => Some(Sharing::Removals),
             Operation::Edit(_) => Some(Sharing::Additions),
-            Operation::Expire(_) | Operation::Delete => None,
+            Operation::Expire(_) | Operation::Delete | Operation::Select(_) => None,
         }
     }
 }

@@ -16,6 +16,7 @@ mod orders;
 mod peers;
 mod rights;
 mod shadows;
+mod splits;
 mod standing;
 mod tasks;
 mod voting;
@@ -43,6 +44,7 @@ use self::orders::Orders;
 pub(crate) use self::orders::{Term, Ticket};
 use self::peers::Peers;
 use self::shadows::Shadows;
+use self::splits::Splits;
 pub(crate) use self::standing::Standing;
 use self::tasks::Tasks;
 pub(crate) use self::tasks::{Shared, Task, TaskId};
@@ -65,6 +67,7 @@ pub(crate) struct Node {
     pub(crate) peers: Peers,
     pub(crate) hints: Hints,
     pub(crate) shadows: Shadows,
+    pub(crate) splits: Splits,
     pub(crate) orders: Orders,
     pub(crate) tasks: Tasks,
     pub(crate) stats: Stats,
@@ -148,6 +151,7 @@ impl Node {
             peers: Peers::new(name),
             hints: Hints::default(),
             shadows,
+            splits: Splits::default(),
             tasks: Tasks::default(),
             stats: Stats::default(),
             outputs: Vec::new(),
@@ -201,6 +205,10 @@ impl Node {
                 self.gain_partitions(&ring);
                 self.keep_damaged_files(&ring);
                 self.drop_pledges(&ring);
+                let has_heads = self.shelf.sums.families().next().is_some();
+                if self.has_ordering() && !ring.has_ordering() && !has_heads {
+                    self.shelf.set_text(Note::HasHeads, None);
+                }
                 // The owners that it has to hear may be others now.
                 self.should_compare |= ring.has_ordering() && ring.epoch > 1;
                 self.follow(ring);

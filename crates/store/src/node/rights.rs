@@ -31,6 +31,7 @@ impl Node {
             Question::Order(_) => Overstep::NoLogin,
             Question::Read { .. }
             | Question::Confirm(_)
+            | Question::Pieces(_)
             | Question::Edit { .. }
             | Question::Scan { .. }
             | Question::Write { .. }
@@ -40,6 +41,7 @@ impl Node {
             }
             Question::Read { .. }
             | Question::Confirm(_)
+            | Question::Pieces(_)
             | Question::Edit { .. }
             | Question::Scan { only: None, .. } => {
                 return None;

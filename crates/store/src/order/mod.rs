@@ -5,23 +5,26 @@
 
 mod choosing;
 mod inheriting;
+mod pieces;
 mod round;
 mod running;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidings_proto::wire::record::Wire;
+use tidings_proto::wire::record::{Bytes, Wire};
 
 use self::choosing::{Chosen, choose};
 use self::round::{Halt, Votes};
 use self::running::Run;
-use crate::ballot::{Ballot, Batch, Motion, Ordered, Pending, Rank};
+use crate::ballot::{Ballot, Batch, Change, Motion, Ordered, Pending, Rank};
 use crate::config::Fault;
 use crate::io::{Copies, Error, Refusal};
+use crate::key::Family;
 use crate::limits::{BATCH_BYTES_MAX, RECORD_BYTES_MAX};
 use crate::message::Answer;
 use crate::node::{Scope, Task, Term};
-use crate::record::Encoded;
+use crate::record::{Encoded, Pieces};
 use crate::ring::Ring;
 use crate::slot::Partition;
 use crate::transaction::{Moment, Transacted};
@@ -41,6 +44,10 @@ struct Reading {
     records: Vec<(Option<Encoded>, bool)>,
     moment: Moment,
     votes: Votes,
+    /// By the names of their heads.
+    pieces: BTreeMap<Bytes, Pieces>,
+    /// The answers to the commands whose pieces were not read, by their places in the batch.
+    refused: BTreeMap<usize, Ordered>,
 }
 
 /// Runs until no command waits for the partition.
@@ -80,8 +87,9 @@ impl Leader<'_> {
         };
         let reading = self.read(rank.ballot, chosen).await?;
         let mut run = Run::new(&task.node(), chosen, &reading, receipts);
-        let verdicts: Vec<_> = chosen.tickets.iter().map(|ticket| run.command(ticket)).collect();
-        let (batch, is_needed) = run.end(self.scope.promised);
+        let verdicts: Vec<_> =
+            chosen.tickets.iter().enumerate().map(|(place, it)| run.command(place, it)).collect();
+        let (batch, is_needed) = run.end(&mut task.node(), self.scope);
         let mut copies = reading.votes.copies;
         if is_needed {
             rank.number += 1;
@@ -118,7 +126,7 @@ impl Leader<'_> {
         let mut earlier_ms = None;
         loop {
             self.scope = self.task.node().scope(self.scope.partition);
-            let mut reading = match self.read_once(ballot, chosen).await {
+            let mut reading = match self.read_once(ballot, chosen.keys.keys()).await {
                 Err(Halt::Fenced) => continue,
                 other => other?,
             };
@@ -126,14 +134,24 @@ impl Leader<'_> {
             let mut records = reading.records.iter().flat_map(|(record, _)| record);
             if earlier_ms.replace(wall_ms).is_some() || !records.any(|it| it.has_expired(wall_ms)) {
                 reading.moment.wall_ms = wall_ms;
+                if reading.records.iter().flat_map(|(record, _)| record).any(|it| it.is_split()) {
+                    match Box::pin(self.read_pieces(ballot, chosen, &mut reading)).await {
+                        Err(Halt::Fenced) => continue,
+                        other => other?,
+                    }
+                }
                 return Ok(reading);
             }
         }
     }
 
-    async fn read_once(&self, ballot: Ballot, chosen: &Chosen) -> Result<Reading, Halt> {
+    async fn read_once(
+        &self,
+        ballot: Ballot,
+        names: impl Iterator<Item = &Bytes>,
+    ) -> Result<Reading, Halt> {
         let (mut records, mut keys) = (Vec::new(), Vec::new());
-        for key in chosen.keys.keys() {
+        for key in names {
             let own = self.task.node().with_shelf(|shelf| shelf.get(key));
             let own = own.map_err(|why| self.refusal(why))?;
             keys.push((key.clone(), own.as_ref().map(|it| it.digest(key))));
@@ -154,7 +172,7 @@ impl Leader<'_> {
         if self.task.node().config.has(Fault::NoFloor) {
             moment.vouched = 0;
         }
-        Ok(Reading { records, moment, votes })
+        Ok(Reading { records, moment, votes, pieces: BTreeMap::new(), refused: BTreeMap::new() })
     }
 
     /// Has a quorum accept a batch, and then write it. A write under a new scope needs a new
@@ -162,8 +180,15 @@ impl Leader<'_> {
     async fn decide(&mut self, pending: Pending, batch: &Batch) -> Result<Copies, Halt> {
         loop {
             let mut votes = self.round(Motion::Accept(pending.clone())).await;
-            if votes.is_ok() && !batch.changes.is_empty() {
-                votes = self.round(Motion::Write(Arc::clone(&batch.changes))).await;
+            let mut changes = Arc::clone(&batch.changes);
+            if votes.is_ok() && batch.has_moved {
+                let is_piece = |it: &Change| Family::in_name(&it.key, self.ring.id).is_some();
+                let (pieces, rest) = changes.iter().cloned().partition(is_piece);
+                changes = Arc::new(rest);
+                votes = self.round(Motion::Write(Arc::new(pieces))).await;
+            }
+            if votes.is_ok() && !changes.is_empty() {
+                votes = self.round(Motion::Write(changes)).await;
             }
             if !matches!(votes, Err(Halt::Fenced)) {
                 self.task.node().stats.batches += u64::from(votes.is_ok());

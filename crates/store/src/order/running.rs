@@ -9,11 +9,11 @@ use super::{Chosen, Reading, too_large};
 use crate::ballot::{Batch, Change, Order, Ordered};
 use crate::config::Fault;
 use crate::io::Error;
-use crate::limits::{TRANSACTION_BYTES_MAX, TRANSACTION_WORK_MAX};
-use crate::message::Mark;
-use crate::node::{Node, Ticket};
+use crate::limits::{TRANSACTION_BYTES_MAX, TRANSACTION_WORK_MAX, VALUE_BYTES_MAX};
+use crate::node::{Node, Scope, Ticket};
 use crate::receipts::{Receipts, Seen};
-use crate::transaction::{Action, Draft, If, Transaction, Verdict, Yield};
+use crate::record::{Encoded, Intent};
+use crate::transaction::{Action, Draft, Ending, If, Transaction, Verdict, Yield};
 
 pub(super) struct Run<'a> {
     reading: &'a Reading,
@@ -43,7 +43,11 @@ impl<'a> Run<'a> {
     ) -> Run<'a> {
         let mut moment = reading.moment;
         moment.is_blind &= !node.config.has(Fault::TrustsAbsence);
-        let drafts = reading.records.iter().map(|(record, _)| Draft::new(record.clone(), moment));
+        let drafts = chosen.keys.keys().zip(&reading.records).map(|(name, (record, _))| {
+            let mut draft = Draft::new(record.clone(), moment);
+            reading.pieces.get(name).into_iter().for_each(|pieces| draft.open(pieces.clone()));
+            (name, draft)
+        });
         let silent = reading.votes.full.clone();
         let no_room = match reading.votes.has_room {
             false => Some(Ordered::Failed(Error::NoQuorum(silent))),
@@ -54,7 +58,7 @@ impl<'a> Run<'a> {
         };
         Run {
             reading,
-            drafts: chosen.keys.keys().zip(drafts).collect(),
+            drafts: drafts.collect(),
             receipts,
             wall_ms: node.usual_wall_ms(),
             is_needed: false,
@@ -63,11 +67,12 @@ impl<'a> Run<'a> {
         }
     }
 
-    pub(super) fn command(&mut self, ticket: &Ticket) -> Result<Verdict, Ordered> {
+    pub(super) fn command(&mut self, place: usize, ticket: &Ticket) -> Result<Verdict, Ordered> {
         let order = &ticket.order;
         self.is_needed |= order.is_barrier;
+        let has_pieces = self.reading.refused.get(&place).cloned().map_or(Ok(()), Err);
         if !order.transaction.writes() {
-            return self.steps(ticket);
+            return has_pieces.and_then(|()| self.steps(ticket));
         }
         match self.receipts.look(order.id, self.wall_ms) {
             Seen::Never => {}
@@ -75,6 +80,7 @@ impl<'a> Run<'a> {
             Seen::Ran(verdict) => return Ok(verdict),
             Seen::Unknown { date_ms } => return Err(Ordered::Redate { date_ms }),
         }
+        has_pieces?;
         let writes = |run: &Run<'_>| ticket.names.iter().map(|it| run.drafts[it].writes()).sum();
         let before: usize = writes(self);
         let verdict = self.whole_or_not(ticket)?;
@@ -87,19 +93,44 @@ impl<'a> Run<'a> {
     }
 
     /// Also returns whether the answers have to wait until the batch is decided.
-    pub(super) fn end(mut self, promised: Mark) -> (Batch, bool) {
-        let mut changes = Vec::new();
+    pub(super) fn end(mut self, node: &mut Node, scope: Scope) -> (Batch, bool) {
+        self.split_large(node);
+        let (mut changes, mut has_moved) = (Vec::new(), false);
+        let time = scope.promised.time.max(self.reading.moment.vouched).saturating_add(1);
         for ((key, draft), (read, differs)) in self.drafts.into_iter().zip(&self.reading.records) {
             // What an answer rests on has to be on a quorum of disks.
             let is_shaky = *differs && self.fault != Some(Fault::NoWriteBack);
-            let (changed, intent) = draft.end();
+            let Ending { record: changed, intent, pieces, has_moved: moves } = draft.end(time);
+            has_moved |= moves && self.fault != Some(Fault::HeadWithPieces);
+            if let Some(family) = changed.as_ref().and_then(|head| head.family(key)) {
+                changes.extend(pieces.into_iter().map(|(number, piece)| Change {
+                    key: family.name_of(number, node.shelf.sums.ring_id),
+                    record: Encoded::new(piece),
+                    // The shadow of the head follows the whole value.
+                    intent: Some(Intent::default()),
+                }));
+            }
             let record = changed.or_else(|| read.clone().filter(|_| is_shaky));
             let change = |record| Change { key: key.clone(), record, intent, is_fresh: true };
             changes.extend(record.map(change));
         }
         self.receipts.trim(self.wall_ms);
         let is_needed = self.is_needed || !changes.is_empty();
-        (Batch { changes: Arc::new(changes), receipts: self.receipts, promised }, is_needed)
+        let (changes, receipts) = (Arc::new(changes), self.receipts);
+        (Batch { changes, receipts, promised: scope.promised, has_moved }, is_needed)
+    }
+
+    /// Pieces make a batch long, so it splits only one value that could also wait.
+    fn split_large(&mut self, node: &mut Node) {
+        let mut is_first = true;
+        for draft in self.drafts.values_mut().filter(|_| self.no_room.is_none()) {
+            if draft.wants_split(node.config.split_above)
+                && (std::mem::take(&mut is_first) || draft.bytes() > VALUE_BYTES_MAX)
+            {
+                draft.split(node.rng.u64(), node.shelf.sums.ring_id);
+                node.stats.splits += 1;
+            }
+        }
     }
 
     /// Undoes a command that goes beyond a limit. Most cannot, and need no copy of their keys.
@@ -128,7 +159,7 @@ impl<'a> Run<'a> {
         let (guarded, stepped) = names.split_at(transaction.guards.len());
         let mut look = |name, shows_entry| {
             let (draft, found) = (&self.drafts[name], self.drafts[name].look(shows_entry));
-            cost.add(draft, Some(&found)).map(|()| found)
+            cost.add(draft.work(&Action::Get), Some(&found)).map(|()| found)
         };
         for (name, (_, revision)) in guarded.iter().zip(&transaction.guards) {
             if look(name, false)?.revision != Some(*revision) {
@@ -151,7 +182,7 @@ impl<'a> Run<'a> {
             (draft.least_time, draft.delete_time) = (least_time, delete_time);
             let result = draft.apply(action, wall_ms);
             if is_wide(action) {
-                cost.add(draft, result.as_ref().ok())?;
+                cost.add(draft.work(action), result.as_ref().ok())?;
             }
             results.push(result);
         }
@@ -175,8 +206,8 @@ impl<'a> Run<'a> {
 }
 
 impl Cost {
-    fn add(&mut self, draft: &Draft, done: Option<&Yield>) -> Result<(), Ordered> {
-        self.work += draft.bytes();
+    fn add(&mut self, work: usize, done: Option<&Yield>) -> Result<(), Ordered> {
+        self.work += work;
         self.results += done.map_or(0, Yield::bytes);
         if self.results > TRANSACTION_BYTES_MAX {
             return Err(too_large("results", TRANSACTION_BYTES_MAX));
@@ -194,6 +225,7 @@ fn is_wide(action: &Action) -> bool {
             *gets
         }
         Action::Get
+        | Action::Select(_)
         | Action::Watch
         | Action::Append(_)
         | Action::SetRange { .. }

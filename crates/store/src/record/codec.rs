@@ -7,7 +7,7 @@ use tidings_proto::wire::record::record;
 use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire};
 
 use super::merging::Merging;
-use super::{Lease, Plain, Record, Stamp};
+use super::{Lease, Plain, Record, Split, Stamp};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::slot::hash;
 
@@ -82,11 +82,19 @@ impl Record {
         Some(Record { generation, plain, lease, ..Record::default() })
     }
 
+    /// A hash that each write changes, but no move of elements between a head and its pieces.
+    pub(crate) fn revision(&self) -> u128 {
+        let merging = self.merging.as_ref().map(|it| Box::new(it.emptied()));
+        let outline = Record { plain: self.plain.clone(), merging, split: None, ..*self };
+        hash(&[&outline.encode()])
+    }
+
     /// Whether it is `other` after further edits, so that the two need no merge.
     fn absorbs(&self, other: &Record) -> bool {
         let both = self.merging.as_ref().zip(other.merging.as_ref());
         (self.generation, &self.plain) == (other.generation, &other.plain)
             && self.lease >= other.lease
+            && self.split == other.split
             && both.is_some_and(|(ours, theirs)| ours.absorbs(theirs))
     }
 }
@@ -132,16 +140,18 @@ impl Wire for Stamp {
 /// Unlike messages, a record has no room for later fields: a node that skipped them would lose them.
 impl Wire for Record {
     fn put(&self, out: &mut Vec<u8>) {
-        out.push(VERSION);
+        out.push(if self.is_split() { VERSION_OF_HEADS } else { VERSION });
         self.generation.put(out);
         self.plain.put(out);
         self.lease.put(out);
         self.merging.is_some().put(out);
         self.merging.iter().for_each(|merging| merging.put(out));
+        self.split.iter().for_each(|split| split.put(out));
     }
 
     fn read(from: &mut Reader<'_>) -> Decoded<Record> {
-        if from.u8("a record")? != VERSION {
+        let version = from.u8("a record")?;
+        if ![VERSION, VERSION_OF_HEADS].contains(&version) {
             return Err(DecodeError::Invalid("the version of a record"));
         }
         Ok(Record {
@@ -149,11 +159,16 @@ impl Wire for Record {
             plain: Wire::read(from)?,
             lease: Wire::read(from)?,
             merging: Option::<Merging>::read(from)?.map(Box::new),
+            split: (version == VERSION_OF_HEADS)
+                .then(|| Split::read(from))
+                .transpose()?
+                .map(Box::new),
         })
     }
 }
 
 const VERSION: u8 = 1;
+const VERSION_OF_HEADS: u8 = 2;
 const LARGE_BYTES: usize = 2 << 10;
 
 record!(Plain { bytes, deadline_ms });

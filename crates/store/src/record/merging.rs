@@ -76,6 +76,27 @@ impl Merging {
         &self.values[place_of(kind)]
     }
 
+    pub(super) fn get_mut(&mut self, kind: Kind) -> &mut Merged {
+        &mut self.values[place_of(kind)]
+    }
+
+    /// The writers of a piece count as born when it was last written.
+    pub(super) fn of_piece(content: Merged, time: u64) -> Merging {
+        let (mut piece, kind) = (Merging::default(), content.kind());
+        piece.births.extend(content.context().dots().map(|last| (last.writer, time)));
+        *piece.get_mut(kind) = content;
+        piece
+    }
+
+    /// Gives a writer this birth if it has none.
+    pub(super) fn admit(&mut self, writer: u64, time: u64) {
+        self.births.entry(writer).or_insert(time);
+    }
+
+    pub(super) fn emptied(&self) -> Merging {
+        Merging { births: self.births.clone(), values: self.values.each_ref().map(Merged::emptied) }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.values.iter().all(Merged::is_empty)
     }
@@ -157,6 +178,14 @@ pub(super) fn assignment((name, value): &(Bytes, Bytes)) -> Operation {
     Operation::Field { name: name.to_vec(), kind: Kind::Register, operation }
 }
 
+pub(super) fn read_value(kind: Kind, from: &mut Reader<'_>) -> Decoded<Merged> {
+    // The code of a folded value has a further bit.
+    if from.rest().first() != Some(&kind.code()) {
+        return Err(DecodeError::Invalid("the kind of a value"));
+    }
+    Merged::read(from)
+}
+
 fn place_of(kind: Kind) -> usize {
     KINDS.iter().position(|&known| known == kind).expect("a record has no other kinds")
 }
@@ -176,11 +205,7 @@ impl Wire for Merging {
     fn read(from: &mut Reader<'_>) -> Decoded<Merging> {
         let mut merging = Merging { births: Wire::read(from)?, ..Merging::default() };
         for (value, kind) in merging.values.iter_mut().zip(KINDS) {
-            // The code of a folded value has a further bit.
-            if from.rest().first() != Some(&kind.code()) {
-                return Err(DecodeError::Invalid("the kind of a value"));
-            }
-            *value = Merged::read(from)?;
+            *value = read_value(kind, from)?;
             if !value.context().dots().all(|dot| merging.births.contains_key(&dot.writer)) {
                 return Err(DecodeError::Invalid("a writer"));
             }

@@ -10,6 +10,7 @@
 mod codec;
 mod merging;
 mod shadow;
+mod split;
 mod value;
 
 use tidings_proto::wire::record::Bytes;
@@ -18,8 +19,11 @@ pub use self::codec::Encoded;
 use self::merging::Merging;
 pub(crate) use self::merging::Writer;
 pub(crate) use self::shadow::{Intent, Shadow};
+pub(crate) use self::split::Pieces;
+use self::split::Split;
+pub use self::split::{Excerpt, PIECES, Selection, piece_of};
 pub(crate) use self::value::Shown;
-pub use self::value::{Edit, EditError, Value, integer};
+pub use self::value::{ELEMENT_BYTES, Edit, EditError, Value, integer};
 
 /// The time of a write, and a random number that orders writes of the same time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +41,7 @@ pub struct Record {
     plain: Option<Plain>,
     lease: Option<Lease>,
     merging: Option<Box<Merging>>,
+    split: Option<Box<Split>>,
 }
 
 /// What `SET` has written.
@@ -91,6 +96,7 @@ impl Record {
             self.plain = other.plain.clone(); // it has expired there
         }
         self.lease = self.lease.max(other.lease);
+        self.join_splits(other);
         if let Some(theirs) = &other.merging {
             self.merging.get_or_insert_default().join(theirs);
         }
@@ -133,7 +139,9 @@ impl Record {
 
     /// Whether it has a value, which may have expired.
     pub fn has_value(&self) -> bool {
-        self.plain.is_some() || self.merging.as_ref().is_some_and(|merging| !merging.is_empty())
+        self.plain.is_some()
+            || self.merging.as_ref().is_some_and(|merging| !merging.is_empty())
+            || self.split.as_ref().is_some_and(|split| !split.is_empty())
     }
 
     /// Whether it only records that something is gone.
@@ -159,6 +167,7 @@ impl Record {
     fn forget_upto(&mut self, stamp: Stamp) {
         self.lease = self.lease.filter(|lease| lease.stamp > stamp);
         self.merging = self.merging.take().and_then(|merging| merging.born_after(stamp));
+        self.split.take_if(|split| self.merging.is_none() || split.born() <= self.generation);
     }
 }
 

@@ -6,10 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire, record, variants};
+use tidings_proto::wire::record::{
+    Appended, Bytes, DecodeError, Decoded, Reader, Wire, record, variants,
+};
 
 use super::value::Shown;
-use super::{Encoded, Record, Stamp, Value, integer};
+use super::{Encoded, Record, Split, Stamp, Value, integer};
 use crate::limits::SHADOW_REMOVALS_BYTES_MAX;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -36,6 +38,8 @@ pub(crate) struct Intent {
     pub(crate) base: Option<Stamp>,
     /// The elements or fields that it concerns.
     pub(crate) names: Vec<Bytes>,
+    /// What it has left under each of these names, if its record is a head and may not show that.
+    pub(crate) left: Appended<Vec<Content>>,
 }
 
 /// The first two fields rise from one edit to the next, whatever the clocks say.
@@ -47,13 +51,26 @@ struct Part {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Content {
+pub(crate) enum Content {
     Absent,
     Element,
     Field(Bytes),
 }
 
+impl Intent {
+    /// `open` has all that the write has left under its names.
+    pub(crate) fn describe(&mut self, open: &Record) {
+        let shown = open.shown();
+        let left = self.names.iter().map(|name| Content::of(shown.as_ref(), name));
+        self.left = Appended(open.is_split().then(|| left.collect()));
+    }
+}
+
 impl Shadow {
+    pub(crate) fn names(&self) -> Vec<Bytes> {
+        self.parts.keys().cloned().collect()
+    }
+
     /// The shadow of a first write, which has sent this record.
     pub(crate) fn of(sent: &Encoded, intent: &Intent) -> Shadow {
         let (record, cleared, parts) = (sent.clone(), Stamp::default(), BTreeMap::new());
@@ -76,11 +93,13 @@ impl Shadow {
         if is_known {
             self.record = self.record.joined(sent);
         }
-        let edited = if is_known { &self.record } else { sent };
+        let edited = if is_known && !self.record.is_split() { &self.record } else { sent };
         let operations = edited.merging.as_ref().map_or(0, |merging| merging.operations());
         let (newest, shown) = (edited.newest(), edited.shown());
+        let mut left = intent.left.0.iter().flatten().cloned();
         let part = |name: &Bytes| {
-            (name.clone(), Part { newest, operations, content: Content::of(shown.as_ref(), name) })
+            let content = left.next().unwrap_or_else(|| Content::of(shown.as_ref(), name));
+            (name.clone(), Part { newest, operations, content })
         };
         let parts: Vec<_> = intent.names.iter().map(part).collect();
         self.add_parts(parts);
@@ -96,15 +115,23 @@ impl Shadow {
         self
     }
 
-    /// The record that clients expect, if `present` does not show what they have written.
+    /// The record that clients expect, if `present` does not show what they have written. A head
+    /// has to be open for [`Shadow::names`] at least.
     pub(crate) fn missing_in(&self, present: &Record, wall_ms: u64) -> Option<Record> {
         let visible = |it: &Record| {
             Some((it.value()?, it.deadline_ms())).filter(|_| !it.has_expired(wall_ms))
         };
         let (expected, found) = (visible(&self.record), visible(present));
         let is_number = |it: &Option<(Value, _)>| matches!(it, Some((Value::Bytes(bytes), _)) if integer(bytes).is_some());
+        let deadline = |it: &Option<(Value, Option<u64>)>| it.as_ref().map(|(_, ms)| *ms);
+        let differs = match [&*self.record, present].map(|it| it.shown_split().map(Split::id)) {
+            [None, None] => expected != found,
+            [ours, theirs] => {
+                ours != theirs && expected.is_some() || deadline(&expected) != deadline(&found)
+            }
+        };
         if self.is_whole
-            && expected != found
+            && differs
             && (self.is_overridden_by(present) || is_number(&expected) && !is_number(&found))
         {
             return Some(Record::clone(&self.record));
@@ -146,7 +173,7 @@ impl Shadow {
         both.join(&self.record);
         present.newest() > self.record.newest()
             || first_birth.is_some_and(|birth| birth <= present.generation)
-            || both != *present
+            || both != *present && (!both.is_split() || both.revision() != present.revision())
     }
 
     /// A value after the edits. Of one with another kind, nothing is left.
@@ -186,13 +213,15 @@ impl Shadow {
             part.newest > self.cleared
                 || part.content == Content::Absent && part.newest == self.cleared
         });
-        let removed = self.parts.iter().filter(|(_, part)| part.content == Content::Absent);
+        let is_limited = |part: &Part| part.content == Content::Absent || self.record.is_split();
+        let removed = self.parts.iter().filter(|(_, part)| is_limited(part));
         let mut removed: Vec<_> =
             removed.map(|(name, part)| (part.clone(), name.clone())).collect();
         removed.sort_unstable();
         let mut bytes = 0;
-        for (_, name) in removed.iter().rev() {
-            bytes += name.len() + PART_BYTES;
+        for (part, name) in removed.iter().rev() {
+            let value = if let Content::Field(value) = &part.content { value.len() } else { 0 };
+            bytes += name.len() + value + PART_BYTES;
             if bytes > SHADOW_REMOVALS_BYTES_MAX {
                 self.parts.remove(name);
             }
@@ -240,6 +269,6 @@ const VERSION: u8 = 1;
 /// About what a part takes besides its name.
 const PART_BYTES: usize = 24;
 
-record!(Intent { is_blind, base, names });
+record!(Intent { is_blind, base, names, left });
 record!(Part { newest, operations, content });
 variants!(Content { 1 Absent, 2 Element, 3 Field(value) });

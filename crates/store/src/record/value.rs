@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use tidings_proto::base::context::Context;
 use tidings_proto::base::operation::{Kind, Operation, OperationError};
 use tidings_proto::state::crdt::Merged;
 use tidings_proto::wire::record::Bytes;
 use tidings_proto::wire::record::variants;
 
 use super::merging::{assignment, insertion};
-use super::{Record, Writer};
-use crate::limits::VALUE_BYTES_MAX;
+use super::{Pieces, Record, Selection, Writer};
+use crate::limits::COLLECTION_BYTES_MAX;
 
-/// Sets and hashes are sorted, and never empty. A counter is its number as text.
+/// Sets and hashes are sorted, and empty only in an excerpt. A counter is its number as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     Bytes(Bytes),
@@ -39,15 +40,21 @@ pub enum EditError {
     NotInteger,
     #[error("the result would not fit into 64 bits")]
     Overflow,
-    #[error("the set or hash would be larger than 512 KiB")]
+    #[error(
+        "the set or hash would be larger than 32 MiB, or than 512 KiB while it cannot be split"
+    )]
     TooLarge,
-    /// Only transactions fail with these three, so no earlier release has to read them.
+    /// Only transactions fail with these four, so no earlier release has to read them.
     #[error("the value would be larger than 512 KiB")]
     TooLong,
     #[error("the value is not a number")]
     NotFloat,
     #[error("the result would not be a finite number")]
     NotFinite,
+    #[error(
+        "a transaction can reach only 3 MiB of large sets and hashes: send fewer commands at once"
+    )]
+    TooWide,
 }
 
 /// Reads a number as Redis does: only in the form in which it would write it.
@@ -63,6 +70,10 @@ pub(crate) struct Plan {
     pub(crate) yielded: i64,
     /// How much the value will grow or shrink, in the bytes of [`Value::bytes`].
     pub(crate) growth: isize,
+    /// Whether the key has no value before it.
+    is_first: bool,
+    /// For a head that stays closed: the names in the edit, and the writes that it has seen.
+    replaces: Option<(Vec<Bytes>, Context)>,
 }
 
 /// The value of a record, without a copy of its elements.
@@ -74,7 +85,8 @@ pub(crate) enum Shown<'a> {
 
 impl Record {
     /// The value, whether or not it has expired. Of concurrent values of different kinds, bytes and
-    /// counters hide a hash, which hides a set.
+    /// counters hide a split value, which hides a hash, which hides a set. Of a split value, it has
+    /// only the elements in the head.
     pub fn value(&self) -> Option<Value> {
         Some(match self.shown()? {
             Shown::Bytes(bytes) => Value::Bytes(bytes),
@@ -94,6 +106,34 @@ impl Record {
     /// Plans an edit of the record as it is at `wall_ms`.
     pub(crate) fn plan(&self, edit: &Edit, wall_ms: u64) -> Result<Plan, EditError> {
         let shown = self.shown().filter(|_| !self.has_expired(wall_ms));
+        Ok(Plan { is_first: shown.is_none(), ..Record::plan_on(shown, edit)? })
+    }
+
+    /// The same for a record that may be a head, and stays closed. The pieces may be stale, so it
+    /// also removes names that they lack.
+    pub(crate) fn plan_beside(
+        &self,
+        pieces: &Pieces,
+        edit: &Edit,
+        wall_ms: u64,
+    ) -> Result<Plan, EditError> {
+        let Some(split) = self.split.as_ref().filter(|_| !self.has_expired(wall_ms)) else {
+            return self.plan(edit, wall_ms);
+        };
+        let (mut open, wanted) = (self.clone(), self.pieces_for(&Selection::Names(edit.names())));
+        open.open(wanted.iter().filter_map(|number| pieces.get_key_value(number)));
+        let mut plan = open.plan(edit, wall_ms)?;
+        plan.size_after(self.size_of_pieces().1, COLLECTION_BYTES_MAX)?;
+        if let Some(merging) = open.merging.filter(|_| plan.kind == split.kind()) {
+            if edit.is_removal() {
+                plan.operations = edit.names().iter().map(|it| removal(plan.kind, it)).collect();
+            }
+            plan.replaces = Some((edit.names(), merging.get(plan.kind).context().clone()));
+        }
+        Ok(plan)
+    }
+
+    fn plan_on(shown: Option<Shown<'_>>, edit: &Edit) -> Result<Plan, EditError> {
         let collection = match (edit, shown) {
             (Edit::Add(step), None) => return Plan::addition(0, *step),
             (Edit::Add(step), Some(Shown::Bytes(bytes))) => {
@@ -117,10 +157,8 @@ impl Record {
                 let lengths = all.iter().map(|(name, value)| (name, value.len())).collect();
                 Plan::writing(Kind::Map, all.iter().map(assignment).collect(), &lengths, field)
             }
-            Edit::Remove(all) => Plan::removing(Kind::Set, all, element, Operation::Remove),
-            Edit::RemoveFields(all) => Plan::removing(Kind::Map, all, field, |name| {
-                Operation::RemoveField { name, kind: Kind::Register }
-            }),
+            Edit::Remove(all) => Plan::removing(Kind::Set, all, element),
+            Edit::RemoveFields(all) => Plan::removing(Kind::Map, all, field),
         })
     }
 
@@ -128,7 +166,7 @@ impl Record {
     /// node has written; discard the record then.
     pub(crate) fn apply(
         &mut self,
-        Plan { kind, operations, .. }: &Plan,
+        Plan { kind, operations, is_first, replaces, .. }: &Plan,
         writer: Writer,
         wall_ms: u64,
     ) -> Result<(), EditError> {
@@ -137,14 +175,18 @@ impl Record {
         }
         if self.has_expired(wall_ms) {
             *self = self.buried();
-        } else if self.deadline_ms().is_some() && self.shown().is_none() {
+        } else if self.deadline_ms().is_some() && *is_first {
             self.set_deadline(writer.stamp, None); // the deadline belonged to what was removed
         }
         let merging = self.merging.get_or_insert_default();
         let id = merging.id_of(writer);
-        if *kind == Kind::Map && !merging.get(Kind::Set).is_empty() {
-            // Otherwise the hidden set would appear when the hash is empty.
-            merging.write(id, Kind::Set, &Operation::Clear).map_err(refusal)?;
+        let hidden = if *kind == Kind::Map { Kind::Set } else { Kind::Map };
+        if *kind != Kind::Counter && !merging.get(hidden).is_empty() {
+            // Otherwise the hidden value would appear when this one is empty.
+            merging.write(id, hidden, &Operation::Clear).map_err(refusal)?;
+        }
+        if let Some((split, (names, seen))) = self.split.as_mut().zip(replaces.as_ref()) {
+            split.replace(id, names, seen).map_err(refusal)?;
         }
         for operation in operations {
             let written = match merging.write(id, *kind, operation) {
@@ -170,9 +212,12 @@ impl Record {
             return Some(Shown::Bytes((i128::from(start) + added).to_string().into_bytes().into()));
         }
         let (hash, set) = (merging.get(Kind::Map), merging.get(Kind::Set));
+        let split =
+            self.split.as_ref().filter(|it| !it.is_empty() || !merging.get(it.kind()).is_empty());
         match plain {
             Some(bytes) => Some(Shown::Bytes(bytes.clone())),
-            None if hash.registers().next().is_some() => Some(Shown::Hash(hash)),
+            None if split.is_some_and(|it| it.kind() == Kind::Set) => Some(Shown::Set(set)),
+            None if split.is_some() || hash.registers().next().is_some() => Some(Shown::Hash(hash)),
             None => (!set.is_empty()).then_some(Shown::Set(set)),
         }
     }
@@ -184,14 +229,18 @@ impl Plan {
     }
 
     /// Fails if a value of this size would grow beyond its limit.
-    pub(crate) fn size_after(&self, bytes: usize) -> Result<usize, EditError> {
+    pub(crate) fn size_after(&self, bytes: usize, most: usize) -> Result<usize, EditError> {
         let after = bytes.saturating_add_signed(self.growth);
-        if after > VALUE_BYTES_MAX.max(bytes) { Err(EditError::TooLarge) } else { Ok(after) }
+        if after > most.max(bytes) { Err(EditError::TooLarge) } else { Ok(after) }
+    }
+
+    fn of(kind: Kind, operations: Vec<Operation>) -> Plan {
+        Plan { kind, operations, yielded: 0, growth: 0, is_first: false, replaces: None }
     }
 
     fn addition(count: i64, step: i64) -> Result<Plan, EditError> {
         let yielded = count.checked_add(step).ok_or(EditError::Overflow)?;
-        Ok(Plan { kind: Kind::Counter, operations: vec![Operation::Add(step)], yielded, growth: 0 })
+        Ok(Plan { yielded, ..Plan::of(Kind::Counter, vec![Operation::Add(step)]) })
     }
 
     /// `lengths` are those of the new values, by name.
@@ -201,7 +250,7 @@ impl Plan {
         lengths: &BTreeMap<&Bytes, usize>,
         old_length: impl Fn(&[u8]) -> Option<usize>,
     ) -> Plan {
-        let mut plan = Plan { kind, operations, yielded: 0, growth: 0 };
+        let mut plan = Plan::of(kind, operations);
         for (name, &length) in lengths {
             let old = old_length(name);
             plan.yielded += i64::from(old.is_none());
@@ -210,20 +259,21 @@ impl Plan {
         plan
     }
 
-    fn removing(
-        kind: Kind,
-        names: &[Bytes],
-        old_length: impl Fn(&[u8]) -> Option<usize>,
-        removal: fn(Vec<u8>) -> Operation,
-    ) -> Plan {
+    fn removing(kind: Kind, names: &[Bytes], old_length: impl Fn(&[u8]) -> Option<usize>) -> Plan {
         let present: BTreeMap<_, _> =
             names.iter().filter_map(|name| Some((name, old_length(name)?))).collect();
         Plan {
-            kind,
-            operations: present.keys().map(|name| removal(name.to_vec())).collect(),
             yielded: present.len() as i64,
             growth: -present.iter().map(|(name, &old)| part_bytes(name, old)).sum::<isize>(),
+            ..Plan::of(kind, present.keys().map(|name| removal(kind, name)).collect())
         }
+    }
+}
+
+fn removal(kind: Kind, name: &[u8]) -> Operation {
+    match kind {
+        Kind::Set => Operation::Remove(name.to_vec()),
+        _ => Operation::RemoveField { name: name.to_vec(), kind: Kind::Register },
     }
 }
 
@@ -246,6 +296,42 @@ impl Value {
             Value::Bytes(bytes) => bytes.len(),
             Value::Set(elements) => names_bytes(elements),
             Value::Hash(fields) => fields_bytes(fields),
+        }
+    }
+
+    /// How many elements or fields it has.
+    pub fn parts(&self) -> usize {
+        match self {
+            Value::Bytes(_) => 0,
+            Value::Set(elements) => elements.len(),
+            Value::Hash(fields) => fields.len(),
+        }
+    }
+
+    /// Divides a set or a hash, in its order. Only a chunk with one element has more bytes.
+    pub fn chunks(&self, bytes: usize) -> Box<dyn Iterator<Item = Value> + Send + '_> {
+        match self {
+            Value::Bytes(_) => Box::new(std::iter::once(self.clone())),
+            Value::Set(all) => Box::new(chunks(all, bytes, names_bytes).map(Value::Set)),
+            Value::Hash(all) => Box::new(chunks(all, bytes, fields_bytes).map(Value::Hash)),
+        }
+    }
+
+    /// Adds a further chunk, and returns false if that is of another kind.
+    pub fn append(&mut self, chunk: Value) -> bool {
+        match (self, chunk) {
+            (Value::Set(all), Value::Set(more)) => all.extend(more),
+            (Value::Hash(all), Value::Hash(more)) => all.extend(more),
+            _ => return false,
+        }
+        true
+    }
+
+    pub(super) fn retain(&mut self, keeps: impl Fn(&[u8]) -> bool) {
+        match self {
+            Value::Bytes(_) => {}
+            Value::Set(elements) => elements.retain(|name| keeps(name)),
+            Value::Hash(fields) => fields.retain(|(name, _)| keeps(name)),
         }
     }
 }
@@ -271,13 +357,41 @@ impl Edit {
         }
     }
 
+    /// The same edit for only some of its names.
+    pub(crate) fn only(&self, keeps: impl Fn(&[u8]) -> bool) -> Edit {
+        let mut edit = self.clone();
+        match &mut edit {
+            Edit::Add(_) => {}
+            Edit::Insert(all) | Edit::Remove(all) | Edit::RemoveFields(all) => {
+                all.retain(|it| keeps(it))
+            }
+            Edit::SetFields(all) => all.retain(|(name, _)| keeps(name)),
+        }
+        edit
+    }
+
     pub(crate) fn is_removal(&self) -> bool {
         matches!(self, Edit::Remove(_) | Edit::RemoveFields(_))
     }
 }
 
 /// A record needs at least this much for an element or a field, apart from its name and value.
-const ELEMENT_BYTES: usize = 6;
+pub const ELEMENT_BYTES: usize = 6;
+
+fn chunks<T: Clone>(
+    mut rest: &[T],
+    most: usize,
+    bytes_of: fn(&[T]) -> usize,
+) -> impl Iterator<Item = Vec<T>> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fit = rest.chunks(1).take_while(|one| {
+            bytes += bytes_of(one);
+            bytes <= most
+        });
+        rest.split_off(..fit.count().max(1)).map(<[T]>::to_vec)
+    })
+}
 
 fn names_bytes(names: &[Bytes]) -> usize {
     names.iter().map(|name| name.len() + ELEMENT_BYTES).sum()
@@ -291,4 +405,5 @@ variants!(Value { 1 Bytes(bytes), 2 Set(elements), 3 Hash(fields) });
 variants!(Edit { 1 Add(step), 2 Insert(all), 3 Remove(all), 4 SetFields(all), 5 RemoveFields(all) });
 variants!(EditError {
     1 WrongKind, 2 NotInteger, 3 Overflow, 4 TooLarge, 5 TooLong, 6 NotFloat, 7 NotFinite,
+    8 TooWide,
 });

@@ -23,7 +23,7 @@ pub(crate) async fn delegate(task: &Task, request: Arc<Delegated>) -> Result<Rep
         Work::Transact(it) => (partition_of(it, task.node().now.wall_ms)?, it.level, it.writes()),
         Work::Key { key, operation, level } => {
             check(&key.bytes, operation, task.node().now.wall_ms)?;
-            (Partition::of(&key.bytes), *level, *operation != Operation::Get)
+            (Partition::of(&key.bytes), *level, operation.writes())
         }
         Work::Scan { from, limit, level } if *from >= Position::END => {
             return scan(task, *from, *limit, *level).await.map(Reply::Page);
@@ -160,7 +160,7 @@ fn allows(grant: &dyn Grant, work: &Work) -> bool {
         Work::Transact(transaction) => allows_transaction(grant, transaction),
         Work::Key { key, .. } if !grant.may_enter(key.database) => false,
         Work::Key { key: Key { bytes: key, .. }, operation, .. } => match operation {
-            Operation::Get => grant.may_read(key),
+            Operation::Get | Operation::Select(_) => grant.may_read(key),
             // It yields the count.
             Operation::Edit(Edit::Add(_)) => grant.may_read(key) && grant.may_write(key),
             Operation::Set { .. }
@@ -184,11 +184,7 @@ async fn perform(task: &Task, work: &Work, shows: impl Fn(&Key) -> bool) -> Resu
             if let Some(result) = request.try_ordered(key, operation, None).await {
                 return result.map(Answer::Ran);
             }
-            let name = key.name(request.ring().id);
-            let mut done = match operation {
-                Operation::Edit(_) => request.edit(&name, operation).await?,
-                _ => request.in_turn(&name, operation, false).await?,
-            };
+            let mut done = request.unordered(&key.name(request.ring().id), operation).await?;
             done.entry = done.entry.filter(|_| shows(key));
             Ok(Answer::Ran(done))
         }

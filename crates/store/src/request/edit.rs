@@ -12,9 +12,10 @@ use super::rounds::Reading;
 use super::{Request, Stop, check};
 use crate::io::{Copies, Done, Error, Level, Operation, Refusal, Silent};
 use crate::key::Key;
+use crate::limits::{HEAD_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::message::{Answer, Question};
-use crate::node::{Ask, Task};
-use crate::record::{Edit, EditError, Encoded, Intent, Record, Writer};
+use crate::node::{Ask, Node, Task};
+use crate::record::{Edit, EditError, Encoded, Intent, Pieces, Record, Selection, Writer};
 use crate::ring::Member;
 use crate::slot::Partition;
 
@@ -74,20 +75,52 @@ impl Request<'_> {
         edits: &[&Edit],
     ) -> Vec<Result<Done, Error>> {
         let (applied, read) = loop {
-            let attempt = self.read(key).await;
-            let attempt = attempt.and_then(|it| Ok((self.apply(key, edits, &it)?, it.copies)));
+            let attempt = self.read_and_apply(key, edits).await;
             match self.conclude(attempt) {
                 Ok(Some(applied)) => break applied,
                 Ok(None) => {}
                 Err(error) => return vec![Err(error); edits.len()],
             }
         };
-        let written = self.spread(key, applied.record, applied.secret, &applied.intent).await;
+        let written =
+            self.spread(key, applied.record.clone(), applied.secret, &applied.intent).await;
+        applied.record.inspect(|record| self.task.node().note_edited(key, record));
         let written = self.conclude(written).map(|copies| copies.flatten().unwrap_or(read));
         let result = |number: Result<i64, EditError>| {
             Ok(Done { entry: None, number: number?, copies: written.clone()? })
         };
         applied.numbers.into_iter().map(result).collect()
+    }
+
+    async fn read_and_apply(
+        &self,
+        key: &Bytes,
+        edits: &[&Edit],
+    ) -> Result<(Applied, Copies), Stop> {
+        let (reading, mut pieces) = (self.read(key).await?, Pieces::new());
+        let names = || Selection::Names(edits.iter().flat_map(|edit| edit.names()).collect());
+        if let Some(head) = reading.record.as_ref().filter(|it| it.is_split()) {
+            pieces = Box::pin(self.fetch(key, head, &head.pieces_for(&names()))).await?.pieces;
+        }
+        let node = &mut *self.task.node();
+        let own = node.admit_write(self.scope).and_then(|()| node.with_shelf(|it| it.get(key)));
+        let own = own.map_err(|why| node.own_refusal(why))?;
+        let before = own.into_iter().chain(reading.record.clone()).reduce(|a, b| a.joined(&b));
+        // Since the read, a batch may have split the value, or moved elements out of its head.
+        if let Some((head, family)) = before.as_ref().and_then(|it| Some((it, it.family(key)?))) {
+            if reading.record.as_ref().and_then(|it| it.family(key)) != Some(family) {
+                pieces.clear();
+            }
+            for number in head.pieces_for(&names()) {
+                let own = node.with_shelf(|it| it.get(&family.name_of(number, it.sums.ring_id)));
+                let (own, piece) =
+                    (own.map_err(|why| node.own_refusal(why))?, pieces.entry(number).or_default());
+                *piece = piece.take().into_iter().chain(own).reduce(|a, b| a.joined(&b));
+            }
+            // A piece that nobody has shown is not known to be empty.
+            pieces.retain(|_, piece| piece.is_some());
+        }
+        Ok((self.apply(node, key, edits, &reading, (before, &pieces))?, reading.copies))
     }
 
     fn can_apply(&self) -> bool {
@@ -121,11 +154,14 @@ impl Request<'_> {
         Ok(None)
     }
 
-    fn apply(&self, key: &Bytes, edits: &[&Edit], reading: &Reading) -> Result<Applied, Stop> {
-        let node = &mut *self.task.node();
-        let own = node.admit_write(self.scope).and_then(|()| node.with_shelf(|it| it.get(key)));
-        let own = own.map_err(|why| node.own_refusal(why))?;
-        let before = own.into_iter().chain(reading.record.clone()).reduce(|a, b| a.joined(&b));
+    fn apply(
+        &self,
+        node: &mut Node,
+        key: &Bytes,
+        edits: &[&Edit],
+        reading: &Reading,
+        (before, pieces): (Option<Encoded>, &Pieces),
+    ) -> Result<Applied, Stop> {
         let mut record = before.as_deref().map_or_else(Cow::default, Cow::Borrowed);
         let (secret, wall_ms) = (node.standing(self.scope.partition).secret, reading.wall_ms);
         let live = before.as_ref().filter(|record| !record.has_expired(wall_ms));
@@ -133,8 +169,9 @@ impl Request<'_> {
         let mut intent = Intent { base: Some(record.newest()), ..reading.intent() };
         let mut numbers = Vec::with_capacity(edits.len());
         for edit in edits {
-            let plan = record.plan(edit, wall_ms).and_then(|plan| {
-                bytes = plan.size_after(bytes)?;
+            let most = if record.is_split() { HEAD_BYTES_MAX } else { VALUE_BYTES_MAX };
+            let plan = record.plan_beside(pieces, edit, wall_ms).and_then(|plan| {
+                bytes = plan.size_after(bytes, most)?;
                 Ok(plan)
             });
             if let Some(plan) = plan.as_ref().ok().filter(|plan| !plan.changes_nothing()) {
@@ -145,6 +182,7 @@ impl Request<'_> {
             intent.names.extend(plan.iter().flat_map(|_| edit.names()));
             numbers.push(plan.map(|plan| plan.yielded));
         }
+        intent.describe(&record);
         let record = match record {
             _ if numbers.iter().all(Result::is_err) => None,
             Cow::Owned(record) => (record != Record::default()).then(|| Encoded::new(record)),
@@ -212,7 +250,7 @@ impl Request<'_> {
     }
 }
 
-impl crate::node::Node {
+impl Node {
     fn own_refusal(&self, why: Refusal) -> Stop {
         match why {
             Refusal::Fenced => Stop::Fenced,

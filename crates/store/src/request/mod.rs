@@ -4,10 +4,12 @@ mod bundles;
 mod delegating;
 mod edit;
 mod ordered;
+mod pieces;
 mod plain;
 mod quorum;
 mod rounds;
 mod scan;
+mod selecting;
 mod sending;
 mod turns;
 
@@ -19,13 +21,14 @@ use tidings_proto::wire::record::Bytes;
 pub(crate) use self::bundles::Bundles;
 pub(crate) use self::delegating::{delegate, serve_delegated};
 pub(crate) use self::edit::serve_edit;
-pub(crate) use self::ordered::{barrier, refusal_of, transact};
+pub(crate) use self::ordered::{barrier, refusal_of, tidy, transact};
+pub(crate) use self::pieces::open;
 pub(crate) use self::scan::scan;
 use crate::io::{Done, Error, Level, Lifetime, Operation, Silent};
 use crate::key::Key;
 use crate::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX, VALUE_BYTES_MAX};
 use crate::node::{Scope, Task};
-use crate::record::Value;
+use crate::record::{Selection, Value};
 use crate::ring::Ring;
 use crate::slot::Partition;
 
@@ -59,11 +62,7 @@ pub(crate) async fn run(
     if let Some(result) = request.try_ordered(&key, &operation, None).await {
         return result;
     }
-    let key = key.name(request.ring().id);
-    match operation {
-        Operation::Edit(_) => request.edit(&key, &operation).await,
-        _ => request.in_turn(&key, &operation, false).await,
-    }
+    request.unordered(&key.name(request.ring().id), &operation).await
 }
 
 impl<'a> Request<'a> {
@@ -78,6 +77,15 @@ impl<'a> Request<'a> {
         }
         let deadline = node.now.mono + node.config.timeout;
         Ok(Request { task, scope: node.scope(partition), level, deadline, has_written: false })
+    }
+
+    async fn unordered(&mut self, name: &Bytes, operation: &Operation) -> Result<Done, Error> {
+        match operation {
+            Operation::Get => self.select(name, &Selection::Kind).await,
+            Operation::Select(selection) => self.select(name, selection).await,
+            Operation::Edit(_) => self.edit(name, operation).await,
+            _ => self.in_turn(name, operation, false).await,
+        }
     }
 
     /// Any operation but an edit.
@@ -120,7 +128,7 @@ impl<'a> Request<'a> {
 
 fn check(key: &[u8], operation: &Operation, wall_ms: u64) -> Result<(), Error> {
     let (bytes, lifetime) = match operation {
-        Operation::Get | Operation::Delete => (0, Lifetime::Unlimited),
+        Operation::Get | Operation::Select(_) | Operation::Delete => (0, Lifetime::Unlimited),
         Operation::Set { value, lifetime } => (value.bytes(), *lifetime),
         Operation::Expire(lifetime) => (0, *lifetime),
         Operation::Edit(edit) => (edit.bytes(), Lifetime::Unlimited),

@@ -9,11 +9,12 @@ use super::delegating::{allows_transaction, authorize};
 use super::{Request, check_sizes};
 use crate::access::Login;
 use crate::ballot::{Order, Ordered};
-use crate::io::{Copies, Done, Error, Level, Lifetime, Operation};
+use crate::io::{Copies, Done, Error, Level, Lifetime, Operation, Refusal};
 use crate::key::Key;
 use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::message::{Answer, Outcome};
 use crate::node::{LaneId, Node, Task, Weight};
+use crate::record::{Edit, EditError, PIECES, Selection, piece_of};
 use crate::slot::{Partition, slot_of};
 use crate::transaction::{Action, Transacted, Transaction, Verdict};
 
@@ -39,6 +40,13 @@ pub(crate) async fn barrier(
         .send(Arc::new(Transaction { steps, ..Transaction::default() }), None, true)
         .await
         .map(drop)
+}
+
+/// Returns whether the head had a backlog.
+pub(crate) async fn tidy(task: &Task, name: &Bytes, recounts: bool) -> Result<bool, Error> {
+    let mut request = Request::new(task, Partition::of(name), Level::default())?;
+    let key = Key::named(name.clone(), request.ring().id);
+    Ok(request.act(&key, Action::Tidy { recounts }, None).await?.number > 0)
 }
 
 /// The answer to a command that this node does not take into its queue.
@@ -79,23 +87,60 @@ impl Request<'_> {
     ) -> Option<Result<Done, Error>> {
         let reads_first = match operation {
             Operation::Set { lifetime, .. } => *lifetime == Lifetime::Unchanged,
-            other => *other != Operation::Get,
+            other => other.writes(),
         };
         if !reads_first || self.require_ordering().is_err() {
             return None;
         }
-        let transaction = Transaction::of(key.clone(), operation.clone().into(), self.level);
-        let Transacted { verdict, copies } =
-            match Box::pin(self.transact(transaction.into(), login)).await {
-                Err(Error::OrderingOff) => return None,
-                Err(error) => return Some(Err(error)),
-                Ok(done) => done,
-            };
+        match (Box::pin(self.act(key, operation.clone().into(), login)).await, operation) {
+            (Err(Error::OrderingOff), _) => None,
+            (Err(Error::Edit(EditError::TooWide)), Operation::Edit(edit)) => {
+                Some(Box::pin(self.edit_in_parts(key, edit, login)).await)
+            }
+            (Ok(done), Operation::Set { .. }) => Some(Ok(Done { number: 0, ..done })),
+            (result, _) => Some(result),
+        }
+    }
+
+    async fn act(
+        &mut self,
+        key: &Key,
+        action: Action,
+        login: Option<&Login>,
+    ) -> Result<Done, Error> {
+        let transaction = Transaction::of(key.clone(), action, self.level);
+        let Transacted { verdict, copies } = self.transact(transaction.into(), login).await?;
         let Verdict::Ran(mut results) = verdict else { unreachable!("it has no guards") };
-        let number = |yielded| if matches!(operation, Operation::Set { .. }) { 0 } else { yielded };
-        let done =
-            results.remove(0).map(|it| Done { entry: None, number: number(it.number), copies });
-        Some(done.map_err(Error::Edit))
+        Ok(Done { entry: None, number: results.remove(0)?.number, copies })
+    }
+
+    /// Each part has other pieces, so none is written twice.
+    async fn edit_in_parts(
+        &mut self,
+        key: &Key,
+        edit: &Edit,
+        login: Option<&Login>,
+    ) -> Result<Done, Error> {
+        let (ring_id, timeout) = (self.ring().id, { self.task.node().config.timeout });
+        let (mut all, mut from, mut width) = (None::<Done>, 0, PIECES / 16);
+        while from < PIECES {
+            let part = edit.only(|name| (from..from + width).contains(&piece_of(name, ring_id)));
+            self.deadline = self.task.now() + timeout;
+            match self.act(key, Action::Edit(part), login).await {
+                Ok(done) => {
+                    all =
+                        Some(Done { number: all.map_or(0, |it| it.number) + done.number, ..done });
+                    from += width;
+                }
+                Err(Error::Edit(EditError::TooWide)) if width > 1 => width /= 2,
+                Err(error) if all.is_none() => return Err(error),
+                Err(Error::NoQuorum(silent) | Error::Unknown(silent)) => {
+                    return Err(Error::Unknown(silent));
+                }
+                Err(_) => return Err(Error::Unknown(self.task.node().as_silent(Refusal::Invalid))),
+            }
+        }
+        Ok(all.unwrap_or_default())
     }
 
     /// The lane of its first key keeps a busy key from taking the places of others.
@@ -145,18 +190,26 @@ impl Request<'_> {
         }
         let mut done = self.send(Arc::clone(&transaction), None, false).await?;
         for name in names.iter().filter(|_| transaction.writes()) {
-            done.copies = self.rewrite(name).await?.unwrap_or(done.copies);
+            let written = Selection::Names(names_in(&transaction, &done.verdict));
+            done.copies = self.rewrite(name, &written).await?.unwrap_or(done.copies);
         }
         Ok(done)
     }
 
-    async fn rewrite(&mut self, name: &Bytes) -> Result<Option<Copies>, Error> {
+    async fn rewrite(
+        &mut self,
+        name: &Bytes,
+        written: &Selection,
+    ) -> Result<Option<Copies>, Error> {
         self.has_written = true;
         loop {
             let repair = Request { has_written: false, ..*self };
             let attempt = async {
                 let reading = repair.read(name).await?;
                 let Some(record) = &reading.record else { return Ok(None) };
+                let wide =
+                    Request { level: Level { read: self.level.write, ..self.level }, ..repair };
+                wide.repair(&wide.fetch(name, record, &record.pieces_for(written)).await?).await?;
                 Ok(Some(repair.write(name, record, &reading.intent()).await?.0.copies))
             };
             if let Some(copies) = self.conclude(attempt.await)? {
@@ -164,6 +217,16 @@ impl Request<'_> {
             }
         }
     }
+}
+
+/// The elements and fields that a transaction may have changed.
+fn names_in(transaction: &Transaction, verdict: &Verdict) -> Vec<Bytes> {
+    let Verdict::Ran(results) = verdict else { return Vec::new() };
+    let named = transaction.steps.iter().flat_map(|(_, action)| match action.selection() {
+        Selection::Names(names) => names,
+        _ => Vec::new(),
+    });
+    named.chain(results.iter().flatten().flat_map(|it| it.items.clone())).collect()
 }
 
 fn check(transaction: &Transaction, wall_ms: u64) -> Result<(), Error> {

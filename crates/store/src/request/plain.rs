@@ -1,5 +1,7 @@
 //! Reading a key, replacing its value, deleting it and changing its deadline.
 
+use std::sync::Arc;
+
 use tidings_proto::wire::record::Bytes;
 
 use super::{Request, Stop};
@@ -18,7 +20,13 @@ impl Request<'_> {
             let repair = Request { deadline, ..*self };
             let _ = repair.write(key, record, &reading.intent()).await;
         }
-        Ok(Done { entry: reading.entry(), number: 0, copies: reading.copies })
+        let mut entry = reading.entry();
+        if let Some((excerpt, head)) =
+            entry.as_mut().and_then(|it| it.excerpt.as_mut()).zip(reading.record)
+        {
+            Arc::make_mut(excerpt).head = head.bytes().clone();
+        }
+        Ok(Done { entry, number: 0, copies: reading.copies })
     }
 
     pub(super) async fn set(
@@ -124,7 +132,7 @@ impl Request<'_> {
         record.and_then(Result::ok).flatten().map_or(0, |record| record.newest().time)
     }
 
-    fn patience(&self) -> std::time::Duration {
+    pub(super) fn patience(&self) -> std::time::Duration {
         self.task.node().config.patience
     }
 }

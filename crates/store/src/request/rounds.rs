@@ -74,7 +74,7 @@ impl Reading {
     /// That of a write which builds on this reading.
     pub(super) fn intent(&self) -> Intent {
         let base = self.record.as_ref().map_or(Stamp::default(), |record| record.newest());
-        Intent { is_blind: self.is_blind, base: Some(base), names: Vec::new() }
+        Intent { is_blind: self.is_blind, base: Some(base), ..Intent::default() }
     }
 
     pub(super) fn is_unanimous(&self) -> bool {

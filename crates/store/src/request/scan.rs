@@ -65,7 +65,12 @@ impl Round for Listing {
     const WRITES: bool = false;
 
     fn question(&self) -> Question {
-        Question::Scan { span: self.span.clone(), limit: self.limit, only: None }
+        Question::Scan {
+            span: self.span.clone(),
+            limit: self.limit,
+            only: None,
+            skips_pieces: true.into(),
+        }
     }
 
     fn take(&mut self, _: &Member, answer: Answer) -> Option<Trust> {

@@ -6,7 +6,7 @@ use super::Request;
 use crate::io::{Done, Error, Operation};
 use crate::message::Question;
 use crate::node::{Ask, LaneId, Place, Turn, Weight};
-use crate::record::{Edit, Value};
+use crate::record::Edit;
 
 impl Request<'_> {
     /// With `passes`, the operation is an edit for another node.
@@ -101,12 +101,7 @@ impl Request<'_> {
             _ => done.and_then(|done| done.entry.as_ref()).map(|entry| &entry.value),
         };
         if let Some(value) = value {
-            let parts = match value {
-                Value::Bytes(_) => 0,
-                Value::Set(elements) => elements.len(),
-                Value::Hash(fields) => fields.len(),
-            };
-            return Weight { bytes: value.bytes(), parts };
+            return Weight { bytes: value.bytes(), parts: value.parts() };
         }
         // It only paces the next turns, so a failed read does no harm.
         let own = self.task.node().with_shelf(|shelf| shelf.get(key)).ok().flatten();

@@ -3,6 +3,7 @@
 //! On disk, the key of a record is six bytes of its position and then the client's key. The keys of
 //! notes begin with 0xFF.
 
+mod census;
 mod decoded;
 mod journal;
 mod shadows;
@@ -66,6 +67,9 @@ pub(crate) enum Note {
     Pending(Partition),
     DamageFound,
     DamageUnderRepair,
+    /// Release 0.3 would drop heads as damaged. It takes this for a standing that it cannot read,
+    /// and so leaves the files alone.
+    HasHeads,
 }
 
 impl Shelf {
@@ -87,6 +91,11 @@ impl Shelf {
         let Recent { position, name, record: stored } = self.find(key)?;
         let (position, name) = (*position, name.clone());
         let old = std::mem::replace(stored, record.clone());
+        if record.as_ref().is_some_and(|it| it.is_split())
+            && !old.as_ref().is_some_and(|it| it.is_split())
+        {
+            self.set_text(Note::HasHeads, Some(""));
+        }
         self.sums.replace(position, key, [old.as_ref(), record.as_ref()]);
         self.journal.put(name, record.map(|record| record.bytes().clone()));
         Ok(())
@@ -109,6 +118,12 @@ impl Shelf {
         self.journal.visit_durable(&Vec::from_iter(names), visit)
     }
 
+    /// The length of a record, which is not decoded for that.
+    pub(crate) fn size(&mut self, key: &[u8]) -> io::Result<usize> {
+        let name = [&prefix(Position::of(key)), key].concat();
+        Ok(self.journal.get(&name)?.map_or(0, |bytes| bytes.len()))
+    }
+
     /// As `Journal::commit_of`.
     pub(crate) fn commit_of(&mut self, key: &[u8]) -> io::Result<u64> {
         let name = self.find(key)?.name.clone();
@@ -120,7 +135,7 @@ impl Shelf {
         &mut self,
         span: Range<Position>,
         size: Size,
-        wanted: impl Fn(Position) -> bool,
+        wanted: impl Fn((Position, &[u8])) -> bool,
     ) -> io::Result<Page> {
         let mut page = Page { records: Vec::new(), end: span.end };
         let (mut bytes, mut seen, mut last) = (0, 0, None);
@@ -133,7 +148,7 @@ impl Shelf {
                 return false;
             }
             (seen, last) = (seen + 1, Some(position));
-            match wanted(position).then(|| Encoded::stored(value.into())) {
+            match wanted((position, key)).then(|| Encoded::stored(value.into())) {
                 Some(Ok(record)) => {
                     bytes += name.len() + value.len();
                     page.records.push(Found { position, key: key.into(), record });
@@ -193,7 +208,7 @@ impl Shelf {
     ) -> io::Result<Vec<(Partition, T)>> {
         let mut found = Vec::new();
         let [_, letter, ..] = kind(Partition::of_slot(0)).name();
-        self.journal.scan(&[NOTES, letter], &[NOTES, letter + 1], |name, value| {
+        self.journal.scan(&[NOTES, letter], &[NOTES, letter, 0xFF], |name, value| {
             let slot = name[2..].try_into().map_or(0, u16::from_be_bytes);
             found.push(N::decode(value).map(|note| (Partition::of_slot(slot), keep(note))));
             true
@@ -287,6 +302,7 @@ impl Note {
             Note::Standing(partition) => of(b'p', partition),
             Note::Promise(partition) => of(b'v', partition),
             Note::Pending(partition) => of(notes::PENDING[1], partition),
+            Note::HasHeads => [NOTES, b'p', 0xFF, 0xFF],
             Note::DamageFound => notes::DAMAGE_FOUND,
             Note::DamageUnderRepair => notes::DAMAGE_UNDER_REPAIR,
         }

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::key::{Database, KeyCounts};
+use super::census::{Census, Share};
+use crate::key::{Database, Family};
 use crate::record::Encoded;
 use crate::slot::{PARTITION_SLOTS, Partition, Position, SLOTS};
 
@@ -16,6 +17,8 @@ pub(crate) struct Summary {
     pub(crate) keys: u64,
     /// Records without a value.
     pub(crate) tombstones: u64,
+    /// Pieces that hold something.
+    pieces: u64,
     pub(crate) bytes: u64,
     /// No record expires earlier.
     first_deadline_ms: Option<u64>,
@@ -29,25 +32,27 @@ pub(crate) struct Sums {
     swept: Position,
     /// What it has seen of the slot in which it is.
     partial: Summary,
-    /// The keys outside database 0, in the slots that have some and in `partial`.
-    others: BTreeMap<u16, KeyCounts>,
-    partial_others: Option<KeyCounts>,
+    /// Of the slots that need one, and of `partial`.
+    others: BTreeMap<u16, Census>,
+    partial_others: Option<Census>,
     pub(crate) ring_id: u64,
 }
 
 impl Summary {
     pub(crate) fn records(&self) -> u64 {
-        self.keys + self.tombstones
+        self.keys + self.pieces + self.tombstones
     }
 
     pub(crate) fn may_have_dead(&self, wall_ms: u64) -> bool {
         self.tombstones > 0 || self.first_deadline_ms.is_some_and(|first| first <= wall_ms)
     }
 
-    fn of(key: &[u8], record: &Encoded) -> Summary {
+    fn of(key: &[u8], record: &Encoded, ring_id: u64) -> Summary {
+        let is_piece = Family::in_name(key, ring_id).is_some();
         Summary {
             sum: record.digest(key),
-            keys: record.has_value().into(),
+            keys: (record.has_value() && !is_piece).into(),
+            pieces: (record.has_value() && is_piece).into(),
             tombstones: (!record.has_value()).into(),
             bytes: (key.len() + record.bytes().len()) as u64,
             first_deadline_ms: record.deadline_ms(),
@@ -57,6 +62,7 @@ impl Summary {
     fn add(&mut self, other: &Summary) {
         self.sum = self.sum.wrapping_add(other.sum);
         self.keys += other.keys;
+        self.pieces += other.pieces;
         self.tombstones += other.tombstones;
         self.bytes += other.bytes;
         let deadlines = self.first_deadline_ms.into_iter().chain(other.first_deadline_ms);
@@ -67,6 +73,7 @@ impl Summary {
     fn subtract(&mut self, other: &Summary) {
         self.sum = self.sum.wrapping_sub(other.sum);
         self.keys = self.keys.saturating_sub(other.keys);
+        self.pieces = self.pieces.saturating_sub(other.pieces);
         self.tombstones = self.tombstones.saturating_sub(other.tombstones);
         self.bytes = self.bytes.saturating_sub(other.bytes);
         self.first_deadline_ms = self.first_deadline_ms.filter(|_| self.records() > 0);
@@ -107,33 +114,43 @@ impl Sums {
     /// The keys outside database 0.
     pub(crate) fn others(&self) -> BTreeMap<(Partition, Database), u64> {
         let mut all = BTreeMap::new();
-        for (&slot, counts) in &self.others {
-            for (database, count) in Database::all().zip(counts).filter(|(_, it)| **it > 0) {
+        for (&slot, census) in &self.others {
+            for (database, count) in Database::all().zip(&census.keys).filter(|(_, it)| **it > 0) {
                 *all.entry((Partition::of_slot(slot), database)).or_default() += count;
             }
         }
         all
     }
 
+    /// The split values of which this node has a record.
+    pub(crate) fn families(&self) -> impl Iterator<Item = Family> {
+        self.others.values().flat_map(|it| it.families.keys().copied())
+    }
+
+    /// The elements or fields in this node's pieces.
+    pub(crate) fn parts_of(&self, family: Family) -> usize {
+        let census = self.others.get(&family.head.slot());
+        census.and_then(|it| it.families.get(&family)).map_or(0, |held| held.parts)
+    }
+
     pub(super) fn replace(&mut self, at: Position, key: &[u8], [old, new]: [Option<&Encoded>; 2]) {
-        let [old, new] = [old, new].map(|record| record.map(|it| Summary::of(key, it)));
+        let shares = [old, new].map(|record| Share::of(key, record?, self.ring_id));
+        let is_counted = shares.iter().any(Option::is_some);
+        let [old, new] = [old, new].map(|record| Some(Summary::of(key, record?, self.ring_id)));
         let update = |summary: &mut Summary| {
             old.iter().for_each(|old| summary.subtract(old));
             new.iter().for_each(|new| summary.add(new));
         };
-        let [lost, gained] = [old, new].map(|it| it.map_or(0, |it| it.keys));
-        let recount = |count: &mut u64| *count = count.saturating_sub(lost) + gained;
-        let other = self.other_database(key);
         if at.slot() == self.swept.slot() && at < self.swept {
             update(&mut self.partial);
-            if let Some(other) = other {
-                recount(&mut self.partial_others.get_or_insert_default()[other]);
+            if is_counted {
+                self.partial_others.get_or_insert_default().replace(shares);
             }
         }
         if self.is_loaded || at.slot() < self.swept.slot() {
             update(self.slot_mut(at.slot()));
-            if let Some(other) = other {
-                recount(&mut self.others.entry(at.slot()).or_default()[other]);
+            if is_counted {
+                self.others.entry(at.slot()).or_default().replace(shares);
             }
         }
     }
@@ -148,10 +165,9 @@ impl Sums {
         let mut damaged = Vec::new();
         for found in records {
             self.sweep_to(found.position, &mut damaged);
-            self.partial.add(&Summary::of(&found.key, &found.record));
-            if let Some(other) = self.other_database(&found.key) {
-                self.partial_others.get_or_insert_default()[other] +=
-                    u64::from(found.record.has_value());
+            self.partial.add(&Summary::of(&found.key, &found.record, self.ring_id));
+            if let Some(share) = Share::of(&found.key, &found.record, self.ring_id) {
+                self.partial_others.get_or_insert_default().replace([None, Some(share)]);
             }
         }
         self.sweep_to(end, &mut damaged);
@@ -181,10 +197,6 @@ impl Sums {
             slot += 1;
         }
         self.swept = position;
-    }
-
-    fn other_database(&self, name: &[u8]) -> Option<usize> {
-        Database::in_name(name, self.ring_id).map(Database::index).filter(|&index| index > 0)
     }
 
     fn slot_mut(&mut self, slot: u16) -> &mut Summary {

@@ -6,15 +6,15 @@
 use std::sync::Arc;
 
 use tidings_proto::base::rng::Rng;
-use tidings_proto::wire::record::{Bytes, Wire};
+use tidings_proto::wire::record::Bytes;
 
 use super::{Action, If, IfDeadline, Revision, Yield};
 use crate::io::{Entry, Lifetime};
-use crate::limits::VALUE_BYTES_MAX;
+use crate::limits::{COLLECTION_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::record::{
-    Edit, EditError, Encoded, Intent, Record, Shown, Stamp, Value, Writer, integer,
+    Edit, EditError, Encoded, Intent, Pieces, Record, Selection, Shown, Stamp, Value, Writer,
+    integer,
 };
-use crate::slot::hash;
 
 /// A key while actions run on it. The same actions on the same entry give the same results.
 #[derive(Clone, Debug)]
@@ -23,8 +23,11 @@ pub struct Draft {
     changed: Option<Arc<Record>>,
     /// `None` until an action has to leave a trace in the shadow of the key.
     intent: Option<Intent>,
-    /// About the size of the record.
+    /// About the size of the record, with all its pieces.
     bytes: usize,
+    /// Those with which `changed` was opened.
+    pieces: Arc<Pieces>,
+    is_tidied: bool,
     /// How many actions have changed something.
     writes: usize,
     moment: Moment,
@@ -44,6 +47,17 @@ pub(crate) struct Moment {
     pub(crate) is_blind: bool,
     /// See `Writer`.
     pub(crate) secret: u64,
+}
+
+/// What has to be written for a key.
+#[derive(Default)]
+pub(crate) struct Ending {
+    pub(crate) record: Option<Encoded>,
+    /// What that means for its shadow.
+    pub(crate) intent: Option<Intent>,
+    pub(crate) pieces: Vec<(usize, Record)>,
+    /// Whether the pieces have taken over something that the record had.
+    pub(crate) has_moved: bool,
 }
 
 /// Reads a number that may have a fraction or an exponent.
@@ -78,6 +92,12 @@ impl Draft {
         }
         done.number = match action {
             Action::Get | Action::Watch => return Ok(self.look(*action == Action::Get)),
+            Action::Select(selection) => {
+                let entry =
+                    Entry::selected(self.record(), selection, &self.read, self.moment.wall_ms);
+                return Ok(Yield { entry, ..self.look(false) });
+            }
+            Action::Tidy { recounts } => self.tidy(*recounts)?.into(),
             Action::Set { only, .. } | Action::Delete { only, .. } if !self.holds(only)? => 0,
             Action::Set { value, lifetime, .. } => {
                 let kept = self.deadline_ms().filter(|_| *lifetime == Lifetime::Unchanged);
@@ -125,23 +145,32 @@ impl Draft {
         let read = read.unwrap_or_else(|| Encoded::new(Record::default()));
         let changed = read.has_expired(moment.wall_ms).then(|| Arc::new(read.buried()));
         let bytes = if changed.is_some() { 0 } else { read.bytes().len() };
+        let (intent, pieces, is_tidied, writes, least_time, delete_time) = Default::default();
         Draft {
             read,
             changed,
-            intent: None,
+            intent,
             bytes,
-            writes: 0,
+            pieces,
+            is_tidied,
+            writes,
             moment,
-            least_time: 0,
-            delete_time: 0,
+            least_time,
+            delete_time,
         }
+    }
+
+    /// Gives a head the pieces that the actions will need.
+    pub(crate) fn open(&mut self, pieces: Pieces) {
+        self.bytes = self.read.size_of_pieces().1;
+        self.record_mut().open(pieces.iter());
+        self.pieces = Arc::new(pieces);
     }
 
     pub(crate) fn look(&self, shows_entry: bool) -> Yield {
         let revision = match &self.changed {
-            Some(record) => hash(&[&record.encode()]),
             None if *self.read == Record::default() => self.moment.vouched.into(),
-            None => hash(&[self.read.bytes()]),
+            _ => self.record().revision(),
         };
         Yield {
             number: self.exists().into(),
@@ -155,6 +184,28 @@ impl Draft {
         self.bytes
     }
 
+    /// About the bytes that it takes to yield what an action wants.
+    pub(crate) fn work(&self, action: &Action) -> usize {
+        match action.selection() {
+            Selection::Names(_) => 0,
+            _ if !self.record().is_split() => self.bytes,
+            Selection::Kind | Selection::Count => 0,
+            _ => self.pieces.values().flatten().map(|piece| piece.bytes().len()).sum(),
+        }
+    }
+
+    /// A blind batch splits nothing, because a hidden one may have split the same value.
+    pub(crate) fn wants_split(&self, parts_max: usize) -> bool {
+        (self.writes > 0 || self.is_tidied)
+            && !self.moment.is_blind
+            && self.record().is_oversized(parts_max)
+    }
+
+    pub(crate) fn split(&mut self, id: u64, ring_id: u64) {
+        self.pieces = Arc::new(self.record_mut().begin_split(id, ring_id));
+        self.is_tidied = true;
+    }
+
     pub(crate) fn writes(&self) -> usize {
         self.writes
     }
@@ -163,10 +214,35 @@ impl Draft {
         self.record().outgrows(Some(earlier.record()))
     }
 
-    /// The record to write, if any, and what that means for its shadow.
-    pub(crate) fn end(self) -> (Option<Encoded>, Option<Intent>) {
-        let changed = self.changed.map(|record| Encoded::new(Arc::unwrap_or_clone(record)));
-        (changed.or(self.intent.is_some().then_some(self.read)), self.intent)
+    /// Pieces are stamped with `time` at least.
+    pub(crate) fn end(self, time: u64) -> Ending {
+        let Draft { read, changed, mut intent, pieces, writes, is_tidied, .. } = self;
+        let Some(mut record) = changed.map(Arc::unwrap_or_clone) else {
+            return Ending {
+                record: intent.is_some().then_some(read),
+                intent,
+                ..Ending::default()
+            };
+        };
+        if record.is_split() && writes == 0 && !is_tidied {
+            return Ending::default();
+        }
+        intent.iter_mut().for_each(|intent| intent.describe(&record));
+        let pieces = record.close(&pieces, time);
+        let has_moved = !pieces.is_empty() && (is_tidied || read.backlog() > 0);
+        Ending { record: Some(Encoded::new(record)), intent, pieces, has_moved }
+    }
+
+    fn tidy(&mut self, recounts: bool) -> Result<bool, EditError> {
+        if recounts && self.record().is_split() {
+            self.record_mut().recount();
+        }
+        self.is_tidied = true;
+        if self.moment.is_blind {
+            Err(EditError::TooLarge)
+        } else {
+            Ok(recounts || self.read.backlog() > 0)
+        }
     }
 
     fn record(&self) -> &Record {
@@ -180,7 +256,7 @@ impl Draft {
     fn intent(&mut self) -> &mut Intent {
         self.writes += 1;
         let (is_blind, base) = (self.moment.is_blind, Some(self.read.newest()));
-        self.intent.get_or_insert(Intent { is_blind, base, names: Vec::new() })
+        self.intent.get_or_insert(Intent { is_blind, base, ..Intent::default() })
     }
 
     /// Its timestamp is directly above what was read, so a concurrent `SET` is seen or wins.
@@ -268,7 +344,9 @@ impl Draft {
     fn edit(&mut self, edit: &Edit) -> Result<i64, EditError> {
         let wall_ms = self.moment.wall_ms;
         let plan = self.record().plan(edit, wall_ms)?;
-        self.bytes = plan.size_after(self.bytes)?;
+        let stays_whole = self.moment.is_blind && !self.record().is_split();
+        let most = if stays_whole { VALUE_BYTES_MAX } else { COLLECTION_BYTES_MAX };
+        self.bytes = plan.size_after(self.bytes, most)?;
         if !plan.changes_nothing() {
             let writer = self.writer();
             self.record_mut().apply(&plan, writer, wall_ms)?;

@@ -4,12 +4,12 @@ mod draft;
 
 use tidings_proto::wire::record::{Bytes, Decoded, Reader, Wire, record, variants};
 
-pub(crate) use self::draft::Moment;
 pub use self::draft::{Draft, float};
+pub(crate) use self::draft::{Ending, Moment};
 use crate::io::{Copies, Entry, Level, Lifetime, Operation};
 use crate::key::Key;
 use crate::limits::VALUE_BYTES_MAX;
-use crate::record::{Edit, EditError, Value};
+use crate::record::{Edit, EditError, Selection, Value};
 
 /// If all guards hold, the steps run in their order and at one moment. All keys have one slot.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,8 +27,9 @@ pub struct Revision(pub u128);
 /// With `gets`, an action also yields the entry before it, and fails for a set or a hash.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// Yields the entry, and what `Watch` yields.
+    /// These two yield the entry as the operations do, and what `Watch` yields.
     Get,
+    Select(Selection),
     /// Yields the revision, and 1 if the key has a value.
     Watch,
     /// Yields 1 if the condition holds.
@@ -77,6 +78,11 @@ pub enum Action {
     Pop {
         count: usize,
         seed: u64,
+    },
+    /// Splits a large value, or works on the backlog of its head, and yields 1 if it had any. It
+    /// fails with [`EditError::TooLarge`] while the owners can split nothing.
+    Tidy {
+        recounts: bool,
     },
 }
 
@@ -143,7 +149,7 @@ impl Transaction {
 
 impl Action {
     pub fn writes(&self) -> bool {
-        !matches!(self, Action::Get | Action::Watch)
+        !matches!(self, Action::Get | Action::Select(_) | Action::Watch)
     }
 
     /// Whether its result tells something about the content of the value.
@@ -154,8 +160,24 @@ impl Action {
             }
             Action::Expire { gets, .. } => *gets,
             Action::Edit(edit) => matches!(edit, Edit::Add(_)),
-            Action::Append(_) | Action::SetRange { .. } | Action::SetNewField { .. } => false,
+            Action::Append(_)
+            | Action::SetRange { .. }
+            | Action::SetNewField { .. }
+            | Action::Tidy { .. } => false,
             _ => true,
+        }
+    }
+
+    /// What it needs of a split value.
+    pub(crate) fn selection(&self) -> Selection {
+        match self {
+            Action::Select(selection) => selection.clone(),
+            Action::Edit(edit) => Selection::Names(edit.names()),
+            Action::SetNewField { name, .. }
+            | Action::AddToField { name, .. }
+            | Action::AddFloatToField { name, .. } => Selection::Names(vec![name.clone()]),
+            Action::Pop { count, seed } => Selection::Sample { count: *count, seed: *seed },
+            _ => Selection::Kind,
         }
     }
 
@@ -163,7 +185,8 @@ impl Action {
     pub(crate) fn sizes(&self) -> [usize; 2] {
         let of = |only: &If| if let If::Equal(bytes) = only { bytes.len() } else { 0 };
         match self {
-            Action::Get | Action::Watch | Action::Pop { .. } => [0, 0],
+            Action::Get | Action::Watch | Action::Pop { .. } | Action::Tidy { .. } => [0, 0],
+            Action::Select(selection) => [0, selection.bytes()],
             Action::Set { value, only, .. } => [value.bytes(), of(only)],
             Action::Delete { only, .. } => [0, of(only)],
             Action::Expire { only, .. } => [0, 2 * only.len()],
@@ -201,6 +224,7 @@ impl From<Operation> for Action {
         let (only, gets) = (If::Always, false);
         match operation {
             Operation::Get => Action::Get,
+            Operation::Select(selection) => Action::Select(selection),
             Operation::Set { value, lifetime } => Action::Set { value, lifetime, only, gets },
             Operation::Delete => Action::Delete { only, gets },
             Operation::Expire(lifetime) => Action::Expire { lifetime, only: Vec::new(), gets },
@@ -232,5 +256,6 @@ variants!(Action {
     1 Get, 2 Watch, 3 Set { value, lifetime, only, gets }, 4 Delete { only, gets },
     5 Expire { lifetime, only, gets }, 6 Edit(edit), 7 Append(bytes), 8 SetRange { offset, bytes },
     9 AddFloat(step), 10 SetNewField { name, value }, 11 AddToField { name, step },
-    12 AddFloatToField { name, step }, 13 Pop { count, seed },
+    12 AddFloatToField { name, step }, 13 Pop { count, seed }, 14 Select(selection),
+    15 Tidy { recounts },
 });

@@ -16,7 +16,8 @@ use super::{BREATH, INTERVAL, is_down, ready, upkeep_pause};
 use crate::io::{Conflict, Entry, Error, Refusal, Reply, Silent, Version};
 use crate::message::{Answer, Question};
 use crate::node::{Ask, Node, Task};
-use crate::record::{Encoded, Record, Shadow};
+use crate::record::{Encoded, PIECES, Record, Selection, Shadow};
+use crate::request::open;
 use crate::ring::{Member, Ring};
 use crate::slot::{Partition, Position};
 
@@ -37,6 +38,8 @@ struct Holders<'a> {
 struct Sight {
     key: Bytes,
     record: Encoded,
+    /// If that is a head, the same with the pieces that the shadow concerns.
+    open: Option<Record>,
     shadow: Option<Arc<Shadow>>,
     /// The shadow of each holder. An earlier release has no answer to that.
     shadows: Vec<Appended<Option<Arc<Shadow>>>>,
@@ -74,7 +77,10 @@ pub(crate) async fn list(task: &Task, from: Position) -> Result<Reply, Error> {
     let (keys, next) = holders.own_keys(from).map_err(refused)?;
     let sights = holders.look(keys).await.map_err(refused)?;
     let wall_ms = task.node().now.wall_ms;
-    let conflicts = sights.iter().filter_map(|sight| sight.conflict(wall_ms)).collect();
+    let mut conflicts = Vec::new();
+    for sight in sights.into_iter().filter(|it| it.expected(wall_ms).is_some()) {
+        conflicts.extend(sight.conflict(task, wall_ms).await?);
+    }
     Ok(Reply::Conflicts { conflicts, next })
 }
 
@@ -106,7 +112,7 @@ async fn check(holders: &Holders<'_>) -> Result<(), Silent> {
         let sights = holders.look(keys).await?;
         let wall_ms = task.node().now.wall_ms;
         let (doubtful, clear): (Vec<_>, Vec<_>) =
-            sights.into_iter().partition(|sight| sight.conflict(wall_ms).is_some());
+            sights.into_iter().partition(|sight| sight.expected(wall_ms).is_some());
         holders.drop_shadows(&clear).await?;
         conflicts += confirm(holders, doubtful).await?;
         from = next;
@@ -131,7 +137,7 @@ async fn confirm(holders: &Holders<'_>, doubtful: Vec<Sight>) -> Result<u64, Sil
         let Some((shadow, earlier)) = now.shadow.as_ref().zip(before.shadow.as_ref()) else {
             return false;
         };
-        shadow.is_still_missing(earlier, &now.record, wall_ms)
+        shadow.is_still_missing(earlier, now.present(), wall_ms)
     };
     let lasting: Vec<_> = again.into_iter().zip(doubtful).filter(lasts).map(|it| it.0).collect();
     let owns = |member: &Member| holders.ring.owns(member.id, holders.partition);
@@ -171,7 +177,7 @@ impl<'a> Holders<'a> {
         let mut sights = Vec::with_capacity(keys.len());
         for key in keys {
             let record = Encoded::new(Record::default());
-            let mut sight = Sight { key, record, shadow: None, shadows: Vec::new() };
+            let mut sight = Sight { key, record, open: None, shadow: None, shadows: Vec::new() };
             for (from, answer) in self.members.iter().zip(&mut answers) {
                 let Answer::Record { record, shadow, .. } = answer else {
                     return Err(Silent { name: from.name.clone(), why: Refusal::Invalid });
@@ -180,6 +186,14 @@ impl<'a> Holders<'a> {
                 let both = sight.shadow.into_iter().chain(shadow.0.clone().flatten());
                 sight.shadow = both.reduce(|a, b| Arc::new(Arc::unwrap_or_clone(a).joined(&b)));
                 sight.shadows.push(shadow);
+            }
+            if let Some(shadow) = sight.shadow.as_ref().filter(|_| sight.record.is_split()) {
+                let pieces = sight.record.pieces_for(&Selection::Names(shadow.names()));
+                let opened = open(self.task, &sight.key, &sight.record, &pieces).await;
+                sight.open = Some(opened.map_err(|error| match error {
+                    Error::NoQuorum(silent) if !silent.is_empty() => silent[0].clone(),
+                    _ => self.own_refusal(Refusal::Unready),
+                })?);
             }
             sights.push(sight);
         }
@@ -235,13 +249,29 @@ impl<'a> Holders<'a> {
 }
 
 impl Sight {
-    fn conflict(&self, wall_ms: u64) -> Option<Conflict> {
-        let record = &*self.record;
-        let shadow = self.shadow.as_ref().filter(|shadow| !shadow.is_released)?;
-        let expected = shadow.missing_in(record, wall_ms)?;
-        let [acknowledged, present] = [&expected, record]
-            .map(|it| Version { entry: Entry::of(it, wall_ms), stamp_ms: it.newest().time >> 16 });
-        Some(Conflict { key: self.key.clone(), acknowledged, present })
+    fn present(&self) -> &Record {
+        self.open.as_ref().unwrap_or(&self.record)
+    }
+
+    /// `None` if there is no conflict.
+    fn expected(&self, wall_ms: u64) -> Option<Record> {
+        self.shadow
+            .as_ref()
+            .filter(|shadow| !shadow.is_released)?
+            .missing_in(self.present(), wall_ms)
+    }
+
+    /// Both values are whole, because an operator may write one of them back.
+    async fn conflict(mut self, task: &Task, wall_ms: u64) -> Result<Option<Conflict>, Error> {
+        let all = (0..PIECES).collect();
+        self.open = Some(open(task, &self.key, &self.record, &all).await?);
+        let Some(expected) = self.expected(wall_ms) else { return Ok(None) };
+        let expected = open(task, &self.key, &expected, &all).await?;
+        let [acknowledged, present] = [&expected, self.present()].map(|it| Version {
+            entry: Entry::selected(it, &Selection::Whole, it, wall_ms),
+            stamp_ms: it.newest().time >> 16,
+        });
+        Ok(Some(Conflict { key: self.key, acknowledged, present }))
     }
 }
 

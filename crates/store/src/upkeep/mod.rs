@@ -13,6 +13,7 @@ mod sources;
 pub(crate) mod strays;
 pub(crate) mod survey;
 pub(crate) mod sweep;
+pub(crate) mod tidy;
 pub(crate) mod vouch;
 
 use std::sync::Arc;

@@ -176,8 +176,12 @@ impl Source<'_> {
     ) -> Result<(), Refusal> {
         let mut outcome = Ok(());
         while !span.is_empty() && only.as_ref().is_none_or(|only| !only.is_empty()) {
-            let question =
-                Question::Scan { span: span.clone(), limit: SPAN.records, only: only.clone() };
+            let question = Question::Scan {
+                span: span.clone(),
+                limit: SPAN.records,
+                only: only.clone(),
+                skips_pieces: false.into(),
+            };
             let records = match self.ask(Some(scope), question).await? {
                 Answer::Page { records, end, .. } if end > span.start => {
                     span.start = end;

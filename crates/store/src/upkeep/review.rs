@@ -172,7 +172,12 @@ async fn gather(
     let scope = task.node().scope(span.start.partition());
     let mut only: Vec<u64> = own.iter().map(|it| it.position.key_hash().into()).collect();
     only.sort_unstable();
-    let question = Question::Scan { span: span.clone(), limit: PAGE.records, only: Some(only) };
+    let question = Question::Scan {
+        span: span.clone(),
+        limit: PAGE.records,
+        only: Some(only),
+        skips_pieces: false.into(),
+    };
     let ask = |&to| Ask { to, epoch: ring.epoch, scope: Some(scope), question: question.clone() };
     let (records, vouched, vouched_ms) = Default::default();
     let mut evidence = Evidence { records, end: span.end, vouched, vouched_ms };

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidings_proto::Time;
 use tidings_store::Bytes;
 use tidings_store::io::{Command, Done, Error, Level, Lifetime, Operation, Reply};
+use tidings_store::record::Selection;
 use tidings_store::slot::Position;
 use tidings_store::transaction::{Action, Transacted, Transaction, Verdict};
 
@@ -71,14 +72,18 @@ impl History {
             Operation::Set { .. } | Operation::Delete | Operation::Expire(_)
                 if is_ordered && !is_lone_delete =>
             {
-                let steps =
-                    [Action::Get, operation.clone().into()].map(|it| (key.clone().into(), it));
+                let steps = [Action::Select(Selection::Whole), operation.clone().into()]
+                    .map(|it| (key.clone().into(), it));
                 Command::Transact(
                     Transaction { guards: Vec::new(), steps: steps.into(), level }.into(),
                 )
             }
             Operation::Get if world.rng.chance(0.2) => {
                 Command::Scan { from: Position::of(&key), limit: 2, level }
+            }
+            Operation::Get if world.splits_early() => {
+                let operation = Operation::Select(Selection::Whole);
+                Command::Key { key: key.clone().into(), operation, level }
             }
             _ => Command::Key { key: key.clone().into(), operation: operation.clone(), level },
         };

@@ -8,7 +8,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_store::Bytes;
 use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Reply};
 use tidings_store::key::Key;
-use tidings_store::record::{Edit, Value, integer};
+use tidings_store::record::{Edit, Selection, Value, integer};
 use tidings_store::transaction::{Action, If, Revision, Transaction, Verdict, Yield};
 
 #[derive(Default)]
@@ -179,7 +179,9 @@ impl Ledger {
                 (hash, Action::AddToField { name: Bytes::default(), step: 1 }),
             ],
             Call::ResetBoth => [count, hash].map(|key| (key, delete(If::Always))).into(),
-            Call::Look => [lock, count, hash].map(|key| (key, Action::Get)).into(),
+            Call::Look => {
+                [lock, count, hash].map(|key| (key, Action::Select(Selection::Whole))).into()
+            }
         };
         Command::Transact(Transaction { guards, steps, level }.into())
     }

@@ -14,6 +14,7 @@ mod history;
 mod hostile;
 mod linear;
 mod ordering;
+mod pieces;
 mod plain;
 mod random;
 mod repair;

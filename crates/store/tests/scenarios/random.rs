@@ -14,21 +14,27 @@ const CONFLICTS: &str = "keys that end with a conflict";
 
 #[test]
 fn random_scenarios_break_no_rule() {
-    sweep(false);
+    sweep(|seed| Scenario::new(seed, None, false), 19);
 }
 
 #[test]
 fn random_scenarios_with_ordering_break_no_rule() {
-    sweep(true);
+    sweep(|seed| Scenario::new(seed, None, true), 23);
 }
 
-fn sweep(orders: bool) {
+#[test]
+fn random_scenarios_with_split_values_break_no_rule() {
+    sweep(Scenario::splitting, 24);
+}
+
+/// `expected` is the number of paths that the short run takes.
+fn sweep(new: fn(u64) -> Scenario, expected: usize) {
     let chosen = chosen_seeds();
     let is_soak = std::env::var_os("SOAK").is_some();
     let seeds = chosen.clone().unwrap_or(if is_soak { 0..20_000 } else { 0..60 });
     let (mut reached, mut failed) = (BTreeMap::<_, u64>::new(), Vec::new());
     for seed in seeds.clone() {
-        let mut scenario = Scenario::new(seed, None, orders);
+        let mut scenario = new(seed);
         scenario.world.is_traced = seeds.end - seeds.start == 1;
         let findings = catch_unwind(AssertUnwindSafe(|| scenario.run()));
         match findings.as_deref() {
@@ -52,7 +58,7 @@ fn sweep(orders: bool) {
         // Few seeds take these paths. The short run has `restores` and `conflicts` for them.
         reached.retain(|path, _| is_soak || ![OUTDATED, CONFLICTS].contains(path));
         let taken = reached.values().filter(|&&count| count > 0).count();
-        assert_eq!(taken, 19 + 4 * usize::from(orders) + 2 * usize::from(is_soak), "{reached:#?}");
+        assert_eq!(taken, expected + 2 * usize::from(is_soak), "{reached:#?}");
     }
 }
 
@@ -93,6 +99,7 @@ fn paths(
         ("ordered commands", world.count(|it| it.ordered)),
         ("ordered commands sent again", world.count(|it| it.ordered_resends)),
         ("ballots", world.count(|it| it.ballots)),
+        ("values split", world.count(|it| it.splits)),
         ("second rounds", world.count(|it| it.second_rounds)),
         ("read repairs", world.count(|it| it.read_repairs)),
         ("reads in bundles", world.count(|it| it.confirmed_reads)),

@@ -68,10 +68,18 @@ pub(crate) fn config(fault: Option<Fault>) -> Config {
 
 impl Scenario {
     pub(crate) fn new(seed: u64, fault: Option<Fault>, orders: bool) -> Scenario {
+        Scenario::with(seed, config(fault), orders)
+    }
+
+    /// Sets and hashes are split as soon as they have one to three elements.
+    pub(crate) fn splitting(seed: u64) -> Scenario {
+        Scenario::with(seed, Config { split_above: seed as usize % 3, ..config(None) }, true)
+    }
+
+    fn with(seed: u64, config: Config, orders: bool) -> Scenario {
         let mut rng = Rng::from_u64(!seed);
         let members = [3, 3, 3, 4, 4, 5, 5, 6, 7][rng.index(9)];
-        let mut world =
-            World::cluster_with(orders, seed, config(fault), members, (7 - members).min(2));
+        let mut world = World::cluster_with(orders, seed, config, members, (7 - members).min(2));
         world.network.loss = [0.0, 0.0, 0.01, 0.05][rng.index(4)];
         world.network.late = [0.0, 0.01, 0.05][rng.index(3)];
         world.network.lag = ms([0, 300, 2000][rng.index(3)]);

@@ -11,7 +11,7 @@ use tidings_store::io::{Command, Report, Stats};
 use tidings_store::ring::Ring;
 use tidings_store::{Config, Wire};
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::inbox::{Arrival, Inbox};
 use crate::driver::{Attachment, Launch, Shared};
@@ -36,6 +36,7 @@ pub(crate) struct Attached {
     pub(super) ended: Mutex<Option<oneshot::Receiver<()>>>,
     /// Copies, so that no reader waits for the store's thread and its disk.
     pub(super) shown: Mutex<Option<(Stats, Report)>>,
+    pub(super) large_reads: Semaphore,
     ring: Mutex<Option<Arc<Ring>>>,
     /// The name of this node if it keeps no keys, until it has warned that a ring expects them.
     storeless: Mutex<Option<String>>,
@@ -51,6 +52,7 @@ pub(crate) fn attach(launch: &mut Launch, core_seed: &[u8; 32]) {
         runtime: OnceLock::new(),
         ended: Mutex::default(),
         shown: Mutex::default(),
+        large_reads: Semaphore::new(super::large::READS_MAX),
         ring: Mutex::default(),
         storeless: Mutex::default(),
     });

@@ -34,7 +34,7 @@ pub enum Error {
     /// The count would not fit into 64 bits.
     #[error("{}", EditError::Overflow)]
     Overflow,
-    /// The set or the hash would be larger than 512 KiB.
+    /// The set or the hash would be larger than 32 MiB, or than 512 KiB without ordering.
     #[error("{}", EditError::TooLarge)]
     TooLarge,
     /// The node has stopped.

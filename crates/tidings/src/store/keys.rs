@@ -8,7 +8,7 @@ use tidings_store::Bytes;
 use tidings_store::access::{Login, Resolvers};
 use tidings_store::io::{self, Command, Done, Level, Lifetime, Operation, Reply};
 use tidings_store::key::{Database, Key};
-use tidings_store::record::{self, Edit};
+use tidings_store::record::{self, Edit, Selection};
 use tidings_store::slot::Position;
 use tidings_store::transaction::{Action, If, Transacted, Transaction, Verdict};
 
@@ -21,10 +21,12 @@ use crate::signatures::Role;
 
 /// The keys of the store: a handle that is cheap to clone, and keeps its node running.
 ///
-/// A key has at most 4 KiB, and a value at most 512 KiB. A request ends within 3 s.
+/// A key has at most 4 KiB, and a value or a change at most 512 KiB. With
+/// [ordering](super::Change::ordering), a set or a hash can grow to 32 MiB. A request ends within
+/// 3 s, unless it needs much of such a value. Beyond 512 KiB, a read of it does not show one moment.
 #[derive(Clone)]
 pub struct Store {
-    node: Handle,
+    pub(super) node: Handle,
     level: Level,
     sends_logins: bool,
 }
@@ -64,14 +66,16 @@ impl Store {
 
     /// The value of a key, of any kind, with its lifetime.
     pub async fn entry(&self, key: impl AsRef<[u8]>) -> Result<Option<Entry>, Error> {
-        Ok(self.run(key.as_ref(), Operation::Get).await?.entry.map(Entry::of))
+        let first = self.select(key.as_ref(), Selection::Whole).await?;
+        let key = Bytes::from(key.as_ref()).into();
+        Ok(self.whole(&key, first, self.level).await?.map(Entry::of))
     }
 
     /// The bytes of a key. A set or a hash gives [`Error::WrongKind`].
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
-        match self.entry(key).await?.map(|entry| entry.value) {
+        match self.run(key.as_ref(), Operation::Get).await?.entry.map(|entry| entry.value) {
             None => Ok(None),
-            Some(Value::Bytes(bytes)) => Ok(Some(bytes)),
+            Some(record::Value::Bytes(bytes)) => Ok(Some(bytes.to_vec())),
             Some(_) => Err(Error::WrongKind),
         }
     }
@@ -176,6 +180,21 @@ impl Store {
         }
     }
 
+    /// Whether a set has this element. It reads only a small part of a large set.
+    pub async fn contains(
+        &self,
+        key: impl AsRef<[u8]>,
+        element: impl AsRef<[u8]>,
+    ) -> Result<bool, Error> {
+        let element = Bytes::from(element.as_ref());
+        let found = self.select(key.as_ref(), Selection::Names(vec![element.clone()])).await?;
+        match found.map(|entry| entry.value) {
+            None => Ok(false),
+            Some(record::Value::Set(some)) => Ok(some.contains(&element)),
+            Some(_) => Err(Error::WrongKind),
+        }
+    }
+
     /// Adds elements to a set, and yields how many are new. This wins over a concurrent removal.
     pub async fn insert(
         &self,
@@ -199,6 +218,23 @@ impl Store {
         match self.entry(key).await?.map(|entry| entry.value) {
             None => Ok(BTreeMap::new()),
             Some(Value::Hash(fields)) => Ok(fields),
+            Some(_) => Err(Error::WrongKind),
+        }
+    }
+
+    /// The value of one field. It reads only a small part of a large hash.
+    pub async fn field(
+        &self,
+        key: impl AsRef<[u8]>,
+        name: impl AsRef<[u8]>,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let name = Bytes::from(name.as_ref());
+        let found = self.select(key.as_ref(), Selection::Names(vec![name.clone()])).await?;
+        match found.map(|entry| entry.value) {
+            None => Ok(None),
+            Some(record::Value::Hash(some)) => {
+                Ok(some.iter().find(|it| it.0 == name).map(|it| it.1.to_vec()))
+            }
             Some(_) => Err(Error::WrongKind),
         }
     }
@@ -248,6 +284,10 @@ impl Store {
             }
             other => unreachable!("a step without guards is not answered by {other:?}"),
         }
+    }
+
+    async fn select(&self, key: &[u8], selection: Selection) -> Result<Option<io::Entry>, Error> {
+        Ok(self.run(key, Operation::Select(selection)).await?.entry)
     }
 
     async fn confirm(&self, key: &[u8], operation: Operation) -> Result<Written<bool>, Error> {
@@ -321,6 +361,18 @@ impl Scan {
     /// The next key with its entry; `None` at the end. After an error, and after its future was
     /// dropped, the next call goes on at the same place.
     pub async fn next(&mut self) -> Result<Option<(Vec<u8>, Entry)>, Error> {
+        loop {
+            self.fill().await?;
+            let Some((key, entry)) = self.page.as_slice().first().cloned() else { return Ok(None) };
+            let entry = self.store.whole(&key, Some(entry), self.store.level).await?;
+            self.page.next();
+            if let Some(entry) = entry {
+                return Ok(Some((key.bytes.to_vec(), Entry::of(entry))));
+            }
+        }
+    }
+
+    async fn fill(&mut self) -> Result<(), Error> {
         while self.page.as_slice().is_empty() && self.next < Position::END {
             let scan = Command::Scan { from: self.next, limit: PAGE_KEYS, level: self.store.level };
             match self.store.send(scan).await? {
@@ -331,7 +383,7 @@ impl Scan {
                 other => unreachable!("a scan is not answered by {other:?}"),
             }
         }
-        Ok(self.page.next().map(|(key, entry)| (key.bytes.to_vec(), Entry::of(entry))))
+        Ok(())
     }
 }
 

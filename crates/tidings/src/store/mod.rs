@@ -42,6 +42,7 @@
 // What programs use.
 mod error;
 mod keys;
+mod large;
 mod options;
 mod plan;
 mod ring;

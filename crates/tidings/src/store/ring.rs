@@ -59,6 +59,7 @@ impl Ring {
         });
         let older = older.await.map_err(|error| unavailable(&error))?;
         let work = move || {
+            change.check_split_values(survey.as_ref())?;
             Plan::new(current.as_deref(), survey.as_ref(), id, &offers, &change)?
                 .with_databases(current.as_deref(), &change, &older[0])?
                 .with_ordering(current.as_deref(), &change, &older[1])

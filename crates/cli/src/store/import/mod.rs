@@ -77,7 +77,16 @@ impl Import<'_> {
             let mut page = self.source.ask(&[b"SCAN", &cursor, b"COUNT", PAGE_KEYS])?.into_iter();
             cursor = page.next().ok_or_else(|| self.source.failed("SCAN: expected a cursor"))?;
             let keys = page.filter_map(|key| self.admit(listed.number, &key)).collect();
-            self.copy_keys(keys, listed)?;
+            let mut large = Vec::new();
+            self.copy_items(listed, |reader| {
+                let items;
+                (items, large) = reader.read(keys)?;
+                Ok(items)
+            })?;
+            for key in large {
+                self.progress.bar(done, format_args!("imported {} keys", self.copied));
+                self.copy_items(listed, |reader| reader.scan(key))?;
+            }
             if cursor == b"0" {
                 return Ok(());
             }
@@ -95,10 +104,14 @@ impl Import<'_> {
         None
     }
 
-    fn copy_keys(&mut self, keys: Vec<Key>, listed: &Listed) -> Result<(), Failure> {
+    fn copy_items(
+        &mut self,
+        listed: &Listed,
+        read: impl FnOnce(&mut Reader<'_>) -> Result<Vec<Item>, Failure>,
+    ) -> Result<(), Failure> {
         let mut reader = Reader { source: &mut self.source, refused: Vec::new() };
         let mut items = Vec::new();
-        for item in reader.read(keys)? {
+        for item in read(&mut reader)? {
             if !listed.has_expiring_fields || reader.admits_fields(&item)? {
                 items.push(item);
             }

@@ -88,11 +88,15 @@ impl Source {
 
     /// For a command without which the import cannot go on.
     pub(super) fn ask(&mut self, words: &[&[u8]]) -> Result<Vec<Vec<u8>>, Failure> {
-        let reply = self.exchange(&[words], REPLY_BYTES_MAX)?.remove(0);
-        reply.map_err(|why| match why.starts_with("NOAUTH") {
+        self.ask_one(words)?.map_err(|why| match why.starts_with("NOAUTH") {
             true => self.failed("it needs a password: set REDISCLI_AUTH"),
             false => self.failed(&format!("{}: {why}", words[0].escape_ascii())),
         })
+    }
+
+    /// For a command that may fail for its key alone.
+    pub(super) fn ask_one(&mut self, words: &[&[u8]]) -> Result<Reply, Failure> {
+        Ok(self.exchange(&[words], REPLY_BYTES_MAX)?.remove(0))
     }
 
     /// Sends commands with one key each, in one pipeline.

@@ -1,12 +1,15 @@
-//! Reads keys of Redis in four pipelines: their types, sizes, values and lifetimes.
+//! Reads keys of Redis in four pipelines: their types, sizes, values and lifetimes. A large set or
+//! hash is scanned by itself.
+
+use std::collections::BTreeMap;
 
 use tidings_server::backup::store::Item;
 use tidings_server::failure::Failure;
 use tidings_server::outbound::resp::Reply;
 use tidings_store::Bytes;
 use tidings_store::key::Key;
-use tidings_store::limits::VALUE_BYTES_MAX;
-use tidings_store::record::{Value, integer};
+use tidings_store::limits::{COLLECTION_BYTES_MAX, VALUE_BYTES_MAX};
+use tidings_store::record::{ELEMENT_BYTES, Value, integer};
 
 use super::source::Source;
 
@@ -21,6 +24,12 @@ const KINDS: [Kind; 3] = [
     }),
 ];
 
+/// A set or a hash with more elements is scanned, in pages of about that size.
+const PAGE_ELEMENTS: i64 = 1024;
+
+/// A key that [`Reader::read`] has left for [`Reader::scan`].
+pub(super) struct Large(Key, &'static Kind);
+
 pub(super) struct Reader<'a> {
     pub(super) source: &'a mut Source,
     /// Each key that the store cannot take, with the reason.
@@ -29,7 +38,8 @@ pub(super) struct Reader<'a> {
 
 impl Reader<'_> {
     /// Leaves out keys that have gone meanwhile. The deadlines count from now.
-    pub(super) fn read(&mut self, keys: Vec<Key>) -> Result<Vec<Item>, Failure> {
+    pub(super) fn read(&mut self, keys: Vec<Key>) -> Result<(Vec<Item>, Vec<Large>), Failure> {
+        let mut large = Vec::new();
         let keys = keys.into_iter().map(|key| (key, "TYPE", ())).collect();
         let typed = self.step(keys, |key, (), reply| {
             let name = reply?.concat();
@@ -41,13 +51,68 @@ impl Reader<'_> {
         })?;
         // Fetching a huge value would stall the other clients of the server.
         let sized = self.step(typed, |key, kind, reply| match number(reply)? {
-            size if size <= VALUE_BYTES_MAX as i64 => Ok(Some((key, kind.2, kind.3))),
+            size if size > PAGE_ELEMENTS && kind.0 != "string" => {
+                large.push(Large(key, kind));
+                Ok(None)
+            }
+            size if size <= VALUE_BYTES_MAX as i64 => Ok(Some((key, kind.2, kind))),
             _ => Err(format!("it has more than {VALUE_BYTES_MAX} bytes")),
         })?;
-        let valued = self.step(sized, |key, read, reply| {
+        let valued = self.step(sized, |key, kind, reply| {
+            // Few fields can be long. Any other error comes again in the scan.
+            if reply.is_err() && kind.0 != "string" {
+                large.push(Large(key, kind));
+                return Ok(None);
+            }
             let words = Vec::from_iter(reply?.into_iter().map(Bytes::from));
-            Ok((!words.is_empty()).then(|| (key, "PTTL", read(words))))
+            Ok((!words.is_empty()).then(|| (key, "PTTL", kind.3(words))))
         })?;
+        Ok((self.with_lifetimes(valued)?, large))
+    }
+
+    /// Returns no item if the key has gone, or is refused.
+    pub(super) fn scan(&mut self, Large(key, kind): Large) -> Result<Vec<Item>, Failure> {
+        let (command, width) = if kind.0 == "set" { (b"SSCAN", 1) } else { (b"HSCAN", 2) };
+        let (mut all, mut bytes, mut cursor) = (BTreeMap::new(), 0, b"0".to_vec());
+        let count = PAGE_ELEMENTS.to_string();
+        let why = loop {
+            let page = match self.source.ask_one(&[
+                command,
+                &key.bytes,
+                &cursor,
+                b"COUNT",
+                count.as_bytes(),
+            ])? {
+                Ok(page) if !page.is_empty() => page,
+                other => break other.err().unwrap_or_else(|| "expected a cursor".to_owned()),
+            };
+            // A scan can repeat elements.
+            for words in page[1..].chunks_exact(width) {
+                let value = words.get(1).map(|it| Bytes::from(&it[..]));
+                if all.insert(Bytes::from(&words[0][..]), value).is_none() {
+                    bytes += words.iter().map(Vec::len).sum::<usize>();
+                }
+            }
+            cursor.clone_from(&page[0]);
+            if bytes + all.len() * ELEMENT_BYTES > COLLECTION_BYTES_MAX {
+                break format!("it has more than {COLLECTION_BYTES_MAX} bytes");
+            } else if cursor == b"0" {
+                let value = kind.3(
+                    all.into_iter().flat_map(|(name, it)| [Some(name), it]).flatten().collect(),
+                );
+                return self.with_lifetimes(Vec::from_iter(
+                    (value.parts() > 0).then_some((key, "PTTL", value)),
+                ));
+            }
+        };
+        self.refused.push(format!("{key}: {why}"));
+        Ok(Vec::new())
+    }
+
+    fn with_lifetimes(
+        &mut self,
+        valued: Vec<(Key, &'static str, Value)>,
+    ) -> Result<Vec<Item>, Failure> {
         self.step(valued, |key, value, reply| {
             let ms = Some(number(reply)?).filter(|&ms| ms != -2);
             Ok(ms.map(|ms| Item { key, value, deadline_ms: ms.try_into().ok() }))
@@ -69,7 +134,7 @@ impl Reader<'_> {
     fn step<T, U>(
         &mut self,
         keys: Vec<(Key, &'static str, T)>,
-        take: impl Fn(Key, T, Reply) -> Result<Option<U>, String>,
+        mut take: impl FnMut(Key, T, Reply) -> Result<Option<U>, String>,
     ) -> Result<Vec<U>, Failure> {
         let replies = self.source.ask_each(keys.iter().map(|it| (it.1, &it.0.bytes[..])))?;
         let mut taken = Vec::new();

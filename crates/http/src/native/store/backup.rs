@@ -12,9 +12,10 @@ use axum::response::{IntoResponse, Response};
 use tidings::store::Store;
 use tidings_server::api::snapshot::Outcome;
 use tidings_server::api::store::NEXT;
-use tidings_server::backup::store::{BLOCK_BYTES_MAX, Item, Reader, Writer};
+use tidings_server::backup::store::{BLOCK_BYTES_MAX, Format, Item, Reader, Writer};
 use tidings_server::os;
 use tidings_store::io::{Command, Done, Entry, Level, Lifetime, Operation, Page, Reply};
+use tidings_store::limits::COLLECTION_BYTES_MAX;
 use tidings_store::slot::Position;
 
 use super::{refusal, require_databases, ring, start_of_part, store, switch};
@@ -25,16 +26,18 @@ use crate::server::{ApiError, App, body_within, json};
 const PART_BYTES: usize = 512 << 10;
 const PART_TIME: Duration = Duration::from_millis(250);
 const PAGE_KEYS: usize = 1024;
-/// A file with one block of the largest size fits.
-const UPLOAD_BYTES_MAX: usize = BLOCK_BYTES_MAX + 1024;
+/// A file with one block and the largest set or hash fits.
+const UPLOAD_BYTES_MAX: usize = BLOCK_BYTES_MAX + COLLECTION_BYTES_MAX;
 /// Writes that are under way together. This leaves room for the requests of other clients.
 const WRITES_MAX: usize = 256;
 
 pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     query.allow_only(&["from"])?;
     let (mut from, store) = (start_of_part(&query, &format!("the header {NEXT}"))?, store(&app)?);
-    let mut part =
-        Writer::new(Vec::new(), ring(&app)?.has_databases()).map_err(ApiError::internal)?;
+    let ring = ring(&app)?;
+    let format =
+        if ring.has_databases() || ring.has_ordering() { Format::Second } else { Format::First };
+    let mut part = Writer::new(Vec::new(), format).map_err(ApiError::internal)?;
     let (began, mut bytes) = (Instant::now(), 0);
     loop {
         let scan = Command::Scan { from, limit: PAGE_KEYS, level: Level::default() };
@@ -42,11 +45,23 @@ pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Re
         else {
             unreachable!("a scan has its own reply")
         };
-        for (key, Entry { value, deadline_ms, .. }) in entries {
+        from = next;
+        let mut last = None;
+        for (key, entry) in entries {
+            // A page can name many large values. Keys that share a position stay in one part.
+            let position = Position::of(&key.name(ring.id));
+            if last.replace(position) != Some(position)
+                && entry.excerpt.is_some()
+                && bytes >= PART_BYTES
+            {
+                from = position;
+                break;
+            }
+            let entry = store.whole(&key, Some(entry), Level::default()).await.map_err(refusal)?;
+            let Some(Entry { value, deadline_ms, .. }) = entry else { continue };
             bytes += key.bytes.len() + value.bytes();
             part.push(&Item { key, value, deadline_ms }).map_err(ApiError::internal)?;
         }
-        from = next;
         if from == Position::END || bytes >= PART_BYTES || began.elapsed() >= PART_TIME {
             break;
         }
@@ -69,9 +84,12 @@ pub(super) async fn restore(
     let keeps = switch(&query, "keep")?;
     let origin_ms = if switch(&query, "relative")? { arrived_ms } else { 0 };
     let damaged = |error: std::io::Error| ApiError::bad(format!("body: {error}"));
-    Reader::new(&file[..]).and_then(Reader::count).map_err(damaged)?;
+    let (mut checking, mut needs_databases) = (Reader::new(&file[..]).map_err(damaged)?, false);
+    while let Some(items) = checking.block().map_err(damaged)? {
+        needs_databases |= items.iter().any(Item::needs_databases);
+    }
     let (mut reader, store) = (Reader::new(&file[..]).map_err(damaged)?, store(&app)?);
-    if reader.has_databases() {
+    if needs_databases {
         require_databases(&*ring(&app)?)?;
     }
     let mut outcome = Outcome::default();
@@ -97,7 +115,7 @@ async fn absent(
         let Reply::Done(Done { entry, .. }) = read.await.map_err(refusal)? else {
             unreachable!("an operation on a key has its own reply")
         };
-        match entry {
+        match store.whole(&item.key, entry, Level::default()).await.map_err(refusal)? {
             None => absent.push(item.clone()),
             Some(entry) if entry.value == item.value => outcome.restored += 1,
             Some(_) => outcome.refused.push(format!("{}: the store has another value", item.key)),
@@ -123,13 +141,11 @@ async fn write(
         }
         let lifetime =
             deadline_ms.map_or(Lifetime::Unlimited, |wall_ms| Lifetime::Until { wall_ms });
-        let operation = Operation::Set { value: value.clone(), lifetime };
-        let set = Command::Key { key: key.clone(), operation, level: Level::default() };
-        writes.push((key, store.send(set)));
+        writes.push((key, store.put(key.clone(), value.clone(), lifetime)));
     }
     for (key, write) in writes {
         match write.await.map_err(refusal) {
-            Ok(_) => outcome.restored += 1,
+            Ok(()) => outcome.restored += 1,
             Err(error) if is_about_the_key(error.status) => {
                 outcome.refused.push(format!("{key}: {}", error.text));
             }

@@ -9,7 +9,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tidings::store::Store;
 use tidings_server::api::store as api;
-use tidings_store::io::{Command, Conflict, Entry, Level, Lifetime, Operation, Reply, Version};
+use tidings_store::io::{
+    Command, Conflict, Entry, Error, Level, Lifetime, Operation, Reply, Version,
+};
 use tidings_store::key::Key;
 use tidings_store::record::Value;
 use tidings_store::ring::Ring;
@@ -43,12 +45,11 @@ pub(super) async fn end(State(app): State<Arc<App>>, query: Query) -> Result<Res
     let (store, ring) = (store(&app)?, ring(&app)?);
     let (conflicts, next) = find(&store, &ring, &query).await?;
     if restores {
-        let write = |it: &Conflict| {
-            let operation = writing(it.acknowledged.entry.as_ref());
-            let key = Key::named(it.key.clone(), ring.id);
-            Command::Key { key, operation, level: Level::default() }
-        };
-        send_all(&store, conflicts.iter().map(write)).await?;
+        for Conflict { key, acknowledged, .. } in &conflicts {
+            write(&store, Key::named(key.clone(), ring.id), acknowledged.entry.clone())
+                .await
+                .map_err(refusal)?;
+        }
     }
     send_all(&store, conflicts.iter().map(|it| Command::Dismiss { key: it.key.clone() })).await?;
     let conflicts = conflicts.iter().map(|it| shown(it, &ring)).collect();
@@ -83,10 +84,13 @@ async fn send_all(store: &Store, commands: impl Iterator<Item = Command>) -> Res
     Ok(())
 }
 
-fn writing(entry: Option<&Entry>) -> Operation {
-    let Some(Entry { value, deadline_ms, .. }) = entry else { return Operation::Delete };
+async fn write(store: &Store, key: Key, entry: Option<Entry>) -> Result<(), Error> {
+    let Some(Entry { value, deadline_ms, .. }) = entry else {
+        let delete = Command::Key { key, operation: Operation::Delete, level: Level::default() };
+        return store.send(delete).await.map(drop);
+    };
     let lifetime = deadline_ms.map_or(Lifetime::Unlimited, |wall_ms| Lifetime::Until { wall_ms });
-    Operation::Set { value: value.clone(), lifetime }
+    store.put(key, value, lifetime).await
 }
 
 fn shown(conflict: &Conflict, ring: &Ring) -> api::Conflict {

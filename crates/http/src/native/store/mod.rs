@@ -26,7 +26,7 @@ use tidings_store::Bytes;
 use tidings_store::io::{self, Command, Done, Entry, Lifetime, Operation, Reply};
 use tidings_store::key::{Database, Key};
 use tidings_store::limits::{DATABASES, VALUE_BYTES_MAX};
-use tidings_store::record::Value;
+use tidings_store::record::{Selection, Value};
 use tidings_store::ring::{DATABASES_OFF, Ring};
 use tidings_store::slot::Position;
 
@@ -117,8 +117,9 @@ async fn read(
 ) -> Result<Response, ApiError> {
     let in_base64 = switch(&query, "base64")?;
     let condition = switch(&query, "etag")?.then_some(Condition::Always);
+    let whole = Operation::Select(Selection::Whole);
     let (done, mut headers) =
-        run(&app, &caller, &uri, &query, &["base64", "etag"], Operation::Get, condition).await?;
+        run(&app, &caller, &uri, &query, &["base64", "etag"], whole, condition).await?;
     let Some(Entry { value, left_ms, .. }) = done.entry else {
         return Ok((StatusCode::NOT_FOUND, headers).into_response());
     };
@@ -186,18 +187,18 @@ async fn run(
 ) -> Result<(Done, HeaderMap), ApiError> {
     query.allow_only(&[&["r", "w", "quorum", "key", "db"], own].concat())?;
     let (key, level) = (Bytes::from(key(uri, PATH, query)?), level::parse(query)?);
-    match operation {
-        Operation::Get => caller.read(Resource::Store, &key)?,
-        _ => caller.write(Resource::Store, &key)?,
+    let writes = operation.writes();
+    match writes {
+        false => caller.read(Resource::Store, &key)?,
+        true => caller.write(Resource::Store, &key)?,
     }
     let ring = ring(app)?;
     let key = Key { database: database(query, &ring)?, bytes: key };
-    let (done, etag) = match condition {
-        Some(condition) => condition.run(&app.node.store(), key, operation, level).await?,
-        None => match app
-            .node
-            .store()
-            .send(Command::Key { key, operation, level })
+    let store = app.node.store();
+    let (mut done, etag) = match condition {
+        Some(condition) => condition.run(&store, key.clone(), operation, level).await?,
+        None => match store
+            .send(Command::Key { key: key.clone(), operation, level })
             .await
             .map_err(refusal)?
         {
@@ -205,6 +206,9 @@ async fn run(
             _ => unreachable!("an operation on a key has its own reply"),
         },
     };
+    if !writes {
+        done.entry = store.whole(&key, done.entry, level).await.map_err(refusal)?;
+    }
     let mut headers = level::headers(level, &ring, done.copies);
     headers.extend(etag.map(|etag| (header::ETAG, etag)));
     Ok((done, headers))

@@ -7,6 +7,7 @@ mod codec;
 mod delta;
 mod events;
 mod fold;
+mod moving;
 mod survivors;
 
 use std::collections::BTreeMap;

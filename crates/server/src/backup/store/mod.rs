@@ -4,7 +4,8 @@
 //! bytes, its items, and a BLAKE3 hash of the hash before it and the items. So a block that is
 //! changed, missing or misplaced shows, and no more than one has to be in memory.
 //!
-//! Format 2 adds databases. A store without them writes format 1, which earlier releases read.
+//! Format 2 adds databases, and sets and hashes that go on over several items. A store that can have
+//! neither writes format 1, which earlier releases read.
 
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,7 @@ use std::io::{self, ErrorKind, Read, Write};
 
 use tidings_proto::wire::record::{self, DecodeError, Decoded, Wire};
 use tidings_store::key::{Database, Key};
+use tidings_store::limits::{COLLECTION_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_store::record::Value;
 use tidings_store::ring::DATABASES_OFF;
 
@@ -29,9 +31,22 @@ pub struct Item {
     pub deadline_ms: Option<u64>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    First,
+    Second,
+}
+
+/// An item, or a chunk of its value.
+struct Chunk {
+    item: Item,
+    /// The next one has more of the same value.
+    goes_on: bool,
+}
+
 pub struct Writer<W> {
     out: W,
-    has_databases: bool,
+    format: Format,
     block: Vec<u8>,
     items: usize,
     hash: [u8; 32],
@@ -39,7 +54,9 @@ pub struct Writer<W> {
 
 pub struct Reader<R> {
     source: R,
-    has_databases: bool,
+    format: Format,
+    /// The item whose next chunk has to follow, and the bytes of its value so far.
+    begun: Option<(Item, usize)>,
     hash: [u8; 32],
     /// Where the next block begins.
     offset: u64,
@@ -48,22 +65,28 @@ pub struct Reader<R> {
 }
 
 impl<W: Write> Writer<W> {
-    pub fn new(mut out: W, has_databases: bool) -> io::Result<Writer<W>> {
-        out.write_all(if has_databases { FIRST_LINE_2 } else { FIRST_LINE })?;
-        Ok(Writer {
-            out,
-            has_databases,
-            block: Vec::new(),
-            items: 0,
-            hash: first_hash(has_databases),
-        })
+    pub fn new(mut out: W, format: Format) -> io::Result<Writer<W>> {
+        out.write_all(if format == Format::Second { FIRST_LINE_2 } else { FIRST_LINE })?;
+        Ok(Writer { out, format, block: Vec::new(), items: 0, hash: first_hash(format) })
     }
 
     pub fn push(&mut self, item: &Item) -> io::Result<()> {
-        if item.needs_databases() && !self.has_databases {
+        if item.needs_databases() && self.format == Format::First {
             return Err(invalid(format!("{}: {DATABASES_OFF}", item.key)));
         }
-        item.put(&mut self.block);
+        if self.format == Format::First || !item.is_large() {
+            return self.push_chunk(&Chunk { item: item.clone(), goes_on: false });
+        }
+        let mut values = item.value.chunks(VALUE_BYTES_MAX).peekable();
+        while let Some(value) = values.next() {
+            let item = Item { key: item.key.clone(), value, ..*item };
+            self.push_chunk(&Chunk { item, goes_on: values.peek().is_some() })?;
+        }
+        Ok(())
+    }
+
+    fn push_chunk(&mut self, chunk: &Chunk) -> io::Result<()> {
+        chunk.put(&mut self.block);
         self.items += 1;
         let is_full = self.block.len() >= BLOCK_BYTES || self.items == BLOCK_ITEMS_MAX;
         if is_full { self.end_block() } else { Ok(()) }
@@ -96,10 +119,10 @@ impl<R: Read> Reader<R> {
     pub fn new(mut source: R) -> io::Result<Reader<R>> {
         let mut line = Vec::new();
         source.by_ref().take(FIRST_LINE.len() as u64).read_to_end(&mut line)?;
-        let has_databases = line == FIRST_LINE_2;
-        if has_databases || line == FIRST_LINE {
-            let (offset, hash) = (line.len() as u64, first_hash(has_databases));
-            return Ok(Reader { source, has_databases, hash, offset, read: offset });
+        if line == FIRST_LINE || line == FIRST_LINE_2 {
+            let format = if line == FIRST_LINE { Format::First } else { Format::Second };
+            let (offset, hash) = (line.len() as u64, first_hash(format));
+            return Ok(Reader { source, format, begun: None, hash, offset, read: offset });
         }
         Kind::Store.refuse_others(&line).map_err(|advice| invalid(advice.to_owned()))?;
         let text = match line.strip_prefix(NAME) {
@@ -112,7 +135,7 @@ impl<R: Read> Reader<R> {
         Err(invalid(text.to_owned()))
     }
 
-    /// The items of the next block; `None` at the end of the file.
+    /// The items that end in the next block; `None` at the end of the file.
     pub fn block(&mut self) -> io::Result<Option<Vec<Item>>> {
         let offset = self.offset;
         let damaged = || invalid(format!("the backup is damaged in the block at byte {offset}"));
@@ -127,9 +150,9 @@ impl<R: Read> Reader<R> {
         }
         self.offset = self.read;
         if length > 0 {
-            let fit =
-                |all: &Vec<Item>| self.has_databases || !all.iter().any(Item::needs_databases);
-            return items(&block).ok().filter(fit).map(Some).ok_or_else(damaged);
+            return self.items(&block).map(Some).ok_or_else(damaged);
+        } else if self.begun.is_some() {
+            return Err(damaged());
         }
         match io::copy(&mut self.source.by_ref().take(1), &mut io::sink())? {
             0 => Ok(None),
@@ -137,8 +160,8 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    pub fn has_databases(&self) -> bool {
-        self.has_databases
+    pub fn format(&self) -> Format {
+        self.format
     }
 
     /// The bytes of the file that have been checked.
@@ -149,6 +172,27 @@ impl<R: Read> Reader<R> {
     /// Checks the rest of the file, and counts its keys.
     pub fn count(mut self) -> io::Result<usize> {
         std::iter::from_fn(|| self.block().transpose()).map(|items| Ok(items?.len())).sum()
+    }
+
+    /// Reads the content of a block; `None` if it is malformed.
+    pub fn items(&mut self, block: &[u8]) -> Option<Vec<Item>> {
+        let (mut from, mut items) = (record::Reader::new(block), Vec::new());
+        while !from.is_empty() && items.len() < BLOCK_ITEMS_MAX {
+            let Chunk { mut item, goes_on } = Chunk::read(&mut from).ok()?;
+            let mut bytes = item.value.bytes();
+            if self.format == Format::First && (goes_on || item.needs_databases()) {
+                return None;
+            } else if let Some((mut begun, earlier)) = self.begun.take() {
+                bytes += earlier;
+                let fits = begun.key == item.key && bytes <= ITEM_BYTES_MAX;
+                item = (fits && begun.value.append(item.value)).then_some(begun)?;
+            }
+            match goes_on {
+                true => self.begun = Some((item, bytes)),
+                false => items.push(item),
+            }
+        }
+        from.is_empty().then_some(items)
     }
 
     fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
@@ -169,36 +213,50 @@ impl<R: Read> Reader<R> {
     }
 }
 
+impl Format {
+    /// The earliest one for these items.
+    pub fn of(items: &[Item]) -> Format {
+        let is_plain = |item: &Item| !item.needs_databases() && !item.is_large();
+        if items.iter().all(is_plain) { Format::First } else { Format::Second }
+    }
+}
+
 impl Item {
     pub fn needs_databases(&self) -> bool {
         self.key.database != Database::ZERO
     }
+
+    fn is_large(&self) -> bool {
+        self.value.parts() > 1 && self.value.bytes() > VALUE_BYTES_MAX
+    }
 }
 
 /// The database is in the upper half of the byte for the kind.
-impl Wire for Item {
+impl Wire for Chunk {
     fn put(&self, out: &mut Vec<u8>) {
-        let database = (self.key.database.index() as u8) << 4;
-        self.key.bytes.put(out);
-        self.deadline_ms.put(out);
-        match &self.value {
-            Value::Bytes(bytes) => put_value(database | 1, bytes, out),
-            Value::Set(elements) => put_value(database | 2, elements, out),
-            Value::Hash(fields) => put_value(database | 3, fields, out),
+        let Item { key, value, deadline_ms } = &self.item;
+        let flags = (key.database.index() as u8) << 4 | if self.goes_on { GOES_ON } else { 0 };
+        key.bytes.put(out);
+        deadline_ms.put(out);
+        match value {
+            Value::Bytes(bytes) => put_value(flags | 1, bytes, out),
+            Value::Set(elements) => put_value(flags | 2, elements, out),
+            Value::Hash(fields) => put_value(flags | 3, fields, out),
         }
     }
 
-    fn read(from: &mut record::Reader<'_>) -> Decoded<Item> {
+    fn read(from: &mut record::Reader<'_>) -> Decoded<Chunk> {
         let (bytes, deadline_ms) = Wire::read(from)?;
         let kind = from.u8("a kind")?;
         let database = Database::new(kind >> 4).ok_or(DecodeError::Invalid("a database"))?;
-        let value = match kind & 0xF {
+        let value = match kind % GOES_ON {
             1 => Value::Bytes(Wire::read(from)?),
             2 => Value::Set(Wire::read(from)?),
             3 => Value::Hash(Wire::read(from)?),
             _ => return Err(DecodeError::Invalid("a kind")),
         };
-        Ok(Item { key: Key { database, bytes }, value, deadline_ms })
+        let item = Item { key: Key { database, bytes }, value, deadline_ms };
+        Ok(Chunk { item, goes_on: kind & GOES_ON != 0 })
     }
 }
 
@@ -207,20 +265,9 @@ fn put_value(kind: u8, value: &impl Wire, out: &mut Vec<u8>) {
     value.put(out);
 }
 
-fn items(block: &[u8]) -> Decoded<Vec<Item>> {
-    let (mut from, mut items) = (record::Reader::new(block), Vec::new());
-    while !from.is_empty() {
-        if items.len() == BLOCK_ITEMS_MAX {
-            return Err(DecodeError::TooLong("a block"));
-        }
-        items.push(Item::read(&mut from)?);
-    }
-    Ok(items)
-}
-
 /// It differs by format, so that a changed first line shows.
-fn first_hash(has_databases: bool) -> [u8; 32] {
-    [has_databases.into(); 32]
+fn first_hash(format: Format) -> [u8; 32] {
+    [format as u8; 32]
 }
 
 fn chained(before: &[u8; 32], block: &[u8]) -> [u8; 32] {
@@ -234,6 +281,9 @@ fn invalid(text: String) -> io::Error {
 const NAME: &[u8] = b"tidings store backup ";
 const FIRST_LINE: &[u8] = b"tidings store backup 1\n";
 const FIRST_LINE_2: &[u8] = b"tidings store backup 2\n";
+const GOES_ON: u8 = 8;
+/// A longer value is refused. Concurrent additions can take one beyond the limit of the store.
+const ITEM_BYTES_MAX: usize = 2 * COLLECTION_BYTES_MAX;
 /// A block ends with the item that reaches this size.
 const BLOCK_BYTES: usize = 1 << 20;
 /// A restore writes one block with each request, so this sets how often it shows progress.

@@ -8,7 +8,7 @@ use super::*;
 const FORMAT_1: &[u8] = include_bytes!("../../../../../fuzz/corpus/store_backup/format-1");
 
 fn write(items: &[Item]) -> Vec<u8> {
-    let mut writer = Writer::new(Vec::new(), items.iter().any(Item::needs_databases)).unwrap();
+    let mut writer = Writer::new(Vec::new(), Format::of(items)).unwrap();
     items.iter().for_each(|item| writer.push(item).unwrap());
     writer.finish().unwrap()
 }
@@ -90,16 +90,33 @@ fn a_missing_or_misplaced_block_is_refused() {
 fn random_bytes_behind_a_valid_hash_are_refused_or_read_whole() {
     let (rng, mut accepted) = (&mut Rng::from_u64(2), 0);
     for _ in 0..3000 {
-        let mut block = [item(rng).encode(), item(rng).encode()].concat();
+        let mut block =
+            [item(rng), item(rng)].map(|item| Chunk { item, goes_on: false }.encode()).concat();
         let at = rng.below(block.len() as u64) as usize;
         block[at] = rng.below(256) as u8;
-        let file =
-            Writer { block, items: 1, ..Writer::new(Vec::new(), true).unwrap() }.finish().unwrap();
+        let file = Writer { block, items: 1, ..Writer::new(Vec::new(), Format::Second).unwrap() }
+            .finish()
+            .unwrap();
         let Ok(items) = read(&file) else { continue };
         assert_eq!(read(&write(&items)).unwrap(), items);
         accepted += 1;
     }
     assert!((100..2900).contains(&accepted), "{accepted}");
+}
+
+#[test]
+fn a_large_value_spans_blocks_and_comes_back_as_one_item() {
+    let (rng, long) = (&mut Rng::from_u64(3), Bytes::from(vec![7; 200_000]));
+    let value = Value::Hash((0..50).map(|name| (Bytes::from([name]), long.clone())).collect());
+    let items = [item(rng), Item { value, ..item(rng) }, item(rng)];
+    assert!(items[1].value.bytes() > BLOCK_BYTES_MAX && read(&write(&items)).unwrap() == items);
+    let set = || Item { value: Value::Set(vec![long.clone()]), ..items[0].clone() };
+    for next in [None, Some(Item { key: items[1].key.clone(), ..set() })] {
+        let mut writer = Writer::new(Vec::new(), Format::Second).unwrap();
+        writer.push_chunk(&Chunk { item: set(), goes_on: true }).unwrap();
+        next.iter().for_each(|item| writer.push(item).unwrap());
+        assert!(read(&writer.finish().unwrap()).unwrap_err().contains("damaged"));
+    }
 }
 
 #[test]

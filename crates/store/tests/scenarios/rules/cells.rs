@@ -74,7 +74,9 @@ fn written(call: &Call) -> Cells {
         Operation::Edit(Edit::Remove(all) | Edit::RemoveFields(all)) => {
             all.iter().map(|name| (name.clone(), None)).collect()
         }
-        Operation::Get | Operation::Delete | Operation::Expire(_) => Cells::new(),
+        Operation::Get | Operation::Select(_) | Operation::Delete | Operation::Expire(_) => {
+            Cells::new()
+        }
     }
 }
 
@@ -83,6 +85,7 @@ fn shown(call: &Call) -> Option<Cells> {
     let (_, done) = call.done()?;
     match call.operation {
         Operation::Delete if call.is_lone_delete && done.number == 1 => None,
+        _ if done.entry.as_ref().is_some_and(|it| it.excerpt.is_some()) => None,
         Operation::Edit(Edit::Add(_)) => Some(digits(done.number)),
         Operation::Get | Operation::Delete | Operation::Expire(_) => {
             Some(done.entry.as_ref().map(|it| cells_of(&call.key, &it.value)).unwrap_or_default())

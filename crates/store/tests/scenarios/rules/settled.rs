@@ -1,5 +1,5 @@
 //! After the faults end, every change finishes, and the owners end up equal, without hints, strays,
-//! tombstones or needless shadows. Then every request succeeds.
+//! tombstones, needless pieces or shadows. Then every request succeeds.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -78,7 +78,13 @@ pub(crate) fn flaw(world: &World, keys: &BTreeSet<Bytes>) -> Option<String> {
     }
     (0..world.machines.len()).find_map(|node| {
         let report = world.store(node).report();
+        let heads = keys.iter().filter_map(|key| world.store(node).record(key).unwrap());
+        let heads = heads.filter(|record| record.is_split()).count() as u64;
+        let has_orphans = world.splits_early()
+            && world.shadowed().is_empty()
+            && report.condition.0.as_ref().unwrap().split_values.0 != Some(heads);
         let is_idle = report.epoch == ring.epoch
+            && !has_orphans
             && (report.to_copy, report.hints, report.strays) == (0, 0, 0);
         (!is_idle).then(|| format!("n{node} reports {report:?}"))
     })

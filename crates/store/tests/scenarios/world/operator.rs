@@ -156,6 +156,10 @@ impl World {
         self.ring().layout.owners(Partition::of(key)).map(|it| self.node_of(it)).collect()
     }
 
+    pub(crate) fn splits_early(&self) -> bool {
+        self.config.split_above < Config::default().split_above
+    }
+
     /// The machine without a disk.
     pub(crate) fn guest(&self) -> usize {
         self.machines.len() - 1

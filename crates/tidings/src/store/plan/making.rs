@@ -13,6 +13,32 @@ use crate::store::RingError;
 #[derive(Clone, Copy)]
 struct Offers<'a>(&'a [Member]);
 
+impl Change {
+    /// Only batches write their pieces, and release 0.3 cannot read them.
+    pub(in crate::store) fn check_split_values(
+        &self,
+        survey: Option<&Survey>,
+    ) -> Result<(), RingError> {
+        let ends_ordering = |it: &&Survey| it.ring.has_ordering() && self.ordering == Some(false);
+        for (Member { name, .. }, report) in
+            survey.filter(ends_ordering).iter().flat_map(|it| &it.members)
+        {
+            let Ok(report) = report else { continue };
+            if !report.is_loaded {
+                return Err(RingError::Invalid(format!("{name} is still starting: try again")));
+            } else if let Some(count @ 1..) =
+                report.condition.0.as_ref().and_then(|it| it.split_values.0)
+            {
+                return Err(RingError::Invalid(format!(
+                    "large sets and hashes need ordering, and {name} has {count}: \
+                     back them up, delete them, and try again after two minutes"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Plan {
     /// `id` is for a first ring. `survey` has what the members of `current` have reported.
     pub(in crate::store) fn new(

@@ -1,0 +1,167 @@
+//! Reads and writes a whole set or hash that is too large for one request.
+
+use std::collections::BTreeMap;
+
+use tidings_store::io::{Command, Done, Entry, Error, Level, Lifetime, Operation, Reply};
+use tidings_store::key::Key;
+use tidings_store::limits::{COLLECTION_BYTES_MAX, VALUE_BYTES_MAX};
+use tidings_store::record::{Edit, EditError, PIECES, Selection, Value, piece_of};
+use tidings_store::transaction::{Action, Transacted, Transaction, Verdict};
+
+use super::{Attached, Pending, Store};
+
+/// Further reads of large values wait for these, which limits their memory.
+pub(super) const READS_MAX: usize = 2;
+/// A read gives up if its value is replaced so often meanwhile.
+const RESTARTS_MAX: usize = 3;
+const CHUNK_BYTES: usize = 128 << 10;
+
+/// These exist for the agent, so any release may change them.
+#[doc(hidden)]
+impl Store {
+    /// Reads the rest of an entry that a scan, [`Operation::Get`] or [`Selection::Whole`] has
+    /// yielded. An element that stays the same meanwhile is in the result.
+    pub async fn whole(
+        &self,
+        key: &Key,
+        entry: Option<Entry>,
+        level: Level,
+    ) -> Result<Option<Entry>, Error> {
+        self.whole_by(|command| self.send(command), key, entry, level).await
+    }
+
+    pub async fn whole_by(
+        &self,
+        send: impl Fn(Command) -> Pending,
+        key: &Key,
+        mut entry: Option<Entry>,
+        level: Level,
+    ) -> Result<Option<Entry>, Error> {
+        let select =
+            |it| send(Command::Key { key: key.clone(), operation: Operation::Select(it), level });
+        let (mut all, mut id, mut restarts, mut turn) = (BTreeMap::new(), None, 0, None);
+        loop {
+            let Some(Entry { value, excerpt: Some(excerpt), deadline_ms, left_ms }) = entry else {
+                return Ok(entry);
+            };
+            if excerpt.next == 0 || id.replace(excerpt.id).is_some_and(|id| id != excerpt.id) {
+                if restarts > RESTARTS_MAX {
+                    return Err(Error::Busy);
+                }
+                (all, id, restarts) = (BTreeMap::new(), None, restarts + 1);
+                entry = entry_in(select(Selection::Whole).await?);
+                continue;
+            }
+            let is_set = matches!(value, Value::Set(_));
+            match value {
+                Value::Set(some) => all.extend(some.into_iter().map(|it| (it, Default::default()))),
+                Value::Hash(some) => all.extend(some),
+                Value::Bytes(_) => {}
+            }
+            if excerpt.next >= PIECES {
+                let value = if is_set {
+                    Value::Set(all.into_keys().collect())
+                } else {
+                    Value::Hash(Vec::from_iter(all))
+                };
+                return Ok((value.parts() > 0).then_some(Entry {
+                    value,
+                    deadline_ms,
+                    left_ms,
+                    excerpt: None,
+                }));
+            }
+            if turn.is_none() {
+                turn = Some(Attached::of(self.node.shared()).large_reads.acquire().await);
+            }
+            // An owner can answer itself at once, and the sockets need their turn too.
+            tokio::task::yield_now().await;
+            entry =
+                entry_in(select(Selection::Page { from: excerpt.next, count: usize::MAX }).await?);
+        }
+    }
+
+    /// Replaces the value of a key. A small one is submitted before this returns. Readers can see
+    /// a large one grow, and a failure can leave a part of it.
+    pub fn put(
+        &self,
+        key: Key,
+        value: Value,
+        lifetime: Lifetime,
+    ) -> impl Future<Output = Result<(), Error>> {
+        let sent = match value.parts() > 1 && value.bytes() > VALUE_BYTES_MAX {
+            true => Err((key, value)),
+            false => {
+                let operation = Operation::Set { value, lifetime };
+                Ok(self.send(Command::Key { key, operation, level: Level::default() }))
+            }
+        };
+        async move {
+            match sent {
+                Ok(reply) => reply.await.map(drop),
+                Err((key, value)) => Box::pin(self.put_in_chunks(&key, value, lifetime)).await,
+            }
+        }
+    }
+
+    async fn put_in_chunks(
+        &self,
+        key: &Key,
+        mut value: Value,
+        lifetime: Lifetime,
+    ) -> Result<(), Error> {
+        // What would fail halfway has to fail before the old value is gone.
+        if value.bytes() > COLLECTION_BYTES_MAX {
+            return Err(EditError::TooLarge.into());
+        } else if value.chunks(CHUNK_BYTES).any(|it| it.bytes() > VALUE_BYTES_MAX) {
+            return Err(Error::Invalid(format!(
+                "an element or field has more than {VALUE_BYTES_MAX} bytes"
+            )));
+        }
+        match self.run_steps(key, [Action::Tidy { recounts: false }]).await {
+            Err(Error::OrderingOff) => return Err(EditError::TooLarge.into()),
+            other => other?,
+        }
+        // In this order, each piece is written once.
+        let ring_id = Attached::of(self.node.shared()).ring().ok_or(Error::NoRing)?.id;
+        match &mut value {
+            Value::Set(all) => all.sort_by_cached_key(|name| piece_of(name, ring_id)),
+            Value::Hash(all) => all.sort_by_cached_key(|(name, _)| piece_of(name, ring_id)),
+            Value::Bytes(_) => {}
+        }
+        for (place, chunk) in value.chunks(CHUNK_BYTES).enumerate() {
+            let write = match chunk {
+                Value::Set(all) if place > 0 => Operation::Edit(Edit::Insert(all)),
+                Value::Hash(all) if place > 0 => Operation::Edit(Edit::SetFields(all)),
+                value => Operation::Set { value, lifetime },
+            };
+            // The key may have expired since the last chunk.
+            self.run_steps(key, [write.into(), Operation::Expire(lifetime).into()]).await?;
+        }
+        Ok(())
+    }
+
+    async fn run_steps<const N: usize>(
+        &self,
+        key: &Key,
+        actions: [Action; N],
+    ) -> Result<(), Error> {
+        let steps = actions.map(|action| (key.clone(), action)).into();
+        match self
+            .send(Command::Transact(Transaction { steps, ..Transaction::default() }.into()))
+            .await?
+        {
+            Reply::Transacted(Transacted { verdict: Verdict::Ran(results), .. }) => {
+                Ok(results.into_iter().try_for_each(|result| result.map(drop))?)
+            }
+            other => unreachable!("steps without guards are not answered by {other:?}"),
+        }
+    }
+}
+
+fn entry_in(reply: Reply) -> Option<Entry> {
+    let Reply::Done(Done { entry, .. }) = reply else {
+        unreachable!("a selection gets `Reply::Done`")
+    };
+    entry
+}
