@@ -119,6 +119,12 @@ class Commands:
             digest = hashlib.sha1(script).hexdigest().encode()
             loaded = [[b"SCRIPT", b"LOAD", script], [b"EVALSHA", digest, *rest]]
             return choice([loaded, [[b"EVAL", script, *rest]]])
+        if roll < 0.31:
+            # The store splits a value with such an element, and it stays split without it.
+            key, long, value = choice(self.keys), b"x" * 70_000, choice(VALUES)
+            as_set = [[b"SADD", key, long, value], [b"SREM", key, long]]
+            as_hash = [[b"HSET", key, b"long", long, value, b"1"], [b"HDEL", key, b"long"]]
+            return [[b"DEL", key], *choice([as_set, as_hash])]
         return [self.fill(choice(self.forms))]
 
     def transaction(self, keys: str) -> list[Command]:
@@ -187,6 +193,8 @@ def agree(command: Command, ours: Reply, theirs: Reply, seconds: float) -> bool:
         return sorted(ours[1]) == sorted(theirs[1])
     if name in [b"SSCAN", b"HSCAN"]:
         whole = b"HGETALL" if name == b"HSCAN" and b"NOVALUES" not in command else b"SMEMBERS"
+        if ours[1][0][1] != b"0":  # the first page of a split value
+            return set(ours[1][1][1]) <= set(theirs[1][1][1])
         return ours[1][0] == theirs[1][0] and agree([whole], ours[1][1], theirs[1][1], seconds)
     if name in [b"SRANDMEMBER", b"HRANDFIELD"]:
         is_whole = command[2:3] == [b"20"]

@@ -20,7 +20,7 @@ FIT = [
     *b"HSET hash z 1 a 2,EXPIRE hash 9000".split(b","),
 ]
 UNFIT = b"""RPUSH list a,ZADD zset 1 a,SETRANGE huge 524288 x,HSET fading f v,\
-HEXPIRE fading 900 FIELDS 1 f,HSET wide a %s b %s,SELECT 16,SET far v""" % ((b"v" * 300_000,) * 2)
+HEXPIRE fading 900 FIELDS 1 f,HSET wide a v b %s,SELECT 16,SET far v""" % (b"v" * 600_000)
 READS = [
     b"SELECT 0",
     b" ".join([b"MGET", *PLAIN, *LARGE, b"", b"taken"]),

@@ -14,6 +14,7 @@ from tests.redis import monitoring
 from tests.redis.channels import compare_channels
 from tests.redis.comparison import compare
 from tests.redis.importing import check_import
+from tests.redis.large import check_large_values
 from tests.redis.servers import ask, refusals, run, start, start_valkey
 from tests.redis.users import compare_users
 
@@ -82,6 +83,7 @@ def main() -> None:
         refused = refusals(*cluster.agents.values()) - before
         assert set(refused) == {"LPUSH"}, f"the clients have sent only these: {refused}"
         check_import(cluster.agents["d"], ports[0])
+        check_large_values(cluster.agents["d"], ports[0])
         compare_users(5 * SEEDS)
         monitoring.wait_for_end(alarmed)
 
