@@ -104,6 +104,7 @@ impl<'a> Run<'a> {
             has_moved |= moves && self.fault != Some(Fault::HeadWithPieces);
             if let Some(family) = changed.as_ref().and_then(|head| head.family(key)) {
                 changes.extend(pieces.into_iter().map(|(number, piece)| Change {
+                    is_fresh: true,
                     key: family.name_of(number, node.shelf.sums.ring_id),
                     record: Encoded::new(piece),
                     // The shadow of the head follows the whole value.

@@ -363,7 +363,7 @@ impl Edit {
         match &mut edit {
             Edit::Add(_) => {}
             Edit::Insert(all) | Edit::Remove(all) | Edit::RemoveFields(all) => {
-                all.retain(|it| keeps(it))
+                all.retain(|it| keeps(it));
             }
             Edit::SetFields(all) => all.retain(|(name, _)| keeps(name)),
         }

@@ -35,8 +35,12 @@ fn damage(rng: &mut Rng, packet: &mut Vec<u8>) {
 fn damaged_packets_in_a_working_cluster_stop_no_node() {
     let mut malformed = 0;
     for seed in 0..rounds(8) {
+        let mut config = config(None);
+        if seed % 4 == 3 {
+            config.split_above = 0;
+        }
         let (mut world, mut history) =
-            (World::cluster_with(seed % 2 == 1, seed, config(None), 3, 1), History::default());
+            (World::cluster_with(seed % 2 == 1, seed, config, 3, 1), History::default());
         let mut clients = Clients::new(&mut world.rng);
         for turn in 0..200 {
             world.tap = Some(Vec::new());
@@ -78,7 +82,7 @@ fn extreme_call(rng: &mut Rng, world: &World) -> Vec<u8> {
         put_nested(out, |out| {
             (0..2).for_each(|_| put_nested(out, |out| (0..2).for_each(|_| number(rng, out))));
         });
-        out.push(1 + rng.below(22) as u8);
+        out.push(1 + rng.below(24) as u8);
         put_nested(out, |out| {
             (0..3).for_each(|_| number(rng, out));
             out.extend([0; 8]);

@@ -125,7 +125,7 @@ fn a_full_cache_takes_in_three_hundred_thousand_hot_keys() {
     let mut misses = |keys: std::ops::Range<u32>| {
         let keys = keys.map(|key| Bytes::from(key.to_le_bytes().repeat(5)));
         keys.filter(|key| {
-            let is_missing = cache.get(key).is_none();
+            let is_missing = cache.get(key, cache.hash(key)).is_none();
             if is_missing {
                 cache.set(key, Some(&value));
             }

@@ -2,14 +2,15 @@
 
 use tidings_store::Config;
 use tidings_store::io::{Command, Input, Level, Operation};
-use tidings_store::record::Edit;
+use tidings_store::record::{Edit, Selection};
 
 use super::{World, ms};
 
 /// Always the same cluster, with records of each kind and requests under way. So the ids in the
 /// packets of its tap stay valid.
 pub(crate) fn busy_world() -> World {
-    let mut world = World::new(1, Config { upkeep: ms(500), ..Config::default() }, 3);
+    let config = Config { upkeep: ms(500), split_above: 0, ..Config::default() };
+    let mut world = World::new(1, config, 3);
     world.tap = Some(Vec::new());
     world.orders = true;
     world.form(&[0, 1, 2], 3);
@@ -34,6 +35,8 @@ fn submit_edits(world: &mut World) {
     for (node, key, operation) in [
         (0, "{a}count", Operation::Edit(Edit::Add(1))),
         (1, "{a}hash", Operation::Edit(Edit::SetFields(vec![(name(), name())]))),
+        (0, "{a}hash", Operation::Select(Selection::Page { from: 0, count: 1 })),
+        (1, "{a}absent", Operation::Get),
         (2, "{a}plain", Operation::Delete),
         (3, "{a}set", Operation::Edit(Edit::Insert(vec![name()]))),
     ] {
