@@ -128,6 +128,32 @@ proptest! {
             prop_assert_eq!(Encoded::decode(&both.encode()).unwrap().value(), both.value());
         }
     }
+
+    #[test]
+    fn heads_round_trip_and_damaged_ones_cause_no_panic(seed: u64, at: usize, byte: u8) {
+        let insert = |n: u64| Edit::Insert((0..=n % 9).map(|it| bytes(&it.to_string())).collect());
+        let whole = edited(&Record::default(), 1, 1, insert(seed));
+        let mut head = whole.clone();
+        let mut pieces = head.begin_split(seed, seed);
+        for (number, piece) in head.close(&pieces, 2) {
+            pieces.insert(number, Some(Encoded::new(piece)));
+        }
+        // This edit has not seen the split.
+        let late = edited(&whole, 2, 3, Edit::Remove(vec![bytes("0")]));
+        let late = edited(&late, 2, 4, Edit::Insert(vec![bytes("new")]));
+        let head = Encoded::new(joined(&head, &late));
+        prop_assert_eq!(head.opened(&pieces).value(), late.value());
+
+        let mut encoded = head.encode();
+        prop_assert_eq!(&*Encoded::decode(&encoded).unwrap(), &*head);
+        let at = at % encoded.len();
+        encoded[at] = byte;
+        if let Ok(damaged) = Encoded::decode(&encoded) {
+            let mut both = damaged.joined(&head).opened(&pieces);
+            both.close(&pieces, 5);
+            prop_assert!(Encoded::decode(&Encoded::new(both).encode()).is_ok());
+        }
+    }
 }
 
 #[test]

@@ -214,3 +214,27 @@ async fn of_two_concurrent_conditions_one_holds_and_none_runs_without_ordering()
     pass(2).await;
     assert_eq!(x.compare_and_set("lock", None, "x", None).await, Err(Error::OrderingOff));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_hash_is_read_by_field_as_a_whole_and_in_a_scan() {
+    let cluster = Cluster::storing(1).await;
+    let store = cluster.store("x");
+    let fields = BTreeMap::from_iter((0..200).map(|n| (vec![n], vec![n; 5000])));
+    for some in Vec::from_iter(&fields).chunks(50) {
+        assert_eq!(store.set_fields("hash", some.iter().copied()).await.unwrap().outcome, 50);
+    }
+    assert_eq!(store.field("hash", [7]).await, Ok(Some(vec![7; 5000])));
+    assert_eq!(store.field("hash", "absent").await, Ok(None));
+    assert!(store.fields("hash").await.unwrap() == fields);
+
+    let (mut scan, mut found) = (store.scan(), BTreeMap::new());
+    while let Some((key, entry)) = scan.next().await.unwrap() {
+        found.insert(key, entry.value);
+    }
+    assert_eq!(found.len(), KEYS + 1);
+    assert!(found[&b"hash"[..]] == Value::Hash(fields));
+
+    store.insert("set", (0..100).map(|n| [n; 1000])).await.unwrap();
+    assert_eq!(store.contains("set", [99; 1000]).await, Ok(true));
+    assert_eq!(store.contains("set", [100; 1000]).await, Ok(false));
+}
