@@ -24,7 +24,8 @@ fn random_scenarios_with_ordering_break_no_rule() {
 
 #[test]
 fn random_scenarios_with_split_values_break_no_rule() {
-    sweep(Scenario::splitting, 24);
+    // Their reads select, and so take no bundles.
+    sweep(Scenario::splitting, 23);
 }
 
 /// `expected` is the number of paths that the short run takes.

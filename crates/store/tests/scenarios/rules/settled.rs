@@ -8,6 +8,7 @@ use tidings_store::Bytes;
 use tidings_store::io::{Level, Operation};
 
 use crate::history::{History, moment};
+use crate::linear::keys_of;
 use crate::world::{World, ms};
 
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -15,10 +16,12 @@ const PATIENCE: Duration = Duration::from_secs(90);
 /// Returns what is wrong in the end.
 pub(super) fn wait(world: &mut World, history: &mut History) -> Option<String> {
     let keys: BTreeSet<_> = history.calls.values().map(|call| call.key.clone()).collect();
+    let ordered = (0..=history.ledger.group).flat_map(keys_of).map(|key| key.as_bytes().into());
+    let all = keys.iter().cloned().chain(ordered).collect();
     // A late packet can still carry a write.
     world.run(world.last_arrival.since(world.now) + 2 * world.config.timeout);
-    world.run_until(PATIENCE, |world| flaw(world, &keys).is_none());
-    let flaw = flaw(world, &keys);
+    world.run_until(PATIENCE, |world| flaw(world, &all).is_none());
+    let flaw = flaw(world, &all);
     history.take_replies(world);
     let flaw = flaw.or_else(|| note_conflicts(world, history));
     let flaw = flaw.or_else(|| look_at_groups(world, history));
