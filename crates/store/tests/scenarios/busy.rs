@@ -194,11 +194,16 @@ fn each_edit_of_a_turn_has_its_own_result_and_a_failed_one_changes_nothing() {
     let (mut world, _) = world_with(hash(1000));
     let quarter = || filler(VALUE_BYTES_MAX / 4);
     world.strict(0, "busy", assign(0, filler(VALUE_BYTES_MAX / 2))).unwrap();
+    // With ordering, the hash has room, so that edit has to fail for another reason.
+    let (failing, error) = match world.orders {
+        true => (Operation::Edit(Edit::Insert(vec![quarter()])), EditError::WrongKind),
+        false => (assign(2001, quarter()), EditError::TooLarge),
+    };
     let mut all = vec![assign(1, bytes("first")); 4];
     all.extend([
         assign(2000, quarter()),
         Operation::Edit(Edit::Add(1)),
-        assign(2001, quarter()),
+        failing,
         assign(2000, bytes("short")),
         assign(2002, quarter()),
     ]);
@@ -207,7 +212,7 @@ fn each_edit_of_a_turn_has_its_own_result_and_a_failed_one_changes_nothing() {
     let refused = |error: EditError| Err(error.into());
     assert_eq!(
         numbers(at_once(&mut world, leader, all))[4..],
-        [Ok(1), refused(EditError::WrongKind), refused(EditError::TooLarge), Ok(0), Ok(1)]
+        [Ok(1), refused(EditError::WrongKind), refused(error), Ok(0), Ok(1)]
     );
     let Ok(Some(Value::Hash(fields))) = world.get(1, "busy") else { panic!("no hash") };
     assert!(fields[1000..] == [(name(2000), bytes("short")), (name(2002), quarter())]);

@@ -9,7 +9,7 @@ use tidings_store::io::{
     Command, Conflict, Done, Error, Input, Level, Lifetime, Operation, Reply, Room,
 };
 use tidings_store::key::KeyCounts;
-use tidings_store::record::Value;
+use tidings_store::record::{Selection, Value};
 use tidings_store::ring::{Layout, Member, Ring, StoreId};
 use tidings_store::slot::{PARTITIONS, Partition, Position};
 use tidings_store::{Bytes, Config};
@@ -226,7 +226,11 @@ impl World {
     }
 
     pub(crate) fn get(&mut self, node: usize, key: &str) -> Result<Option<Value>, Error> {
-        Ok(self.strict(node, key, Operation::Get)?.entry.map(|entry| entry.value))
+        let mut entry = self.strict(node, key, Operation::Get)?.entry;
+        if entry.as_ref().is_some_and(|it| it.excerpt.is_some()) {
+            entry = self.strict(node, key, Operation::Select(Selection::Whole))?.entry;
+        }
+        Ok(entry.map(|entry| entry.value))
     }
 }
 
