@@ -41,7 +41,8 @@ pub enum EditError {
     #[error("the result would not fit into 64 bits")]
     Overflow,
     #[error(
-        "the set or hash would be larger than 32 MiB, or than 512 KiB while it cannot be split"
+        "the set or hash would be larger than 32 MiB, or than 512 KiB while it cannot be split: \
+         that needs ordering, and after a restart all owners"
     )]
     TooLarge,
     /// Only transactions fail with these four, so no earlier release has to read them.
@@ -52,7 +53,7 @@ pub enum EditError {
     #[error("the result would not be a finite number")]
     NotFinite,
     #[error(
-        "a transaction can reach only 3 MiB of large sets and hashes: send fewer commands at once"
+        "this needs too much of a large set or hash at once: use separate commands on its elements"
     )]
     TooWide,
 }

@@ -64,6 +64,9 @@ pub(crate) enum Note {
     Ring,
     Standing(Partition),
     Promise(Partition),
+    /// Ends the block of a table before the pending batches. Otherwise each scan near the last
+    /// record would read a batch that no cache can hold.
+    Spacer,
     Pending(Partition),
     DamageFound,
     DamageUnderRepair,
@@ -217,7 +220,11 @@ impl Shelf {
     }
 
     pub(crate) fn set_note(&mut self, note: Note, value: &impl Wire) {
-        self.journal.put(note.name().into(), Some(value.encode().into()));
+        let bytes = value.encode();
+        if matches!(note, Note::Pending(_)) && bytes.len() > 16 * BLOCK_BYTES {
+            self.journal.put(Note::Spacer.name().into(), Some([0; BLOCK_BYTES].into()));
+        }
+        self.journal.put(note.name().into(), Some(bytes.into()));
     }
 
     /// The note that `node/fresh.rs` keeps for a key.
@@ -301,6 +308,7 @@ impl Note {
             Note::Ring => [NOTES, b'r', 0, 0],
             Note::Standing(partition) => of(b'p', partition),
             Note::Promise(partition) => of(b'v', partition),
+            Note::Spacer => [NOTES, b'v', 0xFF, 0xFF],
             Note::Pending(partition) => of(notes::PENDING[1], partition),
             Note::HasHeads => [NOTES, b'p', 0xFF, 0xFF],
             Note::DamageFound => notes::DAMAGE_FOUND,
@@ -324,6 +332,7 @@ fn split(name: &[u8]) -> Option<(Position, &[u8])> {
 }
 
 const POSITION_BYTES: usize = 6;
+const BLOCK_BYTES: usize = 4 << 10;
 const NOTES: u8 = 0xFF;
 const FRESH: [u8; 2] = [NOTES, b'n'];
 /// A page ends after looking at this many records, so that no turn takes long.

@@ -30,7 +30,7 @@ impl Change {
                 report.condition.0.as_ref().and_then(|it| it.split_values.0)
             {
                 return Err(RingError::Invalid(format!(
-                    "large sets and hashes need ordering, and {name} has {count}: \
+                    "large sets and hashes need ordering, and {name} has the pieces of {count}: \
                      back them up, delete them, and try again after two minutes"
                 )));
             }
