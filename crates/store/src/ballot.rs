@@ -104,6 +104,8 @@ pub(crate) struct Order {
     pub(crate) is_repeated: bool,
     /// It needs a new batch even if nothing changes.
     pub(crate) is_barrier: bool,
+    /// The sender divides this edit if it is refused as too wide.
+    pub(crate) is_divisible: bool,
     /// The latest ballot of which the sender knows. If its leader is not asked, it is of no use.
     pub(crate) known: Ballot,
     /// Lifetimes count from this time.
@@ -171,6 +173,7 @@ record!(Order {
     first_open,
     is_repeated,
     is_barrier,
+    is_divisible,
     known,
     wall_ms,
     time_left

@@ -13,6 +13,9 @@ pub const COLLECTION_BYTES_MAX: usize = 32 << 20;
 pub(crate) const HEAD_BYTES_MAX: usize = 2 << 20;
 /// A transaction is refused if the pieces that it needs are longer. A single edit is divided.
 pub(crate) const PIECES_BYTES_MAX: usize = 3 << 20;
+/// A single edit is also divided if it needs more pieces of a value above [`VALUE_BYTES_MAX`], so that
+/// no batch holds up other keys for long.
+pub(crate) const EDIT_PIECES_MAX: usize = 256;
 /// Concurrent additions can take a record beyond [`VALUE_BYTES_MAX`]. Owners refuse to go past this.
 pub const RECORD_BYTES_MAX: usize = 4 << 20;
 /// A transaction is refused if it is longer, or the records of its keys, or its results.

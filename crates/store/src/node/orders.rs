@@ -56,6 +56,8 @@ pub(crate) struct Ticket {
     pub(crate) names: Vec<Bytes>,
     pub(crate) epoch: u64,
     pub(crate) overdue: Time,
+    /// Whether a batch had no room for it.
+    pub(crate) was_put_back: bool,
 }
 
 /// A leader keeps a partition while it is in use. After this time without, the first owner gets it.
@@ -70,6 +72,13 @@ impl Orders {
     pub(crate) fn push(&mut self, ticket: Ticket) {
         self.queued += 1;
         self.of(ticket.order.partition).queue.push(ticket);
+    }
+
+    /// They come before all that have arrived since.
+    pub(crate) fn put_back(&mut self, partition: Partition, tickets: Vec<Ticket>) {
+        self.queued += tickets.len();
+        let tickets = tickets.into_iter().map(|it| Ticket { was_put_back: true, ..it });
+        self.of(partition).queue.splice(..0, tickets);
     }
 
     pub(crate) fn take_queue(&mut self, partition: Partition) -> Vec<Ticket> {
@@ -101,7 +110,14 @@ impl Node {
         let (ring_id, partition) = (self.shelf.sums.ring_id, order.partition);
         let names = order.transaction.keys().map(|key| key.name(ring_id)).collect();
         let overdue = self.now.mono + order.time_left.min(self.config.timeout) * 3 / 4;
-        self.orders.push(Ticket { caller, order, names, epoch: self.epoch(), overdue });
+        self.orders.push(Ticket {
+            caller,
+            order,
+            names,
+            epoch: self.epoch(),
+            overdue,
+            was_put_back: false,
+        });
         let state = self.orders.of(partition);
         state.task.filter(|_| !state.resting.is_empty()).inspect(|&task| self.tasks.wake(task));
         state.task.is_none()

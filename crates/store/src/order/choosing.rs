@@ -67,7 +67,8 @@ impl Chosen {
             return answer(Ordered::Declined { known, silent: Vec::new(), may_have_run: false });
         } else if node.now.mono > it.overdue {
             let stalled = Error::NoQuorum(node.as_silent(Refusal::Busy));
-            return answer(Ordered::Failed(if self.is_crowded { Error::Busy } else { stalled }));
+            let is_crowded = self.is_crowded || it.was_put_back;
+            return answer(Ordered::Failed(if is_crowded { Error::Busy } else { stalled }));
         }
         node.admit_leading(order.partition).map_err(Err)?;
         let resting = &node.orders.of(order.partition).resting;

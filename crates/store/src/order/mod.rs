@@ -66,19 +66,25 @@ pub(crate) async fn lead(task: Task, partition: Partition) {
         let answers = leader.serve(&chosen).await.unwrap_or_else(|halt| {
             let known = task.node().leader_of(partition);
             let (silent, may_have_run) = (halt.silent(), leader.has_proposed);
-            vec![Ordered::Declined { known, silent, may_have_run }; chosen.tickets.len()]
+            vec![Some(Ordered::Declined { known, silent, may_have_run }); chosen.tickets.len()]
         });
         let mut node = task.node();
         chosen.pace(&mut node, partition);
+        let mut left = Vec::new();
         for (ticket, answer) in chosen.tickets.into_iter().zip(answers) {
-            node.reply(ticket.caller, Ok(Answer::Ordered(answer)));
+            match answer {
+                Some(answer) => node.reply(ticket.caller, Ok(Answer::Ordered(answer))),
+                None => left.push(ticket),
+            }
         }
+        node.orders.put_back(partition, left);
     }
 }
 
 impl Leader<'_> {
     /// Any failure ends the ballot, so that the next one finishes or replaces what is pending.
-    async fn serve(&mut self, chosen: &Chosen) -> Result<Vec<Ordered>, Halt> {
+    /// A command gets no answer if the batch had no room for its pieces.
+    async fn serve(&mut self, chosen: &Chosen) -> Result<Vec<Option<Ordered>>, Halt> {
         let (task, partition) = (self.task, self.scope.partition);
         let kept = task.node().take_term(partition);
         let Term { mut rank, receipts } = match kept {
@@ -103,9 +109,14 @@ impl Leader<'_> {
             copies = self.decide(pending, &batch).await?;
         }
         task.node().orders.of(partition).term = Some(Term { rank, receipts: batch.receipts });
-        let ran =
-            |verdict| Ordered::Ran { known: rank.ballot, done: Transacted { verdict, copies } };
-        Ok(verdicts.into_iter().map(|verdict| verdict.map_or_else(|other| other, ran)).collect())
+        let answer = |verdict| match verdict {
+            Ok(verdict) => {
+                Some(Ordered::Ran { known: rank.ballot, done: Transacted { verdict, copies } })
+            }
+            Err(Ordered::Declined { silent, .. }) if silent.is_empty() => None,
+            Err(other) => Some(other),
+        };
+        Ok(verdicts.into_iter().map(answer).collect())
     }
 
     /// Begins a ballot, and finishes the last batch that may have been decided.

@@ -9,7 +9,7 @@ use super::{Chosen, Leader, Reading};
 use crate::ballot::{Ballot, Ordered};
 use crate::io::Refusal;
 use crate::key::Family;
-use crate::limits::{COLLECTION_BYTES_MAX, PIECES_BYTES_MAX};
+use crate::limits::{COLLECTION_BYTES_MAX, EDIT_PIECES_MAX, PIECES_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::node::{Node, Ticket};
 use crate::record::{EditError, Encoded, Pieces, Selection};
 use crate::transaction::Action;
@@ -30,8 +30,8 @@ struct Wants<'a> {
     bytes: usize,
 }
 
-/// Once a batch has so many bytes of pieces, commands that need others are sent again.
-const BATCH_BYTES: usize = 1 << 20;
+/// Once a batch has so many bytes of pieces, commands that need others wait for the next one.
+const BATCH_BYTES: usize = 256 << 10;
 /// About the most that one round reads, and that a batch reads for backlogs.
 const ROUND_BYTES: usize = 256 << 10;
 /// About what a piece takes besides its record.
@@ -78,7 +78,8 @@ impl Leader<'_> {
 }
 
 impl Wants<'_> {
-    /// Returns the answer to a command whose pieces will not be read.
+    /// Returns the answer to a command whose pieces will not be read. One that is declined without
+    /// blame keeps its place in the queue.
     fn admit(
         &mut self,
         node: &mut Node,
@@ -90,7 +91,15 @@ impl Wants<'_> {
         let (mut new, mut bytes) = (BTreeMap::new(), 0);
         for (name, action) in names.iter().zip(actions) {
             let Some(head) = self.heads.get_mut(name) else { continue };
-            for piece in head.record.pieces_for(&head.note(action)) {
+            let pieces = head.record.pieces_for(&head.note(action));
+            if order.is_divisible
+                && pieces.len() > EDIT_PIECES_MAX
+                && head.record.size_of_pieces().1 > VALUE_BYTES_MAX
+                && head.excess(action) == EditError::TooWide
+            {
+                return Ok(Some(Ordered::Failed(EditError::TooWide.into())));
+            }
+            for piece in pieces {
                 if head.wanted.contains_key(&piece) || new.contains_key(&(name, piece)) {
                     continue;
                 } else if self.bytes >= BATCH_BYTES {
@@ -134,7 +143,7 @@ impl Head<'_> {
         }
         self.removed = self.removed.saturating_add(match action {
             Action::Pop { count, .. } => *count,
-            Action::Edit(edit) if edit.is_removal() => edit.names().len(),
+            Action::Edit(edit) if edit.is_removal() => edit.count(),
             _ => 0,
         });
         self.is_written |= action.writes();

@@ -347,6 +347,15 @@ impl Edit {
         }
     }
 
+    /// The number of its names.
+    pub(crate) fn count(&self) -> usize {
+        match self {
+            Edit::Add(_) => 0,
+            Edit::Insert(all) | Edit::Remove(all) | Edit::RemoveFields(all) => all.len(),
+            Edit::SetFields(all) => all.len(),
+        }
+    }
+
     /// As [`Value::bytes`].
     pub fn bytes(&self) -> usize {
         match self {

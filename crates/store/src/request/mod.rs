@@ -39,6 +39,8 @@ struct Request<'a> {
     deadline: Time,
     /// Whether an owner may have the write.
     has_written: bool,
+    /// See `Order`.
+    is_divisible: bool,
 }
 
 /// Why an attempt has ended.
@@ -76,7 +78,14 @@ impl<'a> Request<'a> {
             }
         }
         let deadline = node.now.mono + node.config.timeout;
-        Ok(Request { task, scope: node.scope(partition), level, deadline, has_written: false })
+        Ok(Request {
+            task,
+            scope: node.scope(partition),
+            level,
+            deadline,
+            has_written: false,
+            is_divisible: false,
+        })
     }
 
     async fn unordered(&mut self, name: &Bytes, operation: &Operation) -> Result<Done, Error> {

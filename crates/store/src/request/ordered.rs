@@ -11,12 +11,15 @@ use crate::access::Login;
 use crate::ballot::{Order, Ordered};
 use crate::io::{Copies, Done, Error, Level, Lifetime, Operation, Refusal};
 use crate::key::Key;
-use crate::limits::TRANSACTION_BYTES_MAX;
+use crate::limits::{EDIT_PIECES_MAX, TRANSACTION_BYTES_MAX};
 use crate::message::{Answer, Outcome};
 use crate::node::{LaneId, Node, Task, Weight};
 use crate::record::{Edit, EditError, PIECES, Selection, piece_of};
 use crate::slot::{Partition, slot_of};
 use crate::transaction::{Action, Transacted, Transaction, Verdict};
+
+/// An edit that has begun sends so many parts again, before load leaves it half done.
+const BUSY_PARTS_MAX: usize = 16;
 
 pub(crate) async fn transact(
     task: &Task,
@@ -92,6 +95,7 @@ impl Request<'_> {
         if !reads_first || self.require_ordering().is_err() {
             return None;
         }
+        self.is_divisible = matches!(operation, Operation::Edit(_));
         match (Box::pin(self.act(key, operation.clone().into(), login)).await, operation) {
             (Err(Error::OrderingOff), _) => None,
             (Err(Error::Edit(EditError::TooWide)), Operation::Edit(edit)) => {
@@ -122,18 +126,24 @@ impl Request<'_> {
         login: Option<&Login>,
     ) -> Result<Done, Error> {
         let (ring_id, timeout) = (self.ring().id, { self.task.node().config.timeout });
-        let (mut all, mut from, mut width) = (None::<Done>, 0, PIECES / 16);
-        while from < PIECES {
-            let part = edit.only(|name| (from..from + width).contains(&piece_of(name, ring_id)));
+        let mut left = BTreeSet::from_iter(edit.names().iter().map(|it| piece_of(it, ring_id)));
+        let (mut all, mut width, mut refusals) = (None::<Done>, EDIT_PIECES_MAX / 2, 0);
+        while let Some(&from) = left.first() {
+            let end = left.iter().nth(width).copied().unwrap_or(PIECES);
+            let part = edit.only(|name| (from..end).contains(&piece_of(name, ring_id)));
             self.deadline = self.task.now() + timeout;
             match self.act(key, Action::Edit(part), login).await {
                 Ok(done) => {
                     all =
                         Some(Done { number: all.map_or(0, |it| it.number) + done.number, ..done });
-                    from += width;
+                    left = left.split_off(&end);
                 }
                 Err(Error::Edit(EditError::TooWide)) if width > 1 => width /= 2,
                 Err(error) if all.is_none() => return Err(error),
+                Err(Error::Busy) if refusals < BUSY_PARTS_MAX => {
+                    refusals += 1;
+                    self.task.pause(timeout / 32).await;
+                }
                 Err(Error::NoQuorum(silent) | Error::Unknown(silent)) => {
                     return Err(Error::Unknown(silent));
                 }

@@ -14,7 +14,7 @@ use crate::io::{Error, Refusal, Silent};
 use crate::message::{Answer, Outcome, Question};
 use crate::node::Ask;
 use crate::ring::{Member, Ring, StoreId};
-use crate::transaction::{Transacted, Transaction};
+use crate::transaction::{Action, Transacted, Transaction};
 
 /// What the sends of a command have shown so far.
 #[derive(Default)]
@@ -33,6 +33,8 @@ const RETRY: Duration = Duration::from_millis(4);
 /// Each such number of keys adds to the patience. They keep the leader busy, and their results may
 /// be too large for a receipt, so that a second send would end with an unknown outcome.
 const MANY_KEYS: usize = 200;
+/// The same for the elements and fields of edits, but at most four times.
+const MANY_NAMES: usize = 500;
 
 impl Request<'_> {
     pub(super) async fn send(
@@ -51,6 +53,7 @@ impl Request<'_> {
             first_open: 0,
             is_repeated: false,
             is_barrier,
+            is_divisible: self.is_divisible,
             known: Ballot::default(),
             wall_ms: id.date_ms,
             time_left: Duration::ZERO,
@@ -132,7 +135,7 @@ impl Request<'_> {
         let (task, question) = (self.task, Question::Order(Arc::new(order.clone())));
         let heartbeat = task.node().config.heartbeat;
         task.node().stats.ordered_resends += u64::from(order.is_repeated);
-        let leniency = 1 + unanswered + (order.transaction.keys().count() / MANY_KEYS) as u32;
+        let leniency = 1 + unanswered + effort(&order.transaction) as u32;
         task.begin_round();
         task.call(0, Ask { to, epoch: ring.epoch, scope: None, question });
         loop {
@@ -197,4 +200,12 @@ impl Attempts {
         self.blamed.retain(|it| it.name != member.name);
         self.blamed.push(Silent { name: member.name.clone(), why });
     }
+}
+
+fn effort(transaction: &Transaction) -> usize {
+    let names = transaction.steps.iter().map(|(_, action)| match action {
+        Action::Edit(edit) => edit.count(),
+        _ => 0,
+    });
+    transaction.keys().count() / MANY_KEYS + (names.sum::<usize>() / MANY_NAMES).min(4)
 }

@@ -118,6 +118,34 @@ fn a_change_among_a_hundred_thousand_fields_costs_no_more_than_among_a_hundred()
 }
 
 #[test]
+fn bulk_loads_take_turns_in_short_batches_but_a_transaction_stays_whole() {
+    let mut world = World::cluster_with(true, 1, Config::default(), 3, 0);
+    let value = "x".repeat(300);
+    for first in [0, 1000] {
+        world.edit(GUEST, STRICT, assign(first..first + 1000, &value)).unwrap();
+    }
+    world.run(ms(100));
+    world.tap = Some(Vec::new());
+    for client in 0..12 {
+        let first = 2000 + 400 * client;
+        let operation = Operation::Edit(assign(first..first + 400, "new"));
+        world.submit(client % 4, Command::Key { key: bytes(KEY).into(), operation, level: STRICT });
+    }
+    world.run(ms(3000));
+    let is_done = |it: &_| matches!(it, Ok(Reply::Done(done)) if done.number == 400);
+    assert_eq!(world.replies.values().filter(|(_, it)| is_done(it)).count(), 12);
+    assert!(world.tap.take().unwrap().iter().all(|(_, packet)| packet.len() < 512 << 10));
+    assert_eq!(world.length(GUEST, STRICT), 6800);
+
+    let before = world.count(|it| it.batches);
+    assert_eq!(world.steps(vec![Action::Edit(remove(0..1000))]).unwrap()[0].number, 1000);
+    assert_eq!(world.count(|it| it.batches), before + 1);
+    assert_eq!(world.edit(GUEST, STRICT, assign(0..1000, &value)), Ok(1000));
+    assert_eq!(world.edit(GUEST, STRICT, remove(0..1000)), Ok(1000));
+    assert!(world.count(|it| it.batches) > before + 8);
+}
+
+#[test]
 fn an_addition_beyond_the_limit_is_refused_at_every_level() {
     let (mut world, long) = (small_world(1, None, 0).0, "x".repeat(500_000));
     let count = COLLECTION_BYTES_MAX / long.len();
