@@ -13,6 +13,7 @@ use crate::ballot::{Ballot, Order, Ordered};
 use crate::io::{Error, Refusal, Silent};
 use crate::message::{Answer, Outcome, Question};
 use crate::node::Ask;
+use crate::record::Selection;
 use crate::ring::{Member, Ring, StoreId};
 use crate::transaction::{Action, Transacted, Transaction};
 
@@ -33,7 +34,7 @@ const RETRY: Duration = Duration::from_millis(4);
 /// Each such number of keys adds to the patience. They keep the leader busy, and their results may
 /// be too large for a receipt, so that a second send would end with an unknown outcome.
 const MANY_KEYS: usize = 200;
-/// The same for the elements and fields of edits, but at most four times.
+/// The same for elements and fields, but at most eight times.
 const MANY_NAMES: usize = 500;
 
 impl Request<'_> {
@@ -205,7 +206,10 @@ impl Attempts {
 fn effort(transaction: &Transaction) -> usize {
     let names = transaction.steps.iter().map(|(_, action)| match action {
         Action::Edit(edit) => edit.count(),
+        Action::Select(Selection::Names(names)) => names.len(),
+        Action::Pop { count, .. } | Action::Select(Selection::Sample { count, .. }) => *count,
         _ => 0,
     });
-    transaction.keys().count() / MANY_KEYS + (names.sum::<usize>() / MANY_NAMES).min(4)
+    transaction.keys().count() / MANY_KEYS
+        + (names.fold(0, usize::saturating_add) / MANY_NAMES).min(8)
 }
