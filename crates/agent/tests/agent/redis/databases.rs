@@ -16,7 +16,8 @@ fn databases_stay_off_until_a_commit_and_survive_a_backup() {
     };
     let old = start("old");
     eventually("a log", || command(&old, &["consensus", "init", "a"]).then_some(()));
-    eventually("a ring", || command(&old, &["ring", "commit", "--databases=false"]).then_some(()));
+    let as_released = ["ring", "commit", "--databases=false", "--ordering=false"];
+    eventually("a ring", || command(&old, &as_released).then_some(()));
     assert!(command(&old, &["ring", "commit"]));
     let mut client = Client::of(&old);
     client.expect(&[("SET k zero", "+OK"), ("FLUSHALL", "-ERR FLUSHALL is not supported")]);
