@@ -140,8 +140,11 @@ impl Node {
                 }
                 Message::Reply { id, epoch, fence, result, wall_ms } => {
                     self.heartbeats.remove(&sender);
-                    if let Some((sent, wall_ms)) = self.sent_at(id, &sender).zip(wall_ms.0) {
-                        self.clocks.note(Arc::clone(&sender), wall_ms, sent..self.now.mono);
+                    if let Some(sent) = self.sent_at(id, &sender) {
+                        self.peers.note_answer_time(&sender, self.now.mono.since(sent));
+                        if let Some(wall_ms) = wall_ms.0 {
+                            self.clocks.note(Arc::clone(&sender), wall_ms, sent..self.now.mono);
+                        }
                     }
                     if !matches!(result, Err(Refusal::Stranger)) {
                         self.inform(&sender, epoch);

@@ -31,8 +31,7 @@ impl Node {
         }
         let missed = self.heartbeats.entry(Arc::clone(&to.name)).or_default();
         if missed.next <= self.now.mono {
-            let pause =
-                self.config.heartbeat.max(self.peers.health(&to.name).rtt.unwrap_or_default() / 2);
+            let pause = self.config.heartbeat.max(self.peers.health(&to.name).round_trip() / 2);
             *missed = Missed { pings: missed.pings.saturating_add(1), next: self.now.mono + pause };
             let ask = Ask { to, epoch: self.epoch(), scope: None, question: Question::Ping };
             self.call(Address::NOBODY, ask);

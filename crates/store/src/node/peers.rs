@@ -24,6 +24,8 @@ pub(crate) struct Health {
     /// According to gossip.
     pub(crate) has_failed: bool,
     pub(crate) rtt: Option<Duration>,
+    /// How long its last answer took.
+    answer_time: Option<Duration>,
     /// An answer is overdue.
     pub(crate) is_slow: bool,
     /// A call has failed shortly before this time.
@@ -38,6 +40,12 @@ const RING_PAUSE: Duration = Duration::from_millis(100);
 impl Health {
     pub(crate) fn is_down(self, now: Time) -> bool {
         self.has_failed || now < self.silent_until
+    }
+
+    /// Gossip's estimate stays too high for a while after a host was frozen, and an answer may have
+    /// waited for a disk. So the shorter time counts.
+    pub(super) fn round_trip(self) -> Duration {
+        self.rtt.unwrap_or_default().min(self.answer_time.unwrap_or(Duration::MAX))
     }
 }
 
@@ -77,6 +85,12 @@ impl Peers {
     pub(super) fn note_heard(&mut self, name: &str) {
         if let Some(health) = self.health.get_mut(name) {
             (health.is_slow, health.silent_until) = (false, Time::ZERO);
+        }
+    }
+
+    pub(super) fn note_answer_time(&mut self, name: &str, time: Duration) {
+        if let Some(health) = self.health.get_mut(name) {
+            health.answer_time = Some(time);
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidings_store::Config;
-use tidings_store::io::{Error, Lifetime, Operation};
+use tidings_store::io::{Error, Input, Lifetime, Operation};
 use tidings_store::record::{Edit, Value};
 use tidings_store::transaction::Action;
 
@@ -30,6 +30,19 @@ fn commands_resume_within_half_a_second_before_gossip_knows() {
             assert!(longest < ms(500) && world.count(|it| it.ballots) <= 3);
         }
     }
+}
+
+#[test]
+fn a_wrong_distance_from_gossip_does_not_delay_the_next_leader() {
+    let (mut world, [a, b, c]) = cluster(1, Config::default());
+    let (name, nodes) = (world.machines[a].name.clone(), [b, c, GUEST]);
+    let longest = count(&mut world, &nodes, ms(2000), |world| {
+        for node in nodes {
+            world.input(node, Input::Peer { name: &name, is_alive: true, rtt: Some(ms(400)) });
+        }
+        world.machines[a].paused_until = world.now + ms(60_000);
+    });
+    assert!(longest < ms(500), "{longest:?}");
 }
 
 #[test]
