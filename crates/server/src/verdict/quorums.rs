@@ -121,7 +121,8 @@ fn no_layout() -> Problem {
 fn copies(ring: &Ring) -> Option<Problem> {
     let (fail, fragile) = (
         "reads and writes of their keys fail",
-        "nothing fails yet, but their keys survive fewer failures",
+        "requests go on, but their keys survive fewer failures. If another owner has restarted, \
+         a set or hash may stop growing at 512 KiB",
     );
     let (name, level, count, state, cost) = match (ring.without_quorum, ring.missing_copies) {
         (0, 0) => return None,
