@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use tidings::relay::Kind;
+use tidings::watch::Alarm;
 use tidings_store::Bytes;
 
 use super::inbox::Inbox;
@@ -83,11 +84,12 @@ impl Subscriber {
         if self.inbox.has_overflowed() { Err(self.too_slow(identity)) } else { Ok(()) }
     }
 
-    /// Counts and logs the end of the connection.
+    /// Counts and reports the end of the connection.
     pub(crate) fn too_slow(&self, identity: &Identity) -> io::Error {
         self.hub.disconnected.add(1);
         let from = identity.from();
         tracing::warn!("redis: disconnected the subscriber {from}, which reads too slowly");
+        self.hub.relay.raise(Alarm::PubsubSlowSubscriber);
         io::ErrorKind::TimedOut.into()
     }
 

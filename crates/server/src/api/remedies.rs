@@ -139,6 +139,13 @@ fn store_remedy(alarm: &str) -> &'static str {
             "if the command needs ordering, run `tidings ring commit --ordering`. Otherwise set up \
              the client to do without that command, or give it a Redis server"
         }
+        "pubsub_lost" => {
+            "check that agent and its network. If it is gone for good, run \
+             `tidings force-leave NAME`"
+        }
+        "pubsub_slow_subscriber" => {
+            "let the client that the log names read faster, or publish less"
+        }
         "store_clock" => "set that clock, and run NTP on the host",
         "store_outdated" => {
             "nothing after a restore or a return to the ring; otherwise find out why the disk \

@@ -67,6 +67,7 @@ fn cost(alarm: &str) -> &'static str {
         "store_clock" => "keys may expire at the wrong time",
         "store_foreign_ring" => "agents that follow different rings have different keys",
         "redis_refused" => "the client has got an error, which its framework may hide",
+        "pubsub_lost" | "pubsub_slow_subscriber" => "missed messages are not sent again",
         "watch_failed" => "the handler does not run for changes",
         _ => "clients notice nothing so far",
     }

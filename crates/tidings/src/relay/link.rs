@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidings_proto::io::Alarm;
 use tidings_proto::wire::record::{Bytes, Wire};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::AbortHandle;
@@ -36,7 +37,7 @@ struct Queue {
     silent_since: Option<Instant>,
     /// Why the last stream has ended, unless an answer has come since.
     error: Option<io::Error>,
-    warned_at: Option<Instant>,
+    alarmed_at: Option<Instant>,
 }
 
 struct Queued {
@@ -146,14 +147,10 @@ impl Peer {
             lost += u64::from(queue.pop().is_message);
         }
         self.network.lost.fetch_add(lost, Ordering::Relaxed);
-        if lost > 0 && queue.warned_at.is_none_or(|at| at + WARNING_PAUSE <= now) {
-            queue.warned_at = Some(now);
-            let why = queue.error.as_ref().map_or("no answer".to_owned(), |it| it.to_string());
-            tracing::warn!(
-                "pub/sub: subscribers at {:?} may have missed messages ({why}): check that agent \
-                 and its network, or use `tidings force-leave` if it is gone",
-                self.name
-            );
+        if lost > 0 && queue.alarmed_at.is_none_or(|at| at + ALARM_PAUSE <= now) {
+            queue.alarmed_at = Some(now);
+            let reason = queue.error.as_ref().map_or("no answer".to_owned(), |it| it.to_string());
+            self.network.raise(Alarm::PubsubLost { name: self.name.clone(), reason });
         }
     }
 }
@@ -186,4 +183,5 @@ const BATCH_BYTES: usize = 64 * 1024;
 /// A stream that takes longer to open or to answer is replaced, well within the lifetime.
 const STALL_LIMIT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-const WARNING_PAUSE: Duration = Duration::from_secs(60);
+/// Short enough to keep the alarm open while losses go on.
+const ALARM_PAUSE: Duration = Duration::from_secs(5);

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tidings_proto::io::Status;
+use tidings_proto::io::{Alarm, Status};
 use tidings_proto::wire::record::Wire;
 use tokio::runtime;
 use tokio::sync::watch;
@@ -28,8 +28,8 @@ use self::link::Link;
 use self::message::Envelope;
 pub use self::message::{Answer, Kind, Request};
 use self::serving::Server;
-use crate::driver::Handle;
 use crate::driver::mirror::Mirror;
+use crate::driver::{DriverRequest, Handle, WeakHandle};
 use crate::mutex::locked;
 use crate::signatures::Role;
 use crate::transport::lasting::{Protocol, StreamPeer, Streams};
@@ -64,6 +64,7 @@ struct Network {
     setup: Setup,
     streams: Arc<Streams>,
     mirror: Arc<Mirror>,
+    node: WeakHandle,
     lost: AtomicU64,
 }
 
@@ -71,7 +72,8 @@ impl Relay {
     pub(crate) async fn open(node: &Handle, setup: Setup) -> io::Result<Relay> {
         let shared = node.shared();
         let (streams, mirror) = (shared.streams.clone(), shared.mirror.clone());
-        let network = Arc::new(Network { setup, streams, mirror, lost: AtomicU64::new(0) });
+        let lost = AtomicU64::new(0);
+        let network = Arc::new(Network { setup, streams, mirror, node: shared.downgrade(), lost });
         let (attached, run) = (Attached::of(shared).clone(), shared.host.random()?);
         if attached.server.set(Arc::new(Server::new(network.clone()))).is_err() {
             return Err(io::Error::other("a node has only one relay"));
@@ -138,9 +140,20 @@ impl Relay {
     pub fn lost(&self) -> u64 {
         self.network.lost.load(Ordering::Relaxed)
     }
+
+    /// Raises an alarm without waiting.
+    pub fn raise(&self, alarm: Alarm) {
+        self.network.raise(alarm);
+    }
 }
 
 impl Network {
+    fn raise(&self, alarm: Alarm) {
+        let (node, report) = (self.node.clone(), DriverRequest::Report(alarm));
+        // This fails only if the node has ended, and then nobody listens.
+        self.setup.runtime.spawn(async move { node.send_request(report).await });
+    }
+
     fn check(&self, peer: &StreamPeer) -> io::Result<()> {
         if self.setup.needs_role && !peer.has(Role::Store) {
             return Err(io::Error::other("its certificate lacks the role store"));

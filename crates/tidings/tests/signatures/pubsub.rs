@@ -11,7 +11,7 @@ use tidings::{Builder, Node, Status};
 use tidings_proto::base::rng::Rng;
 use tokio::time::{Instant, sleep};
 
-use crate::fixture::Fixture;
+use crate::fixture::{Alarms, Fixture};
 
 const SECOND: Duration = Duration::from_secs(1);
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -109,9 +109,10 @@ async fn scenario(seed: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_member_delays_one_message_and_its_losses_are_counted() {
+async fn a_silent_member_delays_one_message_and_its_losses_are_reported() {
     let network = Network::seeded(1);
     let [a, b, c] = three(&network).await;
+    let alarms = Alarms::of(&a.node);
     let _without_relay = network.node("d").start().await.unwrap();
     assert_eq!(a.publish(0, 0).await, 2);
     network.partition(["c"]);
@@ -127,6 +128,9 @@ async fn a_silent_member_delays_one_message_and_its_losses_are_counted() {
     a.publish(71, 0).await;
     sleep(20 * SECOND).await;
     assert_eq!((a.relay.lost(), b.heard().len(), c.heard().last()), (70, 72, Some(&71)));
+    let lost = alarms.named("pubsub_lost");
+    assert!(!lost.is_empty() && lost.len() < 5, "{lost:?}");
+    assert!(lost.iter().all(|text| text.starts_with("subscribers at \"c\"")), "{lost:?}");
 }
 
 #[tokio::test(start_paused = true)]

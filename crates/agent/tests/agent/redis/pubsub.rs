@@ -62,6 +62,8 @@ fn a_slow_subscriber_is_disconnected_and_costly_patterns_are_refused() {
     }));
     eventually("the log", || agent.log().contains("reads too slowly").then_some(()));
     assert!(publisher.ask("INFO stats").contains("limit_disconnections:1\r"));
+    let status = || agent.get("/v1/tidings/status").text();
+    eventually("the alarm shows", || status().contains("pubsub_slow_subscriber").then_some(()));
 
     let costly: String = (0..9).map(|n| format!(" *{n:01000}")).collect();
     publisher.expect(&[

@@ -408,11 +408,20 @@ pub enum Alarm {
         /// The number of such keys at this member.
         keys: u64,
     },
+    /// Another agent has not confirmed published messages in time, so they were given up.
+    PubsubLost {
+        /// The name of that agent.
+        name: String,
+        /// What went wrong.
+        reason: String,
+    },
+    /// The Redis port has disconnected a subscriber that reads too slowly.
+    PubsubSlowSubscriber,
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 60;
+    pub const KINDS: usize = 62;
 
     /// An alarm that is not raised again for this long has ended, unless its cause is known to last.
     #[doc(hidden)]
@@ -482,6 +491,8 @@ impl Alarm {
             Alarm::JoinCommandFailed { .. } => 57,
             Alarm::WatchFailed { .. } => 58,
             Alarm::StoreConflicts { .. } => 59,
+            Alarm::PubsubLost { .. } => 60,
+            Alarm::PubsubSlowSubscriber => 61,
         }
     }
 }

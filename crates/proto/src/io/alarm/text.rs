@@ -73,6 +73,8 @@ impl Alarm {
         "join_command_failed",
         "watch_failed",
         "store_conflicts",
+        "pubsub_lost",
+        "pubsub_slow_subscriber",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -85,7 +87,9 @@ impl Alarm {
     #[doc(hidden)]
     pub fn subject(&self) -> String {
         match self {
-            Alarm::StoreClock { name, .. } | Alarm::WatchFailed { watch: name, .. } => name.clone(),
+            Alarm::StoreClock { name, .. }
+            | Alarm::PubsubLost { name, .. }
+            | Alarm::WatchFailed { watch: name, .. } => name.clone(),
             Alarm::StoreNoQuorum { .. }
             | Alarm::StoreCopiesMissing { .. }
             | Alarm::StoreFull { .. }
@@ -306,6 +310,10 @@ impl Alarm {
             Alarm::RedisRefused { command } => {
                 write!(f, "the Redis port has refused {command}, which it does not support")
             }
+            Alarm::PubsubLost { name, reason } => {
+                write!(f, "subscribers at {name:?} may have missed messages: {reason}")
+            }
+            Alarm::PubsubSlowSubscriber => f.write_str("a slow subscriber was disconnected"),
             Alarm::JoinCommandFailed { reason } => {
                 write!(f, "the program of join_command has failed: {reason}")
             }
