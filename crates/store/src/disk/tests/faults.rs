@@ -25,7 +25,7 @@ fn with_a_table() -> (tempfile::TempDir, Model, PathBuf) {
     (dir, model, table.unwrap())
 }
 
-fn wait_for_flush(path: &Path) {
+pub(super) fn wait_for_flush(path: &Path) {
     let journals = || directory::numbered(&path.join("records"), ".jnl").unwrap();
     wait_until("a flush", || journals().len() == 1);
 }

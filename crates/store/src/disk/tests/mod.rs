@@ -216,3 +216,32 @@ fn other_users_cannot_reach_the_files() {
     assert_eq!([".", "records"].map(mode), [0o700; 2]);
     assert_eq!(["lock", "identity", "head", "ballast"].map(mode), [0o600; 4]);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn scans_of_records_do_not_read_a_large_pending_batch() {
+    use crate::shelf::{Note, Shelf};
+
+    let bytes_read = || -> usize {
+        let counts = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counts.split_whitespace().nth(1).unwrap().parse().unwrap()
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let (reader, mut writer) = open(dir.path()).unwrap();
+    let mut shelf = Shelf::new(Some(Box::new(reader)));
+    let noise = (0..500_000_u32).flat_map(|n| crate::slot::hash(&[&n.to_le_bytes()]).to_le_bytes());
+    let pending = Bytes::from_iter(noise);
+    shelf.journal.put([1].into(), Some([1].into()));
+    shelf.set_note(Note::Pending(crate::slot::Partition::of_slot(0)), &pending);
+    writer.commit(&shelf.journal.begin_commit().unwrap()).unwrap();
+    drop((shelf, writer));
+
+    let (mut reader, _writer) = open(dir.path()).unwrap();
+    faults::wait_for_flush(dir.path());
+    let before = bytes_read();
+    for _ in 0..10 {
+        assert_eq!(scanned(&mut reader, &[], &[2], usize::MAX).len(), 1);
+    }
+    let read = bytes_read() - before;
+    assert!(read < pending.len(), "{read} bytes");
+}
