@@ -25,6 +25,7 @@ use crate::limits::{BATCH_BYTES_MAX, RECORD_BYTES_MAX};
 use crate::message::Answer;
 use crate::node::{Scope, Task, Term};
 use crate::record::{Encoded, Pieces};
+use crate::request::majority_time;
 use crate::ring::Ring;
 use crate::slot::Partition;
 use crate::transaction::{Moment, Transacted};
@@ -141,19 +142,34 @@ impl Leader<'_> {
                 Err(Halt::Fenced) => continue,
                 other => other?,
             };
-            let wall_ms = reading.moment.wall_ms.min(earlier_ms.unwrap_or(u64::MAX));
-            let mut records = reading.records.iter().flat_map(|(record, _)| record);
-            if earlier_ms.replace(wall_ms).is_some() || !records.any(|it| it.has_expired(wall_ms)) {
-                reading.moment.wall_ms = wall_ms;
-                if reading.records.iter().flat_map(|(record, _)| record).any(|it| it.is_split()) {
-                    match Box::pin(self.read_pieces(ballot, chosen, &mut reading)).await {
-                        Err(Halt::Fenced) => continue,
-                        other => other?,
-                    }
-                }
-                return Ok(reading);
+            if let Some(earlier_ms) = earlier_ms {
+                reading.moment.wall_ms = earlier_ms;
+            } else if let Some(wall_ms) = self.time_of_expiry(&reading).await {
+                earlier_ms = Some(wall_ms);
+                continue;
             }
+            if reading.records.iter().flat_map(|(record, _)| record).any(|it| it.is_split()) {
+                match Box::pin(self.read_pieces(ballot, chosen, &mut reading)).await {
+                    Err(Halt::Fenced) => continue,
+                    other => other?,
+                }
+            }
+            return Ok(reading);
         }
+    }
+
+    /// A time that a majority has reached, if any of the records has expired by then.
+    async fn time_of_expiry(&self, reading: &Reading) -> Option<u64> {
+        let Leader { task, ring, scope, .. } = *self;
+        let records = || reading.records.iter().flat_map(|(record, _)| record);
+        let expired = |at_ms| records().filter(|it| it.has_expired(at_ms)).count();
+        let fastest_ms = reading.votes.all.iter().map(|it| it.wall_ms).max()?;
+        let mut wall_ms = reading.moment.wall_ms;
+        if expired(fastest_ms) > expired(wall_ms) {
+            let until = task.now() + task.node().config.patience;
+            wall_ms = wall_ms.max(Box::pin(majority_time(task, ring, scope, until)).await);
+        }
+        (expired(wall_ms) > 0).then_some(wall_ms)
     }
 
     async fn read_once(

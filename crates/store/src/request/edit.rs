@@ -97,7 +97,7 @@ impl Request<'_> {
         key: &Bytes,
         edits: &[&Edit],
     ) -> Result<(Applied, Copies), Stop> {
-        let (reading, mut pieces) = (self.read(key).await?, Pieces::new());
+        let (reading, mut pieces) = (self.read_for_change(key).await?, Pieces::new());
         let names = || Selection::Names(edits.iter().flat_map(|edit| edit.names()).collect());
         if let Some(head) = reading.record.as_ref().filter(|it| it.is_split()) {
             pieces = Box::pin(self.fetch(key, head, &head.pieces_for(&names()))).await?.pieces;

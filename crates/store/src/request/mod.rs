@@ -3,6 +3,7 @@
 mod bundles;
 mod delegating;
 mod edit;
+mod expiry;
 mod ordered;
 mod pieces;
 mod plain;
@@ -21,6 +22,7 @@ use tidings_proto::wire::record::Bytes;
 pub(crate) use self::bundles::Bundles;
 pub(crate) use self::delegating::{delegate, serve_delegated};
 pub(crate) use self::edit::serve_edit;
+pub(crate) use self::expiry::majority_time;
 pub(crate) use self::ordered::{barrier, refusal_of, tidy, transact};
 pub(crate) use self::pieces::open;
 pub(crate) use self::scan::scan;

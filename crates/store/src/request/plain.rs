@@ -36,7 +36,7 @@ impl Request<'_> {
         lifetime: Lifetime,
     ) -> Result<Done, Stop> {
         let (entry, above) = if lifetime == Lifetime::Unchanged {
-            let reading = self.read(key).await?;
+            let reading = self.read_for_change(key).await?;
             (reading.entry(), reading.newest_time())
         } else {
             (None, self.own_time(key))

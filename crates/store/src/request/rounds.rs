@@ -20,6 +20,8 @@ pub(super) struct Reading {
     has_difference: bool,
     /// The slowest of their clocks and this node's, so that no owner's clock ends a lifetime early.
     pub(super) wall_ms: u64,
+    /// The fastest of their clocks.
+    pub(super) fastest_ms: u64,
     /// In the order of their answers.
     pub(super) answered: Vec<Member>,
     pub(super) copies: Copies,
@@ -44,6 +46,7 @@ impl Request<'_> {
             has_gap: false,
             has_difference: false,
             wall_ms,
+            fastest_ms: 0,
             answered: Vec::new(),
             copies: Copies::default(),
             is_blind: false,
@@ -100,6 +103,7 @@ impl Round for Reading {
     fn take(&mut self, from: &Member, answer: Answer) -> Option<Trust> {
         let Answer::Record { record, is_known, trust, wall_ms, .. } = answer else { return None };
         self.wall_ms = self.wall_ms.min(wall_ms);
+        self.fastest_ms = self.fastest_ms.max(wall_ms);
         self.answered.push(from.clone());
         self.has_gap |= record.is_none() && !is_known;
         if let Some(record) = record {

@@ -42,7 +42,7 @@ pub struct Draft {
 pub(crate) struct Moment {
     /// Tombstones up to this time may be gone at some owners.
     pub(crate) vouched: u64,
-    /// The slowest of their clocks.
+    /// A time that the clocks of a majority have reached.
     pub(crate) wall_ms: u64,
     pub(crate) is_blind: bool,
     /// See `Writer`.

@@ -1,10 +1,11 @@
 //! Wrong clocks shorten no lifetime that was set elsewhere, and an alarm names them.
 
 use tidings_store::io::{Lifetime, Operation, Trouble};
+use tidings_store::record::{Edit, Value};
 use tidings_store::{Config, Fault};
 
-use crate::text;
 use crate::world::{World, ms};
+use crate::{bytes, text};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -43,6 +44,49 @@ fn a_fast_owner_hides_no_key_even_if_it_is_the_only_one() {
     world.strict(1, "key", Operation::Expire(Lifetime::For { ms: 60_000 })).unwrap();
     world.machines[0].clock_error_ms = DAY_MS;
     assert_eq!(world.get(1, "key"), Ok(text("value")));
+}
+
+/// Many keys with a lifetime of 10 s, so that each owner leads some, and the node to ask for each.
+fn expiring_keys(is_ordered: bool) -> (World, Vec<(usize, String)>) {
+    let mut world = World::cluster_with(is_ordered, 1, Config::default(), 3, 0);
+    let keys = Vec::from_iter((0..40).map(|number| (number % 4, format!("key{number}"))));
+    for (_, key) in &keys {
+        let (value, lifetime) = (Value::Bytes(bytes("7")), Lifetime::For { ms: 10_000 });
+        world.strict(0, key, Operation::Set { value, lifetime }).unwrap();
+    }
+    (world, keys)
+}
+
+#[test]
+fn a_slow_owner_does_not_add_a_write_to_a_value_that_has_expired() {
+    let keeping = Operation::Set { value: Value::Bytes(bytes("1")), lifetime: Lifetime::Unchanged };
+    for write in [Operation::Edit(Edit::Add(1)), keeping] {
+        for (is_ordered, error_ms) in [(true, -DAY_MS), (true, -3000), (false, -DAY_MS)] {
+            let (mut world, keys) = expiring_keys(is_ordered);
+            world.machines[2].clock_error_ms = error_ms;
+            world.run(ms(10_001));
+            for (node, key) in &keys {
+                world.strict(*node, key, write.clone()).unwrap();
+            }
+            world.machines[2].clock_error_ms = 0;
+            let lost = keys.iter().filter(|(_, key)| world.get(0, key).unwrap().is_none());
+            assert_eq!(lost.count(), 0, "{write:?}, {is_ordered}, {error_ms}");
+        }
+    }
+}
+
+#[test]
+fn a_fast_owner_ends_no_value_for_a_write_even_while_another_is_down() {
+    for (is_ordered, is_down) in [(true, false), (true, true), (false, false), (false, true)] {
+        let (mut world, keys) = expiring_keys(is_ordered);
+        world.machines[2].clock_error_ms = DAY_MS;
+        if is_down {
+            world.crash(0);
+        }
+        for (node, key) in keys.iter().filter(|(node, _)| *node != 0) {
+            assert_eq!(world.strict(*node, key, Operation::Edit(Edit::Add(1))).unwrap().number, 8);
+        }
+    }
 }
 
 #[test]
