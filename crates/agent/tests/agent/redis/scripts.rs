@@ -27,6 +27,7 @@ fn a_script_reaches_only_its_keys_with_the_rights_of_its_user() {
         r#"return {1.9, 'a', true, false, {ok='b'}, nil, 2} -> *[:1 a :1 $-1 +b]
         return cjson.encode(cjson.decode('[1.5,null,{\"a\":\"/\"}]')) -> [1.5,null,{"a":"\/"}]
         return #cjson.decode('[' .. ('{},'):rep(9000) .. '1]') -> :9001
+        return select('#', pcall(unpack, {}, 1, 500)) -> :501
         return redis.sha1hex('') -> da39a3ee5e6b4b0d3255bfef95601890afd80709
         return redis.status_reply('a\\r\\n+b') -> +a  +b
         redis.call('set', 'k', 7) redis.call('sadd', 'k', 1) -> -WRONGTYPE
