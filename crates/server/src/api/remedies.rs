@@ -117,7 +117,10 @@ fn of_consensus(alarm: &str) -> &'static str {
 
 fn store_remedy(alarm: &str) -> &'static str {
     match alarm {
-        "store_disk" => "free space or repair the disk; the agent tries again every second",
+        "store_disk" => {
+            "free space or repair the disk; the agent tries again every second. If its log says \
+             that `store/` was deleted or replaced, put it back or restart that agent"
+        }
         "store_damaged" => {
             "nothing unless `tidings ring status` names a command; replace the disk if it happens \
              again"

@@ -105,7 +105,9 @@ impl Files {
         let writer = Writer::start(engine, shared.clone(), mark)?;
         if writer.is_copy {
             let path = self.0.path().display();
-            tracing::warn!("{path} is a copy, so it counts in quorums only once it has caught up");
+            tracing::warn!(
+                "{path} was copied or salvaged, so it counts in quorums only once it has caught up"
+            );
         }
         Ok((Reader { shared, is_copy: writer.is_copy }, writer))
     }
