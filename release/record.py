@@ -3,6 +3,7 @@
 
 The binary of that commit writes a data directory, which becomes release/data/COMMIT.tar.gz. The
 files and backups of a cluster with consensus, a store and signatures become COMMIT-cluster.tar.gz.
+Those of a site from `tidings setup`, with ACLs and a gateway, become COMMIT-site.tar.gz.
 Its commands, flags, settings, routes, metrics and status fields are added to release/offered.txt.
 """
 
@@ -18,10 +19,13 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent))
-from recording import cluster  # noqa: E402
+from recording import cluster, site  # noqa: E402
 from recording.agent import launch  # noqa: E402
 
 from tests.harness import Agent, request  # noqa: E402
+
+CLUSTER_ANSWERS = ["consensus", "consensus/locks", "ring", "ring/plan", "signatures"]
+SITE_ANSWERS = ["can-stop", "sites", "verdict"]
 
 
 def fill(a: Agent, b: Agent) -> None:
@@ -50,7 +54,7 @@ def commands(agent: Agent, words: str = "") -> Iterator[str]:
     text = agent.run(f"{words} -h")
     for short, long in re.findall(r"^  (?:(-\w), | {4})(--[\w-]+)", text, re.MULTILINE):
         yield from (f"flag{words} {it}" for it in (short, long) if it not in ("", "-h"))
-    for name in re.findall(r"^  ([a-z][a-z-]+)  ", text, re.MULTILINE):
+    for name in re.findall(r"^  ([a-z][a-z-]+)(?: +[A-Z]|$)", text, re.MULTILINE):
         if name != "help":
             yield from commands(agent, f"{words} {name}")
 
@@ -64,13 +68,19 @@ def fields(value: object, path: str) -> Iterator[str]:
 
 
 def routes(agent: Agent, commit: str) -> Iterator[str]:
-    """The source builds some routes from parts, so the manual adds those. No route takes TRACE."""
-    sources = ["crates/http/src", "crates/agent/src/http"]  # the second in older releases
-    grep = ["git", "grep", "-h", "", commit, "--", *sources, "docs/*.md"]
-    text = subprocess.check_output(grep, cwd=HERE.parent, text=True)
-    paths = re.findall(r'\.route\(\s*"(/.*?)"', text)
-    paths += re.findall(r"/v1/(?:session|txn|tidings/ring)[a-z/]*", text)
-    for path in set(paths):
+    """The source builds some routes from parts, so the requests that test the rights of every
+    route add those. No route takes TRACE."""
+
+    def read(path: str) -> str:
+        grep = ["git", "grep", "-h", "", commit, "--", path]
+        return subprocess.check_output(grep, cwd=HERE.parent, text=True)
+
+    registration = r'\.(?:get|put|post|patch|delete)\(\s*"(/.*?)"'
+    named = set(re.findall(registration, read("crates/http/src")))
+    named |= set(re.findall(r"\broute (/.*)", (HERE / "offered.txt").read_text()))
+    patterns = "|".join(re.sub(r"{\w+}", "[^/]+", re.sub(r"{\*\w+}", ".+", path)) for path in named)
+    walked = re.findall(r" (/v1/[^ ?\n]*)", read("crates/http/tests/routes/rights/walk.txt"))
+    for path in named | {path for path in walked if not re.fullmatch(patterns, path)}:
         if request(agent.http, "TRACE", re.sub("[{*}]", "", path))[0] == 405:
             yield f"route {path}"
 
@@ -86,15 +96,14 @@ def offered(agent: Agent, commit: str) -> Iterator[str]:
         yield from (f"{kind} {it}" for it in re.findall(pattern, text, re.MULTILINE))
 
 
-def offered_by_cluster(agent: Agent, commit: str) -> Iterator[str]:
-    """What exists only with consensus, the store and signatures."""
+def offered_by_member(agent: Agent, answers: list[str]) -> Iterator[str]:
+    """The metrics and the status of an agent with more roles, and the fields of these answers."""
     for name in re.findall(r"^# TYPE (\w+ \w+)", agent.send("GET", "/metrics"), re.MULTILINE):
         yield f"metric {name}"
     yield from fields(json.loads(agent.send("GET", "/v1/tidings/status")), "status ")
-    for route in ["consensus", "consensus/locks", "ring", "ring/plan", "signatures"]:
+    for route in answers:
         answer = json.loads(agent.send("GET", f"/v1/tidings/{route}"))
         yield from fields(with_first_items(answer), f"field {route} ")
-    yield from routes(agent, commit)
 
 
 def with_first_items(value: object) -> object:
@@ -124,9 +133,18 @@ def main(commit: str, binary: str) -> None:
     with tempfile.TemporaryDirectory() as name:
         with contextlib.closing(cluster.Cluster(binary, Path(name))) as recorded:
             recorded.fill()
-            lines |= {f"cluster {it}" for it in {*offered_by_cluster(recorded.a, commit)} - lines}
+            found = {*offered_by_member(recorded.a, CLUSTER_ANSWERS), *routes(recorded.a, commit)}
+            lines |= {f"cluster {line}" for line in found - lines}
             recorded.finish()
         archive = HERE / "data" / f"{commit[:7]}-cluster.tar.gz"
+        subprocess.run(["tar", "--sparse", "-czf", archive, "."], cwd=name, check=True)
+    with tempfile.TemporaryDirectory() as name:
+        with contextlib.closing(site.Site(binary, Path(name))) as east:
+            east.fill()
+            new = {*offered_by_member(east.a, SITE_ANSWERS)} - lines
+            lines |= {f"site {line}" for line in new if f"cluster {line}" not in lines}
+            east.finish()
+        archive = HERE / "data" / f"{commit[:7]}-site.tar.gz"
         subprocess.run(["tar", "--sparse", "-czf", archive, "."], cwd=name, check=True)
     listed.write_text("\n".join(sorted(lines)) + "\n")
 

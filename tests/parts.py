@@ -31,7 +31,7 @@ API_SERVER = f"etcd kubernetes-server {KUBECTL}"
 PROGRAMS = "valkey python-programs node-programs php-programs ruby-programs"
 PICTURES = "[--pictures FOLDER]"
 # Its clients take all the CPU that they get. Beside other parts it takes three times as long.
-UPGRADE = Part("upgrade/rolling", "upgrade.rolling", 130, MACHINE, on_disk=True)
+UPGRADE = Part("upgrade/rolling", "upgrade.rolling", 190, MACHINE, on_disk=True)
 # fmt: off
 PARTS = [
     Part("consul/clients", "consul.clients", 20, ORDINARY, CLIENTS),

@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.harness import CHECKOUT
 
 UNOPTIMISED = ["tidings-proto", "tidings-store"]
-FEATURES = ["consensus", "store", "encryption", "dns", "tls", "hcl"]  # all but the simulator
+FEATURES = ["consensus", "store", "scripts", "sites", "encryption", "dns", "tls", "hcl"]  # no lab
 
 
 def previous() -> Path | None:
@@ -61,7 +61,8 @@ def copy_dependencies(commit: str, source: Path) -> None:
     packages = tomllib.loads((source / "Cargo.lock").read_text())["package"]
     reusable = {package["name"] for package in packages if "source" in package}
     for name in [folder.name for folder in source.glob("patches/*")]:
-        if not subprocess.check_output(["git", "diff", commit, f"patches/{name}"], cwd=CHECKOUT):
+        compare = ["git", "diff", commit, "--", f"patches/{name}"]
+        if not subprocess.check_output(compare, cwd=CHECKOUT):
             reusable.add(name)
     ours, theirs = CHECKOUT / "target/debug", source / "target/debug"
     outputs = defaultdict(list)

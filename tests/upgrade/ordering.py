@@ -1,4 +1,7 @@
-"""Ordered commands start only when all agents support them, and end before a downgrade."""
+"""Ordered commands stay linearizable during an upgrade.
+
+Beside a release without them, they start only after the last upgrade, and end before a downgrade.
+"""
 
 from contextlib import closing
 
@@ -38,6 +41,9 @@ class Ordering:
     def turn_on(self) -> None:
         require(self.is_off(), f"before the operator has asked for it: {self.probe()}")
         self.agent.run("ring commit --ordering")
+        self.compete()
+
+    def compete(self) -> None:
         wait("all agents take conditions", lambda: set(self.probe()) == {"None"})
         require(self.ask_all("SETNX", "ordered", "7") == ["1", "0", "0"], "one SETNX wins")
         require(self.ask_all("INCR", "ordered") == ["8", "9", "10"], "INCR counts")

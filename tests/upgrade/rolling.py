@@ -1,7 +1,7 @@
 """Upgrades a running cluster from the previous release, one agent at a time.
 
-It upgrades all agents but one, downgrades them, upgrades all, and restarts each with ordering on.
-A second cluster turns ordering on and off again, and then downgrades an agent.
+It upgrades all agents but one, downgrades them, upgrades all, and restarts each, while clients compete with ordered commands.
+A second cluster is upgraded, turns ordering off, and then downgrades an agent.
 
 The previous release is the commit in release/previous, which is built once into target/previous, or the
 binary in PREVIOUS_BIN. Clients write keys, use the store and take turns with a lock all the time. After each step, every
@@ -19,6 +19,7 @@ import threading
 
 from tests.upgrade.building import previous as previous_release
 from tests.upgrade.contenders import Contenders
+from tests.upgrade.elections import check_elections
 from tests.upgrade.issuers import check_issuers
 from tests.upgrade.ordering import Ordering
 from tests.upgrade.sites import check_sites
@@ -218,10 +219,23 @@ def run(name, previous, flags, rounds):
               f"and {cluster.locks.turns} turns with a lock meanwhile; none lost", flush=True)
 
 
+def plans(previous):
+    """The rounds of both clusters. PREVIOUS_BIN may name a release without ordering."""
+    downgrade = (previous, 1, Ordering.expect_results)
+    if b"--ordering" in subprocess.check_output([previous, "ring", "commit", "--help"]):
+        begin = (previous, 0, Ordering.compete)
+        signed = [begin, (TIDINGS, 2), (previous, 2), (TIDINGS, 3), (TIDINGS, 3, Ordering.turn_off)]
+        return signed, [begin, (TIDINGS, 3, Ordering.turn_off), downgrade]
+
+    signed = [(TIDINGS, 2, Ordering.expect_refusal), (previous, 2), (TIDINGS, 3, Ordering.turn_on), (TIDINGS, 3, Ordering.turn_off)]
+    return signed, [(TIDINGS, 3, Ordering.turn_on, Ordering.turn_off), downgrade]
+
+
 def main():
     previous = previous_release()
     if not previous:
         return print("skipped: the previous release is built from the history of a complete git clone")
+    check_elections(previous)
     check_issuers(previous)
     check_sites(previous, UNREADABLE, DAMAGE)
     with tempfile.TemporaryDirectory() as directory:
@@ -229,10 +243,9 @@ def main():
         for words in ["keygen keyring", "authority init", *(f"authority issue {it} {roles}" for it in "abc")]:
             call([previous, *words.split()], cwd=directory, stdout=subprocess.DEVNULL)
         signed = ["--keyring", f"{directory}/keyring", "--signatures", "require", "--authorities", f"{directory}/authorities.txt"]
-        rounds = [(TIDINGS, 2, Ordering.expect_refusal), (previous, 2), (TIDINGS, 3, Ordering.turn_on), (TIDINGS, 3, Ordering.turn_off)]
+        rounds, plain_rounds = plans(previous)
         run("encrypted and signed", previous, lambda name: [*signed, "--certificate", f"{directory}/{name}.cert"], rounds)
-        rounds = [(TIDINGS, 3, Ordering.turn_on, Ordering.turn_off), (previous, 1, Ordering.expect_results)]
-        run("in plaintext", previous, lambda name: [], rounds)
+        run("in plaintext", previous, lambda name: [], plain_rounds)
 
 
 main()

@@ -1,6 +1,7 @@
 //! What earlier releases stored and offered still works. `release/record.py` records a release.
 
 mod cluster;
+mod site;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -12,6 +12,8 @@ use crate::support::{Agent, eventually, tidings};
 
 /// These releases had no consensus, store or signatures.
 const WITHOUT_CLUSTER: [&str; 3] = ["e6569ec", "a6b5372", "bbf1aa3"];
+/// This release had no databases, and its store did not notice that its files were copied.
+const FIRST_CLUSTER: &str = "b62d8c6";
 const AGES: [&str; 2] = ["early", "late"];
 const CENTURY_MS: u64 = 36_500 * 86_400_000;
 const DAMAGE: [&str; 8] = [
@@ -27,26 +29,16 @@ const DAMAGE: [&str; 8] = [
 
 #[test]
 fn the_cluster_of_each_release_opens_whole() {
-    for dir in fixtures() {
+    for (commit, dir) in fixtures() {
         let dir = dir.path();
         for name in ["a", "b", "c"] {
             fs::write(dir.join(name).join("consensus.moved"), "").unwrap();
         }
-        // While c is down, no tombstone can go.
-        let a = member(dir, "a", None);
-        let b = member(dir, "b", Some(&a));
-        expect_data(&b, dir);
-        eventually("the tombstones are there", || {
-            let tombstones = reports(&a, "tombstones");
-            (tombstones.len() == 2 && tombstones.iter().all(|it| *it == 2)).then_some(())
-        });
-        expect_no_damage(&[&a, &b]);
-        drop(b);
-        // c still has the deleted keys, and now counts in every quorum.
-        let c = member(dir, "c", Some(&a));
-        expect_data(&c, dir);
-        expect_no_damage(&[&a, &c]);
-        drop((a, c));
+        if commit == FIRST_CLUSTER {
+            open_two_at_a_time(dir);
+        } else {
+            open_together(dir);
+        }
 
         // This start reads what this version has made of the files. Only the fences of a and b
         // say that the key `collected` in the older store of c was deleted.
@@ -60,14 +52,45 @@ fn the_cluster_of_each_release_opens_whole() {
         });
         expect_data(&c, dir);
         expect_offers(&a);
-        assert_eq!(read(&a, "/v1/tidings/ring/plan")["databases"], false);
+        assert_eq!(read(&a, "/v1/tidings/ring/plan")["databases"], commit != FIRST_CLUSTER);
         expect_no_damage(&[&a, &b, &c]);
     }
 }
 
+fn open_two_at_a_time(dir: &Path) {
+    // While c is down, no tombstone can go.
+    let a = member(dir, "a", None);
+    let b = member(dir, "b", Some(&a));
+    expect_data(&b, dir);
+    eventually("the tombstones are there", || (reports(&a, "tombstones") == [2, 2]).then_some(()));
+    expect_no_damage(&[&a, &b]);
+    drop(b);
+
+    // c still has the deleted keys, and now counts in every quorum.
+    let c = member(dir, "c", Some(&a));
+    expect_data(&c, dir);
+    expect_no_damage(&[&a, &c]);
+}
+
+/// Unpacked files are copies, which may be old. So the owners serve only once all have compared them.
+fn open_together(dir: &Path) {
+    let a = member(dir, "a", None);
+    let b = member(dir, "b", Some(&a));
+    eventually("the tombstones are there", || {
+        let members = read(&a, "/v1/tidings/ring")["members"].take();
+        (0..2).all(|at| members[at]["report"]["tombstones"] == 2).then_some(())
+    });
+
+    // c still has the deleted keys.
+    let c = member(dir, "c", Some(&a));
+    expect_data(&c, dir);
+    eventually("all have caught up", || (reports(&a, "to_copy") == [0, 0, 0]).then_some(()));
+    expect_no_damage(&[&a, &b, &c]);
+}
+
 #[test]
 fn the_backups_of_each_release_restore_whole() {
-    for dir in fixtures() {
+    for (_, dir) in fixtures() {
         let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
         let flags = ["--voter", "--store", "--strong", "locks/", "--data-dir", &path("new")];
         let agent = Agent::start("new", &flags);
@@ -86,9 +109,11 @@ fn the_backups_of_each_release_restore_whole() {
     }
 }
 
-fn fixtures() -> impl Iterator<Item = TempDir> {
+fn fixtures() -> impl Iterator<Item = (&'static str, TempDir)> {
     let commits = COMMITS.lines().map(|line| &line[..7]);
-    commits.filter(|it| !WITHOUT_CLUSTER.contains(it)).map(|it| unpack(&format!("{it}-cluster")))
+    commits
+        .filter(|it| !WITHOUT_CLUSTER.contains(it))
+        .map(|it| (it, unpack(&format!("{it}-cluster"))))
 }
 
 fn member(dir: &Path, name: &str, seed: Option<&Agent>) -> Agent {
@@ -169,6 +194,9 @@ fn expect_store(agent: &Agent, dir: &Path) {
 
 fn expect_offers(agent: &Agent) {
     eventually("all members report", || (reports(agent, "keys").len() == 3).then_some(()));
+    eventually("the agent has measured its traffic", || {
+        read(agent, "/v1/tidings/status")["bytes_per_s"].is_object().then_some(())
+    });
     let (metrics, status) = (agent.get("/metrics").text(), read(agent, "/v1/tidings/status"));
     expect_all("cluster metric", |metric| metrics.contains(&format!("# TYPE {metric}\n")));
     expect_all("cluster status", |field| status.pointer(field).is_some());
@@ -179,7 +207,7 @@ fn expect_offers(agent: &Agent) {
     });
 }
 
-fn expect_no_damage(agents: &[&Agent]) {
+pub(super) fn expect_no_damage(agents: &[&Agent]) {
     for log in agents.iter().map(|agent| agent.log()) {
         let is_raised = |alarm: &&str| log.contains(&format!("alarm: {alarm}:"));
         assert_eq!(DAMAGE.into_iter().find(is_raised), None, "{log}");
