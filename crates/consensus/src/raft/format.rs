@@ -29,11 +29,11 @@ type Term = CommittedLeaderId<u64>;
 pub(crate) type EntryId = openraft::LogId<Term>;
 pub(crate) type Vote = openraft::Vote<LeaderId<u64, VoterId>>;
 pub(crate) type Entry = openraft::Entry<Term, Payload>;
-pub(crate) type Payload = EntryPayload<Arc<Command>, VoterId, String>;
+pub(crate) type Payload = EntryPayload<Arc<Command>, Membership>;
 pub(crate) type Membership = openraft::Membership<VoterId, String>;
-pub(crate) type StoredMembership = openraft::StoredMembership<Term, VoterId, String>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<Term, VoterId, String>;
-pub(crate) type Snapshot = openraft::Snapshot<Term, VoterId, String, SnapshotData>;
+pub(crate) type StoredMembership = openraft::StoredMembership<Term, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<Term, Membership>;
+pub(crate) type Snapshot = openraft::Snapshot<Term, Membership, SnapshotData>;
 /// BLAKE3.
 pub(crate) type Checksum = [u8; 32];
 

@@ -81,6 +81,7 @@ async fn bad_requests_are_refused_and_leave_nothing() {
     ] {
         assert!(matches!(refused, Err(Error::Invalid { .. })), "{refused:?}");
     }
+    sleep(Duration::from_millis(100)).await; // a refused lock ends its session after it has answered
     let status = x.status().await.unwrap();
     assert_eq!((status.keys, status.sessions), (0, 0));
     x.set("s/k", &large[1..]).await.unwrap();

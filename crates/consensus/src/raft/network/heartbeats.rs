@@ -1,4 +1,4 @@
-//! Answers heartbeats while the disk is busy. Openraft answers each only after all earlier flushes.
+//! Answers heartbeats while the disk is busy. The usual answer comes only after all earlier flushes.
 //!
 //! The answer to a heartbeat promises that the follower has voted in no later term. It says nothing
 //! about entries, so it needs only the vote to be durable.
@@ -52,7 +52,7 @@ impl Heartbeats {
         reply.unwrap_or_else(|| Some(Reply::Flushing { stalled_for: log.stalled_for() }))
     }
 
-    /// Raft keeps each heartbeat in memory until the flush, and reads can cause thousands in a
+    /// Raft may keep each heartbeat in memory until a flush, and reads can cause thousands in a
     /// second. A few are enough to keep it from campaigning.
     fn is_due(&self) -> bool {
         let mut passed = locked(&self.passed);

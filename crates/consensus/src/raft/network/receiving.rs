@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use tokio::time::Instant;
 
@@ -67,8 +67,14 @@ impl Inbox {
                 Box::pin(self.take_empty(raft, log, append)).await?
             }
             Request::Append(append) => take_entries(raft, log, append).await?,
-            Request::PreVote(candidacy) => voted(raft.pre_vote(candidacy.into()).await.ok()?),
-            Request::Vote(candidacy) => voted(raft.vote(candidacy.into()).await.ok()?),
+            Request::PreVote(candidacy) => {
+                let request = vote_request(candidacy, Known::by(raft).vote);
+                voted(raft.pre_vote(request).await.ok()?)
+            }
+            Request::Vote(candidacy) => {
+                let request = vote_request(candidacy, Known::by(raft).vote);
+                voted(raft.vote(request).await.ok()?)
+            }
             Request::Snapshot(part) => Box::pin(self.take_part(raft, part)).await?,
             Request::HandOver { vote, to, last } => {
                 let request = TransferLeaderRequest::new(vote, to, last);
@@ -90,12 +96,21 @@ impl Inbox {
 
     async fn take_empty(&self, raft: &Raft, log: &Log, append: Append) -> Option<Reply> {
         let Append { vote, committed, has_majority, .. } = append;
-        let reply = match append.is_heartbeat() {
-            true => {
-                self.heartbeats.answer(raft, log, vote, take_entries(raft, log, append)).await?
+        let is_heartbeat = append.is_heartbeat();
+        let after_flush = async {
+            let reply = take_entries(raft, log, append).await?;
+            // Raft does not wait for later entries than `previous`. But the leader takes this reply
+            // for a working disk, and would send those entries again and again to one that hangs.
+            if reply == Reply::Accepted {
+                log.wait_for_disk().await;
             }
-            false => take_entries(raft, log, append).await?,
+            Some(reply)
         };
+        let reply = match is_heartbeat {
+            true => self.heartbeats.answer(raft, log, vote, after_flush).await?,
+            false => after_flush.await?,
+        };
+
         // An older leader does not say whether it has a majority.
         if let Some(committed) = committed.filter(|_| has_majority.0 != Some(false))
             && matches!(reply, Reply::Accepted | Reply::Flushing { .. })
@@ -111,7 +126,8 @@ impl Inbox {
         if part.vote.leader_id.term < known.term {
             return Some(Reply::Superseded { vote: known.vote });
         }
-        if !agree(part.meta.last_log_id, known.committed) {
+        // Raft might never answer a second leader, because it would wait to flush a lower vote.
+        if !agree(part.meta.last_log_id, known.committed) || known.has_other_leader(&part.vote) {
             return Some(Reply::Diverged);
         }
         let Some(parts) = self.collect(&part).ok()? else { return Some(Reply::Accepted) };
@@ -158,10 +174,9 @@ async fn take_entries(raft: &Raft, log: &Log, append: Append) -> Option<Reply> {
     let Append { vote, previous: prev_log_id, entries, .. } = append;
     let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
     match raft.append_entries(request).await.ok()? {
-        AppendEntriesResponse::Success => Some(Reply::Accepted),
-        AppendEntriesResponse::Conflict => Some(Reply::Conflict),
-        AppendEntriesResponse::HigherVote(vote) => Some(Reply::Superseded { vote }),
-        AppendEntriesResponse::PartialSuccess(_) => None, // only senders make these
+        Ok(_) => Some(Reply::Accepted),
+        Err(AppendError::Conflict { .. }) => Some(Reply::Conflict),
+        Err(AppendError::HigherVote(vote)) => Some(Reply::Superseded { vote }),
     }
 }
 
@@ -177,6 +192,17 @@ async fn has_other_entries(log: &Log, append: &Append, last: Option<u64>) -> Opt
     }))
 }
 
+/// An invitation sets aside only the lease of the leader that gave it, and openraft wants that
+/// leader's vote. The message need not name it: an invited candidate campaigns in the very next
+/// term, and a term has one leader. A replica that follows another term keeps its lease.
+fn vote_request(candidacy: Candidacy, own: Vote) -> VoteRequest<Types> {
+    let Candidacy { vote, last, invited } = candidacy;
+    let follows_inviter = invited && own.leader_id.term + 1 == vote.leader_id.term;
+    let inviter = follows_inviter.then_some(Vote { committed: true, ..own });
+
+    VoteRequest { vote, last_log_id: last, leadership_transfer_from: inviter }
+}
+
 fn voted(response: VoteResponse<Types>) -> Reply {
     Reply::Voted { vote: response.vote, granted: response.vote_granted, last: response.last_log_id }
 }
@@ -184,10 +210,15 @@ fn voted(response: VoteResponse<Types>) -> Reply {
 impl Known {
     /// Whether the message denies a committed entry, or comes from a second leader of this term.
     fn contradicts(&self, append: &Append) -> bool {
-        let (own, sent) = (self.vote.leader_id, append.vote.leader_id);
         !append.agrees_with(self.committed)
             || !agree(append.committed, self.committed)
-            || self.vote.committed && own.term == sent.term && own.voted_for != sent.voted_for
+            || self.has_other_leader(&append.vote)
+    }
+
+    fn has_other_leader(&self, vote: &Vote) -> bool {
+        let own = self.vote.leader_id;
+        let sent = vote.leader_id;
+        self.vote.committed && own.term == sent.term && own.voted_for != sent.voted_for
     }
 
     fn by(raft: &Raft) -> Known {
@@ -199,11 +230,5 @@ impl Known {
             committed: metrics.local_committed,
             last: metrics.last_log_index,
         }
-    }
-}
-
-impl From<Candidacy> for VoteRequest<Types> {
-    fn from(Candidacy { vote, last, invited }: Candidacy) -> Self {
-        VoteRequest { vote, last_log_id: last, leadership_transfer: invited }
     }
 }

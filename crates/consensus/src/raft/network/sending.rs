@@ -12,8 +12,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 
@@ -121,40 +121,23 @@ impl RaftNetworkV2<Types> for Link {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Sent<AppendEntriesResponse<Types>> {
-        let AppendEntriesRequest { vote, prev_log_id: previous, mut entries, .. } = request;
-        let mut empty =
-            Append { previous, committed: request.leader_commit, ..Append::empty(vote) };
-        // On this lane, openraft takes a success only as a confirmation of its vote.
-        if self.lane == Lane::Heartbeats {
-            empty.has_majority = self.links.has_majority.load(Ordering::Relaxed).into();
+        option: RPCOption,
+    ) -> Sent<AppendResult<Types>> {
+        if self.lane != Lane::Heartbeats {
+            return self.send_entries(request).await;
         }
-        // The entries may still be waiting for a slow disk. So they are not sent again until the
-        // follower answers an empty message, which it does only after its flush.
-        if self.is_silent && !entries.is_empty() {
-            match self.append(empty.clone()).await? {
-                AppendEntriesResponse::Success => {}
-                refusal => return Ok(refusal),
-            }
-        }
-        let count = entries.len();
-        entries.truncate(fitting(&entries));
-        let append = Append { entries, ..empty };
-        let (is_whole, last) = (append.entries.len() == count, append.last());
-        Ok(match self.append(append).await? {
-            AppendEntriesResponse::Success if !is_whole => {
-                AppendEntriesResponse::PartialSuccess(last)
-            }
-            response => response,
-        })
+
+        // Openraft sends no further heartbeat while one waits. Without this limit, the follower
+        // would campaign because a single heartbeat or its reply was lost.
+        let answered = tokio::time::timeout(option.hard_ttl(), self.send_entries(request)).await;
+        answered.unwrap_or_else(|_| Err(unreachable("does not answer")))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Sent<BoxStream<'s, Sent<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'s, Sent<BoxStream<'s, Sent<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
@@ -224,7 +207,34 @@ impl Link {
         reply.ok_or_else(|| unreachable("does not answer"))
     }
 
-    async fn append(&mut self, append: Append) -> Sent<AppendEntriesResponse<Types>> {
+    /// Sends as many of the entries as fit in one message.
+    async fn send_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+    ) -> Sent<AppendResult<Types>> {
+        let AppendEntriesRequest { vote, prev_log_id: previous, mut entries, .. } = request;
+        let mut empty =
+            Append { previous, committed: request.leader_commit, ..Append::empty(vote) };
+        // On this lane, openraft takes a success only as a confirmation of its vote.
+        if self.lane == Lane::Heartbeats {
+            empty.has_majority = self.links.has_majority.load(Ordering::Relaxed).into();
+        }
+
+        // The entries may still be waiting for a slow disk. So they are not sent again until the
+        // follower answers an empty message, which it does only after its flush.
+        if self.is_silent
+            && !entries.is_empty()
+            && let Err(refusal) = self.append(empty.clone()).await?
+        {
+            return Ok(Err(refusal));
+        }
+
+        entries.truncate(fitting(&entries));
+        self.append(Append { entries, ..empty }).await
+    }
+
+    /// A success names the last entry of the message.
+    async fn append(&mut self, append: Append) -> Sent<AppendResult<Types>> {
         let (vote, previous, last) = (append.vote, append.previous, append.last());
         let before = self.follower(&vote, |follower| *follower);
         if before.rolled_back {
@@ -236,21 +246,22 @@ impl Link {
         match self.call(self.lane, Request::Append(append), 0).await? {
             Reply::Flushing { stalled_for } if is_heartbeat => {
                 self.follower(&vote, |follower| follower.stalled_for = stalled_for);
-                Ok(AppendEntriesResponse::Success)
+                Ok(Ok(last))
             }
             Reply::Accepted => {
                 self.acknowledge(&vote, last);
-                Ok(AppendEntriesResponse::Success)
+                Ok(Ok(last))
             }
             // Openraft asserts that no log shrinks.
             Reply::Conflict if previous.is_some() && previous <= before.holds => {
                 self.follower(&vote, |follower| follower.rolled_back = true);
                 Err(unreachable("has lost entries"))
             }
-            Reply::Conflict if previous.is_some() && self.lane == Lane::Replication => {
-                Ok(AppendEntriesResponse::Conflict)
+            Reply::Conflict if self.lane == Lane::Replication => {
+                let log_id = previous.ok_or_else(|| unreachable("gives an impossible reply"))?;
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
-            reply => superseding(&vote, reply).map(AppendEntriesResponse::HigherVote),
+            reply => Ok(Err(AppendError::HigherVote(superseding(&vote, reply)?))),
         }
     }
 
@@ -274,7 +285,9 @@ impl Link {
         kind: fn(Candidacy) -> Request,
         request: VoteRequest<Types>,
     ) -> Sent<VoteResponse<Types>> {
-        let VoteRequest { vote, last_log_id: last, leadership_transfer: invited } = request;
+        let VoteRequest { vote, last_log_id: last, leadership_transfer_from } = request;
+        let invited = leadership_transfer_from.is_some();
+
         match self.call(Lane::Heartbeats, kind(Candidacy { vote, last, invited }), 0).await? {
             Reply::Voted { vote, granted, last } => Ok(VoteResponse::new(vote, last, granted)),
             _ => Err(unreachable("gives an impossible reply")),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use openraft::network::RPCOption;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -140,7 +140,7 @@ async fn an_impossible_reply_counts_as_none() {
     {
         assert_eq!(response(reply).await, None);
     }
-    let higher = AppendEntriesResponse::HigherVote(Vote::new_committed(4, RECEIVER));
+    let higher = Err(AppendError::HigherVote(Vote::new_committed(4, RECEIVER)));
     assert_eq!(response(superseded(4, RECEIVER)).await, Some(higher));
 }
 

@@ -222,8 +222,8 @@ impl Replica {
         self.change(ChangeMembers::RemoveNodes([learner].into())).await
     }
 
-    /// Makes exactly these voters or learners the voters, in one joint change, and drops the other
-    /// voters. Other learners stay.
+    /// Makes exactly these voters or learners the voters, and drops the other voters. Other learners
+    /// stay. It is a joint change, unless each old majority shares a voter with each new one.
     pub(crate) async fn set_voters(&self, voters: &[VoterId]) -> Result<(), RaftError> {
         self.change(ChangeMembers::ReplaceAllVoters(voters.iter().copied().collect())).await
     }
@@ -381,7 +381,8 @@ fn config(timing: Timing) -> Config {
         heartbeat_interval: 5 * heartbeat / 2,
         enable_heartbeat: false,
         enable_pre_vote: Some(true),
-        // A restarted leader could otherwise give one position to two entries in one term.
+        // A restarted leader would otherwise campaign at once, without a pre-vote. Its higher term
+        // would then depose a successor that the others have elected meanwhile.
         enable_leader_restore: Some(false),
         allow_log_reversion: Some(false),
         removed_leader_step_down: StepDownPolicy::After(heartbeat),

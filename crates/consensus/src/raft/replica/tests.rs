@@ -78,6 +78,21 @@ async fn a_false_suspicion_a_returning_follower_and_a_restart_cause_no_election(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lost_heartbeat_does_not_hold_up_the_next() {
+    let rig = Rig::found(16, NO_SNAPSHOTS).await;
+    let leader = rig.leader().await;
+    let follower = others(leader)[0];
+    rig.cut(leader, follower);
+    sleep(HEARTBEAT * 2).await;
+    rig.heal();
+
+    for _ in 0..30 {
+        assert!(rig.replica(follower).knows_leader());
+        sleep(HEARTBEAT).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restarted_leader_needs_a_new_term() {
     let rig = Rig::found(3, NO_SNAPSHOTS).await;
     let leader = rig.leader().await;
@@ -221,14 +236,19 @@ async fn learners_take_the_place_of_voters_even_of_the_leader() {
 async fn a_later_leader_finishes_a_joint_change() {
     let rig = Rig::found(12, NO_SNAPSHOTS).await;
     let old = rig.leader().await;
-    let goal = others(old).map(VoterId);
+    rig.replica(old).add_learner(&voter(3)).await.unwrap();
+    rig.start(3).await;
+    // The old and the new voters have majorities without a common voter, so this takes two steps.
+    let [one, other] = others(old);
+    let goal = [one, other, 3].map(VoterId);
     assert_eq!(rig.replica(old).set_voters(&goal).now_or_never(), None);
     sleep(HEARTBEAT).await;
     rig.crash(old);
     let leader = rig.replica(rig.leader().await);
-    assert!(leader.confirm().await.is_some() && leader.status().is_joint);
+    assert!(leader.confirm().await.is_some());
+    assert!(leader.status().is_joint);
     leader.finish_joint().await.unwrap();
-    until(|| !leader.status().is_joint && leader.status().voters.len() == 2).await;
+    until(|| !leader.status().is_joint && leader.status().voters.len() == 3).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -289,7 +309,10 @@ async fn no_message_with_one_wrong_byte_stops_a_replica() {
         for (at, change) in (0..message.len()).rev().flat_map(|at| [(at, 1), (at, 255)]) {
             let mut wrong = message.clone();
             wrong[at] = wrong[at].wrapping_add(change);
-            answered += usize::from(replica.answer(&wrong, |_| true).await.is_some());
+            let answer = timeout(HEARTBEAT * 100, replica.answer(&wrong, |_| true)).await;
+            let answer =
+                answer.unwrap_or_else(|_| panic!("no answer after byte {at} of {wrong:?}"));
+            answered += usize::from(answer.is_some());
             let running = replica.shared.raft.is_initialized().await;
             assert!(running.is_ok(), "{running:?} after byte {at} of {wrong:?}");
         }

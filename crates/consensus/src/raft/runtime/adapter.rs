@@ -76,6 +76,14 @@ impl openraft::Instant for Instant {
     fn now() -> Instant {
         Instant(time::Instant::now())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Instant> {
+        self.0.checked_add(duration).map(Instant)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Instant> {
+        self.0.checked_sub(duration).map(Instant)
+    }
 }
 
 impl Add<Duration> for Instant {

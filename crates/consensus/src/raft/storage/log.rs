@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::{Stream, TryStreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{LogIdOptionExt, RaftLogReader};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::disk::{Batch, Change, Disk, Opened, Slot};
@@ -25,6 +26,7 @@ pub(crate) struct Log {
     disk: Arc<dyn Disk>,
     tasks: Tasks,
     known: Arc<Mutex<Known>>,
+    write_ended: Arc<Notify>,
 }
 
 /// The log as it will be when the disk has caught up.
@@ -37,6 +39,8 @@ struct Known {
     last: Option<EntryId>,
     tail: Tail,
     writes: u64,
+    /// How many of them the disk has flushed or refused.
+    writes_ended: u64,
     /// Since when writes have waited for the disk without any of them being flushed.
     waits_since: Option<Instant>,
     /// The bytes that were appended since the last snapshot.
@@ -53,10 +57,12 @@ impl Log {
             last: opened.last,
             tail: Tail::default(),
             writes: 0,
+            writes_ended: 0,
             waits_since: None,
             growth: opened.bytes,
         };
-        Log { disk, tasks: tasks.clone(), known: Arc::new(Mutex::new(known)) }
+        let known = Arc::new(Mutex::new(known));
+        Log { disk, tasks: tasks.clone(), known, write_ended: Arc::default() }
     }
 
     pub(super) fn purged(&self) -> Option<EntryId> {
@@ -78,6 +84,19 @@ impl Log {
     /// How long entries or a vote have waited without a flush; zero if none waits.
     pub(crate) fn stalled_for(&self) -> Duration {
         locked(&self.known).waits_since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Returns when the disk has flushed or refused all entries that it has got so far.
+    pub(crate) async fn wait_for_disk(&self) {
+        let writes = locked(&self.known).writes;
+        loop {
+            // In this order, a write that ends in between is not missed.
+            let write_ended = self.write_ended.notified();
+            if locked(&self.known).writes_ended >= writes {
+                return;
+            }
+            write_ended.await;
+        }
     }
 
     /// Further entries could soon make Raft itself wait for the disk.
@@ -227,6 +246,7 @@ impl RaftLogStorage<Types> for Log {
     {
         let (write, changes) = self.push(entries.into_iter())?;
         let known = self.known.clone();
+        let write_ended = self.write_ended.clone();
         let done = move |result: Result<(), String>| {
             if result.is_ok() {
                 let mut known = locked(&known);
@@ -234,6 +254,8 @@ impl RaftLogStorage<Types> for Log {
                 known.waits_since = (write < known.writes).then(Instant::now);
             }
             callback.io_completed(result.map_err(io::Error::other));
+            locked(&known).writes_ended += 1;
+            write_ended.notify_waiters();
         };
         self.disk.write(changes, Box::new(done));
         if locked(&self.known).tail.is_overfull() {
