@@ -41,7 +41,7 @@ const LAYERS: &[(&str, &str)] = &[
         "budget counts errors glob inline key_count permission replies < arguments ports requests \
          < reading < shape < refusals < keys users < logins < identity rechecking claims texts < hub \
          < session < pubsub < acl cluster info table window < sets < scan several < drafts flush \
-         < moves < scripts < jobs < slots < pipeline < connection",
+         < moves < scripts < jobs < slots < pipeline < connection < service",
     ),
     (
         "crates/cli/src",
@@ -121,7 +121,7 @@ const DIRECTION: [(&str, &[&str]); 14] = [
         ],
     ),
     ("dns", &["tidings", "tidings-server"]),
-    ("redis", &["tidings-store", "tidings", "tidings-server"]),
+    ("redis", &["tidings-proto", "tidings-store", "tidings", "tidings-server"]),
     // Neither do the commands, so they are built beside the ports.
     (
         "cli",

@@ -47,8 +47,8 @@ struct Connection {
     activity: Arc<Activity>,
 }
 
-pub(super) async fn serve(stream: Stream, session: Session, activity: Arc<Activity>) {
-    let (share, pipeline) = (session.server.budget.share(), Pipeline::new(session));
+pub(super) async fn serve(stream: Stream, pipeline: Pipeline, activity: Arc<Activity>) {
+    let share = pipeline.session.server.budget.share();
     let requests = Requests::default();
     let mut connection = Connection { stream, requests, pipeline, share, activity };
     if let Err(error) = connection.run().await {

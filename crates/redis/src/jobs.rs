@@ -67,10 +67,12 @@ pub(super) struct Ran {
 /// `None` if a guard has failed.
 pub(super) type Ended = Outcome<Option<Ran>>;
 
-type Queues = BTreeMap<u16, VecDeque<(Arc<Queued>, oneshot::Sender<Ended>)>>;
+/// The waiting jobs of all connections of one port. A slot is here while a task serves it. A
+/// connection has at most one job in each.
+#[derive(Clone, Default)]
+pub(super) struct Queues(Arc<Mutex<BySlot>>);
 
-/// A slot is here while a task serves it. A connection has at most one job in each.
-static QUEUES: Mutex<Queues> = Mutex::new(BTreeMap::new());
+type BySlot = BTreeMap<u16, VecDeque<(Arc<Queued>, oneshot::Sender<Ended>)>>;
 
 struct Queued {
     job: Job,
@@ -88,6 +90,7 @@ struct Caller {
 /// The job begins at once. One without keys has no slot, and begins when it is awaited.
 pub(super) fn start(
     session: &Session,
+    queues: &Queues,
     slot: Option<u16>,
     job: Job,
 ) -> Pin<Box<dyn Future<Output = Ended> + Send>> {
@@ -112,16 +115,19 @@ pub(super) fn start(
     };
     let (sender, ended) = oneshot::channel();
     let begin = || {
-        tokio::spawn(serve(server, slot));
+        tokio::spawn(serve(server, queues.clone(), slot));
         VecDeque::new()
     };
-    queues().entry(slot).or_insert_with(begin).push_back((queued, sender));
+    queues.locked().entry(slot).or_insert_with(begin).push_back((queued, sender));
     Box::pin(async { ended.await.map_err(|_| errors::STOPPED)? })
 }
 
 /// Guards are compared with what was read, so only the first job of a batch may have any.
-fn next_batch(slot: u16) -> Option<(Vec<Arc<Queued>>, Vec<oneshot::Sender<Ended>>)> {
-    let mut slots = queues();
+fn next_batch(
+    queues: &Queues,
+    slot: u16,
+) -> Option<(Vec<Arc<Queued>>, Vec<oneshot::Sender<Ended>>)> {
+    let mut slots = queues.locked();
     let mut queue = slots.remove(&slot)?;
     let (first, _) = queue.front()?;
     let fits = |it: &Queued| it.caller == first.caller && it.job.guards.is_empty();
@@ -131,15 +137,17 @@ fn next_batch(slot: u16) -> Option<(Vec<Arc<Queued>>, Vec<oneshot::Sender<Ended>
     Some(batch)
 }
 
-fn queues() -> MutexGuard<'static, Queues> {
-    QUEUES.lock().unwrap_or_else(PoisonError::into_inner)
+impl Queues {
+    fn locked(&self) -> MutexGuard<'_, BySlot> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// A send fails only if the client has left.
-async fn serve(server: Arc<Server>, slot: u16) {
+async fn serve(server: Arc<Server>, queues: Queues, slot: u16) {
     loop {
         server.hub.claims.wait_for(slot.into()).await;
-        let Some((batch, senders)) = next_batch(slot) else { return };
+        let Some((batch, senders)) = next_batch(&queues, slot) else { return };
         match compete(&server, slot, &batch).await {
             Ok(all) => senders.into_iter().zip(all).for_each(|(it, ran)| _ = it.send(Ok(ran))),
             // One job, or the size of all, must not fail the others.

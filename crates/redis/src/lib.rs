@@ -5,6 +5,7 @@
 //!
 //! | Part | Job |
 //! |---|---|
+//! | `service` | Starts what connections share, and serves any stream, also one in memory. |
 //! | `connection` | Reads `requests` and writes `replies`, within the `budget` of memory. |
 //! | `pipeline` | Finds each command in `table`, and keeps its operations in a `window`. |
 //! | `keys`, `reading`, `several`, `sets`, `moves`, `scan`, `flush` | The commands for keys. |
@@ -51,6 +52,7 @@ pub mod requests; // public for its fuzz target
 mod scan;
 #[cfg(feature = "scripts")]
 mod scripts;
+mod service;
 mod session;
 mod sets;
 mod several;
@@ -63,119 +65,56 @@ mod window;
 
 use std::error::Error;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use tidings::Node;
-use tidings::watch::Alarm;
-use tidings_server::audit::Audit;
 use tidings_server::config::redis::RedisMode;
 use tidings_server::connections::Connections;
-use tidings_server::refused;
 use tidings_server::tls::Listeners;
-use tokio::sync::{Notify, Semaphore};
 
-use self::budget::{Budget, ReadsAhead};
-use self::counts::Counts;
-use self::key_count::KeyCount;
 pub use self::logins::{Gate, Logins};
-use self::ports::KnownPorts;
 #[cfg(feature = "scripts")]
 pub use self::scripts::trials as script_trials;
-use self::session::{Server, Session};
+pub use self::service::{Arrival, Service, Setup};
 pub use self::users::trials as user_trials;
-
-/// Connections at once, if the limit of open files allows it. One more closes the connection that
-/// is idle for longest.
-const CONNECTIONS_MAX: usize = 10_000;
-/// `KEYS` and flushes that run at once. Further ones wait, so that other commands find room.
-const WALKS_MAX: usize = 4;
-/// Threads that run scripts at once. Further scripts wait.
-const THREADS_MAX: usize = 4;
-/// While refusals go on, their alarm is raised again after so long.
-const ALARM_PAUSE: Duration = Duration::from_secs(5);
-
-pub struct Setup {
-    pub gate: Gate,
-    pub audit: Audit,
-    pub mode: RedisMode,
-    /// Whether `MULTI` over several slots runs slot by slot, or is refused.
-    pub splits_transactions: bool,
-    /// How many files the connections may take.
-    pub files_max: usize,
-}
 
 /// Serves the ports, if there are any, until the node stops.
 pub async fn start(listeners: Listeners, node: Node, setup: Setup) -> Result<(), Box<dyn Error>> {
-    let Setup { gate, audit, mode, splits_transactions, files_max } = setup;
-    rechecking::begin(&node.store(), &gate);
+    rechecking::begin(&node.store(), &setup.gate);
     let (plain, secure) = (listeners.plain_addr(), listeners.secure_addr());
     if plain.or(secure).is_none() {
         return Ok(());
     }
+
     let failed = |error: tidings::Error| {
         tracing::warn!("redis: other agents cannot send clients to this port: {error}");
     };
     for (tag, addr) in [(ports::TAG, plain), (ports::TLS_TAG, secure)] {
-        if let Some(addr) = addr.filter(|_| mode != RedisMode::Standalone) {
+        if let Some(addr) = addr.filter(|_| setup.mode != RedisMode::Standalone) {
             node.announce(tag, addr.to_string(), failed).await?;
         }
     }
-    let store = node.store();
-    let runtime = store.runtime();
+
+    let runtime = node.store().runtime();
     let listeners = listeners.moved_to(&runtime)?;
-    let texts = Arc::default();
-    let server = Arc::new(Server {
-        hub: hub::Hub::open(&node, Arc::clone(&texts)).await?,
-        #[cfg(feature = "scripts")]
-        texts,
-        threads: Semaphore::new(THREADS_MAX),
-        splits_transactions,
-        ring: node.ring(),
-        node,
-        store,
-        mode,
-        gate,
-        audit,
-        connections_max: CONNECTIONS_MAX.min(files_max),
-        budget: Budget::default(),
-        reads_ahead: ReadsAhead::new(),
-        counts: Counts::default(),
-        key_count: KeyCount::default(),
-        ports: KnownPorts::default(),
-        walks: Semaphore::new(WALKS_MAX),
-        refusal: Notify::new(),
-        started: Instant::now(),
-    });
-    runtime.spawn(raise_alarms(Arc::clone(&server)));
-    runtime.spawn(accept(listeners, server));
+    let service = Service::start(node, setup).await?;
+    runtime.spawn(accept(listeners, service));
+
     let [redis, redis_tls] = [plain, secure].map(|addr| addr.map(tracing::field::display));
     tracing::info!(redis, redis_tls, "answering the Redis protocol");
     Ok(())
 }
 
-async fn accept(listeners: Listeners, server: Arc<Server>) {
-    let mut connections = Connections::new("redis", server.connections_max);
+async fn accept(listeners: Listeners, service: Service) {
+    let mut connections = Connections::new("redis", service.connections_max());
     for id in 1.. {
-        let (accepted, server) = (listeners.accept(&mut connections).await, Arc::clone(&server));
+        let accepted = listeners.accept(&mut connections).await;
         let local = SocketAddr::new(accepted.local.ip().to_canonical(), accepted.local.port());
-        let from = accepted.from;
+        let arrival = Arrival { id, local, from: accepted.from };
+        let service = service.clone();
         let serve = move |activity| async move {
             let Some(stream) = accepted.open().await else { return };
-            let session = Session::new(server, id, local, from, stream.secured());
-            connection::serve(stream, session, activity).await;
+            service.serve(stream, arrival, activity).await;
         };
         connections.add(serve).await;
-    }
-}
-
-/// The alarm ends by itself once it is no longer raised.
-async fn raise_alarms(server: Arc<Server>) {
-    loop {
-        server.refusal.notified().await;
-        if let Some(command) = refused::REDIS.recent(Instant::now()) {
-            server.node.raise_alarm(Alarm::RedisRefused { command }).await;
-        }
-        tokio::time::sleep(ALARM_PAUSE).await;
     }
 }

@@ -9,7 +9,7 @@ use tidings_store::transaction::Revision;
 
 use super::errors::{self, Outcome};
 use super::identity::{AuditedWrite, Identity};
-use super::jobs::{self, Job, Part, Ran};
+use super::jobs::{self, Job, Part, Queues, Ran};
 use super::pubsub;
 use super::refusals::Refusal;
 use super::replies::Replies;
@@ -38,6 +38,7 @@ pub(super) enum Ticket {
 /// Runs a script or a move outside a transaction.
 pub(super) async fn run_one(
     session: &mut Session,
+    queues: &Queues,
     spec: &'static Spec,
     arguments: &[Bytes],
     replies: &mut Replies,
@@ -45,7 +46,7 @@ pub(super) async fn run_one(
     session.require_order(spec.name, None)?;
     let mut slots = Slots::default();
     let ticket = slots.add(session, &session.identity, spec, arguments, replies.is_resp3).await?;
-    slots.run(session).await?;
+    slots.run(session, queues).await?;
     slots.write(ticket, session, replies)
 }
 
@@ -111,7 +112,7 @@ impl Slots {
     }
 
     /// Returns false if a guard has failed. After a failure, no further slot begins.
-    pub(super) async fn run(&mut self, session: &mut Session) -> Outcome<bool> {
+    pub(super) async fn run(&mut self, session: &mut Session, queues: &Queues) -> Outcome<bool> {
         let (count, budget) = (self.jobs.len(), session.server.budget.clone());
         let (mut failure, mut bytes, mut share) = (None, 0, budget.share());
         let (mut has_written, mut guards_hold) = (false, true);
@@ -119,7 +120,7 @@ impl Slots {
             let width = if budget.is_spent() { 1 } else { AT_ONCE };
             let mut started = Vec::new();
             for (slot, (job, audited)) in (0..width).map_while(|_| self.jobs.pop_first()) {
-                started.push((slot, audited, jobs::start(session, slot, job)));
+                started.push((slot, audited, jobs::start(session, queues, slot, job)));
             }
             for (slot, audited, ended) in started {
                 match ended.await {

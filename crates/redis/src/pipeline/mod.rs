@@ -13,6 +13,7 @@ use tidings_store::transaction::If;
 use self::multi::{Multi, State};
 use super::arguments::{integer, keyword};
 use super::errors::{self, Outcome};
+use super::jobs::Queues;
 use super::keys::{self, Call};
 use super::refusals::Refusal;
 use super::replies::Replies;
@@ -27,12 +28,13 @@ pub(super) struct Pipeline {
     pub(super) replies: Replies,
     window: Window<Shape>,
     multi: Multi,
+    queues: Queues,
 }
 
 impl Pipeline {
-    pub(super) fn new(session: Session) -> Pipeline {
+    pub(super) fn new(session: Session, queues: Queues) -> Pipeline {
         let (replies, window) = (Replies::default(), Window::new());
-        Pipeline { session, replies, window, multi: Multi::default() }
+        Pipeline { session, replies, window, multi: Multi::default(), queues }
     }
 
     /// The reply may be written only by [`Pipeline::finish`].
@@ -135,7 +137,7 @@ impl Pipeline {
                 Box::pin(several::run(session, spec.run, arguments, replies)).await
             }
             Run::Move(_) | Run::Eval { .. } => {
-                Box::pin(slots::run_one(session, spec, arguments, replies)).await
+                Box::pin(slots::run_one(session, &self.queues, spec, arguments, replies)).await
             }
             Run::Pubsub(verb) => Box::pin(pubsub::run(session, verb, arguments, replies)).await,
             Run::Getex => Box::pin(several::getex(session, arguments, replies)).await,

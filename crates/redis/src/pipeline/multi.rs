@@ -10,6 +10,7 @@ use tidings_store::transaction::{Action, Revision};
 use super::Pipeline;
 use crate::budget::{FREE_BYTES, Share};
 use crate::errors::{self, Outcome};
+use crate::jobs::Queues;
 use crate::pubsub::{self, Verb};
 use crate::refusals::Refusal;
 use crate::session::Session;
@@ -107,6 +108,7 @@ impl Multi {
     async fn commit(
         &self,
         session: &mut Session,
+        queues: &Queues,
         slots: &mut Slots,
         is_resp3: bool,
     ) -> Outcome<Option<Vec<Outcome<Ticket>>>> {
@@ -130,7 +132,7 @@ impl Multi {
             }
             SPLIT_TRANSACTIONS.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(slots.run(session).await?.then_some(tickets))
+        Ok(slots.run(session, queues).await?.then_some(tickets))
     }
 }
 
@@ -184,7 +186,8 @@ impl Pipeline {
     /// Commands without keys run after all slots, so a `PUBLISH` announces only what is written.
     async fn exec(&mut self, multi: Multi) -> Outcome {
         let mut slots = Slots::default();
-        let tickets = multi.commit(&mut self.session, &mut slots, self.replies.is_resp3).await;
+        let tickets =
+            multi.commit(&mut self.session, &self.queues, &mut slots, self.replies.is_resp3).await;
         if tickets.is_err() {
             for (spec, arguments) in &multi.queued {
                 self.note_refused_select(spec.name.as_bytes(), arguments);

@@ -73,7 +73,7 @@ impl Accepted {
         match self.tls {
             // The box keeps the task of a plain connection small.
             Some(tls) => Box::pin(tls.accept(self.socket, self.from)).await,
-            None => Some(Stream::new(self.socket, None)),
+            None => Some(Stream::plain(self.socket)),
         }
     }
 }

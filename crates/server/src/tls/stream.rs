@@ -23,6 +23,11 @@ pub struct Secured {
 }
 
 impl Stream {
+    /// A connection without TLS: a socket, or in tests a stream in memory.
+    pub fn plain(inner: impl outbound::Stream + 'static) -> Stream {
+        Stream::new(inner, None)
+    }
+
     pub(super) fn new(inner: impl outbound::Stream + 'static, secured: Option<Secured>) -> Stream {
         Stream { inner: Box::new(inner), secured }
     }

@@ -1,5 +1,5 @@
-//! The Redis port: pipelines, refusals, quorums, tokens and bad input. `tests/redis/run` compares
-//! the commands with Valkey.
+//! The Redis port of real agents: sockets, quorums, tokens and bad input. Tests that only send
+//! commands are in `crates/redis/tests/port/`, and `tests/redis/run` compares them with Valkey.
 
 mod audit;
 mod client;
@@ -7,12 +7,10 @@ mod databases;
 mod pubsub;
 mod rechecks;
 mod refusals;
-mod scripts;
 mod tls;
 mod transactions;
 mod users;
 
-use std::collections::BTreeSet;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -72,12 +70,10 @@ fn an_agent_without_a_store_serves_the_keys_of_the_ring() {
     client.wait_for("QUORUM W 3", "+OK");
     client.wait_for("SET ready 1", "+OK");
     let mut client = Client::of(&gateway);
-    pipelines_keep_the_order_of_each_key(&mut client);
-    a_refused_transaction_runs_nothing(&mut client);
-    a_scan_finds_each_key_once(&mut client);
-    large_replies_wait_for_their_reader(&mut client);
+    client.exec("INCR a; INCR b", "*[:1 :1]");
+    assert!(gateway.get("/metrics").text().contains("redis_split_transactions_total 1\n"));
 
-    let primaries = |client: &mut Client| {
+    let primaries = |client: &mut Client<_>| {
         let slots = client.ask("CLUSTER SLOTS");
         let has = |agent| slots.contains(&format!("*[{} ", port_of(agent).replace(':', " :")));
         [&a, &gateway].map(has)
@@ -129,82 +125,6 @@ fn in_cluster_mode_an_agent_outside_the_ring_redirects(member: &Agent) {
     });
     client.expect(&[("MSET foo 1 bar 2", "-MOVED 12182 "), ("PING", "+PONG")]);
     Client::of(member).expect(&[("EXISTS foo bar", ":0")]);
-}
-
-fn pipelines_keep_the_order_of_each_key(client: &mut Client) {
-    let steps = (0..30).flat_map(|n| {
-        [
-            (format!("SET key{} {n}", n % 7), "+OK".to_owned()),
-            ("INCR n".to_owned(), format!(":{}", n + 1)),
-            (format!("GET key{}", n % 7), n.to_string()),
-        ]
-    });
-    let steps: Vec<_> = steps.collect();
-    client.expect(&steps.iter().map(|(a, b)| (a.as_str(), b.as_str())).collect::<Vec<_>>());
-    client.expect(&[
-        ("MSET x 1 y 2 x 3", "+OK"),
-        ("SADD s b a", ":2"),
-        ("MGET x s y", "*[3 $-1 2]"),
-        ("GETEX s EX 100", "-WRONGTYPE"),
-        ("TTL s", ":-1"),
-        ("DEL x y x", ":2"),
-        ("HMSET h a 1 b 2", "+OK"),
-        ("HEXISTS h a", ":1"),
-        ("HEXISTS h c", ":0"),
-        ("HLEN s", "-WRONGTYPE"),
-        ("EXPIREAT h 4102444800", ":1"),
-        ("HLEN h", ":2"),
-        ("PEXPIREAT h 4102444800", ":1"),
-        ("HLEN h", ":0"),
-    ]);
-}
-
-fn a_refused_transaction_runs_nothing(client: &mut Client) {
-    client.expect(&[
-        ("QUORUM SLOPPY", "+OK"),
-        ("MULTI", "-ERR MULTI is not supported: conditions and transactions need strict"),
-        ("SET t 1", "-ERR not run"),
-        ("EXEC", "-EXECABORT"),
-        ("MULTI", "-ERR"),
-        ("INCR t", "-ERR not run"),
-        ("DISCARD", "+OK"),
-        ("SET t 1 EX 10 NX", "-ERR SET NX is not supported"),
-        ("EXPIRE n 10 GT", "-ERR EXPIRE GT is not supported"),
-        ("LPUSH t 1", "-ERR LPUSH is not supported"),
-        ("QUORUM STRICT", "+OK"),
-        ("EXISTS t", ":0"),
-        ("TTL n", ":-1"),
-    ]);
-}
-
-fn a_scan_finds_each_key_once(client: &mut Client) {
-    // One slot holds more keys than a page.
-    let keys: BTreeSet<_> =
-        (0..20).flat_map(|n| [format!("s:{n}"), format!("s:{{t}}{n}")]).collect();
-    let pairs: String = keys.iter().map(|key| format!(" {key} v")).collect();
-    assert_eq!(client.ask(&format!("MSET{pairs}")), "+OK");
-    let (mut found, mut cursor, mut calls) = (Vec::new(), "0".to_owned(), 0);
-    while calls == 0 || cursor != "0" {
-        let reply =
-            client.ask(&format!("SCAN {cursor} MATCH s:* COUNT 8")).replace(['*', '[', ']'], "");
-        let mut words = reply.split_whitespace().map(str::to_owned);
-        cursor = words.next().unwrap();
-        found.extend(words);
-        calls += 1;
-        assert!(calls < 12, "{reply}");
-    }
-    found.sort();
-    assert_eq!(found, Vec::from_iter(keys));
-}
-
-fn large_replies_wait_for_their_reader(client: &mut Client) {
-    let value = "v".repeat(512 * 1024);
-    assert_eq!(client.ask(&format!("HSET big f {}", &value[..500_000])), ":1");
-    let refusal = client.ask(&format!("HMGET big{}", " f".repeat(40)));
-    assert!(refusal.starts_with("-ERR the values have more than"), "{refusal}");
-    assert_eq!(client.ask(&format!("SET big {value}")), "+OK");
-    client.send("GET big\r\n".repeat(3));
-    assert!((0..3).all(|_| client.reply() == value));
 }
 
 #[test]

@@ -1,69 +1,29 @@
 //! Helpers that run agents on a network in memory, in virtual time, and send requests to their
 //! routers. The names are those of `crates/agent/tests/agent/support.rs`.
-//!
-//! The agents of a test share one network and one clock, which end with the last of them. Time
-//! passes only while the test waits: for an answer, in [`eventually`] or in [`sleep`].
 
 mod acl;
 mod shared;
+mod world;
 
-use std::cell::RefCell;
 use std::net::SocketAddr;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody, to_bytes};
 use axum::http::Request;
 use axum::response::Response;
-use clap::{Args, FromArgMatches};
 use http_body_util::BodyExt;
 use serde_json::Value;
 use tidings::testing::Network;
 use tidings_http::{AgentInfo, App, Pipeline, Setup};
-use tidings_server::config::{self, Loaded, flags};
-use tokio::runtime::{Handle, Runtime};
+use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 pub(crate) use self::acl::MANAGEMENT;
 pub(crate) use self::shared::{Answer, Dice};
-
-/// The limit for every wait, in virtual time.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-
-/// Polls until `look` returns a value.
-#[track_caller]
-pub(crate) fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
-        sleep((began.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(150)));
-    }
-}
-
-pub(crate) fn sleep(time: Duration) {
-    World::current().runtime.block_on(async { tokio::time::sleep(time).await });
-}
-
-pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
-    World::current().runtime.block_on(work)
-}
-
-/// A moment in virtual time.
-pub(crate) struct Instant(tokio::time::Instant);
-
-impl Instant {
-    pub(crate) fn now() -> Instant {
-        Instant(World::current().runtime.block_on(async { tokio::time::Instant::now() }))
-    }
-
-    pub(crate) fn elapsed(&self) -> Duration {
-        Instant::now().0 - self.0
-    }
-}
+pub(crate) use self::world::{Instant, PATIENCE, block_on, eventually, load, private_file, sleep};
+use self::world::{World, within_patience};
 
 /// A node with its router, killed when dropped. It has no main loop, so it refuses a reload.
 pub(crate) struct Agent {
@@ -284,58 +244,6 @@ impl Watch {
     pub(crate) fn event(&mut self) -> Value {
         serde_json::from_str(&self.line()).expect("one object per line")
     }
-}
-
-/// A file that only its owner can read, as one with tokens has to be.
-pub(crate) fn private_file(text: &str) -> tempfile::NamedTempFile {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, text).unwrap();
-    file
-}
-
-/// The network and the clock of one test.
-struct World {
-    network: Network,
-    /// It has no driver for sockets, so no test reaches anything outside.
-    runtime: Runtime,
-}
-
-thread_local! {
-    static WORLD: RefCell<Weak<World>> = const { RefCell::new(Weak::new()) };
-}
-
-impl World {
-    fn current() -> Rc<World> {
-        WORLD.with_borrow(Weak::upgrade).expect("virtual time begins with the first agent")
-    }
-
-    /// That of the other agents of this test, or a new one.
-    fn join() -> Rc<World> {
-        WORLD.with_borrow(Weak::upgrade).unwrap_or_else(|| {
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
-            let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-            let world = Rc::new(World { network: Network::seeded(1), runtime });
-            WORLD.set(Rc::downgrade(&world));
-            world
-        })
-    }
-}
-
-pub(crate) fn load(name: &str, flags: &[&str]) -> Loaded {
-    let command = flags::Agent::augment_args(clap::Command::new("agent"));
-    let words = [&["agent", "--name", name], flags].concat();
-    let mut flags =
-        flags::Agent::from_arg_matches(&command.try_get_matches_from(words).unwrap()).unwrap();
-    flags.profile.get_or_insert_with(|| "local".to_owned());
-    // The addresses of this network are not on loopback, so the settings would ask for a keyring.
-    let seeds = std::mem::take(&mut flags.join);
-    let mut loaded = config::load(&flags).unwrap();
-    loaded.settings.join = seeds;
-    loaded
-}
-
-async fn within_patience<T>(work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, work).await.expect("the agent answers in time")
 }
 
 async fn read_answer(response: Response) -> Answer {

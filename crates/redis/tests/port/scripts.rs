@@ -2,9 +2,7 @@
 
 use tidings_proto::base::rng::Rng;
 
-use super::client::Client;
-use super::transactions::check;
-use super::{cluster, lone_store, private_file};
+use crate::support::{Agent, Client, cluster, lone_store, path, private_file};
 
 /// Each line has a script on the key `k`, ` -> ` and its reply.
 #[track_caller]
@@ -16,12 +14,11 @@ fn eval(client: &mut Client, lines: &str) {
 
 #[test]
 fn a_script_reaches_only_its_keys_with_the_rights_of_its_user() {
-    let folder = tempfile::tempdir().unwrap();
-    let users = private_file(folder.path(), "users", "user default on nopass ~k* &c +@all -del");
-    let agent = lone_store(folder.path(), &["--redis-users", &users]);
-    let (client, listener) = (&mut Client::of(&agent), &mut Client::of(&agent));
+    let users = private_file("user default on nopass ~k* &c +@all -del");
+    let agent = lone_store(&["--redis-users", path(&users)]);
+    let (client, listener) = (&mut agent.connect(), &mut agent.connect());
     client.wait_for("UNLINK k", ":0");
-    check(listener, "SUBSCRIBE c -> *[subscribe c :1]");
+    listener.check("SUBSCRIBE c -> *[subscribe c :1]");
     eval(
         client,
         r#"return {1.9, 'a', true, false, {ok='b'}, nil, 2} -> *[:1 a :1 $-1 +b]
@@ -46,10 +43,7 @@ fn a_script_reaches_only_its_keys_with_the_rights_of_its_user() {
         \x1bLuaQ -> -ERR Error compiling"#,
     );
     assert_eq!(listener.reply(), "*[message c m]");
-    check(
-        client,
-        "EVAL_RO \"redis.call('incr', 'k')\" 1 k -> -ERR Write\nEVAL '' 2 k k2 -> -CROSS",
-    );
+    client.check("EVAL_RO \"redis.call('incr', 'k')\" 1 k -> -ERR Write\nEVAL '' 2 k k2 -> -CROSS");
     for name in "io os debug require dofile loadfile load loadstring newproxy coroutine".split(' ')
     {
         eval(client, &format!("return {name} -> -ERR user_script:1: Script attempted to access"));
@@ -58,9 +52,8 @@ fn a_script_reaches_only_its_keys_with_the_rights_of_its_user() {
 
 #[test]
 fn a_script_that_reaches_a_limit_has_no_effect() {
-    let folder = tempfile::tempdir().unwrap();
-    let agent = lone_store(folder.path(), &[]);
-    let client = &mut Client::of(&agent);
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
     client.wait_for("DEL k", ":0");
     for script in [
         "local function f() while true do end end while true do pcall(xpcall, f, f) end",
@@ -72,31 +65,32 @@ fn a_script_that_reaches_a_limit_has_no_effect() {
     ] {
         eval(client, &format!("redis.call('incr', 'k') {script} -> -ERR the script exceeds"));
     }
-    check(client, "EXISTS k -> :0");
+    client.check("EXISTS k -> :0");
 }
 
 #[test]
 fn clients_at_all_agents_get_distinct_numbers_from_a_script_that_one_has_loaded() {
-    let folder = tempfile::tempdir().unwrap();
-    let agents = cluster(folder.path());
-    let mut first = Client::of(&agents[0]);
+    let agents = cluster();
+    let mut first = agents[0].connect();
     first.wait_for("DEL k", ":0");
     let script = "local n = (redis.call('get', 'k') or 0) + 1 redis.call('set', 'k', n) return n";
     first.send(format!("SCRIPT LOAD \"{script}\"\r\n"));
     let hash = first.reply();
-    let take = |agent| {
-        let mut client = Client::of(agent);
+    let mut clients = Vec::from_iter(agents.iter().cycle().take(16).map(Agent::connect));
+    for client in &mut clients {
         client.wait_for(&format!("SCRIPT EXISTS {hash}"), "*[:1]");
-        [(); 5].map(|()| client.ask(&format!("EVALSHA {hash} 1 k")))
-    };
-    let mut numbers: Vec<_> = std::thread::scope(|scope| {
-        let clients = agents.iter().cycle().take(16).map(|it| scope.spawn(move || take(it)));
-        Vec::from_iter(clients).into_iter().flat_map(|it| it.join().unwrap()).collect()
-    });
+    }
+
+    let mut numbers = Vec::new();
+    for _ in 0..5 {
+        // No time passes before the first reply is read, so all sixteen compete.
+        clients.iter_mut().for_each(|client| client.send(format!("EVALSHA {hash} 1 k\r\n")));
+        numbers.extend(clients.iter_mut().map(Client::reply));
+    }
     numbers.sort_by_key(|it| it[1..].parse::<u32>().ok());
     assert_eq!(numbers, Vec::from_iter((1..=80).map(|n| format!(":{n}"))));
-    check(&mut first, "SCRIPT FLUSH -> +OK");
-    Client::of(&agents[3]).wait_for(&format!("SCRIPT EXISTS {hash}"), "*[:0]");
+    first.check("SCRIPT FLUSH -> +OK");
+    agents[3].connect().wait_for(&format!("SCRIPT EXISTS {hash}"), "*[:0]");
 }
 
 #[test]

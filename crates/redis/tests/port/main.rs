@@ -1,0 +1,9 @@
+//! Sends commands to the Redis ports of agents that run in memory and in virtual time.
+
+mod client;
+mod keys;
+mod pubsub;
+mod scripts;
+mod support;
+mod transactions;
+mod users;
