@@ -7,6 +7,7 @@ use tidings_proto::Config;
 use tidings_proto::config::Broadcast;
 use tidings_proto::io::{Awaited, Command, Contribution, Receipt};
 
+use crate::check::equal_states;
 use crate::network::Conditions;
 use crate::observe::Topic;
 use crate::world::{World, WorldConfig};
@@ -61,7 +62,9 @@ pub fn mixed_workload(seed: u64) -> World {
 /// Waits until all rules for a quiet world hold, and returns how long it took.
 pub fn settle(world: &mut World, within: Duration) -> Duration {
     let every = Duration::from_millis(100);
-    match world.run_while(within, every, |w| w.check_quiet().is_err()) {
+    // The states mostly differ, and that takes far less time to see than the other rules.
+    let is_unsettled = |world: &World| equal_states(world).is_err() || world.check_quiet().is_err();
+    match world.run_while(within, every, is_unsettled) {
         Some(took) => took,
         None => {
             let broken = world.check_quiet().expect_err("the world did not settle");
