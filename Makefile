@@ -1,17 +1,12 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
 .PHONY: help demo demo-locks demo-store demo-sites build package test-package test-crates fix
-.PHONY: test test-real test-simulated test-integrations test-clients soak soak-consensus soak-models soak-store soak-troubles fuzz
+.PHONY: check test test-changed test-integrations test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench
 .PHONY: bench bench-readme reconcile predict results results-store
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
-TEST = env -u MAKEFLAGS -u MFLAGS $(CARGO) test --workspace --locked --no-fail-fast
-# The unit tests of libraries have a step of their own.
-REAL = --test '*' --bins --example greeter --exclude tidings-proto --exclude tidings-sim --exclude tidings-lab
-SIMULATED_LOG = target/tmp/simulated.log
-# The only simulation with a limit in real time. It runs alone.
-TIMED = a_thousand_idle_nodes_run_fast
+TEST = env -u MAKEFLAGS -u MFLAGS $(CARGO) test --locked --no-fail-fast
 
 # tokio gets the features that the tests need, so that `make test` finds it built.
 demo:                       ## five agents on loopback: a key spreads, a node dies and returns
@@ -51,36 +46,28 @@ test-crates:                ## the archives for crates.io, and the tutorial from
 	$(CARGO) package --locked -p tidings-proto -p tidings-files -p tidings-consensus -p tidings-store -p tidings
 	./release/tutorial
 
-test:                       ## the same tests as `cargo test --workspace`, in less time
-	$(TEST) $(REAL) --no-run
-	@echo "The tests take some minutes. The results of simulations come last."
-	@$(MAKE) --jobs=2 --no-print-directory test-real test-simulated; status=$$?; \
-		cat $(SIMULATED_LOG); exit $$status
-	$(TEST) --test sim $(TIMED)
+check:                      ## formatting, layers and links, in seconds and without a build of the product
+	$(TEST) --package tidings-tidy -- --quiet
+	@if $(CARGO) fmt --version > /dev/null 2>&1 || [ -n "$$CI" ]; then $(MAKE) --no-print-directory check-format; \
+		else echo "skipped: the check of the formatting needs rustfmt"; fi
 
-# Tests with real processes mostly wait, so the simulations are built and run at the same time. These
-# have the lowest priority and so delay no real process. Their own time is virtual.
-test-real:
-	$(TEST) $(REAL)
-	$(TEST) --lib
-	$(TEST) --doc
+test: check                 ## the same tests as `cargo test --workspace`, in less time
+	CARGO=$(CARGO) ./.ci/test
+	cd .ci && CARGO=$(CARGO) CARGO_TERM_QUIET=true python3 -m unittest --quiet testing.test_selecting
 
-# The pause lets test-real pass cargo's build lock first.
-test-simulated:
-	@mkdir -p $(dir $(SIMULATED_LOG)) && sleep 2
-	nice -n 19 $(TEST) --no-run
-	nice -n 19 $(TEST) --test proto --test sim --test lab -- --skip $(TIMED) > $(SIMULATED_LOG) 2>&1
+test-changed: check         ## only the tests that your uncommitted changes can affect, or those since BASE=COMMIT
+	CARGO=$(CARGO) ./.ci/test --since $(or $(BASE),HEAD)
 
 test-integrations:          ## the suites in tests/, with real agents and the programs of others, and the packaging (needs root)
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
-	$(TEST) --lib -- --ignored disk::tests::room # mounts a tmpfs and a loop device
+	$(TEST) --workspace --lib -- --ignored disk::tests::room # mounts a tmpfs and a loop device
 	./tests/run
 	./packaging/test-names
 	./packaging/test-build
 
 test-clients: test-integrations
 
-verify: check-format check-python check-clippy check-docs check-api check-examples check-loads ## checks formatting, lints, docs and the API; changes no source
+verify: check-format check-python check-clippy check-docs check-api check-examples check-loads ## checks formatting, lints, docs, licences and the API; changes no source
 
 check-format:
 	$(CARGO) fmt --all --check
@@ -136,7 +123,7 @@ fix:                        ## formats and applies what clippy can
 # Rewrites the results page and the README, also after a missed target. bench/run builds the agent
 # unless TIDINGS_BIN names one.
 BESIDE_SERF = ./bench/run $(1) --only "$(ONLY)" --page docs/results/serf.md; status=$$?; \
-	REWRITE=1 $(CARGO) test --workspace --locked --test proto readme:: && exit $$status
+	REWRITE=1 $(CARGO) test --locked -p tidings-tidy readme:: && exit $$status
 
 bench:                      ## compares real clusters of Serf and Tidings, in three to four hours (needs root, serf, nft)
 	$(call BESIDE_SERF,full)
@@ -154,10 +141,11 @@ reconcile: build            ## measures each method of sync with 10^6 keys
 predict: build              ## how long a key takes to reach 50 real agents, compared with `tidings plan`
 	./bench/predict.py > docs/results/prediction.md
 
-soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 100 kills
+soak: soak-tests soak-models soak-store soak-consensus soak-troubles ## all long runs
+
+soak-tests:                 ## the full counts: 10,000 nodes, 10^6 schedules, 100 kills
 	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1
 	ORDERING=1 $(CARGO) test --workspace --locked --test scenarios
-	$(MAKE) soak-models soak-store soak-consensus soak-troubles
 
 fuzz:                       ## runs each fuzz target under libFuzzer for SECONDS=60; ONLY="node entry" selects some
 	./fuzz/run $(or $(SECONDS),60) $(ONLY)

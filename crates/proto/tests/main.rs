@@ -6,7 +6,5 @@ mod hostile;
 mod laws;
 mod meter;
 mod own_address;
-mod readme;
 mod steady_state;
 mod steps;
-mod tidy;

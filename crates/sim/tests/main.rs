@@ -13,7 +13,6 @@ mod coordinates;
 mod cuts;
 mod detection;
 mod detectors;
-mod failures;
 mod flags;
 mod flapping;
 mod floods;

@@ -1,11 +1,8 @@
 //! What a program sees of a cluster: members, keys, events, over real sockets on loopback.
 
-mod support;
-
 use std::sync::Arc;
 use std::time::Duration;
 
-use support::{LIMIT, meet, next, node, pair, started, until};
 use tidings::errors::CommandError;
 use tidings::kv::Hlc;
 use tidings::members::MemberChange;
@@ -13,6 +10,8 @@ use tidings::receipt::{MissingReason, Path, Receipt};
 use tidings::watch::{Alarm, What};
 use tidings::{Config, Error, Event, NodeId, Status};
 use tokio::time::timeout;
+
+use crate::support::{LIMIT, meet, next, node, pair, started, until};
 
 #[tokio::test]
 async fn two_nodes_meet_and_one_leaves() {

@@ -1,14 +1,13 @@
 //! What survives in a data directory, and the errors when it cannot be used.
 
-mod support;
-
 use std::path::Path;
 use std::process::Command;
 
-use support::{LIMIT, node, started, until};
 use tidings::errors::DataDirFault;
 use tidings::{Error, Node, StartError};
 use tokio::time::timeout;
+
+use crate::support::{LIMIT, node, started, until};
 
 #[tokio::test]
 async fn a_restart_keeps_identity_and_entries_and_raises_the_incarnation() {

@@ -1,16 +1,15 @@
 //! Edge cases and their errors: ports, addresses, streams, slow readers and shutdown.
 
-mod support;
-
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use support::{LIMIT, next, node, pair, started, until};
 use tidings::watch::What;
 use tidings::{Config, Error, Event, Node, StartError, Stopped};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
+
+use crate::support::{LIMIT, next, node, pair, started, until};
 
 #[tokio::test]
 async fn a_taken_port_is_named_for_tcp_and_for_udp() {

@@ -1,7 +1,5 @@
 //! Encryption: members with the keyring can communicate, and all others are rejected.
 
-mod support;
-
 use std::collections::VecDeque;
 use std::collections::hash_map::{Entry, HashMap};
 use std::io::{Read, Write};
@@ -11,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use support::{meet, next, node, started, until};
 use tidings::errors::RekeyError;
 use tidings::keyring::{KeyringFault, add_key};
 use tidings::watch::{Alarm, What};
@@ -21,6 +18,8 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::task::JoinHandle;
 use tokio::time::{interval, sleep, timeout};
+
+use crate::support::{LIMIT, meet, next, node, started, until};
 
 /// Creates a keyring file with this number of keys.
 fn keyring(dir: &Path, name: &str, keys: usize) -> PathBuf {
@@ -61,7 +60,7 @@ async fn pair(builder: impl Fn(&str) -> Builder) -> (Node, Node) {
     let a = started(builder("a")).await;
     let b = started(builder("b").join([a.addr().to_string()])).await;
     meet(&a, "b").await;
-    b.joined_within(support::LIMIT).await.unwrap();
+    b.joined_within(LIMIT).await.unwrap();
     (a, b)
 }
 

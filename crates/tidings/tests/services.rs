@@ -1,14 +1,13 @@
 //! Services of real nodes: what others see when a service is registered, and when its node fails,
 //! returns or leaves.
 
-mod support;
-
 use std::sync::Arc;
 
-use support::{LIMIT, meet, node, pair, started, until};
 use tidings::services::{Health, Instance, InstanceWatch};
 use tidings::{Error, Node, Service};
 use tokio::time::timeout;
+
+use crate::support::{LIMIT, meet, node, pair, started, until};
 
 /// Waits until the watch returns what is expected, as `node health`.
 async fn follow(watch: &mut InstanceWatch, expected: &[&str]) {

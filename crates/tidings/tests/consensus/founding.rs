@@ -7,7 +7,7 @@ use tidings_consensus::Error;
 use tidings_consensus::model::Prefix;
 use tokio::time::timeout;
 
-use crate::cluster::{Cluster, VOTERS, blocked, bytes, conflict, names, pass};
+use crate::consensus::cluster::{Cluster, VOTERS, blocked, bytes, conflict, names, pass};
 
 #[tokio::test(start_paused = true)]
 async fn init_founds_the_log_and_a_second_one_changes_nothing() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidings_consensus::model::{Operation, Scope};
 use tidings_consensus::service::{Consistency, Wait};
 
-use crate::cluster::{Cluster, VOTERS, bytes};
+use crate::consensus::cluster::{Cluster, VOTERS, bytes};
 
 async fn index(cluster: &Cluster, on: &str, consistency: Consistency, seen: Option<u64>) -> u64 {
     let scope = Scope { key: bytes("s/app/"), is_prefix: true };

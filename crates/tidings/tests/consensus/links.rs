@@ -7,7 +7,7 @@ use tidings_consensus::model::{Age, Role, Scope};
 use tidings_consensus::service::{Consistency, SessionScope, Wait};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cluster::{Cluster, VOTERS, bytes, pass, until};
+use crate::consensus::cluster::{Cluster, VOTERS, bytes, pass, until};
 
 impl Cluster {
     fn sever(&self, one: &str, other: &str) {

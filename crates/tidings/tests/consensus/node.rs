@@ -11,7 +11,7 @@ use tidings_consensus::service::Place;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::{Cluster, VOTERS, bytes, names, pass, session, until};
+use crate::consensus::cluster::{Cluster, VOTERS, bytes, names, pass, session, until};
 
 fn tasks() -> usize {
     Handle::current().metrics().num_alive_tasks()

@@ -6,7 +6,7 @@ use tidings::watch::Alarm;
 use tidings_consensus::Error;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, VOTERS, pass, session, until};
+use crate::consensus::cluster::{Cluster, VOTERS, pass, session, until};
 
 #[tokio::test(start_paused = true)]
 async fn while_all_disks_pause_only_writes_fail() {

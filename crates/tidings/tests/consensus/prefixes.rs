@@ -10,7 +10,7 @@ use tidings_consensus::model::Scope;
 use tidings_consensus::service::{Consistency, Place};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, VOTERS, blocked, bytes, conflict, names, pass, until};
+use crate::consensus::cluster::{Cluster, VOTERS, blocked, bytes, conflict, names, pass, until};
 
 fn is_refused<T>(result: Result<T, tidings::Error>) -> bool {
     matches!(result, Err(tidings::Error::Refused(CommandError::StrongKey { .. })))

@@ -6,7 +6,7 @@ use std::task::{Context, Waker};
 use tidings_consensus::Error;
 use tidings_consensus::model::{Failure, Transacted};
 
-use crate::cluster::{Cluster, VOTERS, bytes, conflict, names, pass, until};
+use crate::consensus::cluster::{Cluster, VOTERS, bytes, conflict, names, pass, until};
 
 #[tokio::test(start_paused = true)]
 async fn a_backup_replaces_a_working_log_only_by_force_and_a_damaged_one_never() {

@@ -7,7 +7,7 @@ use tidings::strong::Strong;
 use tidings_consensus::service::Remainder;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, VOTERS, names, pass, until};
+use crate::consensus::cluster::{Cluster, VOTERS, names, pass, until};
 
 /// Shorter than the default, to spare the tests a minute of heartbeats for each voter.
 const LEFT_AFTER: Duration = Duration::from_secs(3);

@@ -8,7 +8,7 @@ use tidings_consensus::raft::MemoryDisk;
 use tidings_consensus::service::Consistency;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, VOTERS, blocked, bytes, conflict, names, pass, until};
+use crate::consensus::cluster::{Cluster, VOTERS, blocked, bytes, conflict, names, pass, until};
 
 async fn wipe(cluster: &mut Cluster, voters: &[&str]) {
     for name in voters {

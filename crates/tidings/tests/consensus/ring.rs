@@ -3,7 +3,7 @@
 use tidings::store::{Change, Fate, Plan, RingError, Step, Warning};
 use tidings_consensus::model::Operation;
 
-use crate::cluster::{Cluster, VOTERS, bytes, names, pass, until};
+use crate::consensus::cluster::{Cluster, VOTERS, bytes, names, pass, until};
 
 impl Cluster {
     async fn plan(&self, change: Change) -> Result<Plan, RingError> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidings_consensus::model::{SessionId, SessionSpec};
 use tidings_consensus::service::{Consistency, SessionScope};
 
-use crate::cluster::{Cluster, VOTERS, names, pass, session};
+use crate::consensus::cluster::{Cluster, VOTERS, names, pass, session};
 
 impl Cluster {
     /// Starts a node, and gives it a session without any check.

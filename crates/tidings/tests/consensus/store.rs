@@ -7,7 +7,7 @@ use tidings::store::{Change, Error, Store, Value};
 use tidings::{Node, StartError};
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, VOTERS, names, pass, until};
+use crate::consensus::cluster::{Cluster, VOTERS, names, pass, until};
 
 const KEYS: usize = 40;
 

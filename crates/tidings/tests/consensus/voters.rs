@@ -6,7 +6,7 @@ use tidings::watch::Alarm;
 use tidings_consensus::Error;
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::{Cluster, REPLACE_AFTER, VOTERS, blocked, names, pass, until};
+use crate::consensus::cluster::{Cluster, REPLACE_AFTER, VOTERS, blocked, names, pass, until};
 
 fn replaced(old: &str, new: &str) -> Alarm {
     Alarm::ConsensusVoterReplaced { old: old.to_owned(), new: new.to_owned() }

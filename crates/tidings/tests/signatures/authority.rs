@@ -8,8 +8,8 @@ use tidings::signatures::{Authority, Role, SigningError, Terms, read_certificate
 use tidings::{Node, Status};
 use tokio::time::sleep;
 
-use crate::fixture::{Fixture, joined, meet, until};
-use crate::state::{external, offered};
+use crate::signatures::fixture::{Fixture, joined, meet, until};
+use crate::signatures::state::{external, offered};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 

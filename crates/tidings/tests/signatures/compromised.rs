@@ -8,8 +8,8 @@ use tidings::signatures::Signatures::{Require, Warn};
 use tidings::{Event, Node, Service, Status};
 use tokio::time::sleep;
 
-use crate::fixture::{Fixture, joined, meet, until};
-use crate::state::{config_of, external, offered, protecting, version};
+use crate::signatures::fixture::{Fixture, joined, meet, until};
+use crate::signatures::state::{config_of, external, offered, protecting, version};
 
 /// A publisher and administrator, another honest member, and the compromised one.
 async fn cluster(fixture: &Fixture) -> [Node; 3] {

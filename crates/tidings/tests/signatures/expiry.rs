@@ -7,7 +7,7 @@ use tidings::signatures::Signatures::Require;
 use tidings::{Config, Node, Status};
 use tokio::time::sleep;
 
-use crate::fixture::{Fixture, joined, meet, until};
+use crate::signatures::fixture::{Fixture, joined, meet, until};
 
 const SECOND: Duration = Duration::from_secs(1);
 const LIFE: Duration = Duration::from_secs(15);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::fixture::Fixture;
+use crate::signatures::fixture::Fixture;
 
 #[tokio::test(start_paused = true)]
 async fn a_renewal_follows_a_symbolic_link() {

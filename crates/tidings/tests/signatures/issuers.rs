@@ -4,7 +4,7 @@ use std::fs;
 
 use tidings::signatures::{Authority, IssuerTerms, Role, Signatures, Terms};
 
-use crate::fixture::{Fixture, joined, until};
+use crate::signatures::fixture::{Fixture, joined, until};
 
 #[tokio::test(start_paused = true)]
 async fn no_name_has_roles_and_is_covered_by_an_issuer_whichever_comes_first() {

@@ -6,8 +6,8 @@ use tidings::Node;
 use tidings::signatures::Role;
 use tokio::time::sleep;
 
-use crate::fixture::{Alarms, Fixture, joined, meet, until};
-use crate::state::{config_of, protecting};
+use crate::signatures::fixture::{Alarms, Fixture, joined, meet, until};
+use crate::signatures::state::{config_of, protecting};
 
 const DAY_MS: i64 = 86_400_000;
 const SETTLED: Duration = Duration::from_secs(10);

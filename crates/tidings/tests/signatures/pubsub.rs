@@ -11,7 +11,7 @@ use tidings::{Builder, Node, Status};
 use tidings_proto::base::rng::Rng;
 use tokio::time::{Instant, sleep};
 
-use crate::fixture::{Alarms, Fixture};
+use crate::signatures::fixture::{Alarms, Fixture};
 
 const SECOND: Duration = Duration::from_secs(1);
 const NAMES: [&str; 3] = ["a", "b", "c"];

@@ -10,7 +10,7 @@ use tidings::signatures::{Role, SigningError};
 use tidings::store::Change;
 
 use self::cluster::{BOTH, Cluster, VOTERS, pass};
-use crate::fixture::until;
+use crate::signatures::fixture::until;
 
 #[tokio::test(start_paused = true)]
 async fn a_member_without_roles_uses_locks_strong_keys_and_the_store_through_a_fail_over() {

@@ -9,7 +9,7 @@ use tidings::signatures::{Authority, Flaw, Role, SigningError, Terms};
 use tidings::{Builder, Error, Node, Service, Status};
 use tokio::time::sleep;
 
-use crate::fixture::{Alarms, Fixture, joined, meet, until};
+use crate::signatures::fixture::{Alarms, Fixture, joined, meet, until};
 
 pub(crate) fn external(name: &str) -> Registration {
     Registration::new(ExternalNode::new(format!("{name}-host"), "db.example.com"))

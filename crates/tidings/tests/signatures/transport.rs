@@ -10,7 +10,7 @@ use tidings::signatures::{Authority, Flaw, Signing, Terms};
 use tidings::{Config, Node, StartError, Status};
 use tokio::time::{Instant, sleep};
 
-use crate::fixture::{Alarms, Fixture, joined, meet, until};
+use crate::signatures::fixture::{Alarms, Fixture, joined, meet, until};
 
 const SECOND: Duration = Duration::from_secs(1);
 

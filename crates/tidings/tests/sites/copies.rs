@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidings::sites::{Fault, Gateway, Topic};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::world::{World, call, ports, seconds, within};
+use crate::sites::world::{World, call, ports, seconds, within};
 
 #[tokio::test(start_paused = true)]
 async fn a_repeated_lookup_sends_nothing_and_one_change_of_a_hundred_sends_little() {

@@ -3,7 +3,7 @@
 use tidings::sites::{Fault, Gateway};
 use tokio::time::sleep;
 
-use crate::world::{World, call, seconds, within};
+use crate::sites::world::{World, call, seconds, within};
 
 #[tokio::test(start_paused = true)]
 async fn a_second_cluster_with_the_name_gets_no_requests_until_the_first_is_removed() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidings::sites::{Call, Gateway, Inquiry, Visibility};
 use tokio::time::sleep;
 
-use crate::world::{World, call, seconds, within};
+use crate::sites::world::{World, call, seconds, within};
 
 async fn kept(world: &World, name: &str) -> Option<Vec<u8>> {
     let call = Call { kept_key: Some(b"config/".to_vec()), ..call(false, "forwarded") };

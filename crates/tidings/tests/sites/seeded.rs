@@ -11,7 +11,7 @@ use tidings::sites::{Bug, Fault};
 use tidings_proto::base::rng::Rng;
 use tokio::time::sleep;
 
-use crate::world::{World, call, ports, seconds};
+use crate::sites::world::{World, call, ports, seconds};
 
 const GATEWAYS: [&str; 4] = ["e1", "e2", "w1", "w2"];
 const ASKERS: [&str; 2] = ["e3", "e4"];
@@ -29,7 +29,7 @@ struct History {
 fn copies_end_equal_to_their_source_no_write_runs_twice_and_no_namesake_answers() {
     for seed in seeds() {
         if let Err(broken) = run(seed, None) {
-            panic!("{broken}: SEEDS={seed}..{} cargo test --test sites seeded", seed + 1);
+            panic!("{broken}: SEEDS={seed}..{} cargo test --test library sites::seeded", seed + 1);
         }
     }
 }

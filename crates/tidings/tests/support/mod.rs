@@ -1,5 +1,4 @@
 //! Functions that wait for a condition, within a time limit.
-#![allow(dead_code)] // each test file uses its part
 
 use std::future::Future;
 use std::time::Duration;

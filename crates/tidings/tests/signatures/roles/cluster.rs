@@ -12,7 +12,7 @@ use tidings::{Builder, Node};
 use tidings_consensus::Consensus;
 use tokio::time::sleep;
 
-use crate::fixture::{Alarms, Fixture, until};
+use crate::signatures::fixture::{Alarms, Fixture, until};
 
 pub(super) const VOTERS: [&str; 3] = ["a", "b", "c"];
 pub(super) const BOTH: &[Role] = &[Role::Voter, Role::Store];

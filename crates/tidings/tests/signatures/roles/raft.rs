@@ -12,7 +12,7 @@ use tidings_consensus::model::{Bytes, Command, Directory, Prefix, SessionId, Vot
 use tidings_consensus::service::{Consistency, Lie, SessionScope};
 
 use super::cluster::{Cluster, VOTERS, pass};
-use crate::fixture::until;
+use crate::signatures::fixture::until;
 
 #[track_caller]
 fn check_forbidden<T: Debug>(result: Result<T, Error>, roles: &str) {

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+
+use crate::root;
 
 const FUNCTION_LINES_MAX: usize = 70;
 
@@ -85,7 +86,7 @@ const PROTO_DEPENDENCIES: [&str; 6] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 14] = [
+const DIRECTION: [(&str, &[&str]); 15] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("files", &["tidings-proto"]),
     ("consensus", &["tidings-proto", "tidings-files", "tidings-consensus"]), // its tests use its features
@@ -95,6 +96,7 @@ const DIRECTION: [(&str, &[&str]); 14] = [
         &["tidings-proto", "tidings-files", "tidings-consensus", "tidings-store", "tidings"],
     ), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
+    ("tidy", &[]),
     ("sim", &["tidings-proto", "tidings-settings"]),
     ("lab", &["tidings-proto", "tidings-settings", "tidings-sim"]),
     (
@@ -188,10 +190,6 @@ fn uncommented(line: &str) -> &str {
     line.split_once(" // ").map_or(line, |(code, _)| code)
 }
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
-
 /// All Rust files below a folder of the repository, sorted; none if the folder does not exist.
 fn sources(folder: &str) -> Vec<Source> {
     let mut found = Vec::new();
@@ -239,7 +237,7 @@ fn lower_layers_never_name_higher_ones() {
 #[test]
 fn every_file_of_tests_belongs_to_a_program() {
     let mut findings = Vec::new();
-    for crate_name in ["proto", "sim", "lab"] {
+    for crate_name in ["proto", "sim", "lab", "tidings", "tidy"] {
         let folder = format!("crates/{crate_name}/tests");
         let main = fs::read_to_string(root().join(&folder).join("main.rs")).expect("a main.rs");
         for source in sources(&folder) {

@@ -4,9 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
-}
+use crate::root;
 
 /// The text files in and below `folder`, without hidden folders and what builds leave behind.
 fn texts(folder: &Path) -> Vec<(PathBuf, String)> {
@@ -58,7 +56,7 @@ fn links(page: &str) -> Vec<&str> {
 fn named_pages(text: &str) -> Vec<&str> {
     let in_path = |c: char| c.is_ascii_alphanumeric() || "/-_.#".contains(c);
     let words = text.split(|c| !in_path(c)).map(|word| word.trim_end_matches('.'));
-    let ours = words.filter(|word| !word.starts_with("//") || word.contains("/tidings/"));
+    let ours = words.filter(|word| !word.starts_with("//"));
     let paths = ours.filter_map(|word| Some(&word[word.find("docs/")?..]));
     paths.filter(|path| path.contains(".md") || path.ends_with(".svg")).collect()
 }

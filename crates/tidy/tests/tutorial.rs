@@ -1,13 +1,12 @@
 //! The code of the tutorial is that of the example `greeter`, which is compiled and tested.
 
 use std::fs;
-use std::path::Path;
 
 #[test]
 fn the_tutorial_shows_the_code_of_the_example() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = crate::root();
     let read = |path: &str| fs::read_to_string(root.join(path)).expect(path);
-    let page = read("../../docs/start/tutorial.md");
+    let page = read("docs/start/tutorial.md");
     let blocks: Vec<&str> = page
         .split("```rust\n")
         .skip(1)
@@ -16,7 +15,7 @@ fn the_tutorial_shows_the_code_of_the_example() {
     let [service, program, tests] = blocks[..] else { panic!("{} blocks", blocks.len()) };
     let written = [format!("{service}\n\n{tests}\n"), format!("{program}\n")];
     for (file, written) in ["service.rs", "main.rs"].into_iter().zip(written) {
-        let tested = read(&format!("examples/greeter/{file}"));
+        let tested = read(&format!("crates/tidings/examples/greeter/{file}"));
         assert!(tested == written, "docs/start/tutorial.md differs from examples/greeter/{file}");
     }
 }

@@ -2,11 +2,10 @@
 //! systems exist.
 
 use std::fs;
-use std::path::Path;
 
 #[test]
 fn every_failure_names_tests_that_exist() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = crate::root();
     let page = fs::read_to_string(root.join("docs/internals/failures.md")).expect("the page");
     let is_row = |line: &&str| line.starts_with("| ") && !line.starts_with("| what happened");
     let rows: Vec<&str> = page.lines().filter(is_row).collect();

@@ -1,8 +1,9 @@
 //! The tables of the README are made from the pages in `docs/results`.
-//! `REWRITE=1 cargo test -p tidings-proto --test proto readme` writes them anew.
+//! `REWRITE=1 cargo test -p tidings-tidy readme` writes them anew.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+
+use crate::root;
 
 /// The benchmark records this many seconds for a join that did not complete.
 const JOIN_TIMEOUT: f64 = 20.0;
@@ -50,10 +51,6 @@ const SITES: [(&str, &str); 4] = [
     ("a query leaves a frozen site, ms", "ms after the site in use freezes"),
     ("the first query to a site, ms", "ms for a first run that has to fail over"),
 ];
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
 
 fn results(name: &str) -> String {
     let path = root().join("docs/results").join(name).with_extension("md");

@@ -1,0 +1,109 @@
+"""Has cargo build the test programs, and says what each was compiled from."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+CHECKOUT = Path(__file__).resolve().parent.parent.parent
+CARGO = os.environ.get("CARGO", "cargo")
+# Any smaller choice of crates would have other features, and so compile the dependencies again.
+CARGO_TEST = [CARGO, "test", "--workspace", "--locked"]
+# Tests in real time must not wait for the compiler, and the compiler not for simulations.
+BUILD_PRIORITY = ["nice", "-n", "12"]
+
+
+@dataclass(frozen=True)
+class Program:
+    """A program with tests. All paths of sources start at the checkout."""
+
+    crate: str  # its folder in crates/
+    target: str  # the name that `cargo test --test` takes, or "unit" for the tests in src/
+    executable: Path
+    root: str  # the source that names its modules
+    sources: frozenset[str]  # also files that it includes as text
+
+    @property
+    def name(self) -> str:
+        return f"{self.crate}/{self.target}"
+
+
+class Workspace:
+    def __init__(self) -> None:
+        describe = [CARGO, "metadata", "--no-deps", "--format-version", "1"]
+        metadata = json.loads(subprocess.check_output(describe, cwd=CHECKOUT))
+        packages = {Path(it["manifest_path"]).parent.name: it for it in metadata["packages"]}
+
+        self.crates = {package["id"]: crate for crate, package in packages.items()}
+        self.uses = {
+            crate: {Path(used["path"]).name for used in package["dependencies"] if "path" in used}
+            for crate, package in packages.items()
+        }
+        self.with_doctests = {
+            crate
+            for crate, package in packages.items()
+            if any(target["doctest"] for target in package["targets"])
+        }
+        # What each crate is compiled from without its tests. `build` fills this in.
+        self.product_sources: dict[str, frozenset[str]] = {}
+
+    def below(self, crate: str) -> set[str]:
+        """The crate and all that it or its tests use, also indirectly."""
+        found = {crate}
+        while further := {used for known in found for used in self.uses[known]} - found:
+            found |= further
+        return found
+
+    def build(self) -> Iterator[Program]:
+        """Yields each program as soon as it is built. Exits if the build fails."""
+        command = [*BUILD_PRIORITY, *CARGO_TEST, "--tests", "--no-run"]
+        command += ["--message-format", "json-render-diagnostics"]
+        cargo = subprocess.Popen(command, cwd=CHECKOUT, env=environment(), stdout=subprocess.PIPE)
+        assert cargo.stdout
+        try:
+            for line in cargo.stdout:
+                if line.startswith(b"{") and (program := self.note(json.loads(line))):
+                    yield program
+            if cargo.wait():
+                sys.exit("FAILED: the tests do not compile")
+        finally:
+            cargo.terminate()
+
+    def note(self, message: dict[str, Any]) -> Program | None:
+        crate = self.crates.get(message.get("package_id"))
+        if message["reason"] != "compiler-artifact" or crate is None:
+            return None
+
+        target = message["target"]
+        if not message["profile"]["test"]:
+            for file in map(Path, message["filenames"]):
+                if file.suffix == ".rmeta":
+                    listing = file.with_name(f"{file.stem.removeprefix('lib')}.d")
+                    self.product_sources[crate] = sources_in(listing)
+            return None
+
+        executable = Path(message["executable"])
+        name = "unit" if target["kind"] in (["lib"], ["bin"]) else target["name"]
+        root = os.path.relpath(target["src_path"], CHECKOUT)
+        return Program(crate, name, executable, root, sources_in(executable.with_suffix(".d")))
+
+
+def environment() -> dict[str, str]:
+    """Without MAKEFLAGS, cargo does not look for the job server of make."""
+    variables = {key: it for key, it in os.environ.items() if key not in ["MAKEFLAGS", "MFLAGS"]}
+    variables["OUTER_RUSTC_WRAPPER"] = variables.get("RUSTC_WRAPPER", "")
+    variables["RUSTC_WRAPPER"] = str(CHECKOUT / ".ci/rustc")
+    return variables
+
+
+def sources_in(listing: Path) -> frozenset[str]:
+    """The compiler lists each file that it has read as a rule for make, without prerequisites."""
+    names = re.findall(r"^([^#].*):$", listing.read_text(), re.MULTILINE)
+    assert names, f"{listing} names no source"
+    paths = (CHECKOUT / name.strip().replace("\\ ", " ") for name in names)
+    return frozenset(os.path.relpath(path, CHECKOUT) for path in paths)

@@ -1,0 +1,24 @@
+//! Tests of the library. They are one program, because each further one takes seconds to build.
+//! Only `histories/` is a program of its own, because it sets a panic hook.
+
+mod addresses;
+mod catalog;
+mod cluster;
+mod consensus;
+#[cfg(feature = "encryption")]
+mod corpus;
+mod corrections;
+mod data_dir;
+mod edges;
+mod queries;
+mod reads;
+#[cfg(feature = "encryption")]
+mod secure;
+mod services;
+#[cfg(feature = "encryption")]
+mod signatures;
+mod sites;
+mod spectrum;
+mod strong;
+mod support;
+mod testing;

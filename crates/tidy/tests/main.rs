@@ -1,0 +1,15 @@
+//! Checks the sources and the manual as text, so nothing else has to be compiled first.
+
+mod failures;
+mod manual;
+mod readme;
+mod sources;
+mod tutorial;
+
+use std::path::{Path, PathBuf};
+
+/// The root of the repository.
+fn root() -> PathBuf {
+    let above = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    above.canonicalize().expect("the folder of the repository")
+}
