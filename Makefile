@@ -1,5 +1,5 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: help demo demo-locks demo-store demo-sites build package test-package test-crates fix
+.PHONY: help demo demo-locks demo-store demo-sites build package release test-package test-release test-crates fix
 .PHONY: check test test-changed test-integrations test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench
 .PHONY: bench bench-readme reconcile predict results results-store
@@ -38,6 +38,12 @@ build:                      ## the optimised binary with all commands: target/re
 
 package:                    ## a static binary, a Debian package and an image archive in target/packages
 	./packaging/build
+
+release:                    ## all files of a release, for x86_64 and aarch64, in target/releases
+	./release/build
+
+test-release:               ## checks those files, and runs the four demos with each program (needs qemu-user)
+	./release/test
 
 test-package: package       ## installs the package on three fresh Debian hosts (needs root)
 	./packaging/test

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes an OCI image archive with one static program: oci.py PROGRAM NOTICES VERSION ARCHIVE.
+"""Writes an OCI image archive with one static program: oci.py PROGRAM NOTICES VERSION ARCHITECTURE ARCHIVE.
 
 `podman load -i ARCHIVE` and `skopeo copy oci-archive:ARCHIVE ...` read it. It needs no daemon and no registry.
 """
@@ -33,7 +33,7 @@ def layer(program, notices):
     return raw.getvalue()
 
 
-def main(program, notices, version, archive):
+def main(program, notices, version, architecture, archive):
     with open(program, "rb") as file, open(notices, "rb") as text:
         raw = layer(file.read(), text.read())
     blobs = {}
@@ -45,7 +45,7 @@ def main(program, notices, version, archive):
 
     config = {
         "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(EPOCH)),
-        "architecture": "amd64",
+        "architecture": architecture,
         "os": "linux",
         "config": {
             "User": str(USER),
@@ -75,6 +75,6 @@ def main(program, notices, version, archive):
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 5:
+    if len(sys.argv) != 6:
         sys.exit(__doc__)
     main(*sys.argv[1:])
