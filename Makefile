@@ -1,7 +1,7 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
 .PHONY: help demo demo-locks demo-store demo-sites build package release test-package test-release test-crates fix
-.PHONY: check test test-changed test-integrations test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
-.PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench
+.PHONY: check test test-changed coverage test-integrations test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
+.PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
 .PHONY: bench bench-readme reconcile predict results results-store
 
 CARGO ?= cargo
@@ -64,6 +64,9 @@ test: check                 ## the same tests as `cargo test --workspace`, in le
 test-changed: check         ## only the tests that your uncommitted changes can affect, or those since BASE=COMMIT
 	CARGO=$(CARGO) ./.ci/test --since $(or $(BASE),HEAD)
 
+coverage:                   ## which lines the tests reach, in target/coverage/html; ONLY="-p tidings-sim" for a part
+	./.ci/coverage $(ONLY)
+
 test-integrations:          ## the suites in tests/, with real agents and the programs of others, and the packaging (needs root)
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
 	$(TEST) --workspace --lib -- --ignored disk::tests::room # mounts a tmpfs and a loop device
@@ -73,7 +76,7 @@ test-integrations:          ## the suites in tests/, with real agents and the pr
 
 test-clients: test-integrations
 
-verify: check-format check-python check-clippy check-docs check-api check-examples check-loads ## checks formatting, lints, docs, licences and the API; changes no source
+verify: check-format check-python check-clippy check-docs check-api check-examples check-loads check-dependencies check-workflows ## checks formatting, lints, docs, licences and the API; changes no source
 
 check-format:
 	$(CARGO) fmt --all --check
@@ -113,6 +116,12 @@ check-fuzz:                 ## compiles the fuzz targets
 check-bench:                ## compiles the crates in bench/
 	./bench/state/fetch
 	for crate in core engine service state; do $(CHECK_PROJECT) bench/$$crate/Cargo.toml --all-features || exit; done
+
+check-dependencies:         ## the licences, sources and advisories of the dependencies, by deny.toml
+	./.ci/dependencies
+
+check-workflows:
+	tools=$$(./.ci/install actionlint actionlint=1.7.12) && "$$tools/bin/actionlint"
 
 check-portable:             ## `cargo check` for macOS and Windows
 	./.ci/portable
