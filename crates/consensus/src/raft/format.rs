@@ -188,7 +188,13 @@ impl Format for Membership {
 
     fn read(from: &mut Reader<'_>) -> Decoded<Membership> {
         let from = &mut nested(from, "a membership")?;
-        let sets = Vec::<Vec<VoterId>>::read(from)?.into_iter().map(BTreeSet::from_iter).collect();
+        let sets = Vec::<Vec<VoterId>>::read(from)?;
+        // No majority of an empty set exists, so nobody could ever lead again.
+        if sets.iter().any(Vec::is_empty) {
+            return Err(DecodeError::Invalid("a membership"));
+        }
+
+        let sets = sets.into_iter().map(BTreeSet::from_iter).collect();
         Membership::new(sets, BTreeMap::<VoterId, String>::read(from)?)
             .map_err(|_| DecodeError::Invalid("a membership"))
     }

@@ -331,7 +331,7 @@ impl Keeper {
             return;
         }
         let handed = async {
-            member.replica.hand_over().await;
+            member.replica.retire().await;
             loop {
                 let change = member.replica.next_change();
                 if member.replica.status().leader.is_some_and(|leader| leader != member.id) {

@@ -241,6 +241,14 @@ impl Replica {
         }
     }
 
+    /// Asks the most advanced voter to take over, and returns without waiting for that. From then on,
+    /// this replica no longer campaigns by itself.
+    pub(crate) async fn retire(&self) {
+        // If the invitation is lost, it could otherwise win the next term, just before it stops.
+        self.shared.raft.runtime_config().elect(false);
+        self.hand_over().await;
+    }
+
     /// Asks the most advanced voter to take over, and returns without waiting for that.
     pub(crate) async fn hand_over(&self) {
         self.shared.hand_over().await;

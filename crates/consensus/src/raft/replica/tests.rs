@@ -266,6 +266,19 @@ async fn a_leader_hands_over_to_a_voter_that_answers_and_stops() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_retires_does_not_campaign_when_its_invitation_is_lost() {
+    let rig = Rig::found(17, NO_SNAPSHOTS).await;
+    let old = rig.leader().await;
+    let term = rig.replica(old).status().term;
+    rig.isolate(old);
+    rig.replica(old).retire().await;
+    sleep(HEARTBEAT * 30).await;
+
+    assert_eq!(rig.replica(old).status().term, term);
+    assert!(rig.leading().is_some_and(|leader| leader != old));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_error_of_the_disk_stops_one_replica_and_is_reported() {
     let rig = Rig::found(14, NO_SNAPSHOTS).await;
     let old = rig.leader().await;

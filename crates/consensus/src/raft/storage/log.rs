@@ -180,7 +180,7 @@ impl RaftLogReader<Types> for Log {
         self.read(start..end, BATCH_BYTES_MAX).await.map_err(io::Error::other)
     }
 
-    /// Reads in batches, so a long backlog is applied in little memory and lets other tasks run.
+    /// Reads in batches, so that a long backlog lets other tasks run.
     async fn entries_stream<R: RangeBounds<u64> + Send>(
         &mut self,
         range: R,

@@ -65,6 +65,9 @@ impl RaftStateMachine<Types> for StateMachine {
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
+
+            // Raft reads a whole backlog first. Without a pause, it would hold up the heartbeats.
+            tokio::task::consume_budget().await;
         }
         Ok(())
     }

@@ -115,6 +115,8 @@ fn values_that_would_break_raft_are_refused() {
     assert!(Vote::decode(&Vote::new(u64::MAX, VoterId(1)).encode()).is_err());
     let nobody = Entry { log_id: id(1, 1), payload: Payload::Membership(Membership::default()) };
     assert!(Entry::decode(&nobody.encode()).is_err());
+    let half_empty = Membership::new_with_defaults(vec![[VoterId(1)].into(), [].into()], []);
+    assert!(Membership::decode(&half_empty.encode()).is_err());
     let nameless = [11, 1, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0];
     assert_eq!(Membership::decode(&nameless), Err(DecodeError::Invalid("a membership")));
 }
