@@ -107,7 +107,7 @@ check-loads:                ## compiles the programs that the benchmarks give to
 	done
 
 # These are projects of their own. With the dev profile of the workspace, they reuse many of its dependencies.
-SAME_PROFILE = debug=false incremental=false codegen-units=1 debug-assertions=false package.\"*\".overflow-checks=false
+SAME_PROFILE = debug=false incremental=false codegen-units=1 debug-assertions=false package.\"*\".overflow-checks=false package.tokio.opt-level=1
 CHECK_PROJECT = $(CARGO) check --locked --target-dir target $(SAME_PROFILE:%=--config=profile.dev.%) --manifest-path
 
 check-fuzz:                 ## compiles the fuzz targets

@@ -11,6 +11,7 @@ from pathlib import Path
 from tests.harness import CHECKOUT
 
 UNOPTIMISED = ["tidings-proto", "tidings-store"]
+OPTIMISED = ["clap_builder", "tokio"]  # as in Cargo.toml today
 FEATURES = ["consensus", "store", "scripts", "sites", "encryption", "dns", "tls", "hcl"]  # no lab
 
 
@@ -48,7 +49,7 @@ def build(commit: str) -> Path:
     features += [f"tidings-agent/{it}" for it in FEATURES]
     command += ["--no-default-features", "--features", ",".join(features)]
     command += [f"--config=profile.test.package.{it}.opt-level=0" for it in UNOPTIMISED]
-    command += ["--config=profile.dev.package.clap_builder.debug-assertions=true"]
+    command += [f"--config=profile.dev.package.{it}.opt-level=1" for it in OPTIMISED]
     subprocess.run(command, cwd=source, check=True)
     (source / "target/debug/tidings").rename(binary)
     shutil.rmtree(source)
