@@ -49,6 +49,12 @@ class Workspace:
             for crate, package in packages.items()
             if any(target["doctest"] for target in package["targets"])
         }
+        self.roots = {
+            os.path.relpath(target["src_path"], CHECKOUT)
+            for package in packages.values()
+            for target in package["targets"]
+            if target["test"]
+        }
         # What each crate is compiled from without its tests. `build` fills this in.
         self.product_sources: dict[str, frozenset[str]] = {}
 
@@ -65,14 +71,20 @@ class Workspace:
         command += ["--message-format", "json-render-diagnostics"]
         cargo = subprocess.Popen(command, cwd=CHECKOUT, env=environment(), stdout=subprocess.PIPE)
         assert cargo.stdout
+        missing = set(self.roots)
         try:
             for line in cargo.stdout:
                 if line.startswith(b"{") and (program := self.note(json.loads(line))):
+                    missing.discard(program.root)
                     yield program
             if cargo.wait():
                 sys.exit("FAILED: the tests do not compile")
         finally:
             cargo.terminate()
+            cargo.stdout.close()
+
+        if missing:
+            sys.exit(f"FAILED: cargo has left out {sorted(missing)}: check their required-features")
 
     def note(self, message: dict[str, Any]) -> Program | None:
         crate = self.crates.get(message.get("package_id"))

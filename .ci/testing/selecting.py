@@ -3,10 +3,10 @@
 | a changed file | selects |
 |---|---|
 | from which a test program is compiled | that program |
-| from which a crate is compiled, or its manifest | the tests of that crate and of all above it |
+| from which a crate is compiled | the tests of that crate and of all above it |
 | with data for the tests of a crate | the tests of that crate |
 | that no compiler reads, such as a page of the manual | the modules of tests that name it |
-| of any other kind, such as Cargo.lock | everything |
+| of any other kind, such as a manifest | everything |
 """
 
 from functools import cache
@@ -64,7 +64,8 @@ class Selection:
         return False
 
     def is_known(self, file: PurePosixPath) -> bool:
-        return is_text(file) or self.crate_of(file) is not None
+        # The features in one manifest also change how the crates below it are built.
+        return is_text(file) or self.crate_of(file) is not None and file.name != "Cargo.toml"
 
     def crate_of(self, file: PurePosixPath) -> str | None:
         is_in_crate = file.parts[0] == "crates" and file.parts[1] in self.workspace.uses
@@ -113,7 +114,9 @@ def code_of(source: str) -> str:
 def module_of(program: Program, source: str) -> str | None:
     """The top module with this source, or None if the source may serve other modules too."""
     folder = PurePosixPath(program.root).parent
-    if source == program.root or not PurePosixPath(source).is_relative_to(folder):
+    is_own = source != program.root and PurePosixPath(source).is_relative_to(folder)
+    if program.target == "unit" or not is_own:
         return None
+
     module = PurePosixPath(source).relative_to(folder).parts[0].removesuffix(".rs")
     return None if module == "support" else module

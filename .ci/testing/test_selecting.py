@@ -34,7 +34,7 @@ class Selecting(unittest.TestCase):
         everything = {program.crate for program in self.programs}
         self.assertEqual(self.crates("crates/proto/src/lib.rs"), everything - {"tidy"})
         self.assertEqual(self.crates("crates/store/src/lib.rs"), {"store", *library})
-        self.assertEqual(self.crates("crates/tidings/Cargo.toml"), library)
+        self.assertEqual(self.crates("crates/tidings/src/lib.rs"), library)
         self.assertEqual(self.crates("crates/http/src/ui/site/index.html"), {"http", "agent"})
         self.assertEqual(self.crates("crates/agent/src/main.rs"), {"agent"})
 
@@ -57,8 +57,9 @@ class Selecting(unittest.TestCase):
         ]:
             self.assertIn(module, self.selected(file)[program])
         self.assertEqual(self.selected("docs/reference/redis.md")["redis/unit"], WHOLE_PROGRAM)
+        self.assertEqual(self.selected("fuzz/corpus/acl_bodies/role")["http/unit"], WHOLE_PROGRAM)
         self.assertEqual(self.selected("RELEASING.md"), {})
 
     def test_an_unknown_file_selects_everything(self) -> None:
-        for file in ["Cargo.lock", "Makefile", "crates/new/src/lib.rs", "new/file"]:
+        for file in ["Cargo.lock", "crates/agent/Cargo.toml", "crates/new/src/lib.rs", "new/file"]:
             self.assertEqual(len(self.selected(file)), len(self.programs))

@@ -403,6 +403,16 @@ fn the_protocol_only_writes_metrics() {
     report("a change of a counter must not change the protocol", findings);
 }
 
+/// Only `server/routes.rs` asks for the right that a route needs.
+#[test]
+fn no_route_is_registered_without_its_need() {
+    let signs = ["routing::", "Router::", ".route_service(", ".nest", ".fallback"];
+    let registers = |source: &Source| signs.iter().any(|sign| source.text.contains(sign));
+    let registering = sources("crates/http/src").into_iter().filter(registers);
+    let paths = Vec::from_iter(registering.map(|source| source.path));
+    assert_eq!(paths, ["crates/http/src/server/routes.rs"]);
+}
+
 #[test]
 fn functions_fit_a_screen() {
     let mut findings = Vec::new();

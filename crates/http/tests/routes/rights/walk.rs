@@ -1,7 +1,6 @@
 //! Walks every route with the requests in `walk.txt`.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use super::{Estate, NARROW, accessor, rules};
 use crate::support::{Agent, MANAGEMENT, private_file};
@@ -151,23 +150,4 @@ fn fits(pattern: &str, path: &str) -> bool {
     let Some(path) = path.strip_prefix(fixed).filter(|it| !it.is_empty()) else { return false };
     let after = &path[path.find('/').unwrap_or(path.len())..];
     rest.starts_with('*') || fits(rest.split_once('}').unwrap().1, after)
-}
-
-#[test]
-fn no_route_is_registered_without_its_need() {
-    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
-    let mut registering = Vec::new();
-    while let Some(path) = paths.pop() {
-        if path.is_dir() {
-            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
-        } else if path.extension().is_some_and(|it| it == "rs") {
-            let text = std::fs::read_to_string(&path).unwrap();
-            let signs = ["routing::", "Router::", ".route_service(", ".nest", ".fallback"];
-            registering.extend(signs.iter().any(|sign| text.contains(sign)).then_some(path));
-        }
-    }
-    assert!(
-        matches!(&registering[..], [it] if it.ends_with("server/routes.rs")),
-        "{registering:?}"
-    );
 }
