@@ -248,3 +248,10 @@ fn an_index_rises_exactly_when_its_answer_changes() {
         assert!(rises.iter().all(|count| (1..60).contains(count)), "seed {seed}: {rises:?}");
     }
 }
+
+#[test]
+fn a_cluster_without_gateways_lists_only_its_own_datacenter() {
+    let agent = Agent::start("a", &["--datacenter", "east"]);
+    agent.wait_until_ready();
+    assert_eq!(agent.get("/v1/catalog/datacenters").json(), json!(["east"]));
+}
