@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes an OCI image archive with one static program: oci.py PROGRAM NOTICES VERSION ARCHITECTURE ARCHIVE.
+"""Writes an OCI image archive with one static program: oci.py PROGRAM NOTICES VERSION ARCHIVE.
 
 `podman load -i ARCHIVE` and `skopeo copy oci-archive:ARCHIVE ...` read it. It needs no daemon and no registry.
 """
@@ -15,6 +15,7 @@ import time
 EPOCH = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
 GZIP_LEVEL = int(os.environ.get("GZIP_LEVEL", "9"))
 USER = 65532  # as in other distroless images
+AARCH64 = b"\xb7\0"  # the machine in the header of an ELF file
 
 
 def entry(name, size=0, mode=0o755, kind=tarfile.REGTYPE, owner=0):
@@ -33,9 +34,10 @@ def layer(program, notices):
     return raw.getvalue()
 
 
-def main(program, notices, version, architecture, archive):
+def main(program, notices, version, archive):
     with open(program, "rb") as file, open(notices, "rb") as text:
-        raw = layer(file.read(), text.read())
+        code = file.read()
+        raw = layer(code, text.read())
     blobs = {}
 
     def add(data, media_type):
@@ -45,7 +47,7 @@ def main(program, notices, version, architecture, archive):
 
     config = {
         "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(EPOCH)),
-        "architecture": architecture,
+        "architecture": "arm64" if code[18:20] == AARCH64 else "amd64",
         "os": "linux",
         "config": {
             "User": str(USER),
@@ -75,6 +77,6 @@ def main(program, notices, version, architecture, archive):
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 6:
+    if len(sys.argv) != 5:
         sys.exit(__doc__)
     main(*sys.argv[1:])
