@@ -55,6 +55,12 @@ class Workspace:
             for target in package["targets"]
             if target["test"]
         }
+        # The crates whose binary `build` has not seen yet.
+        self.without_binary = {
+            crate
+            for crate, package in packages.items()
+            if any(target["kind"] == ["bin"] for target in package["targets"])
+        }
         # What each crate is compiled from without its tests. `build` fills this in.
         self.product_sources: dict[str, frozenset[str]] = {}
 
@@ -66,23 +72,30 @@ class Workspace:
         return found
 
     def build(self) -> Iterator[Program]:
-        """Yields each program as soon as it is built. Exits if the build fails."""
+        """Yields each program as soon as it can run. Exits if the build fails."""
         command = [*BUILD_PRIORITY, *CARGO_TEST, "--tests", "--no-run"]
         command += ["--message-format", "json-render-diagnostics"]
         cargo = subprocess.Popen(command, cwd=CHECKOUT, env=environment(), stdout=subprocess.PIPE)
         assert cargo.stdout
         missing = set(self.roots)
+        built: list[Program] = []
         try:
             for line in cargo.stdout:
                 if line.startswith(b"{") and (program := self.note(json.loads(line))):
                     missing.discard(program.root)
-                    yield program
+                    built.append(program)
+
+                # Cargo may finish a program before the binary that its tests start. They would
+                # then test the binary of the previous build.
+                yield from [it for it in built if it.crate not in self.without_binary]
+                built = [it for it in built if it.crate in self.without_binary]
             if cargo.wait():
                 sys.exit("FAILED: the tests do not compile")
         finally:
             cargo.terminate()
             cargo.stdout.close()
 
+        assert not built, f"no binary was built for {[program.name for program in built]}"
         if missing:
             sys.exit(f"FAILED: cargo has left out {sorted(missing)}: check their required-features")
 
@@ -93,6 +106,8 @@ class Workspace:
 
         target = message["target"]
         if not message["profile"]["test"]:
+            if target["kind"] == ["bin"]:
+                self.without_binary.discard(crate)
             for file in map(Path, message["filenames"]):
                 if file.suffix == ".rmeta":
                     listing = file.with_name(f"{file.stem.removeprefix('lib')}.d")

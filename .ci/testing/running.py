@@ -29,8 +29,9 @@ SIMULATIONS = [
     "store/scenarios",
     "tidings/histories",
 ]
-# Most tests of these programs wait for a timer or a process, so more of them fit on a core.
-THREADS = {"agent/agent": 3 * CORES, "tidings/library": 2 * CORES}
+# Most tests of these programs wait for a timer or a process, so more of them fit on a core. But
+# on a busy machine they then miss their deadlines sooner, and CI has other work for that time.
+THREADS = {} if os.environ.get("CI") else {"agent/agent": 3 * CORES, "tidings/library": 2 * CORES}
 # The only simulation with a limit in real time. It runs last, and alone.
 TIMED = ("sim/sim", "a_thousand_idle_nodes_run_fast")
 # `make check` has run this one.
