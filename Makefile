@@ -4,7 +4,7 @@
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
 .PHONY: bench bench-readme reconcile predict results results-store
 
-CARGO ?= cargo
+export CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
 TEST = env -u MAKEFLAGS -u MFLAGS $(CARGO) test --locked --no-fail-fast
 
@@ -58,11 +58,11 @@ check:                      ## formatting, layers and links, in seconds and with
 		else echo "skipped: the check of the formatting needs rustfmt"; fi
 
 test: check                 ## the same tests as `cargo test --workspace`, in less time
-	CARGO=$(CARGO) ./.ci/test
-	cd .ci && CARGO=$(CARGO) CARGO_TERM_QUIET=true python3 -m unittest --quiet testing.test_selecting
+	./.ci/test
+	cd .ci && CARGO_TERM_QUIET=true python3 -m unittest --quiet testing.test_selecting
 
 test-changed: check         ## only the tests that your uncommitted changes can affect, or those since BASE=COMMIT
-	CARGO=$(CARGO) ./.ci/test --since $(or $(BASE),HEAD)
+	./.ci/test --since $(or $(BASE),HEAD)
 
 coverage:                   ## which lines the tests reach, in target/coverage/html; ONLY="-p tidings-sim" for a part
 	./.ci/coverage $(ONLY)
