@@ -61,7 +61,12 @@ async fn next_error(socket: Socket) -> io::Result<Option<SocketAddr>> {
 }
 
 fn read_error(socket: &UdpSocket) -> io::Result<Option<SocketAddr>> {
-    let (mut control, mut payload) = (nix::cmsg_space!((sock_extended_err, sockaddr_in6)), []);
+    let mut control = nix::cmsg_space!((sock_extended_err, sockaddr_in6));
+    // Nothing reads this byte. Without it, qemu-user returns a control message of zeros, on which
+    // nix aborts.
+    let mut first_byte = [0];
+    let mut payload = [io::IoSliceMut::new(&mut first_byte)];
+
     let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_ERRQUEUE);
     let error = recvmsg::<SockaddrStorage>(fd, &mut payload, Some(&mut control), flags)?;
     let refused = error.cmsgs()?.any(|message| match message {
