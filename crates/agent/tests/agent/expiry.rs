@@ -57,20 +57,23 @@ fn discarded_writes_are_listed() {
     let b = Agent::start("b", &["--join", &a.gossip]);
     eventually("two members", || (a.sees("b", "alive") && b.sees("a", "alive")).then_some(()));
     let mut round = 0;
-    let listed = eventually("a conflict", || {
+    let (lister, listed) = eventually("a conflict", || {
         round += 1;
         let key = format!("/v1/kv/k{round}");
         thread::scope(|scope| {
             scope.spawn(|| a.put(&key, b"from a"));
             scope.spawn(|| b.put(&key, b"from b"));
         });
-        let mut all = a.get("/v1/tidings/conflicts").json().as_array().unwrap().clone();
-        all.extend(b.get("/v1/tidings/conflicts").json().as_array().unwrap().clone());
-        all.pop()
+
+        // Either agent can be the one that merges the two writes.
+        [&a, &b].into_iter().find_map(|agent| {
+            let conflicts = agent.get("/v1/tidings/conflicts").json();
+            Some((agent, conflicts.get(0)?.clone()))
+        })
     });
     assert_eq!((&listed["keyspace"], &listed["value_bytes"]), (&"kv".into(), &6.into()));
     assert_ne!(listed["kept"]["node"], listed["discarded"]["node"]);
-    let http = format!("--http-addr=http://{}", a.http);
+    let http = format!("--http-addr=http://{}", lister.http);
     let shown = run(&[&http, "kv", "conflicts"]);
     assert!(shown.status.success() && shown.stdout.starts_with(b"KEYSPACE"));
     assert!(run(&[&http, "kv", "conflicts", "--json"]).stdout.starts_with(b"["));
