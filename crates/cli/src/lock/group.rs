@@ -37,9 +37,8 @@ pub(super) struct Group {
 
 impl Group {
     pub(super) fn start(command: &[OsString], name: &str, token: u64) -> io::Result<Group> {
-        // The orphans of the command then become children of this process, which can find them.
         #[cfg(target_os = "linux")]
-        nix::sys::prctl::set_child_subreaper(true)?;
+        adopt_orphans()?;
         // A suspended holder could not stop its command in time.
         drop((catch(Signal::SIGTSTP)?, catch(Signal::SIGTTIN)?));
         let terminal = Terminal::open()?;
@@ -194,6 +193,19 @@ impl Group {
 
     fn signal(&self, signal: Signal) {
         let _ = killpg(self.id, signal); // the group may be empty; `finish` finds survivors
+    }
+}
+
+/// The orphans of the command then become children of this process, which can find them.
+#[cfg(target_os = "linux")]
+fn adopt_orphans() -> io::Result<()> {
+    match nix::sys::prctl::set_child_subreaper(true) {
+        // Emulators such as qemu-user lack this.
+        Err(Errno::EINVAL) => {
+            print_error("warning: on this system, a daemon of the command may outlive the lock");
+            Ok(())
+        }
+        result => Ok(result?),
     }
 }
 
