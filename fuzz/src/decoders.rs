@@ -21,8 +21,11 @@ use tidings_proto::detection::message::{
 use tidings_proto::dissemination::events::StoredEvent;
 use tidings_proto::dissemination::trail::Provenance;
 use tidings_proto::dissemination::tree::{Handover, TreeAck};
+use tidings_proto::membership::call::{self, Call};
 use tidings_proto::membership::facts::Facts;
 use tidings_proto::membership::record::{Accusers, Record, put_record};
+use tidings_proto::membership::roll::Register;
+use tidings_proto::state::conflict::{decode_conflict, put_conflict};
 use tidings_proto::state::crdt::Merged;
 use tidings_proto::state::delta::EntryDelta;
 use tidings_proto::state::disk::{self, Recovered};
@@ -210,6 +213,25 @@ pub fn member_digest(data: &[u8]) {
         assert!(!end.differs(end.differing.len() * 8));
         assert_eq!(MembersEnd::decode(&body(|out| end.put(out))), Ok(end));
     }
+}
+
+pub fn roll(data: &[u8]) {
+    if let Ok(call) = Call::decode(data) {
+        assert_eq!(Call::decode(&body(|out| call.put(out))), Ok(call));
+    }
+    if let Ok(answer) = call::RollAnswer::decode(data) {
+        assert_eq!(call::RollAnswer::decode(&body(|out| answer.put(out))), Ok(answer));
+    }
+    if let Ok(register) = Register::read(&mut Reader::new(data)) {
+        let mut again = Vec::new();
+        register.put(&mut again);
+        assert_eq!(Register::read(&mut Reader::new(&again)), Ok(register));
+    }
+}
+
+pub fn conflict(data: &[u8]) {
+    let Ok(conflict) = decode_conflict(data) else { return };
+    assert_eq!(decode_conflict(&body(|out| put_conflict(out, &conflict))), Ok(conflict));
 }
 
 pub fn vectors(data: &[u8]) {

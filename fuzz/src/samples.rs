@@ -33,10 +33,12 @@ use tidings_proto::dissemination::pull::Pull;
 use tidings_proto::dissemination::trail::Provenance;
 use tidings_proto::dissemination::tree::{Handover, MemberRange, PacketName, TreeAck};
 use tidings_proto::io::Path;
+use tidings_proto::membership::call::{self, Call, Request};
 use tidings_proto::membership::facts::Facts;
 use tidings_proto::membership::record::{
     Accusers, Cause, Precedence, Standing, put_record, record_checksum,
 };
+use tidings_proto::membership::roll::{Ballot, Change, Proposal, Register, Roll, Votes};
 use tidings_proto::state::crdt::Merged;
 use tidings_proto::state::delta::EntryDelta;
 use tidings_proto::state::disk::{self, DiskChange, Reserved};
@@ -45,6 +47,7 @@ use tidings_proto::state::epochs::Epochs;
 use tidings_proto::state::fields::{Fields, Lifetime};
 use tidings_proto::state::garbage::{COMMIT_ROUND, CollectRequest, CollectResponse};
 use tidings_proto::state::write_set::WriteSet;
+use tidings_proto::wire::codec;
 use tidings_proto::wire::codec::SEQ_MAX;
 use tidings_proto::wire::frame::{kind, put_frame};
 use tidings_proto::wire::packet;
@@ -76,6 +79,8 @@ pub fn frames() -> Samples {
         (kind::MEMBER, members()),
         (kind::ACCUSATION, accusations()),
         (kind::VERDICT, accusations()),
+        (kind::ROLL_CALL, roll_calls()),
+        (kind::CONFLICT, conflicts()),
         (
             kind::REFUTATION,
             vec![body(|out| {
@@ -326,6 +331,45 @@ pub fn member_digests() -> Samples {
         body(|out| end(Some(0), &[1]).put(out)),
         body(|out| end(Some(70_000), &[0xff; 128]).put(out)),
     ]
+}
+
+fn roll_calls() -> Samples {
+    let edition = Roll::first([1, 2, 3]).edition();
+    let requests = [
+        Request::Count,
+        Request::Prepare(sample_proposal().ballot),
+        Request::Accept(sample_proposal()),
+        Request::Chosen,
+        Request::Counted(Duration::from_millis(40)),
+    ];
+    requests.map(|request| body(|out| Call { round: 7, edition, request }.put(out))).into()
+}
+
+fn sample_proposal() -> Proposal {
+    let change = Change { removed: vec![2], added: vec![4, 5] };
+    Proposal { ballot: Ballot { number: 3, caller: 1 }, change }
+}
+
+pub fn rolls() -> Samples {
+    let votes = Votes { promised: sample_proposal().ballot, accepted: Some(sample_proposal()) };
+    let register = Register { roll: Roll::first([1, 2, 3]), votes: votes.clone() };
+    let answer = call::RollAnswer { round: 7, edition: register.roll.edition(), votes };
+    let mut stored = Vec::new();
+    register.put(&mut stored);
+    [roll_calls(), vec![body(|out| answer.put(out)), stored]].concat()
+}
+
+/// A lost delete whose winner is not known, and a lost value with its winner.
+pub fn conflicts() -> Samples {
+    let sample = |flags: u8, writes: usize| {
+        let mut out = vec![flags, 2, b'k', b'v', 1, b'a'];
+        for writer in 0..writes {
+            codec::put_dot(&mut out, Dot { origin: id(writer), seq: 9 });
+            codec::put_u64(&mut out, 1 << 16);
+        }
+        [out, vec![1, 1, b'x']].concat()
+    };
+    vec![sample(0, 1), sample(3, 2)]
 }
 
 fn sample_vectors(n: usize) -> Vectors {
@@ -603,6 +647,23 @@ fn wishes() -> Vec<u8> {
 }
 
 /// Scripts with each kind of frame as datagram, request and answer, and random scripts.
+/// A peer reports one restart of another member after the other.
+fn crash_loop() -> Vec<u8> {
+    let mut script = vec![FRESH_WITH_PEERS];
+    for boot in 10..24 {
+        let facts = Facts::new(id(2), "n2", addr(2), boot, Hlc(boot), None, &BTreeMap::new());
+        let facts = facts.expect("small facts");
+        let sum = record_checksum(&key(), boot, &facts.bytes);
+        let alive = Precedence::new(boot, Standing::Alive, sum);
+
+        let mut frames = Vec::new();
+        put_record(&mut frames, alive, &facts.bytes, &Accusers::default());
+        send_frames(&mut script, &frames);
+        script.extend_from_slice(&[op::SLEEP, 10]);
+    }
+    script
+}
+
 pub fn nodes() -> Samples {
     let mut all: Samples = Vec::new();
     for frames in frames() {
@@ -663,5 +724,6 @@ pub fn nodes() -> Samples {
         }
         all.push(script);
     }
+    all.push(crash_loop());
     all
 }

@@ -521,6 +521,8 @@ fn expectations_pass_and_fail_by_what_was_found() {
         ("detected_by_one_within = \"1ms\"", false),
         ("detected_by_all_within = \"10s\"", true),
         ("detected_by_all_within = \"1ms\"", false),
+        ("out_of_lookups_within = \"4s\"", true),
+        ("out_of_lookups_within = \"1ms\"", false),
         ("undetected = 0", true),
         ("convergence_p99 = \"1s\"", true),
         ("convergence_p99 = \"10us\"", false),

@@ -508,6 +508,7 @@ pub struct Partition {
 }
 
 /// A write that lost to a concurrent one. Only the node where the two writes first met reports it.
+/// The node that has accepted the losing write also lists it, without an event.
 /// The keys of a published version that has lost are reported by each node that had that version.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]

@@ -8,6 +8,8 @@
 /// simulator can lower them and reach them with small clusters; users cannot set them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
+    /// [`MEMBERS_MAX`].
+    pub members: usize,
     /// [`KEYSPACES_MAX`].
     pub keyspaces: usize,
     /// [`ENTRIES_MAX`].
@@ -20,6 +22,7 @@ pub struct Limits {
 
 impl Limits {
     pub(crate) const DEFAULT: Limits = Limits {
+        members: MEMBERS_MAX,
         keyspaces: KEYSPACES_MAX,
         entries: ENTRIES_MAX,
         writers: VECTOR_ORIGINS_MAX,
@@ -35,7 +38,7 @@ impl Default for Limits {
 
 /// The newest version of the protocol that this release understands. `docs/compatibility.md` says
 /// when to raise it.
-pub const PROTOCOL: u8 = 3;
+pub const PROTOCOL: u8 = 4;
 /// Bytes of a key, which is not empty. A write of a longer one is refused.
 pub const KEY_BYTES_MAX: usize = 512;
 /// Bytes of a value. A write of a longer one is refused.
@@ -77,8 +80,12 @@ pub const SIGNED_PAGE_BYTES: usize = 64 * 1024;
 /// Signed documents, and those among them that are protected keyspaces. Further ones are refused.
 pub const DOCUMENTS_MAX: usize = 2 * MEMBERS_MAX;
 pub const PROTECTED_MAX: usize = 64;
-/// Members in the table. Further ones are refused and counted.
+/// Members in the table. Those that have failed or left make room for live ones. Further ones are
+/// refused and counted.
 pub const MEMBERS_MAX: usize = 100_000;
+/// Members that one edition of the roll adds and removes, so that its proposal fits a datagram.
+/// Further ones are left to the next edition.
+pub const ROLL_CHANGE_MAX: usize = 96;
 /// Entries with a value. Beyond it local writes are refused, and a received entry is a hole. As
 /// many deletes again are kept.
 pub const ENTRIES_MAX: usize = 10_000_000;

@@ -96,6 +96,17 @@ impl World {
         self.command(host, Command::Emit { name: name.to_owned(), payload: payload.to_vec() })
     }
 
+    /// Tells a node that all the members which it misses are gone for good.
+    pub fn force_leave_failed(&mut self, host: usize) -> Vec<String> {
+        let failed = self.drive(host, |node, now, out| node.stop_counting_absent(now, out));
+        let failed = failed.expect("the node runs, and may remove members");
+        for name in &failed {
+            self.command(host, Command::ForceLeave { name: name.clone(), prune: false });
+        }
+        self.tick(host);
+        failed
+    }
+
     /// Makes the process check its timers now.
     pub fn tick(&mut self, host: usize) {
         self.handle(host, Input::Tick);

@@ -25,6 +25,7 @@
 //! | [`choice`] | enumerates all schedules of a small scenario |
 //! | [`script`] | scenarios as text files with their expected trace |
 //! | [`swarm`] | random scenarios from a seed |
+//! | [`week`] | a week of churn, cuts and crash loops, with rules of its own |
 //! | [`reconcile`] | measures how two differing replicas converge |
 //! | [`work`] | runs independent simulations on all cores |
 //! | [`statistics`] | means, errors and quantiles |
@@ -51,6 +52,7 @@ mod stream;
 pub mod swarm;
 mod tap;
 pub mod trace;
+pub mod week;
 pub mod wire_version;
 pub mod work;
 pub mod world;

@@ -124,6 +124,8 @@ pub struct Network {
     sides: Vec<u16>,
     /// Additional loss of what a host sends and receives.
     lossy: BTreeMap<usize, (f64, f64)>,
+    /// The longest packet that passes to or from a host, if that is less than usual.
+    mtus: BTreeMap<usize, usize>,
     firewall_rules: Vec<(FirewallRuleId, FirewallRule)>,
     last_rule_id: FirewallRuleId,
     /// The location of each host, if distance matters.
@@ -144,6 +146,7 @@ impl Network {
             blocked: BTreeSet::new(),
             sides: Vec::new(),
             lossy: BTreeMap::new(),
+            mtus: BTreeMap::new(),
             firewall_rules: Vec::new(),
             last_rule_id: 0,
             regions: None,
@@ -171,6 +174,18 @@ impl Network {
         } else {
             self.lossy.remove(&host);
         }
+    }
+
+    /// Drops longer packets to and from this host without notice, as a tunnel with a wrong MTU does.
+    /// A stream hangs at its first long message.
+    pub fn set_mtu(&mut self, host: usize, bytes: usize) {
+        self.changes += 1;
+        self.mtus.insert(host, bytes);
+    }
+
+    pub(crate) fn exceeds_mtu(&self, from: usize, to: usize, bytes: usize) -> bool {
+        let exceeds = |host| self.mtus.get(&host).is_some_and(|&mtu| bytes > mtu);
+        !self.mtus.is_empty() && (exceeds(from) || exceeds(to))
     }
 
     /// Blocks the packets that match this rule, until it is removed.
@@ -233,6 +248,7 @@ impl Network {
         self.heal();
         self.links.clear();
         self.lossy.clear();
+        self.mtus.clear();
         self.conditions.loss = 0.0;
         self.conditions.duplication = 0.0;
         self.conditions.reordering = 0.0;
@@ -315,7 +331,7 @@ impl Network {
         bytes: usize,
         rng: &mut Rng,
     ) -> Option<Duration> {
-        if !self.open(from, to, Transport::Stream) {
+        if !self.open(from, to, Transport::Stream) || self.exceeds_mtu(from, to, bytes) {
             return None;
         }
         let on = self.link(from, to);

@@ -6,8 +6,10 @@ use std::sync::Arc;
 
 use tidings_proto::base::clocks::{Dot, Hlc};
 use tidings_proto::base::operation::Kind;
-use tidings_proto::io::{Command, CommandError, CommandId, Event, MemberChange, Reply};
-use tidings_proto::{NodeId, Time};
+use tidings_proto::io::{
+    Alarm, Command, CommandError, CommandId, Event, Member, MemberChange, Reply, Status,
+};
+use tidings_proto::{NodeId, Time, View};
 
 /// An update whose spread is measured.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,6 +66,8 @@ pub struct Counts {
     pub keys: u64,
     pub conflicts: u64,
     pub alarms: u64,
+    /// Those of the alarms that report the end of a trouble.
+    pub all_clears: u64,
 }
 
 impl Counts {
@@ -192,7 +196,10 @@ impl Observed {
                 self.counts.conflicts += 1;
                 self.discarded.insert(lost.discarded.0);
             }
-            Event::Alarm(_) => self.counts.alarms += 1,
+            Event::Alarm(alarm) => {
+                self.counts.alarms += 1;
+                self.counts.all_clears += u64::from(matches!(alarm, Alarm::StreamsRestored { .. }));
+            }
         }
     }
 
@@ -229,3 +236,11 @@ impl Observed {
 
 /// A value that several checks can share.
 pub(crate) type SharedValue = Option<Arc<[u8]>>;
+
+/// Whether this node would send clients to a member, as the catalog of the library decides it.
+pub fn is_in_lookups(view: &View<'_>, member: NodeId) -> bool {
+    let is_offered = |known: Member| matches!(known.status, Status::Alive | Status::Suspect);
+    view.is_live(member)
+        && view.member_by_id(member).is_some_and(is_offered)
+        && !view.avoided().contains(&member)
+}

@@ -676,6 +676,9 @@ impl World {
         }
         let far = self.count_cross_region_bytes(host, target, bytes.len());
         self.hosts[host].traffic.datagrams_far += u64::from(far);
+        if self.net.exceeds_mtu(host, target, bytes.len()) {
+            return;
+        }
         let fate = self.net.datagram(host, target, &mut self.net_rng);
         self.damaged |= fate.corrupted;
         let bytes = if fate.corrupted { self.flip_a_bit(&bytes) } else { bytes };

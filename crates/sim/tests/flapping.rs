@@ -34,6 +34,14 @@ fn flap(world: &mut World) {
     world.run_for(secs(8));
 }
 
+fn restart_quickly(world: &mut World) {
+    for _ in 0..60 {
+        world.crash(FLAPPER);
+        world.restart(FLAPPER);
+        world.run_for(secs(1));
+    }
+}
+
 /// The number of other nodes at which the member is suppressed.
 fn suppressed_at(world: &World) -> usize {
     let name = world.name(FLAPPER);
@@ -70,7 +78,7 @@ fn updates_about_a_member_are_damped_after_three_restarts() {
     flap(&mut world);
     assert_eq!(suppressed_at(&world), NODES - 1);
     let before = updates_sent(&world);
-    (0..6).for_each(|_| flap(&mut world));
+    restart_quickly(&mut world);
     let damped = updates_sent(&world) - before;
     let took = settle(&mut world, secs(60));
     assert_eq!(world.node(1).stats().flaps_suppressed, 1, "it is said once");
@@ -78,11 +86,30 @@ fn updates_about_a_member_are_damped_after_three_restarts() {
     let mut undamped = cluster(1, &Config { flap_half_life: Duration::ZERO, ..Config::lan() });
     (0..3).for_each(|_| flap(&mut undamped));
     let before = updates_sent(&undamped);
-    (0..6).for_each(|_| flap(&mut undamped));
+    restart_quickly(&mut undamped);
     let undamped_count = updates_sent(&undamped) - before;
-    println!("six lives: {damped} gossip, {undamped_count} undamped; equal after {took:?}");
-    assert!(damped * 2 <= undamped_count, "{damped} {undamped_count}");
+    println!("sixty lives: {damped} gossip, {undamped_count} undamped; equal after {took:?}");
+    // Only the returns are limited, and each departure is gossiped as usual.
+    assert!(damped * 4 <= undamped_count * 3, "{damped} {undamped_count}");
     assert_eq!(suppressed_at(&undamped), 0);
+}
+
+#[test]
+fn a_flapping_member_is_held_back_after_each_return_and_a_cut_is_no_flap() {
+    let held_back = |world: &World| Vec::from_iter(world.view(0).held_back());
+    let mut world = cluster(4, &config());
+    for _ in 0..4 {
+        world.split_off(10..NODES);
+        world.run_for(secs(30));
+        world.net.heal();
+        settle(&mut world, secs(60));
+    }
+    assert!(world.view(0).members().all(|member| !member.suppressed));
+
+    (0..4).for_each(|_| flap(&mut world));
+    assert!(held_back(&world).contains(&world.id(FLAPPER)));
+    world.run_for(secs(30));
+    assert_eq!(held_back(&world), []);
 }
 
 /// The suppression ends by itself, at most two half-lives after the last restart.
@@ -96,10 +123,9 @@ fn damping_ends_without_further_restarts() {
     settle(&mut world, secs(10));
 }
 
-/// The failure of another member is detected as quickly as before, and that of the suppressed one
-/// within 30 more periods.
+/// The failure of another member is detected as quickly as before, and so is that of the flapping one.
 #[test]
-fn damping_does_not_delay_the_failure_of_another_member() {
+fn damping_delays_no_failure() {
     let mut calm = cluster(3, &config());
     calm.run_for(secs(80));
     let three = |w: &mut World| [7, 9, 14].map(|h| detection(w, h)).iter().sum::<Duration>() / 3;
@@ -113,5 +139,5 @@ fn damping_does_not_delay_the_failure_of_another_member() {
         "another is found dead in {found:?} (usually {usual:?}), the suppressed one in {own:?}"
     );
     assert!(found <= usual + secs(2), "{found:?} {usual:?}");
-    assert!(own <= secs(40), "{own:?}");
+    assert!(own <= secs(4), "{own:?}");
 }

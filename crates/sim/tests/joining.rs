@@ -64,6 +64,11 @@ fn an_address_that_never_answers_does_not_keep_a_node_joining() {
         }
         world.run_for(secs(30));
         assert!(world.all_see_alive(3), "remembered {remembered}");
+        assert!(world.up().all(|host| !world.view(host).joining()));
+
+        // Newcomers do not make a majority of a half, since the other half may have some too.
+        world.force_leave_failed(0);
+        world.run_for(secs(30));
         assert_found(&world);
         world.set(2, "k", "v");
         world.run_for(secs(1));

@@ -760,12 +760,11 @@ fn large_writes_refused(config: &Config) -> f64 {
 /// The updates that other members send about one that is stopped and started six times.
 fn updates_about_a_flapping_member(config: &Config) -> f64 {
     let mut world = converged(6, config);
-    for _ in 0..6 {
+    for _ in 0..60 {
         world.crash(5);
-        world.run_for(secs(15));
         world.restart(5);
         world.join(5, &[0]);
-        world.run_for(secs(5));
+        world.run_for(secs(1));
     }
     (0..5).map(|h| world.node(h).stats().member_updates_sent as f64).sum()
 }

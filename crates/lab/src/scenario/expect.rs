@@ -32,10 +32,12 @@ pub struct ExpectationResult {
     pub pass: bool,
 }
 
-pub(super) const KEYS: [&str; 12] = [
+pub(super) const LOOKUPS: &str = "out_of_lookups_within";
+pub(super) const KEYS: [&str; 13] = [
     "equal_within",
     "detected_by_one_within",
     "detected_by_all_within",
+    LOOKUPS,
     "undetected",
     "convergence_p99",
     "convergence_max",
@@ -57,6 +59,7 @@ pub fn read(top: &Section<'_>) -> Result<Vec<Expectation>, ScenarioError> {
             "equal_within"
             | "detected_by_one_within"
             | "detected_by_all_within"
+            | LOOKUPS
             | "convergence_p99"
             | "convergence_max" => {
                 Threshold::Within(section.required(key, DURATION, value::duration)?)
@@ -89,6 +92,7 @@ impl Expectation {
             "equal_within" => (s.equal_seconds, "not equal at the end"),
             "detected_by_one_within" => (s.detection.first_max, "not everything was detected"),
             "detected_by_all_within" => (s.detection.all_max, "not everything was detected by all"),
+            LOOKUPS => (s.detection.out_of_lookups_max, "not everything has left the lookups"),
             "undetected" => (Some(s.detection.undetected as f64), ""),
             "convergence_p99" => (s.convergence.p99, "no update reached all"),
             "convergence_max" => (s.convergence.max, "no update reached all"),

@@ -20,6 +20,7 @@ pub mod document;
 mod execute;
 pub mod expect;
 mod liar;
+mod lookups;
 pub mod network;
 pub mod nodes;
 pub mod outcome;

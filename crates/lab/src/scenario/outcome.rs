@@ -200,6 +200,9 @@ pub struct Detection {
     pub first_max: Option<f64>,
     pub all_p50: Option<f64>,
     pub all_max: Option<f64>,
+    /// Seconds until no node used it for lookups, if the scenario has that expectation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub out_of_lookups_max: Option<f64>,
 }
 
 /// Payload bytes of datagrams and streams, without IP headers.

@@ -14,6 +14,7 @@ use tidings_sim::world::{Record, World, WorldConfig};
 
 use super::Scenario;
 use super::liar::Liar;
+use super::lookups::Lookups;
 use super::nodes::Member;
 use super::outcome::{Done, Line, Outcome, Summary};
 use super::sampler::Sampler;
@@ -95,6 +96,8 @@ pub(super) struct Runner<'a> {
     timeline: BTreeMap<(Time, u64), Step>,
     steps: u64,
     sampler: Sampler,
+    /// Only if the scenario has an expectation about them, because this reads every node.
+    lookups: Option<Lookups>,
     violations: usize,
     done: Vec<Done>,
     emit: &'a mut dyn FnMut(Line),
@@ -142,11 +145,13 @@ impl<'a> Runner<'a> {
             text: Text::Off,
             ..WorldConfig::default()
         };
+        let watches_lookups = scenario.expectations.iter().any(|it| it.key == expect::LOOKUPS);
         Runner {
             scenario,
             world: World::new(seed, config),
             rng: Rng::fork(&Rng::from_u64(seed).bytes32(), "scenario"),
             tracker: Tracker::new(scenario.record_events),
+            lookups: watches_lookups.then(Lookups::default),
             asked: Vec::new(),
             churns: Vec::new(),
             liars: Vec::new(),
@@ -213,6 +218,9 @@ impl<'a> Runner<'a> {
     fn run_until(&mut self, until: Time) {
         while self.world.next_time().is_some_and(|at| at <= until) {
             self.world.step();
+            if let Some(lookups) = &mut self.lookups {
+                lookups.look(&self.world);
+            }
             if self.world.events_waiting() >= UNREAD_EVENTS_MAX {
                 self.collect_outputs();
             }
@@ -248,6 +256,9 @@ impl<'a> Runner<'a> {
     pub(super) fn ends(&mut self, host: usize, how: &'static str, end: fn(&mut World, usize)) {
         self.collect_outputs();
         self.tracker.departs(&self.world, host, how);
+        if let Some(lookups) = &mut self.lookups {
+            lookups.on_end(&self.world, host);
+        }
         end(&mut self.world, host);
         self.tracker.silent(host, self.emit, &self.world);
     }
@@ -306,6 +317,7 @@ impl<'a> Runner<'a> {
         summary.detection.undetected = self.tracker.undetected;
         (summary.detection.first_p50, summary.detection.first_max) = (first.p50, first.max);
         (summary.detection.all_p50, summary.detection.all_max) = (all.p50, all.max);
+        summary.detection.out_of_lookups_max = self.lookups.as_ref().and_then(Lookups::longest);
         summary.traffic = self.sampler.traffic(&self.world);
         summary.traffic.forged = self.forged;
         summary.expectations = expect::judge(&self.scenario.expectations, &summary);

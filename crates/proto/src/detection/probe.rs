@@ -20,6 +20,8 @@ pub enum Purpose {
     Helper { asker: SocketAddr, asker_seq: u16 },
     /// A lost member, a seed, or a suspect that others examine. Only an answer changes anything.
     Recontact,
+    /// The same on all direct paths: a stream follows the ping.
+    Search,
     /// The member has answered over a stream only. More pings show whether datagrams reach it.
     Datagrams,
     /// Peers consider the identity of this live member retired. The ping informs it; silence

@@ -108,6 +108,8 @@ pub struct EventLog {
     /// The latest arrivals. Their numbers are their keys in the gossip queue.
     recent: VecDeque<Arc<StoredEvent>>,
     recent_base: u64,
+    /// The senders of events that were skipped since the last call of `take_gaps`.
+    gaps: Vec<NodeId>,
 }
 
 /// Arrivals that gossip can still send. Older ones are left to syncs.
@@ -146,6 +148,7 @@ impl EventLog {
             kept: 0,
             recent: VecDeque::new(),
             recent_base: 0,
+            gaps: Vec::new(),
         }
     }
 
@@ -299,7 +302,16 @@ impl EventLog {
     pub fn restore_origin(&mut self, origin: NodeId) -> Vec<Arc<StoredEvent>> {
         let at = self.removed.iter().position(|&(id, _)| id == origin);
         let removed = at.and_then(|at| self.removed.remove(at));
-        removed.map_or_else(Vec::new, |(_, head)| self.skip_to(origin, head))
+        let due = removed.map_or_else(Vec::new, |(_, head)| self.skip_to(origin, head));
+
+        // This node had delivered what it has just skipped.
+        self.gaps.retain(|&sender| removed.is_none() || sender != origin);
+        due
+    }
+
+    /// The senders of which some events will never be delivered, each time that this has happened.
+    pub fn take_gaps(&mut self) -> Vec<NodeId> {
+        std::mem::take(&mut self.gaps)
     }
 
     /// Drops the waiting events of a sender that the cluster has deleted, because the events before
@@ -318,6 +330,7 @@ impl EventLog {
         let origin = self.origins.entry(id).or_default();
         let before = origin.head;
         let mut delivered = Vec::new();
+        let mut has_gap = false;
         while let Some(first) = origin.waiting.first_entry() {
             let event = first.get();
             if event.seq > skip_to && event.previous > origin.head.max(skip_to) {
@@ -325,6 +338,7 @@ impl EventLog {
             }
             let event = first.remove();
             self.waiting -= 1;
+            has_gap |= event.previous > origin.head;
             origin.head = event.seq;
             origin.window.push_back(event.clone());
             self.kept += 1;
@@ -333,6 +347,9 @@ impl EventLog {
                 self.kept -= 1;
             }
             delivered.push(event);
+        }
+        if (has_gap || skip_to > origin.head) && !self.gaps.contains(&id) {
+            self.gaps.push(id);
         }
         origin.head = origin.head.max(skip_to);
         if origin.head != before {

@@ -52,6 +52,8 @@ pub const EXTENDED_SINCE: u8 = 3;
 pub const TREE_SINCE: u8 = EXTENDED_SINCE;
 /// The first version that answers the opening of a lasting stream.
 pub const STREAMS_SINCE: u8 = EXTENDED_SINCE;
+/// The first version that answers roll calls.
+pub const ROLL_SINCE: u8 = 4;
 /// The bits of [`Facts::place`] that stand for the zone.
 pub const ZONE_OF_PLACE: u64 = !0 << 40;
 

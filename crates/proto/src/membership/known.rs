@@ -7,12 +7,16 @@ use std::sync::Arc;
 
 use super::facts::Facts;
 use super::record::{Precedence, Standing, record_checksum};
+use super::roll::Roll;
 use super::table::member_fingerprint;
 use crate::base::hash::HashKey;
 
 /// Live members at their first incarnation.
 #[derive(Debug)]
-pub struct Known(Vec<KnownMember>);
+pub struct Known {
+    members: Vec<KnownMember>,
+    roll: Roll,
+}
 
 #[derive(Debug)]
 pub(crate) struct KnownMember {
@@ -30,10 +34,16 @@ impl Known {
             let fingerprint = member_fingerprint(&key, precedence);
             KnownMember { facts, precedence, fingerprint }
         };
-        Known(facts.into_iter().map(member).collect())
+        let members = Vec::from_iter(facts.into_iter().map(member));
+        let roll = Roll::first(members.iter().map(|member| member.facts.id.short()));
+        Known { members, roll }
     }
 
     pub(crate) fn members(&self) -> &[KnownMember] {
-        &self.0
+        &self.members
+    }
+
+    pub(crate) fn roll(&self) -> &Roll {
+        &self.roll
     }
 }

@@ -1,9 +1,12 @@
-//! Cluster membership: records of members, the member table, names and network splits.
+//! Cluster membership: records of members, the member table, names, the roll and network splits.
 
+pub mod call;
 pub mod facts;
 pub mod flaps;
 pub mod known;
 pub mod names;
 pub mod record;
+pub mod retention;
+pub mod roll;
 pub mod split;
 pub mod table;

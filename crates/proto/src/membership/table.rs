@@ -35,6 +35,8 @@ struct State {
     list: MemberList,
     suspect: bool,
     unconfirmed: bool,
+    /// Users no longer see the member, although its record is kept.
+    forgotten: bool,
 }
 
 impl Summary {
@@ -66,13 +68,13 @@ impl Summary {
 }
 
 /// The lowest bits of the state byte hold the standing. The list is above them, then the flags
-/// `suspect` and `unconfirmed`.
+/// `suspect`, `unconfirmed` and `forgotten`.
 const STANDING: u64 = 0b111;
 
 impl State {
     fn to_byte(self) -> u8 {
         let flags = u8::from(self.suspect) << 5 | u8::from(self.unconfirmed) << 6;
-        self.standing as u8 | (self.list as u8) << 3 | flags
+        self.standing as u8 | (self.list as u8) << 3 | flags | u8::from(self.forgotten) << 7
     }
 
     fn of_byte(byte: u8) -> State {
@@ -88,7 +90,8 @@ impl State {
             1 => MemberList::Live,
             _ => MemberList::Lost,
         };
-        State { standing, list, suspect: byte >> 5 & 1 == 1, unconfirmed: byte >> 6 & 1 == 1 }
+        let flag = |bit: u8| byte >> bit & 1 == 1;
+        State { standing, list, suspect: flag(5), unconfirmed: flag(6), forgotten: flag(7) }
     }
 }
 
@@ -134,6 +137,9 @@ pub struct Table {
     /// Failed peers, confirmed or not, in the order in which they are contacted again.
     lost: Vec<Slot>,
     recontacted: usize,
+    /// How many of them are unconfirmed, and how many are forgotten.
+    unconfirmed: usize,
+    forgotten: usize,
     /// Members with a version of the protocol before [`EXTENDED_SINCE`].
     older: Vec<Slot>,
     fingerprint: Fingerprint,
@@ -165,6 +171,8 @@ impl Table {
             probed: 0,
             lost: Vec::new(),
             recontacted: 0,
+            unconfirmed: 0,
+            forgotten: 0,
             older: Vec::new(),
             fingerprint: Fingerprint::default(),
             index: 1,
@@ -238,13 +246,14 @@ impl Table {
             self.delist(slot);
         }
         let summary = &mut self.summaries[slot as usize];
-        let State { standing, list, .. } = summary.state();
+        let State { standing, list, forgotten, .. } = summary.state();
         if standing != precedence.standing {
             self.contacts[slot as usize].since = tenths(now);
         }
         let standing = precedence.standing;
-        *summary =
-            Summary::new(precedence, State { standing, list, suspect: false, unconfirmed: false });
+        let forgotten = forgotten && !standing.is_live();
+        let state = State { standing, list, suspect: false, unconfirmed: false, forgotten };
+        *summary = Summary::new(precedence, state);
         if let Some(facts) = facts {
             self.replace_facts(slot, facts);
         }
@@ -285,6 +294,14 @@ impl Table {
         });
         self.contacts[slot as usize].since = tenths(now);
         self.enlist(slot, rng);
+        self.record_change(slot);
+    }
+
+    /// Takes a member that is gone off the users' list, until it is alive again.
+    pub fn forget(&mut self, slot: Slot) {
+        assert!(!self.standing(slot).is_live(), "only members that are gone are forgotten");
+        self.forgotten += usize::from(self.is_lost(slot) && !self.is_forgotten(slot));
+        self.change_state(slot, |state| state.forgotten = true);
         self.record_change(slot);
     }
 
@@ -460,6 +477,24 @@ impl Table {
         self.state(slot).unconfirmed
     }
 
+    pub fn is_forgotten(&self, slot: Slot) -> bool {
+        self.state(slot).forgotten
+    }
+
+    /// Whether the member is failed, confirmed or not.
+    pub fn is_lost(&self, slot: Slot) -> bool {
+        self.state(slot).list == MemberList::Lost
+    }
+
+    pub fn has_unconfirmed(&self) -> bool {
+        self.unconfirmed > 0
+    }
+
+    /// How many of the lost peers users no longer see.
+    pub fn forgotten(&self) -> usize {
+        self.forgotten
+    }
+
     /// Whether this node probes the member and sends gossip to it.
     pub fn is_live(&self, slot: Slot) -> bool {
         let state = self.state(slot);
@@ -546,7 +581,7 @@ impl Table {
 
     /// Whether users see a member in this slot.
     pub fn is_listed(&self, slot: Slot) -> bool {
-        self.facts[slot as usize].is_some() && self.standing(slot) != Standing::Retired
+        self.in_use(slot) && self.standing(slot) != Standing::Retired && !self.is_forgotten(slot)
     }
 
     /// Fingerprints of the live members in groups by the first bits of their identity. They show
@@ -563,7 +598,8 @@ impl Table {
 
     fn occupy(&mut self, facts: Arc<Facts>, precedence: Precedence, now: Time) -> Slot {
         let standing = precedence.standing;
-        let state = State { standing, list: MemberList::None, suspect: false, unconfirmed: false };
+        let list = MemberList::None;
+        let state = State { standing, list, suspect: false, unconfirmed: false, forgotten: false };
         let summary = Summary::new(precedence, state);
         let contact = LastContact { at: 0, since: tenths(now), heard: 0, rtt: 0, rtt_deviation: 0 };
         let slot = match self.free.pop() {
@@ -639,6 +675,8 @@ impl Table {
             self.change_state(slot, |state| state.list = MemberList::Lost);
             self.contacts[slot as usize].at = self.lost.len() as u32;
             self.lost.push(slot);
+            self.unconfirmed += usize::from(state.unconfirmed);
+            self.forgotten += usize::from(state.forgotten);
         }
     }
 
@@ -673,6 +711,8 @@ impl Table {
                 self.layout += 1;
             }
             MemberList::Lost => {
+                self.unconfirmed -= usize::from(self.is_unconfirmed(slot));
+                self.forgotten -= usize::from(self.is_forgotten(slot));
                 self.lost.swap_remove(at);
                 if let Some(&moved) = self.lost.get(at) {
                     self.contacts[moved as usize].at = at as u32;
@@ -811,9 +851,10 @@ mod tests {
         use Standing::*;
         for standing in [Alive, Failed, Leaving, Left, Retired] {
             for list in [MemberList::None, MemberList::Live, MemberList::Lost] {
-                for flags in 0..4 {
+                for flags in 0..8 {
                     let (suspect, unconfirmed) = (flags & 1 == 1, flags & 2 == 2);
-                    let state = State { standing, list, suspect, unconfirmed };
+                    let forgotten = flags & 4 == 4;
+                    let state = State { standing, list, suspect, unconfirmed, forgotten };
                     let precedence = Precedence::new(7, standing, 9);
                     let summary = Summary::new(precedence, state);
                     assert_eq!((summary.incarnation(), summary.state()), (7, state));

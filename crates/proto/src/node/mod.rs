@@ -63,6 +63,7 @@ use crate::membership::record::{Precedence, Standing, record_checksum};
 use crate::state::disk::{self, Reserved};
 use crate::state::store::Store;
 use crate::trust::Trust;
+use crate::trust::certificate::Role;
 use crate::trust::verifier::Verifier;
 use aggregates::Aggregates;
 use env::guard::Guard;
@@ -78,6 +79,7 @@ pub use env::{Identity, Usage};
 pub use gossip::pace::PaceStatus;
 pub use swim::past::{Measurement, PastSuspicion};
 pub use swim::report::{Evidence, SuspicionLevel};
+pub use swim::roll::attendance::Majority;
 pub use view::{Contact, EntryView, FlagView, View};
 
 /// State recovered at the start: the pairs of all [`Persist`](crate::io::Output::Persist)
@@ -177,7 +179,7 @@ impl Node {
         node.replica().recover_flags();
         node.replica().read_modes();
         node.lifecycle().rejoin(&disk.members);
-        node.swim.restore(&disk.members, recovered.members.as_deref(), now.mono);
+        node.swim.restore(&disk, recovered.members.as_deref(), now.mono);
         if let Some((mut signed, trust)) = node.signed().zip(trust) {
             trust.revocations.into_iter().for_each(|revocation| signed.revoke(revocation));
             trust.delegations.into_iter().for_each(|delegation| signed.delegate(delegation));
@@ -201,6 +203,7 @@ impl Node {
             Input::Persisted { upto } => {
                 self.replica().persisted(upto);
                 self.lifecycle().on_persisted();
+                self.swim().on_persisted();
                 self.receipts.on_persisted(now.mono);
                 self.with_signed(|signed| signed.on_disk_event());
             }
@@ -240,16 +243,35 @@ impl Node {
         addr: SocketAddr,
         out: &mut Outbox,
     ) -> Result<(), CommandError> {
-        match self.env.phase {
-            Phase::Running => {}
-            Phase::Starting => return Err(CommandError::NotSynced),
-            Phase::Leaving | Phase::Left => return Err(CommandError::Left),
-        }
+        self.check_running()?;
         self.env.now = now;
         std::mem::swap(&mut self.env.out, out);
         let moved = self.swim().set_address(addr);
         std::mem::swap(&mut self.env.out, out);
         moved
+    }
+
+    /// Stops counting all members that are not live, so that the live ones are a [`Majority`].
+    ///
+    /// Returns the names of the failed ones, also of those that are no longer listed. Give each to
+    /// [`Command::ForceLeave`](crate::io::Command::ForceLeave), which tells the other members.
+    pub fn stop_counting_absent(
+        &mut self,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<Vec<String>, CommandError> {
+        self.check_running()?;
+        if self.env.requires_signatures() {
+            self.env.check_role(Role::Administrator, "remove a member")?;
+        }
+
+        self.env.now = now;
+        std::mem::swap(&mut self.env.out, out);
+        let names = self.swim().stop_counting_absent();
+        self.deliver_notices();
+        self.deadline = self.compute_deadline();
+        std::mem::swap(&mut self.env.out, out);
+        Ok(names)
     }
 
     /// Writes the received entries that wait for the next transaction. Call this before the node
@@ -280,6 +302,14 @@ impl Node {
         View { node: self }
     }
 
+    fn check_running(&self) -> Result<(), CommandError> {
+        match self.env.phase {
+            Phase::Running => Ok(()),
+            Phase::Starting => Err(CommandError::NotSynced),
+            Phase::Leaving | Phase::Left => Err(CommandError::Left),
+        }
+    }
+
     /// Detects that the process itself was paused: stopped, swapped out, or starved of CPU.
     fn detect_pause(&mut self) {
         let late = self.env.now.mono.since(self.deadline);
@@ -287,7 +317,7 @@ impl Node {
             return;
         }
         self.env.stats.pauses += 1;
-        self.swim().on_pause();
+        self.swim().on_pause(late);
         self.lifecycle.on_pause(late);
         if late > self.env.config.probe_period {
             self.env.out.event(Event::Alarm(Alarm::Paused { lasted: late }));

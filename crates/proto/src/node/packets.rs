@@ -17,6 +17,7 @@ use crate::dissemination::pull::Pull;
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::MemberRange;
 use crate::io::Alarm;
+use crate::membership::call::{self, Call};
 use crate::membership::record::{self, Precedence, Record, RecordHead};
 use crate::membership::table::{ME, Slot};
 use crate::state::delta::EntryDelta;
@@ -283,6 +284,10 @@ impl Node {
             kind::INDIRECT_ACK => self.swim().on_indirect_ack(decode_answer(body)?, sender),
             kind::NACK => self.swim().on_nack(decode_answer(body)?),
             kind::NOT_ME => self.swim().on_not_me(decode_answer(body)?, sender, from),
+            kind::ROLL_CALL => self.swim().on_roll_call(&Call::decode(body)?, sender, from),
+            kind::ROLL_ANSWER => {
+                self.swim().on_roll_answer(&call::RollAnswer::decode(body)?, sender);
+            }
             kind::BRANCH => {} // `on_branch` has read it
             kind::ASK => {
                 self.receipts().on_receipt_request(ReceiptRequest::decode(body)?, sender, from);
@@ -368,8 +373,8 @@ impl Node {
 /// Whether the answer to a frame can be larger than the frame. A datagram has one such frame at
 /// most, so that no packet causes many times its own size.
 fn can_amplify(frame: u8) -> bool {
-    use kind::{ASK, GC_REQUEST, PING, PING_REQ, PULL, SHORT_PING};
-    matches!(frame, PING | SHORT_PING | PING_REQ | PULL | ASK | GC_REQUEST)
+    use kind::{ASK, GC_REQUEST, PING, PING_REQ, PULL, ROLL_CALL, SHORT_PING};
+    matches!(frame, PING | SHORT_PING | PING_REQ | PULL | ASK | GC_REQUEST | ROLL_CALL)
 }
 
 /// Whether this node would send something in return that can be larger than the frame or goes to a

@@ -25,7 +25,7 @@ impl Node {
         // The number of the ping shows that the ack comes from the node that was pinged, so its
         // address is proven.
         let fingerprints = ack.fingerprints.unwrap_or(probe.fingerprints);
-        if probe.purpose == Purpose::Recontact {
+        if matches!(probe.purpose, Purpose::Recontact | Purpose::Search) {
             self.swim().on_peer_rediscovered(sender, probe.addr, fingerprints);
         }
         self.compare_fingerprints(sender, probe.addr, PeerReport::Ack(fingerprints, ack.summary));
@@ -40,6 +40,9 @@ impl Node {
         // Compare fingerprints here as well, because this node gets no acks by datagram from the
         // member.
         let fingerprints = ack.fingerprints.unwrap_or(probe.fingerprints);
+        if probe.purpose == Purpose::Search {
+            self.swim().on_peer_rediscovered(probe.target, probe.addr, fingerprints);
+        }
         self.compare_fingerprints(
             probe.target,
             probe.addr,

@@ -81,8 +81,9 @@ impl Node {
                 self.on_stream_frame(body, Source::stream(peer), asked.addr)
             }
             RequestKind::Join { attempt, cursor } => {
-                let result =
-                    self.lifecycle().on_join_response(attempt, cursor, peer, asked.addr, body);
+                let result = self.swim().on_roll_response(body, peer).and_then(|()| {
+                    self.lifecycle().on_join_response(attempt, cursor, peer, asked.addr, body)
+                });
                 if result.is_err() {
                     self.lifecycle().on_join_failed(attempt, asked.addr, JoinFailure::Broken);
                 }
@@ -97,6 +98,11 @@ impl Node {
             }
             RequestKind::Members { cursor, fingerprints, sent } => {
                 self.swim().on_sync_page(peer, asked.addr, cursor, fingerprints, sent, body)
+            }
+            RequestKind::RollCall | RequestKind::Roll => self.swim().on_roll_response(body, peer),
+            RequestKind::Conflicts => {
+                self.replica().on_writer_told();
+                Ok(())
             }
             RequestKind::Occupant => self.swim().on_occupant_members(peer, asked.addr, body),
             RequestKind::Push => self.swim().on_push_response(body),
@@ -144,6 +150,8 @@ impl Node {
                 self.lifecycle().on_join_error(attempt, asked.addr, error);
             }
             RequestKind::Newcomers { .. } => self.lifecycle().end_arrival(),
+            RequestKind::Conflicts => self.replica().on_writer_not_told(),
+            RequestKind::Sync { .. } => self.replica.on_sync_failed(),
             RequestKind::Handover => {
                 self.lifecycle().on_handover_response(None).expect("nothing to read");
             }
@@ -151,9 +159,10 @@ impl Node {
                 signed.on_response(name, None).expect("nothing to read");
             }),
             RequestKind::Members { .. }
+            | RequestKind::RollCall
+            | RequestKind::Roll
             | RequestKind::Push
             | RequestKind::Occupant
-            | RequestKind::Sync { .. }
             | RequestKind::Fetch { .. }
             | RequestKind::Repair { .. } => {}
         }

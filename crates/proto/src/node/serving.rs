@@ -16,6 +16,7 @@ use crate::base::id::NodeId;
 use crate::detection::message::Ping;
 use crate::io::{Alarm, RequestId};
 use crate::limits::STREAM_BYTES_MAX;
+use crate::membership::call::Call;
 use crate::membership::record::Record;
 use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{Frames, kind};
@@ -121,11 +122,13 @@ impl Node {
             self.replica().serve(sender, body, in_sync, response, examined)?;
         } else if question.is_some_and(is_for_signed) {
             *examined += self.signed().map_or(Ok(0), |signed| signed.serve(body, response))?;
+        } else if matches!(Frames::new(body).next(), Some(Ok((kind::CONFLICT, _)))) {
+            self.replica().take_conflicts(body)?;
         } else {
             self.serve_membership(sender, from, body, response)?;
         }
         Ok(match question {
-            Some(kind::PING) => BytesFor::Probe,
+            Some(kind::PING | kind::ROLL_CALL) => BytesFor::Probe,
             Some(kind::JOIN) => BytesFor::Join,
             Some(kind::VECTOR_REQUEST) => BytesFor::Digest,
             Some(kind::COMPARE | kind::TREE) => BytesFor::Sketch,
@@ -145,7 +148,14 @@ impl Node {
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
             match kind {
-                kind::PING => self.swim().answer_ping(&Ping::decode(body)?, None, sender, response),
+                kind::PING => {
+                    self.swim().answer_ping(&Ping::decode(body)?, None, sender, response);
+                    self.swim.put_accusations_for_stream(response);
+                }
+                kind::ROLL_CALL => {
+                    self.swim().serve_roll_call(&Call::decode(body)?, sender, response);
+                }
+                kind::ROLL_REQUEST => self.swim().put_roll(response),
                 kind::ACCUSATION | kind::VERDICT => {
                     self.on_update_frame(kind, body, Source::stream(sender), from)?;
                 }
@@ -181,7 +191,8 @@ impl Node {
 /// The kind of the frame that asks for a page. A request may contain only one such frame, which
 /// bounds the work for it.
 fn question_of(body: &[u8]) -> Result<Option<u8>, DecodeError> {
-    let is_for_swim = |kind| matches!(kind, kind::PING | kind::JOIN | kind::MEMBER_DIGEST);
+    use kind::{JOIN, MEMBER_DIGEST, PING, ROLL_CALL, ROLL_REQUEST};
+    let is_for_swim = |kind| matches!(kind, PING | JOIN | MEMBER_DIGEST | ROLL_CALL | ROLL_REQUEST);
     let kinds = Frames::new(body).flatten().map(|(kind, _)| kind);
     let mut questions =
         kinds.filter(|&kind| is_for_swim(kind) || is_for_replica(kind) || is_for_signed(kind));

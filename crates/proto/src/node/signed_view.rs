@@ -37,7 +37,8 @@ impl<'a> View<'a> {
         let env = &self.node.env;
         env.refusal().or_else(|| {
             let (peer, at) = env.guard.as_ref()?.revoked_by?;
-            let counts = env.now.mono.since(at) < REMEMBERED && !self.node.swim.is_majority();
+            // The roll would let a revoked half confirm the loss of the other one.
+            let counts = env.now.mono.since(at) < REMEMBERED && !self.node.swim.outnumbers_absent();
             counts.then_some((peer, Flaw::Revoked))
         })
     }

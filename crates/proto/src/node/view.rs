@@ -13,6 +13,7 @@ use super::signed::is_signed_write;
 use super::swim::Replicated;
 use super::swim::past::{Measurement, PastSuspicion};
 use super::swim::report::{Evidence, SuspicionLevel};
+use super::swim::roll::attendance::Majority;
 use crate::aggregation::tally::Outcome;
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
@@ -128,15 +129,11 @@ impl<'a> View<'a> {
 
     /// The member that users refer to by this name.
     pub fn member(&self, name: &str) -> Option<Member> {
-        self.node
-            .swim
-            .table()
-            .find_name(name)
-            .map(|slot| self.node.swim.member(slot, &self.node.env))
+        self.shown(self.node.swim.table().find_name(name)?)
     }
 
     pub fn member_by_id(&self, id: NodeId) -> Option<Member> {
-        self.node.swim.table().find(id).map(|slot| self.node.swim.member(slot, &self.node.env))
+        self.shown(self.node.swim.table().find(id)?)
     }
 
     /// The number of live members, including suspects and this node. O(1).
@@ -155,7 +152,12 @@ impl<'a> View<'a> {
 
     /// The number of failed members. O(1).
     pub fn failed(&self) -> usize {
-        self.node.swim.table().lost().len()
+        self.node.swim.table().lost().len() - self.node.swim.table().forgotten()
+    }
+
+    /// Whether this node is with most of the members that count. O(n log n).
+    pub fn majority(&self) -> Majority {
+        self.node.swim.majority()
     }
 
     /// The numbers of members that are alive (including suspects and this node), failed, and left.
@@ -163,7 +165,7 @@ impl<'a> View<'a> {
         let table = self.node.swim.table();
         let me = usize::from(self.node.env.phase != Phase::Left);
         let left =
-            table.slots().filter(|&s| s != ME && table.standing(s) == Standing::Left).count();
+            self.listed().filter(|&s| s != ME && table.standing(s) == Standing::Left).count();
         (self.alive(), self.failed(), left + 1 - me)
     }
 
@@ -176,6 +178,17 @@ impl<'a> View<'a> {
     /// [`Config::avoid_suspects`].
     pub fn avoided(&self) -> Vec<NodeId> {
         self.node.swim.avoided(&self.node.env)
+    }
+
+    /// Whether a member that is not live still counts for a [`Majority`].
+    pub fn still_counts(&self, id: NodeId) -> bool {
+        self.node.swim.table().find(id).is_some_and(|slot| self.node.swim.still_counts(slot))
+    }
+
+    /// The members that have just returned after crashing again and again. Lookups should use them
+    /// only for a service without another instance.
+    pub fn held_back(&self) -> impl Iterator<Item = NodeId> + 'a {
+        self.node.swim.held_back(self.node.env.now.mono)
     }
 
     pub fn evidence(&self, id: NodeId) -> Option<Evidence> {
@@ -629,6 +642,11 @@ impl<'a> View<'a> {
 
     pub fn left(&self) -> bool {
         self.node.env.phase == Phase::Left
+    }
+
+    fn shown(&self, slot: Slot) -> Option<Member> {
+        let swim = &self.node.swim;
+        (!swim.table().is_forgotten(slot)).then(|| swim.member(slot, &self.node.env))
     }
 
     fn listed(&self) -> impl Iterator<Item = Slot> + 'a {

@@ -11,6 +11,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Now;
 use crate::limits::KEYSPACE_BYTES_MAX;
 use crate::membership::facts::Facts;
+use crate::membership::roll::Register;
 use crate::state::entry::Entry;
 use crate::state::epochs::Epochs;
 use crate::state::store::Store;
@@ -27,6 +28,12 @@ const SIGNED: u8 = b'S';
 
 /// This key exists while releases before version 3 of the protocol must not open the directory.
 pub const FORMAT_KEY: &[u8] = &[FORMAT];
+
+/// The roll and this node's votes. Earlier releases report an unknown class as damage. So this key has
+/// the class of the reserved numbers, and its value begins with two zeros, which reserve nothing.
+pub const ROLL_KEY: &[u8] = &[RESERVED, b'R'];
+const NO_NUMBERS: [u8; 16] = [0; 16];
+const ROLL_FORMAT: u8 = 1;
 
 /// Numbers below these may have been used by an earlier process of this node. A new process starts
 /// above them.
@@ -134,6 +141,12 @@ pub fn member_removed(id: NodeId) -> DiskChange {
     (at, None)
 }
 
+pub fn roll_change(register: &Register) -> DiskChange {
+    let mut value = [&NO_NUMBERS[..], &[ROLL_FORMAT]].concat();
+    register.put(&mut value);
+    (ROLL_KEY.to_vec(), Some(checked(value)))
+}
+
 /// A part of signed state.
 pub fn signed_change(at: &[u8], value: Option<&[u8]>) -> DiskChange {
     ([&[SIGNED], at].concat(), value.map(|value| checked(value.to_vec())))
@@ -169,6 +182,7 @@ fn unchecked(value: &[u8]) -> Option<&[u8]> {
 pub struct Recovered {
     pub reserved: Option<Reserved>,
     pub members: Vec<Facts>,
+    pub roll: Register,
     pub epochs: Epochs,
     /// The pairs that were given to [`signed_change`].
     pub signed: Vec<(Vec<u8>, Vec<u8>)>,
@@ -191,7 +205,7 @@ pub fn recover(
     for (at, value) in pairs {
         if read_pair(at, value, store, key, now, &mut recovered).is_none() {
             recovered.unreadable += 1;
-            numbers_lost |= at.first() == Some(&RESERVED);
+            numbers_lost |= at.first() == Some(&RESERVED) && at != ROLL_KEY;
         }
     }
     if numbers_lost {
@@ -216,6 +230,10 @@ fn read_pair(
     let value = unchecked(value)?;
     let mut r = Reader::new(value);
     match class {
+        RESERVED if at == ROLL_KEY => {
+            let register = value.strip_prefix(&NO_NUMBERS)?.strip_prefix(&[ROLL_FORMAT])?;
+            into.roll = Register::read(&mut Reader::new(register)).ok()?;
+        }
         RESERVED => {
             let incarnation = below_max(r.u64("incarnation").ok()?, "incarnation").ok()?;
             let event = below_max(r.u64("event").ok()?, "event").ok()?;

@@ -3,6 +3,7 @@
 
 pub mod causal;
 pub mod census;
+pub mod conflict;
 pub mod corruption;
 pub mod crdt;
 pub mod delta;

@@ -33,6 +33,10 @@ impl Unsaved {
         self.0.values_mut().for_each(|(seq, _)| *seq = None);
     }
 
+    pub fn contains(&self, place: &[u8]) -> bool {
+        self.0.contains_key(place)
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&Vec<u8>, &Option<Vec<u8>>)> + Clone {
         self.0.iter().map(|(place, (_, value))| (place, value))
     }

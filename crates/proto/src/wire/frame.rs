@@ -80,6 +80,16 @@ pub mod kind {
     pub const BLOB_REQUEST: u8 = 56;
     pub const BLOB: u8 = 57;
     pub const DELEGATION: u8 = 64;
+
+    // Only for version 4 of the protocol.
+    pub const ROLL_CALL: u8 = 65;
+    pub const ROLL_ANSWER: u8 = 66;
+    pub const ROLL_REQUEST: u8 = 67;
+    pub const ROLL: u8 = 68;
+    /// In a page of members: how long the following one has been gone.
+    pub const GONE_FOR: u8 = 69;
+    /// A write of the receiver that has lost against a concurrent one.
+    pub const CONFLICT: u8 = 70;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

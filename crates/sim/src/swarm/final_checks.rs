@@ -230,7 +230,7 @@ impl Run<'_> {
         // a majority forgets.
         let removes = self.config(0).member_retention > within / 4;
         deletes_are_collected(&mut self.world, within, every, &mut |world| {
-            let is_outnumbered = |host| world.view(host).counts().0 <= absent_at(world, host).len();
+            let is_outnumbered = |host| !world.view(host).majority().is_held;
             if removes || world.members().any(is_outnumbered) {
                 remove_failed_members(world);
             }

@@ -97,7 +97,7 @@ pub enum Alarm {
         /// The name of the member.
         name: String,
     },
-    /// A member leaves and comes back so often that its updates are suppressed from now on.
+    /// A member leaves and comes back so often that its returns are held back from now on.
     Flapping {
         /// The name of the member.
         name: String,
@@ -417,11 +417,21 @@ pub enum Alarm {
     },
     /// The Redis port has disconnected a subscriber that reads too slowly.
     PubsubSlowSubscriber,
+    /// This node will never deliver some user events, because no peer had them any more when it asked.
+    EventsMissed {
+        /// The name of their sender.
+        from: String,
+    },
+    /// The keys of this node have differed from those of its peers for long, and syncs do not help.
+    Diverged {
+        /// The name of the last peer that differed.
+        peer: String,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 62;
+    pub const KINDS: usize = 64;
 
     /// An alarm that is not raised again for this long has ended, unless its cause is known to last.
     #[doc(hidden)]
@@ -493,6 +503,8 @@ impl Alarm {
             Alarm::StoreConflicts { .. } => 59,
             Alarm::PubsubLost { .. } => 60,
             Alarm::PubsubSlowSubscriber => 61,
+            Alarm::EventsMissed { .. } => 62,
+            Alarm::Diverged { .. } => 63,
         }
     }
 }

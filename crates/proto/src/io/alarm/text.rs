@@ -75,6 +75,8 @@ impl Alarm {
         "store_conflicts",
         "pubsub_lost",
         "pubsub_slow_subscriber",
+        "events_missed",
+        "diverged",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -96,6 +98,7 @@ impl Alarm {
             | Alarm::StoreWaiting { .. }
             | Alarm::StoreConflicts { .. }
             | Alarm::RedisRefused { .. }
+            | Alarm::Diverged { .. }
             | Alarm::ConsensusNearlyFull { .. } => String::new(),
             Alarm::CertificateExpires { left } => left.is_zero().to_string(),
             _ => self.source().unwrap_or_else(|| self.to_string()),
@@ -152,7 +155,7 @@ impl Alarm {
             }
             Alarm::DatagramsBlocked { name } => put_datagrams_blocked(f, name),
             Alarm::Flapping { name } => {
-                write!(f, "{name} leaves and comes back too often: its updates are suppressed")
+                write!(f, "{name} leaves and comes back too often: its returns are held back")
             }
             Alarm::Paused { lasted } => write!(f, "this process was paused for {lasted:.1?}"),
             Alarm::StateFault { peer } => {
@@ -314,6 +317,12 @@ impl Alarm {
                 write!(f, "subscribers at {name:?} may have missed messages: {reason}")
             }
             Alarm::PubsubSlowSubscriber => f.write_str("a slow subscriber was disconnected"),
+            Alarm::EventsMissed { from } => {
+                write!(f, "some events of {from:?} have expired before they reached this node")
+            }
+            Alarm::Diverged { peer } => {
+                write!(f, "the keys of this node keep differing from those of {peer:?} and others")
+            }
             Alarm::JoinCommandFailed { reason } => {
                 write!(f, "the program of join_command has failed: {reason}")
             }

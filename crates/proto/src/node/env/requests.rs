@@ -25,6 +25,10 @@ pub(crate) struct PendingRequest {
 #[derive(Debug)]
 pub(crate) enum RequestKind {
     StreamProbe,
+    /// Repeats a roll call that a member has not answered in a datagram.
+    RollCall,
+    /// Requests the whole roll.
+    Roll,
     Join {
         attempt: u64,
         cursor: u64,
@@ -41,6 +45,8 @@ pub(crate) enum RequestKind {
         sent: BTreeMap<NodeId, Precedence>,
     },
     Push,
+    /// Tells a member which of its writes have lost against concurrent ones.
+    Conflicts,
     /// Requests the members of an unknown node at a member's address.
     Occupant,
     /// A step of a sync of state. The replica keeps its progress.
@@ -68,7 +74,7 @@ impl RequestKind {
     /// The counter for the bytes of the request.
     pub(crate) fn byte_category(&self) -> BytesFor {
         match self {
-            RequestKind::StreamProbe => BytesFor::Probe,
+            RequestKind::StreamProbe | RequestKind::RollCall => BytesFor::Probe,
             RequestKind::Join { .. } | RequestKind::Newcomers { .. } | RequestKind::Occupant => {
                 BytesFor::Join
             }
@@ -76,6 +82,8 @@ impl RequestKind {
             RequestKind::Sync { compares: true } => BytesFor::Sketch,
             RequestKind::Members { .. }
             | RequestKind::Sync { .. }
+            | RequestKind::Roll
+            | RequestKind::Conflicts
             | RequestKind::Handover
             | RequestKind::Signed { .. }
             | RequestKind::Fetch { .. }

@@ -15,14 +15,12 @@ pub(crate) enum Limit {
     OwnWrites,
     /// Forwarding a higher incarnation of a member, after a refutation or a change of tags.
     Incarnations,
-    /// Broadcasting a change of a member that restarts again and again.
-    FlappingChanges,
-    /// Broadcasting an accusation of such a member.
-    FlappingAccusations,
+    /// Broadcasting the return of a member that restarts again and again, by the hash of its name.
+    FlappingReturns,
 }
 
-/// Changes of flapping members are broadcast once in this many probe periods.
-const FLAPPING_PERIODS: f32 = 30.0;
+/// In the long run, a flapping member's return is broadcast once in this many probe periods.
+const FLAPPING_PERIODS: f32 = 5.0;
 
 impl Limit {
     /// The burst and the sustained rate.
@@ -33,8 +31,8 @@ impl Limit {
             Limit::Writes => (4.0 * config.peer_writes as f32, config.peer_writes as f32),
             Limit::OwnWrites => (2.0 * config.peer_writes as f32, config.peer_writes as f32),
             Limit::Incarnations => (64.0, 1.0),
-            Limit::FlappingChanges | Limit::FlappingAccusations => {
-                (1.0, 1.0 / (FLAPPING_PERIODS * config.probe_period.as_secs_f32()))
+            Limit::FlappingReturns => {
+                (4.0, 1.0 / (FLAPPING_PERIODS * config.probe_period.as_secs_f32()))
             }
         };
         Allowance { capacity, per_second }
@@ -43,7 +41,7 @@ impl Limit {
 
 /// What members have used of their limits. A member is its slot in the table.
 #[derive(Debug, Default)]
-pub(crate) struct RateLimits([Buckets; 6]);
+pub(crate) struct RateLimits([Buckets; 5]);
 
 impl RateLimits {
     pub(crate) fn allows(&self, limit: Limit, member: u32, config: &Config, now: Time) -> bool {

@@ -11,7 +11,6 @@ use crate::base::policy::{ACL, BOOTSTRAPPED};
 use crate::config::Damping;
 use crate::dissemination::queue::Topic;
 use crate::io::{Alarm, Conflict, Event};
-use crate::limits::CONFLICTS_MAX;
 use crate::node::env::Handled;
 use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
@@ -254,8 +253,10 @@ impl ReplicaCx<'_> {
 
     /// Counts and reports writes that lost against concurrent ones.
     pub(crate) fn notify_conflicts(&mut self) {
-        for conflict in self.replica.store.take_discarded() {
-            self.notify_conflict(conflict);
+        let discarded = self.replica.store.take_discarded();
+        if !discarded.is_empty() {
+            discarded.into_iter().for_each(|conflict| self.notify_conflict(conflict));
+            self.tell_writers();
         }
     }
 
@@ -266,10 +267,7 @@ impl ReplicaCx<'_> {
         }
         self.env.stats.conflicts_discarded += 1;
         let conflict = Arc::new(conflict);
-        if self.replica.conflicts.len() == CONFLICTS_MAX {
-            self.replica.conflicts.pop_front();
-        }
-        self.replica.conflicts.push_back(Arc::clone(&conflict));
+        self.list_conflict(&conflict);
         self.replica.check_policy_conflict(&conflict, &mut self.env.out);
         self.env.out.event(Event::Conflict(conflict));
     }

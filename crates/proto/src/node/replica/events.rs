@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::base::clocks::Hlc;
 use crate::dissemination::events::{Received, StoredEvent};
 use crate::dissemination::queue::Topic;
-use crate::io::{CommandError, Event, Reply, UserEvent};
+use crate::io::{Alarm, CommandError, Event, Reply, UserEvent};
 use crate::limits::{EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX};
 use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
@@ -100,6 +100,17 @@ impl ReplicaCx<'_> {
         let applied = if due.is_empty() { Applied::Held } else { Applied::New };
         self.deliver(due);
         applied
+    }
+
+    /// Raises an alarm if events were skipped that this node should have received.
+    pub(super) fn report_missed_events(&mut self) {
+        for sender in self.replica.events.take_gaps() {
+            // Peers forget a departed sender at different times, and may name its last event again.
+            let is_other_member = sender != self.env.id && self.swim.table().find(sender).is_some();
+            if is_other_member && self.swim.is_synced() {
+                self.env.alarm(Alarm::EventsMissed { from: self.swim.name_of(sender) });
+            }
+        }
     }
 
     pub(crate) fn deliver(&mut self, due: Vec<Arc<StoredEvent>>) {

@@ -12,13 +12,16 @@
 //! | `collecting`, `resync` | garbage collection; resync of members that missed one |
 //! | `retention`, `departed` | how long tombstones are kept; what becomes of departed writers |
 //! | `readers` | reads that wait until this node has caught up with a client session |
+//! | `conflicts`, `divergence` | lists the writes that have lost; notices a difference that lasts |
 //! | `refusals` | handles entries that a limit rejects |
 //! | `updates`, `report` | encodes updates for gossip; answers what operators ask |
 
 pub(crate) mod answering;
 pub(crate) mod applying;
 mod collecting;
+mod conflicts;
 mod departed;
+mod divergence;
 mod durability;
 mod events;
 mod flags;
@@ -39,9 +42,6 @@ mod sync_state;
 mod updates;
 mod writes;
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-
 use crate::anti_entropy::digest::{InSync, Vectors};
 use crate::anti_entropy::live::LiveSet;
 use crate::anti_entropy::mismatch::Mismatch;
@@ -53,11 +53,13 @@ use crate::config::Config;
 use crate::dissemination::events::EventLog;
 use crate::dissemination::queue::Topic;
 use crate::flow;
-use crate::io::{CommandError, Conflict};
+use crate::io::CommandError;
 use crate::limits::LIVE_CHANGES_MAX;
 use crate::node::env::Env;
 use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::replica::collecting::GarbageCollection;
+use crate::node::replica::conflicts::Conflicts;
+use crate::node::replica::divergence::Divergence;
 use crate::node::replica::flags::Flags;
 use crate::node::replica::interest::Interests;
 use crate::node::replica::pulling::Pulling;
@@ -80,8 +82,7 @@ pub(crate) struct Replica {
     writes: Writes,
     gc: GarbageCollection,
     flags: Flags,
-    /// The latest writes that lost against concurrent ones, oldest first.
-    conflicts: VecDeque<Arc<Conflict>>,
+    conflicts: Conflicts,
     /// Whether an entry has changed that signed state mirrors.
     has_shadowed_change: bool,
     readers: Readers,
@@ -90,6 +91,7 @@ pub(crate) struct Replica {
     sync: Syncs,
     scrub: Scrub,
     state_mismatch: Mismatch,
+    divergence: Divergence,
     /// Notices for the router.
     taken: Vec<(NodeId, InSync)>,
     /// User events.
@@ -117,7 +119,7 @@ impl Replica {
             writes: Writes::new(disk.reserved.unwrap_or_default(), &store, writer),
             gc: GarbageCollection::new(disk.epochs.clone(), seed),
             flags: Flags::new(),
-            conflicts: VecDeque::new(),
+            conflicts: Conflicts::default(),
             has_shadowed_change: false,
             readers: Readers::default(),
             pulling: Pulling::new(),
@@ -125,6 +127,7 @@ impl Replica {
             sync: Syncs::default(),
             scrub: Scrub::default(),
             state_mismatch: Mismatch::default(),
+            divergence: Divergence::default(),
             taken: Vec::new(),
             events: EventLog::new(
                 HashKey::for_cluster(&config.cluster),
@@ -292,6 +295,7 @@ impl ReplicaCx<'_> {
     pub(crate) fn keep_house(&mut self) {
         self.replica.events.expire(self.env.now.mono);
         self.find_departed_writers();
+        self.tell_writers();
     }
 
     /// Stores what an input has changed. `is_urgent` means that something may wait for the disk.

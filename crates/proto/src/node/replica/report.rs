@@ -23,7 +23,7 @@ impl Replica {
     }
 
     pub(crate) fn conflicts(&self) -> impl Iterator<Item = Arc<Conflict>> {
-        self.conflicts.iter().cloned()
+        self.conflicts.listed().cloned()
     }
 
     pub(crate) fn user_events(&self) -> Vec<Arc<UserEvent>> {
@@ -53,7 +53,7 @@ impl Replica {
             Usage::of("writers", store.vector().len(), most.writers),
             Usage::of("prepared collections", self.gc.confirmed(), CONFIRMED_MAX),
             Usage::of("dropped writers", store.dropped_writers(), limits::PRUNED_MAX),
-            Usage::of("conflicts", self.conflicts.len(), limits::CONFLICTS_MAX),
+            Usage::of("conflicts", self.conflicts.listed().len(), limits::CONFLICTS_MAX),
             Usage::of("staged entries", store.staged(), STAGED_MAX),
             Usage::of("writes under way", self.writes.in_flight(), limits::PENDING_WRITES_MAX),
             Usage::of("flags reported", self.flags.counts().0, limits::FLAGS_MAX),

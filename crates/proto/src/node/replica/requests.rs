@@ -111,6 +111,24 @@ impl ReplicaCx<'_> {
         addr: SocketAddr,
         body: &[u8],
     ) -> Result<(), DecodeError> {
+        let is_joining =
+            matches!(&request, SyncRequest::Delta(sync) if sync.purpose == SyncPurpose::Joining);
+        let result = self.dispatch_response(request, peer, addr, body);
+
+        if is_joining {
+            self.replica.events.take_gaps(); // they are from before its time
+        }
+        self.report_missed_events();
+        result
+    }
+
+    fn dispatch_response(
+        &mut self,
+        request: SyncRequest,
+        peer: NodeId,
+        addr: SocketAddr,
+        body: &[u8],
+    ) -> Result<(), DecodeError> {
         match request {
             SyncRequest::Vectors => self.on_vectors_response(peer, addr, body),
             SyncRequest::Delta(pages) => self.on_delta_response(peer, addr, pages, body),

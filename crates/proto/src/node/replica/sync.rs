@@ -132,6 +132,7 @@ impl ReplicaCx<'_> {
         match self.compare_state(theirs.state, summary.is_some()) {
             FingerprintState::Equal => {
                 self.replica.sync.on_equal(peer);
+                self.replica.divergence.on_equal();
                 if self.gossip.backlog() > LONG_BACKLOG && !self.is_gossip_due() {
                     self.gossip.withdraw_all(Topic::State);
                 }
@@ -139,6 +140,7 @@ impl ReplicaCx<'_> {
             FingerprintState::Late => {}
             FingerprintState::Differs => {
                 self.env.stats.state_mismatches += 1;
+                self.note_difference(peer);
                 if self.may_sync_with(peer, summary.is_some())
                     && !self.was_examined(theirs.state)
                     && self.gossip().crosses(peer)
@@ -178,7 +180,9 @@ impl ReplicaCx<'_> {
     fn continue_sync(&mut self) {
         match std::mem::take(&mut self.replica.sync.state) {
             SyncState::Idle | SyncState::Delegated { .. } | SyncState::Serving { .. } => {}
-            SyncState::AwaitingGossip { gap, .. } if self.covers(&gap.vectors) => {}
+            SyncState::AwaitingGossip { gap, .. } if self.covers(&gap.vectors) => {
+                self.replica.divergence.on_progress();
+            }
             SyncState::AwaitingGossip { gap, .. } if gap.compared => {
                 self.start_delta_sync(gap.peer, gap.addr, SyncPurpose::Repair);
             }
@@ -298,7 +302,9 @@ impl ReplicaCx<'_> {
             let (kind, body) = frame?;
             if kind == kind::VECTOR {
                 let vectors = Vectors::decode(body)?;
-                if !self.covers(&vectors) {
+                if self.covers(&vectors) {
+                    self.replica.divergence.on_progress();
+                } else {
                     let until = self.env.now.mono + self.state_spread();
                     let gap = Gap { peer, addr, vectors, compared: false };
                     self.replica.sync.state.enter(SyncState::AwaitingGossip { gap, until });
@@ -361,6 +367,7 @@ impl ReplicaCx<'_> {
                 pages.groups.insert(group);
             }
         })?;
+        self.replica.divergence.on_progress();
         // An unknown frame is state of a later version: it is not stored, so it is not covered.
         self.env.stats.frame_unknown += page.unknown;
         pages.holes |= page.unknown > 0;

@@ -12,7 +12,8 @@ use crate::trust::certificate::{Role, TIME_MAX};
 
 #[derive(Default)]
 pub(super) struct AclProgress {
-    /// This process has compared its documents with those of a peer, while it reached a majority.
+    /// This process has compared its documents with those of a peer, while it reached a majority of
+    /// the members or of the administrators.
     has_compared: bool,
     /// Another document may have items that the one of this node lacks.
     pub(super) has_changed: bool,
@@ -24,8 +25,8 @@ impl Signed {
         // Its disk may be an old copy, and its next version would then replace later deletes.
         let is_whole_cluster = swim.table().size() == 1 && swim.is_majority();
         if !self.acl.has_compared && !is_whole_cluster {
-            let why = "this administrator has not reached most members since its start: bring them \
-                back, or remove them with `tidings force-leave`";
+            let why = "this administrator has not reached most administrators or most members since \
+                its start: bring them back, or remove them with `tidings force-leave --failed`";
             return Some(why.to_owned());
         }
         if self.documents_of(ACL).next().is_some() {
@@ -39,9 +40,22 @@ impl Signed {
     }
 }
 
+/// Other administrators sign the records of this one too, so they have what its disk may have lost.
+fn reaches_most_administrators(swim: &Swim) -> bool {
+    let is_administrator = |facts: &&Facts| {
+        facts.proof.as_ref().is_some_and(|proof| proof.certificate.has(Role::Administrator))
+    };
+    let live = swim.table().live().iter().map(|&slot| &**swim.table().facts(slot));
+    let reached = live.filter(is_administrator).count();
+    let missed = swim.absent().map(|(facts, _)| facts).filter(is_administrator).count();
+    reached > 0 && reached >= missed
+}
+
 impl SignedCx<'_> {
     pub(super) fn on_compared(&mut self) {
-        self.signed.acl.has_compared = self.signed.acl.has_compared || self.swim.is_majority();
+        let acl = &mut self.signed.acl;
+        acl.has_compared =
+            acl.has_compared || self.swim.is_majority() || reaches_most_administrators(self.swim);
     }
 
     /// Signs what other administrators have written. Returns false if it has to be tried again.

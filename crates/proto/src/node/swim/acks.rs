@@ -52,6 +52,7 @@ impl SwimCx<'_> {
         }
         let probe = self.swim.probes.end(seq).expect("looked up above");
         self.env.stats.probes_acked += 1;
+        self.on_datagram_answered();
         // After a repeated ping it is unclear which of the two was answered (Karn and Partridge
         // 1987).
         if let (Some(slot), false) = (self.swim.table.find(sender), probe.repeated) {
@@ -75,7 +76,9 @@ impl SwimCx<'_> {
     /// Handles an ack whose sender has proven no certificate, because it does not know this node. If a
     /// seed or a lost member was pinged there, a sync over a stream shows who it is.
     pub(crate) fn on_unproven_ack(&mut self, ack: &Ack, sender: NodeId, from: SocketAddr) {
-        let searches = |it: &&mut Probe| it.purpose == Purpose::Recontact && it.addr == from;
+        let searches = |it: &&mut Probe| {
+            matches!(it.purpose, Purpose::Recontact | Purpose::Search) && it.addr == from
+        };
         let Some(probe) = self.swim.probes.get_mut(ack.seq).filter(searches) else { return };
         let is_expected = probe.target == sender || probe.target == NodeId::default();
         if let Some(fingerprints) = ack.fingerprints.filter(|_| is_expected) {

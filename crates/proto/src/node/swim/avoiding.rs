@@ -14,13 +14,10 @@ impl Swim {
     /// The members whose suspicion several others confirm, the oldest suspicion first.
     ///
     /// They are at most a third of the members: if more are silent, this node may be the one that
-    /// is cut off. A member that flaps is not among them, because clients would follow each change.
+    /// is cut off.
     pub(crate) fn avoided(&self, env: &Env) -> Vec<NodeId> {
-        let mut confirmed: Vec<_> = self
-            .confirmed_suspects(&env.config)
-            .filter(|&(slot, _)| !self.is_suppressed(slot, env))
-            .map(|(slot, it)| (it.started, slot))
-            .collect();
+        let mut confirmed: Vec<_> =
+            self.confirmed_suspects(&env.config).map(|(slot, it)| (it.started, slot)).collect();
         confirmed.sort_unstable();
         confirmed.truncate(self.table.size() / 3);
         confirmed.into_iter().map(|(_, slot)| self.table.id(slot)).collect()
@@ -96,12 +93,11 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_flaps_is_not_avoided() {
+    fn a_member_that_flaps_is_avoided_like_any_other() {
         let (mut node, members) = cluster(Config::lan());
         (0..3).for_each(|_| node.swim().on_flap(members[0], false));
         accuse(&mut node, members[0], &members[5..]);
-        accuse(&mut node, members[1], &members[5..]);
-        assert_eq!(avoided(&node), [members[1]]);
+        assert_eq!(avoided(&node), [members[0]]);
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! Damps updates about members that restart again and again. They are broadcast rarely; syncs
-//! deliver the rest.
+//! Holds back the return of members that restart again and again, as BGP does with routes. Their
+//! departures spread like any other, because such a member is the one most likely to be dead.
 
-use crate::dissemination::queue::Topic;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
 use crate::io::{Alarm, MemberChange};
 use crate::membership::facts::Facts;
 use crate::membership::flaps::Flaps;
@@ -10,6 +11,9 @@ use crate::membership::table::{ME, Slot, name_hash};
 use crate::node::env::Env;
 use crate::node::gossip::rates::Limit;
 use crate::node::swim::{Swim, SwimCx};
+
+/// Lookups do without a flapping member for this many probe periods after each return.
+const HELD_BACK_PERIODS: u32 = 30;
 
 /// Whether the process was restarted or has moved to another address.
 pub(crate) fn is_restart(before: &Facts, after: &Facts) -> bool {
@@ -24,6 +28,30 @@ impl Swim {
             has_left |= matches!(self.table.standing(slot), Standing::Leaving | Standing::Left);
         });
         has_left
+    }
+
+    /// Whether no other member went missing at about the same time as this one, which is returning.
+    /// Otherwise there was a cut, and that is not the member's fault.
+    pub(super) fn was_lost_alone(&mut self, slot: Slot, env: &Env) -> bool {
+        if !self.table.is_lost(slot) {
+            return true;
+        }
+
+        let window = self.timeouts(&env.config).max;
+        let lost_at = self.table.since(slot);
+        let is_close = |at: Time| at.since(lost_at).max(lost_at.since(at)) <= window;
+        let has_company = |&other: &Slot| other != slot && is_close(self.table.since(other));
+        let was_cut =
+            self.last_cut.is_some_and(is_close) || self.table.lost().iter().any(has_company);
+        if was_cut {
+            self.last_cut = Some(lost_at);
+        }
+        !was_cut
+    }
+
+    /// The flapping members that have returned lately.
+    pub(crate) fn held_back(&self, now: Time) -> impl Iterator<Item = NodeId> + '_ {
+        self.held_back.iter().filter(move |&(_, &until)| now < until).map(|(&member, _)| member)
     }
 
     pub(crate) fn is_suppressed(&self, slot: Slot, env: &Env) -> bool {
@@ -49,20 +77,25 @@ impl SwimCx<'_> {
             }
             self.member_event(MemberChange::Update, slot);
         }
+
+        if !had_left && self.swim.is_suppressed(slot, self.env) {
+            let until = self.env.now.mono + self.env.config.probe_period * HELD_BACK_PERIODS;
+            self.swim.held_back.insert(self.swim.table.id(slot), until);
+        }
     }
 
-    /// Whether this node broadcasts a change or an accusation of this member. Syncs deliver what it
-    /// does not broadcast.
-    pub(crate) fn may_broadcast(&mut self, slot: Slot, topic: Topic) -> bool {
-        if !self.swim.is_suppressed(slot, self.env) {
+    /// Whether this node broadcasts the record of a member that has started again. Only a fast loop
+    /// reaches the limit, and syncs deliver what is not broadcast.
+    pub(crate) fn may_broadcast_return(&mut self, slot: Slot) -> bool {
+        let has_returned = self.swim.table.standing(slot) == Standing::Alive;
+        if !has_returned || !self.swim.is_suppressed(slot, self.env) {
             return true;
         }
-        let limit = match topic {
-            Topic::Accusation => Limit::FlappingAccusations,
-            _ => Limit::FlappingChanges,
-        };
+
+        // A process without a disk returns under a new identity, so its name pays.
+        let name = name_hash(&self.swim.table.facts(slot).name) as u32;
         let (config, now) = (&self.env.config, self.env.now.mono);
-        let allowed = self.gossip.limits().try_take(limit, slot, config, now);
+        let allowed = self.gossip.limits().try_take(Limit::FlappingReturns, name, config, now);
         if !allowed {
             self.env.stats.flaps_not_forwarded += 1;
             self.swim.members_pace.overrun();
@@ -80,6 +113,8 @@ impl SwimCx<'_> {
 
     /// Ends the suppression of members that have been stable for long enough.
     pub(crate) fn run_flaps(&mut self) {
+        let now = self.env.now.mono;
+        self.swim.held_back.retain(|_, until| now < *until);
         if self.swim.flaps.is_empty() {
             return;
         }

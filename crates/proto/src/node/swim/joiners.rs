@@ -85,6 +85,7 @@ impl SwimCx<'_> {
             self.list_unmet(); // the joiner has no disk that names them
         }
         self.put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, response);
+        self.put_roll(response);
         Ok(None)
     }
 
@@ -135,7 +136,7 @@ impl SwimCx<'_> {
             if retired || rolled_back || self.may_be_a_copy(slot, &facts) {
                 return Some((Refusal::Identity, record.id));
             }
-        } else if self.swim.removed.incarnations.get(&record.id) == Some(&u64::MAX) {
+        } else if self.swim.forgetting.removed.get(&record.id) == Some(&u64::MAX) {
             return Some((Refusal::Identity, record.id));
         }
         // Naming one old identity in `replaces` covers all that have ended under this name.

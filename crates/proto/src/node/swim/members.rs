@@ -1,8 +1,7 @@
 //! Applies member records to the table, and notifies watchers of the changes. It also publishes
-//! this node's own record and removes members that are long gone.
+//! this node's own record.
 
-use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -10,21 +9,22 @@ use crate::anti_entropy::digest::MembersEnd;
 use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
 use crate::base::policy::CORRECTIONS_TAG;
-use crate::config::{SplitPolicy, Zones};
+use crate::config::Zones;
 use crate::detection::message::put_accusation;
 use crate::detection::probe::Purpose;
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::io::{Alarm, CommandError, Event, Member, MemberChange, Reply, Status};
 use crate::limits::{
-    FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, REMOVED_MEMBERS_MAX, SAME_NAME_MAX,
-    SIGNED_PAGE_BYTES, TAGS_MAX,
+    FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, SAME_NAME_MAX, SIGNED_PAGE_BYTES, TAGS_MAX,
 };
+use crate::membership::call::read_age;
 use crate::membership::facts::Facts;
 use crate::membership::record::{
     Accusers, Cause, Precedence, Record, RecordHead, SPARE_INCARNATIONS, Standing, put_record,
     record_checksum,
 };
+use crate::membership::retention::{RETENTION_TAG, parse_retention};
 use crate::membership::table::{ME, Slot};
 use crate::node::env::BytesFor;
 use crate::node::env::Env;
@@ -38,7 +38,7 @@ use crate::node::swim::vetting::signed_facts;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
 use crate::state::disk;
 use crate::trust::Trust;
-use crate::wire::codec::DecodeError;
+use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{Frames, kind};
 
 /// A page that is not the last one is full, so it has at least this many records. Under `require`,
@@ -46,9 +46,13 @@ use crate::wire::frame::{Frames, kind};
 const PAGE_MEMBERS_MIN: u64 = 32;
 
 impl Swim {
+    fn standing_of(&self, member: NodeId) -> Option<Standing> {
+        self.table.find(member).map(|slot| self.table.standing(slot))
+    }
+
     fn state_before(&self, slot: Slot) -> Before {
         let standing = self.table.standing(slot);
-        let (leaving, listed) = (standing == Standing::Leaving, standing != Standing::Retired);
+        let (leaving, listed) = (standing == Standing::Leaving, self.table.is_listed(slot));
         Before { live: self.table.is_live(slot), leaving, listed }
     }
 
@@ -90,14 +94,21 @@ impl SwimCx<'_> {
         mut see: impl FnMut(&RecordHead<'_>),
     ) -> Result<MembersEnd, DecodeError> {
         let is_full = body.len() >= SIGNED_PAGE_BYTES;
+        let mut gone_for = None;
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
             match kind {
+                kind::GONE_FOR => gone_for = Some(read_age(&mut Reader::new(body))?),
                 kind::MEMBER => {
                     let head = RecordHead::decode(body)?;
                     see(&head);
                     self.env.stats.sync_records_received += 1;
+                    let before = self.swim.standing_of(head.id);
                     self.apply_head(head, via)?;
+                    let is_news = self.swim.standing_of(head.id) != before;
+                    if let Some(age) = gone_for.take().filter(|_| is_news) {
+                        self.inherit_age(head.id, age);
+                    }
                 }
                 kind::MEMBERS_END => {
                     let end = MembersEnd::decode(body)?;
@@ -193,18 +204,14 @@ impl SwimCx<'_> {
 
     fn add_member(&mut self, record: &Record<'_>, via: Source) {
         let now = self.env.now;
-        if let Some(&last) = self.swim.removed.incarnations.get(&record.id)
+        if let Some(&last) = self.swim.forgetting.removed.get(&record.id)
             && record.incarnation <= last
         {
             self.env.stats.record_expired += 1;
             return self.request_announcement(record, last);
         }
-        if self.swim.table.len() >= MEMBERS_MAX {
-            self.env.stats.record_limit += 1;
-            return;
-        }
         let Some(facts) = self.read_facts(record) else { return };
-        if !self.limit_same_name(&facts.name) {
+        if !self.limit_same_name(&facts.name) || !self.make_room(record.standing) {
             self.env.stats.record_limit += 1;
             return;
         }
@@ -218,7 +225,8 @@ impl SwimCx<'_> {
         if self.swim.is_own_old_identity(&facts, record.standing) {
             let over = Precedence::new(record.incarnation, Standing::Retired, record.sum);
             let named = self.swim.me().replaces == Some(facts.id);
-            self.swim.table.insert(facts, over, now.mono, &mut self.swim.rng_probe);
+            let slot = self.swim.table.insert(facts, over, now.mono, &mut self.swim.rng_probe);
+            self.swim.note_for_roll(slot, now.mono);
             if record.standing.is_live() && !named && self.env.phase == Phase::Running {
                 // Other members still consider the old identity alive. Announce that this one
                 // replaces it.
@@ -232,12 +240,11 @@ impl SwimCx<'_> {
         let precedence = record.precedence();
         let slot = self.swim.table.insert(facts, precedence, now.mono, &mut self.swim.rng_probe);
         self.swim.notices.push(MemberNotice::Added(slot));
+        self.swim.note_for_roll(slot, now.mono);
         if record.standing == Standing::Failed {
             self.record_failure(slot, record.incarnation, record.accusers.clone(), "reported");
             self.persist_member(slot, true);
-            if self.env.config.split_policy != SplitPolicy::None {
-                self.swim.partitions.decide_soon(now.mono);
-            }
+            self.on_loss();
             if self.env.requires_signatures() {
                 // The sender may lie. If the member lives, it refutes.
                 self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
@@ -255,7 +262,7 @@ impl SwimCx<'_> {
                 self.on_flap(slot, had_left);
             }
         }
-        if self.swim.broadcasts_newcomer(via) && self.may_broadcast(slot, Topic::Member) {
+        if self.swim.broadcasts_newcomer(via) && self.may_broadcast_return(slot) {
             self.gossip().broadcast(Topic::Member, u64::from(slot), via.trail(now.mono));
         }
         self.retire_superseded(slot);
@@ -380,9 +387,10 @@ impl SwimCx<'_> {
         let returns = alive && (!was.live || was.leaving || another);
         let had_left = was.leaving || self.swim.table.standing(slot) == Standing::Left;
         // A refutation must spread at once, so flap damping does not apply to it.
-        let damped = !is_live || was.leaving || another;
+        let damped = was.leaving || another;
         self.overrule_suspicion(slot, precedence, renewed);
-        self.swim.table.update(slot, facts, precedence, now, &mut self.swim.rng_probe);
+        let is_flap = returns && (another || self.swim.was_lost_alone(slot, self.env));
+        self.update_record(slot, facts, precedence);
         let change = change_of(precedence.standing, was, renewed);
         if let Some(change) = change {
             self.member_event(change, slot);
@@ -410,7 +418,7 @@ impl SwimCx<'_> {
         if is_live && renewed && warns {
             self.swim.notices.push(MemberNotice::Warns);
         }
-        if returns {
+        if is_flap {
             self.on_flap(slot, had_left);
         }
         let rebutted = alive && is_short;
@@ -419,12 +427,29 @@ impl SwimCx<'_> {
         }
         match trail {
             None => {}
-            _ if damped && !self.may_broadcast(slot, Topic::Member) => {}
+            _ if damped && !self.may_broadcast_return(slot) => {}
             _ if precedence.standing == Standing::Failed => self.gossip().relay_verdict(slot),
             Some(trail) if rebutted => self.gossip().broadcast_refutation(slot, trail),
             Some(trail) => self.gossip().broadcast(Topic::Member, u64::from(slot), trail),
         }
         self.retire_superseded(slot);
+    }
+
+    fn update_record(&mut self, slot: Slot, facts: Option<Arc<Facts>>, precedence: Precedence) {
+        let now = self.env.now.mono;
+        let swim = &mut *self.swim;
+        let is_other_process =
+            facts.as_ref().is_some_and(|new| is_restart(swim.table.facts(slot), new));
+        let stands_otherwise =
+            swim.table.standing(slot) != precedence.standing || swim.table.is_unconfirmed(slot);
+        swim.table.update(slot, facts, precedence, now, &mut swim.rng_probe);
+
+        if stands_otherwise {
+            swim.forgetting.gone_before.remove(&swim.table.id(slot));
+        }
+        if stands_otherwise || is_other_process {
+            swim.note_for_roll(slot, now);
+        }
     }
 
     /// Ends the suspicion of a member, if there is one, because a newer record has won.
@@ -592,8 +617,23 @@ impl SwimCx<'_> {
         named.retain(|&slot| !table.standing(slot).is_live() && table.standing(slot) < standing);
         named.retain(|&other| other != slot);
         named.extend(Some(slot).filter(|&slot| table.standing(slot) < standing));
-        named.into_iter().for_each(|slot| self.change_standing(slot, standing));
+        named.into_iter().for_each(|slot| self.remove_by_force(slot, standing));
         Ok(Reply::Done)
+    }
+
+    /// Stops counting every member that is not live. Returns the names of the failed ones.
+    pub(crate) fn stop_counting_absent(&mut self) -> Vec<String> {
+        self.list_unmet();
+        self.release_absent();
+
+        let table = &self.swim.table;
+        let names = table.lost().iter().map(|&slot| table.facts(slot).name.to_string());
+        BTreeSet::from_iter(names).into_iter().collect()
+    }
+
+    fn remove_by_force(&mut self, slot: Slot, standing: Standing) {
+        self.swim.keeper.release(self.swim.table.id(slot).short());
+        self.change_standing(slot, standing);
     }
 
     /// A peer has sent a live record of a member that this node removed long ago. After a partition
@@ -620,7 +660,7 @@ impl SwimCx<'_> {
     /// member as failed, with this node as accuser. Otherwise the two nodes would differ forever,
     /// because no other member is left to confirm the failure.
     pub(crate) fn put_removed(&self, record: &Record<'_>, out: &mut Vec<u8>) {
-        let Some(&last) = self.swim.removed.incarnations.get(&record.id) else { return };
+        let Some(&last) = self.swim.forgetting.removed.get(&record.id) else { return };
         let over = record.incarnation <= last && record.standing.is_live();
         if !over || self.swim.table.find(record.id).is_some() {
             return;
@@ -629,63 +669,6 @@ impl SwimCx<'_> {
         let accusers = self.own_accusation(record.id, record.incarnation, Cause::Silence);
         let precedence = Precedence::new(record.incarnation, standing, record.sum);
         put_record(out, precedence, record.facts, &accusers);
-    }
-
-    /// Removes members that have been gone for `member_retention`. Their ids are kept, so that a late
-    /// record cannot bring them back. Failed members are only removed on the side of a partition
-    /// that has most members; the smaller side keeps them, so that it still looks for the larger
-    /// one.
-    pub(crate) fn remove_departed(&mut self) {
-        if self.swim.table.size() == self.swim.table.len() {
-            return; // all members are live
-        }
-        let mut old: Vec<Slot> = self
-            .swim
-            .table
-            .slots()
-            .filter(|&s| s != ME && !self.swim.table.standing(s).is_live())
-            .filter(|&s| {
-                self.env.now.mono.since(self.swim.table.since(s))
-                    >= self.env.config.member_retention
-            })
-            .collect();
-        if !old.is_empty() && !self.is_larger_side() {
-            old.retain(|&slot| self.swim.table.standing(slot) > Standing::Failed);
-        }
-        for slot in old {
-            self.remove_member(slot);
-        }
-    }
-
-    /// Whether this side of a partition has more members than were lost. Of two equal halves, the
-    /// one with the lowest id counts as larger.
-    fn is_larger_side(&self) -> bool {
-        let lost = self.swim.table.lost();
-        let lowest = |slots: &[Slot]| slots.iter().map(|&slot| self.swim.table.id(slot)).min();
-        let here = lowest(self.swim.table.live()).map_or(self.env.id, |id| id.min(self.env.id));
-        match self.swim.table.size().cmp(&lost.len()) {
-            Ordering::Equal => lowest(lost).is_none_or(|there| here < there),
-            unequal => unequal == Ordering::Greater,
-        }
-    }
-
-    fn remove_member(&mut self, slot: Slot) {
-        let (id, incarnation) = (self.swim.table.id(slot), self.swim.table.incarnation(slot));
-        let retired = self.swim.table.standing(slot) == Standing::Retired;
-        if !retired {
-            self.member_event(MemberChange::Reap, slot);
-        }
-        self.env.stats.members_reaped += 1;
-        self.persist_member(slot, false);
-        self.gossip.withdraw(Topic::Member, u64::from(slot));
-        self.gossip.withdraw(Topic::Member, u64::from(slot) | REFUTATION_FLAG);
-        self.swim.cases.remove(&id);
-        self.swim.misses.forget(id);
-        self.swim.failure_order.retain(|&other| other != id);
-        self.swim.notices.push(MemberNotice::Removed(id));
-        self.swim.table.remove(slot);
-        self.swim.coordinates.clear(slot);
-        self.remember_removed(id, if retired { u64::MAX } else { incarnation });
     }
 
     /// A node that often restarts under a new identity leaves many records under one name. Removes
@@ -705,20 +688,8 @@ impl SwimCx<'_> {
         oldest.is_some()
     }
 
-    pub(crate) fn remember_removed(&mut self, id: NodeId, incarnation: u64) {
-        self.swim.unmet.remove(id);
-        if self.swim.removed.incarnations.insert(id, incarnation).is_none() {
-            self.swim.removed.order.push_back(id);
-            if self.swim.removed.order.len() > REMOVED_MEMBERS_MAX
-                && let Some(oldest) = self.swim.removed.order.pop_front()
-            {
-                self.swim.removed.incarnations.remove(&oldest);
-            }
-        }
-    }
-
     /// Stores a member on disk, to rejoin it after a restart, or deletes it there.
-    fn persist_member(&mut self, slot: Slot, known: bool) {
+    pub(super) fn persist_member(&mut self, slot: Slot, known: bool) {
         if self.env.config.durable && slot != ME {
             let change = disk::member_change(self.swim.table.facts(slot), known);
             self.env.journal.member_changes.insert(change.0, change.1);
@@ -731,7 +702,13 @@ impl SwimCx<'_> {
             member.status = Status::Failed; // also if a newer identity replaced it
         }
         let member = Arc::new(member);
-        self.swim.partitions.note(change, &member, self.env.config.split_policy, self.env.now.mono);
+        if change == MemberChange::Failed {
+            self.swim.recontact.on_lost(member.id);
+        } else if member.status == Status::Leaving && slot != ME {
+            self.swim.recontact.on_leaving(member.id, self.env.now.mono);
+        }
+        self.swim.partitions.note(change, &member, self.env.now.mono);
+        self.note_for_ownership(change);
         self.env.out.event(Event::Member { change, member });
     }
 
@@ -780,7 +757,7 @@ fn change_of(standing: Standing, was: Before, renewed: bool) -> Option<MemberCha
         Standing::Alive => renewed.then_some(MemberChange::Update),
         Standing::Leaving => (was.live && !was.leaving).then_some(MemberChange::Leave),
         Standing::Failed => was.live.then_some(MemberChange::Failed),
-        Standing::Left => (!was.leaving).then_some(MemberChange::Leave),
+        Standing::Left => (was.listed && !was.leaving).then_some(MemberChange::Leave),
         // A successor can retire a leaving member before the last record of that member arrives.
         Standing::Retired if was.live && !was.leaving => Some(MemberChange::Failed),
         Standing::Retired => was.listed.then_some(MemberChange::Reap),
@@ -818,6 +795,8 @@ pub(crate) fn check_tags(tags: &[(String, String)], zones: &Zones) -> Result<(),
             format!("a zone of 1 to 128 bytes, not {value:?}").into()
         } else if in_zone && !zones.allow(value) {
             format!("one of {zones}, not {value:?}").into()
+        } else if key == RETENTION_TAG && parse_retention(value).is_none() {
+            format!("a time such as 90s, 5m or 2h, not {value:?}").into()
         } else if value.len() > FACTS_BYTES_MAX {
             "a value that fits the limit of all tags together".into()
         } else {

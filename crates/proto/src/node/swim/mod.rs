@@ -2,43 +2,57 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `members` | applies records to the member table and drops old ones |
+//! | `members` | applies records to the member table |
+//! | `forgetting` | drops members that have been gone for long |
+//! | `roll` | agrees with the others on the members that count for a majority |
 //! | `joiners` | admits or refuses nodes that want to join |
 //! | `sync` | compares the member table with that of a peer |
 //! | `naming` | resolves name conflicts; retires identities that a new one replaces |
-//! | `probing`, `acks` | probes members directly, through helpers and over streams; contacts lost members |
+//! | `probing`, `acks` | probes members directly, through helpers and over streams |
+//! | `sweep` | checks all members together on the small side of a cut |
+//! | `recontact` | contacts lost members |
 //! | `seeds` | keeps and contacts the seeds |
 //! | `strangers` | decides whether another node at a member's address belongs to this cluster |
 //! | `unreachable`, `streams` | finds members that advertise a wrong address, or whose streams are blocked |
+//! | `datagrams` | uses streams where datagrams are blocked |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
 //! | `verdicts` | accusations, suspicions, refutations and failure verdicts |
+//! | `unconfirmed` | members that only this node considers failed |
 //! | `avoiding` | names the suspects that lookups leave out |
 //! | `outage` | what changes while many members are suspected at once |
 //! | `vetting` | signs this node's record and accusations, and checks those of others |
-//! | `flapping` | announces members less often if they restart again and again |
-//! | `partitions` | reports members that were lost together, and which side of a partition may own resources |
+//! | `flapping` | holds back the return of members that restart again and again |
+//! | `partitions` | reports members that were lost together |
+//! | `ownership` | decides which side of a partition may own resources |
 //! | `timing` | adapts the timers to a start, a pause and new settings |
 //! | `updates`, `report` | encodes updates for gossip; answers what operators ask |
 //! | `past` | keeps recent suspicions and round trips for operators |
 
 mod acks;
 mod avoiding;
+mod datagrams;
 mod detector;
 mod flapping;
+mod forgetting;
 pub(crate) mod joiners;
 pub(crate) mod members;
 mod naming;
 mod outage;
+mod ownership;
 mod partitions;
 pub(crate) mod past;
 mod probing;
+mod recontact;
 pub(crate) mod report;
+pub(crate) mod roll;
 mod roster;
 mod seeds;
 pub(crate) mod strangers;
 mod streams;
+mod sweep;
 mod sync;
 mod timing;
+mod unconfirmed;
 mod unreachable;
 mod updates;
 mod verdicts;
@@ -73,12 +87,19 @@ use crate::node::env::Env;
 use crate::node::env::Source;
 use crate::node::gossip::rates::Limit;
 use crate::node::gossip::{Gossip, GossipCx, Updates};
+use crate::node::swim::datagrams::Datagrams;
 use crate::node::swim::detector::HeartbeatState;
+use crate::node::swim::forgetting::Forgetting;
+use crate::node::swim::ownership::Owner;
 use crate::node::swim::partitions::Partitions;
 use crate::node::swim::past::Past;
+use crate::node::swim::recontact::Recontact;
+use crate::node::swim::roll::RollKeeper;
 use crate::node::swim::seeds::{Seed, SeedTurn};
 use crate::node::swim::strangers::Occupants;
+use crate::node::swim::sweep::Sweeper;
 use crate::node::swim::sync::DISPUTE_DURATION;
+use crate::node::swim::unconfirmed::Recheck;
 use crate::node::swim::unreachable::Misses;
 use crate::node::swim::verdicts::FailureRecord;
 use crate::wire::codec::Decoded;
@@ -102,16 +123,24 @@ pub(crate) struct Swim {
     heartbeats: HeartbeatState,
     coordinates: Coordinates,
     suspicions: Suspicions,
+    sweeper: Sweeper,
+    recheck: Recheck,
+    recontact: Recontact,
+    datagrams: Datagrams,
     partitions: Partitions,
+    keeper: RollKeeper,
+    owner: Owner,
     /// Why members were suspected or declared failed, for `tidings why`. The oldest cases are
     /// dropped at the limit.
     cases: BTreeMap<NodeId, FailureRecord>,
     failure_order: VecDeque<NodeId>,
     past: Box<Past>,
     flaps: Flaps,
-    /// Identities that were removed from the table, with their last incarnation. Their number is
-    /// limited.
-    removed: RetiredIds,
+    /// Flapping members that have returned lately, and until when lookups do without them.
+    held_back: BTreeMap<NodeId, Time>,
+    /// When the last member that has returned from a cut was lost.
+    last_cut: Option<Time>,
+    forgetting: Forgetting,
     seeds: Vec<Seed>,
     seed_turn: SeedTurn,
     joining: Joining,
@@ -156,12 +185,6 @@ pub(crate) struct Joining {
     pub admitted_by: Option<NodeId>,
 }
 
-#[derive(Debug, Default)]
-struct RetiredIds {
-    incarnations: BTreeMap<NodeId, u64>,
-    order: VecDeque<NodeId>,
-}
-
 /// What membership reads of the replicated state.
 pub(crate) trait Replicated: Updates {
     /// The fingerprint of all entries and events.
@@ -200,12 +223,20 @@ impl Swim {
             heartbeats: HeartbeatState::new(config, id, precedence.incarnation, seed, now),
             coordinates: Coordinates::new(seed),
             suspicions: Suspicions::new(now),
+            sweeper: Sweeper::default(),
+            recheck: Recheck::default(),
+            recontact: Recontact::default(),
+            datagrams: Datagrams::default(),
             partitions: Partitions::new(),
+            keeper: RollKeeper::new(config),
+            owner: Owner::new(),
             cases: BTreeMap::new(),
             failure_order: VecDeque::new(),
             past: Box::default(),
             flaps: Flaps::default(),
-            removed: RetiredIds::default(),
+            held_back: BTreeMap::new(),
+            last_cut: None,
+            forgetting: Forgetting::default(),
             seeds: Vec::new(),
             seed_turn: SeedTurn { next: 0, countdown: config.seed_every },
             unmet: roster::Unmet::default(),
@@ -234,7 +265,7 @@ impl Swim {
         self.disputed_until = now + DISPUTE_DURATION;
     }
 
-    /// When the next probe, heartbeat, suspicion or partition needs attention.
+    /// When the next probe, heartbeat, suspicion, partition or roll call needs attention.
     #[inline]
     pub(crate) fn next_deadline(&self) -> Time {
         self.next_probe
@@ -242,7 +273,11 @@ impl Swim {
             .min(self.heartbeats.next)
             .min(self.probes.next_deadline())
             .min(self.suspicions.next_due())
+            .min(self.sweeper.next_deadline())
+            .min(self.recheck.next_deadline())
             .min(self.partitions.next_deadline())
+            .min(self.keeper.next_deadline())
+            .min(self.owner.next_deadline())
             .min(self.next_comparison)
     }
 
@@ -450,7 +485,11 @@ impl SwimCx<'_> {
         self.run_probes();
         self.run_heartbeats();
         self.run_suspicions();
+        self.run_sweep();
+        self.run_recheck();
         self.run_partitions();
+        self.run_roll();
+        self.run_ownership();
         self.run_comparison();
     }
 

@@ -10,7 +10,7 @@ use crate::detection::message::{Ack, Ping, PingReq, StateSummary, put_answer};
 use crate::detection::pairing;
 use crate::detection::probe::{Probe, Purpose, Timer, direct_timeout, nack_after};
 use crate::flow::RECALLS_MAX;
-use crate::io::{Alarm, RequestId, Status};
+use crate::io::{RequestId, Status};
 use crate::membership::record::Cause;
 use crate::membership::table::{ME, Slot};
 use crate::node::env::BytesFor;
@@ -24,9 +24,6 @@ use crate::trust::is_bound;
 use crate::wire::codec::{Decoded, put_u64};
 use crate::wire::frame::{kind, put_frame};
 
-/// Probes to lost members per period and node. The limit keeps a large cluster from flooding a dead
-/// rack.
-const RECONTACTS_MAX: usize = 1;
 /// The version of the protocol that introduced the frame `SHORT_PING`.
 const SHORT_PINGS_SINCE: u8 = 2;
 
@@ -58,7 +55,10 @@ impl SwimCx<'_> {
             self.swim.next_contact = now + self.env.config.probe_period;
             self.swim.announcement_requests = RECALLS_MAX;
             self.recontact_lost();
-            self.check_unconfirmed_failures();
+            self.recontact_forgotten();
+            self.check_leavers();
+            self.check_unconfirmed();
+            self.ask_for_later_roll();
             self.contact_seed();
         }
     }
@@ -79,48 +79,33 @@ impl SwimCx<'_> {
         }
     }
 
-    /// Contacts lost members. All nodes together contact each one a few times per probe period,
-    /// whatever the size of the cluster. So a healed partition is noticed at once, and a dead
-    /// member costs little.
-    fn recontact_lost(&mut self) {
-        let lost = self.swim.table.lost().len();
-        let expected =
-            self.env.config.recontacts as f64 * lost as f64 / self.swim.table.size() as f64;
-        let fraction = expected - expected.floor();
-        let calls = expected as usize + usize::from(self.swim.rng_probe.chance(fraction));
-        for _ in 0..calls.min(RECONTACTS_MAX).min(lost) {
-            let Some(slot) = self.swim.table.next_to_recontact() else { continue };
-            // The search for the cluster contacts the members that only the disk knows.
-            if self.swim.table.incarnation(slot) > 0 || !self.swim.joining.is_searching {
-                self.env.stats.recontacts += 1;
-                self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
-            }
-        }
-    }
-
-    fn has_unconfirmed_failure(&self) -> bool {
-        self.swim.table.lost().iter().any(|&slot| self.swim.table.is_unconfirmed(slot))
-    }
-
-    /// Whether verdicts need few accusers only because this node has given up the other members.
-    pub(super) fn may_be_cut_off(&self) -> bool {
-        self.timeouts().required < self.env.config.accusers_required
-            && self.has_unconfirmed_failure()
-    }
-
-    /// If this node alone considers a member failed, it compares fingerprints with a random live
-    /// peer, which may vouch for that member.
-    fn check_unconfirmed_failures(&mut self) {
-        let live = self.swim.table.live();
-        if self.has_unconfirmed_failure() && !live.is_empty() {
-            let slot = live[self.swim.rng_probe.index(live.len())];
-            self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
-        }
-    }
-
     /// Pings a node that may not be a member. If it answers, the two sync their members.
     pub(crate) fn contact(&mut self, target: NodeId, addr: SocketAddr) {
         self.send_ping(target, addr, Purpose::Recontact, self.env.config.probe_period);
+    }
+
+    /// Pings a member whose silence would prove nothing new.
+    pub(super) fn search(&mut self, slot: Slot) {
+        self.probe(slot, self.harmless_purpose(), self.env.config.probe_period);
+    }
+
+    /// The purpose of a probe that reaches its member but does not accuse it.
+    pub(super) fn harmless_purpose(&self) -> Purpose {
+        if self.swim.datagrams.are_blocked() { Purpose::Search } else { Purpose::Recontact }
+    }
+
+    /// Sends a ping that belongs to no probe and carries no updates. Its ack is a sign of life.
+    pub(super) fn ping_once(&mut self, slot: Slot) {
+        let (target, addr) = (self.swim.table.id(slot), self.swim.table.addr(slot));
+        if addr == self.swim.me().addr {
+            return;
+        }
+
+        let start = self.env.begin();
+        let ping = Ping { seq: 0, target: target.short(), fingerprints: self.fingerprints() };
+        ping.put(&mut self.env.out.bytes);
+        self.gossip().count_since(BytesFor::Probe, start);
+        self.gossip().send_bare(start, addr);
     }
 
     /// Probes a member out of turn because the program could not reach it. A program may report
@@ -185,6 +170,13 @@ impl SwimCx<'_> {
             // earlier release, it still understands the repeated one.
             let short = purpose == Purpose::Round && self.reads_short_pings(target);
             self.put_ping(BytesFor::Probe, seq, (target, addr), short);
+        }
+
+        // The last question to a suspect has no time to wait for a datagram that cannot arrive.
+        let is_direct = matches!(purpose, Purpose::Witness | Purpose::Search);
+        if is_direct && self.swim.datagrams.are_blocked() {
+            let probe = self.swim.probes.get_mut(seq).expect("it has just started").clone();
+            self.probe_by_stream(seq, &probe);
         }
     }
 
@@ -251,6 +243,7 @@ impl SwimCx<'_> {
                 self.probe_by_stream(seq, &probe);
                 self.repeat_ping(seq);
             }
+            Purpose::Search => self.probe_by_stream(seq, &probe),
             Purpose::Datagrams => self.repeat_ping(seq),
             Purpose::Retired => {
                 let slot = self.swim.table.find(probe.target);
@@ -324,6 +317,7 @@ impl SwimCx<'_> {
         let start = self.env.begin();
         ping.put(&mut self.env.out.bytes);
         self.swim.put_buddy(target, &mut self.env.out.bytes);
+        self.swim.put_accusations_for_stream(&mut self.env.out.bytes);
         self.gossip().ask(start, asked, timeout)
     }
 
@@ -337,21 +331,14 @@ impl SwimCx<'_> {
                 self.swim.health.probe_failed(probe.helpers.len() as u32, probe.nacks);
                 self.swim.health.found_silent(probe.target);
                 self.on_probe_failed(probe.target);
+                if (probe.nacks as usize) < probe.helpers.len() {
+                    self.begin_sweep();
+                }
             }
             Purpose::Witness => self.on_probe_failed(probe.target),
-            Purpose::Datagrams => self.report_blocked(probe.target),
+            Purpose::Datagrams => self.on_datagrams_blocked(probe.target),
             Purpose::Retired => self.retire(probe.target),
-            Purpose::Helper { .. } | Purpose::Recontact => {}
-        }
-    }
-
-    /// The member has answered over a stream, but no ping for a whole period.
-    fn report_blocked(&mut self, target: NodeId) {
-        let Some(slot) = self.swim.table.find(target) else { return };
-        if self.swim.table.is_live(slot) && !self.swim.table.is_suspect(slot) {
-            self.env.stats.datagrams_blocked += 1;
-            let name = self.swim.table.facts(slot).name.to_string();
-            self.env.alarm(Alarm::DatagramsBlocked { name });
+            Purpose::Helper { .. } | Purpose::Recontact | Purpose::Search => {}
         }
     }
 
@@ -368,7 +355,14 @@ impl SwimCx<'_> {
             Purpose::Helper { asker, asker_seq } => {
                 self.send_answer(asker, kind::INDIRECT_ACK, asker_seq);
             }
-            Purpose::Witness | Purpose::Datagrams | Purpose::Recontact | Purpose::Retired => {}
+            Purpose::Witness
+            | Purpose::Datagrams
+            | Purpose::Recontact
+            | Purpose::Search
+            | Purpose::Retired => {}
+        }
+        if probe.purpose == Purpose::Round {
+            self.swim.owner.on_probe_answered(self.env.now.mono);
         }
         self.swim.misses.forget(probe.target);
         self.reached(probe.target, probe.sent);
@@ -400,7 +394,8 @@ impl SwimCx<'_> {
         let Some(probe) = self.swim.probes.get_mut(seq).filter(|it| it.addr == from) else {
             return;
         };
-        if self.env.requires_signatures() && probe.purpose != Purpose::Recontact {
+        let is_harmless = matches!(probe.purpose, Purpose::Recontact | Purpose::Search);
+        if self.env.requires_signatures() && !is_harmless {
             // Any member can forge the address of a datagram, but not that of a stream.
             let probe = probe.clone();
             if matches!(probe.purpose, Purpose::Round | Purpose::Witness) {
@@ -408,7 +403,9 @@ impl SwimCx<'_> {
             }
             return;
         }
-        let searches = probe.purpose == Purpose::Recontact && probe.target != sender;
+        // Addresses are reused, so another node at that of a forgotten member is no news.
+        let was_forgotten = self.swim.recontact.drop_address(probe.target);
+        let searches = is_harmless && probe.target != sender && !was_forgotten;
         self.on_target_gone(seq, Cause::Replaced);
         // The other node may be in a part of the cluster that this one has lost.
         if searches && self.recognise(sender, from) == Belongs::Here {
@@ -424,7 +421,9 @@ impl SwimCx<'_> {
         match probe.purpose {
             Purpose::Round | Purpose::Witness => self.probe_by_stream(seq, &probe),
             // These end without a judgement.
-            Purpose::Helper { .. } | Purpose::Recontact => self.on_target_gone(seq, Cause::Refused),
+            Purpose::Helper { .. } | Purpose::Recontact | Purpose::Search => {
+                self.on_target_gone(seq, Cause::Refused);
+            }
             Purpose::Datagrams | Purpose::Retired => {}
         }
     }
@@ -454,7 +453,7 @@ impl SwimCx<'_> {
             Purpose::Helper { asker, asker_seq } if !probe.escalated => {
                 self.send_answer(asker, kind::NACK, asker_seq);
             }
-            Purpose::Helper { .. } | Purpose::Recontact => {}
+            Purpose::Helper { .. } | Purpose::Recontact | Purpose::Search => {}
         }
     }
 

@@ -20,8 +20,8 @@ pub struct Evidence {
     pub accusers: Vec<(String, &'static str)>,
     pub first_accused: Time,
     pub decided: Option<Time>,
-    /// How the case ended: "verdict", "reported", "refuted", "answered", "unconfirmed", "vouched
-    /// for", "not confirmed"; or "open".
+    /// How the case ended: "verdict", "reported", "refuted", "answered", "unconfirmed", "not
+    /// confirmed"; or "open".
     pub outcome: &'static str,
 }
 
@@ -83,7 +83,7 @@ impl Swim {
     }
 
     pub(crate) fn owning(&self) -> Ownership {
-        self.partitions.owning()
+        self.owner.owning()
     }
 
     /// When the members last changed.
@@ -92,10 +92,15 @@ impl Swim {
     }
 
     pub(crate) fn usage(&self) -> Vec<Usage> {
-        let removed = self.removed.incarnations.len();
+        let removed = self.forgetting.removed.len();
         vec![
             Usage::of("members", self.table.len(), limits::MEMBERS_MAX + 1),
             Usage::of("removed members", removed, limits::REMOVED_MEMBERS_MAX),
+            Usage::of(
+                "members on the roll",
+                self.keeper.roll().members().len(),
+                limits::MEMBERS_MAX,
+            ),
             Usage::of("probes", self.probes.len(), limits::PROBES_MAX),
             Usage::of("suspicions", self.suspicions.len(), limits::SUSPICIONS_MAX),
             Usage::of("evidence", self.cases.len(), limits::EVIDENCE_MAX),

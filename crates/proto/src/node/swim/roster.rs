@@ -10,9 +10,10 @@ use crate::base::writer;
 use crate::membership::facts::{EXTENDED_SINCE, Facts};
 use crate::membership::known::Known;
 use crate::membership::record::{Precedence, Standing, record_checksum};
-use crate::membership::table::Slot;
+use crate::membership::table::{ME, Slot};
 use crate::node::swim::vetting::may_return;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
+use crate::state::disk::Recovered;
 
 /// The members on disk of which this process has not heard yet.
 #[derive(Debug, Default)]
@@ -36,11 +37,13 @@ impl Unmet {
 }
 
 impl Swim {
-    /// Takes the members found on disk. Those that a simulation gives are live at once.
-    pub(crate) fn restore(&mut self, on_disk: &[Facts], live: Option<&Known>, now: Time) {
-        let members = on_disk.iter().map(|it| (it.id.short(), it.clone())).collect();
+    /// Takes the members and the roll found on disk. Those that a simulation gives are live at once.
+    pub(crate) fn restore(&mut self, disk: &Recovered, live: Option<&Known>, now: Time) {
+        let members = disk.members.iter().map(|it| (it.id.short(), it.clone())).collect();
         self.unmet = Unmet { since: now, members };
+        self.keeper.restore(disk.roll.clone(), now);
         if let Some(known) = live {
+            self.keeper.begin_complete(known.roll(), self.table.id(ME).short());
             self.table.insert_known(known.members(), now, &mut self.rng_probe);
         }
     }
@@ -61,11 +64,6 @@ impl Swim {
         let failed = |&slot| (&**self.table.facts(slot), self.table.since(slot));
         let unmet = self.unmet.members.values().filter(|facts| !self.is_replaced(facts));
         self.table.lost().iter().map(failed).chain(unmet.map(|facts| (facts, self.unmet.since)))
-    }
-
-    /// Whether more members are live than absent. Only one side of a partition can say so.
-    pub(crate) fn is_majority(&self) -> bool {
-        self.absent().count() < self.table.size()
     }
 
     /// Whether some member runs a release that does not understand extended entries, or services
@@ -119,6 +117,13 @@ impl Swim {
             && self.member_of(writer).is_none_or(|slot| ended(slot) >= SPREAD_TIME_MAX)
     }
 
+    /// Whether some live member was running well before this process started.
+    fn has_settled_peer(&self, now: Now) -> bool {
+        let settling = now.mono.since(self.unmet.since) + SETTLING_TIME;
+        let settled_ms = now.wall_ms.saturating_sub(settling.as_millis() as u64);
+        self.table.live().iter().any(|&slot| self.table.facts(slot).accepted.wall_ms() < settled_ms)
+    }
+
     fn is_replaced(&self, unmet: &Facts) -> bool {
         self.table.find_name(&unmet.name).is_some()
     }
@@ -127,9 +132,21 @@ impl Swim {
 impl SwimCx<'_> {
     /// Lists the members that only the disk knows as failed. Then operators see them, and members
     /// that join later wait for them too. Every record that such a member sends wins against this.
+    ///
+    /// A member that has been running for a while would have named them, unless the cluster has
+    /// forgotten them. Then they stay off the lists, or each restart would bring them back.
     pub(crate) fn list_unmet(&mut self) {
+        if self.swim.unmet.members.is_empty() {
+            return;
+        }
+
+        let are_forgotten = self.swim.has_settled_peer(self.env.now);
         for facts in std::mem::take(&mut self.swim.unmet.members).into_values() {
-            if self.swim.is_replaced(&facts) || self.swim.table.find(facts.id).is_some() {
+            if self.swim.table.find(facts.id).is_some() {
+                continue;
+            }
+            if self.swim.is_replaced(&facts) {
+                self.swim.keeper.on_replaced(facts.id.short(), self.env.now.mono);
                 continue;
             }
             let guard = self.env.guard.as_ref().filter(|guard| guard.trust.requires);
@@ -140,11 +157,18 @@ impl SwimCx<'_> {
             let sum = record_checksum(&self.env.key, 0, &facts.bytes);
             let failed = Precedence::new(0, Standing::Failed, sum);
             let slot = self.swim.insert(facts, failed, self.env.now.mono);
+            if are_forgotten {
+                self.swim.table.forget(slot);
+            }
             self.swim.notices.push(MemberNotice::Added(slot));
+            self.swim.note_for_roll(slot, self.env.now.mono);
+            self.on_loss();
         }
     }
 }
 
 /// A member that has left less than this long ago may only be restarting.
 const RESTART_TIME: Duration = Duration::from_secs(600);
+/// After this time, a process lists every member that its disk names.
+const SETTLING_TIME: Duration = Duration::from_secs(30);
 const SPREAD_TIME_MAX: Duration = Duration::from_secs(60);

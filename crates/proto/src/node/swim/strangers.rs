@@ -62,7 +62,7 @@ impl Swim {
     /// Whether this identity is or was a member.
     pub(crate) fn knows(&self, id: NodeId) -> bool {
         self.slot_of(id).is_some()
-            || self.removed.incarnations.contains_key(&id)
+            || self.forgetting.removed.contains_key(&id)
             || self.unmet.contains(id)
             || self.me().replaces == Some(id)
     }

@@ -14,9 +14,10 @@ impl SwimCx<'_> {
     /// Counts consecutive stream requests that a live member does not answer. Only datagrams decide
     /// whether it is alive.
     pub(crate) fn note_stream(&mut self, asked: &PendingRequest, error: Option<RequestError>) {
-        // Stream probes do not count, because they go to members that may be dead.
+        // Probes and roll calls do not count, because they go to members that may be dead.
         let silent = matches!(error, Some(RequestError::Timeout | RequestError::Refused));
-        if error.is_some() && (!silent || matches!(asked.ask, RequestKind::StreamProbe)) {
+        let is_probe = matches!(asked.ask, RequestKind::StreamProbe | RequestKind::RollCall);
+        if error.is_some() && (!silent || is_probe) {
             return;
         }
         let before = self.swim.unanswered.remove(&asked.addr).unwrap_or(0);

@@ -20,7 +20,7 @@ use crate::node::env::Source;
 use crate::node::env::requests::PendingRequest;
 use crate::node::env::requests::RequestKind;
 use crate::node::swim::{Swim, SwimCx};
-use crate::wire::codec::DecodeError;
+use crate::wire::codec::{DecodeError, put_varint};
 use crate::wire::frame::{Frames, kind, put_frame};
 
 /// While an incarnation is in dispute, the time between syncs of members is this many times longer.
@@ -44,9 +44,7 @@ impl SwimCx<'_> {
         let now = self.env.now.mono;
         self.swim.note_fingerprint(now);
         if self.swim.members_mismatch.agrees(theirs) {
-            // The peer considers alive every member that this node alone considers failed.
-            self.swim.members_pace.settled();
-            return self.undo_all_unconfirmed();
+            return self.swim.members_pace.settled();
         }
         let tolerated = self.difference_tolerated();
         let state = self.swim.members_mismatch.compare(theirs, false, now, tolerated);
@@ -226,6 +224,13 @@ impl SwimCx<'_> {
             if out.len() >= self.page_bytes() {
                 end.next = Some(u64::from(slot));
                 break;
+            }
+            if !self.swim.table.standing(slot).is_live() {
+                let mut age = self.swim.gone_for(slot, self.env.now.mono);
+                if self.swim.table.is_forgotten(slot) {
+                    age = age.max(self.env.config.member_retention);
+                }
+                put_frame(out, kind::GONE_FOR, |out| put_varint(out, age.as_millis() as u64));
             }
             self.swim.put_member(slot, out);
             self.env.stats.sync_records_sent += 1;

@@ -1,5 +1,7 @@
 //! Adapts the timers of failure detection to a start, a pause of the process, and new settings.
 
+use std::time::Duration;
+
 use crate::config::{Config, Detector};
 use crate::node::env::Env;
 use crate::node::swim::SwimCx;
@@ -13,12 +15,14 @@ impl SwimCx<'_> {
 
     /// Probes and suspicions that ran out while this process was paused prove nothing about the
     /// other members, so they are voided or extended.
-    pub(crate) fn on_pause(&mut self) {
+    pub(crate) fn on_pause(&mut self, lasted: Duration) {
         let now = self.env.now.mono;
         self.env.stats.probes_voided += self.swim.probes.void() as u64;
         self.swim.health.on_suspected();
         self.swim.suspicions.hold_until(now + self.env.config.probe_period * 2);
         self.swim.heartbeats.counters.listen_from(now);
+        self.swim.sweeper.cancel();
+        self.doubt_after_pause(lasted);
     }
 
     pub(crate) fn on_new_settings(&mut self, older: &Config) {
@@ -37,6 +41,9 @@ impl SwimCx<'_> {
             self.env.shorten(&mut swim.next_probe, period);
             self.env.shorten(&mut swim.next_contact, period);
         }
+        if self.env.config.split_policy != older.split_policy {
+            self.reconfigure_roll();
+        }
     }
 
     pub(crate) fn restart_heartbeats(&mut self) {
@@ -46,7 +53,7 @@ impl SwimCx<'_> {
 
     /// Does what needs no exact time.
     pub(crate) fn keep_house(&mut self) {
-        self.remove_departed();
+        self.forget_departed();
         if self.swim.synced {
             self.list_unmet();
         }

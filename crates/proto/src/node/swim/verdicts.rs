@@ -36,9 +36,7 @@ pub(crate) struct FailureRecord {
     pub outcome: &'static str,
 }
 
-/// Outcomes of suspicions that ended without enough accusers: a peer with an equal fingerprint
-/// considers the member alive, or this node never accused it.
-const VOUCHED: &str = "vouched for";
+/// The outcome of a suspicion that had too few accusers, and in which this node was none of them.
 const NOT_CONFIRMED: &str = "not confirmed";
 
 /// No suspect is asked while this many probes are in flight, which leaves room for regular ones.
@@ -110,6 +108,8 @@ impl SwimCx<'_> {
             self.swim.table.is_live(slot) && self.swim.table.standing(slot) == Standing::Alive;
         if can_suspect && !accusers.is_empty() {
             self.suspect(slot, accusation.incarnation, &accusers);
+        } else if self.swim.table.is_unconfirmed(slot) {
+            self.second_unconfirmed(slot, &accusers);
         }
         Handled::Fresh
     }
@@ -248,9 +248,6 @@ impl SwimCx<'_> {
     /// Broadcasts accusers as long as they help other members: the first one, those that are needed
     /// for a verdict, and those that shorten the suspicion timeout. `before` is their earlier number.
     fn broadcast_accusers(&mut self, slot: Slot, accusers: &Accusers, opened: bool, before: usize) {
-        if !self.may_broadcast(slot, Topic::Accusation) {
-            return;
-        }
         let required = self.env.config.accusers_required;
         let refusals = accusers.refusals();
         // In an outage, accusations are collected and sent once per tick.
@@ -302,8 +299,7 @@ impl SwimCx<'_> {
     }
 
     /// The accusers in a suspicion of this member that recently ended without a verdict. They still
-    /// count, because the member has given no sign of life since, and the peers that vouched for it
-    /// may suspect it as well.
+    /// count, because the member has given no sign of life since.
     fn earlier_accusers(&self, slot: Slot, incarnation: u64) -> Accusers {
         let case = self.swim.cases.get(&self.swim.table.id(slot));
         let kept = case.filter(|c| {
@@ -311,7 +307,7 @@ impl SwimCx<'_> {
             let heard_since =
                 self.swim.table.last_heard(slot).is_some_and(|at| at > c.first_accused);
             c.incarnation == incarnation
-                && [VOUCHED, NOT_CONFIRMED].contains(&c.outcome)
+                && c.outcome == NOT_CONFIRMED
                 && self.env.now.mono.since(decided) <= self.timeouts().max
                 && !heard_since
         });
@@ -349,7 +345,7 @@ impl SwimCx<'_> {
         let Some(slot) = self.swim.table.find(id) else { return };
         self.on_alive(slot);
         if self.swim.table.is_unconfirmed(slot) {
-            self.undo_unconfirmed(slot, "answered");
+            self.undo_unconfirmed(slot);
         }
         if self.swim.suspicions.get(slot).is_some_and(|s| s.started <= sent) {
             self.end_suspicion(slot, "answered");
@@ -364,40 +360,9 @@ impl SwimCx<'_> {
             self.swim.table.on_contact(slot, self.env.now.mono);
             self.gossip.on_heard(slot);
             if self.swim.table.is_unconfirmed(slot) {
-                self.undo_unconfirmed(slot, "answered");
+                self.undo_unconfirmed(slot);
             }
         }
-    }
-
-    /// A peer with the same fingerprint considers all of our members alive. Drops failures that
-    /// only this node believes in.
-    #[inline]
-    pub(crate) fn undo_all_unconfirmed(&mut self) {
-        if !self.swim.table.lost().is_empty() {
-            self.undo_every_unconfirmed();
-        }
-    }
-
-    fn undo_every_unconfirmed(&mut self) {
-        let mine: Vec<Slot> = self
-            .swim
-            .table
-            .lost()
-            .iter()
-            .copied()
-            .filter(|&s| self.swim.table.is_unconfirmed(s))
-            .collect();
-        for slot in mine {
-            self.undo_unconfirmed(slot, VOUCHED);
-        }
-    }
-
-    fn undo_unconfirmed(&mut self, slot: Slot, outcome: &'static str) {
-        let now = self.env.now.mono;
-        self.swim.table.set_unconfirmed(slot, false, now, &mut self.swim.rng_probe);
-        self.complete_failure_record(slot, outcome);
-        self.member_event(MemberChange::Join, slot);
-        self.swim.schedule_comparison(&self.env.config, now);
     }
 
     /// Ends a suspicion without a failure.
@@ -456,7 +421,7 @@ impl SwimCx<'_> {
         let accuses = suspicion.accusers.contains(self.env.id);
         let witnesses = if accuses { self.swim.table.size() } else { witnesses };
         if !self.probe_as_witness(slot, witnesses) {
-            self.probe(slot, Purpose::Recontact, self.env.config.refused_wait);
+            self.probe(slot, self.harmless_purpose(), self.env.config.refused_wait);
         }
     }
 
@@ -480,13 +445,7 @@ impl SwimCx<'_> {
             self.record_failure(slot, incarnation, accusers, "verdict");
             self.change_standing(slot, Standing::Failed);
         } else if accusers.contains(self.env.id) {
-            self.swim.suspicions.close(slot);
-            self.env.stats.verdicts_unconfirmed += 1;
-            self.gossip.withdraw(Topic::Accusation, u64::from(slot));
-            self.swim.table.set_unconfirmed(slot, true, now, &mut self.swim.rng_probe);
-            self.complete_failure_record(slot, "unconfirmed");
-            self.member_event(MemberChange::Failed, slot);
-            self.retire_superseded(slot);
+            self.fail_unconfirmed(slot);
         } else {
             self.end_suspicion(slot, NOT_CONFIRMED);
         }
@@ -514,7 +473,7 @@ impl SwimCx<'_> {
         self.add_accusers(slot, record.incarnation, &record.accusers, !fresh);
         if opened && !fresh && self.swim.probes.len() < ASKING_MAX {
             // The ping tells the member of the verdict, and its refutation corrects the peer.
-            self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
+            self.search(slot);
         }
         let terms = self.timeouts();
         let Some(suspicion) = self.swim.suspicions.get_mut(slot) else { return };
@@ -626,7 +585,7 @@ impl SwimCx<'_> {
         }
     }
 
-    fn complete_failure_record(&mut self, slot: Slot, outcome: &'static str) {
+    pub(super) fn complete_failure_record(&mut self, slot: Slot, outcome: &'static str) {
         self.swim.past.end(self.swim.table.id(slot), outcome, self.env.now.wall_ms);
         if let Some(case) = self.swim.cases.get_mut(&self.swim.table.id(slot)) {
             case.decided = Some(self.env.now.mono);

@@ -236,7 +236,7 @@ impl SwimCx<'_> {
     /// Gives up the members whose certificate does not count any more, and reports those whose
     /// certificate has expired since `reviewed_ms`. Each node does this by itself, so nothing is sent.
     pub(crate) fn expel_uncertified(&mut self, reviewed_ms: u64) {
-        self.swim.partitions.decide_soon(self.env.now.mono);
+        self.swim.owner.decide_soon(self.env.now.mono);
         if !self.env.requires_signatures() {
             return;
         }
@@ -272,7 +272,7 @@ impl SwimCx<'_> {
 
     /// Follows a change of whether the peers accept this node.
     pub(crate) fn on_acceptance_changed(&mut self) {
-        self.swim.partitions.decide_soon(self.env.now.mono);
+        self.swim.owner.decide_soon(self.env.now.mono);
     }
 
     /// Applies an administrator's removal of a member, unless the member lives or has been back.

@@ -1,0 +1,64 @@
+//! Notices that datagrams do not get through, so that streams carry what failure detection needs.
+
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::detection::message::put_accusation;
+use crate::io::Alarm;
+use crate::node::swim::{Swim, SwimCx};
+
+#[derive(Debug, Default)]
+pub(super) struct Datagrams {
+    /// When a member last answered over a stream, but no ping. `None` once datagrams pass again.
+    blocked_at: Option<Time>,
+}
+
+/// Datagrams count as blocked for at least this many probe periods.
+const BLOCKED_PERIODS: u32 = 30;
+const ACCUSATIONS_IN_A_STREAM: usize = 32;
+
+impl Datagrams {
+    pub(super) fn are_blocked(&self) -> bool {
+        self.blocked_at.is_some()
+    }
+}
+
+impl Swim {
+    /// Adds the open accusations to a probe over a stream, or to its answer. Without gossip, each
+    /// node would stay the only accuser of a dead member.
+    pub(crate) fn put_accusations_for_stream(&self, out: &mut Vec<u8>) {
+        if !self.datagrams.are_blocked() {
+            return;
+        }
+
+        let shared = self.suspicions.iter().filter(|(_, suspicion)| {
+            !suspicion.is_hearsay && !self.is_suppressed_suspicion(&suspicion.accusers)
+        });
+        for (slot, suspicion) in shared.take(ACCUSATIONS_IN_A_STREAM) {
+            put_accusation(out, self.table.id(slot), suspicion.incarnation, &suspicion.accusers);
+        }
+    }
+}
+
+impl SwimCx<'_> {
+    /// The member has answered over a stream, but no ping for a whole period.
+    pub(super) fn on_datagrams_blocked(&mut self, target: NodeId) {
+        let Some(slot) = self.swim.table.find(target) else { return };
+        if self.swim.table.is_live(slot) && !self.swim.table.is_suspect(slot) {
+            self.swim.datagrams.blocked_at = Some(self.env.now.mono);
+            self.swim.sweeper.cancel();
+
+            self.env.stats.datagrams_blocked += 1;
+            let name = self.swim.table.facts(slot).name.to_string();
+            self.env.alarm(Alarm::DatagramsBlocked { name });
+        }
+    }
+
+    /// A ping was answered in a datagram. Time alone must not end the block, or a node that is alone
+    /// would stop looking for the others over streams.
+    #[inline]
+    pub(super) fn on_datagram_answered(&mut self) {
+        let now = self.env.now.mono;
+        let period = self.env.config.probe_period;
+        self.swim.datagrams.blocked_at.take_if(|at| now.since(*at) > period * BLOCKED_PERIODS);
+    }
+}

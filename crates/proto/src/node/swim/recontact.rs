@@ -1,0 +1,143 @@
+//! Contacts lost members, so that the sides of a cut find each other when it heals.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::detection::probe::Purpose;
+use crate::membership::record::Standing;
+use crate::membership::table::Slot;
+use crate::node::swim::{Swim, SwimCx};
+
+#[derive(Debug, Default)]
+pub(super) struct Recontact {
+    /// The members that were lost last, the latest first.
+    latest: VecDeque<NodeId>,
+    /// Members that went silent and are no longer in the table, the latest first.
+    forgotten: VecDeque<Forgotten>,
+    /// Members that have announced their leave, each with the time of that, the earliest first.
+    leavers: VecDeque<(NodeId, Time)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Forgotten {
+    id: NodeId,
+    addr: SocketAddr,
+    since: Time,
+}
+
+const LATEST_MAX: usize = 256;
+const LEAVERS_MAX: usize = 4096;
+const LEAVERS_AT_ONCE: usize = 16;
+/// A leave is over after this many probe periods, unless updates spread slowly.
+const LEAVING_PERIODS: u32 = 6;
+const FORGOTTEN_MAX: usize = 32;
+/// An address is kept for this many times `member_retention`.
+const FORGOTTEN_RETENTIONS: u32 = 10;
+
+impl Recontact {
+    pub(super) fn on_lost(&mut self, member: NodeId) {
+        self.latest.push_front(member);
+        self.latest.truncate(LATEST_MAX);
+    }
+
+    pub(super) fn on_leaving(&mut self, member: NodeId, now: Time) {
+        if self.leavers.len() < LEAVERS_MAX {
+            self.leavers.push_back((member, now));
+        }
+    }
+
+    pub(super) fn keep_address(&mut self, id: NodeId, addr: SocketAddr, now: Time) {
+        self.forgotten.push_front(Forgotten { id, addr, since: now });
+        self.forgotten.truncate(FORGOTTEN_MAX);
+    }
+
+    /// Returns whether the address of this member was kept.
+    pub(super) fn drop_address(&mut self, member: NodeId) -> bool {
+        let place = self.forgotten.iter().position(|forgotten| forgotten.id == member);
+        place.and_then(|place| self.forgotten.remove(place)).is_some()
+    }
+}
+
+impl Swim {
+    /// Chooses among more lost members than can be contacted. Most of them are dead, so two turns in
+    /// three go to those that are likely to be behind a cut: the latest, and those that still count.
+    fn likely_to_answer(&mut self) -> Option<Slot> {
+        let slot = match self.rng_probe.index(3) {
+            0 => {
+                // Each doubling of the age in the list gets the same share of the turns.
+                let places = self.recontact.latest.len() as f64 + 1.0;
+                let place = libm::pow(places, self.rng_probe.unit()) as usize - 1;
+                self.table.find(*self.recontact.latest.get(place)?)
+            }
+            1 if self.keeper.roll().exists() => {
+                let counted = self.keeper.roll().members();
+                self.table.find_short(counted[self.rng_probe.index(counted.len())])
+            }
+            _ => None,
+        };
+        slot.filter(|&slot| self.table.is_lost(slot))
+    }
+}
+
+impl SwimCx<'_> {
+    /// When most members leave together, they tell mainly each other that they have left. The few
+    /// that stay would find that out one probe at a time.
+    pub(super) fn check_leavers(&mut self) {
+        let announced_before = self.env.now.mono - self.env.config.probe_period * LEAVING_PERIODS;
+        let mut probes = 0;
+        while let Some(&(member, since)) = self.swim.recontact.leavers.front()
+            && since <= announced_before
+            && probes < LEAVERS_AT_ONCE
+        {
+            self.swim.recontact.leavers.pop_front();
+            let is_leaving = |&slot: &Slot| self.swim.table.standing(slot) == Standing::Leaving;
+            if let Some(slot) = self.swim.table.find(member).filter(is_leaving) {
+                self.probe(slot, Purpose::Witness, self.env.config.probe_period);
+                probes += 1;
+            }
+        }
+    }
+
+    /// Contacts at most one lost member in each probe period, so that a large cluster does not flood
+    /// a dead rack. Within that limit, all nodes together contact each one `recontacts` times.
+    pub(super) fn recontact_lost(&mut self) {
+        let lost = self.swim.table.lost().len();
+        let wanted = (self.env.config.recontacts * lost) as f64 / self.swim.table.size() as f64;
+        if !self.swim.rng_probe.chance(wanted.min(1.0)) {
+            return;
+        }
+
+        let likely = if wanted > 1.0 { self.swim.likely_to_answer() } else { None };
+        let Some(slot) = likely.or_else(|| self.swim.table.next_to_recontact()) else { return };
+
+        // The search for the cluster contacts the members that only the disk knows.
+        if self.swim.table.incarnation(slot) > 0 || !self.swim.joining.is_searching {
+            self.env.stats.recontacts += 1;
+            self.search(slot);
+        }
+    }
+
+    /// Now and then contacts a member that is no longer listed. After a long cut, all the members
+    /// that its side knows of this one may have been replaced.
+    pub(super) fn recontact_forgotten(&mut self) {
+        let now = self.env.now.mono;
+        let config = &self.env.config;
+        let kept = config.member_retention * FORGOTTEN_RETENTIONS;
+        let forgotten = &mut self.swim.recontact.forgotten;
+        forgotten.retain(|member| now.since(member.since) < kept);
+        if forgotten.is_empty() {
+            return;
+        }
+
+        // All nodes together contact each one once in `seed_every` periods, or less often.
+        let share = (forgotten.len() as f64 / self.swim.table.size() as f64).min(1.0);
+        if self.swim.rng_probe.chance(share / f64::from(config.seed_every)) {
+            let Forgotten { id, addr, .. } = forgotten[self.swim.rng_probe.index(forgotten.len())];
+            if addr != self.swim.me().addr && config.recontacts > 0 {
+                self.contact(id, addr);
+            }
+        }
+    }
+}

@@ -1,0 +1,379 @@
+//! Decides when this node calls the roll, and what it asks next.
+//!
+//! A *count* shows that a majority is within reach. A *change* chooses the next edition. The caller
+//! tells all members the result of either, so one call serves the whole side. Members take turns by
+//! rank, and a later one calls only if it has heard nothing by then.
+
+use std::time::Duration;
+
+use super::attendance::Presence;
+use super::round::{Carrier, Part, RollRound, RoundOutcome, pass_time};
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::limits::ROLL_CHANGE_MAX;
+use crate::membership::call::{Call, Request, RollAnswer};
+use crate::membership::facts::ROLL_SINCE;
+use crate::membership::record::Standing;
+use crate::membership::roll::{Ballot, Change, Proposal, Roll};
+use crate::membership::table::{ME, Slot};
+use crate::node::env::requests::{PendingRequest, RequestKind};
+use crate::node::env::{BytesFor, Phase};
+use crate::node::swim::{Swim, SwimCx};
+
+pub(super) struct Calling {
+    round: Option<RollRound>,
+    rounds: u32,
+    count_at: Time,
+    change_at: Time,
+    /// No count or change begins before these times, because one was made lately.
+    count_after: Time,
+    change_after: Time,
+    /// Attempts to change this edition that have come to nothing.
+    failures: u32,
+    /// The highest number of a ballot that a member has promised.
+    outbid_by: u64,
+}
+
+/// Calls in one batch, and calls over streams that are under way at once.
+const DATAGRAMS_AT_ONCE: usize = 32;
+const STREAMS_AT_ONCE: usize = 16;
+/// The pause after a failed change doubles this many times, from one probe period.
+const DOUBLINGS_MAX: u32 = 4;
+
+impl Default for Calling {
+    fn default() -> Calling {
+        Calling {
+            round: None,
+            rounds: 0,
+            count_at: Time::NEVER,
+            change_at: Time::NEVER,
+            count_after: Time::ZERO,
+            change_after: Time::ZERO,
+            failures: 0,
+            outbid_by: 0,
+        }
+    }
+}
+
+impl Calling {
+    pub(super) fn next_deadline(&self) -> Time {
+        match &self.round {
+            Some(round) => round.next,
+            None => self.count_at.min(self.change_at),
+        }
+    }
+
+    pub(super) fn on_new_edition(&mut self) {
+        let Calling { rounds, count_after, .. } = *self;
+        *self = Calling { rounds, count_after, ..Calling::default() };
+    }
+}
+
+impl Swim {
+    fn part_of(&self, slot: Slot) -> Part {
+        let member = self.table.id(slot).short();
+        if self.keeper.roll().contains(member) {
+            let is_released = self.presence(member) == Presence::Released;
+            return if is_released { Part::Listener } else { Part::Counts };
+        }
+
+        let is_well = self.table.standing(slot) == Standing::Alive && !self.table.is_suspect(slot);
+        if is_well { Part::Newcomer } else { Part::Listener }
+    }
+
+    /// Whether a call has a chance. The first roll needs most of the members that have not left.
+    fn may_call(&self) -> bool {
+        let attendance = &self.keeper.attendance;
+        if self.keeper.roll().exists() {
+            return attendance.has_majority() && self.me().protocol >= ROLL_SINCE;
+        }
+        attendance.newcomers > 1 && !attendance.has_older && self.outnumbers_absent()
+    }
+}
+
+impl SwimCx<'_> {
+    /// Sets the times of the next count and the next change.
+    pub(in crate::node::swim) fn plan_calls(&mut self) {
+        let may_call = self.swim.may_call();
+        let turn = self.own_turn();
+        let doubt = self.swim.owner.doubt_since().filter(|_| may_call && self.swim.has_roll());
+
+        let keeper = &mut self.swim.keeper;
+        let is_undecided = keeper.register.votes.accepted.is_some();
+        let is_behind = keeper.is_worth_a_call(keeper.attendance.differences());
+        let calling = &mut keeper.calling;
+
+        // A deadline in the past would look like a pause of this process.
+        let now = self.env.now.mono;
+        let count_at = |since: Time| calling.count_after.max(since + turn).max(now);
+        calling.count_at = doubt.map_or(Time::NEVER, count_at);
+        calling.change_at = if may_call && (is_behind || is_undecided) {
+            calling.change_at.min(now + turn).max(calling.change_after).max(now)
+        } else {
+            Time::NEVER
+        };
+    }
+
+    /// Leaves the work to another caller for a while.
+    pub(super) fn yield_to(&mut self, request: &Request) {
+        let later = self.env.now.mono + self.env.config.probe_period + self.own_turn();
+
+        // That caller may never get a majority, so this node keeps time for a count of its own.
+        let last_chance = self.swim.owner.doubt_since().map(|since| since + self.patience() / 2);
+        let calling = &mut self.swim.keeper.calling;
+        match request {
+            Request::Count | Request::Counted(_) => {
+                let after = later.min(last_chance.unwrap_or(Time::NEVER));
+                calling.count_after = calling.count_after.max(after);
+            }
+            Request::Prepare(_) | Request::Accept(_) => calling.change_after = later,
+            Request::Chosen => {}
+        }
+        self.plan_calls();
+    }
+
+    pub(super) fn run_calls(&mut self) {
+        let now = self.env.now.mono;
+        let calling = &mut self.swim.keeper.calling;
+        let is_due = calling.count_at.min(calling.change_at) <= now;
+
+        // Members that miss a result get the next one, which must not wait for them.
+        let is_outdated = |round: &mut RollRound| {
+            is_due && round.call.request.is_result() && round.has_asked_all() && round.next <= now
+        };
+        calling.round.take_if(is_outdated);
+
+        if calling.round.is_none() && is_due {
+            self.begin_call();
+        }
+        if self.swim.keeper.calling.round.as_ref().is_some_and(|round| round.next <= now) {
+            self.send_batch();
+            self.judge_round();
+        }
+    }
+
+    /// A node without a majority may only have missed later editions, so it asks a member.
+    pub(in crate::node::swim) fn ask_for_later_roll(&mut self) {
+        let live = self.swim.table.live();
+        if !self.swim.has_roll() || self.swim.keeper.attendance.has_majority() || live.is_empty() {
+            return;
+        }
+
+        let slot = self.gossip.choose(live);
+        let edition = self.swim.keeper.roll().edition();
+        let carrier =
+            if self.swim.datagrams.are_blocked() { Carrier::Stream } else { Carrier::Datagram };
+        self.send_call(&Call { round: 0, edition, request: Request::Chosen }, slot, carrier);
+    }
+
+    pub(crate) fn on_roll_answer(&mut self, answer: &RollAnswer, sender: NodeId) {
+        let Some(slot) = self.swim.table.find(sender).filter(|&slot| slot != ME) else { return };
+        self.catch_up_with(answer.edition, slot);
+        self.count_answer(answer, slot);
+        self.judge_round();
+    }
+
+    /// A majority of an outdated roll proves nothing, and must not begin a second roll.
+    pub(super) fn drop_call_for_later_roll(&mut self) {
+        if self.swim.keeper.calling.round.is_some() {
+            self.give_up_round();
+        }
+    }
+
+    /// Ends the round if its outcome is known, and goes on with the next step.
+    pub(super) fn judge_round(&mut self) {
+        self.count_own_answer();
+        let Some(round) = &self.swim.keeper.calling.round else { return };
+        match round.outcome(&self.env.config, self.env.now.mono) {
+            RoundOutcome::Open => {}
+            RoundOutcome::Failed => self.give_up_round(),
+            RoundOutcome::Agreed => {
+                let round = self.swim.keeper.calling.round.take().expect("it has an outcome");
+                self.follow_agreement(round);
+            }
+        }
+    }
+
+    fn begin_call(&mut self) {
+        let now = self.env.now.mono;
+        self.review_roll();
+
+        // Nodes that have not found their cluster yet must not begin a roll of their own.
+        let is_member = self.swim.keeper.roll().exists() || self.swim.synced;
+        let calling = &mut self.swim.keeper.calling;
+        if !is_member || self.env.phase != Phase::Running {
+            calling.count_after = now + self.env.config.tick;
+            calling.change_after = now + self.env.config.tick;
+            return self.plan_calls();
+        }
+
+        if calling.count_at <= now {
+            calling.count_after = now + self.env.config.probe_period;
+            self.begin_round(Request::Count);
+        } else if calling.change_at <= now && self.swim.keeper.roll().exists() {
+            self.prepare();
+        } else if self.swim.keeper.calling.change_at <= now {
+            self.begin_round(Request::Count);
+        }
+    }
+
+    fn prepare(&mut self) {
+        let keeper = &self.swim.keeper;
+        let number = keeper.register.votes.promised.number.max(keeper.calling.outbid_by) + 1;
+        self.begin_round(Request::Prepare(Ballot { number, caller: self.env.id.short() }));
+    }
+
+    fn begin_round(&mut self, request: Request) {
+        self.vote(&request);
+
+        // A suspect may hear this node and yet be unable to reach it, and then it must not own.
+        let table = &self.swim.table;
+        let is_asked = |&slot: &Slot| {
+            table.facts(slot).protocol >= ROLL_SINCE
+                && !(request.is_result() && table.is_suspect(slot))
+        };
+        let asked = self.swim.live_at_distinct_addresses().into_iter().chain([ME]).filter(is_asked);
+        let members = Vec::from_iter(asked.map(|slot| (table.id(slot), self.swim.part_of(slot))));
+
+        let keeper = &mut self.swim.keeper;
+        keeper.calling.rounds = keeper.calling.rounds.wrapping_add(1).max(1);
+        let call = Call { round: keeper.calling.rounds, edition: keeper.roll().edition(), request };
+        let round = RollRound::new(call, keeper.attendance.quorum, &members, self.env.now.mono);
+        keeper.calling.round = Some(round);
+        self.plan_calls();
+    }
+
+    fn send_batch(&mut self) {
+        let now = self.env.now.mono;
+        let Some(round) = &mut self.swim.keeper.calling.round else { return };
+        let Some(carrier) = round.carrier() else {
+            round.next = now + pass_time(&self.env.config);
+            return;
+        };
+
+        let is_call = |asked: &&PendingRequest| matches!(asked.ask, RequestKind::RollCall);
+        let room = match carrier {
+            Carrier::Datagram => DATAGRAMS_AT_ONCE,
+            Carrier::Stream => {
+                STREAMS_AT_ONCE.saturating_sub(self.env.asked.values().filter(is_call).count())
+            }
+        };
+        let batch = round.take_batch(room, &self.env.config, now);
+
+        let mut call = round.call.clone();
+        if let Request::Counted(age) = &mut call.request {
+            *age += now.since(round.began);
+        }
+        for member in batch {
+            let is_peer = |&slot: &Slot| slot != ME && self.swim.table.is_live(slot);
+            if let Some(slot) = self.swim.table.find(member).filter(is_peer) {
+                self.send_call(&call, slot, carrier);
+            }
+        }
+    }
+
+    fn send_call(&mut self, call: &Call, slot: Slot, carrier: Carrier) {
+        let addr = self.swim.table.addr(slot);
+        if addr == self.swim.me().addr {
+            return;
+        }
+
+        let start = self.env.begin();
+        call.put(&mut self.env.out.bytes);
+        match carrier {
+            Carrier::Datagram => {
+                self.gossip().count_since(BytesFor::Probe, start);
+                self.gossip().send_bare(start, addr);
+            }
+            Carrier::Stream => {
+                let peer = Some(self.swim.table.id(slot));
+                let asked = PendingRequest { ask: RequestKind::RollCall, peer, addr };
+                let timeout = self.env.config.probe_period;
+                self.gossip().ask(start, asked, timeout);
+            }
+        }
+    }
+
+    fn count_own_answer(&mut self) {
+        let Some(round) = &self.swim.keeper.calling.round else { return };
+        if !round.call.request.is_vote() || self.is_register_stored() {
+            self.count_answer(&self.own_answer(round.call.round), ME);
+        }
+    }
+
+    fn count_answer(&mut self, answer: &RollAnswer, slot: Slot) {
+        let part = self.swim.part_of(slot);
+        let calling = &mut self.swim.keeper.calling;
+        let Some(round) = &mut calling.round else { return };
+
+        // A member with an earlier edition is fetching this one, and the next pass asks it again.
+        if (answer.round, answer.edition) != (round.call.round, round.call.edition) {
+            return;
+        }
+        if round.is_outbid(&answer.votes) {
+            calling.outbid_by = calling.outbid_by.max(answer.votes.promised.number);
+            return self.give_up_round();
+        }
+        round.on_answer(self.swim.table.id(slot), part, &answer.votes);
+    }
+
+    fn follow_agreement(&mut self, round: RollRound) {
+        let roll = self.swim.keeper.roll();
+        assert_eq!(round.call.edition, roll.edition(), "a new edition ends the round");
+        match round.call.request.clone() {
+            Request::Count if !roll.exists() => self.announce_roll(Roll::first(round.newcomers)),
+            // The proposal may have been chosen, and then another majority is the one that counts.
+            Request::Count if round.pending.is_some() => self.prepare(),
+            Request::Count => {
+                self.on_majority_seen(round.began);
+                self.begin_round(Request::Counted(self.env.now.mono.since(round.began)));
+            }
+            Request::Prepare(ballot) => {
+                let earlier = round.pending.map(|proposal| proposal.change);
+                let change = earlier.unwrap_or_else(|| self.wanted_change(round.newcomers));
+                if change.is_empty() {
+                    return self.give_up_round();
+                }
+                self.begin_round(Request::Accept(Proposal { ballot, change }));
+            }
+            Request::Accept(proposal) => self.announce_roll(roll.changed(&proposal.change)),
+            Request::Chosen | Request::Counted(_) => self.plan_calls(),
+        }
+    }
+
+    /// Additions come first, so that no edition is empty.
+    fn wanted_change(&self, mut added: Vec<u64>) -> Change {
+        added.truncate(ROLL_CHANGE_MAX / 2);
+        let has_departed = |&member: &u64| {
+            matches!(self.swim.presence(member), Presence::Missing | Presence::Released)
+        };
+        let departed = self.swim.keeper.roll().members().iter().copied().filter(has_departed);
+        Change { removed: departed.take(ROLL_CHANGE_MAX - added.len()).collect(), added }
+    }
+
+    fn announce_roll(&mut self, roll: Roll) {
+        if roll.members().is_empty() {
+            return self.give_up_round();
+        }
+        self.adopt_roll(roll);
+        self.begin_round(Request::Chosen);
+    }
+
+    fn give_up_round(&mut self) {
+        let turn = self.own_turn();
+        let calling = &mut self.swim.keeper.calling;
+        let pause = self.env.config.probe_period * (1 << calling.failures.min(DOUBLINGS_MAX));
+        calling.round = None;
+        calling.failures += 1;
+        calling.change_after = self.env.now.mono + pause + turn;
+        self.plan_calls();
+    }
+
+    /// How long this node waits for earlier members to call. The time grows with the logarithm of
+    /// its rank, so few call at once, and all have called long before they would give up.
+    fn own_turn(&self) -> Duration {
+        let logarithm = |members: usize| libm::log2(members as f64 + 1.0);
+        let share = logarithm(self.swim.keeper.attendance.rank) / logarithm(self.swim.table.size());
+        (self.patience() / 3).mul_f64(share.min(1.0))
+    }
+}

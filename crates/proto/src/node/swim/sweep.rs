@@ -1,0 +1,208 @@
+//! Checks all members together when this node may be on the small side of a cut.
+//!
+//! Probes find one silent member at a time, and each failure slows them down. So when a probe and
+//! some of its helpers are silent, the node pings a sample of the members, and all of them if most
+//! of the sample is silent too. It gives up those that never answer, for itself alone: a node that
+//! reaches so few is in no position to accuse anybody.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::config::Detector;
+use crate::detection::probe::Purpose;
+use crate::flow::budget::Traffic;
+use crate::membership::record::Standing;
+use crate::membership::table::{Slot, Table};
+use crate::node::swim::{Swim, SwimCx};
+
+#[derive(Debug, Default)]
+pub(super) struct Sweeper {
+    sweep: Option<Sweep>,
+    /// No sweep begins before this time.
+    rests_until: Time,
+    /// How many sweeps in a row have taken members for silent that were not.
+    mistakes: u32,
+}
+
+#[derive(Debug)]
+struct Sweep {
+    began: Time,
+    next: Time,
+    /// When a member was last asked for the first time, or heard.
+    moved: Time,
+    unasked: Vec<NodeId>,
+    /// Asked and not heard, in the order in which they are asked again.
+    silent: VecDeque<NodeId>,
+    asked: usize,
+    heard: usize,
+    repeated: usize,
+    /// Every silent member has had two pings, and the time to answer them.
+    is_overdue: bool,
+}
+
+/// The rest after a mistaken sweep doubles this many times.
+const DOUBLINGS_MAX: u32 = 5;
+const SAMPLE: usize = 16;
+/// The pings of one step. A larger cluster gets more, so that eight steps reach every member.
+const BATCH_MIN: usize = 128;
+/// The table keeps the time of the last contact only this exactly.
+const CONTACT_PRECISION: Duration = Duration::from_millis(100);
+
+impl Sweeper {
+    pub(super) fn next_deadline(&self) -> Time {
+        self.sweep.as_ref().map_or(Time::NEVER, |sweep| sweep.next)
+    }
+
+    /// Silence proves nothing if this process was paused, or if only streams get through.
+    pub(super) fn cancel(&mut self) {
+        self.sweep = None;
+    }
+}
+
+impl Sweep {
+    fn note_answers(&mut self, table: &Table, now: Time) {
+        let heard_before = self.heard;
+        self.silent.retain(|&member| {
+            let Some(slot) = table.find(member).filter(|&slot| table.is_live(slot)) else {
+                return false;
+            };
+            let is_heard =
+                table.last_heard(slot).is_some_and(|at| at + CONTACT_PRECISION > self.began);
+            self.heard += usize::from(is_heard);
+            !is_heard
+        });
+        if self.heard > heard_before {
+            self.moved = now;
+        }
+    }
+
+    /// A side with more than a third of the members learns soon enough from its accusations.
+    fn is_needless(&self) -> bool {
+        self.heard * 3 > self.asked || self.silent.is_empty() && self.unasked.is_empty()
+    }
+
+    fn next_batch(&mut self, members: usize, now: Time) -> Vec<NodeId> {
+        // In the end, a few pings are enough to show whether the cut has healed.
+        let most =
+            if self.asked == 0 || self.is_overdue { SAMPLE } else { BATCH_MIN.max(members / 8) };
+        let batch = if self.unasked.is_empty() {
+            let again = Vec::from_iter(self.silent.drain(..most.min(self.silent.len())));
+            self.repeated += again.len();
+            again
+        } else {
+            let first = self.unasked.split_off(self.unasked.len().saturating_sub(most));
+            self.asked += first.len();
+            self.moved = now;
+            first
+        };
+        self.silent.extend(&batch);
+        batch
+    }
+}
+
+impl Swim {
+    /// The live members for a message to all. Of those that this node has never heard, only one for
+    /// each address is taken, or invented members would aim all that traffic at one host.
+    pub(super) fn live_at_distinct_addresses(&self) -> Vec<Slot> {
+        let mut addresses = BTreeSet::new();
+        let is_taken = |&slot: &Slot| {
+            self.table.last_heard(slot).is_some() || addresses.insert(self.table.addr(slot))
+        };
+        self.table.live().iter().copied().filter(is_taken).collect()
+    }
+}
+
+impl SwimCx<'_> {
+    /// A probe has failed, and not all of its helpers have said so.
+    pub(super) fn begin_sweep(&mut self) {
+        let now = self.env.now.mono;
+        let sweeper = &self.swim.sweeper;
+        let is_busy = sweeper.sweep.is_some() || now < sweeper.rests_until;
+        if is_busy
+            || self.swim.datagrams.are_blocked()
+            || self.env.config.detector != Detector::Swim
+        {
+            return;
+        }
+
+        // The table has its live members in random order.
+        let members = self.swim.live_at_distinct_addresses();
+        self.swim.sweeper.sweep = Some(Sweep {
+            began: now,
+            next: now,
+            moved: now,
+            unasked: members.into_iter().map(|slot| self.swim.table.id(slot)).collect(),
+            silent: VecDeque::new(),
+            asked: 0,
+            heard: 0,
+            repeated: 0,
+            is_overdue: false,
+        });
+    }
+
+    pub(super) fn run_sweep(&mut self) {
+        let now = self.env.now.mono;
+        let Some(mut sweep) = self.swim.sweeper.sweep.take_if(|sweep| sweep.next <= now) else {
+            return;
+        };
+        let pause_tolerated = self.timeouts().min;
+        self.swim.sweeper.rests_until = now + pause_tolerated;
+
+        let heard_before = sweep.heard;
+        sweep.note_answers(&self.swim.table, now);
+        let sweeper = &mut self.swim.sweeper;
+        if sweep.is_needless() {
+            sweeper.mistakes = 0;
+            return;
+        }
+
+        // The cut has healed, or this process is too slow to read its answers. Then further sweeps
+        // would only bring it more.
+        if sweep.is_overdue && sweep.heard > heard_before {
+            sweeper.mistakes = DOUBLINGS_MAX.min(sweeper.mistakes + 1);
+            sweeper.rests_until = now + pause_tolerated * (1 << sweeper.mistakes);
+            return;
+        }
+
+        sweep.is_overdue = sweep.unasked.is_empty() && sweep.repeated >= sweep.silent.len();
+        if sweep.is_overdue && now.since(sweep.moved) >= pause_tolerated {
+            return self.give_up_silent(&sweep);
+        }
+
+        if self.gossip.budget_allows(Traffic::Members) {
+            self.ping_batch(&sweep.next_batch(self.swim.table.size(), now));
+        } else {
+            // The verdict must follow a ping, or it could miss that the cut has healed.
+            sweep.moved = now;
+        }
+        sweep.next = now + self.env.config.probe_timeout;
+        self.swim.sweeper.sweep = Some(sweep);
+    }
+
+    fn ping_batch(&mut self, batch: &[NodeId]) {
+        let slots = Vec::from_iter(batch.iter().filter_map(|&member| self.swim.table.find(member)));
+        let Some((&first, others)) = slots.split_first() else { return };
+
+        // One probe goes on over a stream, which shows if only datagrams are blocked.
+        self.probe(first, Purpose::Search, self.env.config.probe_period);
+        for &slot in others {
+            self.ping_once(slot);
+        }
+    }
+
+    fn give_up_silent(&mut self, sweep: &Sweep) {
+        let required = self.timeouts().required;
+        for &member in &sweep.silent {
+            let is_alive = |&slot: &Slot| self.swim.table.standing(slot) == Standing::Alive;
+            let Some(slot) = self.swim.table.find(member).filter(is_alive) else { continue };
+
+            // A suspicion with enough accusers is about to end in a verdict for all.
+            let suspicion = self.swim.suspicions.get(slot);
+            if suspicion.is_none_or(|suspicion| suspicion.accusers.len() < required) {
+                self.give_up_unaccused(slot);
+            }
+        }
+    }
+}

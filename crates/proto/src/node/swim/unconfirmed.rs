@@ -1,0 +1,169 @@
+//! Members that this node alone considers failed. It takes them back as soon as they answer, and
+//! meanwhile looks for a second accuser.
+
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::detection::message::put_accusation;
+use crate::dissemination::queue::Topic;
+use crate::io::MemberChange;
+use crate::membership::record::{Accusers, Cause, Standing};
+use crate::membership::table::{Slot, Table};
+use crate::node::env::BytesFor;
+use crate::node::swim::SwimCx;
+
+/// When one of these members answers, a cut may have healed, so all of them are pinged.
+#[derive(Debug, Default)]
+pub(super) struct Recheck {
+    unasked: Vec<NodeId>,
+    /// A member has returned since the last pass began.
+    is_wanted: bool,
+    not_before: Time,
+    /// Until then, this node accuses none of them, because it was wrong about another one.
+    unsure_until: Time,
+}
+
+/// The members that are asked in one tick, by datagrams or over streams.
+const PINGS_AT_ONCE: usize = 128;
+const STREAMS_AT_ONCE: usize = 8;
+
+impl Recheck {
+    pub(super) fn next_deadline(&self) -> Time {
+        if self.is_wanted || !self.unasked.is_empty() { self.not_before } else { Time::NEVER }
+    }
+}
+
+impl SwimCx<'_> {
+    /// Lists a member as failed that too few others accuse.
+    pub(super) fn fail_unconfirmed(&mut self, slot: Slot) {
+        let now = self.env.now.mono;
+        self.swim.suspicions.close(slot);
+        self.env.stats.verdicts_unconfirmed += 1;
+        self.gossip.withdraw(Topic::Accusation, u64::from(slot));
+        self.swim.table.set_unconfirmed(slot, true, now, &mut self.swim.rng_probe);
+        self.complete_failure_record(slot, "unconfirmed");
+        self.swim.note_for_roll(slot, now);
+        self.member_event(MemberChange::Failed, slot);
+        self.retire_superseded(slot);
+    }
+
+    /// The same for a member that a sweep has found silent.
+    pub(super) fn give_up_unaccused(&mut self, slot: Slot) {
+        let incarnation = self.swim.table.incarnation(slot);
+        let accusers = self.own_accusation(self.swim.table.id(slot), incarnation, Cause::Silence);
+        self.record_failure(slot, incarnation, accusers, "open");
+        self.fail_unconfirmed(slot);
+    }
+
+    /// The member was heard.
+    pub(super) fn undo_unconfirmed(&mut self, slot: Slot) {
+        let now = self.env.now.mono;
+        self.swim.table.set_unconfirmed(slot, false, now, &mut self.swim.rng_probe);
+        self.complete_failure_record(slot, "answered");
+        self.swim.note_for_roll(slot, now);
+        self.member_event(MemberChange::Join, slot);
+        self.swim.schedule_comparison(&self.env.config, now);
+
+        let unsure_until = now + self.timeouts().max;
+        let recheck = &mut self.swim.recheck;
+        recheck.unsure_until = unsure_until;
+        recheck.is_wanted = true;
+        recheck.not_before = recheck.not_before.max(now);
+    }
+
+    /// Others accuse such a member too. Together they may be enough for a verdict.
+    pub(super) fn second_unconfirmed(&mut self, slot: Slot, others: &Accusers) {
+        let mut accusers = self.own_case_against(slot);
+        for (accuser, cause, signature) in others.signed() {
+            if !self.env.requires_signatures() || !self.swim.has_accused(accuser, &accusers) {
+                accusers.add_signed(accuser, cause, signature.copied());
+            }
+        }
+
+        if accusers.len() >= self.timeouts().required.max(2) {
+            self.env.stats.verdicts += 1;
+            self.record_failure(slot, self.swim.table.incarnation(slot), accusers, "verdict");
+            self.change_standing(slot, Standing::Failed);
+        }
+    }
+
+    /// Pings one such member, and accuses it to a live one. That peer either confirms the failure,
+    /// or reaches the member, which then refutes. An equal member list proves nothing, because the
+    /// peer may have given up the member too.
+    pub(super) fn check_unconfirmed(&mut self) {
+        let unconfirmed = Vec::from_iter(unconfirmed(&self.swim.table));
+        if unconfirmed.is_empty() {
+            return;
+        }
+        let slot = self.gossip.choose(&unconfirmed);
+        self.search(slot);
+
+        let is_lasting =
+            self.env.now.mono.since(self.swim.table.since(slot)) >= self.timeouts().min;
+        let is_sure = self.swim.recheck.unsure_until <= self.env.now.mono;
+        if is_lasting && is_sure && !self.swim.table.live().is_empty() {
+            let peer = self.gossip.choose(self.swim.table.live());
+            let accusers = self.own_case_against(slot);
+            let start = self.env.begin();
+            let table = &self.swim.table;
+            put_accusation(
+                &mut self.env.out.bytes,
+                table.id(slot),
+                table.incarnation(slot),
+                &accusers,
+            );
+
+            let to = table.addr(peer);
+            self.gossip().count_since(BytesFor::Probe, start);
+            self.gossip().send_bare(start, to);
+        }
+    }
+
+    pub(super) fn run_recheck(&mut self) {
+        let now = self.env.now.mono;
+        let Recheck { unasked, is_wanted, not_before, .. } = &mut self.swim.recheck;
+        if now < *not_before || !*is_wanted && unasked.is_empty() {
+            return;
+        }
+        *not_before = now + self.env.config.tick;
+        if unasked.is_empty() {
+            *is_wanted = false;
+            unasked.extend(unconfirmed(&self.swim.table).map(|slot| self.swim.table.id(slot)));
+        }
+
+        let needs_streams = self.swim.datagrams.are_blocked();
+        let most = if needs_streams { STREAMS_AT_ONCE } else { PINGS_AT_ONCE };
+        for member in unasked.split_off(unasked.len().saturating_sub(most)) {
+            match self.swim.table.find(member).filter(|&slot| self.swim.table.is_unconfirmed(slot))
+            {
+                Some(slot) if needs_streams => self.search(slot),
+                Some(slot) => self.ping_once(slot),
+                None => {}
+            }
+        }
+
+        // Answers that come one by one must not start a pass each.
+        if self.swim.recheck.unasked.is_empty() {
+            self.swim.recheck.not_before = now + self.timeouts().min;
+        }
+    }
+
+    /// Whether verdicts need few accusers only because this node has given up the other members.
+    pub(super) fn may_be_cut_off(&self) -> bool {
+        self.timeouts().required < self.env.config.accusers_required
+            && unconfirmed(&self.swim.table).next().is_some()
+    }
+
+    /// The accusation of a member that this node has given up.
+    pub(super) fn own_case_against(&self, slot: Slot) -> Accusers {
+        let member = self.swim.table.id(slot);
+        let incarnation = self.swim.table.incarnation(slot);
+        let case = self.swim.cases.get(&member).filter(|case| case.incarnation == incarnation);
+        let known = case.map(|case| case.accusers.clone());
+        known.unwrap_or_else(|| self.own_accusation(member, incarnation, Cause::Silence))
+    }
+}
+
+fn unconfirmed(table: &Table) -> impl Iterator<Item = Slot> + '_ {
+    let lost = if table.has_unconfirmed() { table.lost() } else { &[] };
+    lost.iter().copied().filter(|&slot| table.is_unconfirmed(slot))
+}

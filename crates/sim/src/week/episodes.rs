@@ -1,0 +1,302 @@
+//! The events of a week, and their order.
+
+use std::time::Duration;
+
+use tidings_proto::config::SplitPolicy;
+use tidings_proto::limits::PROTOCOL;
+
+use super::fleet::{APART, End, MAIN, Side};
+use super::rules::{Excuse, WeekRule};
+use super::{RETENTION, Week};
+use crate::firewall::{FirewallRule, Hosts};
+
+#[derive(Clone, Copy, Debug)]
+enum Upheaval {
+    /// Jobs join and end one after the other, until more have ended than are alive.
+    Jobs,
+    Growth,
+    /// Most members leave together, or they die in steps.
+    Shrinking,
+    /// Every member is replaced in turn.
+    Replacement,
+    Cut,
+    /// A cut that changes its place before it heals.
+    MovingCut,
+    CrashLoop,
+    NoDatagrams,
+    SmallMtu,
+    /// Most members die at once, so only an operator can say that they are gone.
+    Disaster,
+}
+
+const SMALL_TROUBLES: [Upheaval; 9] = [
+    Upheaval::Jobs,
+    Upheaval::Cut,
+    Upheaval::Cut,
+    Upheaval::Cut,
+    Upheaval::MovingCut,
+    Upheaval::CrashLoop,
+    Upheaval::NoDatagrams,
+    Upheaval::SmallMtu,
+    Upheaval::Disaster,
+];
+
+/// Each of these is followed by some small troubles.
+const DAYS: [Upheaval; 4] =
+    [Upheaval::Jobs, Upheaval::Growth, Upheaval::Shrinking, Upheaval::Replacement];
+
+impl Week {
+    pub(super) fn live(&mut self) {
+        self.found();
+        for day in DAYS {
+            self.go_through(day);
+            for _ in 0..3 {
+                let trouble = SMALL_TROUBLES[self.rng.index(SMALL_TROUBLES.len())];
+                self.go_through(trouble);
+            }
+        }
+
+        self.episode = "the last days".to_owned();
+        self.watch(RETENTION + secs(60));
+        self.check_calm();
+    }
+
+    /// In one week of five, the founders run the previous version of the protocol.
+    fn found(&mut self) {
+        let protocol = if self.rng.chance(0.2) { PROTOCOL - 1 } else { PROTOCOL };
+        let first = self.fleet.start(&[], protocol);
+        for _ in 0..2 + self.rng.index(3) {
+            self.fleet.start(&[first], protocol);
+        }
+        self.watch(secs(10));
+    }
+
+    fn go_through(&mut self, episode: Upheaval) {
+        self.episode = format!("{episode:?} with {} members", self.fleet.running().len());
+        self.fleet.world.annotate(&self.episode);
+        let was_mixed = self.has_older_member();
+        if was_mixed {
+            self.excuse(Excuse::OlderMembers);
+        }
+
+        match episode {
+            Upheaval::Jobs => self.run_jobs(),
+            Upheaval::Growth => self.grow(),
+            Upheaval::Shrinking => self.shrink(),
+            Upheaval::Replacement => self.replace_all(),
+            Upheaval::Cut => self.cut(),
+            Upheaval::MovingCut => self.move_a_cut(),
+            Upheaval::CrashLoop => self.crash_again_and_again(),
+            Upheaval::NoDatagrams => self.block_datagrams(),
+            Upheaval::SmallMtu => self.drop_long_packets(),
+            Upheaval::Disaster => self.lose_most(),
+        }
+
+        self.fleet.heal();
+        self.await_reunion();
+        self.watch(secs(30));
+        if was_mixed && !self.has_older_member() {
+            self.forget_losses_before_the_roll();
+        }
+        self.check_calm();
+    }
+
+    fn run_jobs(&mut self) {
+        for _ in 0..6 + self.rng.index(40) {
+            let job = self.start_on(MAIN);
+            self.watch(secs(2));
+            let end = self.any_end();
+            self.end_and_await(&[job], end);
+        }
+    }
+
+    fn grow(&mut self) {
+        let target = self.fleet.running().len() * 10;
+        while self.fleet.running().len() < target {
+            for _ in 0..1 + self.rng.index(8) {
+                self.start_on(MAIN);
+            }
+            self.watch(secs(1));
+        }
+    }
+
+    fn shrink(&mut self) {
+        let target = 3 + self.rng.index(4);
+        while let surplus @ 1.. = self.fleet.running().len().saturating_sub(target) {
+            let end = self.any_end();
+            let minority = self.largest_minority();
+            let most = if end == End::Leaves { surplus } else { surplus.min(minority) };
+            let count = 1 + self.rng.index(most);
+            let hosts = self.some_of(MAIN, count);
+            self.end_and_await(&hosts, end);
+        }
+    }
+
+    fn replace_all(&mut self) {
+        for host in self.fleet.running() {
+            self.start_on(MAIN);
+            self.watch(secs(2));
+            let end = self.any_end();
+            self.end_and_await(&[host], end);
+        }
+    }
+
+    fn cut(&mut self) {
+        let all = self.fleet.running().len();
+        let apart = self.any_side();
+        self.fleet.cut(&apart);
+        if self.rng.chance(0.25) {
+            let short = secs(1 + self.rng.below(20));
+            return self.watch(short);
+        }
+
+        self.watch(secs(40));
+        self.check_small_side(&apart);
+
+        // Newcomers must not turn the smaller side into the larger one.
+        for _ in 0..self.rng.index(all.min(6)) {
+            self.start_on(APART);
+        }
+        self.watch(secs(30));
+        if apart.len() * 2 < all {
+            self.check_owners(&self.fleet.on_side(MAIN));
+        }
+
+        if self.rng.chance(0.4) {
+            self.watch(RETENTION + secs(30));
+        }
+    }
+
+    fn move_a_cut(&mut self) {
+        for _ in 0..2 + self.rng.index(3) {
+            let apart = self.any_side();
+            self.fleet.cut(&apart);
+            let span = Duration::from_millis(500 + self.rng.below(30_000));
+            self.watch(span);
+        }
+    }
+
+    fn crash_again_and_again(&mut self) {
+        let host = self.some_of(MAIN, 1)[0];
+        for _ in 0..6 {
+            let id = self.fleet.world.id(host);
+            self.fleet.crash(host);
+            self.await_absence(WeekRule::CrashLoopLeavesLookups, &[id], secs(4));
+            self.watch(secs(6));
+
+            let seeds = self.some_of(MAIN, 2);
+            self.fleet.world.set_join(host, &seeds);
+            self.fleet.world.restart(host);
+            self.watch(secs(5));
+            self.check_all_alive();
+        }
+    }
+
+    fn block_datagrams(&mut self) {
+        let victim = self.start_on(MAIN);
+        self.watch(secs(2));
+
+        let all = Hosts::from_iter(0..self.fleet.world.len());
+        let rule =
+            FirewallRule::OneWay { from: all.clone(), to: all, datagrams: true, streams: false };
+        self.fleet.world.net.add_firewall_rule(rule);
+        self.watch(secs(20));
+        self.check_all_alive();
+
+        let id = self.fleet.world.id(victim);
+        let end = if self.rng.chance(0.5) { End::Crashes } else { End::Vanishes };
+        self.fleet.end(&[victim], end);
+        self.await_absence(WeekRule::DeadLeaveLookupsWithoutDatagrams, &[id], secs(40));
+        self.watch(secs(40));
+        self.await_absence(WeekRule::DeadLeaveLookupsWithoutDatagrams, &[id], Duration::ZERO);
+        self.check_all_alive();
+    }
+
+    fn drop_long_packets(&mut self) {
+        let hosts = self.some_of(MAIN, 2);
+        self.fleet.world.net.set_mtu(hosts[0], 1300);
+        let key = format!("long{}", self.fleet.world.now().as_millis());
+        self.fleet.world.set(hosts[1], key, [b'v'; 4000]);
+        self.watch(secs(40));
+        self.check_all_alive();
+    }
+
+    fn lose_most(&mut self) {
+        let survivors = self.fleet.running().len();
+        let zone = Vec::from_iter((0..=survivors.min(8)).map(|_| self.start_on(MAIN)));
+        self.watch(secs(5));
+
+        let end = if self.rng.chance(0.5) { End::Crashes } else { End::Vanishes };
+        self.end_and_await(&zone, end);
+        if zone.len() >= survivors {
+            self.excuse(Excuse::MostHaveDied);
+            let waited = if self.rng.chance(0.5) { secs(20) } else { RETENTION + secs(60) };
+            self.watch(waited);
+            self.check_lists();
+
+            let operated = self.some_of(MAIN, 1)[0];
+            self.fleet.force_leave_failed(operated);
+        }
+    }
+
+    /// Older members cannot confirm a loss, so those who died beside them may be too many.
+    fn forget_losses_before_the_roll(&mut self) {
+        let operated = self.some_of(MAIN, 1)[0];
+        if !self.fleet.world.view(operated).majority().is_held {
+            self.excuse(Excuse::MostHaveDiedBeforeTheUpgrade);
+            self.fleet.force_leave_failed(operated);
+            self.watch(secs(30));
+        }
+    }
+
+    /// Without a split policy, the members that count may lag behind by one in 32.
+    fn largest_minority(&self) -> usize {
+        let members = self.fleet.running().len();
+        let lag =
+            if self.fleet.config.split_policy == SplitPolicy::None { members / 16 } else { 0 };
+        (members - 1 - lag) / 2
+    }
+
+    /// Ends these members, and waits until the others have noticed.
+    fn end_and_await(&mut self, hosts: &[usize], end: End) {
+        let ids = Vec::from_iter(hosts.iter().map(|&host| self.fleet.world.id(host)));
+        self.fleet.end(hosts, end);
+        self.await_absence(WeekRule::DeadLeaveLookups, &ids, secs(40));
+
+        // Lookups leave a silent member out before its verdict. Until then it counts.
+        self.watch(if end == End::Vanishes { secs(8) } else { secs(2) });
+    }
+
+    fn start_on(&mut self, side: Side) -> usize {
+        let mut seeds = self.fleet.on_side(side);
+        seeds.retain(|&host| self.fleet.world.view(host).synced());
+        self.rng.shuffle(&mut seeds);
+        seeds.truncate(2);
+        self.fleet.start(&seeds, PROTOCOL)
+    }
+
+    /// At most half of the members, and often only a few.
+    fn any_side(&mut self) -> Vec<usize> {
+        let mut hosts = self.fleet.running();
+        let half = hosts.len() / 2;
+        let most = if self.rng.chance(0.5) { half } else { half.min(4) };
+        self.rng.shuffle(&mut hosts);
+        hosts.truncate(1 + self.rng.index(most));
+        hosts
+    }
+
+    fn some_of(&mut self, side: Side, count: usize) -> Vec<usize> {
+        let mut hosts = self.fleet.on_side(side);
+        self.rng.shuffle(&mut hosts);
+        hosts.truncate(count);
+        hosts
+    }
+
+    fn any_end(&mut self) -> End {
+        [End::Leaves, End::Crashes, End::Vanishes][self.rng.index(3)]
+    }
+}
+
+fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}

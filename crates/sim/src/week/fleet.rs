@@ -1,0 +1,143 @@
+//! The hosts of a week: starts, stops and separates them, and remembers what it has done.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tidings_proto::io::Command;
+use tidings_proto::{Config, Time};
+
+use crate::trace::Text;
+use crate::world::{World, WorldConfig};
+
+/// Hosts reach each other if they are on the same side.
+pub(super) type Side = u16;
+
+pub(super) const MAIN: Side = 0;
+pub(super) const APART: Side = 1;
+/// Where hosts go that no longer answer at all.
+const NOWHERE: Side = 2;
+
+/// How a member ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Leaves,
+    /// The process is killed, and its host refuses connections.
+    Crashes,
+    /// The host disappears, as a spot instance does.
+    Vanishes,
+}
+
+/// A member that will never return.
+#[derive(Clone, Debug)]
+pub(super) struct Dead {
+    pub name: String,
+    /// Since when all members can know of it.
+    pub since: Time,
+}
+
+pub(super) struct Fleet {
+    pub world: World,
+    pub config: Config,
+    sides: Vec<Side>,
+    /// When the sides last changed, while there is a cut.
+    pub cut_since: Option<Time>,
+    pub dead: Vec<Dead>,
+    /// The hosts whose program holds resources: it was told `yes`, and not `no` since.
+    pub owners: BTreeSet<usize>,
+}
+
+impl Fleet {
+    pub(super) fn new(seed: u64, config: Config, text: Text) -> Fleet {
+        Fleet {
+            world: World::new(seed, WorldConfig { text, ..WorldConfig::default() }),
+            config,
+            sides: Vec::new(),
+            cut_since: None,
+            dead: Vec::new(),
+            owners: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn running(&self) -> Vec<usize> {
+        self.world.members().collect()
+    }
+
+    pub(super) fn on_side(&self, side: Side) -> Vec<usize> {
+        self.world.members().filter(|&host| self.side(host) == side).collect()
+    }
+
+    pub(super) fn side(&self, host: usize) -> Side {
+        self.sides[host]
+    }
+
+    /// Starts a member under a new name, on the side of its seeds.
+    pub(super) fn start(&mut self, seeds: &[usize], protocol: u8) -> usize {
+        self.sides.push(seeds.first().map_or(MAIN, |&seed| self.side(seed)));
+        self.world.net.split(self.sides.clone());
+
+        let mut config = self.config.clone();
+        config.limits.protocol = protocol;
+        let name = format!("n{}", self.world.len());
+        self.world.add_node_with(&name, config, &[], seeds)
+    }
+
+    /// Ends these members at the same moment.
+    pub(super) fn end(&mut self, hosts: &[usize], end: End) {
+        if end == End::Leaves {
+            for &host in hosts {
+                self.world.command(host, Command::Leave);
+            }
+            let is_leaving = |world: &World| hosts.iter().any(|&host| !world.view(host).left());
+            self.world.run_while(LEAVING_MAX, Duration::from_millis(10), is_leaving);
+        }
+
+        for &host in hosts {
+            let name = self.world.name(host).to_owned();
+            self.dead.push(Dead { name, since: self.world.now() });
+            self.crash(host);
+            if end == End::Vanishes {
+                self.sides[host] = NOWHERE;
+            }
+        }
+        self.world.net.split(self.sides.clone());
+    }
+
+    /// The retention of a member begins again when it is marked as having left.
+    pub(super) fn force_leave_failed(&mut self, operated: usize) {
+        let removed = self.world.force_leave_failed(operated);
+        for dead in self.dead.iter_mut().filter(|dead| removed.contains(&dead.name)) {
+            dead.since = self.world.now();
+        }
+    }
+
+    /// Kills a process that may start again.
+    pub(super) fn crash(&mut self, host: usize) {
+        self.world.crash(host);
+        self.owners.remove(&host);
+    }
+
+    /// Separates these hosts from all others, in place of any earlier cut.
+    pub(super) fn cut(&mut self, apart: &[usize]) {
+        for host in self.running() {
+            self.sides[host] = if apart.contains(&host) { APART } else { MAIN };
+        }
+        self.world.net.split(self.sides.clone());
+        self.cut_since = Some(self.world.now());
+    }
+
+    /// Ends the cut and all faults of links.
+    pub(super) fn heal(&mut self) {
+        for side in self.sides.iter_mut().filter(|side| **side == APART) {
+            *side = MAIN;
+        }
+        self.world.net.clear_faults();
+        self.world.net.split(self.sides.clone());
+
+        let Some(cut_since) = self.cut_since.take() else { return };
+        for dead in self.dead.iter_mut().filter(|dead| dead.since >= cut_since) {
+            dead.since = self.world.now();
+        }
+    }
+}
+
+const LEAVING_MAX: Duration = Duration::from_secs(10);

@@ -1,0 +1,68 @@
+//! A week in a cloud that never stands still, compressed by a short `member_retention`.
+//!
+//! Members come and go under new names. The cluster grows tenfold and shrinks, loses its founders,
+//! and goes through cuts, crash loops and bad links. The rules judge the nodes by what has really
+//! happened to the hosts, never by what other nodes believe.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `fleet` | starts, stops and separates hosts, and remembers what it has done |
+//! | `episodes` | the events of a week, and their order |
+//! | `rules` | what must hold during them and afterwards |
+
+mod episodes;
+mod fleet;
+mod rules;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tidings_proto::Config;
+use tidings_proto::base::rng::Rng;
+use tidings_proto::config::SplitPolicy;
+
+use self::fleet::Fleet;
+pub use self::rules::{Excuse, WeekRule};
+use crate::trace::Text;
+
+/// What a week has shown.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// The first violation of each rule.
+    pub broken: BTreeMap<WeekRule, String>,
+    /// How many episodes could not be held to a rule.
+    pub excuses: BTreeMap<Excuse, usize>,
+    /// The events, if they were asked for.
+    pub trace: Vec<String>,
+}
+
+/// Runs the week of this seed.
+pub fn run(seed: u64, text: Text) -> Report {
+    let mut rng = Rng::from_u64(seed);
+    let split_policy = if rng.chance(0.7) { SplitPolicy::KeepMajority } else { SplitPolicy::None };
+    let config = Config {
+        split_policy,
+        durable: rng.chance(0.5),
+        member_retention: RETENTION,
+        flap_half_life: RETENTION * 2,
+        ..Config::lan()
+    };
+
+    let fleet = Fleet::new(seed, config, text);
+    let mut week = Week { fleet, rng, report: Report::default(), episode: String::new() };
+    week.live();
+
+    week.report.trace = week.fleet.world.trace_lines();
+    week.report
+}
+
+struct Week {
+    fleet: Fleet,
+    rng: Rng,
+    report: Report,
+    /// The current episode, for the messages of the rules.
+    episode: String,
+}
+
+/// Two minutes stand for the default of three days.
+const RETENTION: Duration = Duration::from_secs(120);

@@ -1,0 +1,205 @@
+//! What must hold during a week, judged by what has really happened to the hosts.
+
+use std::time::Duration;
+
+use tidings_proto::NodeId;
+use tidings_proto::config::SplitPolicy;
+use tidings_proto::io::Ownership;
+use tidings_proto::limits::PROTOCOL;
+
+use super::fleet::Fleet;
+use super::{RETENTION, Week};
+use crate::observe::is_in_lookups;
+use crate::trace::seconds;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WeekRule {
+    /// A node stops owning before one on another side takes over, and soon after a cut at the latest.
+    OneOwner,
+    /// A side with most of the members owns, and so does a cluster without faults.
+    MajorityOwns,
+    DeadLeaveLookups,
+    DeadLeaveLookupsWithoutDatagrams,
+    CrashLoopLeavesLookups,
+    /// No node lists a dead member for much longer than `member_retention`.
+    DeadLeaveLists,
+    /// A side of at most four has given up the others after 40 s.
+    SmallSideLearns,
+    /// All members find each other within 20 s of the end of a cut.
+    CutHeals,
+    LivingStay,
+    /// A cluster without faults raises no alarm, and no member thinks that it lacks a majority.
+    AlarmsEnd,
+    /// The rules of [`crate::check`], which hold in every run.
+    General,
+}
+
+/// Why an episode was not held to a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Excuse {
+    /// Some member runs the previous protocol, so nothing is promised about majorities and owners.
+    OlderMembers,
+    /// The survivors cannot tell this from a cut, so they own nothing until an operator acts.
+    MostHaveDied,
+    /// The same for members that died one by one while some member ran the previous protocol.
+    MostHaveDiedBeforeTheUpgrade,
+}
+
+impl Week {
+    /// Lets time pass, and checks the rules that hold at every moment.
+    pub(super) fn watch(&mut self, span: Duration) {
+        let until = self.fleet.world.now() + span;
+        while self.fleet.world.now() < until {
+            self.fleet.world.run_for(STEP);
+            self.check_one_owner();
+        }
+    }
+
+    /// Waits until no member would send clients to these identities.
+    pub(super) fn await_absence(&mut self, rule: WeekRule, dead: &[NodeId], within: Duration) {
+        let in_lookups = |fleet: &Fleet| {
+            fleet.world.members().find_map(|host| {
+                let view = fleet.world.view(host);
+                let used = dead.iter().find(|&&member| is_in_lookups(&view, member))?;
+                Some(format!("n{host} uses {} after {within:?}", view.facts(*used)?.name))
+            })
+        };
+        self.await_end_of(rule, within, in_lookups);
+    }
+
+    pub(super) fn await_reunion(&mut self) {
+        self.await_end_of(WeekRule::CutHeals, Duration::from_secs(20), missed_member);
+    }
+
+    pub(super) fn check_all_alive(&mut self) {
+        self.note(WeekRule::LivingStay, missed_member(&self.fleet));
+    }
+
+    pub(super) fn check_small_side(&mut self, side: &[usize]) {
+        let world = &self.fleet.world;
+        let hopeful = side.iter().find(|&&host| world.view(host).alive() != side.len());
+        let found = hopeful.filter(|_| side.len() <= 4).map(|&host| {
+            format!("n{host} lists {} as alive on a side of {side:?}", world.view(host).alive())
+        });
+        self.note(WeekRule::SmallSideLearns, found);
+    }
+
+    pub(super) fn check_owners(&mut self, majority: &[usize]) {
+        let owning = |host: usize| self.fleet.world.view(host).owning();
+        let unsure = majority.iter().find(|&&host| owning(host) != Ownership::Yes);
+        let found = unsure.map(|&host| format!("n{host} says {}", owning(host).as_str()));
+        self.note(WeekRule::MajorityOwns, found.filter(|_| !self.has_older_member()));
+    }
+
+    pub(super) fn check_lists(&mut self) {
+        let world = &self.fleet.world;
+        let mut overdue =
+            self.fleet.dead.iter().filter(|dead| world.now().since(dead.since) > LISTED_MAX);
+        let found = overdue.find_map(|dead| {
+            let host =
+                world.members().find(|&host| world.view(host).member(&dead.name).is_some())?;
+            Some(format!("n{host} lists {}, dead since {}", dead.name, seconds(dead.since)))
+        });
+        self.note(WeekRule::DeadLeaveLists, found);
+    }
+
+    /// Checks a cluster whose last fault has ended some time ago.
+    pub(super) fn check_calm(&mut self) {
+        let troubles = |fleet: &Fleet| {
+            let counts = &fleet.world.seen().counts;
+            counts.alarms - counts.all_clears
+        };
+        let alarms_before = troubles(&self.fleet);
+        self.watch(Duration::from_secs(10));
+        let alarms = troubles(&self.fleet) - alarms_before;
+        self.note(WeekRule::AlarmsEnd, (alarms > 0).then(|| format!("{alarms} alarms")));
+
+        let world = &self.fleet.world;
+        let outnumbered = world.members().find(|&host| !world.view(host).majority().is_held);
+        let found = outnumbered.map(|host| format!("n{host}: {:?}", world.view(host).majority()));
+        self.note(WeekRule::AlarmsEnd, found.filter(|_| !self.has_older_member()));
+
+        self.check_all_alive();
+        self.check_owners(&self.fleet.running());
+        self.check_lists();
+
+        let world = &self.fleet.world;
+        let general = world.check_quiet().and_then(|()| world.no_reachable_member_failed());
+        self.note(WeekRule::General, general.err());
+    }
+
+    pub(super) fn has_older_member(&self) -> bool {
+        let world = &self.fleet.world;
+        world.members().any(|host| world.view(host).config().limits.protocol < PROTOCOL)
+    }
+
+    pub(super) fn excuse(&mut self, excuse: Excuse) {
+        *self.report.excuses.entry(excuse).or_default() += 1;
+    }
+
+    fn check_one_owner(&mut self) {
+        if self.fleet.config.split_policy == SplitPolicy::None {
+            return;
+        }
+
+        for host in self.fleet.running() {
+            match self.fleet.world.view(host).owning() {
+                Ownership::Yes => _ = self.fleet.owners.insert(host),
+                Ownership::No => _ = self.fleet.owners.remove(&host),
+                _ => {}
+            }
+        }
+        if !self.has_older_member() {
+            self.note(WeekRule::OneOwner, second_owner(&self.fleet));
+        }
+    }
+
+    fn await_end_of(
+        &mut self,
+        rule: WeekRule,
+        within: Duration,
+        flaw: impl Fn(&Fleet) -> Option<String>,
+    ) {
+        let until = self.fleet.world.now() + within;
+        while self.fleet.world.now() < until && flaw(&self.fleet).is_some() {
+            self.watch(STEP);
+        }
+        self.note(rule, flaw(&self.fleet));
+    }
+
+    fn note(&mut self, rule: WeekRule, found: Option<String>) {
+        if let Some(found) = found {
+            let at = seconds(self.fleet.world.now());
+            self.report.broken.entry(rule).or_insert(format!("{at}, {}: {found}", self.episode));
+        }
+    }
+}
+
+/// A node that owns, while one on another side takes over its resources or has owned for too long.
+fn second_owner(fleet: &Fleet) -> Option<String> {
+    let lasted = fleet.world.now().since(fleet.cut_since?);
+    fleet.owners.iter().find_map(|&host| {
+        let view = fleet.world.view(host);
+        let takes_over =
+            |other: usize| view.owning() == Ownership::Yes && !view.is_live(fleet.world.id(other));
+        let mut across =
+            fleet.owners.iter().filter(|&&other| fleet.side(other) != fleet.side(host));
+        let other = across.find(|&&other| lasted > OVERLAP_MAX || takes_over(other))?;
+        Some(format!("n{host} and n{other} own, {lasted:?} after the cut"))
+    })
+}
+
+fn missed_member(fleet: &Fleet) -> Option<String> {
+    let world = &fleet.world;
+    let running = fleet.running();
+    running.iter().find_map(|&host| {
+        let missed = running.iter().find(|&&other| !world.view(host).is_live(world.id(other)))?;
+        Some(format!("n{host} misses n{missed}"))
+    })
+}
+
+const STEP: Duration = Duration::from_millis(250);
+/// Right after a cut, both sides still own what they had.
+const OVERLAP_MAX: Duration = Duration::from_secs(15);
+/// The rest is for the verdict, and for the interval at which nodes tidy up.
+const LISTED_MAX: Duration = RETENTION.saturating_add(Duration::from_secs(55));

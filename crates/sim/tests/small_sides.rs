@@ -1,0 +1,89 @@
+//! The small side of a cut learns of it at once, and stops owning before the other side takes over.
+
+use std::time::Duration;
+
+use tidings_proto::Config;
+use tidings_proto::config::SplitPolicy;
+use tidings_proto::io::Ownership;
+use tidings_sim::setup::{joined, soak};
+use tidings_sim::{World, WorldConfig};
+
+const STEP: Duration = Duration::from_millis(100);
+
+fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+fn keeping_majority() -> Config {
+    Config { split_policy: SplitPolicy::KeepMajority, ..Config::lan() }
+}
+
+#[test]
+fn a_small_side_knows_within_fifteen_seconds_and_has_given_up_the_others_within_forty() {
+    let (sizes, seeds) = if soak() { (&[12, 100, 1000][..], 10) } else { (&[12, 100][..], 2) };
+    for &members in sizes {
+        for side in [1, 2, 4] {
+            let times = Vec::from_iter((0..seeds).map(|seed| learn_of_cut(seed, members, side)));
+            let knows = times.iter().map(|(knows, _)| knows).max().unwrap();
+            let gives_up = times.iter().map(|(_, gives_up)| gives_up).max().unwrap();
+            println!("{side} of {members}: knows after {knows:.1?}, gives up after {gives_up:.1?}");
+            assert!(*knows <= secs(15) && *gives_up <= secs(40), "{side} of {members}: {times:?}");
+        }
+    }
+}
+
+/// The times until all of the side know that they are no majority, and list only each other.
+fn learn_of_cut(seed: u64, members: usize, side: usize) -> (Duration, Duration) {
+    let config = WorldConfig { checks: members <= 100, ..WorldConfig::default() };
+    let mut world = World::converged(seed, config, members, &Config::lan());
+    world.run_for(secs(3));
+    world.split_off(0..side);
+    let began = world.now();
+
+    world.run_while(secs(120), STEP, |world| (0..side).any(|at| world.view(at).majority().is_held));
+    let knows = world.now().since(began);
+    world.run_while(secs(120), STEP, |world| (0..side).any(|at| world.view(at).alive() > side));
+    (knows, world.now().since(began))
+}
+
+#[test]
+fn the_small_side_stops_owning_before_the_large_one_takes_over() {
+    for (members, side) in [(3, 1), (12, 2), (12, 5)] {
+        for seed in 0..3 {
+            let mut world = joined(seed, WorldConfig::default(), members, &keeping_majority());
+            world.run_for(secs(30));
+            expect_one_owner(&mut world, &Vec::from_iter(0..side));
+        }
+    }
+}
+
+#[test]
+fn an_old_crash_does_not_decide_who_counts() {
+    let mut world = joined(5, WorldConfig::default(), 3, &keeping_majority());
+    world.run_for(secs(10));
+    world.crash(2);
+    for number in 0..6 {
+        world.run_for(secs(8));
+        world.add_node_with(&format!("new{number}"), keeping_majority(), &[], &[0]);
+    }
+    world.run_for(secs(30));
+    expect_one_owner(&mut world, &[0, 1]);
+}
+
+fn expect_one_owner(world: &mut World, small: &[usize]) {
+    let large = Vec::from_iter(world.members().filter(|host| !small.contains(host)));
+    assert!(world.members().all(|host| world.view(host).owning() == Ownership::Yes));
+    world.split_off(small.iter().copied());
+
+    let mut has_taken_over = false;
+    for _ in 0..1200 {
+        world.run_for(STEP);
+        has_taken_over |= large.iter().map(|&host| world.view(host)).any(|view| {
+            view.owning() == Ownership::Yes && small.iter().any(|&it| !view.is_live(world.id(it)))
+        });
+        let has_stopped = small.iter().all(|&host| world.view(host).owning() == Ownership::No);
+        assert!(has_stopped || !has_taken_over, "both sides own at {:?}", world.now());
+    }
+    assert!(has_taken_over);
+    assert!(large.iter().all(|&host| world.view(host).owning() == Ownership::Yes));
+}

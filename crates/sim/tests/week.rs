@@ -1,0 +1,38 @@
+//! Simulated weeks of churn keep their rules. `SEEDS=17..18 TEXT=1` replays one with its events.
+
+use std::collections::BTreeMap;
+
+use tidings_sim::setup::soak;
+use tidings_sim::trace::Text;
+use tidings_sim::week;
+use tidings_sim::work::Work;
+
+#[test]
+fn weeks_of_churn_keep_their_rules() {
+    let text = if std::env::var_os("TEXT").is_some() { Text::Events } else { Text::Off };
+    let seeds = Vec::from_iter(seeds());
+    let reports = Work::quiet(0).map("weeks", &seeds, |&seed| week::run(seed, text));
+
+    let mut excuses = BTreeMap::new();
+    let mut violations = BTreeMap::new();
+    for (seed, report) in seeds.iter().zip(reports) {
+        let report = report.expect("nothing stops the work");
+        report.trace.iter().for_each(|line| println!("{line}"));
+        for (excuse, episodes) in report.excuses {
+            *excuses.entry(excuse).or_insert(0) += episodes;
+        }
+        for (rule, found) in report.broken {
+            println!("seed {seed} breaks {rule:?} at {found}");
+            *violations.entry(rule).or_insert(0) += 1;
+        }
+    }
+
+    println!("{} weeks; excused episodes: {excuses:?}", seeds.len());
+    assert!(violations.is_empty(), "weeks that break each rule: {violations:?}");
+}
+
+fn seeds() -> std::ops::Range<u64> {
+    let Ok(range) = std::env::var("SEEDS") else { return 0..if soak() { 5000 } else { 30 } };
+    let (from, to) = range.split_once("..").expect("SEEDS is a range, such as 17..18");
+    from.parse().expect("a first seed")..to.parse().expect("an end")
+}
