@@ -60,11 +60,12 @@ pub(super) async fn datacenters(
     query: Query,
 ) -> Result<Response, ApiError> {
     #[cfg(feature = "sites")]
-    if let Some(sites) = super::sites::listed(&app).await? {
-        let others = sites.iter().skip(1).map(|site| site.name.as_str());
-        return json(&Vec::from_iter([app.datacenter()].into_iter().chain(others)), query.pretty());
-    }
-    json(&[app.datacenter()], query.pretty())
+    let others = super::sites::other_names(&app).await;
+    #[cfg(not(feature = "sites"))]
+    let others = Vec::<String>::new();
+
+    let names = [app.datacenter()].into_iter().chain(others.iter().map(String::as_str));
+    json(&Vec::from_iter(names), query.pretty())
 }
 
 /// The names of all services with their tags.

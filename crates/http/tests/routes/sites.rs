@@ -235,7 +235,7 @@ fn the_pool_is_listed_joined_and_left_apart_from_the_clusters() {
 
     sites.east_gateway.kill();
     eventually("the member notices", || problem(&sites.east, "gateways_lost"));
-    assert_eq!(sites.east.get("/v1/catalog/datacenters").status, 500);
+    assert_eq!(sites.east.get("/v1/catalog/datacenters").json(), json!(["east", "west"]));
 }
 
 #[test]

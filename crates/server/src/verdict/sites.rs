@@ -39,13 +39,12 @@ fn conflict(Sites { health, name, .. }: &Sites) -> Option<Problem> {
     Some(problem("site_conflict", level, &what, cost, &next))
 }
 
-fn gateway(sites: &Sites) -> [Option<Problem>; 3] {
+fn gateway(sites: &Sites) -> [Option<Problem>; 4] {
     let idle = sites.health.obstacle.as_ref().filter(|_| !sites.is_starting).map(|why| {
         let what = format!("this gateway does not serve: {why}");
         let cost = "requests between sites fail, unless another gateway of this site serves";
         let next = "check `wan_join`, `wan_keyring`, `wan_certificate` and the way to the other \
-            members. If those are gone for good, run `tidings force-leave` for them. In that case, \
-            or if its part in the pool has ended, restart it";
+            members. If its part in the pool has ended, restart it";
         problem("gateway_not_serving", Warning, &what, cost, next)
     });
     let ending = sites.certificate_left.map(|left| {
@@ -61,7 +60,16 @@ fn gateway(sites: &Sites) -> [Option<Problem>; 3] {
             that this agent can read all policies";
         problem("wan_policy_unknown", Warning, what, cost, next)
     });
-    [idle, ending, unknown]
+    let doubts = sites.health.doubts;
+    let doubting = (doubts > 0 && !sites.is_starting).then(|| {
+        let what = format!("this gateway may be cut off from {doubts} of the members of its site");
+        let cost =
+            "unless another gateway reaches them, other sites get old lists of their services";
+        let next = "check the network between this host and the failed members. If they are gone \
+            for good, run `tidings force-leave --failed`";
+        problem("gateway_in_doubt", Warning, &what, cost, next)
+    });
+    [idle, doubting, ending, unknown]
 }
 
 fn reading(Sites { health, is_starting, .. }: &Sites) -> [Option<Problem>; 4] {

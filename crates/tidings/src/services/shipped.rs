@@ -20,8 +20,17 @@ impl PackedInstance {
 
     /// Its key and its record. They have no indexes, because those differ between gateways.
     pub(crate) fn ship(&self) -> (Arc<[u8]>, Arc<[u8]>) {
+        self.ship_with(u8::from(self.host.alive) | u8::from(self.host.avoided) << 1)
+    }
+
+    /// The same as if its host still answered.
+    pub(crate) fn ship_as_reachable(&self) -> (Arc<[u8]>, Arc<[u8]>) {
+        self.ship_with(1)
+    }
+
+    fn ship_with(&self, flags: u8) -> (Arc<[u8]>, Arc<[u8]>) {
         let host = &*self.host;
-        let mut out = vec![VERSION, u8::from(host.alive) | u8::from(host.avoided) << 1];
+        let mut out = vec![VERSION, flags];
         put_bytes(&mut out, host.name.as_bytes());
         put_addr(&mut out, host.addr);
         put_varint(&mut out, host.tags.len() as u64);

@@ -49,11 +49,11 @@ async fn borrow(feed: &Feed, route: &Arc<Route>) -> Result<(), String> {
 }
 
 /// The copy keeps its fault. Otherwise two gateways could vouch for each other without a source.
-fn take_if_newer(feed: &Feed, items: &Items, Condition { has_content, fault }: Condition) {
-    let (held, age) = (feed.held(), fault.map_or(Duration::ZERO, |(_, age)| age));
-    let is_newer = held.content.is_none() || age.saturating_add(PAUSE_MIN) < held.age();
+fn take_if_newer(feed: &Feed, items: &Items, Condition { has_content, fault, version }: Condition) {
+    let age = fault.map_or(Duration::ZERO, |(_, age)| age);
+    let is_newer = feed.held().is_outdated_by(version, age.saturating_add(PAUSE_MIN));
     if let Some(own) = outage(feed).filter(|_| has_content && is_newer) {
-        feed.publish(items.clone(), Some((own, age)));
+        feed.publish(items.clone(), version, Some((own, age)));
     }
 }
 

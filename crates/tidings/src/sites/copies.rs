@@ -43,6 +43,8 @@ pub struct Held {
     pub fault: Option<SiteError>,
     /// Since when it has not, and how old the content was then.
     lost: Option<(Instant, Duration)>,
+    /// The number that the source has given to the content. A later content has a higher one.
+    pub(super) version: Option<u64>,
 }
 
 /// Keeps a copy alive. This exists for the agent, so any release may change it.
@@ -214,19 +216,37 @@ impl Feed {
     }
 
     /// Shows a version. With a fault, it is an old one of that age.
-    pub(super) fn publish(&self, items: Items, fault: Option<(SiteError, Duration)>) {
+    pub(super) fn publish(
+        &self,
+        items: Items,
+        version: Option<u64>,
+        fault: Option<(SiteError, Duration)>,
+    ) {
         let content = Some(Content::after(self.held().content.as_ref(), items, self.now_us()));
         let (fault, age) = fault.unzip();
-        self.show(Held { content, fault, lost: age.map(|age| (Instant::now(), age)) });
+        self.show(Held { content, fault, lost: age.map(|age| (Instant::now(), age)), version });
+    }
+
+    /// For a source: shows what it has now, and numbers it by the clock of this site.
+    pub(super) fn offer(&self, items: Items, doubt: Option<SiteError>) {
+        let held = self.held();
+        let content = Content::after(held.content.as_ref(), items, self.now_us());
+        let lost = doubt.as_ref().and(held.lost.or(Some((Instant::now(), Duration::ZERO))));
+        self.show(Held {
+            version: Some(content.index),
+            content: Some(content),
+            fault: doubt,
+            lost,
+        });
     }
 
     /// Says why the copy has not followed its source since `heard_at`. Its content stays, unless
     /// the site has withdrawn it.
     pub(super) fn fail(&self, mut error: SiteError, heard_at: Instant) {
         if Bug::EmptiesCopies.is_planted() {
-            return self.publish(Items::default(), None);
+            return self.publish(Items::default(), None, None);
         }
-        let Held { mut content, lost, .. } = self.held();
+        let Held { mut content, lost, version, .. } = self.held();
         match (error.fault, self.topic()) {
             (Fault::Removed, _) | (Fault::Denied, Topic::Service(_) | Topic::Node(_)) => {
                 content = None;
@@ -236,7 +256,7 @@ impl Feed {
             _ => {}
         }
         let lost = lost.or(Some((heard_at, Duration::ZERO)));
-        self.show(Held { content, fault: Some(error), lost });
+        self.show(Held { content, fault: Some(error), lost, version });
     }
 
     /// For a source, which must not offer what it may no longer be allowed to.
@@ -246,7 +266,8 @@ impl Feed {
 
     fn show(&self, new: Held) {
         // After the end of the node, nothing may replace the notice of that.
-        if self.copy.held.read(|old| old.differs_from(&new) && !old.has_stopped()) {
+        let is_news = |old: &Held| old.differs_from(&new) || old.version != new.version;
+        if self.copy.held.read(|old| is_news(old) && !old.has_stopped()) {
             self.copy.held.change(|held| *held = new);
         }
         self.copies.resize(&self.copy, self.shown_bytes());
@@ -326,6 +347,21 @@ impl Held {
             (_, Some(fault)) => Err(fault.clone()),
             (None, None) => Err(SiteError::unreachable("", "its answer has not arrived yet")),
         }
+    }
+
+    /// Whether the content of another node, which does not follow its source either, is a later one.
+    /// Ages decide only where a release without versions is involved, since they depend on clocks.
+    pub(super) fn is_outdated_by(&self, version: Option<u64>, age: Duration) -> bool {
+        match self.version.zip(version) {
+            _ if self.content.is_none() => true,
+            Some((own, other)) => own < other,
+            None => self.fault.is_some() && age < self.age(),
+        }
+    }
+
+    /// The number for a content that follows this one, and that its source has numbered so.
+    pub(super) fn next_version(&self, offered: u64) -> u64 {
+        self.version.filter(|own| *own > offered).map_or(offered, |own| own.saturating_add(1))
     }
 
     pub(super) fn has_stopped(&self) -> bool {

@@ -113,13 +113,17 @@ pub(super) async fn subscribe(
     }
 }
 
-fn complete(feed: &Feed, items: &Items, Condition { has_content, fault }: Condition, link: &Link) {
+fn complete(feed: &Feed, items: &Items, condition: Condition, link: &Link) {
+    let Condition { has_content, fault, version } = condition;
     let held = feed.held();
-    let Some((error, age)) = fault else { return feed.publish(items.clone(), None) };
+    let Some((error, age)) = fault else {
+        // The clock of another gateway at the source may be behind that of the last one.
+        return feed.publish(items.clone(), version.map(|new| held.next_version(new)), None);
+    };
+
     // During an outage, the copy of another gateway may be older than this one.
-    let is_newer = held.content.is_none() || held.fault.is_some() && age < held.age();
-    if has_content && is_newer {
-        feed.publish(items.clone(), Some((error, age)));
+    if has_content && held.is_outdated_by(version, age) {
+        feed.publish(items.clone(), version, Some((error, age)));
     } else {
         let heard_at = link.heard_at().checked_sub(age).filter(|_| has_content);
         feed.fail(error, heard_at.unwrap_or_else(|| link.heard_at()));

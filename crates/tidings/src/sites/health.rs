@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::company::ALONE;
 use super::error::Fault;
 use super::state::State;
 use crate::members::Status;
@@ -19,6 +18,8 @@ pub struct SiteHealth {
     pub namesakes: Vec<String>,
     /// Why this gateway does not serve.
     pub obstacle: Option<String>,
+    /// How many members of its site this gateway misses, without knowing whether they have died.
+    pub doubts: usize,
     /// Why this member reaches no gateway of its own site.
     pub cut_off: Option<String>,
     /// By the name of the site, why it does not answer.
@@ -47,10 +48,8 @@ impl SiteHealth {
         let too_large = faults.iter().find(|error| error.fault == Fault::TooLarge);
         health.too_large = too_large.map(ToString::to_string);
         if let Some(pool) = state.pool() {
-            let alone = |is_alone: bool| is_alone.then(|| ALONE.to_owned());
-            health.obstacle = pool
-                .standing
-                .read(|it| it.obstacle.clone().or(it.rejection.clone()).or(alone(it.is_alone)));
+            health.obstacle = pool.standing.read(|it| it.obstacle.clone().or(it.rejection.clone()));
+            health.doubts = state.sources.knowledge.get().map_or(0, |known| known.doubts());
             health.namesakes = pool.namesakes();
             health.is_namesake = health.namesakes.iter().any(|name| name == pool.node.name());
             if health.obstacle.is_none() {

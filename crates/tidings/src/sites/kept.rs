@@ -30,6 +30,8 @@ pub(super) type Prefix = (String, Vec<u8>);
 pub(super) struct Stored {
     /// When it was last known to be equal to its source.
     pub(super) fresh_ms: u64,
+    /// The number that its source has given to it, if that is known.
+    pub(super) version: Option<u64>,
     pub(super) pairs: Vec<(Arc<[u8]>, Arc<[u8]>)>,
 }
 
@@ -73,7 +75,11 @@ impl Kept {
             sleep(STORING_PAUSE).await;
             let held = Vec::from_iter(self.copies.iter().map(|(prefix, it)| (prefix, it.now())));
             let marks = held.iter().map(|(_, held)| {
-                (held.content.as_ref().map(|content| content.index), held.fault.is_some())
+                (
+                    held.content.as_ref().map(|content| content.index),
+                    held.version,
+                    held.fault.is_some(),
+                )
             });
             let marks = Some(Vec::from_iter(marks));
             let is_current = marks == written && written_at.elapsed() < REWRITING_PERIOD;
@@ -85,7 +91,7 @@ impl Kept {
                 let pairs = pairs.map(|(key, value)| (key.clone(), value.clone())).collect();
                 let age_ms = held.age().as_millis().try_into().unwrap_or(u64::MAX);
                 let fresh_ms = host.wall_ms().saturating_sub(age_ms);
-                Some(((*prefix).clone(), Stored { fresh_ms, pairs }))
+                Some(((*prefix).clone(), Stored { fresh_ms, version: held.version, pairs }))
             });
             let stored = stored.collect();
             let result = host.replace_file(&path, move || encode(&stored)).await;
@@ -113,6 +119,11 @@ pub(super) fn encode(all: &BTreeMap<Prefix, Stored>) -> Vec<u8> {
             put_bytes(&mut out, value);
         }
     }
+    // Release 0.4 ignores these, so it can still read the file.
+    for stored in all.values() {
+        put_varint(&mut out, stored.version.unwrap_or(NO_VERSION));
+    }
+
     let checksum = blake3::hash(&out);
     out.extend_from_slice(checksum.as_bytes());
     out
@@ -138,7 +149,13 @@ pub(super) fn decode(bytes: &[u8]) -> Decoded<BTreeMap<Prefix, Stored>> {
                 r.bytes(ITEM_BYTES_MAX, "value")?.into(),
             ));
         }
-        all.insert((site, prefix), Stored { fresh_ms, pairs });
+        all.insert((site, prefix), Stored { fresh_ms, version: None, pairs });
+    }
+
+    if !r.is_empty() {
+        for stored in all.values_mut() {
+            stored.version = Some(r.varint("version")?).filter(|&version| version != NO_VERSION);
+        }
     }
     Ok(all)
 }
@@ -147,6 +164,7 @@ pub(super) fn decode(bytes: &[u8]) -> Decoded<BTreeMap<Prefix, Stored>> {
 pub(super) const FILE: &str = "sites.kept";
 const MAGIC: &[u8] = b"tidings kept\n";
 const VERSION: u8 = 1;
+const NO_VERSION: u64 = 0;
 /// This replaces a file that was deleted or damaged, and renews the times in it.
 const REWRITING_PERIOD: Duration = Duration::from_secs(60);
 const STORING_PAUSE: Duration = Duration::from_millis(500);
@@ -158,7 +176,11 @@ mod tests {
     #[test]
     fn a_file_with_a_flipped_bit_or_without_its_end_is_refused() {
         let pairs = vec![(b"config/a"[..].into(), b"1"[..].into())];
-        let all = [(("west".into(), b"config/".to_vec()), Stored { fresh_ms: 7, pairs })].into();
+        let all = [(
+            ("west".into(), b"config/".to_vec()),
+            Stored { fresh_ms: 7, version: Some(3), pairs },
+        )]
+        .into();
         let bytes = encode(&all);
         assert_eq!(decode(&bytes), Ok(all));
         for at in 0..bytes.len() {

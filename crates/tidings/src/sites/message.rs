@@ -102,6 +102,8 @@ pub(super) struct Condition {
     pub(super) has_content: bool,
     /// Why the copy does not follow its source, and for how long it has not.
     pub(super) fault: Option<(SiteError, Duration)>,
+    /// The number that the source has given to the content. Release 0.4 sends none.
+    pub(super) version: Option<u64>,
 }
 
 impl Hello {
@@ -257,6 +259,7 @@ impl Reply {
                     put_error(out, error);
                     put_duration(out, *age);
                 });
+                put_option(&mut out, condition.version, put_varint);
             }
         }
         out
@@ -283,7 +286,8 @@ impl Reply {
                 if !has_content && fault.is_none() {
                     return Err(DecodeError::Invalid("condition"));
                 }
-                Reply::Complete(Condition { has_content, fault })
+                let version = if r.is_empty() { None } else { option(r, |r| r.varint("version"))? };
+                Reply::Complete(Condition { has_content, fault, version })
             }
             _ => return Err(DecodeError::Invalid("kind")),
         })

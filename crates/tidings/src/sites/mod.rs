@@ -150,6 +150,12 @@ impl Sites {
         self.state().is_used()
     }
 
+    /// The names of the sites that this cluster has known, in lower case. No gateway is asked.
+    #[doc(hidden)]
+    pub fn remembered(&self) -> Vec<String> {
+        self.state().remembered()
+    }
+
     /// Reads a copy of something in another site, and starts it if there is none.
     #[doc(hidden)]
     pub fn copy(&self, site: &str, topic: Topic) -> Result<CopyReader, SiteError> {

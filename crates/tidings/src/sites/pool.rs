@@ -36,8 +36,6 @@ pub(super) struct Pool {
 pub(super) struct Standing {
     /// Why this gateway serves nothing.
     pub(super) obstacle: Option<String>,
-    /// It has lost its site; see `company.rs`.
-    pub(super) is_alone: bool,
     /// Why the pool does not accept it. It still serves its kept prefixes.
     pub(super) rejection: Option<String>,
     /// The keys that identify this cluster.
@@ -48,7 +46,7 @@ pub(super) struct Standing {
 impl Pool {
     pub(super) fn new(node: Handle, site: &str, tasks: Arc<Tasks>) -> Pool {
         let (obstacle, (identities, records)) = (Some("it is starting".into()), Default::default());
-        let standing = Standing { obstacle, is_alone: false, rejection: None, identities, records };
+        let standing = Standing { obstacle, rejection: None, identities, records };
         let standing = Arc::new(Shown::new(standing));
         let (counts, routes) = Default::default();
         Pool { node, site: site.to_owned(), standing, counts, tasks, routes }

@@ -1,6 +1,6 @@
 //! The gateways of this node's own cluster, which announce themselves in a reserved tag.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
@@ -43,8 +43,8 @@ impl Roster {
         locked(&self.0).values().cloned().collect()
     }
 
-    pub(super) fn has(&self, id: NodeId) -> bool {
-        locked(&self.0).contains_key(&id)
+    pub(super) fn ids(&self) -> BTreeSet<NodeId> {
+        locked(&self.0).keys().copied().collect()
     }
 
     pub(super) fn is_empty(&self) -> bool {

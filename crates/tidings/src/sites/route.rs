@@ -293,7 +293,9 @@ impl Keeper {
             .zip(best.as_ref())
             .is_some_and(|(active, best)| flaws(best) < flaws(active));
         self.outcounted_since = is_outcounted.then(|| self.outcounted_since.unwrap_or(now));
-        let stays = self.outcounted_since.is_none_or(|since| now - since < OUTCOUNTED_MAX);
+        let is_isolated = is_outcounted && active.as_ref().is_some_and(|link| alive(link) == 1);
+        let is_patient = self.outcounted_since.is_none_or(|since| now - since < OUTCOUNTED_MAX);
+        let stays = is_patient && !is_isolated;
         if self.active.is_some() && best.is_none() {
             self.give_up_at = now + LAST_PATIENCE;
         }

@@ -8,7 +8,6 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::company::ALONE;
 use super::copies::{CopyReader, Held};
 use super::error::{Fault, SiteError};
 use super::hosting::Origin;
@@ -132,8 +131,6 @@ impl Port {
             it.obstacle.clone()
         } else if in_pool && !has_identity {
             Some("it belongs to another cluster with that name".to_owned())
-        } else if in_pool && it.is_alone {
-            Some(ALONE.to_owned())
         } else if in_pool && state.sources.hosting.visibility.read(Option::is_none) {
             Some(NO_RULES.to_owned())
         } else {
@@ -236,7 +233,8 @@ async fn pass_on(copy: &CopyReader, channel: &mut Channel) -> Result<(), Closed>
             sent = Some(Arc::clone(content));
         }
         let fault = known.fault.clone().map(|error| (error, known.age()));
-        let condition = Condition { has_content: known.content.is_some(), fault };
+        let has_content = known.content.is_some();
+        let condition = Condition { has_content, fault, version: known.version };
         channel.send(&Reply::Complete(condition).encode()).await?;
     }
 }

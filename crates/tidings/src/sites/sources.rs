@@ -4,13 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
+use super::company::{Knowledge, Loss};
 use super::content::Items;
 use super::copies::Feed;
 use super::error::{Fault, SiteError};
 use super::hosting::{Hosting, Inquiry, Visibility};
 use super::message::{ITEM_BYTES_MAX, Topic};
+use super::shown::Shown;
+use super::upkeep::REVIEW_PAUSE;
 use crate::driver::mirror::Mirror;
 use crate::members::{Member, Status};
 use crate::services::{Catalog, Host, PackedInstance};
@@ -19,9 +22,17 @@ pub(super) struct Sources {
     pub(super) catalog: Arc<Catalog>,
     pub(super) members: Arc<Mirror>,
     pub(super) hosting: Hosting,
+    /// What the gateway knows about the members of its site. `None` until it has looked.
+    pub(super) knowledge: Shown<Option<Arc<Knowledge>>>,
 }
 
 type Pairs = Vec<(Arc<[u8]>, Arc<[u8]>)>;
+
+enum Reading {
+    Certain(Pairs),
+    /// Some hosts are shown as they last were.
+    Doubtful(Pairs),
+}
 
 impl Sources {
     pub(super) async fn feed(self: Arc<Sources>, feed: Feed) {
@@ -38,48 +49,94 @@ impl Sources {
 
     async fn follow<T>(&self, feed: &Feed, mut changes: watch::Receiver<T>, pause: Duration) {
         loop {
+            self.await_review(feed.topic()).await;
             let visibility = self.hosting.visibility.wait(Option::clone).await;
+            let knowledge = self.knowledge.wait(Option::clone).await;
             changes.mark_unchanged();
-            let pairs = self.read(feed, &visibility);
+            let reading = self.read(feed, &visibility, &knowledge);
             // The catalog of a node that has stopped is empty, which must not reach another site.
             if *self.catalog.latest().borrow() == 0 {
                 return;
             }
-            show(feed, pairs);
+            show(feed, reading);
             sleep(pause).await;
+
             let is_replaced =
                 |now: &Option<_>| !now.as_ref().is_some_and(|it| Arc::ptr_eq(it, &visibility));
+            let is_revised = |now: &Option<_>| now.as_ref() != Some(&knowledge);
             tokio::select! {
                 biased;
                 changed = changes.changed() => if changed.is_err() { return },
                 () = self.hosting.visibility.until(is_replaced) => {}
+                () = self.knowledge.until(is_revised) => {}
             }
         }
     }
 
-    fn read(&self, feed: &Feed, sees: &Visibility) -> Result<Pairs, SiteError> {
+    /// The catalog shows a failure before the gateway has judged it.
+    async fn await_review(&self, topic: &Topic) {
+        let Topic::Service(name) = topic else { return };
+        let is_judged = |knowledge: &Option<Arc<Knowledge>>| {
+            let is_known = |host: &Host| {
+                knowledge.as_ref().is_some_and(|known| known.losses.contains_key(&host.id))
+            };
+            self.catalog.packed(name).instances.iter().all(|it| it.host.alive || is_known(&it.host))
+        };
+
+        // An identity that another one has replaced is never judged.
+        let _ = timeout(REVIEW_PAUSE * 2, self.knowledge.until(is_judged)).await;
+    }
+
+    fn read(
+        &self,
+        feed: &Feed,
+        sees: &Visibility,
+        known: &Knowledge,
+    ) -> Result<Reading, SiteError> {
         match feed.topic() {
-            Topic::Service(name) => {
-                let listing = self.catalog.packed(name);
-                let named = listing.instances.iter().filter(|it| (sees.service)(it.service.name()));
-                let mut named = named.peekable();
-                if named.peek().is_none() && !(sees.service)(name) {
-                    let reason =
-                        "its policy `wan-access` does not let other sites read this service";
-                    return Err(SiteError::new(feed.site(), Fault::Denied, reason));
-                }
-                Ok(named.filter(|it| (sees.node)(&it.host.name)).map(|it| it.ship()).collect())
-            }
+            Topic::Service(_) | Topic::Node(_) if known.lacks_members => Err(doubt(feed)),
+            Topic::Service(name) => self.read_service(feed, name, sees, known),
             Topic::Node(name) => {
                 let host = self.host(name).filter(|host| (sees.node)(&host.name));
-                Ok(Vec::from_iter(host.map(|host| PackedInstance::of_host(host).ship())))
+                let pairs = Vec::from_iter(host.map(|host| PackedInstance::of_host(host).ship()));
+                Ok(Reading::Certain(pairs))
             }
             Topic::Queries => {
                 let all = self.catalog.queries().borrow().by_id.clone();
-                Ok(all.into_iter().filter(|(_, value)| (sees.query)(value)).collect())
+                let pairs = all.into_iter().filter(|(_, value)| (sees.query)(value)).collect();
+                Ok(Reading::Certain(pairs))
             }
             Topic::Keys(_) => unreachable!("the program reads the keys"),
         }
+    }
+
+    fn read_service(
+        &self,
+        feed: &Feed,
+        name: &str,
+        sees: &Visibility,
+        known: &Knowledge,
+    ) -> Result<Reading, SiteError> {
+        let listing = self.catalog.packed(name);
+        let named = listing.instances.iter().filter(|it| (sees.service)(it.service.name()));
+        let mut named = named.peekable();
+        if named.peek().is_none() && !(sees.service)(name) {
+            let reason = "its policy `wan-access` does not let other sites read this service";
+            return Err(SiteError::new(feed.site(), Fault::Denied, reason));
+        }
+
+        let mut pairs = Vec::new();
+        let mut is_doubtful = false;
+        for instance in named.filter(|it| (sees.node)(&it.host.name)) {
+            let loss = known.losses.get(&instance.host.id).copied();
+            is_doubtful |= loss == Some(Loss::Doubtful);
+            pairs.push(match loss {
+                None | Some(Loss::Certain) => instance.ship(),
+                Some(Loss::Recent | Loss::Doubtful) => instance.ship_as_reachable(),
+                Some(Loss::Unknown) => return Err(doubt(feed)),
+            });
+        }
+        Ok(if is_doubtful { Reading::Doubtful(pairs) } else { Reading::Certain(pairs) })
     }
 
     /// A member comes before an external node. Its health is left out, which DNS does not show.
@@ -97,21 +154,32 @@ impl Sources {
     }
 
     async fn feed_keys(&self, feed: &Feed, prefix: &[u8]) {
+        // The keys on an old disk must not replace the later ones that another site keeps.
+        if !self.knowledge.wait(Option::clone).await.has_rejoined {
+            feed.withdraw(doubt(feed));
+            self.knowledge.until(|now| now.as_ref().is_some_and(|known| known.has_rejoined)).await;
+        }
+
         let (versions, mut read) = mpsc::channel(1);
         let inquiry = Inquiry::Keys { prefix: prefix.to_vec(), versions };
         if let Err(error) = self.hosting.inquire(feed.site(), inquiry).await {
             return feed.withdraw(error);
         }
         while let Some(pairs) = read.recv().await {
-            show(feed, pairs);
+            show(feed, pairs.map(Reading::Certain));
             sleep(SERVICE_PAUSE).await;
         }
         feed.withdraw(SiteError::unreachable(feed.site(), "its gateway stops"));
     }
 }
 
-fn show(feed: &Feed, pairs: Result<Pairs, SiteError>) {
-    let items = pairs.and_then(|pairs| {
+fn doubt(feed: &Feed) -> SiteError {
+    SiteError::unreachable(feed.site(), "its gateway may be cut off from the members concerned")
+}
+
+fn show(feed: &Feed, reading: Result<Reading, SiteError>) {
+    let fault = matches!(reading, Ok(Reading::Doubtful(_))).then(|| doubt(feed));
+    let items = reading.and_then(|(Reading::Certain(pairs) | Reading::Doubtful(pairs))| {
         if pairs.iter().any(|(_, value)| value.len() > ITEM_BYTES_MAX) {
             let reason = format!("an item has more than {} MiB", ITEM_BYTES_MAX >> 20);
             return Err(SiteError::new(feed.site(), Fault::TooLarge, reason));
@@ -120,7 +188,7 @@ fn show(feed: &Feed, pairs: Result<Pairs, SiteError>) {
         feed.reserve(items.bytes, false).map(|()| items)
     });
     match items {
-        Ok(items) => feed.publish(items, None),
+        Ok(items) => feed.offer(items, fault),
         Err(error) => feed.withdraw(error),
     }
 }

@@ -110,6 +110,7 @@ impl State {
             sources: Arc::new(Sources {
                 catalog: Arc::clone(catalog),
                 members: Arc::clone(&node.mirror),
+                knowledge: Shown::new(None),
                 hosting: Hosting::new(gateway.is_some_and(|it| it.is_hosted)),
             }),
             tasks,
@@ -131,7 +132,8 @@ impl State {
     ) {
         let site = self.site.as_deref().expect("the builder has checked it");
         let pool = Arc::new(Pool::new(pool, site, Arc::clone(&self.tasks)));
-        let upkeep = Upkeep::new(Arc::clone(&pool), Arc::clone(&self.roster), home.shared());
+        let (roster, sources) = (Arc::clone(&self.roster), Arc::clone(&self.sources));
+        let upkeep = Upkeep::new(Arc::clone(&pool), roster, sources, home.shared());
         // This comes first, or the request of another gateway could open a copy without the file.
         if !gateway.kept.is_empty() {
             self.start_keeping(&gateway.kept, &data_dir.join(kept::FILE)).await;
@@ -173,6 +175,10 @@ impl State {
 
     pub(super) fn remembers_others(&self) -> bool {
         locked(&self.remembered).len() > 1
+    }
+
+    pub(super) fn remembered(&self) -> Vec<String> {
+        locked(&self.remembered).clone()
     }
 
     pub(super) fn is_own(&self, site: &str) -> bool {
@@ -296,10 +302,11 @@ impl State {
             return Err(SiteError::new(&site, Fault::TooLarge, reason));
         }
         self.copies.open((site, topic), |feed| {
-            if let Some(Stored { fresh_ms, pairs }) = stored {
-                let age = Duration::from_millis(self.tasks.host.wall_ms().saturating_sub(fresh_ms));
+            if let Some(Stored { fresh_ms, version, pairs }) = stored {
+                // A time in the future shows a wrong clock, and must not make the copy look new.
+                let age = Duration::from_millis(self.tasks.host.wall_ms().abs_diff(fresh_ms));
                 let fault = SiteError::unreachable(feed.site(), "this gateway is starting");
-                feed.publish(Items::plain(pairs), Some((fault, age)));
+                feed.publish(Items::plain(pairs), version, Some((fault, age)));
             }
             let state = Arc::clone(self);
             async move {

@@ -90,9 +90,14 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     }));
     instance.service = PackedService::new(&Service::new("Web", 80).tag("v1").check("alive"));
     let (key, record) = instance.ship();
-    let stored = kept::Stored { fresh_ms: 9, pairs: vec![(key.clone(), record.clone())] };
+    let stored =
+        kept::Stored { fresh_ms: 9, version: Some(8), pairs: vec![(key.clone(), record.clone())] };
     let file = kept::encode(&[((site.clone(), Vec::new()), stored)].into());
-    let old = Condition { has_content: true, fault: Some((error.clone(), Duration::from_secs(9))) };
+    let old = Condition {
+        has_content: true,
+        fault: Some((error.clone(), Duration::from_secs(9))),
+        version: Some(8),
+    };
     vec![
         hello.encode(),
         Welcome(Ok(counts)).encode(),

@@ -14,26 +14,24 @@ use tidings_proto::limits::WRITES_PER_COMMAND_MAX;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::company::Company;
+use super::company::{Census, Company, Knowledge};
 use super::listing::Counts;
 use super::pool::{IDENTITY_TAG, Pool, Standing, is_namesake, is_of};
 use super::records::{self, Claim, Ledger, Records, Write};
 use super::roster::{self, Roster};
-use crate::driver::mirror::Mirror;
+use super::sources::Sources;
 use crate::driver::{Shared, WeakHandle};
 use crate::errors::Error;
 use crate::host::Host;
 use crate::members::Status;
 use crate::mutex::locked;
-use crate::services::{self, Catalog};
 
 pub(super) struct Upkeep {
     pool: Arc<Pool>,
     roster: Arc<Roster>,
     /// The gateway's node in its own site.
     home: WeakHandle,
-    members: Arc<Mirror>,
-    catalog: Arc<Catalog>,
+    sources: Arc<Sources>,
     is_synced: watch::Receiver<bool>,
     host: Host,
     /// Whether it has tried the other gateways of its site, which may know sites that it does not.
@@ -41,11 +39,21 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
-    pub(super) fn new(pool: Arc<Pool>, roster: Arc<Roster>, home: &Shared) -> Upkeep {
-        let (members, is_synced) = (Arc::clone(&home.mirror), home.synced.clone());
-        let (host, has_met) = (home.host.clone(), AtomicBool::new(false));
-        let catalog = Arc::clone(services::catalog(home));
-        Upkeep { pool, roster, home: home.downgrade(), members, catalog, is_synced, host, has_met }
+    pub(super) fn new(
+        pool: Arc<Pool>,
+        roster: Arc<Roster>,
+        sources: Arc<Sources>,
+        home: &Shared,
+    ) -> Upkeep {
+        Upkeep {
+            pool,
+            roster,
+            home: home.downgrade(),
+            sources,
+            is_synced: home.synced.clone(),
+            host: home.host.clone(),
+            has_met: AtomicBool::new(false),
+        }
     }
 
     /// Runs until the node of the pool ends.
@@ -53,6 +61,7 @@ impl Upkeep {
         let reason = tokio::select! {
             biased;
             reason = self.pool.node.stopped() => reason,
+            () = self.keep_company() => None,
             () = self.keep_standing() => None,
             () = self.keep_meeting() => None,
             () = self.keep_announcing() => None,
@@ -69,15 +78,11 @@ impl Upkeep {
 
     async fn keep_standing(&self) {
         let mut changes = self.pool.node.shared().indexes.clone();
-        let mut company = Company::new();
         loop {
             let before = self.pool.standing.get();
             let mut standing = before.clone();
             let looked = timeout(LOOK_MAX, self.look(&mut standing)).await;
             standing.obstacle = looked.unwrap_or_else(|_| Err("its disk is stalled".into())).err();
-            standing.is_alone =
-                company.is_alone(&self.members.members(), &self.roster, &self.catalog);
-            self.count();
             let is_serving = standing.obstacle.is_none();
             if is_serving && before.obstacle.is_some() {
                 tracing::info!("sites: serving as the gateway {}", self.pool.node.name());
@@ -91,11 +96,35 @@ impl Upkeep {
         }
     }
 
-    fn count(&self) {
-        let (members, lost_sites) = (self.members.members(), self.pool.unreachable().len() as u32);
+    /// Runs until the gateway's node in its own site ends, and then waits for the end of the other.
+    async fn keep_company(&self) {
+        let mut company = Company::default();
+        loop {
+            let census = Census {
+                members: self.sources.members.members(),
+                gateways: self.roster.ids(),
+                absent_owners: self.sources.catalog.absent_owners(),
+            };
+            let reviewed = self.home.query(move |view| (company.review(&census, view), company));
+            let Ok((knowledge, reviewed)) = reviewed.await else { break };
+            company = reviewed;
+
+            self.count(&knowledge);
+            self.sources.knowledge.set(Some(Arc::new(knowledge)));
+            sleep(REVIEW_PAUSE).await;
+        }
+        std::future::pending::<()>().await;
+    }
+
+    /// A gateway that hears nobody counts only itself, so that routes of any release leave it.
+    fn count(&self, knowledge: &Knowledge) {
+        let members = self.sources.members.members();
         let count = |status| members.iter().filter(|it| it.status == status).count() as u32;
-        let (alive, failed) = (count(Status::Alive), count(Status::Failed));
-        *locked(&self.pool.counts) = Counts { alive, failed, lost_sites };
+        *locked(&self.pool.counts) = Counts {
+            alive: if knowledge.is_isolated { 1 } else { count(Status::Alive) },
+            failed: count(Status::Failed),
+            lost_sites: self.pool.unreachable().len() as u32,
+        };
     }
 
     /// Fails with the reason why the gateway cannot serve.
@@ -264,6 +293,7 @@ fn rejection(pool: &View<'_>) -> Option<String> {
 
 /// The keys that fit a tag. A cluster has several only if its first gateways start at once.
 const SHOWN_MAX: usize = 7;
+pub(super) const REVIEW_PAUSE: Duration = Duration::from_millis(250);
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 const LOOK_PERIOD: Duration = Duration::from_millis(900);
 const LOOK_MAX: Duration = Duration::from_secs(10);

@@ -129,7 +129,7 @@ async fn a_gateway_that_is_cut_off_within_its_site_hands_over_before_it_shows_a_
         let next = timeout(seconds(15), watch.next()).await.unwrap().unwrap();
         assert_eq!(next.map(|it| ports(&it)), Ok(vec![1, 2]), "{name}");
         assert!(timeout(seconds(60), watch.next()).await.is_err(), "{name}: nothing changes");
-        assert!(world.node(name).sites().health().obstacle.unwrap().contains("no other member"));
+        assert_eq!(world.node(name).sites().health().doubts, 3);
     }
 }
 

@@ -109,3 +109,25 @@ async fn gateways_that_are_old_or_replaced_during_a_cut_take_the_newest_copy_fro
     }
     assert_eq!(kept(&world, "e3").await.unwrap(), b"2");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_clock_of_a_gateway_with_an_old_copy_does_not_roll_the_others_back() {
+    for error_ms in [-120_000, 120_000] {
+        let world = World::of_two(5, |gateway| gateway.keep("west", "config/")).await;
+        for value in ["1", "2"] {
+            set(&world, "config/a", value).await;
+            sleep(seconds(5)).await;
+            world.network.crash("e2");
+        }
+        world.cut_west();
+        sleep(seconds(200)).await;
+
+        world.network.set_clock_error("e2", error_ms);
+        world.restart("e1").await;
+        world.restart("e2").await;
+        sleep(seconds(60)).await;
+        for name in ["e1", "e2", "e3"] {
+            assert_eq!(kept(&world, name).await.unwrap(), b"2", "{name}, {error_ms} ms");
+        }
+    }
+}

@@ -3,5 +3,6 @@
 mod copies;
 mod identity;
 mod kept;
+mod losses;
 mod seeded;
 mod world;

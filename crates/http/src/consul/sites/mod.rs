@@ -50,6 +50,17 @@ pub(super) async fn listed(app: &App) -> Result<Option<Vec<tidings::sites::Site>
     if sites.has_gateways() { sites.list().await.map(Some).map_err(lost) } else { Ok(None) }
 }
 
+/// The other sites by their round trip. Without a gateway that answers, these are the remembered
+/// ones: Nomad asks for the list before it looks for the servers of its own site.
+pub(super) async fn other_names(app: &App) -> Vec<String> {
+    let mut names = match listed(app).await {
+        Ok(sites) => sites.into_iter().flatten().skip(1).map(|site| site.name).collect(),
+        Err(_) => app.node.sites().remembered(),
+    };
+    names.retain(|name| !name.eq_ignore_ascii_case(app.datacenter()));
+    names
+}
+
 fn other_site(app: &App, query: &Query) -> Option<String> {
     query.text("dc").filter(|site| !site.is_empty() && !site.eq_ignore_ascii_case(app.datacenter()))
 }
