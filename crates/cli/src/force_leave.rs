@@ -1,6 +1,7 @@
-//! `tidings force-leave`: declares a failed member as left.
+//! `tidings force-leave`: declares a failed member as left, or all of them.
 
 use serde_json::Value;
+use tidings_server::api::leave::Removed;
 use tidings_server::failure::{Failure, print_error};
 
 use super::client::{Client, segment};
@@ -9,7 +10,11 @@ use super::{block_on, confirm, plain, read_json};
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
     /// Name of the failed member.
-    name: String,
+    #[arg(required_unless_present = "failed")]
+    name: Option<String>,
+    /// Remove all failed members. Make sure first that they are gone, and not merely cut off.
+    #[arg(long, conflicts_with = "name")]
+    failed: bool,
     /// Also retire its identity forever; writes that only this member had are lost.
     #[arg(long)]
     prune: bool,
@@ -17,18 +22,34 @@ pub(crate) struct Flags {
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let prune = if flags.prune { "?prune" } else { "" };
-    let path = format!("/v1/agent/force-leave/{}{prune}", segment(&flags.name));
-    block_on(agent.put(&path, ""))?;
+    let removed = match &flags.name {
+        Some(name) => {
+            block_on(agent.put(&format!("/v1/agent/force-leave/{}{prune}", segment(name)), ""))?;
+            vec![name.clone()]
+        }
+        None => {
+            let path = format!("/v1/tidings/force-leave-failed{prune}");
+            let answer: Removed = read_json(&block_on(agent.patient().put(&path, ""))?)?;
+            answer.removed
+        }
+    };
+
     // An agent without a log has no such status.
     let log = block_on(agent.get("/v1/tidings/consensus?brief")).and_then(|body| read_json(&body));
-    if log.is_ok_and(|log| is_voter(&log, &flags.name)) {
-        print_error(&format!(
-            "warning: {} stays one of the voters until a spare takes its place: see `tidings \
-             consensus status`, and start one with --voter before the next voter stops",
-            plain(&flags.name)
-        ));
+    for name in &removed {
+        if log.as_ref().is_ok_and(|log| is_voter(log, name)) {
+            print_error(&format!(
+                "warning: {} stays one of the voters until a spare takes its place: see `tidings \
+                 consensus status`, and start one with --voter before the next voter stops",
+                plain(name)
+            ));
+        }
+        confirm(&format!("{} is marked as having left", plain(name)))?;
     }
-    confirm(&format!("{} is marked as having left", plain(&flags.name)))
+    if removed.is_empty() {
+        confirm("no member is listed as failed; only the live ones count from now on")?;
+    }
+    Ok(())
 }
 
 fn is_voter(log: &Value, name: &str) -> bool {

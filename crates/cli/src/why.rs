@@ -30,6 +30,8 @@ pub(crate) struct Flags {
 
 /// The latest round trips that are printed one by one.
 const ROUND_TRIPS_SHOWN: usize = 10;
+const HELD_BACK: &str = "it fails again and again, so lookups prefer other instances for 30 probe \
+                         periods after each return";
 const AVOIDED: &str = "several members cannot reach it, so lookups prefer other instances until it \
                        answers (gossip.avoid_suspects)";
 
@@ -98,7 +100,7 @@ fn describe_service(instances: &[Instance], history: bool) -> String {
         let reason = match (alive, avoided) {
             (false, _) => ": its node has failed",
             (true, true) => {
-                ", but its node is silent, so lookups leave it out if another one passes"
+                ", but its node is silent or flaps, so lookups leave it out if another one passes"
             }
             (true, false) => "",
         };
@@ -126,6 +128,7 @@ fn describe_service(instances: &[Instance], history: bool) -> String {
 fn describe_details(details: &Details) -> Vec<String> {
     let mut lines = Vec::from_iter(details.uncertified.clone());
     lines.extend(details.avoided.then(|| AVOIDED.to_owned()));
+    lines.extend(details.held_back.then(|| HELD_BACK.to_owned()));
     let latest =
         &details.round_trips[details.round_trips.len().saturating_sub(ROUND_TRIPS_SHOWN)..];
     if !latest.is_empty() {

@@ -178,7 +178,12 @@ impl Node {
         Ok(self.owning().await? == Ownership::Yes)
     }
 
-    /// Sends an event to all members, which receive it exactly once; returns its number.
+    /// Sends an event to all members, and returns its number. Each member receives it once, in the
+    /// order of its sender.
+    ///
+    /// A member that is cut off gets only the last `events_per_origin` events of each sender (512),
+    /// and none that are older than `event_window` (5 min). It then raises
+    /// [`Alarm::EventsMissed`](crate::watch::Alarm::EventsMissed), which its watchers see.
     pub async fn emit(
         &self,
         name: impl Into<String>,

@@ -145,3 +145,12 @@ fn data_that_outgrows_memory_leads_to_the_store_unless_a_requirement_rules_it_ou
         assert_eq!(has_steps, ["store", "several"].contains(&expected), "{flags}");
     }
 }
+
+#[test]
+fn the_advice_for_a_huge_cluster_names_the_limit_and_sites() {
+    let reasons =
+        |nodes| advise(&["--need", "membership", "--nodes", nodes])["reasons"].to_string();
+    let huge = reasons("1000000");
+    assert!(huge.contains("100000 members") && huge.contains("sites"), "{huge}");
+    assert!(!reasons("50").contains("sites"));
+}

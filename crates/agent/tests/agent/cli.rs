@@ -175,6 +175,14 @@ fn join_leave_and_force_leave_work_from_the_command_line() {
     good(at(&second, &["leave"]));
     assert_eq!(second.wait(), Some(0));
     crate::support::eventually("the leave is known", || first.sees("second", "left").then_some(()));
+
+    let mut third = Agent::start("third", &["--join", &first.gossip]);
+    crate::support::eventually("it has joined", || first.sees("third", "alive").then_some(()));
+    third.kill();
+    crate::support::eventually("it has failed", || first.sees("third", "failed").then_some(()));
+    assert_eq!(at(&first, &["force-leave", "--failed", "third"]).status.code(), Some(2));
+    good(at(&first, &["force-leave", "--failed"]));
+    crate::support::eventually("it is removed", || first.sees("third", "left").then_some(()));
 }
 
 #[test]

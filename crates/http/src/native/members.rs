@@ -146,6 +146,7 @@ fn of_core(view: &View<'_>, wanted: &str) -> Option<(NodeId, api::Why, Probed)> 
     let (evidence, contact, level) = (view.evidence(id), view.contact(id), view.level(id));
     let mut why = why_record(&member, evidence.as_ref(), contact.as_ref(), level.as_ref());
     why.details.avoided = view.avoided().contains(&id);
+    why.details.held_back = view.held_back().any(|member| member == id);
     why.details.estimate_ms = view.rtt(view.me().id, id).map(|known| millis(known.estimate));
     why.details.suspicions = view.past_suspicions(&member.name).into_iter().map(past).collect();
     Some((id, why, Probed::read(view)))

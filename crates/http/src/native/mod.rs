@@ -43,7 +43,7 @@ mod watch;
 
 use std::sync::Arc;
 
-use tidings_server::acl::Resource::{Agent, Keyring};
+use tidings_server::acl::Resource::{Agent, Keyring, Operator};
 
 use super::kv;
 use super::server::Need::{
@@ -80,6 +80,7 @@ pub(super) fn routes() -> Routes {
         .delete("/v1/tidings/tags/{key}", Write(Agent), tags::unset_tag)
         .get("/v1/tidings/can-stop", Cluster, can_stop::can_stop)
         .put("/v1/tidings/leave", Write(Agent), leave::leave)
+        .put("/v1/tidings/force-leave-failed", Write(Operator), leave::force_leave_failed)
         .put("/v1/tidings/reload", Write(Agent), reload::reload)
         .post("/v1/tidings/reload", Write(Agent), reload::reload)
         .get("/v1/tidings/anomalies", Cluster, anomalies::anomalies)

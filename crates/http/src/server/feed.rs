@@ -12,6 +12,7 @@ use tidings::watch::{Change, What};
 use tidings_server::api::writers::Writers;
 
 use super::lines::{kind, render, render_snapshot};
+use tidings::watch::{Alarm, Event};
 
 /// Limit of the shared buffer. A watcher that falls further behind gets a new snapshot.
 const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -45,6 +46,8 @@ struct Buffer {
 #[derive(Debug)]
 struct Line {
     kind: &'static str,
+    /// It tells of missed user events, so those who watch only these get it too.
+    is_gap: bool,
     text: Bytes,
     change: Option<Arc<Change>>,
 }
@@ -79,7 +82,8 @@ impl Feed {
             What::Event(event) if kept.readers > 0 => {
                 let text = render(event, change, writers);
                 let change = kept.keeps_changes.then(|| Arc::new(change.clone()));
-                let line = Line { kind: kind(event), text, change };
+                let is_gap = matches!(event, Event::Alarm(Alarm::EventsMissed { .. }));
+                let line = Line { kind: kind(event), is_gap, text, change };
                 kept.bytes += line.bytes();
                 kept.lines.push_back(line);
                 while kept.bytes > KEPT_BYTES_MAX {
@@ -148,7 +152,7 @@ impl Feed {
         }
         while let Some(line) = kept.lines.get((cursor.next - first) as usize) {
             cursor.next += 1;
-            if types.contains(&line.kind) {
+            if types.contains(&line.kind) || line.is_gap && types.contains(&"event") {
                 return Read::Line(line.text.clone(), line.change.clone());
             }
         }

@@ -1,6 +1,8 @@
 //! Tests what several agents report about the same cluster.
 
-use crate::support::{Agent, eventually};
+use std::time::Duration;
+
+use crate::support::{Agent, eventually, sleep};
 
 #[test]
 fn three_agents_share_members_keys_events_and_a_death() {
@@ -58,4 +60,25 @@ fn agents_of_other_clusters_do_not_mix() {
     assert_eq!(answer.status, 500, "{}", answer.text());
     assert_eq!(second.statuses().len(), 1);
     assert_eq!(first.statuses().len(), 1);
+}
+
+#[test]
+fn the_survivor_of_a_disaster_removes_all_failed_members_at_once() {
+    let first = Agent::start("n1", &[]);
+    let mut others = ["n2", "n3", "n4"].map(|name| Agent::start(name, &["--join", &first.gossip]));
+    let sees = |status| ["n2", "n3", "n4"].iter().all(|name| first.sees(name, status));
+    let problems = || first.get("/v1/tidings/verdict").json()["problems"].clone();
+    eventually("all have joined", || sees("alive").then_some(()));
+    sleep(Duration::from_secs(10)); // they count once the roll has been called
+
+    others.iter_mut().for_each(Agent::kill);
+    eventually("all have failed", || sees("failed").then_some(()));
+    assert_eq!(problems()[0]["name"], "cut_off");
+    assert!(problems()[0]["next"].as_str().unwrap().contains("force-leave --failed"));
+
+    assert_eq!(first.put("/v1/tidings/force-leave-failed?prune=maybe", b"").status, 400);
+    let answer = first.put("/v1/tidings/force-leave-failed", b"").json();
+    assert_eq!(answer["removed"], serde_json::json!(["n2", "n3", "n4"]));
+    eventually("all have left", || sees("left").then_some(()));
+    assert_eq!(problems(), serde_json::json!([]));
 }

@@ -1,4 +1,4 @@
-//! The answer of `/v1/tidings/leave`.
+//! The answers of `/v1/tidings/leave` and `/v1/tidings/force-leave-failed`.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,4 +6,10 @@ use serde::{Deserialize, Serialize};
 pub struct Left {
     /// What the cluster lacks now, each with its remedy.
     pub warnings: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Removed {
+    /// The failed members that are now marked as having left.
+    pub removed: Vec<String>,
 }

@@ -86,6 +86,9 @@ pub struct Details {
     /// Whether lookups leave it out although it has not failed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub avoided: bool,
+    /// It flaps and has only just returned, so lookups prefer other instances.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub held_back: bool,
     /// Why `signatures = require` refuses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uncertified: Option<String>,

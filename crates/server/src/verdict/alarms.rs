@@ -49,6 +49,8 @@ fn cost(alarm: &str) -> &'static str {
         "datagrams_blocked" | "streams_blocked" | "unreachable_address" | "flapping" | "flood" => {
             "updates to and from that member may be late"
         }
+        "events_missed" => "handlers and watchers at this agent never get those events",
+        "diverged" => "clients of this agent may read old values",
         "paused" => "requests to this agent have waited as long",
         "clock_ahead" => "the writes of that host may be late, or replace newer ones",
         "unreadable" | "state_fault" | "two_values" | "bit_rot" | "merge_hook"

@@ -33,11 +33,21 @@ pub struct Own {
     pub free_bytes: Option<u64>,
     /// It has heard no member for a while. Without witnesses, it is slow to declare them failed.
     pub hears_nobody: bool,
+    /// How many of the members that count it misses, if the live ones are no majority.
+    pub outnumbered: Option<Outnumbered>,
     /// The split policy has decided against its side.
     pub must_not_own: bool,
     /// The time that its certificate has left, once that is due for renewal.
     pub certificate_left: Option<Duration>,
     pub requires_signatures: bool,
+}
+
+#[derive(Clone, Copy)]
+pub struct Outnumbered {
+    pub counted: usize,
+    pub missing: usize,
+    /// The missing members that the agent no longer lists.
+    pub unlisted: usize,
 }
 
 /// About TLS, policies, enrolment and the audit log of the agent itself.

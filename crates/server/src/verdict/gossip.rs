@@ -6,7 +6,7 @@ use tidings::watch::Alarm;
 use tidings_proto::base::shell::word;
 use tidings_proto::io::JoinFailure;
 
-use super::facts::{Facts, Own, Services};
+use super::facts::{Facts, Outnumbered, Own, Services};
 use super::words::{expiry, listed, problem, some_have};
 use crate::api::remedies::remedy;
 use crate::api::verdict::Level::{Critical, Warning};
@@ -82,17 +82,31 @@ pub(super) fn not_ready(facts @ Facts { own, alarms, .. }: &Facts) -> Option<Pro
 }
 
 pub(super) fn cut_off(Facts { own, members, failed, .. }: &Facts) -> Option<Problem> {
-    let why = match failed.len() {
-        lost @ 1.. if own.must_not_own || 2 * lost > *members => {
-            format!("has lost {lost} of {members} members")
+    let why = match own.outnumbered {
+        // Of two equal halves, neither has more reason to think so than the other.
+        Some(Outnumbered { counted, missing, .. }) if own.must_not_own || 2 * missing > counted => {
+            format!("has lost {missing} of {counted} members")
+        }
+        _ if own.must_not_own && !failed.is_empty() => {
+            format!("has lost {} of {members} members", failed.len())
         }
         _ if own.hears_nobody && *members > 2 => "hears no other member".to_owned(),
         _ => return None,
     };
     let what = format!("the agent {} may be cut off: it {why}", own.name);
     let cost = "its clients see only the services and the writes of this side";
-    let next = "check the network of this host, and compare `tidings members` on another one";
+    let next = "check the network of this host, and compare `tidings members` on another one. If \
+        the missing members are gone for good, run `tidings force-leave --failed`";
     Some(problem("cut_off", Critical, &what, cost, next))
+}
+
+/// No other problem tells of the missing members once they are off the list.
+pub(super) fn no_majority(own: &Own) -> Option<Problem> {
+    let Outnumbered { counted, missing, .. } = own.outnumbered.filter(|it| it.unlisted > 0)?;
+    let what = format!("{missing} of the {counted} members that count have long been missing");
+    let cost = "the tombstones of deleted keys stay, and take memory";
+    let next = "if they are gone for good, run `tidings force-leave --failed`";
+    Some(problem("no_majority", Warning, &what, cost, next))
 }
 
 pub(super) fn failed(Facts { members, failed, .. }: &Facts) -> Option<Problem> {

@@ -33,7 +33,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         for loss in losses.iter_mut().flatten().filter(|_| cut_off.is_some()) {
             loss.next.insert_str(0, "First make sure that this agent is not the one cut off. ");
         }
-        found.push(cut_off);
+        found.push(cut_off.or_else(|| gossip::no_majority(own)));
         found.extend(losses);
         found.extend(gossip::services(&facts.services));
         found.extend(queries::problems(&facts.queries));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidings::watch::Alarm;
 
-use super::facts::{Absent, Access, Log, Need};
+use super::facts::{Absent, Access, Log, Need, Outnumbered};
 use super::*;
 
 fn found(facts: &Facts) -> Vec<String> {
@@ -55,10 +55,29 @@ fn a_large_outage_has_a_short_text_and_names_stay_text() {
 
 #[test]
 fn an_agent_that_is_cut_off_warns_before_it_advises_to_give_up_members() {
-    let verdict =
-        judge(&Facts { members: 3, failed: vec!["b".into(), "c".into()], ..Facts::default() });
+    let mut facts = Facts { members: 3, failed: vec!["b".into(), "c".into()], ..Facts::default() };
+    facts.own.outnumbered = Some(Outnumbered { counted: 3, missing: 2, unlisted: 0 });
+    let verdict = judge(&facts);
     assert_eq!(verdict.problems[0].name, "cut_off");
     assert!(verdict.problems[1].next.starts_with("First make sure"), "{verdict:?}");
+}
+
+#[test]
+fn members_that_have_died_one_by_one_are_no_cut() {
+    let failed = ["w", "x", "y", "z"].map(String::from).into();
+    assert_eq!(
+        found(&Facts { members: 7, failed, ..Facts::default() }),
+        ["warning members_failed"]
+    );
+}
+
+#[test]
+fn a_missing_half_stays_a_problem_when_it_is_off_the_list() {
+    let mut facts = Facts { members: 2, ..Facts::default() };
+    facts.own.outnumbered = Some(Outnumbered { counted: 4, missing: 2, unlisted: 2 });
+    assert_eq!(found(&facts), ["warning no_majority"]);
+    facts.own.must_not_own = true;
+    assert_eq!(found(&facts), ["critical cut_off"]);
 }
 
 #[test]

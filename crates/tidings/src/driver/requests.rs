@@ -56,6 +56,8 @@ pub(crate) enum DriverRequest {
     },
     /// Fetches the records of access control from this member.
     SyncAcl(NodeId),
+    /// Stops counting the members that are not live, and names the failed ones.
+    StopCountingAbsent(oneshot::Sender<Result<Vec<String>, CommandError>>),
     /// Stores what the node has received, without the usual delay.
     Commit,
     Stop,
@@ -147,6 +149,9 @@ impl Driver {
                 Some(DriverRequest::SyncAcl(_) | DriverRequest::Commit)
                     if self.renewal.is_storing() => {}
                 Some(DriverRequest::SyncAcl(peer)) => self.sync_acl(peer),
+                Some(DriverRequest::StopCountingAbsent(reply)) => {
+                    let _ = reply.send(self.stop_counting_absent()); // nobody waits
+                }
                 Some(DriverRequest::Commit) => self.commit(),
                 Some(DriverRequest::Stop) | None => {
                     self.commit();
@@ -162,6 +167,17 @@ impl Driver {
         let now = self.clock.now();
         self.core.sync_acl(now, peer, &mut self.outbox);
         self.dispatch_outbox(now);
+    }
+
+    fn stop_counting_absent(&mut self) -> Result<Vec<String>, CommandError> {
+        if self.renewal.is_storing() {
+            return Err(CommandError::NotSynced);
+        }
+
+        let now = self.clock.now();
+        let failed = self.core.stop_counting_absent(now, &mut self.outbox);
+        self.dispatch_outbox(now);
+        failed
     }
 
     pub(super) fn submit(

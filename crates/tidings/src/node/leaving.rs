@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use tidings_proto::io::Command;
+use tidings_proto::io::{Command, CommandError};
+use tokio::sync::oneshot;
 
 use super::Node;
 #[cfg(feature = "consensus")]
 use crate::consensus;
 use crate::driver::DriverRequest;
-use crate::errors::Error;
+use crate::errors::{Error, Stopped};
 
 /// How long a leaving node waits until its leases are released.
 const LEASES_WAIT: Duration = Duration::from_secs(2);
@@ -77,6 +78,32 @@ impl Node {
         #[cfg(feature = "consensus")]
         self.consensus().replace_removed(name).await;
         Ok(())
+    }
+
+    /// Does [`Node::force_leave`] for all failed members, and returns their names. The live members
+    /// are then a majority, so make sure first that the others are not merely cut off.
+    pub async fn force_leave_failed(&self, prune: bool) -> Result<Vec<String>, Error> {
+        let (reply, answer) = oneshot::channel();
+        self.handle.send_request(DriverRequest::StopCountingAbsent(reply)).await?;
+        let failed = answer.await.map_err(|_| Stopped)??;
+
+        let mut removed = Vec::new();
+        for name in failed {
+            match self.handle.command(Command::ForceLeave { name: name.clone(), prune }).await {
+                Ok(_) => removed.push(name),
+                // It has returned or was forgotten meanwhile.
+                Err(Error::Refused(
+                    CommandError::MemberAlive { .. } | CommandError::UnknownMember { .. },
+                )) => {}
+                Err(error) => return Err(error),
+            }
+        }
+
+        #[cfg(feature = "consensus")]
+        for name in &removed {
+            self.consensus().replace_removed(name.clone()).await;
+        }
+        Ok(removed)
     }
 
     /// Stops the node without leaving the cluster. Afterwards, its sockets are closed, and its data

@@ -92,6 +92,13 @@ impl Follower {
 }
 
 impl Attachment for Follower {
+    /// A member that only the disk names is listed as failed without an event.
+    fn note_slot(&mut self, _: &View<'_>, old: Option<&Member>, new: Option<&Member>) {
+        if let Some(member) = new.filter(|new| old.is_none() && new.status == Status::Failed) {
+            self.members.insert(member.id);
+        }
+    }
+
     fn note(&mut self, event: &Event, me: NodeId) {
         self.me = Some(me);
         match event {
@@ -132,7 +139,7 @@ impl Attachment for Follower {
     }
 
     fn look(&mut self, view: &View<'_>, host: &host::Host) -> Option<Alarm> {
-        let avoided = BTreeSet::from_iter(view.avoided());
+        let avoided = BTreeSet::from_iter(view.avoided().into_iter().chain(view.held_back()));
         self.members.extend(avoided.symmetric_difference(&self.avoided));
         self.avoided = avoided;
         if self.is_behind() {

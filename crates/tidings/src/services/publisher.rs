@@ -265,7 +265,8 @@ impl Publisher {
             let first = view.members().filter(|m| view.is_live(m.id)).all(|m| me.id <= m.id);
             let is_gone = |id: &NodeId| match view.member_by_id(*id) {
                 Some(member) => member.name == me.name && member.id != me.id,
-                None => first,
+                // One that is only off the list may be running behind a cut.
+                None => first && view.facts(*id).is_none(),
             };
             let owners = absent.into_iter().filter(is_gone);
             let entries = owners.flat_map(|id| view.entries(SERVICES, &id.0).collect::<Vec<_>>());

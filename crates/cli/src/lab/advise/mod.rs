@@ -13,6 +13,7 @@ use tidings_lab::plan::{Gossip, NODE_BY_NODE_MAX, Plan, Timers, plan};
 use tidings_lab::tree::TreeModel;
 use tidings_proto::Config;
 use tidings_proto::config::Broadcast;
+use tidings_proto::limits::MEMBERS_MAX;
 use tidings_server::failure::Failure;
 use tidings_settings::duration;
 use tidings_sim::work::Work;
@@ -25,6 +26,8 @@ use crate::{counted, print, print_line};
 
 /// From this round trip on, a network spans several data centres.
 const FAR: Duration = Duration::from_millis(20);
+/// More nodes than this are better split into sites.
+const SITE_MEMBERS_ADVISED: u64 = 5000;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -104,6 +107,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     }
     let late = offer.as_ref().and_then(|offer| late_membership(flags, &advice, offer));
     advice.reasons.extend(late);
+    advice.reasons.extend(too_many(flags.nodes));
     match flags.json {
         true => print_line(&as_json(flags, &advice, offer.as_ref()).to_string()),
         false => print_line(&as_text(flags, &advice, offer.as_ref())),
@@ -140,6 +144,21 @@ fn late_membership(flags: &Flags, advice: &Advice, offer: &ProfileEstimate) -> O
             p99 * 1e3
         )
     })
+}
+
+/// A warning if the nodes cannot be one cluster, or had better not be.
+fn too_many(nodes: u64) -> Option<String> {
+    let limit = if nodes > MEMBERS_MAX as u64 {
+        format!("one cluster cannot have more than {MEMBERS_MAX} members")
+    } else if nodes > SITE_MEMBERS_ADVISED {
+        "every member knows all other members, services and keys".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!(
+        "size: {limit}. Split the nodes into sites of a few thousand (see docs/guides/sites.md), \
+         and ask again with the size of one site"
+    ))
 }
 
 /// The profile for this network, or a faster one if its spread time is too long.

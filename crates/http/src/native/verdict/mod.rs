@@ -20,7 +20,9 @@ use axum::response::Response;
 use tidings::{Member, Members, Status};
 use tidings_proto::View;
 use tidings_proto::io::Ownership;
+use tidings_proto::node::Majority;
 use tidings_server::api::verdict::Verdict;
+use tidings_server::verdict::facts::Outnumbered;
 use tidings_server::verdict::facts::{Facts, Own, Services};
 use tidings_server::verdict::judge;
 
@@ -83,10 +85,16 @@ fn own(view: &View<'_>, doubted: Option<&Members>, free_bytes: Option<u64>) -> O
         has_disk_failed: view.writes_refused(),
         free_bytes,
         hears_nobody: doubted.is_some_and(|members| hears_nobody(view, members)),
+        outnumbered: outnumbered(view.majority()),
         must_not_own: view.owning() == Ownership::No,
         certificate_left: certificate_left(view),
         requires_signatures: view.trust().is_some_and(|trust| trust.requires),
     }
+}
+
+fn outnumbered(majority: Majority) -> Option<Outnumbered> {
+    let Majority { is_held, counted, present, unlisted, .. } = majority;
+    (!is_held).then_some(Outnumbered { counted, missing: counted - present, unlisted })
 }
 
 fn hears_nobody(view: &View<'_>, members: &Members) -> bool {

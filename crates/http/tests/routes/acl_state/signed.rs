@@ -123,3 +123,22 @@ async fn the_disk_of_an_ordinary_member_does_not_end_the_warning() {
     assert_eq!(d.delete(&token).await, None);
     assert!(!b.accepts("secret") && d.acl.revived().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn restarted_administrators_delete_a_token_although_most_members_are_gone() {
+    let fixture = Fixture::new(Some(Require));
+    let names = ["admin-1", "admin-2", "admin-3", "b", "c", "d", "e"];
+    let [first, ..] = fixture.cluster(names).await;
+    let token = first.token("secret").await;
+    sleep(5 * SECOND).await;
+    names[3..].iter().for_each(|name| fixture.network.crash(name));
+
+    let mut administrators = Vec::new();
+    for name in &names[..3] {
+        sleep(20 * SECOND).await;
+        administrators.push(fixture.restart(name).await);
+    }
+    sleep(20 * SECOND).await;
+    administrators[0].delete(&token).await;
+    until("all refuse it", || administrators.iter().all(|it| !it.accepts("secret"))).await;
+}

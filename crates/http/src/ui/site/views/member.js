@@ -16,7 +16,6 @@ const OUTCOMES = new Map(Object.entries({
   open: ["warn", "It is still suspected"],
   refuted: ["good", "It refuted the suspicion"],
   answered: ["good", "It answered this agent"],
-  "vouched for": ["good", "Other members still reached it"],
   "not confirmed": ["good", "Nobody confirmed the accusation"],
   verdict: ["bad", "This agent declared it failed"],
   left: ["calm", "It left the cluster"],
