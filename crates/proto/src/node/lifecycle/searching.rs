@@ -297,7 +297,7 @@ impl LifecycleCx<'_> {
         if addrs.is_empty() && self.lifecycle.joins.search.is_none() {
             return;
         }
-        self.swim.set_synced(self.swim.is_synced() && !self.swim.table().live().is_empty());
+        self.swim().on_search_begun();
         let search = self.lifecycle.joins.search.get_or_insert_with(|| {
             let mut search = SeedSearch::new(now);
             if !self.swim.is_synced() {
@@ -329,7 +329,7 @@ impl LifecycleCx<'_> {
     /// Begins the search before the names of the seeds have addresses.
     pub(crate) fn await_seeds(&mut self) -> Result<Reply, CommandError> {
         let now = self.env.now.mono;
-        self.swim.set_synced(self.swim.is_synced() && !self.swim.table().live().is_empty());
+        self.swim().on_search_begun();
         // The addresses that are known come next, with `Join`.
         let later = || SeedSearch { at: now + ROUND, ..SeedSearch::new(now) };
         self.lifecycle.joins.search.get_or_insert_with(later).unresolved = true;

@@ -13,6 +13,14 @@ impl SwimCx<'_> {
         self.swim.next_probe = self.swim.next_probe.max(self.env.now.mono);
     }
 
+    /// A node that is alone has yet to find its cluster, and may own nothing until then.
+    pub(crate) fn on_search_begun(&mut self) {
+        if self.swim.table.live().is_empty() {
+            self.swim.synced = false;
+            self.swim.owner.decide_soon(self.env.now.mono);
+        }
+    }
+
     /// Probes and suspicions that ran out while this process was paused prove nothing about the
     /// other members, so they are voided or extended.
     pub(crate) fn on_pause(&mut self, lasted: Duration) {
