@@ -1,13 +1,14 @@
 """Measures how soon real agents know who is alive after churn and cuts, beside Serf.
 
 The trials mostly wait, so all of them run at once, each in namespaces of its own. That takes about
-six minutes, and needs root, unshare, ip, nft and serf.
+ten minutes, and needs root, unshare, ip, nft and serf.
 TIDINGS_BIN and SERF_BIN name other binaries.
 """
 
 import argparse
 import asyncio
 import itertools
+import math
 import os
 import shutil
 import sys
@@ -26,7 +27,7 @@ from upheavals import LIMIT_SECONDS, TRIALS, Trial
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 SYSTEMS = ["tidings", "serf"]
-RUN_SECONDS_MAX = 600
+RUN_SECONDS_MAX = 720
 
 
 class ForgetfulTidings(Tidings):
@@ -83,10 +84,16 @@ def prepare(folder: Path) -> None:
     (folder / "forgetful.json").write_text('{"reconnect_timeout": "10s"}')
 
 
+def cell(seconds: float) -> str:
+    if math.isnan(seconds):
+        return "did not notice the cut"
+    return f"{seconds:.1f}" if seconds < LIMIT_SECONDS else f"over {LIMIT_SECONDS}"
+
+
 def row(folder: Path, trial: str) -> str:
     ours, serf = (float(result_file(folder / it, trial).read_text()) for it in SYSTEMS)
-    cells = [f"{it:.1f}" if it < LIMIT_SECONDS else f"over {LIMIT_SECONDS}" for it in (ours, serf)]
-    return f"| {TRIALS[trial].title} | {' | '.join(cells)} | {ours / serf:.2f} |"
+    ratio = "" if math.isnan(ours / serf) else f"{ours / serf:.2f}"
+    return f"| {TRIALS[trial].title} | {cell(ours)} | {cell(serf)} | {ratio} |"
 
 
 def run_all(trials: list[str]) -> None:

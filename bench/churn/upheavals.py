@@ -1,6 +1,8 @@
 """The trials. Each gets a way to make agents, and returns the seconds that it has measured."""
 
 import asyncio
+import itertools
+import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from time import monotonic
@@ -10,6 +12,7 @@ from agents import Agent
 from cluster import Cluster, until
 
 LIMIT_SECONDS = 180
+NOTICE_SECONDS_MAX = 300
 NewAgent = Callable[[network.Side], Agent]
 FIRST, SECOND = network.SIDES
 
@@ -87,8 +90,16 @@ async def heal_among_the_dead(cluster: Cluster, new_agent: NewAgent) -> float:
     await cluster.kill(cluster.agents[:1])
     await asyncio.sleep(20)
 
+    def are_apart() -> bool:
+        pairs = itertools.permutations(cluster.running, 2)
+        return not any(a.side != b.side and b.name in cluster.views[a] for a, b in pairs)
+
+    # Until a system has noticed the cut, there is nothing to heal.
     network.partition()
-    await asyncio.sleep(60)
+    if not await until(are_apart, NOTICE_SECONDS_MAX):
+        return math.nan
+    await asyncio.sleep(30)
+
     network.heal()
     names = {agent.name for agent in cluster.running}
     return await seconds_until(lambda: all(names <= cluster.views[it] for it in cluster.running))
