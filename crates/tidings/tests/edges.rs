@@ -243,7 +243,7 @@ async fn a_programs_own_merge_is_checked_isolated_and_used() {
 #[tokio::test(start_paused = true)]
 async fn a_node_without_a_disk_owns_nothing_until_it_has_found_its_cluster() {
     let network = tidings::testing::Network::seeded(1);
-    let mut config = tidings::Config::lan();
+    let mut config = Config::lan();
     config.split_policy = tidings::config::SplitPolicy::KeepMajority;
     let seed = network.node("seed").config(config.clone()).start().await.unwrap();
     network.partition(["seed"]);
@@ -251,11 +251,11 @@ async fn a_node_without_a_disk_owns_nothing_until_it_has_found_its_cluster() {
     let node = network.node("late").config(config).join(["seed:7946"]).start().await.unwrap();
     for _ in 0..10 {
         assert!(!node.may_own().await.unwrap());
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 
     network.heal();
     node.joined().await.unwrap();
-    tokio::time::sleep(std::time::Duration::from_secs(15)).await;
+    tokio::time::sleep(Duration::from_secs(15)).await;
     assert!(node.may_own().await.unwrap() && seed.may_own().await.unwrap());
 }
