@@ -70,6 +70,9 @@ impl Cloud {
         self.world.run_for(pause / 2);
         self.world.crash(old);
         self.world.run_for(pause / 2);
+        if soak() && self.world.len().is_multiple_of(60) {
+            println!("{} minutes are simulated", self.world.now().as_millis() / 60_000);
+        }
     }
 
     fn bytes_sent(&self) -> u64 {

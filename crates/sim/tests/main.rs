@@ -38,6 +38,7 @@ mod receipts;
 mod reconcile;
 mod recovery;
 mod relays;
+mod returning;
 mod schedules;
 mod scripts;
 mod sessions;

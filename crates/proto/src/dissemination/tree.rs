@@ -159,15 +159,25 @@ impl Order {
     }
 
     fn refresh(&mut self, table: &Table) {
-        if self.as_of.replace(table.layout()) != Some(table.layout()) {
-            self.members.clear();
-            self.members.reserve_exact(table.size());
-            self.members.extend(table.live().iter().copied().chain([ME]));
-            self.members.sort_by_cached_key(|&slot| table.facts(slot).place);
-            self.own = self.members.iter().position(|&slot| slot == ME).expect("added above");
-            let places = self.members.iter().map(|&slot| table.facts(slot).place);
-            self.digest = places.fold(0, u64::wrapping_add);
+        if self.as_of.replace(table.layout()) == Some(table.layout()) {
+            return;
         }
+
+        // Most members keep their order, and the stable sort then takes linear time.
+        let mut is_new = vec![false; table.slots_end() as usize];
+        let live = || table.live().iter().copied().chain([ME]);
+        live().for_each(|slot| is_new[slot as usize] = true);
+        self.members.retain(|&slot| is_new.get_mut(slot as usize).is_some_and(std::mem::take));
+        self.members.reserve_exact(table.size() - self.members.len());
+        self.members.extend(live().filter(|&slot| is_new[slot as usize]));
+
+        let place = |&slot: &Slot| (table.facts(slot).place, slot);
+        let mut placed = Vec::from_iter(self.members.iter().map(place));
+        placed.sort();
+        self.members.iter_mut().zip(&placed).for_each(|(member, &(_, slot))| *member = slot);
+
+        self.own = self.members.iter().position(|&slot| slot == ME).expect("added above");
+        self.digest = placed.iter().map(|&(place, _)| place).fold(0, u64::wrapping_add);
     }
 }
 

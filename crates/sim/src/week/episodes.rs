@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidings_proto::Time;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::limits::PROTOCOL;
 
@@ -27,9 +28,11 @@ enum Upheaval {
     SmallMtu,
     /// Most members die at once, so only an operator can say that they are gone.
     Disaster,
+    /// Most or all members stop, and return with their disks on both sides of a cut.
+    Restart,
 }
 
-const SMALL_TROUBLES: [Upheaval; 9] = [
+const SMALL_TROUBLES: [Upheaval; 10] = [
     Upheaval::Jobs,
     Upheaval::Cut,
     Upheaval::Cut,
@@ -39,6 +42,7 @@ const SMALL_TROUBLES: [Upheaval; 9] = [
     Upheaval::NoDatagrams,
     Upheaval::SmallMtu,
     Upheaval::Disaster,
+    Upheaval::Restart,
 ];
 
 /// Each of these is followed by some small troubles.
@@ -90,6 +94,8 @@ impl Week {
             Upheaval::NoDatagrams => self.block_datagrams(),
             Upheaval::SmallMtu => self.drop_long_packets(),
             Upheaval::Disaster => self.lose_most(),
+            Upheaval::Restart if self.fleet.config.durable => self.restart_most(),
+            Upheaval::Restart => self.cut(),
         }
 
         self.fleet.heal();
@@ -237,6 +243,32 @@ impl Week {
             let operated = self.some_of(MAIN, 1)[0];
             self.fleet.force_leave_failed(operated);
         }
+    }
+
+    fn restart_most(&mut self) {
+        let all = self.fleet.running().len();
+        let apart = self.any_side();
+        let seeds = self.some_of(MAIN, 3);
+        let count = all - self.rng.index(all / 2);
+        let hosts = self.some_of(MAIN, count);
+
+        // Beside older members there may be no majority, and then the disks keep all the dead.
+        let forgotten_by =
+            if self.has_older_member() { Time::ZERO } else { self.fleet.world.now() };
+        let at_once = [1, 2, count][self.rng.index(3)];
+        let leaves = self.rng.chance(0.75);
+        for group in hosts.chunks(at_once) {
+            if leaves {
+                self.fleet.leave(group);
+            }
+            group.iter().for_each(|&host| self.fleet.crash(host));
+            let pause = Duration::from_millis(self.rng.below(2000));
+            self.watch(pause);
+        }
+
+        self.fleet.cut(&apart);
+        self.fleet.restart(&hosts, &seeds, forgotten_by);
+        self.watch(secs(60));
     }
 
     /// Older members cannot confirm a loss, so those who died beside them may be too many.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidings_proto::io::Command;
 use tidings_proto::{Config, Time};
 
+use super::rules::LISTED_MAX;
 use crate::trace::Text;
 use crate::world::{World, WorldConfig};
 
@@ -84,11 +85,7 @@ impl Fleet {
     /// Ends these members at the same moment.
     pub(super) fn end(&mut self, hosts: &[usize], end: End) {
         if end == End::Leaves {
-            for &host in hosts {
-                self.world.command(host, Command::Leave);
-            }
-            let is_leaving = |world: &World| hosts.iter().any(|&host| !world.view(host).left());
-            self.world.run_while(LEAVING_MAX, Duration::from_millis(10), is_leaving);
+            self.leave(hosts);
         }
 
         for &host in hosts {
@@ -100,6 +97,15 @@ impl Fleet {
             }
         }
         self.world.net.split(self.sides.clone());
+    }
+
+    /// Lets these members leave at the same moment. Their processes remain.
+    pub(super) fn leave(&mut self, hosts: &[usize]) {
+        for &host in hosts {
+            self.world.command(host, Command::Leave);
+        }
+        let is_leaving = |world: &World| hosts.iter().any(|&host| !world.view(host).left());
+        self.world.run_while(LEAVING_MAX, Duration::from_millis(10), is_leaving);
     }
 
     /// The retention of a member begins again when it is marked as having left.
@@ -116,10 +122,23 @@ impl Fleet {
         self.owners.remove(&host);
     }
 
+    /// Starts these members again. Their disks do not say since when a member has been dead, so
+    /// the retention begins again for those that were not forgotten by this time.
+    pub(super) fn restart(&mut self, hosts: &[usize], seeds: &[usize], forgotten_by: Time) {
+        for &host in hosts {
+            self.world.set_join(host, seeds);
+            self.world.restart(host);
+        }
+        for dead in self.dead.iter_mut().filter(|dead| dead.since + LISTED_MAX >= forgotten_by) {
+            dead.since = self.world.now();
+        }
+    }
+
     /// Separates these hosts from all others, in place of any earlier cut.
     pub(super) fn cut(&mut self, apart: &[usize]) {
-        for host in self.running() {
-            self.sides[host] = if apart.contains(&host) { APART } else { MAIN };
+        for (host, side) in self.sides.iter_mut().enumerate().filter(|(_, side)| **side != NOWHERE)
+        {
+            *side = if apart.contains(&host) { APART } else { MAIN };
         }
         self.world.net.split(self.sides.clone());
         self.cut_since = Some(self.world.now());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidings_proto::NodeId;
 use tidings_proto::config::SplitPolicy;
-use tidings_proto::io::Ownership;
+use tidings_proto::io::{Ownership, Status};
 use tidings_proto::limits::PROTOCOL;
 
 use super::fleet::Fleet;
@@ -180,8 +180,12 @@ fn second_owner(fleet: &Fleet) -> Option<String> {
     let lasted = fleet.world.now().since(fleet.cut_since?);
     fleet.owners.iter().find_map(|&host| {
         let view = fleet.world.view(host);
+        // A member that has left gave up its resources. If it is back, it has joined anew.
+        let is_lost = |other: NodeId| {
+            view.member_by_id(other).is_none_or(|member| member.status == Status::Failed)
+        };
         let takes_over =
-            |other: usize| view.owning() == Ownership::Yes && !view.is_live(fleet.world.id(other));
+            |other: usize| view.owning() == Ownership::Yes && is_lost(fleet.world.id(other));
         let mut across =
             fleet.owners.iter().filter(|&&other| fleet.side(other) != fleet.side(host));
         let other = across.find(|&&other| lasted > OVERLAP_MAX || takes_over(other))?;
@@ -202,4 +206,4 @@ const STEP: Duration = Duration::from_millis(250);
 /// Right after a cut, both sides still own what they had.
 const OVERLAP_MAX: Duration = Duration::from_secs(15);
 /// The rest is for the verdict, and for the interval at which nodes tidy up.
-const LISTED_MAX: Duration = RETENTION.saturating_add(Duration::from_secs(55));
+pub(super) const LISTED_MAX: Duration = RETENTION.saturating_add(Duration::from_secs(55));

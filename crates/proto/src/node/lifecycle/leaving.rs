@@ -27,7 +27,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Leaving {
     command: CommandId,
-    /// The earliest end: by then all members know that this node is leaving.
+    /// The earliest end: by then all members know that this node is leaving, and have its vote.
     announced_at: Time,
     deadline: Time,
     /// When to ask the successor what it still lacks. `NEVER` while a request is pending.
@@ -74,6 +74,11 @@ impl LifecycleCx<'_> {
         else {
             return;
         };
+        if leaving.announced_at <= now && self.swim.owes_vote() {
+            leaving.announced_at = now + AGAIN;
+            self.lifecycle.leaving = Some(leaving);
+        }
+
         let successors = self.successors();
         let (announced, done) = (leaving.announced_at <= now, leaving.lacking == Some(0));
         if successors.is_empty() && self.swim.table().live().is_empty()

@@ -23,8 +23,22 @@ pub(super) struct Forgetting {
     /// Identities that were removed from the table, with their last incarnation.
     pub removed: BTreeMap<NodeId, u64>,
     removal_order: VecDeque<NodeId>,
-    /// How long members had been gone when this node first heard of them.
-    pub gone_before: BTreeMap<NodeId, Duration>,
+    /// By slot, how long members had been gone when this node first heard of them.
+    gone_before: Vec<Duration>,
+}
+
+impl Forgetting {
+    pub(super) fn clear_age(&mut self, slot: Slot) {
+        if let Some(age) = self.gone_before.get_mut(slot as usize) {
+            *age = Duration::ZERO;
+        }
+    }
+
+    fn set_age(&mut self, slot: Slot, age: Duration) {
+        let length = self.gone_before.len().max(slot as usize + 1);
+        self.gone_before.resize(length, Duration::ZERO);
+        self.gone_before[slot as usize] = age;
+    }
 }
 
 /// A full table drops this share of its limit at once, because finding the oldest reads all of it.
@@ -33,7 +47,7 @@ const DROPPED_SHARE: usize = 64;
 impl Swim {
     /// How long a member that is not live has been gone.
     pub(super) fn gone_for(&self, slot: Slot, now: Time) -> Duration {
-        let before = self.forgetting.gone_before.get(&self.table.id(slot));
+        let before = self.forgetting.gone_before.get(slot as usize);
         now.since(self.table.since(slot)) + before.copied().unwrap_or_default()
     }
 
@@ -69,7 +83,7 @@ impl SwimCx<'_> {
     pub(super) fn inherit_age(&mut self, member: NodeId, age: Duration) {
         let is_departed = |&slot: &Slot| slot != ME && !self.swim.table.is_live(slot);
         let Some(slot) = self.swim.table.find(member).filter(is_departed) else { return };
-        self.swim.forgetting.gone_before.insert(member, age);
+        self.swim.forgetting.set_age(slot, age);
 
         // Gossip carries no age, so it must not spread old news.
         if age > self.timeouts().max {
@@ -123,7 +137,7 @@ impl SwimCx<'_> {
         self.swim.cases.remove(&id);
         self.swim.misses.forget(id);
         self.swim.failure_order.retain(|&other| other != id);
-        self.swim.forgetting.gone_before.remove(&id);
+        self.swim.forgetting.clear_age(slot);
         self.swim.notices.push(MemberNotice::Removed(id));
         self.swim.table.remove(slot);
         self.swim.coordinates.clear(slot);

@@ -1,7 +1,7 @@
 //! Applies member records to the table, and notifies watchers of the changes. It also publishes
 //! this node's own record.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::detection::message::put_accusation;
 use crate::detection::probe::Purpose;
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
-use crate::io::{Alarm, CommandError, Event, Member, MemberChange, Reply, Status};
+use crate::io::{Alarm, CommandError, Event, Member, MemberChange, Status};
 use crate::limits::{
     FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, SAME_NAME_MAX, SIGNED_PAGE_BYTES, TAGS_MAX,
 };
@@ -215,6 +215,7 @@ impl SwimCx<'_> {
             self.env.stats.record_limit += 1;
             return;
         }
+        let was_unmet = self.swim.unmet.contains(facts.id);
         self.swim.unmet.remove(facts.id);
         let replacing =
             self.swim.table.find_name(&facts.name).is_some() || facts.replaces.is_some();
@@ -244,7 +245,11 @@ impl SwimCx<'_> {
         if record.standing == Standing::Failed {
             self.record_failure(slot, record.incarnation, record.accusers.clone(), "reported");
             self.persist_member(slot, true);
-            self.on_loss();
+            if was_unmet {
+                self.on_old_loss();
+            } else {
+                self.on_loss();
+            }
             if self.env.requires_signatures() {
                 // The sender may lie. If the member lives, it refutes.
                 self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
@@ -445,7 +450,7 @@ impl SwimCx<'_> {
         swim.table.update(slot, facts, precedence, now, &mut swim.rng_probe);
 
         if stands_otherwise {
-            swim.forgetting.gone_before.remove(&swim.table.id(slot));
+            swim.forgetting.clear_age(slot);
         }
         if stands_otherwise || is_other_process {
             swim.note_for_roll(slot, now);
@@ -601,39 +606,6 @@ impl SwimCx<'_> {
             &mut self.swim.rng_probe,
         );
         Ok(())
-    }
-
-    pub(crate) fn force_leave(&mut self, name: &str, prune: bool) -> Result<Reply, CommandError> {
-        let unknown = || CommandError::UnknownMember { name: name.to_owned() };
-        self.list_unmet();
-        let slot = self.swim.table.find_name(name).ok_or_else(unknown)?;
-        if slot == ME || self.swim.table.is_live(slot) {
-            return Err(CommandError::MemberAlive { name: name.to_owned() });
-        }
-        let standing = if prune { Standing::Retired } else { Standing::Left };
-        // Earlier identities with this name may have failed too, and nothing else names them.
-        let (table, mut named) = (&self.swim.table, Vec::new());
-        table.each_named(name, |slot| named.push(slot));
-        named.retain(|&slot| !table.standing(slot).is_live() && table.standing(slot) < standing);
-        named.retain(|&other| other != slot);
-        named.extend(Some(slot).filter(|&slot| table.standing(slot) < standing));
-        named.into_iter().for_each(|slot| self.remove_by_force(slot, standing));
-        Ok(Reply::Done)
-    }
-
-    /// Stops counting every member that is not live. Returns the names of the failed ones.
-    pub(crate) fn stop_counting_absent(&mut self) -> Vec<String> {
-        self.list_unmet();
-        self.release_absent();
-
-        let table = &self.swim.table;
-        let names = table.lost().iter().map(|&slot| table.facts(slot).name.to_string());
-        BTreeSet::from_iter(names).into_iter().collect()
-    }
-
-    fn remove_by_force(&mut self, slot: Slot, standing: Standing) {
-        self.swim.keeper.release(self.swim.table.id(slot).short());
-        self.change_standing(slot, standing);
     }
 
     /// A peer has sent a live record of a member that this node removed long ago. After a partition

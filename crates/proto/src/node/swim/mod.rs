@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `members` | applies records to the member table |
 //! | `forgetting` | drops members that have been gone for long |
+//! | `removing` | removes members on the word of an operator |
 //! | `roll` | agrees with the others on the members that count for a majority |
 //! | `joiners` | admits or refuses nodes that want to join |
 //! | `sync` | compares the member table with that of a peer |
@@ -43,6 +44,7 @@ mod partitions;
 pub(crate) mod past;
 mod probing;
 mod recontact;
+mod removing;
 pub(crate) mod report;
 pub(crate) mod roll;
 mod roster;

@@ -79,6 +79,11 @@ impl Owner {
         self.owning
     }
 
+    /// A node that starts with a roll on its disk owns nothing until a majority has answered.
+    pub(super) fn on_return(&mut self) {
+        self.owning = Ownership::Undecided;
+    }
+
     pub(super) fn next_deadline(&self) -> Time {
         self.next
     }
@@ -133,6 +138,12 @@ impl SwimCx<'_> {
     pub(super) fn on_loss(&mut self) {
         self.postpone_take_over();
         self.doubt_majority();
+        self.swim.owner.decide_soon(self.env.now.mono);
+    }
+
+    /// A member that this process has never met is listed as failed. The wait for it began with
+    /// the first majority, so a second wait would only interrupt the owner.
+    pub(super) fn on_old_loss(&mut self) {
         self.swim.owner.decide_soon(self.env.now.mono);
     }
 
@@ -233,7 +244,7 @@ impl SwimCx<'_> {
             // The others go on without this node, whatever its side would be.
             return (Ownership::No, next_period);
         }
-        if !self.swim.synced || self.swim.joining.is_searching {
+        if !self.swim.synced || self.swim.joining.is_searching && !self.decides_by_roll() {
             // A node that has not found its cluster does not know which members it is missing.
             return (Ownership::Undecided, next_period);
         }
@@ -264,7 +275,9 @@ impl SwimCx<'_> {
     }
 
     fn decide_by_roll(&mut self) -> Decision {
-        if !self.swim.owner.has_seen_majority && self.swim.owner.doubt.is_none() {
+        // Members that have left raise no suspicion, but may return as a majority elsewhere.
+        let is_sure = self.swim.owner.has_seen_majority && self.swim.lists_majority();
+        if !is_sure && self.swim.owner.doubt.is_none() {
             self.doubt_majority();
         }
 
@@ -282,7 +295,8 @@ impl SwimCx<'_> {
         }
 
         // After giving up, this node may not know yet whom it has lost, so it waits in any case.
-        let is_whole = self.swim.table.lost().is_empty() && !owner.has_given_up;
+        let owner = &self.swim.owner;
+        let is_whole = self.swim.absent().next().is_none() && !owner.has_given_up;
         let has_taken_over = owner.owning == Ownership::Yes && owner.take_over_at <= now;
         if is_whole || has_taken_over {
             (Ownership::Yes, give_up_at)

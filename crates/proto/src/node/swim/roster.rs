@@ -45,6 +45,8 @@ impl Swim {
         if let Some(known) = live {
             self.keeper.begin_complete(known.roll(), self.table.id(ME).short());
             self.table.insert_known(known.members(), now, &mut self.rng_probe);
+        } else if self.keeper.is_exact() && self.has_roll() {
+            self.owner.on_return();
         }
     }
 
@@ -146,7 +148,7 @@ impl SwimCx<'_> {
                 continue;
             }
             if self.swim.is_replaced(&facts) {
-                self.swim.keeper.on_replaced(facts.id.short(), self.env.now.mono);
+                self.swim.keeper.on_departed(facts.id.short(), self.env.now.mono);
                 continue;
             }
             let guard = self.env.guard.as_ref().filter(|guard| guard.trust.requires);
@@ -157,12 +159,16 @@ impl SwimCx<'_> {
             let sum = record_checksum(&self.env.key, 0, &facts.bytes);
             let failed = Precedence::new(0, Standing::Failed, sum);
             let slot = self.swim.insert(facts, failed, self.env.now.mono);
+            self.swim.notices.push(MemberNotice::Added(slot));
+            self.swim.note_for_roll(slot, self.env.now.mono);
+            self.on_old_loss();
+
             if are_forgotten {
                 self.swim.table.forget(slot);
             }
-            self.swim.notices.push(MemberNotice::Added(slot));
-            self.swim.note_for_roll(slot, self.env.now.mono);
-            self.on_loss();
+            if are_forgotten && !self.swim.still_counts(slot) {
+                self.remove_member(slot);
+            }
         }
     }
 }

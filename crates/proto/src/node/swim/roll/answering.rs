@@ -129,8 +129,10 @@ impl SwimCx<'_> {
             return false;
         };
 
-        // Those who have heard of its leave no longer count this node, so it must not count elsewhere.
-        if self.swim.me().protocol < ROLL_SINCE || self.swim.table.standing(ME) != Standing::Alive {
+        // Where those who hear of a leave stop counting the node, it must not count elsewhere.
+        let is_released =
+            self.swim.table.standing(ME) != Standing::Alive && !self.swim.keeper.is_exact();
+        if self.swim.me().protocol < ROLL_SINCE || is_released {
             return false;
         }
 

@@ -9,7 +9,7 @@ use crate::node::swim::Swim;
 
 /// Whether a node is with most of the members that count. At most one side of a cut is.
 ///
-/// A member counts until it leaves, until a majority confirms its loss, or until `force-leave`.
+/// A member counts until a majority confirms that it has left or failed, or until `force-leave`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Majority {
@@ -55,11 +55,20 @@ pub(super) struct Headcount {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
     Present,
+    /// It still votes, and wants to be taken off the roll.
+    Leaving,
     /// Only this node thinks that it has failed.
-    Doubted,
+    Unconfirmed,
     Missing,
-    /// It has left or was removed, and counts no longer.
+    /// It is gone for good, and counts no longer.
     Released,
+}
+
+impl Presence {
+    /// Whether the next edition should do without the member.
+    pub(super) fn has_departed(self) -> bool {
+        matches!(self, Presence::Leaving | Presence::Missing | Presence::Released)
+    }
 }
 
 impl Attendance {
@@ -138,6 +147,11 @@ impl Swim {
         self.relies_on(&self.keeper.attendance)
     }
 
+    /// As of the last review.
+    pub(in crate::node::swim) fn lists_majority(&self) -> bool {
+        self.keeper.attendance.has_majority()
+    }
+
     /// Whether a member that is not live still counts.
     pub(crate) fn still_counts(&self, slot: Slot) -> bool {
         let is_on_roll = self.keeper.roll().contains(self.table.id(slot).short());
@@ -152,10 +166,9 @@ impl Swim {
         let mut attendance = Attendance::default();
         for &member in self.keeper.roll().members() {
             let presence = self.presence(member);
-            match presence {
-                Presence::Present => attendance.present.add(member),
-                Presence::Doubted => {}
-                Presence::Missing | Presence::Released => attendance.departed += 1,
+            attendance.departed += usize::from(presence.has_departed());
+            if matches!(presence, Presence::Present | Presence::Leaving) {
+                attendance.present.add(member);
             }
             if presence != Presence::Released {
                 attendance.quorum.counted += 1;
@@ -193,16 +206,18 @@ impl Swim {
             return if is_released() { Presence::Released } else { Presence::Missing };
         };
 
-        if self.table.is_live(slot) {
-            // A member that is leaving, or has gone back to an older release, will answer no call.
-            let answers = self.table.facts(slot).protocol >= ROLL_SINCE
-                && (slot == ME || self.table.standing(slot) != Standing::Leaving);
-            return if answers { Presence::Present } else { Presence::Released };
+        let is_live = self.table.is_live(slot);
+        match self.table.standing(slot) {
+            // A member that has gone back to an older release answers no call.
+            _ if is_live && self.table.facts(slot).protocol < ROLL_SINCE => Presence::Released,
+            _ if slot == ME => Presence::Present,
+            Standing::Leaving | Standing::Left if !self.keeper.is_exact() => Presence::Released,
+            Standing::Leaving if is_live => Presence::Leaving,
+            _ if is_live => Presence::Present,
+            _ if is_released() => Presence::Released,
+            _ if self.table.is_unconfirmed(slot) => Presence::Unconfirmed,
+            _ => Presence::Missing,
         }
-        if self.table.standing(slot) == Standing::Left || is_released() {
-            return Presence::Released;
-        }
-        if self.table.is_unconfirmed(slot) { Presence::Doubted } else { Presence::Missing }
     }
 
     fn relies_on(&self, attendance: &Attendance) -> bool {

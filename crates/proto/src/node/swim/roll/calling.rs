@@ -344,9 +344,7 @@ impl SwimCx<'_> {
     /// Additions come first, so that no edition is empty.
     fn wanted_change(&self, mut added: Vec<u64>) -> Change {
         added.truncate(ROLL_CHANGE_MAX / 2);
-        let has_departed = |&member: &u64| {
-            matches!(self.swim.presence(member), Presence::Missing | Presence::Released)
-        };
+        let has_departed = |&member: &u64| self.swim.presence(member).has_departed();
         let departed = self.swim.keeper.roll().members().iter().copied().filter(has_departed);
         Change { removed: departed.take(ROLL_CHANGE_MAX - added.len()).collect(), added }
     }

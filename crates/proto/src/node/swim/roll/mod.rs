@@ -44,7 +44,8 @@ pub(super) struct RollKeeper {
 /// How closely the roll follows the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Upkeep {
-    /// Ownership depends on the roll, so every change goes in at once.
+    /// Ownership depends on the roll, so every change goes in at once. A member that leaves counts
+    /// and votes until then: it may return with its disk, where it still counts.
     Exact,
     /// Changes are collected until they are a fixed share of the roll. A call reaches every member,
     /// so a change then costs the same in a cluster of any size.
@@ -80,6 +81,11 @@ impl RollKeeper {
         }
     }
 
+    /// Whether ownership depends on the roll.
+    pub(super) fn is_exact(&self) -> bool {
+        self.upkeep == Upkeep::Exact
+    }
+
     /// Begins with a roll whose members are all live, as a simulation does.
     pub(super) fn begin_complete(&mut self, roll: &Roll, me: u64) {
         self.register.roll = roll.clone();
@@ -101,9 +107,9 @@ impl RollKeeper {
         }
     }
 
-    /// Another process has taken the name of this member. Behind a cut the old one may still run,
+    /// This member has left, or another process has taken its name. It may yet run behind a cut,
     /// so where ownership is at stake, it counts until a majority has removed it.
-    pub(super) fn on_replaced(&mut self, member: u64, now: Time) {
+    pub(super) fn on_departed(&mut self, member: u64, now: Time) {
         if self.upkeep == Upkeep::Lazy {
             self.release(member);
         }
@@ -134,15 +140,28 @@ impl Swim {
     pub(super) fn note_for_roll(&mut self, slot: Slot, now: Time) {
         let member = self.table.id(slot).short();
         match self.table.standing(slot) {
-            Standing::Retired => return self.keeper.on_replaced(member, now),
-            Standing::Leaving | Standing::Left => self.keeper.release(member),
-            Standing::Alive | Standing::Failed => _ = self.keeper.released.remove(&member),
+            Standing::Retired => return self.keeper.on_departed(member, now),
+            Standing::Leaving | Standing::Left => self.keeper.on_departed(member, now),
+            Standing::Alive | Standing::Failed => {
+                self.keeper.released.remove(&member);
+                self.keeper.note_change(now);
+            }
         }
 
-        self.keeper.note_change(now);
         if self.table.facts(slot).protocol < ROLL_SINCE || self.keeper.attendance.has_older {
             self.keeper.review_soon(now);
         }
+    }
+
+    /// Whether a node that is leaving should stay, because those who remain may need its vote to
+    /// take it off the roll.
+    pub(crate) fn owes_vote(&self) -> bool {
+        let remains = |&slot: &Slot| self.table.standing(slot) == Standing::Alive;
+        self.keeper.is_exact()
+            && self.has_roll()
+            && self.keeper.roll().contains(self.me().id.short())
+            && self.table.live().iter().any(remains)
+            && self.is_majority()
     }
 }
 
