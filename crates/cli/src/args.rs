@@ -66,7 +66,7 @@ pub(crate) enum Command {
     Leave(super::leave::Flags),
     /// Ask whether a member may stop now without costing a quorum.
     CanStop(super::can_stop::Flags),
-    /// Mark a failed member as having left.
+    /// Mark a failed member as having left, or all failed members.
     ForceLeave(force_leave::Flags),
     /// Make the agent read its settings again, and list what changed and what needs a restart.
     Reload(reload::Flags),

@@ -5,7 +5,7 @@ use tidings_server::api::leave::Removed;
 use tidings_server::failure::{Failure, print_error};
 
 use super::client::{Client, segment};
-use super::{block_on, confirm, plain, read_json};
+use super::{block_on, confirm, plain, print_line, read_json};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -44,7 +44,10 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
                 plain(name)
             ));
         }
-        confirm(&format!("{} is marked as having left", plain(name)))?;
+
+        // A script cannot know whom `--failed` has removed.
+        let say = if flags.failed { print_line } else { confirm };
+        say(&format!("{} is marked as having left", plain(name)))?;
     }
     if removed.is_empty() {
         confirm("no member is listed as failed; only the live ones count from now on")?;

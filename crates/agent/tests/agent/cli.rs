@@ -181,7 +181,8 @@ fn join_leave_and_force_leave_work_from_the_command_line() {
     third.kill();
     crate::support::eventually("it has failed", || first.sees("third", "failed").then_some(()));
     assert_eq!(at(&first, &["force-leave", "--failed", "third"]).status.code(), Some(2));
-    good(at(&first, &["force-leave", "--failed"]));
+    let removed = good(at(&first, &["force-leave", "--failed"]));
+    assert_eq!(removed, b"third is marked as having left\n");
     crate::support::eventually("it is removed", || first.sees("third", "left").then_some(()));
 }
 

@@ -202,6 +202,29 @@ fn blocking_reads_wake_at_a_change_there_and_end_with_an_outage() {
 }
 
 #[test]
+fn a_gateway_that_may_be_cut_off_from_its_members_marks_their_health_as_old() {
+    let sites = Sites::start(Site::default(), Site::default());
+    let second = Site::default()
+        .agent("w2", &["--datacenter", "west", "--join", &sites.west_gateway.gossip]);
+    second.wait_until_ready();
+    sleep(Duration::from_secs(5));
+    let age = |path: &str| -> u64 {
+        let answer = sites.east.get(&format!("/v1/{path}?dc=west"));
+        answer.header("x-consul-lastcontact").unwrap().parse().unwrap()
+    };
+    assert_eq!(age("health/state/any"), 0);
+
+    sites.east.network().partition(["w", "w2"]);
+    eventually("it is in doubt", || problem(&sites.west_gateway, "gateway_in_doubt"));
+    sleep(Duration::from_secs(2));
+    assert!(age("health/state/any") >= 2000 && age("health/node/w") >= 2000);
+    assert_eq!(age("catalog/services"), 0);
+
+    sites.east.network().heal();
+    eventually("the doubt ends", || (age("health/state/any") == 0).then_some(()));
+}
+
+#[test]
 fn the_pool_is_listed_joined_and_left_apart_from_the_clusters() {
     let mut sites = Sites::start(Site::default(), Site::default());
     let mut north = Site::default().gateway("ng", "north", &sites.dirs, &[]);

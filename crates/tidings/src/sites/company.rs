@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tidings_proto::membership::record::Cause;
 use tidings_proto::{Time, View};
+use tokio::time::Instant;
 
 use crate::members::{Member, Members, NodeId, Status};
 
@@ -22,6 +23,7 @@ pub(super) struct Company {
     has_heard_ordinary: bool,
     has_rejoined: bool,
     started: Option<Time>,
+    in_doubt_since: Option<Instant>,
 }
 
 struct Absence {
@@ -36,6 +38,8 @@ struct Absence {
 pub(super) struct Knowledge {
     /// The members that are suspected or have failed.
     pub(super) losses: BTreeMap<NodeId, Loss>,
+    /// Since when some of those may only be cut off from it.
+    pub(super) in_doubt_since: Option<Instant>,
     /// Its disk has services of members that it has not heard of since its start.
     pub(super) lacks_members: bool,
     /// It has reached its site since its start. Until then, its disk may be an old copy.
@@ -78,7 +82,13 @@ const SILENT_PERIODS: f64 = 2.5;
 impl Knowledge {
     /// How many members it cannot tell from ones that are cut off.
     pub(super) fn doubts(&self) -> usize {
-        self.losses.values().filter(|loss| matches!(loss, Loss::Doubtful | Loss::Unknown)).count()
+        self.losses.values().filter(|loss| loss.is_in_doubt()).count()
+    }
+}
+
+impl Loss {
+    fn is_in_doubt(&self) -> bool {
+        matches!(self, Loss::Doubtful | Loss::Unknown)
     }
 }
 
@@ -98,6 +108,8 @@ impl Company {
         let unheard_of = census.absent_owners.iter().filter(is_unheard_of).count();
         self.find_witnesses(census, &hearing, view);
         let losses = self.judge(census, view);
+        let is_in_doubt = losses.values().any(Loss::is_in_doubt);
+        self.in_doubt_since = is_in_doubt.then(|| self.in_doubt_since.unwrap_or_else(Instant::now));
 
         let others =
             census.members.iter().filter(|member| member.status != Status::Left).count() - 1;
@@ -108,6 +120,7 @@ impl Company {
         let is_silent = now.since(last_heard) > view.config().probe_period.mul_f64(SILENT_PERIODS);
         Knowledge {
             losses,
+            in_doubt_since: self.in_doubt_since,
             lacks_members: unheard_of > 0 && !self.has_heard_ordinary && !self.is_settled(view),
             has_rejoined: self.has_rejoined,
             is_isolated: is_silent && others + unheard_of > 0,

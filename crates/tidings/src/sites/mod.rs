@@ -191,6 +191,12 @@ impl Sites {
         self.state().sources.hosting.visibility.change(|shown| *shown = visibility.map(Arc::new));
     }
 
+    /// For how long this gateway has missed members of its site that may only be cut off from it.
+    #[doc(hidden)]
+    pub fn in_doubt_for(&self) -> Option<std::time::Duration> {
+        Some(self.state().sources.knowledge.get()?.in_doubt_since?.elapsed())
+    }
+
     /// What is wrong, as far as this node knows.
     #[doc(hidden)]
     pub fn health(&self) -> SiteHealth {

@@ -77,7 +77,7 @@ impl Host {
             tokio::select! {
                 biased;
                 () = self.rights_changed(&rights), if method.is_safe() => {}
-                response = answer => return response,
+                response = answer => return self.with_age(uri.path(), response),
             }
             // A read that waits is answered at once with the new rights.
             match without(&uri, |pair| pair.has("index")) {
@@ -85,6 +85,17 @@ impl Host {
                 Err(error) => return error.into_response(),
             }
         }
+    }
+
+    /// Marks an answer about health as old while the failures in it may only be a cut.
+    fn with_age(&self, path: &str, mut response: Response) -> Response {
+        if path.starts_with("/v1/health/")
+            && let Some(age) = self.app.node.sites().in_doubt_for()
+        {
+            let milliseconds = (age.as_millis() as u64).max(1);
+            response.headers_mut().insert("x-consul-lastcontact", milliseconds.into());
+        }
+        response
     }
 
     /// `None` while this agent cannot know them.
