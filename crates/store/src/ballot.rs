@@ -134,6 +134,24 @@ pub(crate) enum Ordered {
     Failed(Error),
 }
 
+impl Motion {
+    /// A write has none, because anybody may write a decided batch.
+    pub(crate) fn ballot(&self) -> Option<Ballot> {
+        match self {
+            Motion::Prepare(ballot) | Motion::Read { ballot, .. } => Some(*ballot),
+            Motion::Accept(pending) => Some(pending.rank.ballot),
+            Motion::Write(_) => None,
+        }
+    }
+}
+
+impl Ordered {
+    /// Sends the command on to the leader of this ballot.
+    pub(crate) fn redirect(known: Ballot, may_have_run: bool) -> Ordered {
+        Ordered::Declined { known, silent: Vec::new(), may_have_run }
+    }
+}
+
 impl Wire for Batch {
     fn put(&self, out: &mut Vec<u8>) {
         out.reserve(256);

@@ -9,7 +9,7 @@ use super::too_large;
 use crate::ballot::Ordered;
 use crate::io::{Error, Refusal};
 use crate::limits::{TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::message::{Answer, Outcome};
+use crate::message::Answer;
 use crate::node::{Node, REST_MIN, Ticket, Weight};
 use crate::ring::Ring;
 use crate::slot::Partition;
@@ -26,19 +26,29 @@ pub(super) struct Chosen {
     is_crowded: bool,
 }
 
+/// What becomes of a waiting command.
+enum Choice {
+    Taken,
+    Waits,
+    Answered(Ordered),
+}
+
 /// A command waits for the next batch if it would take this one beyond that size. Smaller ones pass it.
 const BATCH_BYTES: usize = 2 * VALUE_BYTES_MAX;
 
 /// It also answers the commands that cannot run here.
 pub(super) fn choose(node: &mut Node, ring: &Ring, partition: Partition) -> Chosen {
-    let is_crowded = !node.orders.of(partition).resting.is_empty();
-    let (mut chosen, now) = (Chosen { is_crowded, ..Chosen::default() }, node.now.mono);
-    node.orders.of(partition).resting.retain(|_, until| *until > now);
+    let now = node.now.mono;
+    let resting = &mut node.orders.of(partition).resting;
+    let mut chosen = Chosen { is_crowded: !resting.is_empty(), ..Chosen::default() };
+    resting.retain(|_, until| *until > now);
+
     for ticket in node.orders.take_queue(partition) {
-        match chosen.admit(node, ring, &ticket) {
-            Ok(true) => chosen.tickets.push(ticket),
-            Ok(false) => node.orders.push(ticket),
-            Err(outcome) => node.reply(ticket.caller, *outcome),
+        match chosen.consider(node, ring, &ticket) {
+            Ok(Choice::Taken) => chosen.tickets.push(ticket),
+            Ok(Choice::Waits) => node.orders.push(ticket),
+            Ok(Choice::Answered(answer)) => node.reply(ticket.caller, Ok(Answer::Ordered(answer))),
+            Err(refusal) => node.reply(ticket.caller, Err(refusal)),
         }
     }
     chosen
@@ -47,52 +57,76 @@ pub(super) fn choose(node: &mut Node, ring: &Ring, partition: Partition) -> Chos
 impl Chosen {
     /// After the batch, its large keys rest if they have several clients, as in `node/lanes.rs`.
     pub(super) fn pace(&self, node: &mut Node, partition: Partition) {
-        let (now, most) = (node.now.mono, node.config.timeout / 8);
+        let now = node.now.mono;
+        let longest = node.config.timeout / 8;
         let state = node.orders.of(partition);
-        for (key, weight) in self.keys.iter().filter(|(_, it)| it.rest(true, 1) >= REST_MIN) {
-            let all = self.tickets.iter().chain(&state.queue);
-            if all.filter(|ticket| ticket.names.contains(key)).nth(1).is_some() {
-                state.resting.insert(key.clone(), now + weight.rest(true, 1).min(most));
+        for (key, weight) in &self.keys {
+            let rest = weight.rest(true, 1);
+            let tickets = self.tickets.iter().chain(&state.queue);
+            let mut clients = tickets.filter(|ticket| ticket.names.contains(key));
+            if rest >= REST_MIN && clients.nth(1).is_some() {
+                state.resting.insert(key.clone(), now + rest.min(longest));
             }
         }
     }
 
-    /// Returns whether the command is in this batch.
-    fn admit(&mut self, node: &mut Node, ring: &Ring, it: &Ticket) -> Result<bool, Box<Outcome>> {
-        let answer = |answer| Err(Box::new(Ok(Answer::Ordered(answer))));
-        let (order, known) = (&it.order, node.leader_of(it.order.partition));
-        if it.epoch != ring.epoch {
-            return Err(Box::new(Err(Refusal::Epoch)));
-        } else if known > order.known && known.leader != node.id {
-            return answer(Ordered::Declined { known, silent: Vec::new(), may_have_run: false });
-        } else if node.now.mono > it.overdue {
+    fn consider(
+        &mut self,
+        node: &mut Node,
+        ring: &Ring,
+        ticket: &Ticket,
+    ) -> Result<Choice, Refusal> {
+        let partition = ticket.order.partition;
+        if ticket.epoch != ring.epoch {
+            return Err(Refusal::Epoch);
+        }
+
+        // The sender has not tried the leader in use. Competing with it would depose it for nothing.
+        let known = node.leader_of(partition);
+        if known > ticket.order.known && known.leader != node.id {
+            return Ok(Choice::Answered(Ordered::redirect(known, false)));
+        }
+        if node.now.mono > ticket.overdue {
             let stalled = Error::NoQuorum(node.as_silent(Refusal::Busy));
-            let is_crowded = self.is_crowded || it.was_put_back;
-            return answer(Ordered::Failed(if is_crowded { Error::Busy } else { stalled }));
+            let is_crowded = self.is_crowded || ticket.was_put_back;
+            let error = if is_crowded { Error::Busy } else { stalled };
+            return Ok(Choice::Answered(Ordered::Failed(error)));
         }
-        node.admit_leading(order.partition).map_err(Err)?;
-        let resting = &node.orders.of(order.partition).resting;
-        if let Some(&until) = it.names.iter().filter_map(|name| resting.get(name)).max() {
+        node.admit_leading(partition)?;
+
+        let resting = &node.orders.of(partition).resting;
+        if let Some(&until) = ticket.names.iter().filter_map(|name| resting.get(name)).max() {
             self.rests_until = Some(until.min(self.rests_until.unwrap_or(until)));
-            return Ok(false);
+            return Ok(Choice::Waits);
         }
-        let (mut new, mut records) = (BTreeMap::new(), 0);
-        let room = BATCH_BYTES.saturating_sub(self.bytes + order.transaction.bytes());
-        for name in &it.names {
-            if !self.keys.contains_key(name) && !new.contains_key(name) {
-                let own = node.with_shelf(|shelf| shelf.get(name)).map_err(Err)?;
+        self.add_keys(node, ticket)
+    }
+
+    /// Takes the command if its keys fit into the batch. The first one need not fit.
+    fn add_keys(&mut self, node: &mut Node, ticket: &Ticket) -> Result<Choice, Refusal> {
+        let command_bytes = ticket.order.transaction.bytes();
+        let room = BATCH_BYTES.saturating_sub(self.bytes + command_bytes);
+        let mut added = BTreeMap::new();
+        let mut record_bytes = 0;
+
+        for name in &ticket.names {
+            if !self.keys.contains_key(name) && !added.contains_key(name) {
+                let own = node.with_shelf(|shelf| shelf.get(name))?;
                 let weight = own.as_ref().map(Weight::of).unwrap_or_default();
-                records += weight.bytes;
-                new.insert(name.clone(), weight);
+                record_bytes += weight.bytes;
+                added.insert(name.clone(), weight);
             }
-            if records >= room && !self.tickets.is_empty() {
-                return Ok(false);
-            } else if records > TRANSACTION_BYTES_MAX && new.len() > 1 && !order.is_barrier {
-                return answer(too_large("keys", TRANSACTION_BYTES_MAX));
+            if record_bytes >= room && !self.tickets.is_empty() {
+                return Ok(Choice::Waits);
+            }
+            if record_bytes > TRANSACTION_BYTES_MAX && added.len() > 1 && !ticket.order.is_barrier {
+                let error = too_large("keys", TRANSACTION_BYTES_MAX);
+                return Ok(Choice::Answered(Ordered::Failed(error)));
             }
         }
-        self.bytes += order.transaction.bytes() + records;
-        self.keys.extend(new);
-        Ok(true)
+
+        self.bytes += command_bytes + record_bytes;
+        self.keys.extend(added);
+        Ok(Choice::Taken)
     }
 }

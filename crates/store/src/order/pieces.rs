@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use tidings_proto::wire::record::Bytes;
 
+use super::choosing::Chosen;
+use super::reading::Reading;
 use super::round::Halt;
-use super::{Chosen, Leader, Reading};
-use crate::ballot::{Ballot, Ordered};
+use super::{Leader, Skipped};
+use crate::ballot::Ballot;
 use crate::io::Refusal;
 use crate::key::Family;
 use crate::limits::{COLLECTION_BYTES_MAX, EDIT_PIECES_MAX, PIECES_BYTES_MAX, VALUE_BYTES_MAX};
@@ -18,7 +20,7 @@ use crate::transaction::Action;
 struct Head<'a> {
     record: &'a Encoded,
     family: Family,
-    /// The pieces to read, with the sizes of this node's copies.
+    /// The numbers of the pieces to read, with the sizes of this node's copies.
     wanted: BTreeMap<usize, usize>,
     /// The commands so far remove at most so many elements, which a later sample must make up for.
     removed: usize,
@@ -44,32 +46,36 @@ impl Leader<'_> {
         chosen: &Chosen,
         reading: &mut Reading,
     ) -> Result<(), Halt> {
-        let heads = chosen.keys.keys().zip(&reading.records).filter_map(|(name, (record, _))| {
-            let record = record.as_ref().filter(|it| !it.has_expired(reading.moment.wall_ms))?;
-            let (family, wanted) = (record.family(name)?, BTreeMap::new());
+        let heads = chosen.keys.keys().zip(&reading.keys).filter_map(|(name, merged)| {
+            let is_live = |record: &&Encoded| !record.has_expired(reading.moment.wall_ms);
+            let record = merged.record.as_ref().filter(is_live)?;
+            let family = record.family(name)?;
+            let wanted = BTreeMap::new();
             Some((name, Head { record, family, wanted, removed: 0, is_written: false }))
         });
         let mut wants = Wants { heads: heads.collect(), bytes: 0 };
+
         for (place, ticket) in chosen.tickets.iter().enumerate() {
-            let refusal = wants.admit(&mut self.task.node(), ticket, ballot);
-            reading.refused.extend(refusal.map_err(|why| self.refusal(why))?.map(|it| (place, it)));
+            let admitted = wants.admit(&mut self.task.node(), ticket);
+            if let Some(skipped) = admitted.map_err(|why| self.refusal(why))? {
+                reading.skipped.insert(place, skipped);
+            }
         }
         if reading.votes.has_room {
             let added = wants.add_backlogs(&mut self.task.node());
             added.map_err(|why| self.refusal(why))?;
         }
-        for (name, Head { family, wanted, .. }) in wants.heads {
-            let (wanted, mut pieces, mut bytes) = (Vec::from_iter(wanted), Pieces::new(), 0);
-            let ends_round = |(_, size): &(usize, usize)| {
-                bytes = bytes % ROUND_BYTES + size;
-                bytes >= ROUND_BYTES
-            };
-            for some in wanted.split_inclusive(ends_round) {
-                let names =
-                    Vec::from_iter(some.iter().map(|it| family.name_of(it.0, self.ring.id)));
+
+        for (name, head) in wants.heads {
+            let mut pieces = Pieces::new();
+            for numbers in head.rounds() {
+                let name_of = |&number: &usize| head.family.name_of(number, self.ring.id);
+                let names = Vec::from_iter(numbers.iter().map(name_of));
                 let read = self.read_once(ballot, names.iter()).await?;
+
                 reading.moment.is_blind |= read.moment.is_blind;
-                pieces.extend(some.iter().zip(read.records).map(|(it, (piece, _))| (it.0, piece)));
+                let records = read.keys.into_iter().map(|merged| merged.record);
+                pieces.extend(numbers.into_iter().zip(records));
             }
             reading.pieces.insert(name.clone(), pieces);
         }
@@ -78,17 +84,17 @@ impl Leader<'_> {
 }
 
 impl Wants<'_> {
-    /// Returns the answer to a command whose pieces will not be read. One that is declined without
-    /// blame keeps its place in the queue.
+    /// Adds the pieces that a command needs, or returns why they will not be read.
     fn admit(
         &mut self,
         node: &mut Node,
         Ticket { order, names, .. }: &Ticket,
-        known: Ballot,
-    ) -> Result<Option<Ordered>, Refusal> {
+    ) -> Result<Option<Skipped>, Refusal> {
         let guards = order.transaction.guards.iter().map(|_| &Action::Watch);
         let actions = guards.chain(order.transaction.steps.iter().map(|(_, action)| action));
-        let (mut new, mut bytes) = (BTreeMap::new(), 0);
+        let mut added = BTreeMap::new();
+        let mut bytes = 0;
+
         for (name, action) in names.iter().zip(actions) {
             let Some(head) = self.heads.get_mut(name) else { continue };
             let pieces = head.record.pieces_for(&head.note(action));
@@ -97,22 +103,24 @@ impl Wants<'_> {
                 && head.record.size_of_pieces().1 > VALUE_BYTES_MAX
                 && head.excess(action) == EditError::TooWide
             {
-                return Ok(Some(Ordered::Failed(EditError::TooWide.into())));
+                return Ok(Some(Skipped::Failed(EditError::TooWide.into())));
             }
+
             for piece in pieces {
-                if head.wanted.contains_key(&piece) || new.contains_key(&(name, piece)) {
+                if head.wanted.contains_key(&piece) || added.contains_key(&(name, piece)) {
                     continue;
-                } else if self.bytes >= BATCH_BYTES {
-                    let silent = Vec::new();
-                    return Ok(Some(Ordered::Declined { known, silent, may_have_run: false }));
                 }
-                bytes += *new.entry((name, piece)).or_insert(head.size_of(node, piece)?);
-                if bytes > PIECES_BYTES_MAX && new.len() > 1 {
-                    return Ok(Some(Ordered::Failed(head.excess(action).into())));
+                if self.bytes >= BATCH_BYTES {
+                    return Ok(Some(Skipped::Deferred));
+                }
+                bytes += *added.entry((name, piece)).or_insert(head.size_of(node, piece)?);
+                if bytes > PIECES_BYTES_MAX && added.len() > 1 {
+                    return Ok(Some(Skipped::Failed(head.excess(action).into())));
                 }
             }
         }
-        for ((name, piece), size) in new {
+
+        for ((name, piece), size) in added {
             self.heads.get_mut(name).expect("it was found above").wanted.insert(piece, size);
         }
         self.bytes += bytes;
@@ -121,7 +129,7 @@ impl Wants<'_> {
 
     fn add_backlogs(&mut self, node: &mut Node) -> Result<(), Refusal> {
         let mut bytes = 0;
-        for head in self.heads.values_mut().filter(|it| it.is_written) {
+        for head in self.heads.values_mut().filter(|head| head.is_written) {
             for piece in head.record.pieces_behind() {
                 if bytes >= ROUND_BYTES {
                     return Ok(());
@@ -135,6 +143,23 @@ impl Wants<'_> {
 }
 
 impl Head<'_> {
+    /// The numbers of the wanted pieces, divided into rounds.
+    fn rounds(&self) -> Vec<Vec<usize>> {
+        let mut rounds = Vec::new();
+        let mut round = Vec::new();
+        let mut bytes = 0;
+        for (&number, size) in &self.wanted {
+            round.push(number);
+            bytes = bytes % ROUND_BYTES + size;
+            if bytes >= ROUND_BYTES {
+                rounds.push(std::mem::take(&mut round));
+            }
+        }
+
+        rounds.extend(Some(round).filter(|last| !last.is_empty()));
+        rounds
+    }
+
     /// Returns what the action needs after the earlier ones.
     fn note(&mut self, action: &Action) -> Selection {
         let mut selection = action.selection();

@@ -24,7 +24,9 @@ pub(super) struct Votes {
     pub(super) full: Vec<Silent>,
 }
 
+/// Why a round has ended without a quorum.
 pub(super) enum Halt {
+    /// Tombstones were removed meanwhile, so what the leader has read may be void.
     Fenced,
     /// An owner has promised a later ballot, or the epoch has ended.
     Deposed,
@@ -35,11 +37,16 @@ struct Poll<'a> {
     ring: &'a Ring,
     partition: Partition,
     motion: Motion,
-    /// This node is the first.
-    voters: Vec<(&'a Member, State)>,
+    /// In the order in which they are asked.
+    voters: Vec<Voter<'a>>,
     began: Time,
     /// Set once the others are a quorum: when this node's own disk counts as stalled.
     own_due: Option<Time>,
+}
+
+struct Voter<'a> {
+    member: &'a Member,
+    state: State,
 }
 
 enum State {
@@ -49,50 +56,50 @@ enum State {
     Refused { why: Refusal, again: Time },
 }
 
+/// The place of this node among the voters.
+const LEADER: usize = 0;
 /// The least pause before an owner that has refused is asked again.
 const RETRY: Duration = Duration::from_millis(2);
-
-impl Halt {
-    pub(super) fn silent(self) -> Vec<Silent> {
-        if let Halt::Silent(silent) = self { silent } else { Vec::new() }
-    }
-}
 
 impl Leader<'_> {
     pub(super) async fn round(&self, motion: Motion) -> Result<Votes, Halt> {
         let Leader { task, ring, scope, .. } = *self;
         let mut poll = Poll::new(&task.node(), ring, scope.partition, motion);
-        let (settled, mut until) = (task.node().fence(scope.partition).settled, Time::ZERO);
+        let settled = task.node().fence(scope.partition).settled;
+        let mut until = Time::ZERO;
         task.begin_round();
+
         loop {
-            while let Some((place, outcome)) =
-                task.next(std::mem::replace(&mut until, Time::ZERO)).await
-            {
+            while let Some((place, outcome)) = task.next(until).await {
                 poll.take(&mut task.node(), place, outcome)?;
+                until = Time::ZERO;
             }
-            let mut node = task.node();
+            until = Time::ZERO;
+
             // An earlier answer may be from an owner that was rolled back to before this fence.
-            if node.is_fenced(scope)
-                || poll.reads() && node.fence(scope.partition).settled > settled
-            {
+            let mut node = task.node();
+            let has_settled = node.fence(scope.partition).settled > settled;
+            if node.is_fenced(scope) || poll.reads() && has_settled {
                 return Err(Halt::Fenced);
-            } else if node.epoch() != ring.epoch {
+            }
+            // B9: a ballot ends with its epoch.
+            if node.epoch() != ring.epoch {
                 return Err(Halt::Deposed);
-            } else if let State::Refused { why, .. } = poll.voters[0].1 {
+            }
+            // B6: no other owner hears of a motion that the leader has refused.
+            if let State::Refused { why, .. } = poll.voters[LEADER].state {
                 return Err(Halt::Silent(node.as_silent(why)));
-            } else if let Some(place) = poll.next_to_ask(&node) {
-                let (to, state) = &mut poll.voters[place];
-                // A batch that may be decided has to end, or no delete could follow it.
-                let insists =
-                    place == 0 || matches!(state, State::Refused { why: Refusal::Full, .. });
-                *state = State::Asked { at: node.now.mono };
+            }
+
+            if let Some(place) = poll.next_to_ask(&node) {
+                let question = poll.ask(place, node.now.mono);
+                let to = poll.voters[place].member;
                 drop(node);
-                let question = Question::Vote { motion: poll.motion.clone(), insists };
                 task.call(place, Ask { to, epoch: ring.epoch, scope: Some(scope), question });
             } else if poll.is_met(&node) {
                 return Ok(poll.end(&mut node));
             } else {
-                until = poll.watch(&mut node).map_err(Halt::Silent)?;
+                until = poll.watch(&mut node)?;
             }
         }
     }
@@ -100,16 +107,15 @@ impl Leader<'_> {
 
 impl<'a> Poll<'a> {
     fn new(node: &Node, ring: &'a Ring, partition: Partition, motion: Motion) -> Poll<'a> {
-        let mut voters: Vec<_> = ring.owners(partition).map(|it| (it, State::Unasked)).collect();
-        voters.sort_by_key(|(it, _)| {
-            let health = node.peers.health(&it.name);
-            (
-                it.id != node.id,
-                health.has_failed,
-                health.is_slow,
-                health.rtt.map(|it| it.as_millis()),
-            )
+        let unasked = |member| Voter { member, state: State::Unasked };
+        let mut voters = Vec::from_iter(ring.owners(partition).map(unasked));
+        voters.sort_by_key(|Voter { member, .. }| {
+            let health = node.peers.health(&member.name);
+            let distance = health.rtt.map(|rtt| rtt.as_millis());
+            (member.id != node.id, health.has_failed, health.is_slow, distance)
         });
+
+        assert_eq!(voters[LEADER].member.id, node.id, "B6: the leader handles each call first");
         Poll { ring, partition, motion, voters, began: node.now.mono, own_due: None }
     }
 
@@ -117,9 +123,17 @@ impl<'a> Poll<'a> {
         matches!(self.motion, Motion::Read { .. })
     }
 
+    fn ask(&mut self, place: usize, now: Time) -> Question {
+        // A batch that may be decided has to end, or no delete could follow it.
+        let state = &mut self.voters[place].state;
+        let insists = place == LEADER || matches!(state, State::Refused { why: Refusal::Full, .. });
+        *state = State::Asked { at: now };
+        Question::Vote { motion: self.motion.clone(), insists }
+    }
+
     fn take(&mut self, node: &mut Node, place: usize, outcome: Outcome) -> Result<(), Halt> {
         let again = node.now.mono + node.now.mono.since(self.began).max(RETRY);
-        self.voters[place].1 = match outcome {
+        self.voters[place].state = match outcome {
             Ok(Answer::Outbid(ballot)) => {
                 node.note_leader(self.partition, ballot);
                 return Err(Halt::Deposed);
@@ -128,98 +142,126 @@ impl<'a> Poll<'a> {
                 State::Voted(Vote { trust: Trust::Whole, ..vote })
             }
             Ok(Answer::Voted(vote)) => State::Voted(vote),
-            other => State::Refused { why: other.err().unwrap_or(Refusal::Invalid), again },
+            Ok(_) => State::Refused { why: Refusal::Invalid, again },
+            Err(why) => State::Refused { why, again },
         };
         Ok(())
     }
 
-    fn are_enough(&self, counts: impl Fn(&Member, &State) -> bool) -> bool {
+    /// B9: a quorum is a majority in each layout that takes writes.
+    fn are_enough(&self, counts: impl Fn(&Voter<'_>) -> bool) -> bool {
         self.ring.write_layouts().all(|layout| {
-            let counted = self.voters.iter().filter(|(member, state)| counts(member, state));
-            counted.filter(|(it, _)| layout.owns(it.id, self.partition)).count()
-                >= layout.majority()
+            let counted = self.voters.iter().filter(|voter| counts(voter));
+            let owners = counted.filter(|voter| layout.owns(voter.member.id, self.partition));
+            owners.count() >= layout.majority()
         })
     }
 
-    /// Other votes count only if no better ones can be had.
-    fn is_good(&self, state: &State) -> bool {
-        state.vote().is_some_and(|it| it.trust == Trust::Whole && !(it.is_full && self.reads()))
-    }
-
-    fn is_awaited(&self, node: &Node, member: &Member, state: &State, wait: Duration) -> bool {
-        matches!(state, State::Asked { at } if node.now.mono < *at + wait) && !node.suspects(member)
+    /// B7: an owner that may have forgotten a vote counts only if no better one can be had. The
+    /// same goes for a full one in a read, which would make the batch refuse additions.
+    fn is_good(&self, voter: &Voter<'_>) -> bool {
+        let is_good = |vote: &Vote| vote.trust == Trust::Whole && !(vote.is_full && self.reads());
+        voter.vote().is_some_and(is_good)
     }
 
     /// A read asks only as many as it needs.
     fn next_to_ask(&self, node: &Node) -> Option<usize> {
-        let find = |test: &dyn Fn(&State) -> bool| self.voters.iter().position(|it| test(&it.1));
-        let lacks = |wait| {
-            !self.are_enough(|to, it| self.is_good(it) || self.is_awaited(node, to, it, wait))
-        };
-        let unasked = find(&|it| matches!(it, State::Unasked));
-        let due = || find(&|it| it.retry().is_some_and(|again| again <= node.now.mono));
-        let unasked = unasked.filter(|_| !self.reads() || lacks(node.config.hedge));
-        unasked.or_else(|| due().filter(|_| lacks(node.config.patience)))
+        let lacks_votes =
+            |wait| !self.are_enough(|voter| self.is_good(voter) || voter.is_awaited(node, wait));
+        let unasked = self.voters.iter().position(|voter| matches!(voter.state, State::Unasked));
+        if unasked.is_some() && (!self.reads() || lacks_votes(node.config.hedge)) {
+            return unasked;
+        }
+
+        let is_due = |voter: &Voter<'_>| voter.retry().is_some_and(|again| again <= node.now.mono);
+        self.voters.iter().position(is_due).filter(|_| lacks_votes(node.config.patience))
     }
 
     fn is_met(&self, node: &Node) -> bool {
+        // B6: every quorum includes the leader, where a vote that another has forgotten is found.
+        if self.voters[LEADER].vote().is_none() {
+            return false;
+        }
+        if self.are_enough(|voter| self.is_good(voter)) {
+            return true;
+        }
+
         let patience = node.config.patience;
-        let may_vote = |(member, state): &(&Member, State)| {
-            self.is_awaited(node, member, state, patience)
-                || state.retry().is_some_and(|again| again < self.began + patience)
+        let may_still_vote = |voter: &Voter<'_>| {
+            voter.is_awaited(node, patience)
+                || voter.retry().is_some_and(|again| again < self.began + patience)
         };
-        self.voters[0].1.vote().is_some()
-            && (self.are_enough(|_, it| self.is_good(it))
-                || self.are_enough(|_, it| it.vote().is_some())
-                    && !self.voters.iter().any(may_vote))
+        self.are_enough(|voter| voter.vote().is_some()) && !self.voters.iter().any(may_still_vote)
     }
 
-    /// Returns when to look again, or who is to blame if that is of no use.
-    fn watch(&mut self, node: &mut Node) -> Result<Time, Vec<Silent>> {
-        let (now, waited) = (node.now.mono, node.now.mono.since(self.began));
-        // Where all disks are slow, another leader would be no faster.
-        if self.voters[0].1.vote().is_none()
-            && self.are_enough(|_, it| it.vote().is_some())
-            && now >= *self.own_due.get_or_insert(now + 4 * node.config.heartbeat + 8 * waited)
-        {
+    /// Returns when to look again, unless that is of no use.
+    fn watch(&mut self, node: &mut Node) -> Result<Time, Halt> {
+        let now = node.now.mono;
+        if self.is_own_disk_stalled(node) {
             node.orders.stalled_commit = node.shelf.journal.last_commit();
-            return Err(node.as_silent(Refusal::Busy));
+            return Err(Halt::Silent(node.as_silent(Refusal::Busy)));
         }
-        for (member, state) in &self.voters {
-            if matches!(state, State::Asked { at } if now >= *at + node.config.heartbeat) {
-                node.ping(member);
+
+        for voter in &self.voters {
+            if matches!(voter.state, State::Asked { at } if now >= at + node.config.heartbeat) {
+                node.ping(voter.member);
             }
         }
-        // A large batch keeps its owners busy, and the next leader would have to repeat it.
-        let leniency =
-            if self.reads() || matches!(self.motion, Motion::Prepare(_)) { 1 } else { 4 };
-        let is_late = waited >= node.config.timeout / 2;
-        let failure = |member: &Member, state: &State| match state {
-            State::Asked { .. } if node.is_mute(member, leniency) => Some(Refusal::Silent),
-            State::Refused { why, .. } if is_late || state.retry().is_none() => Some(*why),
-            _ => None,
-        };
-        if !self.are_enough(|member, state| failure(member, state).is_none()) {
-            let silent = |(it, state): &(&Member, _)| {
-                Some(Silent { name: it.name.clone(), why: failure(it, state)? })
+
+        if !self.are_enough(|voter| self.failure_of(voter, node).is_none()) {
+            let blame = |voter: &Voter<'_>| {
+                Some(Silent { name: voter.member.name.clone(), why: self.failure_of(voter, node)? })
             };
-            return Err(self.voters.iter().filter_map(silent).collect());
+            return Err(Halt::Silent(self.voters.iter().filter_map(blame).collect()));
         }
-        let retries = self.voters.iter().filter_map(|(_, it)| it.retry()).filter(|&at| at > now);
+
+        let retries = self.voters.iter().filter_map(Voter::retry).filter(|&again| again > now);
         Ok(retries.fold(now + node.config.hedge, Time::min))
     }
 
+    /// The wait grows with that for the others. Where all disks are slow, no leader would be faster.
+    fn is_own_disk_stalled(&mut self, node: &Node) -> bool {
+        if self.voters[LEADER].vote().is_some() || !self.are_enough(|voter| voter.vote().is_some())
+        {
+            return false;
+        }
+
+        let now = node.now.mono;
+        let grace = 4 * node.config.heartbeat + 8 * now.since(self.began);
+        now >= *self.own_due.get_or_insert(now + grace)
+    }
+
+    /// Why no vote can be expected from this owner, if so.
+    fn failure_of(&self, voter: &Voter<'_>, node: &Node) -> Option<Refusal> {
+        // A large batch keeps its owners busy, and the next leader would have to repeat it.
+        let leniency = match self.motion {
+            Motion::Prepare(_) | Motion::Read { .. } => 1,
+            Motion::Accept(_) | Motion::Write(_) => 4,
+        };
+        let is_late = node.now.mono.since(self.began) >= node.config.timeout / 2;
+        match voter.state {
+            State::Asked { .. } if node.is_mute(voter.member, leniency) => Some(Refusal::Silent),
+            State::Refused { why, .. } if is_late || voter.retry().is_none() => Some(why),
+            _ => None,
+        }
+    }
+
     fn end(self, node: &mut Node) -> Votes {
-        let has = |test: fn(&Vote) -> bool| self.are_enough(|_, it| it.vote().is_some_and(test));
-        let (is_whole, has_room) = (has(|it| it.trust == Trust::Whole), has(|it| !it.is_full));
-        let (mut all, mut full, owners) = (Vec::new(), Vec::new(), self.voters.len());
-        for (member, state) in self.voters {
+        assert!(self.are_enough(|voter| voter.vote().is_some()), "B9: a round needs a quorum");
+        let has_quorum =
+            |test: fn(&Vote) -> bool| self.are_enough(|voter| voter.vote().is_some_and(test));
+        let is_whole = has_quorum(|vote| vote.trust == Trust::Whole);
+        let has_room = has_quorum(|vote| !vote.is_full);
+        let owners = self.voters.len();
+
+        let mut all = Vec::new();
+        let mut full = Vec::new();
+        for Voter { member, state } in self.voters {
             match state {
                 State::Voted(vote) => {
-                    full.extend(
-                        vote.is_full
-                            .then(|| Silent { name: member.name.clone(), why: Refusal::Full }),
-                    );
+                    if vote.is_full {
+                        full.push(Silent { name: member.name.clone(), why: Refusal::Full });
+                    }
                     all.push(vote);
                 }
                 State::Asked { at } if at + node.config.hedge <= node.now.mono => {
@@ -228,20 +270,29 @@ impl<'a> Poll<'a> {
                 _ => {}
             }
         }
+
+        // B7: all owners together include the leader of any vote that one of them has forgotten.
+        let is_blind = !is_whole && all.len() < owners;
         let copies = Copies { epoch: self.ring.epoch, owners: all.len(), hints: 0 };
-        Votes { is_blind: !is_whole && all.len() < owners, all, copies, has_room, full }
+        Votes { all, copies, is_blind, has_room, full }
     }
 }
 
-impl State {
+impl Voter<'_> {
     fn vote(&self) -> Option<&Vote> {
-        if let State::Voted(vote) = self { Some(vote) } else { None }
+        if let State::Voted(vote) = &self.state { Some(vote) } else { None }
     }
 
+    /// When to ask again, after a refusal that may pass.
     fn retry(&self) -> Option<Time> {
-        match self {
-            State::Refused { why: Refusal::Epoch | Refusal::Full, again } => Some(*again),
+        match self.state {
+            State::Refused { why: Refusal::Epoch | Refusal::Full, again } => Some(again),
             _ => None,
         }
+    }
+
+    fn is_awaited(&self, node: &Node, wait: Duration) -> bool {
+        matches!(self.state, State::Asked { at } if node.now.mono < at + wait)
+            && !node.suspects(self.member)
     }
 }

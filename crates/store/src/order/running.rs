@@ -5,15 +5,17 @@ use std::sync::Arc;
 
 use tidings_proto::wire::record::Bytes;
 
-use super::{Chosen, Reading, too_large};
-use crate::ballot::{Batch, Change, Order, Ordered};
+use super::choosing::Chosen;
+use super::reading::Reading;
+use super::{Skipped, too_large};
+use crate::ballot::{Batch, Change, Order};
 use crate::config::Fault;
 use crate::io::Error;
 use crate::limits::{TRANSACTION_BYTES_MAX, TRANSACTION_WORK_MAX, VALUE_BYTES_MAX};
 use crate::node::{Node, Scope, Ticket};
 use crate::receipts::{Receipts, Seen};
 use crate::record::{Encoded, Intent};
-use crate::transaction::{Action, Draft, Ending, If, Transaction, Verdict, Yield};
+use crate::transaction::{Action, Draft, If, Transaction, Verdict, Yield};
 
 pub(super) struct Run<'a> {
     reading: &'a Reading,
@@ -22,9 +24,17 @@ pub(super) struct Run<'a> {
     wall_ms: u64,
     /// Whether the batch has to be decided even if it changes no record.
     is_needed: bool,
-    /// The answer to a command that adds something, while there is no room for that.
-    no_room: Option<Ordered>,
+    /// What becomes of a command that adds something, while there is no room for that.
+    no_room: Option<Skipped>,
     fault: Option<Fault>,
+}
+
+/// What the commands leave behind.
+pub(super) enum Effects {
+    /// Their answers are true as they are.
+    None(Receipts),
+    /// Their answers are true once this is decided and written.
+    Batch(Batch),
 }
 
 /// The bytes that a command has gone through, and those that it yields.
@@ -41,93 +51,109 @@ impl<'a> Run<'a> {
         reading: &'a Reading,
         receipts: Receipts,
     ) -> Run<'a> {
+        assert_eq!(reading.keys.len(), chosen.keys.len(), "each key of the batch was read");
         let mut moment = reading.moment;
         moment.is_blind &= !node.config.has(Fault::TrustsAbsence);
-        let drafts = chosen.keys.keys().zip(&reading.records).map(|(name, (record, _))| {
-            let mut draft = Draft::new(record.clone(), moment);
-            reading.pieces.get(name).into_iter().for_each(|pieces| draft.open(pieces.clone()));
+
+        let drafts = chosen.keys.keys().zip(&reading.keys).map(|(name, merged)| {
+            let mut draft = Draft::new(merged.record.clone(), moment);
+            if let Some(pieces) = reading.pieces.get(name) {
+                draft.open(pieces.clone());
+            }
             (name, draft)
         });
-        let silent = reading.votes.full.clone();
-        let no_room = match reading.votes.has_room {
-            false => Some(Ordered::Failed(Error::NoQuorum(silent))),
-            true if node.room.is_low => {
-                Some(Ordered::Declined { known: Default::default(), silent, may_have_run: false })
-            }
-            true => None,
-        };
         Run {
             reading,
             drafts: drafts.collect(),
             receipts,
             wall_ms: node.usual_wall_ms(),
             is_needed: false,
-            no_room,
+            no_room: lack_of_room(node, reading),
             fault: node.config.fault.filter(|&fault| node.config.has(fault)),
         }
     }
 
-    pub(super) fn command(&mut self, place: usize, ticket: &Ticket) -> Result<Verdict, Ordered> {
+    pub(super) fn command(&mut self, place: usize, ticket: &Ticket) -> Result<Verdict, Skipped> {
         let order = &ticket.order;
+        // S4: a barrier displaces the pending batch.
         self.is_needed |= order.is_barrier;
-        let has_pieces = self.reading.refused.get(&place).cloned().map_or(Ok(()), Err);
+
+        // R1: a command with a receipt gets the same answer again. One that only reads needs none.
+        if order.transaction.writes() && self.fault != Some(Fault::NoReceipt) {
+            match self.receipts.look(order.id, self.wall_ms) {
+                Seen::Never => {}
+                Seen::Ran(verdict) => return Ok(verdict),
+                // R5: its receipt may have gone, so it must not run.
+                Seen::Unknown { date_ms } => return Err(Skipped::Outdated { date_ms }),
+            }
+        }
+        if let Some(skipped) = self.reading.skipped.get(&place) {
+            return Err(skipped.clone());
+        }
         if !order.transaction.writes() {
-            return has_pieces.and_then(|()| self.steps(ticket));
+            return self.steps(ticket);
         }
-        match self.receipts.look(order.id, self.wall_ms) {
-            Seen::Never => {}
-            _ if self.fault == Some(Fault::NoReceipt) => {}
-            Seen::Ran(verdict) => return Ok(verdict),
-            Seen::Unknown { date_ms } => return Err(Ordered::Redate { date_ms }),
-        }
-        has_pieces?;
-        let writes = |run: &Run<'_>| ticket.names.iter().map(|it| run.drafts[it].writes()).sum();
-        let before: usize = writes(self);
+
+        let writes_before = self.writes_of(ticket);
         let verdict = self.whole_or_not(ticket)?;
-        // Without a receipt, a late first send could take a lock whose client was refused.
-        if writes(self) > before || order.is_repeated && self.fault != Some(Fault::NoIdleReceipt) {
+
+        // R2: effects and receipt are in one batch. R3: a repeated send leaves a receipt even without
+        // effects, or a late first send could take a lock whose client was refused.
+        let needs_idle_receipt = order.is_repeated && self.fault != Some(Fault::NoIdleReceipt);
+        if self.writes_of(ticket) > writes_before || needs_idle_receipt {
             self.receipts.add(order.id, order.first_open, &verdict);
             self.is_needed = true;
         }
         Ok(verdict)
     }
 
-    /// Also returns whether the answers have to wait until the batch is decided.
-    pub(super) fn end(mut self, node: &mut Node, scope: Scope) -> (Batch, bool) {
+    pub(super) fn end(mut self, node: &mut Node, scope: Scope) -> Effects {
         self.split_large(node);
-        let (mut changes, mut has_moved) = (Vec::new(), false);
         let time = scope.promised.time.max(self.reading.moment.vouched).saturating_add(1);
-        for ((key, draft), (read, differs)) in self.drafts.into_iter().zip(&self.reading.records) {
-            // What an answer rests on has to be on a quorum of disks.
-            let is_shaky = *differs && self.fault != Some(Fault::NoWriteBack);
-            let Ending { record: changed, intent, pieces, has_moved: moves } = draft.end(time);
-            has_moved |= moves && self.fault != Some(Fault::HeadWithPieces);
-            if let Some(family) = changed.as_ref().and_then(|head| head.family(key)) {
-                changes.extend(pieces.into_iter().map(|(number, piece)| Change {
-                    is_fresh: true,
+        let mut changes = Vec::new();
+        let mut has_moved = false;
+
+        for ((key, draft), merged) in self.drafts.into_iter().zip(&self.reading.keys) {
+            let ending = draft.end(time);
+            has_moved |= ending.has_moved && self.fault != Some(Fault::HeadWithPieces);
+            if let Some(family) = ending.record.as_ref().and_then(|head| head.family(key)) {
+                changes.extend(ending.pieces.into_iter().map(|(number, piece)| Change {
                     key: family.name_of(number, node.shelf.sums.ring_id),
                     record: Encoded::new(piece),
                     // The shadow of the head follows the whole value.
                     intent: Some(Intent::default()),
+                    is_fresh: true,
                 }));
             }
-            let record = changed.or_else(|| read.clone().filter(|_| is_shaky));
-            let change = |record| Change { key: key.clone(), record, intent, is_fresh: true };
-            changes.extend(record.map(change));
+
+            // B5, S6: what an answer rests on has to be on a quorum of disks, even if unchanged.
+            let writes_back = !merged.is_unanimous && self.fault != Some(Fault::NoWriteBack);
+            let unchanged = || merged.record.clone().filter(|_| writes_back);
+            if let Some(record) = ending.record.or_else(unchanged) {
+                let intent = ending.intent;
+                changes.push(Change { key: key.clone(), record, intent, is_fresh: true });
+            }
         }
-        self.receipts.trim(self.wall_ms);
-        let is_needed = self.is_needed || !changes.is_empty();
-        let (changes, receipts) = (Arc::new(changes), self.receipts);
-        (Batch { changes, receipts, promised: scope.promised, has_moved }, is_needed)
+
+        let mut receipts = self.receipts;
+        receipts.trim(self.wall_ms);
+        if changes.is_empty() && !self.is_needed {
+            return Effects::None(receipts);
+        }
+        let changes = Arc::new(changes);
+        Effects::Batch(Batch { changes, receipts, promised: scope.promised, has_moved })
     }
 
     /// Pieces make a batch long, so it splits only one value that could also wait.
     fn split_large(&mut self, node: &mut Node) {
-        let mut is_first = true;
-        for draft in self.drafts.values_mut().filter(|_| self.no_room.is_none()) {
-            if draft.wants_split(node.config.split_above)
-                && (std::mem::take(&mut is_first) || draft.bytes() > VALUE_BYTES_MAX)
-            {
+        if self.no_room.is_some() {
+            return;
+        }
+
+        let split_above = node.config.split_above;
+        let large = self.drafts.values_mut().filter(|draft| draft.wants_split(split_above));
+        for (earlier, draft) in large.enumerate() {
+            if earlier == 0 || draft.bytes() > VALUE_BYTES_MAX {
                 draft.split(node.rng.u64(), node.shelf.sums.ring_id);
                 node.stats.splits += 1;
             }
@@ -135,16 +161,17 @@ impl<'a> Run<'a> {
     }
 
     /// Undoes a command that goes beyond a limit. Most cannot, and need no copy of their keys.
-    fn whole_or_not(&mut self, ticket: &Ticket) -> Result<Verdict, Ordered> {
+    fn whole_or_not(&mut self, ticket: &Ticket) -> Result<Verdict, Skipped> {
         let transaction = &ticket.order.transaction;
         let drafts = ticket.names.iter().map(|name| (name, &self.drafts[name]));
-        let largest = drafts.clone().map(|(_, it)| it.bytes()).max().unwrap_or(0);
+        let largest = drafts.clone().map(|(_, draft)| draft.bytes()).max().unwrap_or(0);
         let wide = transaction.steps.iter().filter(|(_, action)| is_wide(action)).count();
         let most = (wide + transaction.guards.len()).saturating_mul(largest + transaction.bytes());
         if self.no_room.is_none() && most <= TRANSACTION_BYTES_MAX / 2 {
             return self.steps(ticket);
         }
-        let before: BTreeMap<_, _> = drafts.map(|(name, it)| (name, it.clone())).collect();
+
+        let before = BTreeMap::from_iter(drafts.map(|(name, draft)| (name, draft.clone())));
         let verdict = self.steps(ticket).and_then(|verdict| {
             let grows = || before.iter().any(|(name, old)| self.drafts[name].outgrows(old));
             self.no_room.clone().filter(|_| grows()).map_or(Ok(verdict), Err)
@@ -155,11 +182,14 @@ impl<'a> Run<'a> {
         verdict
     }
 
-    fn steps(&mut self, Ticket { order, names, .. }: &Ticket) -> Result<Verdict, Ordered> {
-        let (transaction, mut cost) = (&order.transaction, Cost::default());
+    fn steps(&mut self, Ticket { order, names, .. }: &Ticket) -> Result<Verdict, Skipped> {
+        let transaction = &order.transaction;
         let (guarded, stepped) = names.split_at(transaction.guards.len());
+        let mut cost = Cost::default();
+
         let mut look = |name, shows_entry| {
-            let (draft, found) = (&self.drafts[name], self.drafts[name].look(shows_entry));
+            let draft = &self.drafts[name];
+            let found = draft.look(shows_entry);
             cost.add(draft.work(&Action::Get), Some(&found)).map(|()| found)
         };
         for (name, (_, revision)) in guarded.iter().zip(&transaction.guards) {
@@ -168,19 +198,20 @@ impl<'a> Run<'a> {
                 return entries.map(Verdict::Changed);
             }
         }
-        // Only the clock can put it above a record that a rollback has hidden.
-        let by_clock = self.reading.moment.is_blind && is_unconditional(transaction)
-            || self.fault == Some(Fault::StampsFromClock);
-        let least_time = if by_clock { self.wall_ms << 16 } else { 0 };
+
+        let least_time = self.least_time(transaction);
         let delete_time = self.delete_time(order);
         let wall_ms = match self.fault {
             Some(Fault::TakesSlowestClock) => self.reading.moment.wall_ms,
             _ => order.wall_ms,
         };
+
         let mut results = Vec::with_capacity(stepped.len());
         for (name, (_, action)) in stepped.iter().zip(&transaction.steps) {
             let draft = self.draft(name);
-            (draft.least_time, draft.delete_time) = (least_time, delete_time);
+            draft.least_time = least_time;
+            draft.delete_time = delete_time;
+
             let result = draft.apply(action, wall_ms);
             if is_wide(action) {
                 cost.add(draft.work(action), result.as_ref().ok())?;
@@ -190,15 +221,28 @@ impl<'a> Run<'a> {
         Ok(Verdict::Ran(results))
     }
 
-    /// A lone delete has the same answer and effect after any `SET`. So it may go above those that it
-    /// has not seen, and has to if they were sloppy.
+    /// S1: a result is stamped one step above its base, never from a clock. The exception is a blind
+    /// batch, where only the clock can put it above a record that a rollback has hidden.
+    fn least_time(&self, transaction: &Transaction) -> u64 {
+        let by_clock = self.reading.moment.is_blind && is_unconditional(transaction)
+            || self.fault == Some(Fault::StampsFromClock);
+        if by_clock { self.wall_ms << 16 } else { 0 }
+    }
+
+    /// S9: a lone delete has the same answer and effect after any `SET`. So it may go above those
+    /// that it has not seen, and has to if they were sloppy.
     fn delete_time(&self, Order { transaction, wall_ms, .. }: &Order) -> u64 {
         let is_lone = transaction.steps.len() == 1 && is_unconditional(transaction);
         if !is_lone || self.fault == Some(Fault::DeletesOnlySeen) {
             return 0;
         }
+
         // It stays below this millisecond, so that the next `SET` needs no second round.
         (self.wall_ms.min(*wall_ms) << 16).saturating_sub(1 << 8)
+    }
+
+    fn writes_of(&self, ticket: &Ticket) -> usize {
+        ticket.names.iter().map(|name| self.drafts[name].writes()).sum()
     }
 
     fn draft(&mut self, name: &Bytes) -> &mut Draft {
@@ -207,16 +251,29 @@ impl<'a> Run<'a> {
 }
 
 impl Cost {
-    fn add(&mut self, work: usize, done: Option<&Yield>) -> Result<(), Ordered> {
+    fn add(&mut self, work: usize, done: Option<&Yield>) -> Result<(), Skipped> {
         self.work += work;
         self.results += done.map_or(0, Yield::bytes);
         if self.results > TRANSACTION_BYTES_MAX {
-            return Err(too_large("results", TRANSACTION_BYTES_MAX));
-        } else if self.work > TRANSACTION_WORK_MAX {
-            return Err(too_large("values in all steps", TRANSACTION_WORK_MAX));
+            return Err(Skipped::Failed(too_large("results", TRANSACTION_BYTES_MAX)));
+        }
+        if self.work > TRANSACTION_WORK_MAX {
+            return Err(Skipped::Failed(too_large("values in all steps", TRANSACTION_WORK_MAX)));
         }
         Ok(())
     }
+}
+
+fn lack_of_room(node: &Node, reading: &Reading) -> Option<Skipped> {
+    let full = &reading.votes.full;
+    if !reading.votes.has_room {
+        return Some(Skipped::Failed(Error::NoQuorum(full.clone())));
+    }
+
+    // If the disk has filled only since its vote, the read of the next batch shows who is to blame.
+    let skipped =
+        || if full.is_empty() { Skipped::Deferred } else { Skipped::LeaderIsFull(full.clone()) };
+    node.room.is_low.then(skipped)
 }
 
 /// Whether an action may go through the whole value, or yield it.

@@ -1,10 +1,13 @@
 //! Sends an ordered command to the leader of its partition, and again until it has a clear answer.
 //!
 //! Every node asks the leader that is in use, and if that fails it, the owner after that one. So the
-//! lead moves on until it is at an owner that all senders reach, and stays there.
+//! lead moves on until it is at an owner that all senders reach, and stays there. Labels such as
+//! R4 name the rules of the model, in `models/README.md`.
 
 use std::sync::Arc;
 use std::time::Duration;
+
+use tidings_proto::Time;
 
 use super::Request;
 use super::delegating::unknown;
@@ -27,6 +30,13 @@ struct Attempts {
     failed: Vec<StoreId>,
     blamed: Vec<Silent>,
     denial: Option<Error>,
+}
+
+/// What follows a send.
+enum Sequel {
+    Done(Transacted),
+    Failed(Error),
+    SendAgain,
 }
 
 /// The pause grows by this with each send.
@@ -59,9 +69,13 @@ impl Request<'_> {
             wall_ms: id.date_ms,
             time_left: Duration::ZERO,
         };
+
         let mut attempts = Attempts::default();
         let result = self.repeat(&mut order, &mut attempts).await;
-        self.task.node().orders.of(partition).open.remove(&id.number);
+        let was_open = self.task.node().orders.of(partition).open.remove(&id.number);
+        assert!(was_open, "a command ends once");
+
+        // The last send may have failed clearly, but an earlier one can still take effect.
         let may_have_written = order.is_repeated && order.transaction.writes();
         result.map_err(|error| match error {
             _ if !may_have_written => error,
@@ -75,74 +89,91 @@ impl Request<'_> {
         order: &mut Order,
         attempts: &mut Attempts,
     ) -> Result<Transacted, Error> {
-        let (task, began) = (self.task, self.task.now());
+        let task = self.task;
+        let began = task.now();
         while task.now() < self.deadline {
-            let ring =
-                Some(self.ring()).filter(|it| it.has_ordering()).ok_or(Error::OrderingOff)?;
-            if let Some(to) = self.next_leader(&ring, order, attempts) {
-                let outcome = self.send_once(&ring, to, order, attempts.unanswered).await;
-                if let Ok(Answer::Ordered(
-                    Ordered::Ran { known, .. } | Ordered::Declined { known, .. },
-                )) = outcome
-                {
-                    task.node().note_leader(order.partition, known);
+            let ring = self.ring();
+            if !ring.has_ordering() {
+                return Err(Error::OrderingOff);
+            }
+
+            if let Some(leader) = self.next_leader(&ring, order, attempts) {
+                let outcome = self.send_once(&ring, leader, order, attempts.unanswered).await;
+                self.learn_leader(&outcome);
+                match attempts.take(leader, order, outcome) {
+                    Sequel::Done(done) => return Ok(done),
+                    Sequel::Failed(error) => return Err(error),
+                    Sequel::SendAgain => {}
                 }
-                if let Some(result) = attempts.take(to, order, outcome) {
-                    return result;
-                }
+            } else if self.is_hopeless(&ring, attempts, began) {
+                break;
             } else {
-                let (node, layout) = (task.node(), ring.read_layout());
-                let live = layout
-                    .owners(order.partition)
-                    .filter(|it| !node.peers.health(&it.name).has_failed);
-                // A new token may not have reached any of them yet.
-                let is_denied =
-                    attempts.denial.is_some() && node.now.mono > began + node.config.patience;
-                if is_denied || live.count() < layout.majority() {
-                    break;
-                }
                 attempts.failed.clear();
             }
+
             task.pause((RETRY * attempts.count).min(self.deadline.since(task.now()))).await;
             attempts.count += 1;
         }
         Err(attempts.denial.take().unwrap_or_else(|| Error::NoQuorum(attempts.blamed.clone())))
     }
 
+    /// `None` if all owners have failed this command or are suspected.
     fn next_leader<'r>(
         &self,
         ring: &'r Ring,
         order: &mut Order,
         attempts: &mut Attempts,
     ) -> Option<&'r Member> {
-        let (mut node, layout) = (self.task.node(), ring.read_layout());
+        let mut node = self.task.node();
         order.known = node.leader_of(order.partition);
         order.first_open = *node.orders.of(order.partition).open.first().expect("this one is open");
         order.time_left = self.deadline.since(node.now.mono);
+        assert!(order.first_open <= order.id.number, "R5: an open command keeps its receipt");
+
+        // B9: the leader is an owner in the layout that is read.
+        let layout = ring.read_layout();
         let owners = layout.owners(order.partition);
-        let first = owners.clone().position(|it| it.id == order.known.leader).unwrap_or(0);
-        owners.cycle().skip(first).take(layout.copies()).find(|owner| {
-            let is_suspect = node.suspects(owner);
-            if is_suspect {
+        let first = owners.clone().position(|owner| owner.id == order.known.leader).unwrap_or(0);
+        for owner in owners.cycle().skip(first).take(layout.copies()) {
+            if node.suspects(owner) {
                 node.ping(owner);
                 attempts.blame(owner, Refusal::Silent);
+            } else if !attempts.failed.contains(&owner.id) {
+                return Some(owner);
             }
-            !is_suspect && !attempts.failed.contains(&owner.id)
-        })
+        }
+        None
     }
 
-    /// Answers to earlier sends are dropped: one that has changed nothing may be false by now.
+    /// Whether to give up after all owners have failed once.
+    fn is_hopeless(&self, ring: &Ring, attempts: &Attempts, began: Time) -> bool {
+        let node = self.task.node();
+        let layout = ring.read_layout();
+        let owners = layout.owners(self.scope.partition);
+        let live = owners.filter(|owner| !node.peers.health(&owner.name).has_failed).count();
+
+        // A new token may not have reached any of them yet.
+        let is_denied = attempts.denial.is_some() && node.now.mono > began + node.config.patience;
+        is_denied || live < layout.majority()
+    }
+
     async fn send_once(&self, ring: &Ring, to: &Member, order: &Order, unanswered: u32) -> Outcome {
-        let (task, question) = (self.task, Question::Order(Arc::new(order.clone())));
+        let task = self.task;
         let heartbeat = task.node().config.heartbeat;
-        task.node().stats.ordered_resends += u64::from(order.is_repeated);
         let leniency = 1 + unanswered + effort(&order.transaction) as u32;
+        task.node().stats.ordered_resends += u64::from(order.is_repeated);
+
+        // R4: a new round drops the answers to earlier sends. One that has changed nothing may be
+        // false by now.
         task.begin_round();
+        let question = Question::Order(Arc::new(order.clone()));
         task.call(0, Ask { to, epoch: ring.epoch, scope: None, question });
+
         loop {
             if let Some((_, outcome)) = task.next(self.deadline.min(task.now() + heartbeat)).await {
                 return outcome;
             }
+
             let mut node = task.node();
             node.ping(to);
             if node.is_mute(to, leniency) || node.now.mono >= self.deadline {
@@ -150,32 +181,37 @@ impl Request<'_> {
             }
         }
     }
+
+    fn learn_leader(&self, outcome: &Outcome) {
+        if let Ok(Answer::Ordered(Ordered::Ran { known, .. } | Ordered::Declined { known, .. })) =
+            outcome
+        {
+            self.task.node().note_leader(self.scope.partition, *known);
+        }
+    }
 }
 
 impl Attempts {
-    /// `None` if the command has to be sent again.
-    fn take(
-        &mut self,
-        from: &Member,
-        order: &mut Order,
-        outcome: Outcome,
-    ) -> Option<Result<Transacted, Error>> {
+    fn take(&mut self, from: &Member, order: &mut Order, outcome: Outcome) -> Sequel {
         match outcome {
             Ok(Answer::Ordered(Ordered::Ran { done, .. }))
                 if done.verdict.fits(&order.transaction) =>
             {
-                return Some(Ok(done));
+                return Sequel::Done(done);
             }
             Ok(Answer::Ordered(Ordered::Failed(error)) | Answer::Failed(error)) => {
-                return Some(Err(error));
+                return Sequel::Failed(error);
             }
+            // R5: with a new date, it could run beside an earlier send whose receipt has gone.
             Ok(Answer::Ordered(Ordered::Redate { .. })) if order.is_repeated => {
                 self.blame(from, Refusal::Invalid);
-                return Some(Err(Error::NoQuorum(self.blamed.clone())));
+                return Sequel::Failed(Error::NoQuorum(self.blamed.clone()));
             }
             Ok(Answer::Ordered(Ordered::Redate { date_ms })) => order.id.date_ms = date_ms,
             Ok(Answer::Ordered(Ordered::Declined { silent, may_have_run, .. })) => {
                 order.is_repeated |= may_have_run;
+
+                // An owner that blames nobody has only named another leader, and may be asked again.
                 if !silent.is_empty() {
                     self.failed.push(from.id);
                     self.blamed = silent;
@@ -185,20 +221,29 @@ impl Attempts {
                 self.failed.push(from.id);
                 self.denial = Some(unknown(&from.name));
             }
-            other => {
-                let why = other.err().unwrap_or(Refusal::Silent);
-                order.is_repeated |= why == Refusal::Silent;
-                self.unanswered += u32::from(why == Refusal::Silent);
-                // Another epoch is usually over with the next packet.
-                self.failed.extend((why != Refusal::Epoch || self.count > 2).then_some(from.id));
-                self.blame(from, why);
-            }
+            // An answer that does not fit says no more than silence.
+            Ok(_) => self.take_refusal(from, order, Refusal::Silent),
+            Err(why) => self.take_refusal(from, order, why),
         }
-        None
+        Sequel::SendAgain
+    }
+
+    fn take_refusal(&mut self, from: &Member, order: &mut Order, why: Refusal) {
+        // R3: a send without an answer may still run, so the next one has to leave a receipt.
+        if why == Refusal::Silent {
+            order.is_repeated = true;
+            self.unanswered += 1;
+        }
+
+        // Another epoch is usually over with the next packet.
+        if why != Refusal::Epoch || self.count > 2 {
+            self.failed.push(from.id);
+        }
+        self.blame(from, why);
     }
 
     fn blame(&mut self, member: &Member, why: Refusal) {
-        self.blamed.retain(|it| it.name != member.name);
+        self.blamed.retain(|blamed| blamed.name != member.name);
         self.blamed.push(Silent { name: member.name.clone(), why });
     }
 }

@@ -4,8 +4,8 @@ mod draft;
 
 use tidings_proto::wire::record::{Bytes, Decoded, Reader, Wire, record, variants};
 
+pub(crate) use self::draft::Moment;
 pub use self::draft::{Draft, float};
-pub(crate) use self::draft::{Ending, Moment};
 use crate::io::{Copies, Entry, Level, Lifetime, Operation};
 use crate::key::Key;
 use crate::limits::VALUE_BYTES_MAX;
