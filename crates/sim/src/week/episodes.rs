@@ -69,7 +69,7 @@ impl Week {
     fn found(&mut self) {
         let protocol = if self.rng.chance(0.2) { PROTOCOL - 1 } else { PROTOCOL };
         let first = self.fleet.start(&[], protocol);
-        for _ in 0..2 + self.rng.index(3) {
+        for _ in 1..self.founders {
             self.fleet.start(&[first], protocol);
         }
         self.watch(secs(10));
@@ -116,8 +116,9 @@ impl Week {
         }
     }
 
+    /// A large cluster takes most of the time of its week, so only some weeks have one.
     fn grow(&mut self) {
-        let target = self.fleet.running().len() * 10;
+        let target = self.founders * if self.rng.chance(0.05) { 30 } else { 10 };
         while self.fleet.running().len() < target {
             for _ in 0..1 + self.rng.index(8) {
                 self.start_on(MAIN);

@@ -49,7 +49,8 @@ pub fn run(seed: u64, text: Text) -> Report {
     };
 
     let fleet = Fleet::new(seed, config, text);
-    let mut week = Week { fleet, rng, report: Report::default(), episode: String::new() };
+    let founders = 3 + rng.index(3);
+    let mut week = Week { fleet, founders, rng, report: Report::default(), episode: String::new() };
     week.live();
 
     week.report.trace = week.fleet.world.trace_lines();
@@ -58,6 +59,8 @@ pub fn run(seed: u64, text: Text) -> Report {
 
 struct Week {
     fleet: Fleet,
+    /// The number of members at the start.
+    founders: usize,
     rng: Rng,
     report: Report,
     /// The current episode, for the messages of the rules.
