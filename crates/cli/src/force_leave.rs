@@ -34,6 +34,9 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         }
     };
 
+    // A script cannot know what `--failed` has found.
+    let say = if flags.failed { print_line } else { confirm };
+
     // An agent without a log has no such status.
     let log = block_on(agent.get("/v1/tidings/consensus?brief")).and_then(|body| read_json(&body));
     for name in &removed {
@@ -44,13 +47,10 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
                 plain(name)
             ));
         }
-
-        // A script cannot know whom `--failed` has removed.
-        let say = if flags.failed { print_line } else { confirm };
         say(&format!("{} is marked as having left", plain(name)))?;
     }
     if removed.is_empty() {
-        confirm("no member is listed as failed; only the live ones count from now on")?;
+        say("no member is listed as failed; only the live ones count from now on")?;
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ enum Upheaval {
     /// Every member is replaced in turn.
     Replacement,
     Cut,
-    /// A cut that changes its place before it heals.
+    /// A cut that changes its place before it heals, while members restart.
     MovingCut,
     CrashLoop,
     NoDatagrams,
@@ -178,6 +178,10 @@ impl Week {
         for _ in 0..2 + self.rng.index(3) {
             let apart = self.any_side();
             self.fleet.cut(&apart);
+            if self.fleet.config.durable && self.rng.chance(0.3) {
+                self.restart_one();
+            }
+
             let span = Duration::from_millis(500 + self.rng.below(30_000));
             self.watch(span);
         }
@@ -246,6 +250,15 @@ impl Week {
         }
     }
 
+    fn restart_one(&mut self) {
+        let running = self.fleet.running();
+        let host = running[self.rng.index(running.len())];
+        let forgotten_by = self.forgotten_by();
+        self.fleet.leave(&[host]);
+        self.fleet.crash(host);
+        self.fleet.restart(&[host], &running[..3], forgotten_by);
+    }
+
     fn restart_most(&mut self) {
         let all = self.fleet.running().len();
         let apart = self.any_side();
@@ -253,9 +266,7 @@ impl Week {
         let count = all - self.rng.index(all / 2);
         let hosts = self.some_of(MAIN, count);
 
-        // Beside older members there may be no majority, and then the disks keep all the dead.
-        let forgotten_by =
-            if self.has_older_member() { Time::ZERO } else { self.fleet.world.now() };
+        let forgotten_by = self.forgotten_by();
         let at_once = [1, 2, count][self.rng.index(3)];
         let leaves = self.rng.chance(0.75);
         for group in hosts.chunks(at_once) {
@@ -270,6 +281,11 @@ impl Week {
         self.fleet.cut(&apart);
         self.fleet.restart(&hosts, &seeds, forgotten_by);
         self.watch(secs(60));
+    }
+
+    /// Beside older members there may be no majority, and then the disks keep all the dead.
+    fn forgotten_by(&self) -> Time {
+        if self.has_older_member() { Time::ZERO } else { self.fleet.world.now() }
     }
 
     /// Older members cannot confirm a loss, so those who died beside them may be too many.

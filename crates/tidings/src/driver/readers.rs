@@ -82,6 +82,7 @@ impl Driver {
                 }
                 self.react_to(alarm);
             }
+            Event::Ownership(owning) => tracing::info!("owning: {}", owning.as_str()),
             _ => {}
         }
         self.readers.subscribers.publish(event, now.wall_ms);

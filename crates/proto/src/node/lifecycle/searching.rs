@@ -426,8 +426,7 @@ impl LifecycleCx<'_> {
     /// Whether this node has met a member, has been in a cluster before, or is a seed itself.
     fn may_begin(&self) -> bool {
         let is_seed = self.lifecycle.joins.search.as_ref().is_some_and(|search| search.is_seed);
-        let was_member =
-            self.lifecycle.joins.remembers_members() || !self.replica.store().vector().is_empty();
+        let was_member = self.lifecycle.joins.remembers_members() || self.has_state();
         is_seed || was_member || !self.swim.table().live().is_empty()
     }
 
@@ -455,13 +454,13 @@ impl LifecycleCx<'_> {
         let search = self.lifecycle.joins.search.as_ref()?;
         let (answered, silent) = search.count_seeds();
         let missing = silent + self.lifecycle.joins.unresolved_seeds.max(search.unresolved.into());
-        let is_empty = self.replica.store().vector().is_empty();
-        (is_empty && missing > 0 && answered <= missing).then_some((answered, answered + missing))
+        (!self.has_state() && missing > 0 && answered <= missing)
+            .then_some((answered, answered + missing))
     }
 
     /// What this node reports about its own progress to a peer that syncs with it.
     pub(crate) fn in_sync(&self) -> InSync {
-        let has_state = !self.replica.store().vector().is_empty();
+        let has_state = self.has_state();
         match &self.lifecycle.joins.search {
             Some(search) if !self.swim.is_synced() => {
                 let waited = self.env.now.mono.since(search.began);
@@ -471,6 +470,10 @@ impl LifecycleCx<'_> {
             }
             _ => InSync::Yes,
         }
+    }
+
+    fn has_state(&self) -> bool {
+        !self.replica.store().vector().is_empty() || self.swim.has_returned()
     }
 
     fn lowest_peer(&self) -> Option<(NodeId, SocketAddr)> {

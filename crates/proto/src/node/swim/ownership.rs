@@ -34,8 +34,8 @@ pub(super) struct Owner {
     majority_seen_at: Time,
     /// When a regular probe last succeeded.
     answered_at: Time,
-    /// A doubt has lasted too long, and this node has not owned since.
-    has_given_up: bool,
+    /// Its list may lack members that still own: it has given up, or has forgotten a lost member.
+    must_wait: bool,
     /// Until then, a lost member may still own.
     take_over_at: Time,
     /// Until then, the result of a call may be one that has waited for a paused process.
@@ -67,7 +67,7 @@ impl Owner {
             has_seen_majority: false,
             majority_seen_at: Time::ZERO,
             answered_at: Time::ZERO,
-            has_given_up: false,
+            must_wait: false,
             take_over_at: Time::ZERO,
             distrusts_until: Time::ZERO,
             changed: Time::ZERO,
@@ -128,6 +128,10 @@ impl SwimCx<'_> {
             MemberChange::Failed => self.on_loss(),
             // The newcomer owns nothing until it hears the result of a count.
             MemberChange::Join => self.doubt_majority(),
+            // A short retention must not end the wait for a lost member.
+            MemberChange::Reap if self.swim.owner.take_over_at > now => {
+                self.swim.owner.must_wait |= self.swim.owner.owning != Ownership::Yes;
+            }
             MemberChange::Leave | MemberChange::Update | MemberChange::Reap => {}
         }
         self.swim.owner.changed = now;
@@ -204,6 +208,11 @@ impl SwimCx<'_> {
         if owning != self.swim.owner.owning {
             self.swim.owner.owning = owning;
             self.env.out.event(Event::Ownership(owning));
+
+            // The program has to know whom it takes over from, and the operator who is missing.
+            if owning != Ownership::Undecided && self.swim.synced && self.decides_by_roll() {
+                self.list_unmet();
+            }
         }
     }
 
@@ -287,16 +296,15 @@ impl SwimCx<'_> {
         let give_up_at = owner.doubt_since().map_or(Time::NEVER, |since| since + patience);
         if give_up_at <= now {
             owner.has_seen_majority = false;
-            owner.has_given_up = true;
+            owner.must_wait = true;
             return (Ownership::No, Time::NEVER);
         }
         if !owner.has_seen_majority && owner.owning != Ownership::Yes {
             return (owner.owning, give_up_at);
         }
 
-        // After giving up, this node may not know yet whom it has lost, so it waits in any case.
         let owner = &self.swim.owner;
-        let is_whole = self.swim.absent().next().is_none() && !owner.has_given_up;
+        let is_whole = self.swim.absent().next().is_none() && !owner.must_wait;
         let has_taken_over = owner.owning == Ownership::Yes && owner.take_over_at <= now;
         if is_whole || has_taken_over {
             (Ownership::Yes, give_up_at)
@@ -319,7 +327,7 @@ impl SwimCx<'_> {
         let doubt_since = self.swim.owner.doubt_since();
         let give_up_at = doubt_since.map_or(Time::NEVER, |since| since + self.patience());
         if has_counted && take_over_at <= now {
-            self.swim.owner.has_given_up = false;
+            self.swim.owner.must_wait = false;
             return (Ownership::Yes, give_up_at);
         }
         let steps = [count_at, take_over_at].into_iter().filter(|&at| at > now);

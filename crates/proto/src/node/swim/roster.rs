@@ -154,6 +154,8 @@ impl SwimCx<'_> {
             let guard = self.env.guard.as_ref().filter(|guard| guard.trust.requires);
             let flaw = guard.and_then(|guard| guard.flaw_of(&facts, self.env.now.wall_ms));
             if flaw.is_some_and(|flaw| !may_return(flaw)) {
+                self.swim.keeper.release(facts.id.short());
+                self.swim.keeper.on_departed(facts.id.short(), self.env.now.mono);
                 continue;
             }
             let sum = record_checksum(&self.env.key, 0, &facts.bytes);

@@ -253,6 +253,10 @@ impl SwimCx<'_> {
             if is_new && flaw != Flaw::Revoked {
                 self.report_uncertified(&facts, flaw);
             }
+            if !may_return(flaw) {
+                self.swim.keeper.release(facts.id.short());
+            }
+
             // Probes find an expired member first, as in a partition. If its clock is behind, it
             // needs that time to notice that it is alone, and to give up what it owns.
             let patience_ms = self.timeouts().max.as_millis() as u64;

@@ -181,6 +181,12 @@ impl Swim {
             }
         }
 
+        // With nobody left to count, `force-leave` of the same member would let both sides go on.
+        if attendance.quorum.counted == 0 && self.keeper.is_exact() && !self.outnumbers_absent() {
+            let members = self.keeper.roll().members();
+            attendance.quorum = Quorum { counted: members.len(), lowest: members.first().copied() };
+        }
+
         // Members on the roll call before those that are not, and lower ids before higher ones.
         let turn = |slot: Slot| {
             let member = self.table.id(slot).short();

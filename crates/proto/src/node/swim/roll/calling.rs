@@ -4,6 +4,7 @@
 //! tells all members the result of either, so one call serves the whole side. Members take turns by
 //! rank, and a later one calls only if it has heard nothing by then.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::attendance::Presence;
@@ -79,6 +80,15 @@ impl Swim {
 
         let is_well = self.table.standing(slot) == Standing::Alive && !self.table.is_suspect(slot);
         if is_well { Part::Newcomer } else { Part::Listener }
+    }
+
+    /// The members that would remain on the roll, if any member is leaving.
+    fn remaining_after_leave(&self) -> BTreeSet<u64> {
+        let members = || self.keeper.roll().members().iter().copied();
+        if !members().any(|member| self.presence(member) == Presence::Leaving) {
+            return BTreeSet::new();
+        }
+        members().filter(|&member| !self.presence(member).has_departed()).collect()
     }
 
     /// Whether a call has a chance. The first roll needs most of the members that have not left.
@@ -235,10 +245,14 @@ impl SwimCx<'_> {
         let asked = self.swim.live_at_distinct_addresses().into_iter().chain([ME]).filter(is_asked);
         let members = Vec::from_iter(asked.map(|slot| (table.id(slot), self.swim.part_of(slot))));
 
+        let is_prepare = matches!(request, Request::Prepare(_));
+        let unheard = if is_prepare { self.swim.remaining_after_leave() } else { BTreeSet::new() };
+
         let keeper = &mut self.swim.keeper;
         keeper.calling.rounds = keeper.calling.rounds.wrapping_add(1).max(1);
         let call = Call { round: keeper.calling.rounds, edition: keeper.roll().edition(), request };
-        let round = RollRound::new(call, keeper.attendance.quorum, &members, self.env.now.mono);
+        let mut round = RollRound::new(call, keeper.attendance.quorum, &members, self.env.now.mono);
+        round.unheard = unheard;
         keeper.calling.round = Some(round);
         self.plan_calls();
     }
@@ -330,7 +344,8 @@ impl SwimCx<'_> {
             }
             Request::Prepare(ballot) => {
                 let earlier = round.pending.map(|proposal| proposal.change);
-                let change = earlier.unwrap_or_else(|| self.wanted_change(round.newcomers));
+                let wanted = || self.wanted_change(round.newcomers, &round.unheard);
+                let change = earlier.unwrap_or_else(wanted);
                 if change.is_empty() {
                     return self.give_up_round();
                 }
@@ -341,12 +356,16 @@ impl SwimCx<'_> {
         }
     }
 
-    /// Additions come first, so that no edition is empty.
-    fn wanted_change(&self, mut added: Vec<u64>) -> Change {
+    /// Additions come first, so that no edition is empty. Members that were silent during a leave
+    /// go too: without the vote of the leaver, the others might be too few to remove them later.
+    fn wanted_change(&self, mut added: Vec<u64>, unheard: &BTreeSet<u64>) -> Change {
         added.truncate(ROLL_CHANGE_MAX / 2);
-        let has_departed = |&member: &u64| self.swim.presence(member).has_departed();
-        let departed = self.swim.keeper.roll().members().iter().copied().filter(has_departed);
-        Change { removed: departed.take(ROLL_CHANGE_MAX - added.len()).collect(), added }
+        let has_departed = |member: &&u64| {
+            self.swim.presence(**member).has_departed() && !unheard.contains(member)
+        };
+        let departed = self.swim.keeper.roll().members().iter().filter(has_departed);
+        let removed = unheard.iter().chain(departed).copied();
+        Change { removed: removed.take(ROLL_CHANGE_MAX - added.len()).collect(), added }
     }
 
     fn announce_roll(&mut self, roll: Roll) {

@@ -29,6 +29,8 @@ use crate::state::disk;
 
 pub(super) struct RollKeeper {
     register: Register,
+    /// This process has found a roll on its disk.
+    began_on_disk: bool,
     upkeep: Upkeep,
     /// Members on the roll that are known to be gone for good, even if the table no longer says so.
     released: BTreeSet<u64>,
@@ -53,6 +55,9 @@ enum Upkeep {
 }
 
 const LAZY_SHARE: usize = 32;
+/// A leave is put to the vote after this time. If all members are stopped together, the last one
+/// to get its signal would otherwise be the only one that counts when they return.
+const LEAVE_DELAY: Duration = Duration::from_millis(500);
 
 impl Upkeep {
     fn of(config: &Config) -> Upkeep {
@@ -64,6 +69,7 @@ impl RollKeeper {
     pub(super) fn new(config: &Config) -> RollKeeper {
         RollKeeper {
             register: Register::default(),
+            began_on_disk: false,
             upkeep: Upkeep::of(config),
             released: BTreeSet::new(),
             attendance: Attendance::default(),
@@ -77,6 +83,7 @@ impl RollKeeper {
     pub(super) fn restore(&mut self, register: Register, now: Time) {
         if register.roll.exists() {
             self.register = register;
+            self.began_on_disk = true;
             self.review_at = now;
         }
     }
@@ -141,6 +148,9 @@ impl Swim {
         let member = self.table.id(slot).short();
         match self.table.standing(slot) {
             Standing::Retired => return self.keeper.on_departed(member, now),
+            Standing::Leaving if self.keeper.is_exact() => {
+                self.keeper.review_at = self.keeper.review_at.min(now + LEAVE_DELAY);
+            }
             Standing::Leaving | Standing::Left => self.keeper.on_departed(member, now),
             Standing::Alive | Standing::Failed => {
                 self.keeper.released.remove(&member);
@@ -157,11 +167,19 @@ impl Swim {
     /// take it off the roll.
     pub(crate) fn owes_vote(&self) -> bool {
         let remains = |&slot: &Slot| self.table.standing(slot) == Standing::Alive;
-        self.keeper.is_exact()
+        self.is_counted()
             && self.has_roll()
-            && self.keeper.roll().contains(self.me().id.short())
             && self.table.live().iter().any(remains)
             && self.is_majority()
+    }
+
+    /// Whether this node has returned with a vote. It is then no newcomer, even without any keys.
+    pub(crate) fn has_returned(&self) -> bool {
+        self.keeper.began_on_disk && self.is_counted()
+    }
+
+    fn is_counted(&self) -> bool {
+        self.keeper.is_exact() && self.keeper.roll().contains(self.me().id.short())
     }
 }
 

@@ -17,6 +17,8 @@ pub(super) struct RollRound {
     pub next: Time,
     /// The newcomers that have answered.
     pub newcomers: Vec<u64>,
+    /// The members that would remain after a leave, and have not answered. The round waits for them.
+    pub unheard: BTreeSet<u64>,
     /// The proposal with the highest ballot that any member has accepted.
     pub pending: Option<Proposal>,
     quorum: Quorum,
@@ -74,6 +76,7 @@ impl RollRound {
             began: now,
             next: now,
             newcomers: Vec::new(),
+            unheard: BTreeSet::new(),
             pending: None,
             quorum,
             agreed: Headcount::default(),
@@ -114,6 +117,7 @@ impl RollRound {
             return;
         }
 
+        self.unheard.remove(&member.short());
         if self.awaited.remove(&member) {
             self.newcomers.push(member.short());
         }
@@ -149,7 +153,8 @@ impl RollRound {
         }
 
         // A member that was not asked to accept would have to fetch the whole roll.
-        let is_complete = is_over || self.has_asked_all() && self.awaited.is_empty();
+        let awaits_nobody = self.awaited.is_empty() && self.unheard.is_empty();
+        let is_complete = is_over || self.has_asked_all() && awaits_nobody;
         match (self.quorum.is_met_by(self.agreed), is_complete, is_over) {
             (true, true, _) => RoundOutcome::Agreed,
             (false, _, true) => RoundOutcome::Failed,
