@@ -28,12 +28,17 @@ fn addr(node: usize) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, node as u8 + 1], 7946))
 }
 
+/// The upper half gives a member its place in the tree. With equal places, there are no branches.
+fn id(number: u128) -> NodeId {
+    NodeId::from_u128(number << 64)
+}
+
 impl Hands {
     fn new(names: &[&str], config: &Config) -> Hands {
         let now = Now { mono: Time::from_secs(100), wall_ms: 1_800_000_000_000 };
         let node = |(n, name): (usize, &&str)| {
             let identity = Identity {
-                id: NodeId::from_u128(n as u128 + 1),
+                id: id(n as u128 + 1),
                 name: (*name).to_owned(),
                 addr: addr(n),
                 tags: Vec::new(),
@@ -217,7 +222,7 @@ fn an_event_takes_another_branch_around_a_member_that_is_gone() {
 #[test]
 fn a_node_changes_only_its_own_services_and_deletes_those_without_an_owner() {
     let mut hands = Hands::cluster(&["a", "b", "c"], &Config::local());
-    let key = |owner: u128| [&NodeId::from_u128(owner).0[..], b"web"].concat();
+    let key = |owner: u128| [&id(owner).0[..], b"web"].concat();
     let offer = |hands: &mut Hands, owner: u128, value: Option<&[u8]>| {
         hands.replies.clear();
         let writes = vec![(key(owner), value.map(<[u8]>::to_vec))];
