@@ -446,6 +446,8 @@ pub struct Condition {
     pub conflicts: Appended<u64>,
     /// The split sets and hashes of which it has a record.
     pub split_values: Appended<u64>,
+    /// The batches from before its epoch that it has accepted, and has not written yet.
+    pub unfinished_batches: Appended<u64>,
 }
 
 /// Counters since the start.
@@ -582,7 +584,8 @@ record!(Condition {
     damaged,
     is_stranger,
     conflicts,
-    split_values
+    split_values,
+    unfinished_batches
 });
 record!(Room { disk_bytes, free_bytes, is_low });
 variants!(Error {

@@ -338,6 +338,7 @@ impl Node {
             lacking,
             conflicts: self.shadows.conflicts().into(),
             split_values: (self.shelf.sums.families().count() as u64).into(),
+            unfinished_batches: Appended(None),
         };
         report.condition = condition.into();
         for partition in self.shelf.sums.used() {

@@ -29,6 +29,8 @@ pub struct Ring {
     pub databases: Appended<bool>,
     /// The epoch since which commands are ordered. [`Ring::with_ordering`] sets it.
     pub ordered_since: Appended<u64>,
+    /// Absent unless it has been on since ordering began. [`Ring::with_linearizable`] sets it.
+    pub linearizable: Appended<bool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +61,7 @@ impl Ring {
             change: None,
             databases: Appended(None),
             ordered_since: Appended(None),
+            linearizable: Appended(None),
         }
     }
 
@@ -77,12 +80,34 @@ impl Ring {
     pub fn with_ordering(self, is_on: bool) -> Ring {
         let since = is_on.then(|| self.ordered_since.0.unwrap_or(self.epoch));
         let databases = Appended(self.databases.0.or(since.map(|_| false)));
-        Ring { databases, ordered_since: Appended(since), ..self }
+        let linearizable = Appended(self.linearizable.0.filter(|_| is_on));
+        Ring { databases, ordered_since: Appended(since), linearizable, ..self }
+    }
+
+    /// Whether every write with strict majorities is ordered, and answered once it is decided.
+    pub fn is_linearizable(&self) -> bool {
+        self.linearizable.0 == Some(true)
+    }
+
+    /// Whether a pending batch may be the only place of an acknowledged write.
+    pub fn has_been_linearizable(&self) -> bool {
+        self.linearizable.0.is_some()
+    }
+
+    /// Turning it on also turns ordering on.
+    #[must_use]
+    pub fn with_linearizable(self, is_on: bool) -> Ring {
+        match is_on {
+            true => Ring { linearizable: true.into(), ..self.with_ordering(true) },
+            false => Ring { linearizable: Appended(self.linearizable.0.map(|_| false)), ..self },
+        }
     }
 
     /// An earlier release drops the last fields of a ring that it passes on, so the whole one wins.
     pub fn supersedes(&self, other: &Ring) -> bool {
-        let rank = |ring: &Ring| (ring.epoch, ring.has_databases(), ring.has_ordering());
+        let rank = |ring: &Ring| {
+            (ring.epoch, ring.has_databases(), ring.has_ordering(), ring.has_been_linearizable())
+        };
         rank(self) > rank(other)
     }
 
@@ -168,6 +193,6 @@ impl Ring {
     }
 }
 
-record!(Ring { id, epoch, layout, change, databases, ordered_since });
+record!(Ring { id, epoch, layout, change, databases, ordered_since, linearizable });
 record!(Change { previous, step, abandoned });
 variants!(Step { 1 Copying, 2 Switching, 3 Releasing });
