@@ -43,6 +43,22 @@ class Ordering:
         self.agent.run("ring commit --ordering")
         self.compete()
 
+    def expect_no_linearizable(self) -> None:
+        done = self.agent.attempt("ring commit --linearizable")
+        require(done.returncode and "upgrade" in done.stderr, f"beside an older agent: {done}")
+
+    def is_linearizable(self) -> bool:
+        return bool(self.agent.ask("GET", "/v1/tidings/ring")["linearizable"])
+
+    def begin_linearizable(self) -> None:
+        require(not self.is_linearizable(), "linearizable before the operator has asked for it")
+        self.agent.run("ring commit --linearizable")
+        wait("the slots are linearizable", self.is_linearizable)
+
+    def end_linearizable(self) -> None:
+        self.agent.run("ring commit --linearizable=false")
+        require(not self.is_linearizable(), "still linearizable after the commit")
+
     def compete(self) -> None:
         wait("all agents take conditions", lambda: set(self.probe()) == {"None"})
         require(self.ask_all("SETNX", "ordered", "7") == ["1", "0", "0"], "one SETNX wins")

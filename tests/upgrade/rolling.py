@@ -224,8 +224,10 @@ def plans(previous):
     downgrade = (previous, 1, Ordering.expect_results)
     if b"--ordering" in subprocess.check_output([previous, "ring", "commit", "--help"]):
         begin = (previous, 0, Ordering.compete)
-        signed = [begin, (TIDINGS, 2), (previous, 2), (TIDINGS, 3), (TIDINGS, 3, Ordering.turn_off)]
-        return signed, [begin, (TIDINGS, 3, Ordering.turn_off), downgrade]
+        mixed = (TIDINGS, 2, Ordering.expect_no_linearizable)
+        upgrade = (TIDINGS, 3, Ordering.begin_linearizable)
+        signed = [begin, mixed, (previous, 2), upgrade, (TIDINGS, 3, Ordering.turn_off)]
+        return signed, [begin, upgrade, (TIDINGS, 1, Ordering.end_linearizable, Ordering.turn_off), downgrade]
 
     signed = [(TIDINGS, 2, Ordering.expect_refusal), (previous, 2), (TIDINGS, 3, Ordering.turn_on), (TIDINGS, 3, Ordering.turn_off)]
     return signed, [(TIDINGS, 3, Ordering.turn_on, Ordering.turn_off), downgrade]

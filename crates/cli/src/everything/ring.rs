@@ -15,10 +15,10 @@ use crate::{block_on, plain, read_json, warn};
 const ROUTE: &str = "/v1/tidings/ring";
 
 pub(super) fn save(agent: &Client, folder: &Path) -> Result<Store, Failure> {
-    let Status { copies_wanted: copies, databases, ordering, .. } = status(agent)?;
+    let Status { copies_wanted: copies, databases, ordering, linearizable, .. } = status(agent)?;
     let path = folder.join(STORE_FILE);
     backup::save(agent, &path)?;
-    Ok(Store { file: folder::checksum(&path)?, copies, databases, ordering })
+    Ok(Store { file: folder::checksum(&path)?, copies, databases, ordering, linearizable })
 }
 
 pub(super) fn plan<'a>(
@@ -27,7 +27,7 @@ pub(super) fn plan<'a>(
     manifest: &Manifest,
     folder: &'a Path,
 ) -> Result<Vec<Step<'a>>, Failure> {
-    let Some(Store { copies, databases, ordering, .. }) = manifest.store else {
+    let Some(Store { copies, databases, ordering, linearizable, .. }) = manifest.store else {
         return Ok(Vec::new());
     };
     let write = || backup::restore(agent, &folder.join(STORE_FILE), false);
@@ -42,9 +42,12 @@ pub(super) fn plan<'a>(
     let members = Vec::from_iter(plan.members.into_iter().map(|it| it.name)).join(", ");
     let title = format!("make the ring of the store with {members}");
     // The programs of the saved store rely on its choice. An earlier release takes no such parameter.
-    let choice = (plan.databases != databases).then(|| format!("&databases={databases}"));
+    let databases = (plan.databases != databases).then(|| format!("&databases={databases}"));
     let ordering = (plan.ordering != ordering).then(|| format!("&ordering={ordering}"));
-    let query = format!("copies={copies}{}", String::from_iter(choice.into_iter().chain(ordering)));
+    let linearizable =
+        (plan.linearizable != linearizable).then(|| format!("&linearizable={linearizable}"));
+    let choices = String::from_iter([databases, ordering, linearizable].into_iter().flatten());
+    let query = format!("copies={copies}{choices}");
     Ok(vec![Step::new(&title, move || commit(agent, &query)), write])
 }
 

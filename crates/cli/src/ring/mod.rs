@@ -73,6 +73,10 @@ pub(crate) struct Change {
     /// [default: as before, at first true].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     ordering: Option<bool>,
+    /// Order every write with strict majorities, which makes each slot linearizable. It implies
+    /// --ordering [default: as before, at first true].
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    linearizable: Option<bool>,
 }
 
 pub(crate) fn run(agent: &Client, command: Ring) -> Result<(), Failure> {
@@ -137,10 +141,8 @@ impl Change {
         let copies = self.copies.map(|copies| format!("&copies={copies}"));
         let databases = self.databases.map(|are_on| format!("&databases={are_on}"));
         let ordering = self.ordering.map(|is_on| format!("&ordering={is_on}"));
-        format!(
-            "force={}{}",
-            self.force,
-            removed.chain(copies).chain(databases).chain(ordering).collect::<String>()
-        )
+        let linearizable = self.linearizable.map(|is_on| format!("&linearizable={is_on}"));
+        let choices = [copies, databases, ordering, linearizable].into_iter().flatten();
+        format!("force={}{}", self.force, removed.chain(choices).collect::<String>())
     }
 }

@@ -13,7 +13,11 @@ pub(crate) fn status(status: &Status) -> String {
         false => format!(" ({copies_wanted} wanted)"),
     };
     let databases = if status.databases { "" } else { "  databases off" };
-    let ordering = if status.ordering { "" } else { "  ordering off" };
+    let ordering = match status {
+        Status { ordering: false, .. } => "  ordering off",
+        Status { linearizable: false, .. } => "  linearizable off",
+        _ => "",
+    };
     let change = status.step.as_ref().map_or("none".to_owned(), |step| {
         format!("{}, {:.0} % copied", plain(step), (100.0 * status.progress.unwrap_or(0.0)).floor())
     });
@@ -72,7 +76,10 @@ pub(super) fn plan(plan: &Plan) -> String {
     };
     let ordering = match plan {
         Plan { changes: true, ordering: false, .. } => " Ordering is off.",
-        Plan { changes: true, epoch: 1.., moves: 0, .. } => " Ordering is on.",
+        Plan { changes: true, linearizable: false, .. } => {
+            " Ordering is on, but slots are not linearizable."
+        }
+        Plan { changes: true, epoch: 1.., moves: 0, .. } => " Slots are linearizable.",
         _ => "",
     };
     let next = match plan.committed {

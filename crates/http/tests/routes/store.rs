@@ -229,3 +229,23 @@ fn a_write_with_a_condition_happens_only_if_that_holds() {
     });
     assert_eq!(send("PUT", "If-None-Match: *", "1").status, 409);
 }
+
+#[test]
+fn linearizable_slots_imply_ordering_and_end_with_it() {
+    let (cluster, _members) = Cluster::with(["x"]);
+    let commit = |query: &str| cluster.agent().put(&format!("{RING}/commit?{query}"), b"");
+    assert_eq!(cluster.agent().get(RING).json()["linearizable"], true);
+    assert_eq!(commit("linearizable=true&ordering=false").status, 400);
+
+    for (query, ordering, linearizable) in [
+        ("ordering=false", false, false),
+        ("linearizable=true", true, true),
+        ("linearizable=false", true, false),
+        ("ordering=true", true, false),
+    ] {
+        for answer in [commit(query).json(), cluster.agent().get(RING).json()] {
+            assert_eq!(answer["ordering"], ordering, "{query}");
+            assert_eq!(answer["linearizable"], linearizable, "{query}");
+        }
+    }
+}

@@ -16,6 +16,9 @@ pub struct Status {
     /// Whether the store has conditions, transactions and scripts.
     #[serde(default)]
     pub ordering: bool,
+    /// Whether every write with strict majorities is ordered.
+    #[serde(default)]
+    pub linearizable: bool,
     /// `copying`, `switching` or `releasing`; `null` without a change.
     pub step: Option<String>,
     /// How much of a change the slowest member has copied, from 0 to 1.
@@ -108,6 +111,9 @@ pub struct Plan {
     /// Whether the store has conditions, transactions and scripts.
     #[serde(default)]
     pub ordering: bool,
+    /// Whether every write with strict majorities is ordered.
+    #[serde(default)]
+    pub linearizable: bool,
     pub members: Vec<PlannedMember>,
     pub warnings: Vec<String>,
 }

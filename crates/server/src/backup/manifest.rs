@@ -40,6 +40,8 @@ pub struct Store {
     pub databases: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ordering: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub linearizable: bool,
 }
 
 /// Unlike the checksums within a file, this also shows that a file is from another backup.

@@ -28,11 +28,13 @@
 //!
 //! | level | promise |
 //! |---|---|
-//! | the default | A write is on the disks of a majority of the owners. A read returns the last acknowledged write, or a concurrent or later one. It is not linearizable. |
+//! | the default | A write is on the disks of a majority of the owners. Each slot is [linearizable](Change::linearizable). |
 //! | [`Store::sloppy`] | A request succeeds while one member answers. Reads may be stale. |
 //! | [`Store::read_quorum`], [`Store::write_quorum`] | Reads may be stale unless the two numbers add up to more than the copies. |
 //!
-//! Of concurrent calls to [`Store::set`], one wins. With [ordering](Change::ordering), all other writes at
+//! In a store without linearizable slots, a read returns the last acknowledged write, or a concurrent
+//! or later one. Of concurrent calls to [`Store::set`], one wins there.
+//! With [ordering](Change::ordering), all other writes at
 //! the default level are linearizable, among them [`Store::compare_and_set`]. Otherwise concurrent
 //! changes of counters, sets and hashes merge.
 //! After [`Error::Unknown`], and after its future was dropped, a write may still take effect.

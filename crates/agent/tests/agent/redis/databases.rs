@@ -40,6 +40,7 @@ fn databases_stay_off_until_a_commit_and_survive_a_backup() {
     // A restore makes a new ring, which has the setting of the saved one.
     let new = start("new");
     assert!(command(&new, &["restore", &path("off"), "--yes"]));
+    assert_eq!(new.get("/v1/tidings/ring").json()["linearizable"], false);
     let restore = || run(&["store", "restore", &path("on"), "--http-addr", &new.http]);
     assert!(one_line_failure(&restore(), 1).contains("ring commit --databases"));
     assert!(command(&new, &["ring", "commit", "--databases"]) && restore().status.success());

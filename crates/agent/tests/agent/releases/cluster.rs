@@ -53,6 +53,7 @@ fn the_cluster_of_each_release_opens_whole() {
         expect_data(&c, dir);
         expect_offers(&a);
         assert_eq!(read(&a, "/v1/tidings/ring/plan")["databases"], commit != FIRST_CLUSTER);
+        assert_eq!(read(&a, "/v1/tidings/ring/plan")["linearizable"], false);
         expect_no_damage(&[&a, &b, &c]);
     }
 }

@@ -132,6 +132,7 @@ fn shape(survey: &Survey, nodes: &Nodes) -> api::Status {
         partitions: PARTITIONS,
         databases: ring.has_databases(),
         ordering: ring.has_ordering(),
+        linearizable: ring.is_linearizable(),
         step: ring.step().map(step_name),
         progress: ring.step().map(|_| progress(ring.epoch, &members)),
         without_quorum: survey.without_quorum(),

@@ -225,8 +225,10 @@ impl Offers<'_> {
             moves: before.map_or(0, |before| after.copies_moved_from(before)),
             has_databases: ring.is_some_and(Ring::has_databases),
             has_ordering: ring.is_some_and(Ring::has_ordering),
+            is_linearizable: ring.is_some_and(Ring::is_linearizable),
             warnings,
             next,
+            after_batches: None,
         }
     }
 
