@@ -68,6 +68,7 @@ PARTS = [
          "prometheus libfaketime nft", "[TROUBLE...]", root=True, on_request=True),
     Part("redis/port", "redis.port", 45, ORDINARY, "valkey redis-py redis-npm redis-exporter"),
     Part("redis/programs", "redis.programs", 40, ORDINARY, PROGRAMS, "[all | PROGRAM...]"),
+    Part("redis/outages", "redis.outages", 25, ORDINARY, f"{PROGRAMS} predis", root=True),
     Part("redis/removal", "redis.removal", 30, ORDINARY, "valkey node-redis"),
     Part("store/restoring", "store.restoring", 90, ORDINARY, "", "[CASE...]", on_disk=True),
     Part("store/faults", "store.faults", 900, MACHINE, "libfaketime",

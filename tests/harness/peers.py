@@ -127,6 +127,7 @@ PEERS = {
     "php-programs": Peer(
         apt, "php-cli php-redis php-illuminate-cache php-illuminate-redis php-symfony-cache"
     ),
+    "predis": Peer(apt, "php-predis"),
     # The package of conda-forge lacks promtool.
     "prometheus": Peer(apt, "prometheus", "usr/bin/prometheus usr/bin/promtool"),
     "redis-exporter": Peer(apt, "prometheus-redis-exporter", "usr/bin/prometheus-redis-exporter"),

@@ -22,7 +22,9 @@ PATIENCE = 15  # longer than any pause of an agent
 READS = {"string": "GET", "counter": "GET", "set": "SMEMBERS", "hash": "HGETALL"}
 # The nth increment of a counter adds STEP ** n, so its digits show how often each has counted.
 STEP, INCREMENTS = 4, 31
-REFUSALS = ("NOQUORUM", "OOM", "ERR the store has no layout", "ERR this node coordinates too many")
+# The upgrade also sends this load to earlier releases.
+OLD_REFUSALS = ("NOQUORUM", "ERR the store has no layout", "ERR this node coordinates too many")
+REFUSALS = ("NOREPLICAS", "OOM", "TRYAGAIN this node coordinates too many", *OLD_REFUSALS)
 
 
 class ErrorReply(Exception):

@@ -91,10 +91,11 @@ impl Connection {
                 None => needs_input = true,
                 Some(Request::Command(words)) => self.run_command(&words).await,
                 Some(Request::TooLarge(_)) if !has_access => self.pipeline.refuse(NO_TOKEN).await,
-                Some(Request::TooLarge(text)) => {
-                    let why = if is_tight { ", while other clients hold much memory" } else { "" };
-                    self.pipeline.refuse(&format!("ERR {text}{why}")).await;
+                Some(Request::TooLarge(text)) if is_tight => {
+                    let text = format!("OOM {text}, while other clients hold much memory");
+                    self.pipeline.refuse(&text).await;
                 }
+                Some(Request::TooLarge(text)) => self.pipeline.refuse(&format!("ERR {text}")).await,
                 Some(Request::Malformed(why)) => {
                     self.pipeline.refuse(&format!("ERR Protocol error: {why}")).await;
                     self.pipeline.session.has_ended = true;

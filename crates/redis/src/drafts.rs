@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use tidings_server::refused;
 use tidings_store::Bytes;
-use tidings_store::io::{Entry, Error};
+use tidings_store::io::{Entry, Error, Lifetime};
 use tidings_store::key::{Database, Key};
 use tidings_store::record::Edit;
 use tidings_store::transaction::{Action, Draft, Yield};
@@ -21,10 +21,18 @@ use super::{keys, several};
 
 #[derive(Clone)]
 pub(super) struct Drafts {
-    /// Each with the time at which it was read.
-    keys: BTreeMap<(Database, Bytes), (Draft, u64)>,
+    keys: BTreeMap<(Database, Bytes), Drafted>,
     pub(super) steps: Vec<(Key, Action)>,
     deadline: Instant,
+}
+
+#[derive(Clone)]
+struct Drafted {
+    draft: Draft,
+    /// The time at which it was read.
+    wall_ms: u64,
+    /// The last lifetime that a step has given it.
+    given: Option<Lifetime>,
 }
 
 /// The drafts, as one command of one client uses them.
@@ -49,7 +57,8 @@ impl Drafts {
         let drafts = keys.iter().zip(read).map(|(key, Yield { entry, .. })| {
             let seen_ms = entry.as_ref().and_then(|it| it.deadline_ms?.checked_sub(it.left_ms?));
             let wall_ms = seen_ms.unwrap_or(now_ms);
-            ((key.database, key.bytes.clone()), (Draft::of(entry.as_ref(), wall_ms), wall_ms))
+            let draft = Draft::of(entry.as_ref(), wall_ms);
+            ((key.database, key.bytes.clone()), Drafted { draft, wall_ms, given: None })
         });
         Drafts { keys: drafts.collect(), steps: Vec::new(), deadline }
     }
@@ -64,8 +73,16 @@ impl Drafts {
             return Err(Error::Busy);
         }
         let found = self.keys.get_mut(&(key.database, key.bytes.clone()));
-        let (draft, wall_ms) = found.expect("the keys of a command are read before it runs");
+        let Drafted { draft, wall_ms, given } =
+            found.expect("the keys of a command are read before it runs");
         let done = draft.apply(&action, *wall_ms)?;
+        if let Action::Set { lifetime, .. } | Action::Expire { lifetime, .. } = action
+            && lifetime != Lifetime::Unchanged
+            && done.number > 0
+        {
+            *given = Some(lifetime);
+        }
+
         let is_unmet = done.number == 0 && matches!(action, Action::Set { .. });
         if let Action::Pop { .. } = action {
             // From a split set, the owners would draw other elements.
@@ -89,6 +106,14 @@ impl Scope<'_> {
 
     pub(super) fn get(&mut self, key: &Bytes) -> Outcome<Option<Entry>> {
         Ok(self.drafts.apply(self.identity.key(key), Action::Get).map_err(errors::of_store)?.entry)
+    }
+
+    /// The lifetime for a copy of this entry of the key. One that these drafts have begun stays
+    /// relative, because the owners count it from their own clocks.
+    pub(super) fn lifetime_of(&self, key: &Bytes, entry: &Entry) -> Lifetime {
+        let Some(wall_ms) = entry.deadline_ms else { return Lifetime::Unlimited };
+        let drafted = &self.drafts.keys[&(self.identity.database(), key.clone())];
+        drafted.given.unwrap_or(Lifetime::Until { wall_ms })
     }
 
     pub(super) fn change(&mut self, key: &Bytes, action: impl Into<Action>) -> Outcome<i64> {

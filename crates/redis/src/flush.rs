@@ -1,7 +1,7 @@
 //! `FLUSHDB` and `FLUSHALL`: a scan that deletes what it finds, and answers only after that.
 
 use tidings_store::Bytes;
-use tidings_store::io::{Command, Level, Operation};
+use tidings_store::io::{Command, Error, Level, Operation};
 use tidings_store::key::Key;
 use tidings_store::ring::DATABASES_OFF;
 use tidings_store::slot::Position;
@@ -21,11 +21,12 @@ pub(super) async fn run(
     if arguments.len() > 1 || arguments.iter().any(|it| keyword(it, &["sync", "async"]).is_none()) {
         return Err(SYNTAX.to_owned());
     }
-    let Some(ring) = session.server.ring.current().filter(|ring| ring.has_databases()) else {
+    let ring = session.server.ring.current().ok_or_else(|| errors::of_store(Error::NoRing))?;
+    if !ring.has_databases() {
         let name = if is_all { "flushall" } else { "flushdb" };
         session.note_refusal(refusals::named(name, arguments));
         return Err(errors::unsupported(name, DATABASES_OFF));
-    };
+    }
     session.identity.authorize_all_keys()?;
     // With less than strict majorities, keys could outlive the flush.
     let larger = |owners: Option<usize>| owners.filter(|&it| it > ring.read_layout().majority());
@@ -33,7 +34,7 @@ pub(super) async fn run(
     let (level, mut has_begun) = (Level { read, write, is_sloppy: false }, false);
     let outcome = match delete_all(session, is_all, level, &mut has_begun).await {
         Err(why) if has_begun => {
-            Err(format!("UNCERTAIN some keys may be left, so flush again; the last step: {why}"))
+            Err(errors::partial("some keys may be left, so flush again; the last step", &why))
         }
         outcome => outcome,
     };

@@ -152,7 +152,8 @@ async fn serve(server: Arc<Server>, queues: Queues, slot: u16) {
             Ok(all) => senders.into_iter().zip(all).for_each(|(it, ran)| _ = it.send(Ok(ran))),
             // One job, or the size of all, must not fail the others.
             Err(why)
-                if batch.len() > 1 && ["ERR", "NOPERM"].iter().any(|it| why.starts_with(it)) =>
+                if batch.len() > 1
+                    && ["ERR", "NOPERM", "OOM"].iter().any(|kind| why.starts_with(kind)) =>
             {
                 for (queued, sender) in batch.into_iter().zip(senders) {
                     let ended = compete(&server, slot, &[queued]).await;

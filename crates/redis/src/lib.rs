@@ -8,6 +8,7 @@
 //! | `service` | Starts what connections share, and serves any stream, also one in memory. |
 //! | `connection` | Reads `requests` and writes `replies`, within the `budget` of memory. |
 //! | `pipeline` | Finds each command in `table`, and keeps its operations in a `window`. |
+//! | `group` | Sends several operations of one slot together. |
 //! | `keys`, `reading`, `several`, `sets`, `moves`, `scan`, `flush` | The commands for keys. |
 //! | `scripts`, `texts` | Run scripts, and keep them. |
 //! | `slots`, `jobs`, `drafts`, `claims` | Run transactions and scripts atomically in each slot. |
@@ -31,6 +32,7 @@ mod drafts;
 mod errors;
 mod flush;
 mod glob;
+mod group;
 mod hub;
 mod identity;
 mod info;

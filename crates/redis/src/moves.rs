@@ -35,7 +35,7 @@ pub(super) fn run(
 
 fn rename(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, only: If) -> Outcome<i64> {
     let entry = scope.get(from)?.ok_or("ERR no such key")?;
-    if from == to || scope.change(to, placing(entry, only))? == 0 {
+    if from == to || place(scope, from, to, entry, only)? == 0 {
         return Ok(0);
     }
     scope.change(from, Operation::Delete)
@@ -51,7 +51,7 @@ fn copy(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, options: &[Bytes]) -> O
         return Err("ERR source and destination objects are the same".to_owned());
     }
     let only = if options.is_empty() { If::Absent } else { If::Always };
-    scope.get(from)?.map_or(Ok(0), |entry| scope.change(to, placing(entry, only)))
+    scope.get(from)?.map_or(Ok(0), |entry| place(scope, from, to, entry, only))
 }
 
 fn smove(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, member: &Bytes) -> Outcome<i64> {
@@ -87,7 +87,7 @@ fn store(scope: &mut Scope<'_>, how: Combination, to: &Bytes, keys: &[Bytes]) ->
     scope.change(to, operation).map(|_| count)
 }
 
-fn placing(Entry { value, deadline_ms, .. }: Entry, only: If) -> Action {
-    let lifetime = deadline_ms.map_or(Lifetime::Unlimited, |wall_ms| Lifetime::Until { wall_ms });
-    Action::Set { value, lifetime, only, gets: false }
+fn place(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, entry: Entry, only: If) -> Outcome<i64> {
+    let lifetime = scope.lifetime_of(from, &entry);
+    scope.change(to, Action::Set { value: entry.value, lifetime, only, gets: false })
 }

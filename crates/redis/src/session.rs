@@ -159,17 +159,29 @@ impl Session {
         name: &'static str,
         option: Option<&'static str>,
     ) -> Outcome {
-        let Level { read, write, is_sloppy } = self.level;
-        let is_weak = |majority| is_sloppy || read.into_iter().chain(write).any(|it| it < majority);
         let why = match self.server.ring.current() {
-            None => Error::NoRing.to_string(),
+            None => {
+                self.note_refusal(refused::Command { name, detail: option, is_probe: false });
+                return Err(errors::of_store(Error::NoRing));
+            }
             Some(ring) if !ring.has_ordering() => Error::OrderingOff.to_string(),
-            Some(ring) if is_weak(ring.read_layout().majority()) => {
+            Some(ring) if self.is_weak(ring.read_layout().majority()) => {
                 format!("{}; send QUORUM STRICT", Error::WeakLevel)
             }
             Some(_) => return Ok(()),
         };
         Err(self.noted(Refusal::lacking(name, option, &why)))
+    }
+
+    /// Whether the store orders all writes of this connection.
+    pub(super) fn is_linearizable(&self) -> bool {
+        let Some(ring) = self.server.ring.current() else { return false };
+        ring.is_linearizable() && !self.is_weak(ring.read_layout().majority())
+    }
+
+    fn is_weak(&self, majority: usize) -> bool {
+        let Level { read, write, is_sloppy } = self.level;
+        is_sloppy || read.into_iter().chain(write).any(|owners| owners < majority)
     }
 
     pub(super) fn noted(&self, refusal: Refusal) -> String {
@@ -280,9 +292,13 @@ impl Session {
 
     pub(super) fn database_named(&self, arguments: &[Bytes]) -> Outcome<Database> {
         let wanted = Database::new(integer(&arguments[0])?);
-        let are_on = self.server.ring.current().is_some_and(|ring| ring.has_databases());
+        let ring = self.server.ring.current();
+        let are_on = ring.as_ref().is_some_and(|ring| ring.has_databases());
         wanted.filter(|&it| are_on || it == Database::ZERO).ok_or_else(|| {
             self.note_refusal(refusals::named("select", arguments));
+            if ring.is_none() && wanted.is_some() {
+                return errors::of_store(Error::NoRing);
+            }
             let why = if are_on { String::new() } else { format!(": {DATABASES_OFF}") };
             format!("ERR DB index is out of range{why}")
         })

@@ -3,6 +3,7 @@
 use tidings_store::Bytes;
 use tidings_store::io::{Error, Lifetime, Operation};
 use tidings_store::limits::KEY_BYTES_MAX;
+use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, Yield};
 
 use super::budget::Budget;
@@ -83,6 +84,14 @@ impl Answer {
         check_values(kept, budget).map(|()| kept)
     }
 
+    /// `places` says where in the reply each result belongs that was added.
+    fn move_values_to(&mut self, places: &[usize]) {
+        if let Answer::Values(values, _) = self {
+            let added = std::mem::replace(values, vec![None; places.len()]);
+            places.iter().zip(added).for_each(|(&place, value)| values[place] = value);
+        }
+    }
+
     pub(super) fn write(self, budget: &Budget, replies: &mut Replies) -> Outcome {
         match self {
             Answer::One(shape, done) => shape.write(&done, budget, replies)?,
@@ -98,7 +107,8 @@ impl Answer {
     }
 }
 
-/// Outside a transaction or script, each step is a request of its own.
+/// Outside a transaction or script. It sends one request for each linearizable slot, and otherwise
+/// one for each step.
 pub(super) async fn run(
     session: &mut Session,
     run: Run,
@@ -106,23 +116,62 @@ pub(super) async fn run(
     replies: &mut Replies,
 ) -> Outcome {
     let (steps, mut answer) = plan(run, arguments)?;
-    let writes_several = steps.len() > 1 && steps[0].1.writes();
-    let (mut waiting, mut window) = (steps.iter().peekable(), Window::new());
-    let (mut share, mut outcome) = (session.server.budget.share(), Ok(()));
+    if session.is_linearizable() {
+        // The sort is stable, so the last value for a key still wins. `SDIFF` keeps its first key.
+        let first_slot = slot_of(&steps[0].0);
+        let mut places = Vec::from_iter(0..steps.len());
+        places.sort_by_cached_key(|&place| slot_of(&steps[place].0).wrapping_sub(first_slot));
+        let sorted = Steps::from_iter(places.iter().map(|&place| steps[place].clone()));
+
+        let requests = sorted.chunk_by(|(key, _), (next, _)| slot_of(key) == slot_of(next));
+        gather(session, requests.collect(), &mut answer).await?;
+        answer.move_values_to(&places);
+    } else {
+        gather(session, steps.chunks(1).collect(), &mut answer).await?;
+    }
+    answer.write(&session.server.budget, replies)
+}
+
+/// After a failure, no further request begins.
+async fn gather(
+    session: &mut Session,
+    requests: Vec<&[(Bytes, Action)]>,
+    answer: &mut Answer,
+) -> Outcome {
+    let writes = requests.iter().any(|steps| steps[0].1.writes());
+    let mut waiting = requests.into_iter().peekable();
+    let mut window = Window::new();
+    let mut share = session.server.budget.share();
+    let mut failure = None;
+    let mut may_have_written = false;
+
     loop {
-        while outcome.is_ok()
-            && let Some((key, action)) = waiting.peek().copied()
-            && window.start(session, key, (action.clone(), key)).is_none()
+        while failure.is_none()
+            && let Some(steps) = waiting.peek()
+            && window.start_together(session, steps)
         {
             waiting.next();
         }
         let Some((key, result)) = window.next(session).await else { break };
-        outcome = outcome.and_then(|()| match result {
-            Err(error) if writes_several => Err(partial_failure(key, error)),
-            result => answer.add(result, &session.server.budget).map(|bytes| share.hold(bytes)),
-        });
+
+        let added = answer.add(result, &session.server.budget);
+        may_have_written |= added.as_ref().err().is_none_or(|why| errors::is_uncertain(why));
+        match added {
+            Ok(bytes) => share.hold(bytes),
+            // No write may outlast the reply, so the others are awaited.
+            Err(why) if writes => failure = failure.or(Some((key, why))),
+            Err(why) => return Err(why),
+        }
     }
-    outcome.and_then(|()| answer.write(&session.server.budget, replies))
+
+    match failure {
+        None => Ok(()),
+        Some((key, why)) if may_have_written => {
+            let what = format!("other keys may have changed; for '{}'", shown(key));
+            Err(errors::partial(&what, &why))
+        }
+        Some((_, why)) => Err(why),
+    }
 }
 
 /// Without an order it reads first, because a set or a hash has to keep its deadline.
@@ -156,11 +205,4 @@ pub(super) async fn one(
 
 fn string_of(done: &Yield) -> Option<&Bytes> {
     string(done.entry.as_ref().map(|entry| &entry.value)).unwrap_or_default()
-}
-
-fn partial_failure(key: &[u8], error: Error) -> String {
-    match error {
-        Error::NoRing | Error::Invalid(_) => errors::of_store(error), // the same for every key
-        _ => format!("UNCERTAIN other keys may have changed; for '{}': {error}", shown(key)),
-    }
 }

@@ -163,13 +163,15 @@ pub(super) fn type_of(value: &Value) -> &'static str {
 }
 
 pub(super) fn check_values(bytes: usize, budget: &Budget) -> Outcome {
-    let (most, why) = match budget.is_spent() {
-        true => (VALUE_BYTES_MAX, ", while other clients hold much memory"),
-        false => (VALUES_BYTES_MAX, ""),
-    };
-    if bytes > most {
+    if bytes > VALUES_BYTES_MAX {
         return Err(format!(
-            "ERR the values have more than {most} bytes{why}: ask for fewer at once"
+            "ERR the values have more than {VALUES_BYTES_MAX} bytes: ask for fewer at once"
+        ));
+    }
+    if bytes > VALUE_BYTES_MAX && budget.is_spent() {
+        return Err(format!(
+            "OOM the values have more than {VALUE_BYTES_MAX} bytes, while other clients hold much \
+             memory: ask for fewer at once"
         ));
     }
     Ok(())

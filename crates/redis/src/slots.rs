@@ -1,15 +1,16 @@
-//! Divides commands into a job for each slot, runs these, and makes replies of their results.
+//! Divides commands into jobs of one slot each, runs these in the client's order, and makes replies
+//! of their results.
 
 use std::collections::BTreeMap;
 
 use tidings_store::Bytes;
 use tidings_store::key::Key;
 use tidings_store::slot::slot_of;
-use tidings_store::transaction::Revision;
+use tidings_store::transaction::{Action, If, Revision};
 
 use super::errors::{self, Outcome};
 use super::identity::{AuditedWrite, Identity};
-use super::jobs::{self, Job, Part, Queues, Ran};
+use super::jobs::{self, Ended, Job, Part, Queues, Ran};
 use super::pubsub;
 use super::refusals::Refusal;
 use super::replies::Replies;
@@ -18,15 +19,33 @@ use super::several::{self, Answer};
 use super::shape::check_values;
 use super::table::{Run, Spec};
 
-/// Further slots of a transaction wait for these.
+/// Further slots of a stage wait for these.
 const AT_ONCE: usize = 16;
 
 /// Scripts without keys have the slot `None`.
 #[derive(Default)]
 pub(super) struct Slots {
-    jobs: BTreeMap<Option<u16>, (Job, Vec<AuditedWrite>)>,
+    stages: Vec<Stage>,
+    /// These scripts run last, so that they divide no slot's commands.
+    keyless: Stage,
+    /// The results of each slot, in the order of its commands.
     ran: BTreeMap<Option<u16>, Ran>,
     watched: Option<u16>,
+}
+
+/// Jobs that may run at once. A stage has one command, consecutive commands on one slot, or
+/// consecutive unconditional `SET`s.
+#[derive(Default)]
+struct Stage(BTreeMap<Option<u16>, (Job, Vec<AuditedWrite>)>);
+
+/// What the jobs that have ended amount to.
+#[derive(Default)]
+struct Progress {
+    succeeded: usize,
+    bytes: usize,
+    may_have_written: bool,
+    has_guard_failed: bool,
+    failure: Option<String>,
 }
 
 /// Where the results of a command will be.
@@ -66,11 +85,14 @@ pub(super) fn common<'a>(
 impl Slots {
     pub(super) fn guard(&mut self, key: Key, revision: Revision) {
         self.watched = Some(slot_of(&key.bytes));
-        self.jobs.entry(self.watched).or_default().0.guards.push((key, revision));
+        let mut stage = Stage::default();
+        stage.job(self.watched).0.guards.push((key, revision));
+        self.push(stage);
     }
 
     pub(super) fn are_several(&self) -> bool {
-        self.jobs.keys().flatten().nth(1).is_some()
+        let mut slots = self.stages.iter().flat_map(|stage| stage.0.keys());
+        slots.next().is_some_and(|first| slots.any(|slot| slot != first))
     }
 
     /// `identity` has authorized the command, and has its database.
@@ -83,15 +105,18 @@ impl Slots {
         is_resp3: bool,
     ) -> Outcome<Ticket> {
         let audit = |key: &Bytes| identity.begin_write(key).map(|write| *write);
+        let mut stage = Stage::default();
         if spec.run.has_steps() {
             let (steps, answer) = several::plan(spec.run, arguments)?;
             let slots = steps.into_iter().map(|(key, action)| {
-                let (job, audited) = self.jobs.entry(Some(slot_of(&key))).or_default();
+                let (job, audited) = stage.job(Some(slot_of(&key)));
                 audited.extend(action.writes().then(|| audit(&key)).flatten());
                 job.parts.push(Part::Step(identity.key(&key), action));
                 slot_of(&key)
             });
-            return Ok(Ticket::Steps(slots.collect(), Box::new(answer)));
+            let ticket = Ticket::Steps(slots.collect(), Box::new(answer));
+            self.push(stage);
+            return Ok(ticket);
         }
         // A script without keys must not publish if a watched key has changed.
         let slot = common(session, spec.name, spec.keys(arguments))?.or(self.watched);
@@ -102,72 +127,83 @@ impl Slots {
             }
             _ => arguments.to_vec(),
         };
-        let (job, audited) = self.jobs.entry(slot).or_default();
+        let (job, audited) = stage.job(slot);
         if !matches!(spec.run, Run::Eval { may_write: false, .. }) {
             audited.extend(spec.keys(&arguments).filter_map(audit));
         }
         let identity = Box::new(identity.clone());
         job.parts.push(Part::Whole { spec, arguments, identity, is_resp3 });
+        self.push(stage);
         Ok(Ticket::Whole(slot))
     }
 
-    /// Returns false if a guard has failed. After a failure, no further slot begins.
-    pub(super) async fn run(&mut self, session: &mut Session, queues: &Queues) -> Outcome<bool> {
-        let (count, budget) = (self.jobs.len(), session.server.budget.clone());
-        let (mut failure, mut bytes, mut share) = (None, 0, budget.share());
-        let (mut has_written, mut guards_hold) = (false, true);
-        while failure.is_none() && !self.jobs.is_empty() {
-            let width = if budget.is_spent() { 1 } else { AT_ONCE };
-            let mut started = Vec::new();
-            for (slot, (job, audited)) in (0..width).map_while(|_| self.jobs.pop_first()) {
-                started.push((slot, audited, jobs::start(session, queues, slot, job)));
+    fn push(&mut self, stage: Stage) {
+        match self.stages.last_mut() {
+            _ if stage.0.contains_key(&None) => self.keyless.append(stage),
+            Some(last) if last.0.len() == 1 && last.0.keys().eq(stage.0.keys()) => {
+                last.append(stage)
             }
-            for (slot, audited, ended) in started {
-                match ended.await {
-                    Ok(Some(ran)) => {
-                        record(audited, "OK");
-                        ran.notes.lacking.iter().for_each(|command| session.note_refusal(*command));
-                        ran.copies.iter().for_each(|copies| session.note_owners(copies.owners));
-                        has_written |= ran.copies.is_some();
-                        has_written |= !ran.notes.messages.is_empty();
-                        for (kind, channel, payload) in &ran.notes.messages {
-                            if let Err(why) =
-                                pubsub::publish(session, *kind, channel, payload).await
-                            {
-                                failure = Some(format!(
-                                    "UNCERTAIN a script has run, but not published: {why}"
-                                ));
-                                break;
-                            }
-                        }
-                        bytes += ran.bytes;
-                        self.ran.insert(slot, ran);
-                    }
-                    Ok(None) => {
-                        record(audited, "EXECABORT");
-                        guards_hold = false;
-                    }
-                    Err(why) => {
-                        record(audited, &why);
-                        if why.starts_with("UNCERTAIN") {
-                            session.note_owners(0);
-                            has_written = true;
-                        }
-                        failure.get_or_insert(why);
+            _ => self.stages.push(stage),
+        }
+    }
+
+    /// `SET`s are joined only now, or one could be parted from the next command on its slot.
+    fn take_stages(&mut self) -> Vec<Stage> {
+        let mut joined: Vec<Stage> = Vec::new();
+        let mut follows_sets = false;
+        for stage in self.stages.drain(..) {
+            let only_sets = stage.only_sets();
+            match joined.last_mut() {
+                Some(last) if follows_sets && only_sets => last.append(stage),
+                _ => joined.push(stage),
+            }
+            follows_sets = only_sets;
+        }
+
+        joined.push(std::mem::take(&mut self.keyless));
+        joined
+    }
+
+    /// Returns false if a guard has failed. After a failure, no further job begins.
+    pub(super) async fn run(&mut self, session: &mut Session, queues: &Queues) -> Outcome<bool> {
+        let stages = self.take_stages();
+        let count: usize = stages.iter().map(|stage| stage.0.len()).sum();
+        let budget = session.server.budget.clone();
+        let mut share = budget.share();
+        let mut progress = Progress::default();
+
+        for mut stage in stages {
+            while progress.failure.is_none() && !stage.0.is_empty() {
+                if let Err(why) = check_values(progress.bytes, &budget) {
+                    progress.failure = Some(why);
+                    break;
+                }
+
+                let width = if budget.is_spent() { 1 } else { AT_ONCE };
+                let mut started = Vec::new();
+                for (slot, (job, audited)) in (0..width).map_while(|_| stage.0.pop_first()) {
+                    started.push((slot, audited, jobs::start(session, queues, slot, job)));
+                }
+
+                for (slot, audited, ended) in started {
+                    if let Some(mut ran) = progress.note(session, ended.await, audited).await {
+                        let all = self.ran.entry(slot).or_default();
+                        all.results.append(&mut ran.results);
+                        all.replies.append(&mut ran.replies);
                     }
                 }
+                share.hold(progress.bytes);
             }
-            share.hold(bytes);
-            failure =
-                failure.or(check_values(bytes, &budget).err().filter(|_| !self.jobs.is_empty()));
         }
-        match failure {
-            None => Ok(guards_hold),
-            Some(why) if count == 1 || !has_written => Err(why),
-            Some(why) => Err(format!(
-                "UNCERTAIN the commands of only {} of {count} slots are known to have run: {why}",
-                self.ran.len()
-            )),
+
+        match progress.failure {
+            None => Ok(!progress.has_guard_failed),
+            Some(why) if count == 1 || !progress.may_have_written => Err(why),
+            Some(why) => {
+                let known = progress.succeeded;
+                let what = format!("only {known} of {count} parts are known to have run");
+                Err(errors::partial(&what, &why))
+            }
         }
     }
 
@@ -196,9 +232,76 @@ impl Slots {
     }
 }
 
-impl Drop for Slots {
+impl Stage {
+    fn job(&mut self, slot: Option<u16>) -> &mut (Job, Vec<AuditedWrite>) {
+        self.0.entry(slot).or_default()
+    }
+
+    fn append(&mut self, mut later: Stage) {
+        for (slot, (Job { guards, parts }, writes)) in std::mem::take(&mut later.0) {
+            let (job, audited) = self.job(slot);
+            job.guards.extend(guards);
+            job.parts.extend(parts);
+            audited.extend(writes);
+        }
+    }
+
+    fn only_sets(&self) -> bool {
+        let mut parts = self.0.values().flat_map(|(job, _)| &job.parts);
+        parts.all(|part| {
+            matches!(part, Part::Step(_, Action::Set { only: If::Always, gets: false, .. }))
+        })
+    }
+}
+
+impl Drop for Stage {
     fn drop(&mut self) {
-        std::mem::take(&mut self.jobs).into_values().for_each(|(_, it)| record(it, "EXECABORT"));
+        for (_, audited) in std::mem::take(&mut self.0).into_values() {
+            record(audited, "EXECABORT");
+        }
+    }
+}
+
+impl Progress {
+    /// Counts a job that has ended, publishes its messages, and returns its results.
+    async fn note(
+        &mut self,
+        session: &mut Session,
+        ended: Ended,
+        audited: Vec<AuditedWrite>,
+    ) -> Option<Ran> {
+        let ran = match ended {
+            Ok(Some(ran)) => ran,
+            Ok(None) => {
+                record(audited, "EXECABORT");
+                self.has_guard_failed = true;
+                return None;
+            }
+            Err(why) => {
+                record(audited, &why);
+                if errors::is_uncertain(&why) {
+                    session.note_owners(0);
+                    self.may_have_written = true;
+                }
+                self.failure.get_or_insert(why);
+                return None;
+            }
+        };
+
+        record(audited, "OK");
+        ran.notes.lacking.iter().for_each(|command| session.note_refusal(*command));
+        ran.copies.iter().for_each(|copies| session.note_owners(copies.owners));
+        self.may_have_written |= ran.copies.is_some() || !ran.notes.messages.is_empty();
+        self.succeeded += 1;
+        self.bytes += ran.bytes;
+
+        for (kind, channel, payload) in &ran.notes.messages {
+            if let Err(why) = pubsub::publish(session, *kind, channel, payload).await {
+                self.failure = Some(errors::partial("a script has run, but not published", &why));
+                break;
+            }
+        }
+        Some(ran)
     }
 }
 

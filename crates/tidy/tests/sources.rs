@@ -41,8 +41,8 @@ const LAYERS: &[(&str, &str)] = &[
         "crates/redis/src",
         "budget counts errors glob inline key_count permission replies < arguments ports requests \
          < reading < shape < refusals < keys users < logins < identity rechecking claims texts < hub \
-         < session < pubsub < acl cluster info table window < sets < scan several < drafts flush \
-         < moves < scripts < jobs < slots < pipeline < connection < service",
+         < session < group pubsub < acl cluster info table window < sets < scan several \
+         < drafts flush < moves < scripts < jobs < slots < pipeline < connection < service",
     ),
     (
         "crates/cli/src",

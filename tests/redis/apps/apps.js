@@ -118,6 +118,13 @@ const programs = {
     assert.equal((await b.server.fetchSockets()).length, 3);
   },
 
+  // Prints the error that each client raises.
+  async outage() {
+    for (const client of [ioredis(ports[0]), await nodeRedis(ports[0])]) {
+      await client.incr("visits").catch((error) => console.log(error.message));
+    }
+  },
+
   async bullmq() {
     const { Queue, Worker } = require("bullmq");
     const [a, b] = ports.map((port) => ({ connection: { host, port } }));

@@ -37,6 +37,40 @@ function laravel(array $ports): void
     same([$a->get('x'), $b->get('y'), $other->get('x')], [null, null, 'apart']);
 }
 
+// Prints what becomes of eight logins under a limit of five.
+function laravel_logins(string $port, string $user): void
+{
+    require 'Illuminate/Cache/autoload.php';
+    require 'Illuminate/Redis/autoload.php';
+    foreach (range(1, 8) as $_) {
+        try {
+            $limiter = new RateLimiter(laravel_cache($port));
+            echo $limiter->attempt($user, 5, fn () => true, 600) ? 'allowed ' : 'limited ';
+        } catch (RedisException $error) {
+            echo strtok($error->getMessage(), ' '), ' ';
+        }
+    }
+    echo "\n";
+}
+
+// Prints the error that each client raises.
+function outage(string $port, string $predis): void
+{
+    set_include_path($predis . PATH_SEPARATOR . get_include_path());
+    require 'Predis/Autoloader.php';
+    Predis\Autoloader::register();
+    $phpredis = new Redis();
+    $phpredis->connect('127.0.0.1', $port);
+
+    foreach ([$phpredis, new Predis\Client("tcp://127.0.0.1:$port")] as $client) {
+        try {
+            $client->incr('visits');
+        } catch (RedisException | Predis\Response\ServerException $error) {
+            echo $error->getMessage(), "\n";
+        }
+    }
+}
+
 function symfony(array $ports): void
 {
     require 'Symfony/Component/Cache/autoload.php';
@@ -79,6 +113,8 @@ function locked_sessions(array $ports): void
 [$a, $b, $c] = $ports = array_slice($argv, 2);
 match ($argv[1]) {
     'laravel' => laravel($ports),
+    'laravel-logins' => laravel_logins($a, user: $argv[5]),
+    'outage' => outage($a, predis: getenv('PREDIS')),
     'symfony-cache' => symfony($ports),
     'php-sessions' => same([visit($a), visit($b), visit($c, logs_out: true), visit($a)], [1, 2, 3, 1]),
     'php-locked-sessions' => locked_sessions($ports),

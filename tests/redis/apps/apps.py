@@ -175,6 +175,14 @@ def rq() -> None:
     assert job.return_value() == 7
 
 
+def outage() -> None:
+    """Prints the error that the client raises."""
+    try:
+        connect()[0].incr("visits")
+    except load("redis").ResponseError as error:
+        print(error)
+
+
 PROGRAMS: dict[str, Callable[[], object]] = {
     "django-sessions": django_sessions,
     "django-cache": django_cache,
@@ -187,6 +195,7 @@ PROGRAMS: dict[str, Callable[[], object]] = {
     "celery-results": lambda: celery("memory://"),
     "celery-broker": lambda: celery(URLS[0]),
     "rq": rq,
+    "outage": outage,
 }
 PROGRAMS[sys.argv[1]]()
 print("passed", file=sys.__stdout__)  # Celery redirects the usual output

@@ -37,6 +37,14 @@ def rack_attack
   same statuses, [200] * 5 + [429] * 25
 end
 
+# Prints the error that the client raises.
+def outage
+  require "redis"
+  Redis.new(url: URLS[0]).incr("visits")
+rescue Redis::CommandError => error
+  puts error.message
+end
+
 def sidekiq
   require "sidekiq/api"
   Sidekiq.redis = { url: URLS[0] }

@@ -1,7 +1,7 @@
 //! Runs the commands of a connection, and keeps their replies in order.
 //!
-//! Commands on one key each run side by side, unless the key is the same. Any other command waits
-//! for all before it, and runs alone.
+//! Commands on one key each run side by side, as far as the `window` allows. Any other command
+//! waits for all before it, and runs alone.
 
 mod multi;
 
@@ -13,6 +13,7 @@ use tidings_store::transaction::If;
 use self::multi::{Multi, State};
 use super::arguments::{integer, keyword};
 use super::errors::{self, Outcome};
+use super::group::is_plain;
 use super::jobs::Queues;
 use super::keys::{self, Call};
 use super::refusals::Refusal;
@@ -20,7 +21,7 @@ use super::replies::Replies;
 use super::session::Session;
 use super::shape::Shape;
 use super::table::{self, Control, Each, Run, Spec};
-use super::window::{Window, is_plain};
+use super::window::Window;
 use super::{acl, cluster, flush, info, key_count, pubsub, refusals, scan, several, slots};
 
 pub(super) struct Pipeline {

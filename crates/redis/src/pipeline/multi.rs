@@ -79,7 +79,8 @@ impl Multi {
         let most = if budget.is_spent() { FREE_BYTES } else { QUEUED_BYTES_MAX };
         self.bytes += WORD_BYTES + words.iter().map(|it| it.len() + WORD_BYTES).sum::<usize>();
         if self.bytes > most {
-            return Err(format!("ERR the transaction has more than {most} bytes: divide it"));
+            let kind = if self.bytes > QUEUED_BYTES_MAX { "ERR" } else { "OOM" };
+            return Err(format!("{kind} the transaction has more than {most} bytes: divide it"));
         }
         self.share.get_or_insert_with(|| budget.share()).hold(self.bytes);
         Ok(())

@@ -2,6 +2,8 @@
 
 mod client;
 mod keys;
+mod order;
+mod outages;
 mod pubsub;
 mod scripts;
 mod support;

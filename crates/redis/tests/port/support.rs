@@ -12,19 +12,20 @@ use std::sync::Arc;
 use tempfile::NamedTempFile;
 use tidings::Node;
 use tidings::store::Change;
+use tidings::testing::Network;
 use tidings_redis::{Arrival, Gate, Logins, Service, Setup};
 use tidings_server::audit::Audit;
 use tidings_server::tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use self::world::{World, block_on, load, within_patience};
-pub(crate) use self::world::{eventually, private_file};
+pub(crate) use self::world::{eventually, private_file, sleep};
 
 pub(crate) type Client = crate::client::Client<Connection>;
 
 /// A node and its port. It joins the agents that the test has started before.
 pub(crate) struct Agent {
-    node: Node,
+    pub(crate) node: Node,
     service: Service,
     connections: Cell<i64>,
     world: Rc<World>,
@@ -72,6 +73,15 @@ impl Agent {
         let node = wait(loaded.configure(world.network.node(name)).start()).unwrap();
         let service = wait(Service::start(node.clone(), setup)).unwrap();
         Agent { node, service, connections: Cell::new(0), world }
+    }
+
+    pub(crate) fn network(&self) -> &Network {
+        &self.world.network
+    }
+
+    pub(crate) fn commit(&self, change: Change) {
+        let plan = wait(self.node.ring().plan(change)).unwrap();
+        wait(self.node.ring().commit(&plan)).unwrap();
     }
 
     pub(crate) fn connect(&self) -> Client {

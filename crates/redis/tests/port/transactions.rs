@@ -74,7 +74,7 @@ fn a_transaction_runs_unless_a_command_is_refused_or_a_watched_key_changes() {
     assert_eq!((0..40).take_while(|_| client.ask(&large) == "+QUEUED").count(), 31);
     client.check("EXEC -> -EXECABORT\nMULTI -> +OK\nINCR b -> +QUEUED");
     (0..5).for_each(|_| assert_eq!(client.ask(&large), "+QUEUED"));
-    client.check("EXEC -> -UNCERTAIN the commands of only 1 of 2 slots\nMGET a b -> *[2 3]");
+    client.check("EXEC -> -UNCERTAIN only 1 of 2 parts\nMGET a b -> *[2 3]");
 }
 
 #[test]
@@ -97,4 +97,16 @@ fn a_refused_transaction_runs_nothing() {
         ("EXISTS t", ":0"),
         ("TTL n", ":-1"),
     ]);
+}
+
+/// The owners have virtual clocks, far from that of this process.
+#[test]
+fn a_lifetime_that_is_set_and_moved_at_once_counts_from_the_clocks_of_the_owners() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    client.wait_for("DEL k", ":0");
+
+    client.exec("SET {k}a 1 EX 100; RENAME {k}a {k}b; COPY {k}b {k}c", "*[+OK +OK :1]");
+    client.exec("SET {k}d 1; GETEX {k}d EX 50; RENAME {k}d {k}e", "*[+OK 1 +OK]");
+    client.check("TTL {k}b -> :100\nTTL {k}c -> :100\nTTL {k}e -> :50");
 }

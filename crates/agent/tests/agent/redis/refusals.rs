@@ -4,7 +4,7 @@ use super::PORT;
 use super::client::Client;
 use crate::support::{Agent, eventually, one_line_failure, run};
 
-const NO_LAYOUT: &str = "-ERR the store has no layout";
+const NO_LAYOUT: &str = "-NOREPLICAS the store has no layout";
 
 /// Each command with its count.
 pub(super) fn counted(agent: &Agent, is_probe: bool) -> String {
@@ -21,17 +21,17 @@ pub(super) fn counted(agent: &Agent, is_probe: bool) -> String {
 fn refused_commands_are_counted_and_the_alarm_names_those_that_programs_need() {
     let agent = Agent::start("a", &PORT);
     let mut client = Client::of(&agent);
-    let mut refuse = |commands: &str| {
-        client.expect(&commands.split(", ").map(|it| (it, "-ERR")).collect::<Vec<_>>());
+    let mut refuse = |kind: &str, commands: &str| {
+        client.expect(&commands.split(", ").map(|command| (command, kind)).collect::<Vec<_>>());
     };
-    refuse("CONFIG GET *, COMMAND DOCS, CLIENT CAPA redirect, SENTINEL MASTERS");
-    refuse("GET, SET k v EX soon, SELECT first");
+    refuse("-ERR", "CONFIG GET *, COMMAND DOCS, CLIENT CAPA redirect, SENTINEL MASTERS");
+    refuse("-ERR", "GET, SET k v EX soon, SELECT first");
     assert_eq!(counted(&agent, true), "CLIENT 1, COMMAND 1, CONFIG 1, SENTINEL 1");
     assert_eq!(counted(&agent, false), "");
 
-    refuse(
-        "EVAL s 0, eval s 0, SET k v EX 1 NX, CONFIG SET a b, a-password, another, MULTI, GET k",
-    );
+    refuse("-ERR", "CONFIG SET a b, a-password, another");
+    refuse(NO_LAYOUT, "EVAL s 0, eval s 0, SET k v EX 1 NX, MULTI");
+    refuse("-ERR not run", "GET k");
     assert_eq!(counted(&agent, false), "CONFIG SET 1, EVAL 2, MULTI 1, SET NX 1, UNKNOWN 2");
     eventually("the alarm", || {
         let alarms = agent.get("/v1/tidings/status").json()["alarms"].to_string();
@@ -46,13 +46,13 @@ fn refused_commands_are_counted_and_the_alarm_names_those_that_programs_need() {
 fn after_a_refused_select_no_command_reaches_database_0() {
     let agent = Agent::start("a", &PORT);
     let (mut client, not_run) = (Client::of(&agent), "-ERR not run, because SELECT");
-    client.expect(&[("SELECT 1", "-ERR DB index is out of range"), ("PING", "+PONG")]);
+    client.expect(&[("SELECT 1", NO_LAYOUT), ("PING", "+PONG")]);
     let commands = ["GET k", "SET k v", "DEL k l", "GETEX k", "SCAN 0", "DBSIZE"];
     client.expect(&commands.map(|it| (it, not_run)));
     assert_eq!(counted(&agent, false), "SELECT 7");
     Client::of(&agent).expect(&[("GET k", NO_LAYOUT)]);
     client.expect(&[("SELECT 0", "+OK"), ("GET k", NO_LAYOUT)]);
-    client.expect(&[("MULTI", "-ERR"), ("SELECT 1", "-ERR"), ("EXEC", "-EXECABORT")]);
+    client.expect(&[("MULTI", NO_LAYOUT), ("SELECT 1", "-ERR"), ("EXEC", "-EXECABORT")]);
     client.expect(&[("GET k", not_run)]);
 }
 

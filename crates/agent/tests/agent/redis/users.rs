@@ -31,7 +31,8 @@ fn a_changed_file_applies_to_open_connections_whole_or_not_at_all() {
 
     write(&moved);
     root.expect(&[("ACL LOAD", "+OK"), ("ACL SETUSER narrow allkeys", "-ERR unknown subcommand")]);
-    narrow.expect(&[("GET mine:k", NO_KEY), ("GET other:k", "-ERR the store has no layout")]);
+    narrow
+        .expect(&[("GET mine:k", NO_KEY), ("GET other:k", "-NOREPLICAS the store has no layout")]);
     narrow.expect(&[("SELECT 1", "-NOPERM"), ("GET other:k", "-ERR not run")]);
 
     write(&USERS.replace(">narrow-password", ">another"));

@@ -1,0 +1,65 @@
+//! The first word of the errors while the store cannot serve a request.
+
+use std::time::Duration;
+
+use tidings::store::Change;
+
+use crate::support::{Agent, cluster, eventually, sleep};
+
+const COMMANDS: [&str; 13] = [
+    "GET k",
+    "EXISTS k",
+    "SISMEMBER s eve",
+    "MGET a b {a}c",
+    "DEL a b {a}c",
+    "INCR n",
+    "SET k v NX",
+    "GETEX k EX 1",
+    "RENAME {k}a {k}b",
+    "EVAL 'return 1' 1 k",
+    "SCAN 0",
+    "FLUSHDB",
+    "WATCH k",
+];
+
+#[test]
+fn without_a_layout_each_command_gets_an_error_that_clients_raise() {
+    let agent = Agent::start("a", &[]);
+    for command in COMMANDS.into_iter().chain(["SET k v", "MSET a 1 b 2", "MULTI", "SELECT 1"]) {
+        agent.connect().expect(&[(command, "-NOREPLICAS the store has no layout")]);
+    }
+}
+
+#[test]
+fn without_a_quorum_each_command_gets_an_error_that_clients_raise() {
+    let [a, _b, _c, _outsider] = cluster();
+    a.network().crash("b");
+    a.network().crash("c");
+    sleep(Duration::from_secs(20));
+
+    let refusal = "-NOREPLICAS no quorum, and nothing was changed";
+    for command in COMMANDS {
+        a.connect().expect(&[(command, refusal)]);
+    }
+    a.connect().exec("INCR a; INCR b", refusal);
+}
+
+#[test]
+fn a_command_that_has_had_a_part_of_its_effect_is_uncertain() {
+    let [a, _b, _c, _outsider] = cluster();
+    a.commit(Change::new().copies(1));
+    eventually("one copy", || a.node.ring().current()?.step().is_none().then_some(()));
+    let [here, lost] = ["a", "c"].map(|owner| {
+        let mut keys = (0..100).map(|n| format!("k{n}"));
+        keys.find(|key| a.node.ring().owners(key).unwrap() == [owner]).unwrap()
+    });
+    a.network().crash("c");
+    sleep(Duration::from_secs(20));
+
+    let client = &mut a.connect();
+    let reply = client.ask(&format!("MSET {lost} 1 {here} 1"));
+    assert!(reply.starts_with("-UNCERTAIN") && !reply.contains("NOREPLICAS"), "{reply}");
+
+    client.exec(&format!("INCR {here}; INCR {lost}; DEL {here}"), "-UNCERTAIN only 1 of 3 parts");
+    assert_eq!(client.ask(&format!("GET {here}")), "2");
+}
