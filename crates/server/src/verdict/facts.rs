@@ -142,8 +142,18 @@ pub struct Ring {
     pub absent: Vec<Absent>,
     pub full: Vec<String>,
     pub failed_disks: Vec<String>,
+    pub is_changing: bool,
+    pub tombstones: Vec<Tombstones>,
     /// That of `tidings ring status`.
     pub remedy: Option<String>,
+}
+
+/// The deleted and expired keys that one member of the store still remembers.
+pub struct Tombstones {
+    pub member: String,
+    pub count: u64,
+    /// What is left on its disk.
+    pub free_bytes: u64,
 }
 
 /// A voter or an owner that does not do its part.

@@ -2,7 +2,7 @@
 
 use tidings_proto::base::shell::word;
 
-use super::facts::{Absent, Log, Need, Quorums, Ring};
+use super::facts::{Absent, Log, Need, Quorums, Ring, Tombstones};
 use super::words::{listed, problem, some_have};
 use crate::api::remedies::remedy;
 use crate::api::verdict::Level::{Critical, Warning};
@@ -16,6 +16,7 @@ pub(super) fn problems(quorums: &Quorums, members: usize) -> Vec<Option<Problem>
     match &quorums.ring {
         Some(ring) => {
             found.extend([copies(ring), disks(ring), full(ring), few_owners(ring, members)]);
+            found.push(tombstones(ring));
         }
         None => found.push(quorums.wants_ring.then(no_layout)),
     }
@@ -175,6 +176,31 @@ fn full(ring: &Ring) -> Option<Problem> {
     Some(problem("store_full", Critical, &what, cost, remedy("store_full")))
 }
 
+/// Only all members together remove tombstones, and only between changes of the ring.
+fn tombstones(ring: &Ring) -> Option<Problem> {
+    let (obstacle, next) = if !ring.absent.is_empty() {
+        (reasons(&ring.absent), ring.remedy.clone().unwrap_or_else(|| way_to_copies(ring)))
+    } else if ring.is_changing {
+        let next = "let the change end; `tidings ring status` shows what it waits for";
+        (" while the ring changes".to_owned(), next.to_owned())
+    } else {
+        return None;
+    };
+
+    let are_many = |kept: &&Tombstones| {
+        kept.count.saturating_mul(TOMBSTONE_BYTES) > kept.free_bytes / 100 * TOMBSTONES_PERCENT
+    };
+    let crowded = ring.tombstones.iter().filter(are_many);
+    let most = crowded.clone().map(|kept| kept.count).max()?;
+
+    let names = listed(&Vec::from_iter(crowded.map(|kept| kept.member.clone())));
+    let what = format!(
+        "up to {most} tombstones are filling the disk on {names}, and cannot be removed{obstacle}"
+    );
+    let cost = "each deleted or expired key adds one, and additions fail once the disks are full";
+    Some(problem("store_tombstones", Warning, &what, cost, &next))
+}
+
 /// Begins with a colon, unless it is empty.
 fn reasons(absent: &[Absent]) -> String {
     let each = Vec::from_iter(absent.iter().map(|it| format!("{} {}", it.name, it.why)));
@@ -185,5 +211,9 @@ fn in_need(absent: &[Absent], need: Need) -> Vec<String> {
     absent.iter().filter(|it| it.need == need).map(|it| word(&it.name)).collect()
 }
 
+/// An estimate: about 26 bytes and the key, whose length the members do not report.
+const TOMBSTONE_BYTES: u64 = 100;
+/// Of the free space. It is low, so that the warning is in time for much longer keys too.
+const TOMBSTONES_PERCENT: u64 = 5;
 const LOCKS_FAIL: &str = "locks, sessions, strong keys and changes of the ring fail";
 const SEE_LOG: &str = "run `tidings consensus status`";

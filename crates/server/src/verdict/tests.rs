@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidings::watch::Alarm;
 
-use super::facts::{Absent, Access, Log, Need, Outnumbered};
+use super::facts::{Absent, Access, Log, Need, Outnumbered, Ring, Tombstones};
 use super::*;
 
 fn found(facts: &Facts) -> Vec<String> {
@@ -151,4 +151,22 @@ fn a_member_that_announces_nothing_is_blamed_only_if_it_keeps_data_under_recheck
     assert_eq!(found(&["a deny send", "old", "voter deny require later-word"]), "");
     assert_eq!(found(&["a deny send", "b deny off", "voter-old"]), "warning acl_recheck_missing");
     assert_eq!(found(&["voter allow require"]), "critical acl_recheck_missing");
+}
+
+#[test]
+fn tombstones_are_a_problem_only_if_they_are_many_and_cannot_be_removed() {
+    let problem = |count, ring| {
+        let tombstones = vec![Tombstones { member: "a".into(), count, free_bytes: 10 << 30 }];
+        let mut facts = Facts::default();
+        facts.quorums.ring = Some(Ring { tombstones, ..ring });
+        judge(&facts).problems.into_iter().find(|problem| problem.name == "store_tombstones")
+    };
+    let failed = || Absent { name: "c".into(), why: "has failed".into(), need: Need::Start };
+    let down = || Ring { absent: vec![failed()], ..Ring::default() };
+    assert!(problem(6_000_000, Ring::default()).is_none());
+    assert!(problem(6_000_000, Ring { is_changing: true, ..Ring::default() }).is_some());
+    assert!(problem(5_000_000, down()).is_none());
+
+    let next = problem(6_000_000, down()).unwrap().next;
+    assert!(next.starts_with("Start c ") && next.contains("ring commit --remove c`"), "{next}");
 }

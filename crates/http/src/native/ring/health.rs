@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidings::Members;
-use tidings_server::verdict::facts::{self, Absent, Need};
+use tidings_server::verdict::facts::{self, Absent, Need, Tombstones};
 use tidings_store::io::{Condition, Refusal, Report, Survey};
 use tidings_store::ring::{Member, Ring};
 use tidings_store::slot::PARTITIONS;
@@ -42,6 +42,8 @@ pub(in crate::native) async fn facts(
         absent: absent.into_values().collect(),
         full: names(|it| condition(it).is_some_and(|it| it.room.is_low)),
         failed_disks: names(|it| it.1 == Err(Refusal::Disk)),
+        is_changing: survey.ring.step().is_some(),
+        tombstones: survey.members.iter().filter_map(tombstones).collect(),
         ..facts::Ring::default()
     };
     if !facts.absent.is_empty() {
@@ -84,6 +86,16 @@ fn absence(answer: &Answer, ring: &Ring, nodes: &Nodes, members: &Members) -> Op
     // A change that removes or replaces it is under way already.
     let need = if ring.layout.has(member.id) { need } else { Need::Look };
     Some(Absent { name: member.name.to_string(), why, need })
+}
+
+fn tombstones(answer: &Answer) -> Option<Tombstones> {
+    let (member, report) = answer;
+    let count = report.as_ref().ok()?.tombstones;
+
+    // A member that has not measured its disk reports no room at all.
+    let room =
+        condition(answer).map(|condition| condition.room).filter(|room| room.disk_bytes > 0)?;
+    Some(Tombstones { member: member.name.to_string(), count, free_bytes: room.free_bytes })
 }
 
 fn condition((_, report): &Answer) -> Option<&Condition> {
