@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tidings_server::backup::store::{Format, Item, Writer};
+use tidings_store::{Bytes, record};
 
 use crate::support::{Agent, Answer, eventually, sleep};
 use crate::voters::Voters;
@@ -248,4 +250,21 @@ fn linearizable_slots_imply_ordering_and_end_with_it() {
             assert_eq!(answer["linearizable"], linearizable, "{query}");
         }
     }
+}
+
+/// The owners have virtual clocks, far from that of this process.
+#[test]
+fn an_imported_lifetime_counts_from_the_clocks_of_the_owners() {
+    let (cluster, _members) = Cluster::with(["x"]);
+    let bytes = Bytes::from(&b"k"[..]);
+    let value = record::Value::Bytes(bytes.clone());
+    let mut file = Writer::new(Vec::new(), Format::First).unwrap();
+    file.push(&Item { key: bytes.into(), value, deadline_ms: Some(5000) }).unwrap();
+
+    let answer = cluster.agent().put("/v1/tidings/store-backup?relative", &file.finish().unwrap());
+    assert_eq!(answer.json()["restored"], 1);
+    assert_eq!(cluster.key("GET", "k", b"").status, 200);
+
+    sleep(Duration::from_secs(6));
+    assert_eq!(cluster.key("GET", "k", b"").status, 404);
 }

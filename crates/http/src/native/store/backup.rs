@@ -76,13 +76,13 @@ pub(super) async fn restore(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let arrived_ms = os::unix_ms();
+    let arrived = Instant::now();
     // Only one such body is in memory at a time.
     let _turn = app.restoring.lock().await;
     let file = body_within(body, UPLOAD_BYTES_MAX, "part of a backup").await?;
     query.allow_only(&["keep", "relative"])?;
     let keeps = switch(&query, "keep")?;
-    let origin_ms = if switch(&query, "relative")? { arrived_ms } else { 0 };
+    let origin = if switch(&query, "relative")? { Origin::Arrival(arrived) } else { Origin::Unix };
     let damaged = |error: std::io::Error| ApiError::bad(format!("body: {error}"));
     let (mut checking, mut needs_databases) = (Reader::new(&file[..]).map_err(damaged)?, false);
     while let Some(items) = checking.block().map_err(damaged)? {
@@ -96,7 +96,7 @@ pub(super) async fn restore(
     while let Some(items) = reader.block().map_err(damaged)? {
         for some in items.chunks(WRITES_MAX) {
             let some = if keeps { &absent(&store, some, &mut outcome).await? } else { some };
-            write(&store, some, origin_ms, &mut outcome).await?;
+            write(&store, some, origin, &mut outcome).await?;
         }
     }
     json(&outcome, query.pretty())
@@ -124,23 +124,43 @@ async fn absent(
     Ok(absent)
 }
 
-/// The deadlines count from `origin_ms`.
+/// From when the deadlines of a restore count.
+#[derive(Clone, Copy)]
+enum Origin {
+    Unix,
+    Arrival(Instant),
+}
+
+impl Origin {
+    /// `None` if the deadline has passed.
+    fn lifetime(self, deadline_ms: Option<u64>) -> Option<Lifetime> {
+        match (self, deadline_ms) {
+            (_, None) => Some(Lifetime::Unlimited),
+            (Origin::Unix, Some(wall_ms)) => {
+                (wall_ms > os::unix_ms()).then_some(Lifetime::Until { wall_ms })
+            }
+            // The owners count it from their clocks, which also end it.
+            (Origin::Arrival(arrived), Some(whole_ms)) => {
+                let ms = whole_ms.saturating_sub(arrived.elapsed().as_millis() as u64);
+                (ms > 0).then_some(Lifetime::For { ms })
+            }
+        }
+    }
+}
+
 async fn write(
     store: &Store,
     items: &[Item],
-    origin_ms: u64,
+    origin: Origin,
     outcome: &mut Outcome,
 ) -> Result<(), ApiError> {
-    let (now_ms, mut writes) = (os::unix_ms(), Vec::new());
+    let mut writes = Vec::new();
     for Item { key, value, deadline_ms } in items {
-        let deadline_ms = deadline_ms.map(|ms| ms.saturating_add(origin_ms));
         // Writing it would delete what the key holds today.
-        if deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now_ms) {
+        let Some(lifetime) = origin.lifetime(*deadline_ms) else {
             outcome.expired += 1;
             continue;
-        }
-        let lifetime =
-            deadline_ms.map_or(Lifetime::Unlimited, |wall_ms| Lifetime::Until { wall_ms });
+        };
         writes.push((key, store.put(key.clone(), value.clone(), lifetime)));
     }
     for (key, write) in writes {
