@@ -135,8 +135,8 @@ fn data_that_outgrows_memory_leads_to_the_store_unless_a_requirement_rules_it_ou
     for (flags, expected) in [
         ("large-data", "store"),
         ("user-sessions,locks", "several"),
-        ("user-sessions --consistency linearizable", "consensus"),
-        ("large-data --consistency linearizable", "neither"),
+        ("user-sessions --consistency linearizable", "store"),
+        ("large-data --consistency linearizable --partition-behaviour available", "neither"),
         ("large-data --coordinator-acceptable=no", "neither"),
     ] {
         let advice = advise(&Vec::from_iter(["--need"].into_iter().chain(flags.split(' '))));

@@ -89,7 +89,7 @@ impl Store {
         self.replace(key.as_ref(), value.as_ref(), Lifetime::Unlimited).await
     }
 
-    /// As [`Store::set`], but the key expires after this time.
+    /// As [`Store::set`], but the key expires after this time, by the clocks of its owners.
     pub async fn set_for(
         &self,
         key: impl AsRef<[u8]>,

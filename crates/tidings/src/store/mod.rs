@@ -33,10 +33,10 @@
 //! | [`Store::read_quorum`], [`Store::write_quorum`] | Reads may be stale unless the two numbers add up to more than the copies. |
 //!
 //! In a store without linearizable slots, a read returns the last acknowledged write, or a concurrent
-//! or later one. Of concurrent calls to [`Store::set`], one wins there.
-//! With [ordering](Change::ordering), all other writes at
-//! the default level are linearizable, among them [`Store::compare_and_set`]. Otherwise concurrent
-//! changes of counters, sets and hashes merge.
+//! or later one. Of concurrent calls to [`Store::set`], one wins there. If such a store has
+//! [ordering](Change::ordering), all other writes at the default level are linearizable, among them
+//! [`Store::compare_and_set`]. Otherwise concurrent changes of counters, sets and hashes merge.
+//!
 //! After [`Error::Unknown`], and after its future was dropped, a write may still take effect.
 //!
 //! These are the keys that agents serve over the protocol of Redis, as database 0.

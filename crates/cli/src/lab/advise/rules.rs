@@ -317,11 +317,6 @@ fn decide(need: Need, asked: &Requirements) -> Verdict {
                 "a side without a majority must stop, but gossip always continues",
             ))
         }
-        Mechanism::Store if asked.consistency == Consistency::Linearizable => Some((
-            if need == Need::LargeData { Mechanism::Neither } else { Mechanism::Consensus },
-            "the store is not linearizable; strong keys are, but all of them must fit into the \
-             memory of each voter",
-        )),
         _ => None,
     };
     let (means, why) = wanted.unwrap_or((fits, why));
@@ -445,7 +440,10 @@ fn store_reasons(asked: &Requirements) -> impl Iterator<Item = String> {
     let sloppy = "store: only requests with a sloppy quorum go on at each side of a partition, and \
         their reads may be stale";
     let sloppy = (asked.partition == Some(Partition::Available)).then_some(sloppy);
-    [start].into_iter().chain(sloppy).map(str::to_owned)
+    let order = "store: each slot is linearizable under the default quorums, and transactions are \
+        atomic only within a slot. An older store needs `tidings ring commit --linearizable`";
+    let order = (asked.consistency == Consistency::Linearizable).then_some(order);
+    [start].into_iter().chain(sloppy).chain(order).map(str::to_owned)
 }
 
 #[cfg(test)]
