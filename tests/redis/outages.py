@@ -9,7 +9,8 @@ from tests.harness import LONG_PATIENCE, Cluster, call, isolation, peers, requir
 from tests.redis.programs import launcher
 from tests.redis.servers import start
 
-LITTLE_ROOM = 8 << 20  # less than the reserve of a member
+FILLER_BYTES = 128 << 20  # of another program
+LITTLE_ROOM = 8 << 20  # less than a member's reserve on a disk of that size
 CLIENTS = {
     "php": ["phpredis", "Predis"],
     "python": ["redis-py"],
@@ -38,6 +39,7 @@ def expect_errors(port: int) -> None:
 def fill_disks(cluster: Cluster) -> None:
     """Shrinks the file system in memory that this part has for itself."""
     require(isolation.PLACE == "memory", "this part needs its own mounts: start it with tests/run")
+    call(["fallocate", "--length", FILLER_BYTES, "filler"])
     size = shutil.disk_usage(".").used + LITTLE_ROOM
     call(["mount", "--no-mtab", "--options", f"remount,size={size}", Path.cwd()])
 
@@ -46,6 +48,17 @@ def fill_disks(cluster: Cluster) -> None:
         return all(member["report"] and member["report"]["full"] for member in members)
 
     wait("all members are full", are_full)
+
+
+def kill_majority(cluster: Cluster) -> None:
+    """Until their failure is known, a write to these members may end as UNCERTAIN."""
+    cluster.kill("bc")
+
+    def have_failed() -> bool:
+        members = cluster.agents["a"].ask("GET", "/v1/tidings/members")
+        return sum(member["status"] == "failed" for member in members) == 2
+
+    wait("both members are listed as failed", have_failed)
 
 
 def main() -> None:
@@ -58,7 +71,7 @@ def main() -> None:
         expect(port, "eve", OOM=8)
         expect_errors(port)
 
-        cluster.kill("bc")
+        kill_majority(cluster)
         expect(port, "ada", NOREPLICAS=8)
         expect(port, "eve", NOREPLICAS=8)
         expect_errors(port)
