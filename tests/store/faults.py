@@ -3,7 +3,8 @@
 Clients write and read at every agent, with strict quorums. Agents are killed, paused and cut off,
 one loses its disk, one joins and one is removed. Then come the trials of trials.py:
 restored snapshots, damaged files, full disks, few open files, wrong clocks and expiry. The history
-stays with the logs. Further clients use locks, unique numbers and transactions all the time.
+stays with the logs. Further clients use locks, unique numbers and transactions all the time,
+and others mix plain GET and SET with ordered commands. Their histories have to be linearizable.
 """
 
 import argparse
@@ -18,6 +19,7 @@ from tests.store.agents import FAULTS, Agents, entrance
 from tests.store.excuses import excuse, excuse_calls
 from tests.store.history import Read, Write, violations
 from tests.store.order import histories, is_linearizable, require_order
+from tests.store.registers import Registers
 from tests.store.rivals import Rivals
 from tests.store.trials import TRIALS, Trials
 from tests.store.workload import Workload
@@ -35,6 +37,7 @@ class Run:
         entrances = [entrance(host) for host in self.agents.hosts]
         self.load = Workload(entrances, seed)
         self.rivals = Rivals(entrances, seed, self.load.now)
+        self.registers = Registers(entrances, seed, self.load.now)
         self.trials = Trials(self.agents, self.load, self.chance, self.report)
         self.faults: list[str] = []
 
@@ -53,6 +56,7 @@ class Run:
         time.sleep(self.chance.uniform(0.5, 4))
         self.load.raise_failures()
         self.rivals.raise_failures()
+        self.registers.raise_failures()
 
     def disturb_until(self, share: float) -> None:
         self.disturb()
@@ -141,12 +145,15 @@ class Run:
     def check_order(self) -> None:
         self.trials.operator.heal()
         self.rivals.finish(self.trials.door)
-        calls = self.rivals.calls
+        self.registers.finish(self.trials.door)
+        calls = self.rivals.calls + self.registers.calls
         (LOGS / "calls.txt").write_text("".join(f"{it}\n" for it in calls))
         self.report(f"ordered commands: {dict(Counter(it.outcome.value for it in calls))}")
         binding = excuse_calls(calls, self.trials.destructions)
         require_order(binding)
         self.report(f"{sum(it.is_answered for it in binding)} replies are linearizable")
+        verbs = Counter(call.verb.split()[0] for call in binding if call.is_answered)
+        self.report(f"among them are {verbs['GET']} of plain GET and {verbs['SET']} of plain SET")
         excused = sum(not is_linearizable(it) for it in histories(calls).values())
         self.report(f"excused by destroyed quorums: the order of {excused} keys")
         for fault, count in planted.check_order(binding).items():
@@ -191,6 +198,7 @@ def main() -> None:
     arguments += [f"--trial={name}" for name in options.trial]
     print("tests/store/run faults", *arguments, flush=True)
     planted.check_excuses()
+    planted.check_registers()
     run = Run(options.seconds, options.seed)
     if options.trial:
         run.go_through_trials(options.trial)

@@ -74,9 +74,42 @@ def check_excuses() -> None:
             require(passes == is_excused, f"a repeated number is misjudged after {destruction}")
 
 
+def check_registers() -> None:
+    """In each history, the last call has one reply that is right and one that is not."""
+
+    def call(verb: str, began: float, ended: float, token: str = "", reply: str = "") -> Call:
+        return Call("key", verb, token, reply, began, ended)
+
+    slow = call("MSET a b", 0, 30, token="1")
+    failed = replace(call("SET a", 0, 1, token="1"), outcome=Outcome.UNKNOWN)
+    cases = {
+        "a read goes back": ([slow, call("GET a", 1, 2, reply="1")], "GET a", "1", ""),
+        "half an MSET": ([slow, call("GET a", 1, 2, reply="1")], "GET b", "1", ""),
+        "half an MGET": ([slow], "MGET a b", "1,1", "1,"),
+        "a write counts twice": ([slow, call("GETDEL a", 1, 2, reply="1")], "GETDEL a", "", "1"),
+        "a failed SET wins": ([failed, call("GETSET a", 10, 11, token="2")], "GET a", "2", "1"),
+        "a value from nowhere": ([failed], "GET a", "1", "2"),
+    }
+    for fault, (history, verb, right, wrong) in cases.items():
+        last = [call(verb, 20, 21, reply=reply) for reply in [right, wrong]]
+        verdicts = [is_linearizable([*history, read]) for read in last]
+        require(verdicts == [True, False], f"misjudged: {fault}")
+
+
+def stale_reads(done: list[Call]) -> Iterator[dict[Call, str]]:
+    """Lets a plain GET return a value that a plain SET has replaced."""
+    sets = [call for call in done if call.verb == "SET a"]
+    gets = [call for call in done if call.verb == "GET a"]
+    for (old, new), get in itertools.product(itertools.pairwise(sets), gets):
+        if old.ended < new.began and new.ended < get.began:
+            yield {get: old.token}
+
+
 def forged_replies(history: list[Call]) -> Iterator[tuple[str, dict[Call, str]]]:
     """Wrong replies to ordered commands on one key."""
     done = [it for it in history if it.is_answered]
+    for replies in stale_reads(done):
+        yield "a plain read is stale", replies
     for early, late in itertools.pairwise(done):
         if late.verb.startswith("count"):
             yield "a number repeats", {late: early.reply}
@@ -100,5 +133,5 @@ def check_order(calls: list[Call]) -> Counter[str]:
             forged = [replace(it, reply=replies.get(it, it.reply)) for it in history]
             require(not is_linearizable(forged), f"planted, but not found: {fault}: {replies}")
             counts[fault] += 1
-    require(len(counts) == 5, f"the history is too thin to plant more than {counts}")
+    require(len(counts) == 6, f"the history is too thin to plant more than {counts}")
     return counts

@@ -1,7 +1,7 @@
-"""Measures how long ordered commands pause when an owner of their key is killed, frozen or cut off.
+"""Measures how long commands pause when an owner of their key is killed, frozen or cut off.
 
-Each owner fails in turn. Clients at all other agents send INCR every 20 ms, and wait for each
-reply. The pause of a client is its longest time between two successes.
+Each owner fails in turn. Clients at all other agents send SET, GET and INCR every 20 ms, and wait
+for each reply. The pause of a client is its longest time between two successes of all three.
 """
 
 import itertools
@@ -21,6 +21,8 @@ def count(host: Host) -> str:
     with closing(Connection(entrance(host))) as connection:
         while time.monotonic() < successes[0] + SECONDS:
             try:
+                connection.call("SET", KEY, "0")
+                connection.call("GET", KEY)
                 connection.call("INCR", KEY)
                 successes.append(time.monotonic())
             except ErrorReply as error:

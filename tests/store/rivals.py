@@ -22,6 +22,8 @@ COUNT_BOTH = """local first = (redis.call('GET', KEYS[1]) or 0) + 1
 
 
 class Rivals:
+    BURST = 1  # the calls of a client in each tick
+
     def __init__(self, entrances: list[Entrance], seed: int, now: Callable[[], float]) -> None:
         self.calls: list[Call] = []
         self.holders: dict[str, str] = {}  # anybody releases a lock, as its holder may be cut off
@@ -35,7 +37,8 @@ class Rivals:
             # `send` has recorded the failure. A new connection is in no transaction.
             with suppress(OSError, ErrorReply), closing(Connection(entrance)) as connection:
                 while not self.stopping.wait(TICK - self.now() % TICK):
-                    self.send(connection, entrance.name, *self.choose(chance))
+                    for _ in range(self.BURST):
+                        self.send(connection, entrance.name, *self.choose(chance))
 
     def choose(self, chance: random.Random) -> tuple[str, str]:
         """In one tick, most clients choose the same key."""
@@ -49,15 +52,7 @@ class Rivals:
         token = self.holders[key] if verb == "release" else str(next(self.tokens))
         began, reply, outcome = self.now(), None, Outcome.UNKNOWN
         try:
-            if verb == "take":
-                reply = connection.call("SET", key, token, "NX", "GET") or ""
-                self.holders[key] = reply or token
-            elif verb == "release":
-                reply = connection.call("EVAL", RELEASE, "1", key, token)
-            elif verb == "count":
-                reply = connection.call("INCR", key)
-            else:
-                reply = count_both(connection, key, ["MULTI", "EVAL", "WATCH"][int(token) % 3])
+            reply = self.perform(connection, key, verb, token)
             outcome = Outcome.REFUSED if reply is None else Outcome.ACKNOWLEDGED
         except ErrorReply as error:
             if str(error).startswith(REFUSALS):
@@ -69,16 +64,30 @@ class Rivals:
             call = Call(key, verb, token, reply or "", began, self.now(), outcome, origin)
             self.calls.append(call)
 
+    def perform(self, connection: Connection, key: str, verb: str, token: str) -> str | None:
+        if verb == "take":
+            holder = connection.call("SET", key, token, "NX", "GET") or ""
+            self.holders[key] = holder or token
+            return holder
+        if verb == "release":
+            return str(connection.call("EVAL", RELEASE, "1", key, token))
+        if verb == "count":
+            return str(connection.call("INCR", key))
+        return count_both(connection, key, ["MULTI", "EVAL", "WATCH"][int(token) % 3])
+
     def raise_failures(self) -> None:
         for thread in self.threads:
             if thread.done():
                 thread.result()
 
-    def finish(self, entrance: Entrance) -> None:
-        """Uses each key once more, to show that its last change has lasted, and deletes it."""
+    def stop(self) -> None:
         self.stopping.set()
         for thread in self.threads:
             thread.result(2 * PATIENCE)
+
+    def finish(self, entrance: Entrance) -> None:
+        """Uses each key once more, to show that its last change has lasted, and deletes it."""
+        self.stop()
         with closing(Connection(entrance)) as connection:
             for key, verb in sorted({(it.key, it.verb) for it in self.calls if it.verb in KEYS}):
                 self.send(connection, entrance.name, key, verb)
