@@ -1,4 +1,4 @@
-/* Ballots put the batches of one partition into one order (rules B1 to B10 of README.md).
+/* Ballots put the batches of one partition into one order (rules B1 to B14 of README.md).
  *
  * A command adds 1 to both keys x and y, or only reads them. A value is also its own stamp.
  *
@@ -15,16 +15,20 @@ hidden byte MOVES;             /* the partition moves from nodes 0, 1, 2 to node
 hidden byte FROM_STABLE;       /* ballot 0 is from before that change */
 hidden byte BLIND;             /* a restored owner votes before it has heard the others */
 hidden byte TOGETHER;          /* a second disk is restored before the first has caught up */
+hidden byte EARLY;             /* a command is answered as soon as its batch is decided */
+hidden byte GETS;              /* a client reads x from two owners, outside the order */
 
 hidden byte NO_PROMISE, NO_DURABLE_PROMISE, NO_DURABLE_BATCH, NO_OWN_FIRST, NO_FINISH;
 hidden byte NO_SECOND_ACCEPT, NO_NUMBERS, NO_READ_BALLOT, NO_UNANIMITY, NO_ACCEPT, NO_WAIT;
 hidden byte NO_HEARING_ALL, NO_COPIED_PROMISE, NO_COPIED_BATCH, NO_BOTH_LAYOUTS, NO_EPOCHS;
 hidden byte NO_READ_LAYOUT, NO_ANNOUNCEMENT, NO_SAME_EPOCH;
+hidden byte NO_HOLDING, NO_SECOND_LOOK, NO_GAP_AT_START;
 
 /* Together these make the commands linearizable, in the order of their values. */
 hidden byte unique; /* no two commands produce the same value */
 hidden byte whole;  /* no command sees half of a batch */
 hidden byte fresh;  /* a command sees all that was answered before it began */
+hidden byte current; /* a GET sees all that was decided before it began */
 
 /* Copying and switching have the same quorums, so they share an epoch. That only refuses less. */
 #define Stable 0
@@ -42,6 +46,7 @@ typedef Batch { bit is_sent; unsigned command : 4; unsigned x : 3; unsigned y : 
 typedef Owner {
     unsigned promised : 2;
     unsigned pending : 4; /* a rank */
+    unsigned gap : 4;     /* the last rank that has displaced a batch which was not written here */
     unsigned x : 3;
     unsigned y : 3;
     unsigned epoch : 2;
@@ -69,6 +74,7 @@ Batch batch[12];  /* all that were proposed, by rank */
 byte ring, told, sources; /* the log's epoch; whom node 3 has told of it, and has copied */
 byte commands, restarts, restores;
 byte author[5], decided, answered; /* the command behind each value, and the highest values */
+bit is_over;
 hidden byte each;
 
 #define me leader[b]
@@ -126,6 +132,21 @@ inline late_writes() {
     do :: !ONE_KEY && owner[n].y < decided -> owner[n].y++ :: break od; skip
 }
 
+#define held batch[owner[n].pending]
+
+/* The owner may have learned that its last batch was decided, and have written its own copy. */
+inline keep(new_rank) {
+    if
+    :: GETS && new_rank > owner[n].pending && owner[n].x < held.x ->
+        if
+        :: owner[n].gap = new_rank
+        :: held.x <= decided -> owner[n].x = held.x; owner[n].y = held.y
+        fi
+    :: else
+    fi;
+    raise(owner[n].promised, new_rank / 4); raise(owner[n].pending, new_rank)
+}
+
 inline vote() {
     printf("ballot %d of node %d in epoch %d: ", b, me.host, me.epoch);
     printm(me.round); printf(" at node %d\n", n);
@@ -140,7 +161,7 @@ inline vote() {
             fi;
             raise(me.x, owner[n].x); raise(me.y, owner[n].y)
         }
-    :: me.round == Accept -> raise(owner[n].promised, b); raise(owner[n].pending, my_rank)
+    :: me.round == Accept -> keep(my_rank)
     :: me.round == Write -> raise(owner[n].x, mine.x); raise(owner[n].y, mine.y)
     fi;
     raise(owner[n].epoch, me.epoch);
@@ -168,7 +189,14 @@ inline end_round() {
             :: else -> check(whole, me.x == me.y); reach(short_read); answer(me.x)
             fi; skip
         }
-    :: d_step { me.round == Accept -> decide(); when(NO_WAIT, answer(mine.x)); skip }
+    :: d_step { me.round == Read && GETS -> /* the command changes another key */
+            commands++; me.number++; propose(0, 0, 0)
+        }
+    :: d_step { me.round == Accept ->
+            decide();
+            when(EARLY, raise(answered, mine.x));
+            when(NO_WAIT, answer(mine.x)); skip
+        }
     :: d_step { me.round == Write ->
             when(me.number == 0 && mine.x > answered, reach(finished_batch));
             answer(mine.x)
@@ -199,7 +227,7 @@ inline forget_finished() {
     skip
 }
 
-proctype Lead(byte b) {
+proctype Lead(byte b) provided (!is_over) {
     byte n, r; /* the node that it calls, and a rank */
     do
     :: atomic {
@@ -213,6 +241,60 @@ proctype Lead(byte b) {
         when(is_quorum(me.votes, me.epoch), end_round());
         n = 0;
         d_step { forget_finished() }
+    }
+    od
+}
+
+/* Owners show only decided records, so a GET that is `current` is linearizable. */
+#define may_show(n) (!has(asked, n) && has(readers(epoch), n) && owner[n].epoch <= epoch \
+    && !owner[n].is_restored)
+
+/* Saves states: the searches without a GET check what would follow. */
+#define end_history is_over = 1; break
+
+proctype Get() {
+    byte n, r, epoch, asked, least, seen, lowest_rank = 15, highest_gap;
+    bit is_second;
+    do
+    :: atomic {
+        do :: asked == 0 && epoch < ring -> epoch++ :: break od;
+        /* Switching ends only when a majority of the previous owners refuses earlier reads. */
+        when(asked == 0 && ring == Releasing, epoch = Releasing);
+        if
+        :: may_show(0) -> n = 0
+        :: may_show(1) -> n = 1
+        :: may_show(2) -> n = 2
+        :: may_show(3) -> n = 3
+        :: else -> end_history
+        fi;
+        when(asked == 0 && !is_second, least = decided);
+        raise(owner[n].epoch, epoch);
+
+        /* Any proposal may have reached this owner. */
+        r = max(owner[n].pending, rank(owner[n].promised, 0));
+        do
+        :: r < 12 -> if :: batch[r].is_sent -> keep(r); break :: r++ fi
+        :: r == 12 -> break
+        od;
+
+        /* An answer that is held back is the same as a later question. */
+        if
+        :: !NO_HOLDING && held.x > decided -> end_history
+        :: !NO_HOLDING && held.x <= decided -> raise(owner[n].x, held.x); raise(owner[n].y, held.y)
+        :: else
+        fi;
+        printf("GET finds %d at node %d\n", owner[n].x, n);
+        raise(seen, owner[n].x); raise(highest_gap, owner[n].gap);
+        when(owner[n].pending < lowest_rank, lowest_rank = owner[n].pending);
+        asked = asked | only(n); n = 0; r = 0;
+
+        if
+        :: !two(asked) && seen < least
+        :: two(asked) && lowest_rank < highest_gap && !is_second && !NO_SECOND_LOOK ->
+            when(seen < least, reach(second_look));
+            is_second = 1; asked = 0
+        :: else -> check(current, seen >= least); end_history
+        fi
     }
     od
 }
@@ -231,6 +313,7 @@ inline pull(from) {
     when(owner[n].epoch < owner[from].epoch && !NO_SAME_EPOCH, owner[n].heard = 0);
     raise(owner[n].epoch, owner[from].epoch); owner[from].epoch = owner[n].epoch;
     when(!NO_COPIED_PROMISE, raise(owner[n].promised, owner[from].promised));
+    when(GETS && owner[from].pending > owner[n].pending, owner[n].gap = owner[from].pending);
     when(!NO_COPIED_BATCH, raise(owner[n].pending, owner[from].pending));
     raise(owner[n].x, owner[from].x); raise(owner[n].y, owner[from].y)
 }
@@ -269,23 +352,24 @@ inline copy(from) {
 #define all_caught_up \
     !(owner[0].is_restored || owner[1].is_restored || owner[2].is_restored || owner[3].is_restored)
 
-#define has_leader \
-    (leader[0].round != Ended || leader[1].round != Ended || leader[2].round != Ended)
+#define has_client \
+    (GETS || leader[0].round != Ended || leader[1].round != Ended || leader[2].round != Ended)
 
-proctype Host(byte n) provided (has_leader) {
+proctype Host(byte n) provided (has_client && !is_over) {
     do
     /* After a restart it votes at once, as in a blind round. */
     :: d_step { restarts < RESTARTS ->
         restarts++; printf("node %d restarts\n", n);
         when(NO_DURABLE_PROMISE, owner[n].promised = owner[n].pending / 4);
         when(NO_DURABLE_BATCH, owner[n].pending = 0);
+        when(GETS, owner[n].gap = (NO_GAP_AT_START -> 0 : owner[n].pending));
         stop_process()
     }
     /* The oldest snapshot stands for all, because late calls can bring back the rest. */
     :: d_step { restores < RESTORES && (all_caught_up || TOGETHER) ->
         restores++; printf("node %d is restored\n", n);
         owner[n].promised = 0; owner[n].pending = 0; owner[n].x = 0; owner[n].y = 0;
-        owner[n].epoch = Stable; owner[n].is_restored = 1;
+        owner[n].gap = 0; owner[n].epoch = Stable; owner[n].is_restored = 1;
         stop_process()
     }
     :: catch_up(0) :: catch_up(1) :: catch_up(2) :: catch_up(3)
@@ -319,6 +403,7 @@ init {
         run Lead(0); run Lead(1); run Lead(2); run Host(0); run Host(1); run Host(2);
         /* The log has decided the change, and each node learns of it at any time. */
         when(MOVES, ring = Copying; run Host(3));
+        when(GETS, run Get());
 unused: skip
     }
 }
