@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire, record, variants};
+use tidings_proto::wire::record::{
+    Appended, Bytes, DecodeError, Decoded, Reader, Wire, record, variants,
+};
 
 use crate::access::Login;
 use crate::io::{Error, Silent};
@@ -35,6 +37,15 @@ pub(crate) struct Pledge {
     pub(crate) promised: Ballot,
     /// That of its pending batch.
     pub(crate) rank: Rank,
+}
+
+/// How far an owner had followed the order when it answered a read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Progress {
+    /// That of its pending batch.
+    pub(crate) rank: Rank,
+    /// It may have dropped a batch below this rank without writing it, because a quorum had by then.
+    pub(crate) gap: Rank,
 }
 
 /// The effects of some commands, and the receipts of all that may still be sent again.
@@ -73,9 +84,15 @@ pub(crate) enum Motion {
     Read {
         ballot: Ballot,
         keys: Arc<Vec<(Bytes, Option<u128>)>>,
+        /// The last batch, if the leader does not know yet that a quorum has written it.
+        decided: Appended<Rank>,
     },
     Accept(Pending),
-    Write(Arc<Vec<Change>>),
+    Write {
+        changes: Arc<Vec<Change>>,
+        /// Present if these are all changes of that batch.
+        finishes: Appended<Rank>,
+    },
 }
 
 #[derive(Debug)]
@@ -89,6 +106,9 @@ pub(crate) struct Vote {
     pub(crate) pending: Option<Pending>,
     /// For `Read`: the records that differ from the leader's, by the places of their keys.
     pub(crate) differences: Vec<(usize, Option<Encoded>)>,
+    /// For `Read`: the records of the decided batch are on its disk.
+    pub(crate) has_written: Appended<bool>,
+    pub(crate) has_shadows: Appended<bool>,
 }
 
 /// One send of a command to the owner that is to lead it.
@@ -108,7 +128,7 @@ pub(crate) struct Order {
     pub(crate) is_divisible: bool,
     /// The latest ballot of which the sender knows. If its leader is not asked, it is of no use.
     pub(crate) known: Ballot,
-    /// Lifetimes count from this time.
+    /// When the command began, by the clock of its sender.
     pub(crate) wall_ms: u64,
     pub(crate) time_left: Duration,
 }
@@ -134,13 +154,46 @@ pub(crate) enum Ordered {
     Failed(Error),
 }
 
+/// The names and records in the note of a pending batch, for tests that look at disks.
+#[cfg(feature = "_trials")]
+pub fn pending_records(note: &[u8]) -> Decoded<Vec<(Bytes, Bytes)>> {
+    let batch = Batch::decode(&Pending::decode(note)?.batch)?;
+    let changes = batch.changes.iter();
+    Ok(changes.map(|change| (change.key.clone(), change.record.bytes().clone())).collect())
+}
+
+impl Progress {
+    /// That of two answers together.
+    pub(crate) fn with(self, other: Progress) -> Progress {
+        Progress { rank: self.rank.min(other.rank), gap: self.gap.max(other.gap) }
+    }
+
+    /// B14: one owner may have answered before it wrote a batch, and another after it dropped it.
+    pub(crate) fn may_hide_batch(self) -> bool {
+        self.rank < self.gap
+    }
+}
+
+impl Change {
+    pub(crate) fn is_blind(&self) -> bool {
+        self.intent.as_ref().is_some_and(|intent| intent.is_blind)
+    }
+
+    /// It then begins no shadow, but still changes one that exists.
+    pub(crate) fn spare_shadow(&mut self) {
+        if let Some(intent) = &mut self.intent {
+            intent.is_blind = false;
+        }
+    }
+}
+
 impl Motion {
     /// A write has none, because anybody may write a decided batch.
     pub(crate) fn ballot(&self) -> Option<Ballot> {
         match self {
             Motion::Prepare(ballot) | Motion::Read { ballot, .. } => Some(*ballot),
             Motion::Accept(pending) => Some(pending.rank.ballot),
-            Motion::Write(_) => None,
+            Motion::Write { .. } => None,
         }
     }
 }
@@ -182,7 +235,8 @@ record!(Rank { ballot, number });
 record!(Pledge { promised, rank });
 record!(Change { key, record, intent, is_fresh });
 record!(Pending { rank, batch });
-record!(Vote { trust, is_full, wall_ms, vouched, pending, differences });
+record!(Vote { trust, is_full, wall_ms, vouched, pending, differences, has_written, has_shadows });
+record!(Progress { rank, gap });
 record!(Order {
     partition,
     transaction,
@@ -196,7 +250,10 @@ record!(Order {
     wall_ms,
     time_left
 });
-variants!(Motion { 1 Prepare(ballot), 2 Read { ballot, keys }, 3 Accept(pending), 4 Write(all) });
+variants!(Motion {
+    1 Prepare(ballot), 2 Read { ballot, keys, decided }, 3 Accept(pending),
+    4 Write { changes, finishes },
+});
 variants!(Ordered {
     1 Ran { known, done }, 2 Declined { known, silent, may_have_run }, 3 Redate { date_ms },
     4 Failed(error),

@@ -128,4 +128,24 @@ pub enum Fault {
     NoReceipt,
     /// It leaves no receipt if it changes nothing.
     NoIdleReceipt,
+    /// A leader proposes a batch before a quorum has written the previous one.
+    NoWait,
+    /// An owner shows a key that an unfinished batch changes.
+    NoHolding,
+    /// A reader trusts answers between which a batch was displaced.
+    NoSecondLook,
+    /// An interrupted batch waits for the next command.
+    NeverSettles,
+    /// A plain `SET` bypasses the order although the ring is linearizable.
+    SetsBypassOrder,
+    /// A strict write is sent although too few of its owners are alive.
+    WritesInVain,
+    /// An owner begins a command after its sender has given it up.
+    BeginsLate,
+    /// A lifetime counts from the clock of the node with the client.
+    TakesSendersClock,
+    /// A read shows a key as expired before the order has buried it.
+    ExpiresOutsideOrder,
+    /// An expired value stays until all members are up and all owners have it.
+    BuriesWithAll,
 }

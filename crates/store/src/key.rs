@@ -55,6 +55,11 @@ impl Database {
 }
 
 impl Family {
+    /// Just the position of the head.
+    pub(crate) fn span(self) -> std::ops::Range<Position> {
+        self.head..Position(self.head.0 + 1)
+    }
+
     /// `None` unless it is the name of a piece.
     pub(crate) fn in_name(name: &[u8], ring_id: u64) -> Option<Family> {
         number_in(name, ring_id).filter(|&number| number == PIECE)?;

@@ -49,6 +49,8 @@ mod store;
 pub mod transaction;
 mod upkeep;
 
+#[cfg(feature = "_trials")]
+pub use ballot::pending_records;
 pub use config::{Config, Fault};
 pub use io::Disk;
 #[cfg(feature = "_trials")]

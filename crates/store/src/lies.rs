@@ -58,7 +58,8 @@ impl Lie {
             Lie::Check => Question::Check { pass: 1, dead: Vec::new() },
         };
         let scope = Some((partition, fence));
-        Message::Call(Call { id: 0, to, epoch, scope, question }).put(&mut packet);
+        Message::Call(Call { id: 0, to, epoch, scope, question, deadline_ms: Default::default() })
+            .put(&mut packet);
         packet
     }
 

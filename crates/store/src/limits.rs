@@ -54,6 +54,8 @@ pub(crate) const BUNDLED_RECORD_BYTES_MAX: usize = 8 << 10;
 pub(crate) const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 /// Answers that wait for the disk. An owner refuses further calls that would have to wait.
 pub(crate) const WAITING_ANSWERS_MAX: usize = 65_536;
+/// Reads that wait for an unfinished batch. An owner refuses further ones that would have to wait.
+pub(crate) const HELD_READS_MAX: usize = 8192;
 /// Bytes of the keys that a node remembers for one member that has missed writes. Beyond them, it
 /// asks that member to compare sums instead.
 pub(crate) const HINT_BYTES_MAX: usize = 4 << 20;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tidings_proto::wire::record::{Appended, Bytes, DecodeError, Decoded, Reader};
 use tidings_proto::wire::record::{record, variants};
 
-use crate::ballot::{Ballot, Motion, Order, Ordered, Pending, Pledge, Vote};
+use crate::ballot::{Ballot, Motion, Order, Ordered, Pending, Pledge, Progress, Rank, Vote};
 use crate::io::{Copies, Delegated, Done, Error, Level, Page, Refusal, Report};
 use crate::key::Database;
 use crate::record::{Edit, Encoded, Intent, Shadow, Stamp};
@@ -27,6 +27,11 @@ pub(crate) enum Message {
         wall_ms: Appended<u64>,
     },
     Ring(Arc<Ring>),
+    /// A quorum has accepted this batch. It is sent only under a linearizable ring.
+    Decided {
+        partition: Partition,
+        rank: Rank,
+    },
 }
 
 #[derive(Debug)]
@@ -38,6 +43,8 @@ pub(crate) struct Call {
     /// before the caller read or stamped what it sends.
     pub(crate) scope: Option<(Partition, Fence)>,
     pub(crate) question: Question,
+    /// For a command: when the caller gives it up, by the clock of the node that is called.
+    pub(crate) deadline_ms: Appended<u64>,
 }
 
 /// How far the removal of tombstones has come in a partition.
@@ -66,6 +73,8 @@ pub(crate) enum Question {
         key: Bytes,
         known: Option<u128>,
         wants_shadow: Appended<bool>,
+        /// Here and below: the caller accepts a stale answer. See `node/holding.rs`.
+        is_weak: Appended<bool>,
     },
     /// `is_repair` if it only passes on what was read.
     Write {
@@ -100,9 +109,13 @@ pub(crate) enum Question {
         limit: usize,
         only: Option<Vec<u64>>,
         skips_pieces: Appended<bool>,
+        is_weak: Appended<bool>,
     },
     /// The names of pieces, each with the digest of a copy that the caller has.
-    Pieces(Vec<(Bytes, Option<u128>)>),
+    Pieces {
+        names: Vec<(Bytes, Option<u128>)>,
+        is_weak: Appended<bool>,
+    },
     /// The sum of all partitions that this member and the receiver own.
     Total {
         with: StoreId,
@@ -154,11 +167,27 @@ pub(crate) struct Claim {
     pub(crate) key: Bytes,
     pub(crate) digest: Option<u128>,
     pub(crate) fence: Fence,
+    /// That of its pending batch. See [`Progress`].
+    pub(crate) rank: Appended<Rank>,
 }
 
 impl Question {
     pub(crate) fn read_of(key: &Bytes) -> Question {
-        Question::Read { key: key.clone(), known: None, wants_shadow: Appended(None) }
+        Question::Read {
+            key: key.clone(),
+            known: None,
+            wants_shadow: false.into(),
+            is_weak: true.into(),
+        }
+    }
+
+    pub(crate) fn is_weak_read(&self) -> bool {
+        match self {
+            Question::Read { is_weak, .. }
+            | Question::Scan { is_weak, .. }
+            | Question::Pieces { is_weak, .. } => is_weak.0 == Some(true),
+            _ => false,
+        }
     }
 }
 
@@ -173,8 +202,9 @@ pub(crate) enum Answer {
         is_known: bool,
         trust: Trust,
         wall_ms: u64,
-        /// Only if the caller wants it, and the release of this node keeps shadows.
+        /// Absent if the release of this node keeps no shadows. Empty unless the caller wants it.
         shadow: Appended<Option<Arc<Shadow>>>,
+        progress: Appended<Progress>,
     },
     /// The write is durable. `newest` is the latest timestamp that the owner had before.
     Held {
@@ -195,11 +225,13 @@ pub(crate) enum Answer {
         wall_ms: u64,
         vouched: Appended<Mark>,
         vouched_ms: Appended<u64>,
+        progress: Appended<Progress>,
     },
     /// For the first of the names, `record` and `is_known` as above.
     Pieces {
         found: Vec<(Option<Encoded>, bool)>,
         trust: Trust,
+        progress: Appended<Progress>,
     },
     Sums {
         sums: Vec<u128>,
@@ -252,6 +284,17 @@ pub(crate) struct PartitionSum {
     pub(crate) pledge: Appended<Pledge>,
 }
 
+impl Answer {
+    pub(crate) fn progress(&self) -> Option<Progress> {
+        match self {
+            Answer::Record { progress, .. }
+            | Answer::Page { progress, .. }
+            | Answer::Pieces { progress, .. } => progress.0,
+            _ => None,
+        }
+    }
+}
+
 impl Trust {
     /// The mark for which an owner vouches. One of an earlier release names none, and has either
     /// followed every removal of tombstones or discarded its records.
@@ -284,18 +327,21 @@ pub(crate) fn open(packet: &[u8]) -> Decoded<(&str, Reader<'_>)> {
 const VERSION: u8 = 1;
 const NAME_BYTES_MAX: usize = 1024;
 
-record!(Call { id, to, epoch, scope, question });
-record!(Claim { key, digest, fence });
+record!(Call { id, to, epoch, scope, question, deadline_ms });
+record!(Claim { key, digest, fence, rank });
 record!(Fence { promised, settled });
 record!(Mark { epoch, time });
 record!(PartitionSum { sum, fence, trust, vouched, is_damaged, pledge });
-variants!(Message { 1 Call(call), 2 Reply { id, epoch, fence, result, wall_ms }, 3 Ring(ring) });
+variants!(Message {
+    1 Call(call), 2 Reply { id, epoch, fence, result, wall_ms }, 3 Ring(ring),
+    4 Decided { partition, rank },
+});
 variants!(Trust { 1 Whole, 2 Warming, 3 Lacking });
 variants!(Question {
-    1 Read { key, known, wants_shadow },
+    1 Read { key, known, wants_shadow, is_weak },
     2 Write { key, record, is_repair, intent },
     3 Edit { key, edit, level },
-    4 Scan { span, limit, only, skips_pieces },
+    4 Scan { span, limit, only, skips_pieces, is_weak },
     5 Total { with },
     6 Partitions(all),
     7 Slots,
@@ -311,14 +357,14 @@ variants!(Question {
     17 Delegated(request),
     18 Shadow { key, shadow },
     19 Order(order), 20 Vote { motion, insists }, 21 Pending, 22 Ping, 23 Confirm(claims),
-    24 Pieces(names),
+    24 Pieces { names, is_weak },
 });
 variants!(Answer {
     1 Done,
-    2 Record { record, is_known, trust, wall_ms, shadow },
+    2 Record { record, is_known, trust, wall_ms, shadow, progress },
     3 Held { newest, trust },
     4 Edited(result),
-    5 Page { records, end, trust, wall_ms, vouched, vouched_ms },
+    5 Page { records, end, trust, wall_ms, vouched, vouched_ms, progress },
     6 Sums { sums, trust },
     7 Partitions(sums),
     8 Walked(page),
@@ -331,5 +377,5 @@ variants!(Answer {
     15 UnknownLogin,
     16 Transacted(done), 17 Ordered(answer), 18 Voted(vote), 19 Outbid(ballot), 20 Pending(batch),
     21 Confirmed { agreed, wall_ms },
-    22 Pieces { found, trust },
+    22 Pieces { found, trust, progress },
 });

@@ -17,7 +17,8 @@ use crate::node::{Node, Shared, Task, TaskId, drain};
 use crate::record::Encoded;
 use crate::ring::{Ring, StoreId};
 use crate::upkeep::{
-    alarms, collect, compare, conduct, conflicts, copy, hints, strays, survey, sweep, tidy, vouch,
+    alarms, bury, collect, compare, conduct, conflicts, copy, hints, settle, strays, survey, sweep,
+    tidy, vouch,
 };
 use crate::{order, request};
 
@@ -47,6 +48,7 @@ impl Store {
             store.spawn(compare::run);
             store.spawn(copy::run);
             store.spawn(strays::run);
+            store.spawn(bury::run);
             store.spawn(collect::run);
             store.spawn(vouch::run);
             store.spawn(conduct::run);
@@ -67,6 +69,9 @@ impl Store {
             Input::SpreadsRings(spreads) => node.spreads_rings = spreads,
             Input::Broken { peer } => node.lose_calls_to(peer),
             Input::Peer { name, is_alive, rtt } => {
+                if !is_alive && !node.peers.health(name).has_failed {
+                    node.note_failure(name);
+                }
                 if node.peers.learn(name, is_alive, rtt) {
                     node.tasks.rouse();
                 }
@@ -156,15 +161,18 @@ impl Store {
                     drop(node);
                     self.spawn(|task| order::lead(task, partition));
                 }
+            } else if let Some((partition, interruption)) = node.interruptions.found.pop_front() {
+                drop(node);
+                self.spawn(|task| settle::settle(task, partition, interruption));
             } else if let Some((caller, key, edit, level)) = node.forwarded.pop() {
                 node.begin_passed_edit();
                 drop(node);
                 self.spawn(|task| async move {
                     let outcome = match is_busy {
                         true => Err(Refusal::Busy),
-                        false => {
-                            Ok(Answer::Edited(request::serve_edit(&task, key, edit, level).await))
-                        }
+                        false => Ok(Answer::Edited(
+                            request::serve_edit(&task, key, edit, level, caller.deadline).await,
+                        )),
                     };
                     task.node().reply(caller, outcome);
                     task.node().end_passed_edit();
@@ -175,7 +183,7 @@ impl Store {
                 self.spawn(|task| async move {
                     let outcome = match is_busy {
                         true => Err(Refusal::Busy),
-                        false => request::serve_delegated(&task, &asked).await,
+                        false => request::serve_delegated(&task, &asked, caller.deadline).await,
                     };
                     task.node().reply(caller, outcome);
                     task.node().end_passed_edit();
@@ -212,7 +220,7 @@ async fn reply(task: Task, id: u64, command: Command, began: Time, is_busy: bool
             request::scan(&task, from, limit, level).await.map(Reply::Page)
         }
         Command::Transact(it) => {
-            Box::pin(request::transact(&task, it)).await.map(Reply::Transacted)
+            Box::pin(request::transact(&task, it, Time::NEVER)).await.map(Reply::Transacted)
         }
         Command::Delegated(asked) => Box::pin(request::delegate(&task, asked)).await,
         Command::Count => survey::count(&task, soon).await.map(Box::new).map(Reply::Count),

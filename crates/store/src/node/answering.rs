@@ -12,8 +12,8 @@ use super::{Node, Scope};
 use crate::config::Fault;
 use crate::io::{Condition, Refusal, Report};
 use crate::key::{Family, NAME_BYTES_MAX};
-use crate::message::{Answer, Mark, PartitionSum, Question, Trust};
-use crate::record::{Encoded, Intent, Shadow, Stamp};
+use crate::message::{Answer, Mark, Outcome, PartitionSum, Question, Trust};
+use crate::record::{Encoded, Intent, Shadow};
 use crate::ring::StoreId;
 use crate::shelf::{Note, Shelf, Size};
 use crate::slot::{Partition, Position};
@@ -47,8 +47,8 @@ impl Node {
         let partition = scope.partition;
         let (answer, key) = match question {
             Question::Vote { motion, insists } => return self.vote(scope, motion, insists),
-            Question::Pieces(names) => return self.pieces(partition, &names),
-            Question::Read { key, known, wants_shadow } => {
+            Question::Pieces { names, .. } => return self.pieces(partition, &names),
+            Question::Read { key, known, wants_shadow, .. } => {
                 (self.read(partition, &key, known, wants_shadow.0 == Some(true))?, Some(key))
             }
             Question::Write { key, record, is_repair, intent } if key.len() <= NAME_BYTES_MAX => {
@@ -58,7 +58,7 @@ impl Node {
                     let intent = intent.0.unwrap_or_default();
                     self.shadow_write(partition, &key, &record, old.as_ref(), &intent)?;
                 }
-                (self.held(partition, old), Some(key))
+                (self.held(partition, &key, old)?, Some(key))
             }
             Question::Hand { key, record, is_late } if key.len() <= NAME_BYTES_MAX => {
                 (self.take_stray(scope, &key, &record, is_late.0 == Some(true))?, Some(key))
@@ -102,8 +102,9 @@ impl Node {
         let record = record.filter(|_| !is_known);
         // While commits fail, nobody knows which state of the shadow will last.
         let shadow = || self.admit_commit().and_then(|()| self.shadow(partition, key));
-        let shadow = Appended(wants_shadow.then(shadow).transpose()?.map(|it| it.map(Arc::new)));
-        Ok(Answer::Record { record, is_known, trust, wall_ms: self.now.wall_ms, shadow })
+        let shadow = wants_shadow.then(shadow).transpose()?.flatten().map(Arc::new).into();
+        let progress = self.progress(partition);
+        Ok(Answer::Record { record, is_known, trust, wall_ms: self.now.wall_ms, shadow, progress })
     }
 
     fn pieces(
@@ -128,7 +129,8 @@ impl Node {
             Ok(commit)
         })?;
         let commit = if self.has_disk_failed() { 0 } else { commit };
-        Ok((Answer::Pieces { found, trust }, commit.max(self.shelf.commit_of_note(Note::Ring))))
+        let answer = Answer::Pieces { found, trust, progress: self.progress(partition) };
+        Ok((answer, commit.max(self.shelf.commit_of_note(Note::Ring))))
     }
 
     fn take_stray(
@@ -149,18 +151,20 @@ impl Node {
             self.add_to_shadow(scope.partition, key, Shadow::of(&own, &Intent::default()))?;
         }
         let (old, _) = self.hold(scope, key, record)?;
-        Ok(self.held(scope.partition, old))
+        self.held(scope.partition, key, old)
     }
 
     /// `old` is the record before the write.
-    fn held(&self, partition: Partition, old: Option<Encoded>) -> Answer {
+    fn held(&mut self, partition: Partition, key: &[u8], old: Option<Encoded>) -> Outcome {
         // It may have lost a later timestamp, above which the writer would have to go.
         let trust = match self.trust(partition) {
             Trust::Lacking if !self.is_lacking(partition) => Trust::Whole,
             trust => trust,
         };
-        let newest = old.map_or(Stamp::default(), |old| old.newest());
-        Answer::Held { newest, trust: trust.into() }
+        // The writer also has to go above a batch that may have been acknowledged.
+        let pending = self.unwritten(partition, |name| name == key)?;
+        let newest = old.iter().chain(&pending).map(|record| record.newest()).max();
+        Ok(Answer::Held { newest: newest.unwrap_or_default(), trust: trust.into() })
     }
 
     /// Reads for another node. While commits fail, it shows what the disk has, so that one write
@@ -180,8 +184,12 @@ impl Node {
         if stored.is_outdated || stored.fence.promised < self.fence(partition).settled {
             return Err(Refusal::Disk);
         }
+        let content = match self.is_batch_ahead_of_disk(partition)? {
+            true => self.with_shelf(reads)?,
+            false => self.with_shelf(|shelf| shelf.durable(reads))?,
+        };
         Ok(Shown {
-            content: self.with_shelf(|shelf| shelf.durable(reads))?,
+            content,
             trust: if stored.is_lacking { Trust::Lacking } else { trust },
             vouched: vouched.min(stored.vouched),
         })
@@ -199,7 +207,7 @@ impl Node {
             fits.then_some(span).ok_or(Refusal::Invalid)
         };
         match question {
-            Question::Scan { span, limit, only, skips_pieces } => {
+            Question::Scan { span, limit, only, skips_pieces, .. } => {
                 let (span, records) = (within(span)?, limit.clamp(1, PAGE_RECORDS_MAX));
                 let (skips, ring_id) = (skips_pieces.0 == Some(true), self.shelf.sums.ring_id);
                 let wanted = |(at, name): (Position, &[u8])| {
@@ -219,6 +227,7 @@ impl Node {
                     wall_ms: self.now.wall_ms,
                     vouched: vouched.into(),
                     vouched_ms: self.standing(partition).stored.vouched_ms.into(),
+                    progress: self.progress(partition),
                 })
             }
             Question::Slots => {
@@ -338,7 +347,7 @@ impl Node {
             lacking,
             conflicts: self.shadows.conflicts().into(),
             split_values: (self.shelf.sums.families().count() as u64).into(),
-            unfinished_batches: Appended(None),
+            unfinished_batches: self.count_earlier_batches().into(),
         };
         report.condition = condition.into();
         for partition in self.shelf.sums.used() {

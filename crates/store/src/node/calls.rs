@@ -3,18 +3,19 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidings_proto::Time;
-use tidings_proto::wire::record::{Bytes, Decoded, Wire};
+use tidings_proto::wire::record::{Appended, Bytes, Decoded, Wire};
 
 use super::Node;
 use super::tasks::Address;
-use crate::ballot::Motion;
+use crate::ballot::{Batch, Change, Motion};
 use crate::config::Fault;
 use crate::io::{Overstep, Refusal, Rights};
 use crate::limits::WAITING_ANSWERS_MAX;
 use crate::message::{self, Answer, Call, Fence, Mark, Message, Outcome, Question, Trust};
-use crate::ring::{Member, StoreId};
+use crate::ring::{Member, Ring, StoreId};
 use crate::slot::Partition;
 
 pub(crate) struct Ask<'a> {
@@ -38,6 +39,8 @@ pub(crate) struct Caller {
     peer: Option<Arc<str>>,
     id: u64,
     partition: Option<Partition>,
+    /// When it gives its command up.
+    pub(crate) deadline: Time,
 }
 
 /// The calls from the oldest open one on. All have the same timeout, so they expire in order.
@@ -58,6 +61,8 @@ struct Open {
 enum Written {
     Key(Bytes),
     Keys(Vec<Bytes>),
+    /// An owner that misses a proposal cannot write its own copy of it.
+    Batch(Bytes),
 }
 
 /// Answers, each with the number of the commit for which it waits.
@@ -83,15 +88,38 @@ impl Calls {
     }
 }
 
+impl Written {
+    fn into_keys(self) -> Vec<Bytes> {
+        match self {
+            Written::Key(key) => vec![key],
+            Written::Keys(keys) => keys,
+            Written::Batch(bytes) => {
+                keys_of(&Batch::decode(&bytes).expect("this node has encoded it").changes)
+            }
+        }
+    }
+}
+
+fn keys_of(changes: &[Change]) -> Vec<Bytes> {
+    changes.iter().map(|change| change.key.clone()).collect()
+}
+
 impl Node {
-    pub(super) fn call(&mut self, address: Address, Ask { to, epoch, scope, question }: Ask<'_>) {
+    pub(super) fn call(&mut self, address: Address, ask: Ask<'_>, given_up: Option<Time>) {
+        let Ask { to, epoch, scope, question } = ask;
         let hint = match (&question, scope) {
             (Question::Write { key, .. }, Some(Scope { partition, .. })) => {
                 let is_wanted = self.config.hints && self.owns(to.id, partition);
                 is_wanted.then(|| (to.id, Written::Key(key.clone())))
             }
-            (Question::Vote { motion: Motion::Write(all), .. }, _) if self.config.hints => {
-                Some((to.id, Written::Keys(all.iter().map(|it| it.key.clone()).collect())))
+            (Question::Vote { motion: Motion::Write { changes, .. }, .. }, _)
+                if self.config.hints =>
+            {
+                Some((to.id, Written::Keys(keys_of(changes))))
+            }
+            (Question::Vote { motion: Motion::Accept(pending), .. }, _) => {
+                let is_wanted = self.config.hints && self.is_linearizable();
+                is_wanted.then(|| (to.id, Written::Batch(pending.batch.clone())))
             }
             _ => None,
         };
@@ -101,7 +129,8 @@ impl Node {
         let scope = scope.map(|Scope { partition, promised }| {
             (partition, Fence { promised, ..self.fence(partition) })
         });
-        let call = Call { id, to: to.id, epoch, scope, question };
+        let deadline_ms = Appended(given_up.and_then(|moment| self.clock_by(to, moment)));
+        let call = Call { id, to: to.id, epoch, scope, question, deadline_ms };
         if to.name == *self.peers.name() {
             self.serve(None, Rights::ALL, call);
         } else {
@@ -128,11 +157,14 @@ impl Node {
                 // This node could not pass the ring on after a restore, so it waits for gossip.
                 Message::Ring(_) if rights.spreads_rings && !self.spreads_rings => {}
                 // An earlier release may have dropped the field. Gossip has the ring as it was decided.
-                Message::Ring(ring)
-                    if rights.spreads_rings && self.has_ordering() && !ring.has_ordering() => {}
+                Message::Ring(ring) if rights.spreads_rings && self.misses_field(&ring) => {}
                 Message::Ring(ring) if rights.spreads_rings => self.adopt(ring),
                 Message::Ring(ring) if ring.epoch <= self.epoch() => {}
                 Message::Ring(_) => self.reject(&sender, Overstep::Ring),
+                Message::Decided { .. } if !rights.replicates => {
+                    self.reject(&sender, Overstep::Upkeep);
+                }
+                Message::Decided { partition, rank } => self.learn_decision(partition, rank),
                 Message::Reply { id, .. } if !rights.replicates => {
                     self.reject(&sender, Overstep::Answer);
                     self.peers.note_silent(&sender, self.now.mono);
@@ -143,7 +175,7 @@ impl Node {
                     if let Some(sent) = self.sent_at(id, &sender) {
                         self.peers.note_answer_time(&sender, self.now.mono.since(sent));
                         if let Some(wall_ms) = wall_ms.0 {
-                            self.clocks.note(Arc::clone(&sender), wall_ms, sent..self.now.mono);
+                            self.clocks.note(Arc::clone(&sender), wall_ms, sent, self.now);
                         }
                     }
                     if !matches!(result, Err(Refusal::Stranger)) {
@@ -154,6 +186,11 @@ impl Node {
             }
         }
         Ok(())
+    }
+
+    fn misses_field(&self, ring: &Ring) -> bool {
+        self.has_ordering() && !ring.has_ordering()
+            || self.is_linearizable() && !ring.has_been_linearizable()
     }
 
     fn sent_at(&self, id: u64, peer: &str) -> Option<Time> {
@@ -170,6 +207,7 @@ impl Node {
             self.peers.note_silent(&peer, self.now.mono);
             self.close(self.calls.first_id, &peer, None, Err(Refusal::Silent));
         }
+        self.search_interruptions();
         self.tasks.run_timers(self.now.mono);
     }
 
@@ -191,10 +229,7 @@ impl Node {
         if let (Some((owner, written)), Err(refusal)) = (open.hint, &outcome)
             && !matches!(refusal, Refusal::Stranger | Refusal::Invalid | Refusal::Full)
         {
-            match written {
-                Written::Key(key) => self.hints.note(owner, key),
-                Written::Keys(all) => all.into_iter().for_each(|key| self.hints.note(owner, key)),
-            }
+            written.into_keys().into_iter().for_each(|key| self.hints.note(owner, key));
         }
         self.tasks.deliver(open.address, outcome);
     }
@@ -230,8 +265,9 @@ impl Node {
     }
 
     fn serve(&mut self, peer: Option<Arc<str>>, rights: Rights, call: Call) {
-        let Call { id, to, epoch, scope, question } = call;
-        let mut caller = Caller { peer, id, partition: None };
+        let Call { id, to, epoch, scope, question, deadline_ms } = call;
+        let mut caller =
+            Caller { peer, id, partition: None, deadline: self.moment_of(deadline_ms) };
         if to != self.id {
             // A node that cannot open its files does not know its id.
             let has_no_files = self.has_disk_failed() && !self.shelf.journal.has_disk();
@@ -253,6 +289,8 @@ impl Node {
             return self.reply(caller, Err(refusal));
         }
         match question {
+            // Its client has been told of a failure, and may have written the key since.
+            _ if self.now.mono >= caller.deadline => return self.reply(caller, Err(Refusal::Busy)),
             Question::Delegated(request) => return self.delegated.push_back((caller, request)),
             Question::Order(_) if self.draining.has_begun && caller.peer.is_some() => {
                 return self.reply(caller, Err(Refusal::Unready));
@@ -285,6 +323,21 @@ impl Node {
         if let (Question::Settle { pass, time, is_early }, Some(scope)) = (&question, scope) {
             return self.settle(caller, scope, *pass, *time, is_early.0 == Some(true));
         }
+        match scope {
+            Some(scope) => self.answer_in_order(caller, scope, question),
+            None => self.answer_now(caller, None, question),
+        }
+    }
+
+    fn moment_of(&self, deadline_ms: Appended<u64>) -> Time {
+        let deadline_ms = deadline_ms.0.filter(|_| !self.config.has(Fault::BeginsLate));
+        deadline_ms.map_or(Time::NEVER, |deadline_ms| {
+            let left = Duration::from_millis(deadline_ms.saturating_sub(self.now.wall_ms));
+            self.now.mono + left.min(self.config.timeout)
+        })
+    }
+
+    pub(super) fn answer_now(&mut self, caller: Caller, scope: Option<Scope>, question: Question) {
         match self.answer(scope, question) {
             Err(refusal) => self.reply(caller, Err(refusal)),
             Ok((answer, commit)) => self.reply_after(commit, caller, Ok(answer)),
@@ -309,7 +362,7 @@ impl Node {
         }
     }
 
-    pub(crate) fn reply(&mut self, Caller { peer, id, partition }: Caller, result: Outcome) {
+    pub(crate) fn reply(&mut self, Caller { peer, id, partition, .. }: Caller, result: Outcome) {
         let (epoch, fence) = (self.epoch(), partition.map(|partition| self.fence(partition)));
         match peer {
             Some(peer) => {

@@ -9,6 +9,9 @@ use tidings_proto::{Now, Time};
 
 use super::Node;
 use crate::io::Trouble;
+use crate::limits::COPIES_MAX;
+use crate::ring::Member;
+use crate::slot::Partition;
 
 #[derive(Default)]
 pub(super) struct Clocks {
@@ -23,10 +26,23 @@ pub(super) struct Clocks {
 struct Sample {
     wall_ms: u64,
     between: Range<Time>,
+    /// This node's time of day at the second of them.
+    own_ms: u64,
+}
+
+/// The time that a majority of the owners has reached. It is a range if some clocks are unknown.
+#[derive(Clone, Copy)]
+pub(crate) struct OwnersTime {
+    least_ms: u64,
+    most_ms: u64,
 }
 
 /// A clock that differs by more raises an alarm.
 const TOLERANCE_MS: i64 = 5000;
+/// A smaller difference may come from rounding.
+const PRECISION_MS: u64 = 2;
+/// If this node's clock has moved by more since a sample, the others may have been set too.
+const JUMP_MS: u64 = 100;
 /// Owners hear from each other twice in this time.
 const SAMPLE_LIFE: Duration = Duration::from_secs(80);
 
@@ -46,6 +62,50 @@ impl Node {
         self.clocks.next_question = self.now.mono + SAMPLE_LIFE;
     }
 
+    /// The time that a majority of the owners has reached. It ends lifetimes, so they count from it.
+    pub(crate) fn owners_wall_ms(&self, partition: Partition) -> u64 {
+        self.owners_time(partition).nearest(self.usual_wall_ms())
+    }
+
+    pub(crate) fn owners_time(&self, partition: Partition) -> OwnersTime {
+        let Some(ring) = &self.ring else { return OwnersTime { least_ms: 0, most_ms: u64::MAX } };
+        let layout = ring.read_layout();
+
+        let mut least = [0; COPIES_MAX];
+        let mut most = [0; COPIES_MAX];
+        for (place, owner) in layout.owners(partition).enumerate() {
+            let clock = self.clock_of(owner);
+            least[place] = clock.unwrap_or(0);
+            most[place] = clock.unwrap_or(u64::MAX);
+        }
+
+        least.sort_unstable();
+        most.sort_unstable();
+        let middle = COPIES_MAX - layout.majority();
+        OwnersTime { least_ms: least[middle], most_ms: most[middle] }
+    }
+
+    /// The time of day at a member, if it has answered lately.
+    pub(crate) fn clock_of(&self, member: &Member) -> Option<u64> {
+        if member.name == *self.peers.name() {
+            return Some(self.now.wall_ms);
+        }
+
+        let ahead_ms = self.clocks.recent(&member.name, self.now)?.ahead_ms(self.now);
+        let is_exact = ahead_ms.unsigned_abs() <= PRECISION_MS;
+        Some(self.now.wall_ms.saturating_add_signed(if is_exact { 0 } else { ahead_ms }))
+    }
+
+    /// A time that the clock of a member will have reached at that moment, however wrong it is.
+    pub(super) fn clock_by(&self, member: &Member, moment: Time) -> Option<u64> {
+        let known = match self.clocks.samples.get(&member.name) {
+            _ if member.name == *self.peers.name() => self.now,
+            Some(sample) => Now { mono: sample.between.end, wall_ms: sample.wall_ms },
+            None => return None,
+        };
+        Some(known.wall_ms.saturating_add(moment.since(known.mono).as_millis() as u64))
+    }
+
     pub(super) fn compare_clocks(&mut self) -> Option<Trouble> {
         let members = self.ring.as_ref().map_or(0, |ring| ring.members().count());
         let others = members - usize::from(self.is_member());
@@ -53,9 +113,24 @@ impl Node {
     }
 }
 
+impl OwnersTime {
+    /// A further clock stands in for the unknown ones, and so settles a disagreement.
+    pub(crate) fn nearest(self, wall_ms: u64) -> u64 {
+        wall_ms.clamp(self.least_ms, self.most_ms)
+    }
+}
+
 impl Clocks {
-    pub(super) fn note(&mut self, peer: Arc<str>, wall_ms: u64, between: Range<Time>) {
-        self.samples.insert(peer, Sample { wall_ms, between });
+    pub(super) fn note(&mut self, peer: Arc<str>, wall_ms: u64, sent: Time, now: Now) {
+        self.samples.insert(peer, Sample { wall_ms, between: sent..now.mono, own_ms: now.wall_ms });
+    }
+
+    fn recent(&self, peer: &str, now: Now) -> Option<&Sample> {
+        self.samples.get(peer).filter(|sample| {
+            let age = now.mono.since(sample.between.end);
+            let expected_ms = sample.own_ms.saturating_add(age.as_millis() as u64);
+            age < SAMPLE_LIFE && expected_ms.abs_diff(now.wall_ms) <= JUMP_MS
+        })
     }
 
     /// The time for timestamps: this node's, unless most other clocks contradict it. A write that is

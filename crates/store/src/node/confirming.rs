@@ -9,7 +9,7 @@ use crate::slot::{Partition, hash};
 
 impl Node {
     /// Whether an ordinary read would get a durable record of this key at once, with full trust.
-    pub(crate) fn is_sure_of(&self, partition: Partition, key: &[u8]) -> bool {
+    pub(crate) fn is_sure_of(&mut self, partition: Partition, key: &[u8]) -> bool {
         let notes = [Note::Ring, Note::Standing(partition)];
         self.standing(partition).is_owned
             && self.trust(partition) == Trust::Whole
@@ -17,6 +17,7 @@ impl Node {
             && !self.has_disk_failed()
             && notes.into_iter().all(|note| self.shelf.commit_of_note(note) == 0)
             && self.commit_of_shadow(partition, key) == 0
+            && self.may_miss_write(partition, |name| name == key) == Ok(false)
     }
 
     /// Visits the keys that are durably absent or small, by their places, with the bytes and the
@@ -43,9 +44,14 @@ impl Node {
         let keys = Vec::from_iter(claims.iter().map(|claim| &*claim.key));
         let mut agreed = vec![false; claims.len()];
         self.visit_small(&keys, |place, _, digest| agreed[place] = digest == claims[place].digest)?;
-        for (agrees, Claim { key, fence, .. }) in agreed.iter_mut().zip(claims) {
+        for (agrees, Claim { key, fence, rank, .. }) in agreed.iter_mut().zip(claims) {
             let partition = Partition::of(key);
             *agrees &= *fence == self.fence(partition) && self.is_sure_of(partition, key);
+
+            // B14: the caller has read first, perhaps before a batch that was dropped here.
+            if let Some((rank, progress)) = rank.0.zip(self.progress(partition).0) {
+                *agrees &= rank >= progress.gap;
+            }
         }
         Ok(Answer::Confirmed { agreed, wall_ms: self.now.wall_ms })
     }

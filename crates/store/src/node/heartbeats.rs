@@ -34,7 +34,7 @@ impl Node {
             let pause = self.config.heartbeat.max(self.peers.health(&to.name).round_trip() / 2);
             *missed = Missed { pings: missed.pings.saturating_add(1), next: self.now.mono + pause };
             let ask = Ask { to, epoch: self.epoch(), scope: None, question: Question::Ping };
-            self.call(Address::NOBODY, ask);
+            self.call(Address::NOBODY, ask, None);
         }
     }
 

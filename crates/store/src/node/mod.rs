@@ -2,6 +2,7 @@
 
 mod alarms;
 mod answering;
+mod by_partition;
 mod calls;
 mod clocks;
 mod collecting;
@@ -11,6 +12,8 @@ mod draining;
 mod fresh;
 mod heartbeats;
 mod hints;
+mod holding;
+mod interruptions;
 mod lanes;
 mod orders;
 mod peers;
@@ -19,6 +22,7 @@ mod shadows;
 mod splits;
 mod standing;
 mod tasks;
+mod unfinished;
 mod voting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,29 +35,36 @@ use tidings_proto::wire::record::Bytes;
 use tidings_proto::{Now, Time};
 
 use self::alarms::Raised;
+use self::by_partition::ByPartition;
 pub(crate) use self::calls::{Ask, Caller, Scope};
 use self::calls::{Calls, Waiting};
 use self::clocks::Clocks;
+pub(crate) use self::clocks::OwnersTime;
 use self::draining::Draining;
 pub(crate) use self::draining::drain;
 use self::heartbeats::Heartbeats;
 use self::hints::Hints;
+use self::holding::Holding;
+pub(crate) use self::interruptions::Interruption;
+use self::interruptions::Interruptions;
 use self::lanes::Lanes;
 pub(crate) use self::lanes::{LaneId, Place, REST_MIN, Turn, Weight};
 use self::orders::Orders;
-pub(crate) use self::orders::{Term, Ticket};
+pub(crate) use self::orders::{Stage, Term, Ticket};
 use self::peers::Peers;
 use self::shadows::Shadows;
 use self::splits::Splits;
 pub(crate) use self::standing::Standing;
 use self::tasks::Tasks;
 pub(crate) use self::tasks::{Shared, Task, TaskId};
+pub(crate) use self::unfinished::Arrival;
+use self::unfinished::Unfinished;
 use crate::ballot::Pledge;
 use crate::config::Config;
 use crate::io::{Command, Delegated, Disk, Level, Output, Refusal, Room, Silent, Stats, Trouble};
 use crate::message::Mark;
 use crate::record::{Edit, Stamp};
-use crate::ring::{Ring, Step, StoreId};
+use crate::ring::{Layout, Member, Ring, Step, StoreId};
 use crate::shelf::{Note, Shelf};
 use crate::slot::Partition;
 
@@ -69,6 +80,7 @@ pub(crate) struct Node {
     pub(crate) shadows: Shadows,
     pub(crate) splits: Splits,
     pub(crate) orders: Orders,
+    pub(crate) interruptions: Interruptions,
     pub(crate) tasks: Tasks,
     pub(crate) stats: Stats,
     pub(crate) outputs: Vec<Output>,
@@ -105,7 +117,9 @@ pub(crate) struct Node {
     clocks: Clocks,
     draining: Draining,
     standings: Vec<Standing>,
-    pledges: BTreeMap<Partition, Pledge>,
+    pledges: ByPartition<Pledge>,
+    unfinished: Unfinished,
+    holding: Holding,
     heartbeats: Heartbeats,
     calls: Calls,
     lanes: Lanes,
@@ -139,12 +153,16 @@ impl Node {
         let id = identity(&mut shelf, &mut rng)?;
         let (ring, standings) = (shelf.note(Note::Ring)?, Standing::load(&mut shelf, &mut rng)?);
         let shadows = Shadows::load(&mut shelf)?;
+        let pledges = voting::load(&mut shelf)?;
         let mut node = Node {
             config,
             id,
             now,
             ring: None,
-            pledges: voting::load(&mut shelf)?,
+            unfinished: Unfinished::at_start(&pledges, now.mono),
+            pledges,
+            holding: Holding::default(),
+            interruptions: Interruptions::default(),
             orders: Orders::default(),
             heartbeats: Heartbeats::new(),
             shelf,
@@ -254,6 +272,21 @@ impl Node {
         self.ring.as_ref().is_some_and(|ring| ring.members().any(|member| member.id == self.id))
     }
 
+    /// The owners in this layout that gossip lists as failed.
+    pub(crate) fn failed_owners<'a>(
+        &self,
+        layout: &'a Layout,
+        partition: Partition,
+    ) -> impl Iterator<Item = &'a Member> {
+        layout.owners(partition).filter(|owner| self.peers.health(&owner.name).has_failed)
+    }
+
+    pub(crate) fn has_live_majority(&self, partition: Partition) -> bool {
+        self.ring.iter().flat_map(|ring| ring.write_layouts()).all(|layout| {
+            layout.copies() - self.failed_owners(layout, partition).count() >= layout.majority()
+        })
+    }
+
     /// A timestamp above `time`. It does not move this node's clock, so a wrong clock elsewhere
     /// affects only the keys that were written there.
     pub(crate) fn stamp_above(&mut self, time: u64) -> Stamp {
@@ -314,7 +347,8 @@ impl Node {
     /// Moves the packets and the commit of this turn to `outputs`.
     pub(crate) fn end_turn(&mut self) {
         self.peers.drain(&mut self.outputs);
-        if self.retry_commit.is_none_or(|at| at <= self.now.mono) {
+        let is_due = self.shelf.journal.due <= self.now.mono || !self.waiting.is_empty();
+        if is_due && self.retry_commit.is_none_or(|at| at <= self.now.mono) {
             self.retry_commit = self.retry_commit.map(|_| Time::NEVER);
             self.outputs.extend(self.shelf.journal.begin_commit().map(Output::Persist));
         }
@@ -327,8 +361,11 @@ impl Node {
     }
 
     pub(crate) fn next_deadline(&self) -> Time {
-        let commit = self.retry_commit.unwrap_or(Time::NEVER);
-        self.tasks.next_deadline().min(self.calls.next_deadline()).min(commit)
+        // A commit that is due already begins when the running one ends.
+        let delayed = Some(self.shelf.journal.due).filter(|&due| due > self.now.mono);
+        let commit = self.retry_commit.or(delayed).unwrap_or(Time::NEVER);
+        let timers = self.tasks.next_deadline().min(self.calls.next_deadline());
+        timers.min(commit).min(self.interruptions.next_search)
     }
 }
 

@@ -7,13 +7,14 @@ use std::time::Duration;
 use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
-use super::{Caller, Node, TaskId};
+use super::{ByPartition, Caller, Node, TaskId};
 use crate::ballot::{Ballot, Order, Rank};
 use crate::config::Fault;
 use crate::io::Refusal;
 use crate::limits::REQUESTS_MAX;
 use crate::receipts::{CommandId, Receipts};
-use crate::slot::{PARTITIONS, Partition};
+use crate::ring::StoreId;
+use crate::slot::Partition;
 
 #[derive(Default)]
 pub(crate) struct Orders {
@@ -22,7 +23,7 @@ pub(crate) struct Orders {
     /// This node leads nothing until that commit has ended.
     pub(crate) stalled_commit: u64,
     /// Empty until the first command.
-    partitions: Vec<Leading>,
+    partitions: ByPartition<Leading>,
     queued: usize,
     sender: Option<u64>,
     last_number: u64,
@@ -46,6 +47,16 @@ pub(crate) struct Leading {
 pub(crate) struct Term {
     pub(crate) rank: Rank,
     pub(crate) receipts: Receipts,
+    pub(crate) stage: Stage,
+}
+
+/// How far a batch has come, as far as its leader knows.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Stage {
+    /// A quorum has accepted it, and each owner writes its own copy.
+    Decided,
+    /// A quorum has its records on disk.
+    Written,
 }
 
 /// A command that waits for a batch.
@@ -62,11 +73,12 @@ pub(crate) struct Ticket {
 
 /// A leader keeps a partition while it is in use. After this time without, the first owner gets it.
 const TENURE: Duration = Duration::from_secs(2);
+/// Longer than gossip takes for its verdict on a leader.
+const VERDICT_TIME: Duration = Duration::from_secs(60);
 
 impl Orders {
     pub(crate) fn of(&mut self, partition: Partition) -> &mut Leading {
-        self.partitions.resize_with(PARTITIONS, Leading::default);
-        &mut self.partitions[partition.index()]
+        self.partitions.get_mut(partition)
     }
 
     pub(crate) fn push(&mut self, ticket: Ticket) {
@@ -86,6 +98,13 @@ impl Orders {
         std::mem::take(&mut self.of(partition).queue)
     }
 
+    pub(super) fn led_lately_by(&self, leader: StoreId, now: Time) -> Vec<Partition> {
+        let led = self.partitions.iter().filter(|(_, Leading { latest: (ballot, until), .. })| {
+            ballot.leader == leader && now < *until + VERDICT_TIME
+        });
+        led.map(|(partition, _)| partition).collect()
+    }
+
     /// A partition gets no more places than it leaves free.
     pub(crate) fn has_place(&mut self, partition: Partition) -> bool {
         self.of(partition).queue.len() + self.queued < 2 * REQUESTS_MAX
@@ -95,6 +114,10 @@ impl Orders {
 impl Node {
     pub(crate) fn has_ordering(&self) -> bool {
         self.ring.as_ref().is_some_and(|ring| ring.has_ordering())
+    }
+
+    pub(crate) fn is_linearizable(&self) -> bool {
+        self.ring.as_ref().is_some_and(|ring| ring.is_linearizable())
     }
 
     pub(crate) fn open_command(&mut self, partition: Partition) -> CommandId {

@@ -31,7 +31,7 @@ impl Node {
             Question::Order(_) => Overstep::NoLogin,
             Question::Read { .. }
             | Question::Confirm(_)
-            | Question::Pieces(_)
+            | Question::Pieces { .. }
             | Question::Edit { .. }
             | Question::Scan { .. }
             | Question::Write { .. }
@@ -41,7 +41,7 @@ impl Node {
             }
             Question::Read { .. }
             | Question::Confirm(_)
-            | Question::Pieces(_)
+            | Question::Pieces { .. }
             | Question::Edit { .. }
             | Question::Scan { only: None, .. } => {
                 return None;

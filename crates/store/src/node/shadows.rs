@@ -14,6 +14,7 @@ use tidings_proto::Time;
 use super::Node;
 use crate::config::Fault;
 use crate::io::{Refusal, Trouble};
+use crate::key::Family;
 use crate::record::{Encoded, Intent, Shadow};
 use crate::shelf::Shelf;
 use crate::slot::{Partition, Position};
@@ -45,6 +46,10 @@ impl Shadows {
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = Partition> {
         self.partitions.keys().copied()
+    }
+
+    pub(super) fn has_any(&self, partition: Partition) -> bool {
+        self.partitions.contains_key(&partition)
     }
 
     pub(crate) fn is_due(&self, partition: Partition, now: Time) -> bool {
@@ -111,6 +116,35 @@ impl Node {
             None => return Ok(()),
         };
         self.replace_shadow(partition, key, before, shadow)
+    }
+
+    /// Frees the shadow of a value that this tombstone buries. Any other shadow may be a conflict.
+    pub(super) fn bury_shadow(
+        &mut self,
+        partition: Partition,
+        key: &[u8],
+        tombstone: &Encoded,
+    ) -> Result<(), Refusal> {
+        let is_buried = self.shadow(partition, key)?.is_some_and(|Shadow { record, .. }| {
+            record.deadline_ms().is_some() && record.buried() == **tombstone
+        });
+        if is_buried {
+            self.shadow_write(partition, key, tombstone, None, &Intent::default())?;
+        }
+        Ok(())
+    }
+
+    /// Whether a shadow has the head of these pieces.
+    pub(crate) fn has_shadow_of(&mut self, family: Family) -> Result<bool, Refusal> {
+        self.with_shelf(|shelf| {
+            for name in shelf.shadowed(family.span(), 1)?.0 {
+                let shadow = shelf.shadow(&name)?;
+                if shadow.is_some_and(|shadow| shadow.record.family(&name) == Some(family)) {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })
     }
 
     pub(super) fn add_to_shadow(

@@ -1,18 +1,21 @@
 //! What this node remembers about split values, in memory.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
 use super::Node;
+use crate::key::Family;
 use crate::record::{Record, Value};
 
 #[derive(Default)]
 pub(crate) struct Splits {
     /// The names of the records on which unordered edits have left work for `upkeep/tidy.rs`.
     pub(crate) untidy: BTreeSet<Bytes>,
+    /// The expired values whose pieces wait for `upkeep/bury.rs`, and when their heads went.
+    pub(crate) buried: BTreeMap<Family, Time>,
     /// The values that were read whole, the latest first. Each write changes the revision of the
     /// head, so one that is read again and again costs only that record.
     wholes: VecDeque<Whole>,
@@ -37,6 +40,24 @@ impl Node {
         }
     }
 
+    /// Notes an expired head that a later generation has replaced.
+    pub(super) fn note_replaced(&mut self, name: &[u8], old: &Record, new: &Record) {
+        if let Some(family) = old.family(name)
+            && new.generation() >= old.newest()
+            && old.has_expired(self.owners_wall_ms(family.head.partition()))
+            && self.splits.buried.len() < BURIED_MAX
+        {
+            self.splits.buried.insert(family, self.now.mono);
+        }
+    }
+
+    /// Those whose heads no read can have seen any more.
+    pub(crate) fn buried_families(&self) -> Vec<Family> {
+        let all = self.splits.buried.iter();
+        let unread = all.filter(|(_, at)| self.now.mono.since(**at) >= self.config.timeout);
+        unread.map(|(&family, _)| family).collect()
+    }
+
     pub(crate) fn known_whole(&self, name: &Bytes, head: &Record) -> Option<Value> {
         let known = self.splits.wholes.iter().find(|it| it.name == *name)?;
         (known.revision == head.revision() && self.now.mono < known.until)
@@ -59,6 +80,8 @@ impl Node {
 const BACKLOG: usize = 32;
 /// Further records wait for their next edit.
 const UNTIDY_MAX: usize = 256;
+/// The pieces of further values stay until all members are up.
+const BURIED_MAX: usize = 65_536;
 /// Beyond these, the oldest are forgotten.
 const WHOLES_MAX: usize = 128;
 const WHOLES_BYTES_MAX: usize = 16 << 20;

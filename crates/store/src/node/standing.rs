@@ -231,6 +231,10 @@ impl Node {
             return Err(Refusal::Full);
         }
         if has_changed {
+            if let Some(old) = old.as_ref().filter(|old| old.deadline_ms().is_some()) {
+                self.note_replaced(key, old, &new);
+                self.bury_shadow(scope.partition, key, &new)?;
+            }
             self.with_shelf(|shelf| shelf.set(key, Some(new)))?;
         }
         let standing = &mut self.standings[scope.partition.index()];

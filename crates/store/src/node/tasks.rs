@@ -102,9 +102,15 @@ impl Task {
 
     /// Sends a call. Its answer comes from [`Task::next`] with this tag, within `Config::timeout`.
     pub(crate) fn call(&self, tag: usize, ask: Ask<'_>) {
+        self.call_by(tag, ask, None);
+    }
+
+    /// The same for a command, which the other node does not begin after the deadline. That needs
+    /// an earlier answer of that node, which shows its clock.
+    pub(crate) fn call_by(&self, tag: usize, ask: Ask<'_>, deadline: Option<Time>) {
         let mut node = self.node();
         let address = Address { task: self.id, round: node.tasks.mailbox(self.id).round, tag };
-        node.call(address, ask);
+        node.call(address, ask, deadline);
     }
 
     /// The next answer; `None` if there is none by that time.

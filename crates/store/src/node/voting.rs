@@ -2,13 +2,13 @@
 //!
 //! Labels such as B1 name the rules of the model, in `models/README.md`.
 
-use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 
-use tidings_proto::wire::record::Bytes;
+use tidings_proto::wire::record::{Bytes, Wire};
 
-use super::{Node, Scope};
-use crate::ballot::{Ballot, Change, Motion, Pending, Pledge, Vote};
+use super::{Arrival, ByPartition, Node, Scope};
+use crate::ballot::{Ballot, Batch, Change, Motion, Pending, Pledge, Rank, Vote};
 use crate::config::Fault;
 use crate::io::Refusal;
 use crate::key::NAME_BYTES_MAX;
@@ -27,22 +27,25 @@ pub(super) struct Hearing {
     is_complete: bool,
 }
 
-/// An owner with little room takes a larger batch only if the leader insists.
+/// An owner with little room takes a larger batch with values only if the leader insists.
 const SMALL_BATCH_BYTES: usize = 1 << 10;
 
-pub(super) fn load(shelf: &mut Shelf) -> io::Result<BTreeMap<Partition, Pledge>> {
-    let pledge = |Pending { rank, .. }| Pledge { promised: rank.ballot, rank };
-    let mut all = BTreeMap::from_iter(shelf.notes(Note::Pending, pledge)?);
+pub(super) fn load(shelf: &mut Shelf) -> io::Result<ByPartition<Pledge>> {
+    let mut pledges = ByPartition::default();
+    for (partition, rank) in shelf.notes(Note::Pending, |pending: Pending| pending.rank)? {
+        *pledges.get_mut(partition) = Pledge { promised: rank.ballot, rank };
+    }
+
     for (partition, ballot) in shelf.notes(Note::Promise, |ballot: Ballot| ballot)? {
-        let pledge = all.entry(partition).or_default();
+        let pledge = pledges.get_mut(partition);
         pledge.promised = pledge.promised.max(ballot);
     }
-    Ok(all)
+    Ok(pledges)
 }
 
 impl Node {
     pub(crate) fn pledge(&self, partition: Partition) -> Pledge {
-        self.pledges.get(&partition).copied().unwrap_or_default()
+        self.pledges.get(partition)
     }
 
     /// Returns the answer, and the commit that has to end before it is sent. With `insists`, the
@@ -77,18 +80,41 @@ impl Node {
                 vote.pending = self.pending(partition)?;
                 self.raise_promise(partition, ballot);
             }
-            Motion::Read { keys, .. } => return self.show_differences(partition, &keys, vote),
+            Motion::Read { keys, decided, .. } => {
+                let written = decided.0.and_then(|rank| {
+                    self.learn_decision(partition, rank);
+                    self.commit_of_batch(partition, rank)
+                });
+                vote.has_written = written.is_some().into();
+
+                let (answer, commit) = self.show_differences(partition, &keys, vote)?;
+                return Ok((answer, commit.max(written.unwrap_or(0))));
+            }
             Motion::Accept(pending) => {
-                if spares_reserve && pending.batch.len() > SMALL_BATCH_BYTES {
+                if spares_reserve && self.needs_room(&pending)? {
                     return Err(Refusal::Full);
                 }
-                self.keep_pending(partition, &pending)?;
+                // B12: a proposal shows that the one before it was decided.
+                if let Some(number) = pending.rank.number.checked_sub(1) {
+                    self.learn_decision(partition, Rank { number, ..pending.rank });
+                }
+                self.keep_pending(partition, &pending, Arrival::Accepted)?;
             }
-            Motion::Write(changes) => {
+            Motion::Write { mut changes, finishes } => {
+                if finishes.0.is_some_and(|rank| self.is_superseded(partition, rank)) {
+                    // The others may have dropped their shadows. A new one would miss later writes.
+                    Arc::make_mut(&mut changes).iter_mut().for_each(Change::spare_shadow);
+                }
+
                 let is_low = std::mem::replace(&mut self.room.is_low, spares_reserve);
                 let written = self.write_changes(scope, &changes);
                 self.room.is_low = is_low;
                 written?;
+
+                match finishes.0 {
+                    Some(rank) => self.finish_batch(partition, rank),
+                    None => self.release_reads(partition),
+                }
             }
         }
 
@@ -105,7 +131,7 @@ impl Node {
         self.admit_commit()
     }
 
-    pub(super) fn pending(&mut self, partition: Partition) -> Result<Option<Pending>, Refusal> {
+    pub(crate) fn pending(&mut self, partition: Partition) -> Result<Option<Pending>, Refusal> {
         let pending = self.with_shelf(|shelf| shelf.note::<Pending>(Note::Pending(partition)))?;
         Ok(pending.filter(|pending| self.is_in_force(pending.rank.ballot)))
     }
@@ -129,6 +155,7 @@ impl Node {
         &mut self,
         partition: Partition,
         pending: &Pending,
+        arrival: Arrival,
     ) -> Result<(), Refusal> {
         if pending.batch.len() > BATCH_BYTES_MAX {
             return Err(Refusal::Invalid);
@@ -139,16 +166,23 @@ impl Node {
             let promised = pledge.promised.max(pending.rank.ballot);
             self.raise_pledge(partition, Pledge { promised, rank: pending.rank });
             self.shelf.set_note(Note::Pending(partition), pending);
+            self.open_batch(partition, pending, arrival);
         }
         Ok(())
     }
 
     /// B8: the owners have copied what this node had pledged for the partitions that it has given up.
     pub(super) fn drop_pledges(&mut self, ring: &Ring) {
-        let given_up = self.pledges.extract_if(.., |&partition, _| !ring.owns(self.id, partition));
-        for (partition, _) in given_up {
+        for partition in Partition::all() {
+            if self.pledge(partition).promised == Ballot::default() || ring.owns(self.id, partition)
+            {
+                continue;
+            }
+
+            *self.pledges.get_mut(partition) = Pledge::default();
             self.shelf.set_text(Note::Promise(partition), None);
             self.shelf.set_text(Note::Pending(partition), None);
+            self.unfinished.forget(partition);
         }
     }
 
@@ -173,8 +207,14 @@ impl Node {
         *hearing = Hearing { epoch, owners, is_complete };
     }
 
+    /// B4: if so, a quorum has written that batch. Number 0 may be the same batch again.
+    fn is_superseded(&self, partition: Partition, rank: Rank) -> bool {
+        let own = self.pledge(partition).rank;
+        own > rank && own.number > 0
+    }
+
     fn raise_pledge(&mut self, partition: Partition, raised: Pledge) {
-        let before = self.pledges.insert(partition, raised).unwrap_or_default();
+        let before = std::mem::replace(self.pledges.get_mut(partition), raised);
         assert!(raised.promised >= before.promised, "a promise never falls");
         assert!(raised.rank >= before.rank, "the rank of the pending batch never falls");
         assert!(raised.promised >= raised.rank.ballot, "accepting a batch promises its ballot");
@@ -189,7 +229,23 @@ impl Node {
             vouched: self.standing(partition).stored.vouched.time,
             pending: None,
             differences: Vec::new(),
+            has_written: false.into(),
+            has_shadows: self.shadows.has_any(partition).into(),
         }
+    }
+
+    /// A vote promises to write the batch, so an owner with little room refuses any addition.
+    fn needs_room(&mut self, pending: &Pending) -> Result<bool, Refusal> {
+        let batch = Batch::decode(&pending.batch).map_err(|_| Refusal::Invalid)?;
+        let is_large = pending.batch.len() > SMALL_BATCH_BYTES;
+
+        for Change { key, record, .. } in batch.changes.iter() {
+            let own = self.with_shelf(|shelf| shelf.get(key))?;
+            if record.has_value() && (is_large || record.outgrows(own.as_deref())) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Answers a read. It waits only for the commits of what it shows.
@@ -218,7 +274,11 @@ impl Node {
     }
 
     /// Returns the first refusal. The deletes go on after an addition was refused for lack of room.
-    fn write_changes(&mut self, scope: Scope, changes: &[Change]) -> Result<(), Refusal> {
+    pub(super) fn write_changes(
+        &mut self,
+        scope: Scope,
+        changes: &[Change],
+    ) -> Result<(), Refusal> {
         let outcomes = changes.iter().map(|change| self.write_change(scope, change));
         outcomes.fold(Ok(()), Result::and)
     }

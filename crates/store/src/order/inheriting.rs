@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
-use tidings_proto::wire::record::Wire;
+use tidings_proto::wire::record::{Appended, Wire};
 
 use super::Leader;
 use super::round::{Halt, Votes};
 use crate::ballot::{Ballot, Batch, Change, Motion, Pending, Rank};
 use crate::config::Fault;
 use crate::io::Refusal;
-use crate::node::Term;
+use crate::node::{Stage, Term};
 
 impl Leader<'_> {
     pub(super) async fn take_over(&mut self) -> Result<Term, Halt> {
@@ -31,8 +31,9 @@ impl Leader<'_> {
 
         // B3: it is accepted again, or a later leader could find a rival of a higher rank.
         let rank = Rank { ballot, number: 0 };
-        self.decide(Pending { rank, batch: batch.encode().into() }, &batch).await?;
-        Ok(Term { rank, receipts: batch.receipts })
+        let pending = Pending { rank, batch: batch.encode().into() };
+        let (stage, _) = self.decide(pending, &batch, Stage::Written).await?;
+        Ok(Term { rank, receipts: batch.receipts, stage })
     }
 
     /// B3 leaves the batch unchanged. These changes follow only faults that the model lacks.
@@ -58,12 +59,12 @@ impl Leader<'_> {
             Arc::make_mut(&mut batch.changes).iter_mut().for_each(|change| change.is_fresh = false);
 
             // Only a blind result can lie below a fence, and so need its note.
-            if batch.changes.iter().any(|change| is_blind(change) && change.record.has_value()) {
+            if batch.changes.iter().any(|change| change.is_blind() && change.record.has_value()) {
                 batch.receipts.forget_verdicts();
             }
         }
 
-        if batch.changes.iter().any(is_blind) && !has(Fault::ShadowsReplaced) {
+        if batch.changes.iter().any(Change::is_blind) && !has(Fault::ShadowsReplaced) {
             self.spare_replaced(ballot, batch).await?;
         }
         Ok(())
@@ -74,7 +75,7 @@ impl Leader<'_> {
         let digest =
             |change: &Change| (change.key.clone(), Some(change.record.digest(&change.key)));
         let keys = Arc::new(batch.changes.iter().map(digest).collect());
-        let votes = match self.round(Motion::Read { ballot, keys }).await {
+        let votes = match self.round(Motion::Read { ballot, keys, decided: Appended(None) }).await {
             // The records may have outgrown an answer. Any other cause fails the next round too.
             Err(Halt::Silent(_)) => return Ok(()),
             other => other?,
@@ -95,8 +96,4 @@ impl Leader<'_> {
         }
         Ok(())
     }
-}
-
-fn is_blind(change: &Change) -> bool {
-    change.intent.as_ref().is_some_and(|intent| intent.is_blind)
 }

@@ -29,7 +29,7 @@ use crate::ballot::{Ballot, Batch, Ordered, Pending, Rank};
 use crate::io::{Copies, Error, Refusal, Silent};
 use crate::limits::{BATCH_BYTES_MAX, RECORD_BYTES_MAX};
 use crate::message::Answer;
-use crate::node::{Node, Scope, Task, Term};
+use crate::node::{Node, Scope, Stage, Task, Term};
 use crate::ring::Ring;
 use crate::slot::Partition;
 use crate::transaction::{Transacted, Verdict};
@@ -58,6 +58,8 @@ enum Skipped {
     Deferred,
     /// These owners lack room for what it adds, and the leader is among them. Another may do better.
     LeaderIsFull(Vec<Silent>),
+    /// Its sender has given it up. If a clock has jumped instead, the sender repeats it.
+    Late,
     /// The receipts cannot tell what its earlier sends did.
     Outdated {
         date_ms: u64,
@@ -98,7 +100,7 @@ impl Leader<'_> {
     async fn serve(&mut self, chosen: &Chosen) -> Result<Served, Halt> {
         let partition = self.scope.partition;
         let kept = self.task.node().take_term(partition);
-        let term = match kept {
+        let mut term = match kept {
             Some(term) => term,
             None => Box::pin(self.take_over()).await?,
         };
@@ -106,8 +108,10 @@ impl Leader<'_> {
         assert_eq!(ballot.leader, self.task.node().id, "a node leads only its own ballots");
         assert_eq!(ballot.epoch, self.ring.epoch, "B9: a ballot ends with its epoch");
 
-        let reading = self.read(ballot, chosen).await?;
-        let mut run = Run::new(&self.task.node(), chosen, &reading, term.receipts);
+        let reading = self.read(&mut term, chosen).await?;
+        assert_eq!(term.stage, Stage::Written, "B4: a batch follows only one that is written");
+
+        let mut run = Run::new(&self.task.node(), partition, chosen, &reading, term.receipts);
         let commands = chosen.tickets.iter().enumerate();
         let results = Vec::from_iter(commands.map(|(place, ticket)| run.command(place, ticket)));
         let effects = run.end(&mut self.task.node(), self.scope);
@@ -116,16 +120,15 @@ impl Leader<'_> {
             Effects::None(receipts) => (Term { receipts, ..term }, reading.votes.copies),
             Effects::Batch(batch) => {
                 let rank = Rank { ballot, number: term.rank.number + 1 };
-                // B4: the answers, and the next read, wait until a quorum has the records.
-                let copies = self.propose(rank, &batch).await?;
-                (Term { rank, receipts: batch.receipts }, copies)
+                let (stage, copies) = self.propose(rank, &batch).await?;
+                (Term { rank, receipts: batch.receipts, stage }, copies)
             }
         };
         self.task.node().orders.of(partition).term = Some(next);
         Ok(Served { ballot, copies, results })
     }
 
-    async fn propose(&mut self, rank: Rank, batch: &Batch) -> Result<Copies, Halt> {
+    async fn propose(&mut self, rank: Rank, batch: &Batch) -> Result<(Stage, Copies), Halt> {
         let pending = Pending { rank, batch: batch.encode().into() };
         let mut record_sizes = batch.changes.iter().map(|change| change.record.bytes().len());
         if pending.batch.len() > BATCH_BYTES_MAX || record_sizes.any(|size| size > RECORD_BYTES_MAX)
@@ -133,8 +136,10 @@ impl Leader<'_> {
             return Err(self.refusal(Refusal::Invalid));
         }
 
+        // B11: only under a linearizable ring do all owners keep readers from missing the batch.
+        let goal = if self.ring.is_linearizable() { Stage::Decided } else { Stage::Written };
         self.has_proposed = true;
-        self.decide(pending, batch).await
+        self.decide(pending, batch, goal).await
     }
 
     fn decline(&self, node: &mut Node, chosen: Chosen, halt: Halt) {
@@ -173,6 +178,7 @@ impl Served {
                 Err(Skipped::LeaderIsFull(silent)) => {
                     Ordered::Declined { known: Ballot::default(), silent, may_have_run: false }
                 }
+                Err(Skipped::Late) => Ordered::redirect(self.ballot, false),
                 Err(Skipped::Outdated { date_ms }) => Ordered::Redate { date_ms },
                 Err(Skipped::Failed(error)) => Ordered::Failed(error),
             };

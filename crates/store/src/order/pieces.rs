@@ -71,7 +71,7 @@ impl Leader<'_> {
             for numbers in head.rounds() {
                 let name_of = |&number: &usize| head.family.name_of(number, self.ring.id);
                 let names = Vec::from_iter(numbers.iter().map(name_of));
-                let read = self.read_once(ballot, names.iter()).await?;
+                let read = self.read_once(ballot, None, names.iter()).await?;
 
                 reading.moment.is_blind |= read.moment.is_blind;
                 let records = read.keys.into_iter().map(|merged| merged.record);

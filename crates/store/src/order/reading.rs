@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidings_proto::wire::record::Bytes;
+use tidings_proto::wire::record::{Appended, Bytes};
 
 use super::choosing::Chosen;
 use super::round::{Halt, Votes};
 use super::{Leader, Skipped};
-use crate::ballot::{Ballot, Motion};
+use crate::ballot::{Ballot, Motion, Rank};
 use crate::config::Fault;
 use crate::io::Refusal;
+use crate::node::{Stage, Term};
 use crate::record::{Encoded, Pieces};
 use crate::request::majority_time;
 use crate::transaction::Moment;
@@ -35,15 +36,29 @@ pub(super) struct Merged {
 }
 
 impl Leader<'_> {
-    pub(super) async fn read(&mut self, ballot: Ballot, chosen: &Chosen) -> Result<Reading, Halt> {
+    /// It also makes sure that a quorum has written the last batch of the term.
+    pub(super) async fn read(&mut self, term: &mut Term, chosen: &Chosen) -> Result<Reading, Halt> {
+        let ballot = term.rank.ballot;
         let mut earlier_ms = None;
         loop {
             // S5: a fenced read begins again, under a new scope.
             self.scope = self.task.node().scope(self.scope.partition);
-            let mut reading = match self.read_once(ballot, chosen.keys.keys()).await {
+            let decided = (term.stage == Stage::Decided).then_some(term.rank);
+            let mut reading = match self.read_once(ballot, decided, chosen.keys.keys()).await {
                 Err(Halt::Fenced) => continue,
                 other => other?,
             };
+
+            // B4: the next batch displaces the last one, which may be all that a quorum has of it.
+            let is_written = decided.is_none()
+                || reading.votes.has_written
+                || self.task.node().config.has(Fault::NoWait);
+            if !is_written {
+                Box::pin(self.write_again(term.rank)).await?;
+                term.stage = Stage::Written;
+                continue;
+            }
+            term.stage = Stage::Written;
 
             // S7: only a clock from before a read shows that what it has found had expired. The
             // key may have been renewed between the answer of one owner and the clock of another.
@@ -67,6 +82,7 @@ impl Leader<'_> {
     pub(super) async fn read_once(
         &self,
         ballot: Ballot,
+        decided: Option<Rank>,
         names: impl Iterator<Item = &Bytes>,
     ) -> Result<Reading, Halt> {
         let mut keys = Vec::new();
@@ -79,7 +95,8 @@ impl Leader<'_> {
         }
 
         let secret = self.task.node().standing(self.scope.partition).secret;
-        let votes = self.round(Motion::Read { ballot, keys: Arc::new(digests) }).await?;
+        let motion = Motion::Read { ballot, keys: Arc::new(digests), decided: Appended(decided) };
+        let votes = self.round(motion).await?;
         let mut moment = Moment { vouched: 0, wall_ms: u64::MAX, is_blind: votes.is_blind, secret };
         for vote in &votes.all {
             // S2: results go above every tombstone that one of these owners may have removed.

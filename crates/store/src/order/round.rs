@@ -22,6 +22,8 @@ pub(super) struct Votes {
     /// Whether a quorum has room for additions, and the voters that have none.
     pub(super) has_room: bool,
     pub(super) full: Vec<Silent>,
+    /// Whether a quorum has the records of the batch that a read has named as decided.
+    pub(super) has_written: bool,
 }
 
 /// Why a round has ended without a quorum.
@@ -236,7 +238,7 @@ impl<'a> Poll<'a> {
         // A large batch keeps its owners busy, and the next leader would have to repeat it.
         let leniency = match self.motion {
             Motion::Prepare(_) | Motion::Read { .. } => 1,
-            Motion::Accept(_) | Motion::Write(_) => 4,
+            Motion::Accept(_) | Motion::Write { .. } => 4,
         };
         let is_late = node.now.mono.since(self.began) >= node.config.timeout / 2;
         match voter.state {
@@ -252,6 +254,7 @@ impl<'a> Poll<'a> {
             |test: fn(&Vote) -> bool| self.are_enough(|voter| voter.vote().is_some_and(test));
         let is_whole = has_quorum(|vote| vote.trust == Trust::Whole);
         let has_room = has_quorum(|vote| !vote.is_full);
+        let has_written = has_quorum(|vote| vote.has_written.0 == Some(true));
         let owners = self.voters.len();
 
         let mut all = Vec::new();
@@ -274,7 +277,7 @@ impl<'a> Poll<'a> {
         // B7: all owners together include the leader of any vote that one of them has forgotten.
         let is_blind = !is_whole && all.len() < owners;
         let copies = Copies { epoch: self.ring.epoch, owners: all.len(), hints: 0 };
-        Votes { all, copies, is_blind, has_room, full }
+        Votes { all, copies, is_blind, has_room, full, has_written }
     }
 }
 

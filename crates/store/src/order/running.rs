@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
 use super::choosing::Chosen;
@@ -12,16 +13,21 @@ use crate::ballot::{Batch, Change, Order};
 use crate::config::Fault;
 use crate::io::Error;
 use crate::limits::{TRANSACTION_BYTES_MAX, TRANSACTION_WORK_MAX, VALUE_BYTES_MAX};
-use crate::node::{Node, Scope, Ticket};
+use crate::node::{Node, OwnersTime, Scope, Ticket};
 use crate::receipts::{Receipts, Seen};
 use crate::record::{Encoded, Intent};
+use crate::slot::Partition;
 use crate::transaction::{Action, Draft, If, Transaction, Verdict, Yield};
 
 pub(super) struct Run<'a> {
     reading: &'a Reading,
     drafts: BTreeMap<&'a Bytes, Draft>,
     receipts: Receipts,
+    now: Time,
     wall_ms: u64,
+    /// Lifetimes count from this time.
+    owners_time: OwnersTime,
+    is_linearizable: bool,
     /// Whether the batch has to be decided even if it changes no record.
     is_needed: bool,
     /// What becomes of a command that adds something, while there is no room for that.
@@ -33,7 +39,7 @@ pub(super) struct Run<'a> {
 pub(super) enum Effects {
     /// Their answers are true as they are.
     None(Receipts),
-    /// Their answers are true once this is decided and written.
+    /// Their answers are true once this is decided.
     Batch(Batch),
 }
 
@@ -47,6 +53,7 @@ struct Cost {
 impl<'a> Run<'a> {
     pub(super) fn new(
         node: &Node,
+        partition: Partition,
         chosen: &'a Chosen,
         reading: &'a Reading,
         receipts: Receipts,
@@ -66,7 +73,10 @@ impl<'a> Run<'a> {
             reading,
             drafts: drafts.collect(),
             receipts,
+            now: node.now.mono,
             wall_ms: node.usual_wall_ms(),
+            owners_time: node.owners_time(partition),
+            is_linearizable: node.is_linearizable(),
             is_needed: false,
             no_room: lack_of_room(node, reading),
             fault: node.config.fault.filter(|&fault| node.config.has(fault)),
@@ -92,6 +102,11 @@ impl<'a> Run<'a> {
         }
         if !order.transaction.writes() {
             return self.steps(ticket);
+        }
+
+        // Its client has been told of a failure, and may have written the key since.
+        if self.now >= ticket.caller.deadline {
+            return Err(Skipped::Late);
         }
 
         let writes_before = self.writes_of(ticket);
@@ -200,17 +215,19 @@ impl<'a> Run<'a> {
         }
 
         let least_time = self.least_time(transaction);
-        let delete_time = self.delete_time(order);
+        let sent_time = self.sent_time(order);
         let wall_ms = match self.fault {
             Some(Fault::TakesSlowestClock) => self.reading.moment.wall_ms,
-            _ => order.wall_ms,
+            Some(Fault::TakesSendersClock) => order.wall_ms,
+            _ => self.owners_time.nearest(order.wall_ms),
         };
 
         let mut results = Vec::with_capacity(stepped.len());
         for (name, (_, action)) in stepped.iter().zip(&transaction.steps) {
+            let is_plain_set = self.is_linearizable && matches!(action, Action::Set { .. });
             let draft = self.draft(name);
-            draft.least_time = least_time;
-            draft.delete_time = delete_time;
+            draft.least_time = if is_plain_set { least_time.max(sent_time) } else { least_time };
+            draft.delete_time = sent_time;
 
             let result = draft.apply(action, wall_ms);
             if is_wide(action) {
@@ -230,10 +247,14 @@ impl<'a> Run<'a> {
     }
 
     /// S9: a lone delete has the same answer and effect after any `SET`. So it may go above those
-    /// that it has not seen, and has to if they were sloppy.
-    fn delete_time(&self, Order { transaction, wall_ms, .. }: &Order) -> u64 {
-        let is_lone = transaction.steps.len() == 1 && is_unconditional(transaction);
-        if !is_lone || self.fault == Some(Fault::DeletesOnlySeen) {
+    /// that it has not seen, and has to if they were sloppy. Where strict `SET`s are ordered too, the
+    /// same goes for them, and for whole transactions without a condition.
+    fn sent_time(&self, Order { transaction, wall_ms, .. }: &Order) -> u64 {
+        let is_eligible = transaction.steps.len() == 1 || self.is_linearizable;
+        if !is_eligible
+            || !is_unconditional(transaction)
+            || self.fault == Some(Fault::DeletesOnlySeen)
+        {
             return 0;
         }
 

@@ -103,6 +103,10 @@ impl Record {
         self.forget_upto(self.generation);
     }
 
+    pub(crate) fn generation(&self) -> Stamp {
+        self.generation
+    }
+
     /// The latest of its timestamps. A generation above it replaces the whole record.
     pub fn newest(&self) -> Stamp {
         let birth = self.merging.as_ref().and_then(|merging| merging.last_birth());

@@ -3,10 +3,11 @@
 //! This node reads its own records, and the other owners of the quorum confirm them. Whatever they do
 //! not confirm in time starts again as an ordinary read, which can merge, repair and name a failure.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use tidings_proto::Time;
-use tidings_proto::wire::record::Bytes;
+use tidings_proto::wire::record::{Appended, Bytes};
 
 use crate::config::Fault;
 use crate::io::{Command, Copies, Done, Entry, Level, Operation, Output, Refusal, Reply};
@@ -112,13 +113,14 @@ impl Bundle {
             return;
         }
         let claims = Arc::new(claims);
-        let (agreed, wall_ms) = self.ask_others(&task, &claims).await;
+        let (agreed, clocks) = self.ask_others(&task, &claims).await;
         let node = &mut *task.node();
         let copies = Copies { epoch: self.ring.epoch, owners: 1 + self.others.len(), hints: 0 };
         for (((read, record), claim), agrees) in reads.into_iter().zip(&*claims).zip(agreed) {
+            let needs_burial = self.ring.is_linearizable() && record.has_expired(*clocks.end());
             // A later fence may show that these owners were rolled back.
-            if agrees && node.fence(read.partition) == claim.fence {
-                let done = Done { entry: Entry::of(&record, wall_ms), number: 0, copies };
+            if agrees && !needs_burial && node.fence(read.partition) == claim.fence {
+                let done = Done { entry: Entry::of(&record, *clocks.start()), number: 0, copies };
                 node.outputs.push(Output::Reply { id: read.id, result: Ok(Reply::Done(done)) });
                 node.bundled_reads -= 1;
                 node.stats.requests += 1;
@@ -145,7 +147,9 @@ impl Bundle {
                     if is_valid && node.is_sure_of(read.partition, &read.name) =>
                 {
                     let fence = node.fence(read.partition);
-                    claims.push(Claim { key: read.name.clone(), digest, fence });
+                    let progress = node.progress(read.partition).0;
+                    let rank = Appended(progress.map(|progress| progress.rank));
+                    claims.push(Claim { key: read.name.clone(), digest, fence, rank });
                     kept.push((read, record));
                 }
                 _ => self.give_up(node, read),
@@ -154,10 +158,15 @@ impl Bundle {
         (kept, claims)
     }
 
-    /// Whether all agree with each claim, and the slowest of their clocks and this node's.
-    async fn ask_others(&self, task: &Task, claims: &Arc<Vec<Claim>>) -> (Vec<bool>, u64) {
+    /// Whether all agree with each claim, and the range of their clocks and this node's.
+    async fn ask_others(
+        &self,
+        task: &Task,
+        claims: &Arc<Vec<Claim>>,
+    ) -> (Vec<bool>, RangeInclusive<u64>) {
         let (epoch, until) = (self.ring.epoch, self.began + task.node().config.hedge);
         let (mut all, mut slowest_ms) = (vec![true; claims.len()], task.node().now.wall_ms);
+        let mut fastest_ms = slowest_ms;
         let ask = |to| Ask { to, epoch, scope: None, question: Question::Confirm(claims.clone()) };
         let outcomes = task.ask_all(self.others.iter().map(ask).collect(), until).await;
         for (member, outcome) in self.others.iter().zip(outcomes) {
@@ -165,6 +174,7 @@ impl Bundle {
                 Ok(Answer::Confirmed { agreed, wall_ms }) if agreed.len() == all.len() => {
                     all.iter_mut().zip(agreed).for_each(|(all, agrees)| *all &= agrees);
                     slowest_ms = slowest_ms.min(wall_ms);
+                    fastest_ms = fastest_ms.max(wall_ms);
                 }
                 Err(Refusal::Silent) => {
                     // So the ordinary reads ask another owner first.
@@ -174,7 +184,7 @@ impl Bundle {
                 _ => all.fill(false),
             }
         }
-        (all, slowest_ms)
+        (all, slowest_ms..=fastest_ms)
     }
 
     fn give_up(&self, node: &mut Node, read: Read) {

@@ -6,10 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidings_proto::Time;
+
 use super::ordered::{partition_of, transact};
-use super::{Request, check, scan};
+use super::{Request, check, scan, silence_of};
 use crate::access::{Grant, Login};
-use crate::io::{Delegated, Error, Operation, Refusal, Reply, Silent, Work};
+use crate::io::{Delegated, Error, Operation, Refusal, Reply, Work};
 use crate::key::Key;
 use crate::message::{Answer, Outcome, Question};
 use crate::node::{Ask, Node, Task};
@@ -60,9 +62,15 @@ async fn ask_members(
     let mut has_waited = false;
     while task.now() < own.deadline && (open > 0 || refusals.len() < members.len()) {
         if let Some(&to) = members.get(refusals.len()) {
+            let place = refusals.len();
+            refusals.push(silence_of(to));
+            if writes && !own.learn_clock(&ring, to).await {
+                continue;
+            }
+
             let question = Question::Delegated(Arc::clone(&request));
-            task.call(refusals.len(), Ask { to, epoch: ring.epoch, scope: None, question });
-            refusals.push(Silent { name: to.name.clone(), why: Refusal::Silent });
+            let ask = Ask { to, epoch: ring.epoch, scope: None, question };
+            task.call_by(place, ask, writes.then_some(own.deadline));
             open += 1;
         }
         let until = if writes { own.deadline } else { own.deadline.min(task.now() + patience) };
@@ -95,8 +103,7 @@ async fn ask_members(
         }
     }
     if members.is_empty() {
-        let silent = |it: &Member| Silent { name: it.name.clone(), why: Refusal::Silent };
-        refusals.extend(ring.read_layout().owners(partition).map(silent));
+        refusals.extend(ring.read_layout().owners(partition).map(silence_of));
     }
     Err(denial.unwrap_or(Error::NoQuorum(refusals)))
 }
@@ -113,7 +120,7 @@ fn coordinators<'a>(task: &Task, ring: &'a Ring, partition: Partition) -> Vec<&'
 }
 
 /// A member that requires no logins serves the request as it would serve its single calls.
-pub(crate) async fn serve_delegated(task: &Task, request: &Delegated) -> Outcome {
+pub(crate) async fn serve_delegated(task: &Task, request: &Delegated, deadline: Time) -> Outcome {
     let grant = match authorize(&task.node(), &request.login, |it| allows(it, &request.work)) {
         Ok(grant) => grant,
         Err(outcome) => return *outcome,
@@ -121,7 +128,7 @@ pub(crate) async fn serve_delegated(task: &Task, request: &Delegated) -> Outcome
     let shows = |key: &Key| {
         grant.as_deref().is_none_or(|it| it.may_enter(key.database) && it.may_read(&key.bytes))
     };
-    match perform(task, &request.work, shows).await {
+    match perform(task, &request.work, deadline, shows).await {
         Err(Error::NoRing) => Err(Refusal::Epoch),
         result => Ok(result.unwrap_or_else(Answer::Failed)),
     }
@@ -173,14 +180,21 @@ fn allows(grant: &dyn Grant, work: &Work) -> bool {
     }
 }
 
-async fn perform(task: &Task, work: &Work, shows: impl Fn(&Key) -> bool) -> Result<Answer, Error> {
+async fn perform(
+    task: &Task,
+    work: &Work,
+    deadline: Time,
+    shows: impl Fn(&Key) -> bool,
+) -> Result<Answer, Error> {
     match work {
-        Work::Transact(it) => transact(task, Arc::clone(it)).await.map(Answer::Transacted),
+        Work::Transact(it) => {
+            transact(task, Arc::clone(it), deadline).await.map(Answer::Transacted)
+        }
         Work::Key { key, operation, level } => {
             check(&key.bytes, operation, task.node().now.wall_ms)?;
             let mut request = Request::new(task, Partition::of(&key.bytes), *level)?;
             // The other node should get the reason for a failure before it gives up.
-            request.deadline = request.deadline - task.node().config.timeout / 4;
+            request.deadline = deadline.min(request.deadline - task.node().config.timeout / 4);
             if let Some(result) = request.try_ordered(key, operation, None).await {
                 return result.map(Answer::Ran);
             }

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
 use super::rounds::Reading;
@@ -27,6 +28,7 @@ pub(crate) async fn serve_edit(
     key: Bytes,
     edit: Edit,
     level: Level,
+    deadline: Time,
 ) -> Result<(i64, Copies), Error> {
     let operation = Operation::Edit(edit);
     let ring_id = task.node().ring.as_ref().ok_or(Error::NoRing)?.id;
@@ -34,7 +36,7 @@ pub(crate) async fn serve_edit(
     check(&named.bytes, &operation, 0)?;
     let mut request = Request::new(task, Partition::of(&key), level)?;
     // The other node should get the reason for a failure before it gives up.
-    request.deadline = request.deadline - task.node().config.timeout / 4;
+    request.deadline = deadline.min(request.deadline - task.node().config.timeout / 4);
     // An earlier release passes its strict edits on, whether or not the ring has ordering.
     let result = match request.try_ordered(&named, &operation, None).await {
         Some(result) => result,
@@ -228,7 +230,10 @@ impl Request<'_> {
             let question =
                 Question::Edit { key: key.clone(), edit: edit.clone(), level: self.level };
             let ask = Ask { to, epoch: ring.epoch, scope: Some(self.scope), question };
-            let why = match self.task.ask_all(vec![ask], self.deadline).await.swap_remove(0) {
+            self.task.begin_round();
+            self.task.call_by(0, ask, Some(self.deadline));
+            let answer = self.task.next(self.deadline).await;
+            let why = match answer.map_or(Err(Refusal::Silent), |(_, outcome)| outcome) {
                 // It has applied nothing, because of its own state.
                 Ok(Answer::Edited(Err(Error::NoQuorum(silent)))) if matches!(&silent[..], [only] if only.name == to.name) => {
                     silent[0].why

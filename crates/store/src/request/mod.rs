@@ -26,12 +26,13 @@ pub(crate) use self::expiry::majority_time;
 pub(crate) use self::ordered::{barrier, refusal_of, tidy, transact};
 pub(crate) use self::pieces::open;
 pub(crate) use self::scan::scan;
-use crate::io::{Done, Error, Level, Lifetime, Operation, Silent};
+use crate::config::Fault;
+use crate::io::{Done, Error, Level, Lifetime, Operation, Refusal, Silent};
 use crate::key::Key;
 use crate::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX, VALUE_BYTES_MAX};
 use crate::node::{Scope, Task};
 use crate::record::{Selection, Value};
-use crate::ring::Ring;
+use crate::ring::{Member, Ring};
 use crate::slot::Partition;
 
 struct Request<'a> {
@@ -91,12 +92,38 @@ impl<'a> Request<'a> {
     }
 
     async fn unordered(&mut self, name: &Bytes, operation: &Operation) -> Result<Done, Error> {
+        if operation.writes() {
+            self.require_live_owners()?;
+        }
         match operation {
             Operation::Get => self.select(name, &Selection::Kind).await,
             Operation::Select(selection) => self.select(name, selection).await,
             Operation::Edit(_) => self.edit(name, operation).await,
             _ => self.in_turn(name, operation, false).await,
         }
+    }
+
+    /// A write that cannot reach its quorum would stay on some disk, and undo later ordered ones.
+    fn require_live_owners(&self) -> Result<(), Error> {
+        let node = self.task.node();
+        if self.level.is_sloppy || node.config.has(Fault::WritesInVain) {
+            return Ok(());
+        }
+
+        for layout in node.ring.iter().flat_map(|ring| ring.write_layouts()) {
+            let needed = self.level.write.unwrap_or(layout.majority());
+            let failed = || node.failed_owners(layout, self.scope.partition);
+            if failed().count() > layout.copies().saturating_sub(needed) {
+                return Err(Error::NoQuorum(failed().map(silence_of).collect()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether its reads may be stale.
+    fn reads_weakly(&self) -> bool {
+        let is_minority = |asked| asked < self.ring().read_layout().majority();
+        self.level.is_sloppy || self.level.read.is_some_and(is_minority)
     }
 
     /// Any operation but an edit.
@@ -135,6 +162,10 @@ impl<'a> Request<'a> {
             Err(Stop::Failed(error)) => Err(error),
         }
     }
+}
+
+fn silence_of(member: &Member) -> Silent {
+    Silent { name: member.name.clone(), why: Refusal::Silent }
 }
 
 fn check(key: &[u8], operation: &Operation, wall_ms: u64) -> Result<(), Error> {

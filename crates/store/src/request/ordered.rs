@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
 use super::delegating::{allows_transaction, authorize};
 use super::{Request, check_sizes};
 use crate::access::Login;
 use crate::ballot::{Order, Ordered};
+use crate::config::Fault;
 use crate::io::{Copies, Done, Error, Level, Lifetime, Operation, Refusal};
 use crate::key::Key;
 use crate::limits::{EDIT_PIECES_MAX, TRANSACTION_BYTES_MAX};
@@ -16,17 +18,21 @@ use crate::message::{Answer, Outcome};
 use crate::node::{LaneId, Node, Task, Weight};
 use crate::record::{Edit, EditError, PIECES, Selection, piece_of};
 use crate::slot::{Partition, slot_of};
-use crate::transaction::{Action, Transacted, Transaction, Verdict};
+use crate::transaction::{Action, Transacted, Transaction, Verdict, Yield};
 
 /// An edit that has begun sends so many parts again, before load leaves it half done.
 const BUSY_PARTS_MAX: usize = 16;
 
+/// It ends by the usual time, or by `deadline` if that is earlier.
 pub(crate) async fn transact(
     task: &Task,
     transaction: Arc<Transaction>,
+    deadline: Time,
 ) -> Result<Transacted, Error> {
     let partition = partition_of(&transaction, task.node().now.wall_ms)?;
-    Request::new(task, partition, transaction.level)?.transact(transaction, None).await
+    let mut request = Request::new(task, partition, transaction.level)?;
+    request.deadline = request.deadline.min(deadline);
+    request.transact(transaction, None).await
 }
 
 /// Has a new batch decided, so that no earlier one is written again. It buries these keys if they
@@ -88,11 +94,15 @@ impl Request<'_> {
         operation: &Operation,
         login: Option<&Login>,
     ) -> Option<Result<Done, Error>> {
-        let reads_first = match operation {
-            Operation::Set { lifetime, .. } => *lifetime == Lifetime::Unchanged,
+        let needs_order = match operation {
+            Operation::Set { lifetime: Lifetime::Unchanged, .. } => true,
+            Operation::Set { .. } => {
+                let node = self.task.node();
+                node.is_linearizable() && !node.config.has(Fault::SetsBypassOrder)
+            }
             other => other.writes(),
         };
-        if !reads_first || self.require_ordering().is_err() {
+        if !needs_order || self.require_ordering().is_err() {
             return None;
         }
         self.is_divisible = matches!(operation, Operation::Edit(_));
@@ -116,6 +126,20 @@ impl Request<'_> {
         let Transacted { verdict, copies } = self.transact(transaction.into(), login).await?;
         let Verdict::Ran(mut results) = verdict else { unreachable!("it has no guards") };
         Ok(Done { entry: None, number: results.remove(0)?.number, copies })
+    }
+
+    /// Has the order run an action that only reads. Half of the time is left for another way.
+    pub(super) async fn read_in_order(&self, name: &Bytes, action: Action) -> Result<Yield, Error> {
+        self.require_ordering()?;
+        let key = Key::named(name.clone(), self.ring().id);
+        let read = Transaction::of(key, action, Level::default());
+
+        let now = self.task.now();
+        let mut request = Request { deadline: now + self.deadline.since(now) / 2, ..*self };
+        match request.send(read.into(), None, false).await?.verdict {
+            Verdict::Ran(mut results) => Ok(results.remove(0)?),
+            Verdict::Changed(_) => unreachable!("it has no guards"),
+        }
     }
 
     /// Each part has other pieces, so none is written twice.
@@ -194,6 +218,9 @@ impl Request<'_> {
 
     /// A batch has majorities. For a higher level, the keys are repaired at it before and after.
     async fn send_widely(&mut self, transaction: Arc<Transaction>) -> Result<Transacted, Error> {
+        if transaction.writes() {
+            self.require_live_owners()?;
+        }
         let names = BTreeSet::from_iter(transaction.keys().map(|key| key.name(self.ring().id)));
         for name in &names {
             self.perform(name, &Operation::Get).await?;

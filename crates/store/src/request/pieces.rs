@@ -97,13 +97,14 @@ impl Request<'_> {
 impl Round for Fetching {
     const WRITES: bool = false;
 
-    fn question(&self) -> Question {
+    fn question(&self, request: &Request<'_>) -> Question {
         let known = |it: &Sight| it.merged.as_ref().map(|piece| piece.digest(&it.name));
-        Question::Pieces(self.sights.iter().map(|it| (it.name.clone(), known(it))).collect())
+        let names = self.sights.iter().map(|it| (it.name.clone(), known(it))).collect();
+        Question::Pieces { names, is_weak: request.reads_weakly().into() }
     }
 
     fn take(&mut self, _: &Member, answer: Answer) -> Option<Trust> {
-        let Answer::Pieces { found, trust } = answer else { return None };
+        let Answer::Pieces { found, trust, .. } = answer else { return None };
         self.sights.truncate(Some(found.len()).filter(|&count| count > 0)?);
         for (sight, (theirs, is_known)) in self.sights.iter_mut().zip(found) {
             sight.differs |= self.has_answer && !is_known && theirs != sight.merged;

@@ -11,7 +11,7 @@ use crate::record::{Encoded, Intent, Record, Stamp, Value};
 
 impl Request<'_> {
     pub(super) async fn get(&self, key: &Bytes) -> Result<Done, Stop> {
-        let reading = self.read(key).await?;
+        let reading = self.read_for_client(key).await?;
         let repairs = !reading.is_unanimous() && self.task.node().config.read_repair;
         if let Some(record) = reading.record.as_ref().filter(|_| repairs) {
             self.task.node().stats.read_repairs += 1;
@@ -42,7 +42,7 @@ impl Request<'_> {
             (None, self.own_time(key))
         };
         let kept = entry.as_ref().and_then(|entry| entry.deadline_ms);
-        let deadline_ms = lifetime.deadline_ms(self.task.node().now.wall_ms).or(kept);
+        let deadline_ms = self.deadline_of(lifetime).await.or(kept);
         let copies =
             self.replace(key, above, |stamp| Record::holding(stamp, value, deadline_ms)).await?;
         Ok(Done { entry, number: 0, copies })
@@ -56,16 +56,12 @@ impl Request<'_> {
         lifetime: Lifetime,
         found: &mut Option<Done>,
     ) -> Result<Done, Stop> {
+        let mut deadline_ms = self.deadline_of(lifetime).await;
         let reading = self.read(key).await?;
-        let wall_ms = {
-            let node = self.task.node();
-            if node.config.has(Fault::TakesSlowestClock) {
-                reading.wall_ms
-            } else {
-                node.now.wall_ms
-            }
-        };
-        let (entry, deadline_ms) = (reading.entry(), lifetime.deadline_ms(wall_ms));
+        if self.task.node().config.has(Fault::TakesSlowestClock) {
+            deadline_ms = lifetime.deadline_ms(reading.wall_ms);
+        }
+        let entry = reading.entry();
         let changes = lifetime != Lifetime::Unchanged
             && entry.as_ref().is_some_and(|entry| entry.deadline_ms.or(deadline_ms).is_some());
         let done =

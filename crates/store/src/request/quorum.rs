@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidings_proto::Time;
 
 use super::{Request, Stop};
+use crate::ballot::Progress;
 use crate::config::Fault;
 use crate::io::{Copies, Level, Refusal, Silent};
 use crate::message::{Answer, Question, Trust};
@@ -16,7 +17,7 @@ use crate::slot::Partition;
 pub(super) trait Round {
     /// A write goes to all owners at once. A read asks only as many as it needs.
     const WRITES: bool;
-    fn question(&self) -> Question;
+    fn question(&self, request: &Request<'_>) -> Question;
     /// `None` if the answer does not fit the question.
     fn take(&mut self, from: &Member, answer: Answer) -> Option<Trust>;
 }
@@ -26,6 +27,8 @@ pub(super) struct Gathered {
     pub(super) copies: Copies,
     /// It may have missed an acknowledged write; see `node/shadows.rs`.
     pub(super) is_blind: bool,
+    /// That of all answers together.
+    progress: Option<Progress>,
 }
 
 /// The progress of a round under one ring.
@@ -60,11 +63,17 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_mi
 impl Request<'_> {
     /// If the ring changes meanwhile, the round starts again with the new owners.
     pub(super) async fn gather<R: Round>(&self, round: &mut R) -> Result<Gathered, Stop> {
+        let mut is_first_look = true;
         loop {
             let ring = self.ring();
-            if let Some(gathered) = self.gather_under(&ring, round).await? {
+            let Some(gathered) = self.gather_under(&ring, round).await? else { continue };
+
+            // B14: a quorum has the records of a hidden batch by now, so one more look finds them.
+            let may_hide_batch = gathered.progress.is_some_and(Progress::may_hide_batch);
+            if !may_hide_batch || !is_first_look || self.reads_weakly() {
                 return Ok(gathered);
             }
+            is_first_look = false;
         }
     }
 
@@ -78,10 +87,13 @@ impl Request<'_> {
         let settled = task.node().fence(scope.partition).settled;
         task.begin_round();
         let mut until = Time::ZERO;
+        let mut progress = None;
         loop {
             if let Some((place, outcome)) = task.next(until).await {
                 let (voice, now) = (&mut quorum.voices[place], task.now());
                 let again = now + now.since(began).clamp(RETRY.0, RETRY.1);
+                let theirs = outcome.as_ref().ok().and_then(Answer::progress);
+                progress = progress.into_iter().chain(theirs).reduce(Progress::with);
                 let taken =
                     outcome.and_then(|it| round.take(voice.member, it).ok_or(Refusal::Invalid));
                 voice.state = match taken {
@@ -106,7 +118,8 @@ impl Request<'_> {
                 return Err(if is_late { Stop::Silent(quorum.silent(true)) } else { Stop::Fenced });
             } else if quorum.is_met(&node, is_late) && !quorum.has_unasked_owner() {
                 let is_blind = quorum.is_blind() && self.is_ordered(ring);
-                return Ok(Some(Gathered { copies: quorum.copies(ring.epoch), is_blind }));
+                let copies = quorum.copies(ring.epoch);
+                return Ok(Some(Gathered { copies, is_blind, progress }));
             } else if node.is_fenced(scope) && !is_late {
                 return Err(Stop::Fenced);
             } else if node.epoch() != ring.epoch && !is_late {
@@ -119,7 +132,7 @@ impl Request<'_> {
                 Some(place) => {
                     quorum.voices[place].state = State::Asked { at: node.now.mono };
                     drop(node);
-                    let (to, question) = (quorum.voices[place].member, round.question());
+                    let (to, question) = (quorum.voices[place].member, round.question(self));
                     task.call(place, Ask { to, epoch: ring.epoch, scope: Some(scope), question });
                     Time::ZERO
                 }

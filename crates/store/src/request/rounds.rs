@@ -1,6 +1,6 @@
 //! The two rounds of which requests for one key consist: reading it, and writing its record.
 
-use tidings_proto::wire::record::{Appended, Bytes};
+use tidings_proto::wire::record::Bytes;
 
 use super::quorum::{Gathered, Round};
 use super::{Request, Stop};
@@ -18,7 +18,7 @@ pub(super) struct Reading {
     pub(super) record: Option<Encoded>,
     has_gap: bool,
     has_difference: bool,
-    /// The slowest of their clocks and this node's, so that no owner's clock ends a lifetime early.
+    /// The time by which lifetimes have ended. See `Request::time_of_read`.
     pub(super) wall_ms: u64,
     /// The fastest of their clocks.
     pub(super) fastest_ms: u64,
@@ -38,21 +38,21 @@ struct Writing<'a> {
 
 impl Request<'_> {
     pub(super) async fn read(&self, key: &Bytes) -> Result<Reading, Stop> {
-        let wall_ms = self.task.node().now.wall_ms;
         let mut reading = Reading {
             key: key.clone(),
             first: None,
             record: None,
             has_gap: false,
             has_difference: false,
-            wall_ms,
+            wall_ms: u64::MAX,
             fastest_ms: 0,
             answered: Vec::new(),
             copies: Copies::default(),
             is_blind: false,
         };
-        Gathered { copies: reading.copies, is_blind: reading.is_blind } =
+        Gathered { copies: reading.copies, is_blind: reading.is_blind, .. } =
             self.gather(&mut reading).await?;
+        reading.wall_ms = self.time_of_read(reading.wall_ms, reading.copies);
         Ok(reading)
     }
 
@@ -92,11 +92,12 @@ impl Reading {
 impl Round for Reading {
     const WRITES: bool = false;
 
-    fn question(&self) -> Question {
+    fn question(&self, request: &Request<'_>) -> Question {
         Question::Read {
             key: self.key.clone(),
             known: self.first.as_ref().map(|it| it.digest(&self.key)),
-            wants_shadow: Appended(None),
+            wants_shadow: false.into(),
+            is_weak: request.reads_weakly().into(),
         }
     }
 
@@ -118,7 +119,7 @@ impl Round for Reading {
 impl Round for Writing<'_> {
     const WRITES: bool = true;
 
-    fn question(&self) -> Question {
+    fn question(&self, _: &Request<'_>) -> Question {
         Question::Write {
             key: self.key.clone(),
             record: self.record.clone(),

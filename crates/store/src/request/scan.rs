@@ -37,10 +37,11 @@ pub(crate) async fn scan(
     let mut request = Request::new(task, from.partition(), level)?;
     loop {
         let span = from..from.partition().positions().end;
-        let wall_ms = task.node().now.wall_ms;
-        let mut listing = Listing { span, limit, records: BTreeMap::new(), answers: 0, wall_ms };
+        let mut listing =
+            Listing { span, limit, records: BTreeMap::new(), answers: 0, wall_ms: u64::MAX };
         let attempt = request.gather(&mut listing).await;
-        if request.conclude(attempt)?.is_some() {
+        if let Some(gathered) = request.conclude(attempt)? {
+            listing.wall_ms = request.time_of_read(listing.wall_ms, gathered.copies);
             return Ok(listing.into_page(request.ring().id));
         }
     }
@@ -64,12 +65,13 @@ impl Listing {
 impl Round for Listing {
     const WRITES: bool = false;
 
-    fn question(&self) -> Question {
+    fn question(&self, request: &Request<'_>) -> Question {
         Question::Scan {
             span: self.span.clone(),
             limit: self.limit,
             only: None,
             skips_pieces: true.into(),
+            is_weak: request.reads_weakly().into(),
         }
     }
 

@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use tidings_proto::wire::record::{Bytes, Wire};
 
 use super::Request;
-use crate::io::{Done, Entry, Error, Level, Operation};
-use crate::key::Key;
+use crate::io::{Done, Entry, Error, Operation};
 use crate::node::{LaneId, Weight};
 use crate::record::{Record, Selection};
-use crate::transaction::{Action, Transaction, Verdict};
+use crate::transaction::Action;
 
 struct Wanted<'a> {
     name: &'a Bytes,
@@ -97,15 +96,7 @@ impl Request<'_> {
         name: &Bytes,
         selection: &Selection,
     ) -> Result<Option<Entry>, Error> {
-        self.require_ordering()?;
-        let (key, now) = (Key::named(name.clone(), self.ring().id), self.task.now());
-        let read = Transaction::of(key, Action::Select(selection.clone()), Level::default());
-        let mut request = Request { deadline: now + self.deadline.since(now) / 2, ..*self };
-        let Verdict::Ran(mut results) = request.send(read.into(), None, false).await?.verdict
-        else {
-            unreachable!("it has no guards")
-        };
-        let found = results.remove(0)?;
+        let found = self.read_in_order(name, Action::Select(selection.clone())).await?;
         if let (Selection::Whole, Some(entry), Some(revision)) =
             (selection, &found.entry, found.revision)
         {

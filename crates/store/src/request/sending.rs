@@ -77,6 +77,10 @@ impl Request<'_> {
 
         // The last send may have failed clearly, but an earlier one can still take effect.
         let may_have_written = order.is_repeated && order.transaction.writes();
+        if result.is_err() && may_have_written && attempts.unanswered > 0 {
+            // Until the deadline, that send could begin, and undo what the client writes next.
+            self.task.pause(self.deadline.since(self.task.now())).await;
+        }
         result.map_err(|error| match error {
             _ if !may_have_written => error,
             Error::NoQuorum(silent) => Error::Unknown(silent),
@@ -98,6 +102,12 @@ impl Request<'_> {
             }
 
             if let Some(leader) = self.next_leader(&ring, order, attempts) {
+                if !self.learn_clock(&ring, leader).await {
+                    attempts.failed.push(leader.id);
+                    attempts.blame(leader, Refusal::Silent);
+                    continue;
+                }
+
                 let outcome = self.send_once(&ring, leader, order, attempts.unanswered).await;
                 self.learn_leader(&outcome);
                 match attempts.take(leader, order, outcome) {
@@ -105,7 +115,7 @@ impl Request<'_> {
                     Sequel::Failed(error) => return Err(error),
                     Sequel::SendAgain => {}
                 }
-            } else if self.is_hopeless(&ring, attempts, began) {
+            } else if self.is_hopeless(attempts, began) {
                 break;
             } else {
                 attempts.failed.clear();
@@ -146,20 +156,16 @@ impl Request<'_> {
     }
 
     /// Whether to give up after all owners have failed once.
-    fn is_hopeless(&self, ring: &Ring, attempts: &Attempts, began: Time) -> bool {
+    fn is_hopeless(&self, attempts: &Attempts, began: Time) -> bool {
         let node = self.task.node();
-        let layout = ring.read_layout();
-        let owners = layout.owners(self.scope.partition);
-        let live = owners.filter(|owner| !node.peers.health(&owner.name).has_failed).count();
 
         // A new token may not have reached any of them yet.
         let is_denied = attempts.denial.is_some() && node.now.mono > began + node.config.patience;
-        is_denied || live < layout.majority()
+        is_denied || !node.has_live_majority(self.scope.partition)
     }
 
     async fn send_once(&self, ring: &Ring, to: &Member, order: &Order, unanswered: u32) -> Outcome {
         let task = self.task;
-        let heartbeat = task.node().config.heartbeat;
         let leniency = 1 + unanswered + effort(&order.transaction) as u32;
         task.node().stats.ordered_resends += u64::from(order.is_repeated);
 
@@ -167,8 +173,25 @@ impl Request<'_> {
         // false by now.
         task.begin_round();
         let question = Question::Order(Arc::new(order.clone()));
-        task.call(0, Ask { to, epoch: ring.epoch, scope: None, question });
+        task.call_by(0, Ask { to, epoch: ring.epoch, scope: None, question }, Some(self.deadline));
+        self.answer_of(to, leniency).await
+    }
 
+    /// Returns whether this node can name a deadline by the member's clock. It asks if it has to.
+    pub(super) async fn learn_clock(&self, ring: &Ring, to: &Member) -> bool {
+        if self.task.node().clock_of(to).is_some() {
+            return true;
+        }
+
+        self.task.begin_round();
+        self.task.call(0, Ask { to, epoch: ring.epoch, scope: None, question: Question::Ping });
+        !matches!(self.answer_of(to, 1).await, Err(Refusal::Silent))
+    }
+
+    /// Waits for the answer to the last call, as long as the member answers pings.
+    async fn answer_of(&self, to: &Member, leniency: u32) -> Outcome {
+        let task = self.task;
+        let heartbeat = task.node().config.heartbeat;
         loop {
             if let Some((_, outcome)) = task.next(self.deadline.min(task.now() + heartbeat)).await {
                 return outcome;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
 
+use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
 use crate::io::Disk;
@@ -20,6 +21,9 @@ pub(crate) struct Journal {
     committing: Batch,
     /// The number of the last commit that has succeeded.
     done: u64,
+    /// When the next commit should begin. Each change asks for that at once.
+    pub(crate) due: Time,
+    written_bytes: u64,
     /// While it is set, reads show only what is on the disk.
     pub(super) hides_unwritten: bool,
 }
@@ -37,6 +41,8 @@ impl Journal {
             staged: Batch::default(),
             committing: Batch::default(),
             done: 0,
+            due: Time::NEVER,
+            written_bytes: 0,
             hides_unwritten: false,
         }
     }
@@ -103,7 +109,13 @@ impl Journal {
     pub(crate) fn put(&mut self, key: Bytes, value: Option<Bytes>) {
         if self.has_disk() {
             self.staged.put(key, value);
+            self.due = Time::ZERO;
         }
+    }
+
+    /// Since the start.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.written_bytes
     }
 
     pub(crate) fn unwritten_bytes(&self) -> usize {
@@ -132,6 +144,7 @@ impl Journal {
     pub(crate) fn begin_commit(&mut self) -> Option<Vec<(Bytes, Option<Bytes>)>> {
         (self.committing.is_empty() && !self.staged.is_empty()).then(|| {
             self.committing = std::mem::take(&mut self.staged);
+            self.due = Time::NEVER;
             self.committing
                 .changes
                 .iter()
@@ -144,7 +157,9 @@ impl Journal {
         let ended = std::mem::take(&mut self.committing);
         if has_succeeded {
             self.done += u64::from(!ended.is_empty());
+            self.written_bytes += ended.bytes as u64;
         } else {
+            self.due = Time::ZERO;
             let later = std::mem::replace(&mut self.staged, ended);
             later.changes.into_iter().for_each(|(key, value)| self.staged.put(key, value));
         }

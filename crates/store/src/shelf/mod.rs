@@ -17,7 +17,7 @@ use tidings_proto::wire::record::{Bytes, Wire};
 
 use self::decoded::Decoded;
 use self::journal::Journal;
-pub(crate) use self::sums::Sums;
+pub(crate) use self::sums::{Summary, Sums};
 use crate::io::{Disk, notes};
 use crate::record::Encoded;
 use crate::slot::{Partition, Position};
@@ -88,6 +88,11 @@ impl Shelf {
 
     pub(crate) fn get(&mut self, key: &[u8]) -> io::Result<Option<Encoded>> {
         Ok(self.find(key)?.record.clone())
+    }
+
+    /// Whether merging this record would change nothing.
+    pub(crate) fn includes(&mut self, key: &[u8], record: &Encoded) -> io::Result<bool> {
+        Ok(self.get(key)?.is_some_and(|own| own.joined(record) == own))
     }
 
     pub(crate) fn set(&mut self, key: &[u8], record: Option<Encoded>) -> io::Result<()> {

@@ -43,8 +43,8 @@ impl Summary {
         self.keys + self.pieces + self.tombstones
     }
 
-    pub(crate) fn may_have_dead(&self, wall_ms: u64) -> bool {
-        self.tombstones > 0 || self.first_deadline_ms.is_some_and(|first| first <= wall_ms)
+    pub(crate) fn may_have_expired(&self, wall_ms: u64) -> bool {
+        self.first_deadline_ms.is_some_and(|first| first <= wall_ms)
     }
 
     fn of(key: &[u8], record: &Encoded, ring_id: u64) -> Summary {

@@ -9,27 +9,22 @@
 //!    An owner first fetches what it has missed (`vouch.rs`).
 //! 4. *Remove*: the owners drop the tombstone.
 //!
-//! An expired record takes the same way, and becomes a tombstone in the last round. With ordering,
-//! a batch after the check buries it instead, because a command may have renewed it at other owners.
-
-use std::collections::BTreeSet;
+//! Without ordering, an expired record takes the same way, and becomes a tombstone in the last round.
+//! With ordering, a command may have renewed it at other owners, so `bury.rs` leaves that to a batch.
 
 use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
-use super::{BREATH, is_down, ready, upkeep_pause};
+use super::dead::{Search, Wanted};
+use super::{is_down, ready, upkeep_pause};
 use crate::config::Fault;
 use crate::io::Refusal;
 use crate::message::{Answer, Question};
 use crate::node::{Ask, Node, Task};
 use crate::request::barrier;
 use crate::ring::{Member, Ring};
-use crate::shelf::{Found, Size};
-use crate::slot::{Partition, Position};
-
-const PAGE: Size = Size { records: 1024, bytes: 1 << 20 };
-/// A pass begins once it has so many keys, or so many bytes of them.
-const PASS: Size = Size { records: 1024, bytes: 256 << 10 };
+use crate::shelf::Found;
+use crate::slot::Partition;
 
 pub(crate) async fn run(task: Task) {
     while !task.node().config.has(Fault::NeverCollects) {
@@ -51,7 +46,7 @@ pub(crate) async fn run(task: Task) {
 
 fn led_here(node: &Node, ring: &Ring) -> Vec<Partition> {
     let leads = |&it: &Partition| ring.layout.owners(it).next().is_some_and(|it| it.id == node.id);
-    let has_dead = |&it: &Partition| node.shelf.sums.partition(it).may_have_dead(node.now.wall_ms);
+    let has_dead = |&it: &Partition| wanted(node, ring).may_be_in(&node.shelf.sums.partition(it));
     node.shelf.sums.used().filter(leads).filter(has_dead).collect()
 }
 
@@ -61,30 +56,21 @@ fn can_collect(node: &Node, ring: &Ring) -> bool {
         && !ring.members().any(|it| is_down(node, it))
 }
 
-async fn collect(task: &Task, ring: &Ring, partition: Partition) -> Result<(), Refusal> {
-    let (summaries, mut dead) = (task.node().shelf.sums.slots(partition), Vec::<Found>::new());
-    for (slot, summary) in partition.slots().zip(summaries) {
-        let wall_ms = task.node().now.wall_ms;
-        let mut span = Position::first_of(slot)..Position::first_of(slot + 1);
-        while summary.may_have_dead(wall_ms) && !span.is_empty() {
-            let page = task.node().with_shelf(|shelf| shelf.page(span.clone(), PAGE, |_| true))?;
-            span.start = page.end;
-            // The search takes a small share of the thread, however large the store is.
-            task.pause(BREATH * (1 + page.records.len() as u32 / 64)).await;
-            let is_dead = |it: &Found| it.record.is_tombstone() || it.record.has_expired(wall_ms);
-            for found in page.records.into_iter().filter(is_dead) {
-                dead.push(found);
-                if dead.len() >= PASS.records || weighs_more(&dead, PASS.bytes) {
-                    pass(task, ring, partition, std::mem::take(&mut dead)).await?;
-                }
-            }
-        }
+fn wanted(node: &Node, ring: &Ring) -> Wanted {
+    if ring.has_ordering() && !node.config.has(Fault::BuriesWithAll) {
+        Wanted::Tombstones
+    } else {
+        Wanted::Both(node.now.wall_ms)
     }
-    if dead.is_empty() { Ok(()) } else { pass(task, ring, partition, dead).await }
 }
 
-fn weighs_more(dead: &[Found], bytes: usize) -> bool {
-    dead.iter().map(|it| it.key.len() + it.record.bytes().len()).sum::<usize>() > bytes
+async fn collect(task: &Task, ring: &Ring, partition: Partition) -> Result<(), Refusal> {
+    let wanted = wanted(&task.node(), ring);
+    let mut search = Search::new(task, partition, wanted);
+    while let Some(group) = search.next_group(task).await? {
+        pass(task, ring, partition, group).await?;
+    }
+    Ok(())
 }
 
 async fn pass(
@@ -98,8 +84,6 @@ async fn pass(
         if ring.owns(to.id, partition) { dead.to_vec() } else { Vec::new() }
     };
     let mut time = found.iter().map(|it| it.record.newest().time).max().unwrap_or(0);
-    let expired: BTreeSet<_> =
-        found.iter().filter(|it| !it.record.is_tombstone()).map(|it| it.key.clone()).collect();
     let dead: Vec<_> = found
         .into_iter()
         .map(|it| (it.record.digest(&it.key), it.key))
@@ -119,12 +103,11 @@ async fn pass(
             _ => return Err(Refusal::Invalid),
         }
     }
-    let mut dead: Vec<_> =
+    let dead: Vec<_> =
         dead.into_iter().zip(agreed).filter_map(|(it, all)| all.then_some(it)).collect();
     let has_barriers = ring.has_ordering() && !task.node().config.has(Fault::NoBarrier);
     if has_barriers && !dead.is_empty() {
-        let expired = dead.extract_if(.., |(key, _)| expired.contains(key)).map(|(key, _)| key);
-        barrier(task, partition, expired.collect()).await.map_err(|_| Refusal::Unready)?;
+        barrier(task, partition, Vec::new()).await.map_err(|_| Refusal::Unready)?;
     }
     if !dead.is_empty() {
         let settle = |is_early: bool| Question::Settle { pass, time, is_early: is_early.into() };

@@ -171,6 +171,7 @@ impl<'a> Holders<'a> {
             key: key.clone(),
             known: None,
             wants_shadow: true.into(),
+            is_weak: true.into(),
         };
         let calls = keys.iter().flat_map(|key| self.members.iter().map(move |to| (to, read(key))));
         let mut answers = self.ask_all(calls.collect()).await?.into_iter();

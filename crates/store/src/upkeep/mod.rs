@@ -1,14 +1,17 @@
 //! The work in the background. A file with a function `run` has one task that never ends.
 
 pub(crate) mod alarms;
+pub(crate) mod bury;
 pub(crate) mod collect;
 pub(crate) mod compare;
 pub(crate) mod conduct;
 pub(crate) mod conflicts;
 pub(crate) mod copy;
+mod dead;
 pub(crate) mod hints;
 mod pull;
 mod review;
+pub(crate) mod settle;
 mod sources;
 pub(crate) mod strays;
 pub(crate) mod survey;

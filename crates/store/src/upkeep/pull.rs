@@ -14,7 +14,7 @@ use crate::ballot::Pledge;
 use crate::config::Fault;
 use crate::io::Refusal;
 use crate::message::{Answer, Outcome, PartitionSum, Question, Trust};
-use crate::node::{Ask, Scope, Task};
+use crate::node::{Arrival, Ask, Scope, Task};
 use crate::ring::Member;
 use crate::shelf::{Page, Size};
 use crate::slot::{Partition, Position};
@@ -98,7 +98,7 @@ impl Source<'_> {
         task.node().admit_commit()?;
         match self.ask(Some(scope), Question::Pending).await? {
             Answer::Pending(found) => {
-                found.map_or(Ok(()), |it| task.node().keep_pending(partition, &it))
+                found.map_or(Ok(()), |it| task.node().keep_pending(partition, &it, Arrival::Pulled))
             }
             _ => Err(Refusal::Invalid),
         }
@@ -181,6 +181,7 @@ impl Source<'_> {
                 limit: SPAN.records,
                 only: only.clone(),
                 skips_pieces: false.into(),
+                is_weak: true.into(),
             };
             let records = match self.ask(Some(scope), question).await? {
                 Answer::Page { records, end, .. } if end > span.start => {

@@ -177,6 +177,7 @@ async fn gather(
         limit: PAGE.records,
         only: Some(only),
         skips_pieces: false.into(),
+        is_weak: true.into(),
     };
     let ask = |&to| Ask { to, epoch: ring.epoch, scope: Some(scope), question: question.clone() };
     let (records, vouched, vouched_ms) = Default::default();

@@ -10,12 +10,11 @@ use super::{BREATH, is_down, ready};
 use crate::io::Refusal;
 use crate::key::Family;
 use crate::message::{Answer, Question, Trust};
-use crate::node::{Ask, Node, Scope, Task};
+use crate::node::{Ask, Scope, Task};
 use crate::record::{Encoded, PIECES};
 use crate::request::{barrier, tidy};
 use crate::ring::Ring;
 use crate::shelf::Size;
-use crate::slot::Position;
 
 /// What has to show in two passes in a row. Until then, a write or a read may be under way.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,7 +73,7 @@ async fn inspect(
     is_known: impl Fn(Finding) -> bool,
 ) -> Result<Option<Finding>, Refusal> {
     let size = Size { records: 1, bytes: 1 };
-    let page = task.node().with_shelf(|shelf| shelf.page(span_of(family), size, |_| true))?;
+    let page = task.node().with_shelf(|shelf| shelf.page(family.span(), size, |_| true))?;
     let Some(head) = page.records.iter().find(|it| it.record.family(&it.key) == Some(family))
     else {
         let scope = task.node().scope(family.head.partition());
@@ -107,30 +106,25 @@ async fn require_gone(
     family: Family,
 ) -> Result<(), Refusal> {
     let is_calm = ring.change.is_none() && !ring.members().any(|it| is_down(&task.node(), it));
-    if !is_calm || has_shadow(&mut task.node(), family)? {
+    if !is_calm || task.node().has_shadow_of(family)? {
         return Err(Refusal::Unready);
     }
     if ring.has_ordering() {
         barrier(task, scope.partition, Vec::new()).await.map_err(|_| Refusal::Unready)?;
     }
-    let scan =
-        Question::Scan { span: span_of(family), limit: 1, only: None, skips_pieces: true.into() };
+    let scan = Question::Scan {
+        span: family.span(),
+        limit: 1,
+        only: None,
+        skips_pieces: true.into(),
+        is_weak: false.into(),
+    };
     let lacks_it = |answer: &Answer| {
         let Answer::Page { records, trust: Trust::Whole, .. } = answer else { return false };
         records.iter().all(|(name, record)| record.family(name) != Some(family))
     };
     let answers = ask_owners(task, ring, scope, &[scan]).await?;
     answers.iter().all(lacks_it).then_some(()).ok_or(Refusal::Unready)
-}
-
-fn has_shadow(node: &mut Node, family: Family) -> Result<bool, Refusal> {
-    node.with_shelf(|shelf| {
-        let names = shelf.shadowed(span_of(family), 1)?.0;
-        names.iter().try_fold(false, |found, name| {
-            Ok(found
-                || shelf.shadow(name)?.is_some_and(|it| it.record.family(name) == Some(family)))
-        })
-    })
 }
 
 /// Their tombstones go as all others do.
@@ -170,8 +164,4 @@ async fn ask_owners(
         asks.extend(questions.iter().cloned().map(ask));
     }
     task.ask_all(asks, Time::NEVER).await.into_iter().collect()
-}
-
-fn span_of(family: Family) -> std::ops::Range<Position> {
-    family.head..Position(family.head.0 + 1)
 }

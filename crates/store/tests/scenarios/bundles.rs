@@ -4,13 +4,13 @@ use tidings_store::Config;
 use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Reply};
 use tidings_store::record::Value;
 
-use crate::world::{World, ms};
+use crate::world::{Mode, World, ms};
 use crate::{bytes, text};
 
 /// Only reads repair anything.
-fn cluster(orders: bool, members: usize) -> World {
+fn cluster(mode: Mode, members: usize) -> World {
     let config = Config { hints: false, upkeep: ms(600_000), ..Config::default() };
-    World::cluster_with(orders, 1, config, members, 0)
+    World::cluster_with(mode, 1, config, members, 0)
 }
 
 fn confirmed(world: &World) -> u64 {
@@ -32,8 +32,15 @@ fn read_all(world: &mut World, keys: usize, owners: usize) -> Vec<Option<Value>>
 
 #[test]
 fn owners_bundle_their_reads_once_all_members_know_the_question() {
-    for (orders, members, owners) in [(true, 3, 1), (true, 3, 2), (true, 6, 3), (false, 3, 2)] {
-        let mut world = cluster(orders, members);
+    for (mode, members, owners) in [
+        (Mode::Ordered, 3, 2),
+        (Mode::Linearizable, 3, 1),
+        (Mode::Linearizable, 3, 2),
+        (Mode::Linearizable, 6, 3),
+        (Mode::Unordered, 3, 2),
+    ] {
+        let mut world = cluster(mode, members);
+        let orders = world.orders();
         let keys = Vec::from_iter((0..600).map(|key| key.to_string()));
         keys.iter().step_by(9).for_each(|key| drop(world.set(1, key, key).unwrap()));
         world.run(ms(20));
@@ -46,7 +53,7 @@ fn owners_bundle_their_reads_once_all_members_know_the_question() {
 
 #[test]
 fn only_the_keys_that_differ_are_read_again_and_repaired() {
-    let mut world = cluster(true, 3);
+    let mut world = cluster(Mode::Ordered, 3);
     ["0", "1"].iter().for_each(|key| drop(world.set(1, key, "old").unwrap()));
     world.run(ms(20));
     world.network.cuts.insert((1, 0));
@@ -61,7 +68,7 @@ fn only_the_keys_that_differ_are_read_again_and_repaired() {
 #[test]
 fn one_silent_owner_costs_one_hedge_and_two_fail_the_read_in_time() {
     for silent in [1, 2] {
-        let mut world = cluster(true, 3);
+        let mut world = cluster(Mode::Ordered, 3);
         world.network.cuts.insert((0, silent));
         assert_eq!(read_all(&mut world, 20, 2), vec![None; 20]);
         world.network.cuts.insert((0, 3 - silent));
@@ -71,7 +78,7 @@ fn one_silent_owner_costs_one_hedge_and_two_fail_the_read_in_time() {
 
 #[test]
 fn a_confirmed_key_expires_by_the_slower_clock() {
-    let mut world = cluster(true, 3);
+    let mut world = cluster(Mode::Ordered, 3);
     let (value, lifetime) = (Value::Bytes(bytes("a")), Lifetime::For { ms: 1000 });
     world.strict(1, "0", Operation::Set { value, lifetime }).unwrap();
     world.run(ms(20));

@@ -8,7 +8,8 @@ use tidings_store::limits::{REQUESTS_MAX, VALUE_BYTES_MAX};
 use tidings_store::record::{Edit, EditError, Value};
 use tidings_store::{Bytes, Config};
 
-use crate::world::{World, ms};
+use crate::clients::READ_ONE;
+use crate::world::{Mode, World, ms};
 use crate::{bytes, text};
 
 const CLIENTS: usize = 48;
@@ -54,7 +55,8 @@ fn assign(number: usize, value: Bytes) -> Operation {
 /// Three owners of the key `busy`, and the size of its record.
 fn world_with(value: Value) -> (World, u64) {
     let mut world = World::cluster(1, Config::default(), 3, 0);
-    world.strict(0, "busy", set(value)).unwrap();
+    // The order would split the value at once.
+    world.request(0, "busy", set(value), READ_ONE).unwrap();
     world.run(ms(100));
     let size = world.store(0).record(b"busy").unwrap().unwrap().bytes().len();
     (world, size as u64)
@@ -145,7 +147,7 @@ fn a_large_key_takes_fewer_turns_in_a_second_but_a_single_client_is_not_slowed_d
     let began = world.now;
     let cost = crowd(&mut world, &[0], insert);
     // An ordered change takes two commits: the batch, and then the record.
-    let commits = 1 + u64::from(world.orders);
+    let commits = 1 + u64::from(world.orders());
     let turns = cost.bytes_committed * (CLIENTS * REPEATS) as u64 / (3 * size * commits);
     assert!(turns <= 4 + world.now.since(began).as_millis() as u64 / 40, "{turns} turns");
     world.run(ms(100));
@@ -171,7 +173,11 @@ fn reads_lifetimes_and_values_of_a_large_key_share_their_rounds() {
             let (mut world, size) = world_with(value.clone());
             let cost = crowd(&mut world, &[node], |_| operation.clone());
             println!("{size} bytes through {node}: {cost:?}");
-            assert!(cost.bytes_sent < size / 2 && cost.bytes_committed < size / 3, "{cost:?}");
+            // Each ordered value travels to the leader.
+            let is_ordered_set =
+                world.mode == Mode::Linearizable && matches!(operation, Operation::Set { .. });
+            let most_sent = size / 2 + if is_ordered_set { size } else { 0 };
+            assert!(cost.bytes_sent < most_sent && cost.bytes_committed < size / 3, "{cost:?}");
             assert!(cost.other_key < ms(20), "{cost:?}");
             assert!(world.get(1, "busy") == Ok(Some(value.clone())));
         }
@@ -195,7 +201,7 @@ fn each_edit_of_a_turn_has_its_own_result_and_a_failed_one_changes_nothing() {
     let quarter = || filler(VALUE_BYTES_MAX / 4);
     world.strict(0, "busy", assign(0, filler(VALUE_BYTES_MAX / 2))).unwrap();
     // With ordering, the hash has room, so that edit has to fail for another reason.
-    let (failing, error) = match world.orders {
+    let (failing, error) = match world.orders() {
         true => (Operation::Edit(Edit::Insert(vec![quarter()])), EditError::WrongKind),
         false => (assign(2001, quarter()), EditError::TooLarge),
     };
@@ -230,7 +236,7 @@ fn increments_that_share_a_turn_count_once_and_get_their_own_numbers() {
 #[test]
 fn without_a_quorum_waiting_requests_learn_why_and_whether_they_may_have_changed_something() {
     let edits = || (5000..5020).map(|number| assign(number, bytes("new"))).collect();
-    let mut world = World::cluster_with(false, 1, Config::default(), 3, 0);
+    let mut world = World::cluster_with(Mode::Unordered, 1, Config::default(), 3, 0);
     world.strict(0, "busy", set(hash(1000))).unwrap();
     world.run(ms(100));
     world.network.cuts.extend([(0, 1), (0, 2)]);

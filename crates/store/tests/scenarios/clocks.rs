@@ -4,7 +4,7 @@ use tidings_store::io::{Lifetime, Operation, Trouble};
 use tidings_store::record::{Edit, Value};
 use tidings_store::{Config, Fault};
 
-use crate::world::{World, ms};
+use crate::world::{Mode, World, ms};
 use crate::{bytes, text};
 
 const DAY_MS: i64 = 86_400_000;
@@ -48,7 +48,8 @@ fn a_fast_owner_hides_no_key_even_if_it_is_the_only_one() {
 
 /// Many keys with a lifetime of 10 s, so that each owner leads some, and the node to ask for each.
 fn expiring_keys(is_ordered: bool) -> (World, Vec<(usize, String)>) {
-    let mut world = World::cluster_with(is_ordered, 1, Config::default(), 3, 0);
+    let mode = if is_ordered { Mode::with_order() } else { Mode::Unordered };
+    let mut world = World::cluster_with(mode, 1, Config::default(), 3, 0);
     let keys = Vec::from_iter((0..40).map(|number| (number % 4, format!("key{number}"))));
     for (_, key) in &keys {
         let (value, lifetime) = (Value::Bytes(bytes("7")), Lifetime::For { ms: 10_000 });
@@ -102,6 +103,7 @@ fn alarms_name_the_clock_that_is_off_for_as_long_as_it_is() {
         for _ in 0..3 {
             world.troubles.clear();
             world.set(3, "key", "value").unwrap();
+            world.get(3, "key").unwrap();
             world.run(ms(61_000));
             let names_it = |it: &Trouble| {
                 matches!(it, Trouble::Clock { name, ahead_ms }

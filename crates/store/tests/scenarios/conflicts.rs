@@ -253,8 +253,9 @@ fn hiding_in(
     world.isolate(&[1]);
     world.run(ms(100));
     // An ordered command would not be stamped by the wrong clock.
-    let level = if world.orders && ahead_ms > 0 { READ_ONE } else { Level::default() };
+    let level = if world.orders() && ahead_ms > 0 { READ_ONE } else { Level::default() };
     world.request(KEEPER, key, hidden, level).unwrap();
+    world.finish_commits();
     world.crash(KEEPER);
     world.machines.iter_mut().for_each(|it| it.clock_error_ms = 0);
     snapshots.into_iter().for_each(|(node, it)| world.roll_back(node, it));

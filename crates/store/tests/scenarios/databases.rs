@@ -12,7 +12,7 @@ use tidings_store::slot::{Position, SLOTS, slot_of};
 use tidings_store::{Bytes, Config};
 
 use crate::bytes;
-use crate::world::{World, ms};
+use crate::world::{Mode, World, ms};
 
 fn key(database: u8, bytes: &[u8]) -> Key {
     Key { database: Database::new(database).unwrap(), bytes: bytes.into() }
@@ -57,7 +57,7 @@ fn each_database_keeps_its_count_through_a_move_and_restarts() {
 #[test]
 fn a_scan_names_a_key_whose_delete_an_owner_lacks() {
     let mut world =
-        World::cluster_with(false, 1, Config { hints: false, ..Config::default() }, 3, 0);
+        World::cluster_with(Mode::Unordered, 1, Config { hints: false, ..Config::default() }, 3, 0);
     world.set(0, "key", "v").unwrap();
     world.run(ms(100));
     world.isolate(&[0]);

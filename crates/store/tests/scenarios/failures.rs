@@ -87,7 +87,7 @@ fn a_missing_quorum_names_the_silent_owners() {
     let owners = world.owners(b"key");
     owners[1..].iter().for_each(|&node| world.crash(node));
     let (read, write) = (world.get(5, "key").unwrap_err(), world.set(5, "key", "v").unwrap_err());
-    assert!(matches!((&read, &write), (Error::NoQuorum(_), Error::Unknown(_))));
+    assert!(matches!((&read, &write), (Error::NoQuorum(_), Error::NoQuorum(_))));
     for message in [read.to_string(), write.to_string()] {
         let names = |&node: &usize| message.contains(&format!("n{node} does not answer"));
         assert!(owners[1..].iter().all(names), "{message}");

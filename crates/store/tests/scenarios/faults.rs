@@ -11,7 +11,7 @@ use crate::clients::SLOPPY;
 use crate::history::History;
 use crate::rules::{self, Findings, Rule};
 use crate::scenario::{Scenario, config};
-use crate::world::{World, ms};
+use crate::world::{Mode, World, ms};
 
 #[test]
 fn random_scenarios_find_the_broad_faults() {
@@ -20,8 +20,8 @@ fn random_scenarios_find_the_broad_faults() {
         (Fault::ReadsOne, Rule::Fresh),
         (Fault::NeverCollects, Rule::Settled),
     ] {
-        let seed =
-            (0..100).find(|&seed| breaks(&Scenario::new(seed, Some(fault), false).run(), rule));
+        let seed = (0..100)
+            .find(|&seed| breaks(&Scenario::new(seed, Some(fault), Mode::Unordered).run(), rule));
         assert!(seed.is_some(), "{rule:?} misses {fault:?}");
         println!("{rule:?} finds {fault:?} with seed {seed:?}");
     }
@@ -30,7 +30,8 @@ fn random_scenarios_find_the_broad_faults() {
 #[test]
 fn random_scenarios_find_the_broad_faults_of_ordering() {
     for fault in [Fault::NoPromise, Fault::NoFinish, Fault::NoReceipt] {
-        let is_found = |seed| breaks(&Scenario::new(seed, Some(fault), true).run(), Rule::Linear);
+        let is_found =
+            |seed| breaks(&Scenario::new(seed, Some(fault), Mode::Ordered).run(), Rule::Linear);
         assert!((0..100).any(is_found), "{fault:?} is not found");
     }
 }
@@ -133,6 +134,8 @@ fn a_time_that_only_a_removed_member_has_settled_costs_the_new_owners_no_key() {
     let findings = Script::run(1, config(None), 3, |script| {
         script.set(0, KEY, "value");
         script.interrupt_collection(2);
+        // The guest refuses writes until gossip shows that two owners are back.
+        script.world.run(ms(5));
         // The new owners get a record before they hear of the promise, and collect nothing.
         script.world.change_to(&[3, 4, 5], 3);
         (0..3).for_each(|node| script.world.machines[node].disk_delay = ms(100));
@@ -173,7 +176,11 @@ fn set(text: &str) -> Operation {
 impl Script {
     /// Of six machines with a disk, the first are members. After the steps, all return.
     fn run(seed: u64, config: Config, members: usize, steps: fn(&mut Script)) -> Findings {
-        let world = World::cluster(seed, config, members, 6 - members);
+        let mode = match config.fault {
+            Some(_) => Mode::with_unordered_sets(),
+            None => Mode::of_environment(),
+        };
+        let world = World::cluster_with(mode, seed, config, members, 6 - members);
         let mut script = Script { world, history: History::default() };
         steps(&mut script);
         (0..6).for_each(|node| script.world.start(node));

@@ -6,7 +6,7 @@
 use porcupine_rs::{Model, check_operations};
 use tidings_proto::base::rng::Rng;
 use tidings_store::Bytes;
-use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Reply};
+use tidings_store::io::{Command, Done, Error, Level, Lifetime, Operation, Reply};
 use tidings_store::key::Key;
 use tidings_store::record::{Edit, Selection, Value, integer};
 use tidings_store::transaction::{Action, If, Revision, Transaction, Verdict, Yield};
@@ -14,6 +14,8 @@ use tidings_store::transaction::{Action, If, Revision, Transaction, Verdict, Yie
 #[derive(Default)]
 pub(crate) struct Ledger {
     events: Vec<Event>,
+    /// Whether plain reads and writes are among the calls, as a linearizable ring allows.
+    pub(crate) has_plain_calls: bool,
     /// Each group has keys of its own. Only the last one is written.
     pub(crate) group: usize,
     /// The holder that was last seen in that group, and the revision of the lock then.
@@ -44,6 +46,10 @@ enum Call {
     CountBoth,
     ResetBoth,
     Look,
+    /// A plain `SET` of the lock.
+    Put(i64),
+    /// A plain read of one key, by its place in [`keys_of`].
+    Peek(usize),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -77,7 +83,7 @@ impl Ledger {
             self.begin_group();
         }
         let token = 1 + self.events.len() as i64;
-        let call = match (rng.below(14), self.seen) {
+        let call = match (rng.below(if self.has_plain_calls { 26 } else { 14 }), self.seen) {
             (0..3, _) => Call::Acquire(token),
             (3, Some((holder @ 1.., _))) => Call::Release(holder),
             (4, Some((from, _))) => Call::Swap { from, to: token },
@@ -85,6 +91,8 @@ impl Ledger {
             (6 | 7, _) => Call::Count,
             (8 | 9, _) => Call::CountBoth,
             (10, _) => Call::ResetBoth,
+            (14..17, _) => Call::Put(token),
+            (17.., _) => Call::Peek(rng.index(3)),
             _ => Call::Look,
         };
         let looks_back = call == Call::Look && rng.chance(0.3);
@@ -104,7 +112,10 @@ impl Ledger {
         let (event, is_ok) = (&mut self.events[number], result.is_ok());
         event.ended = now;
         event.answer = match result {
-            Ok(Reply::Done(done)) => Answer::Numbers(vec![done.number]),
+            Ok(Reply::Done(Done { entry, number, .. })) => {
+                let entry = entry.filter(|_| !event.call.writes());
+                Answer::Numbers(vec![shown(&Yield { entry, number, ..Yield::default() })])
+            }
             Ok(Reply::Transacted(done)) => match done.verdict {
                 Verdict::Changed(found) => Answer::Changed { holder: shown(&found[0]) },
                 Verdict::Ran(all) => {
@@ -137,7 +148,7 @@ impl Ledger {
             let is_open = *answer == Answer::Unknown || *ended >= until;
             all.push(match answer {
                 Answer::Refused => continue,
-                _ if is_open && *call == Call::Look => continue,
+                _ if is_open && !call.writes() => continue,
                 _ if is_open => operation(*began, i64::MAX, Some((*call, Answer::Unknown))),
                 _ => operation(*began, *ended, Some((*call, answer.clone()))),
             });
@@ -168,6 +179,19 @@ impl Ledger {
         let steps = match call {
             Call::Break => return Command::Key { key: lock, operation: Operation::Delete, level },
             Call::Count => return Command::Key { key: count, operation: add, level },
+            Call::Put(token) => {
+                let value = Value::Bytes(text(token.to_string()));
+                let operation = Operation::Set { value, lifetime: Lifetime::Unlimited };
+                return Command::Key { key: lock, operation, level };
+            }
+            Call::Peek(2) => {
+                let field = Selection::Names(vec![Bytes::default()]);
+                return Command::Key { key: hash, operation: Operation::Select(field), level };
+            }
+            Call::Peek(place) => {
+                let key = if place == 0 { lock } else { count };
+                return Command::Key { key, operation: Operation::Get, level };
+            }
             Call::Acquire(token) => vec![(lock, set(token, If::Absent))],
             Call::Release(token) => vec![(lock, delete(If::Equal(text(token.to_string()))))],
             Call::Swap { to, .. } => {
@@ -187,9 +211,15 @@ impl Ledger {
     }
 }
 
+impl Call {
+    fn writes(self) -> bool {
+        !matches!(self, Call::Look | Call::Peek(_))
+    }
+}
+
 impl Event {
     fn may_write_later(&self) -> bool {
-        self.answer == Answer::Unknown && self.call != Call::Look
+        self.answer == Answer::Unknown && self.call.writes()
     }
 }
 
@@ -234,6 +264,11 @@ impl Keys {
             }
             Call::ResetBoth => return std::mem::take(&mut self.counts).map(i64::signum).into(),
             Call::Look => return vec![self.holder, self.counts[0], self.counts[1]],
+            Call::Peek(place) => return vec![self.perform(Call::Look)[place]],
+            Call::Put(token) => {
+                self.holder = token;
+                return vec![0];
+            }
         };
         self.holder = if is_met { holder } else { self.holder };
         vec![is_met.into()]

@@ -1,6 +1,7 @@
 //! Whole clusters of stores in virtual time.
 
 mod bundles;
+mod burial;
 mod busy;
 mod clients;
 mod clocks;

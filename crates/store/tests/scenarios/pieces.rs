@@ -12,7 +12,7 @@ use tidings_store::{Bytes, Config, Fault};
 
 use crate::clients::{READ_ONE, SLOPPY};
 use crate::scenario::config;
-use crate::world::{World, ms};
+use crate::world::{Mode, World, ms};
 use crate::{bytes, text};
 
 const KEY: &str = "large";
@@ -39,8 +39,13 @@ fn remove(numbers: Range<usize>) -> Edit {
 
 /// It splits above 20 fields, and the key has so many. It also returns the owners.
 fn small_world(seed: u64, fault: Option<Fault>, count: usize) -> (World, [usize; 3]) {
-    let mut world =
-        World::cluster_with(true, seed, Config { split_above: 20, ..config(fault) }, 3, 0);
+    let mut world = World::cluster_with(
+        Mode::with_order(),
+        seed,
+        Config { split_above: 20, ..config(fault) },
+        3,
+        0,
+    );
     world.edit(GUEST, STRICT, assign(0..count, "old")).unwrap();
     world.run(ms(100));
     let owners = world.owners(KEY.as_bytes()).try_into().unwrap();
@@ -102,7 +107,7 @@ const VALUE: &str = "sixteen bytes...";
 
 #[test]
 fn a_change_among_a_hundred_thousand_fields_costs_no_more_than_among_a_hundred() {
-    let mut world = World::cluster_with(true, 1, Config::default(), 3, 0);
+    let mut world = World::cluster_with(Mode::with_order(), 1, Config::default(), 3, 0);
     world.edit(GUEST, STRICT, assign(0..100, VALUE)).unwrap();
     let small = world.cost();
     for first in (0..100_000).step_by(12_500) {
@@ -119,7 +124,7 @@ fn a_change_among_a_hundred_thousand_fields_costs_no_more_than_among_a_hundred()
 
 #[test]
 fn bulk_loads_take_turns_in_short_batches_but_a_transaction_stays_whole() {
-    let mut world = World::cluster_with(true, 1, Config::default(), 3, 0);
+    let mut world = World::cluster_with(Mode::with_order(), 1, Config::default(), 3, 0);
     let value = "x".repeat(300);
     for first in [0, 1000] {
         world.edit(GUEST, STRICT, assign(first..first + 1000, &value)).unwrap();
@@ -164,7 +169,7 @@ fn an_addition_beyond_the_limit_is_refused_at_every_level() {
 #[test]
 fn a_record_from_before_ordering_is_split_by_its_next_change_and_keeps_its_deadline() {
     for level in [STRICT, SLOPPY] {
-        let mut world = World::cluster_with(false, 1, Config::default(), 3, 0);
+        let mut world = World::cluster_with(Mode::Unordered, 1, Config::default(), 3, 0);
         world.edit(0, STRICT, assign(0..2000, "old")).unwrap();
         world.strict(0, KEY, Operation::Expire(Lifetime::For { ms: 60_000 })).unwrap();
         world.decide(world.ring().advanced().with_ordering(true).into());
@@ -318,6 +323,7 @@ fn both_sides_of_an_unnoticed_rollback_are_kept_and_a_lost_removal_is_a_conflict
     let snapshot = world.snapshot(a);
     world.crash(b);
     world.edit(a, STRICT, assign(29..40, "old")).unwrap();
+    world.finish_commits();
     world.crash(c);
     world.roll_back(a, snapshot);
     world.start(b);

@@ -8,24 +8,29 @@ use tidings_store::io::{Error, Trouble};
 
 use crate::history::Call;
 use crate::scenario::Scenario;
+use crate::world::Mode;
 
 const OUTDATED: &str = "nodes that discard outdated records";
 const CONFLICTS: &str = "keys that end with a conflict";
 
 #[test]
 fn random_scenarios_break_no_rule() {
-    sweep(|seed| Scenario::new(seed, None, false), 19);
+    sweep(|seed| Scenario::new(seed, None, Mode::Unordered), 19);
 }
 
 #[test]
 fn random_scenarios_with_ordering_break_no_rule() {
-    sweep(|seed| Scenario::new(seed, None, true), 23);
+    sweep(|seed| Scenario::new(seed, None, Mode::Ordered), 23);
+}
+
+#[test]
+fn random_scenarios_with_linearizable_slots_break_no_rule() {
+    sweep(|seed| Scenario::new(seed, None, Mode::Linearizable), 23);
 }
 
 #[test]
 fn random_scenarios_with_split_values_break_no_rule() {
-    // Their reads select, and so take no bundles.
-    sweep(Scenario::splitting, 23);
+    sweep(Scenario::splitting, 24);
 }
 
 /// `expected` is the number of paths that the short run takes.
@@ -66,7 +71,7 @@ fn sweep(new: fn(u64) -> Scenario, expected: usize) {
 #[test]
 fn a_seed_always_gives_the_same_history() {
     let run = || {
-        let mut scenario = Scenario::new(7, None, true);
+        let mut scenario = Scenario::new(7, None, Mode::Linearizable);
         scenario.run();
         let calls: Vec<_> = scenario.history.calls.values().map(Call::to_string).collect();
         (calls, scenario.world.bytes_sent)

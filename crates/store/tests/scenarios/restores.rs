@@ -164,6 +164,8 @@ fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_
         world.start(3);
         world.run(ms(1000));
         world.set(3, "{a}fresh", "value").unwrap();
+        // Otherwise the pending batch could have the value too.
+        world.set(3, "{a}later", "value").unwrap();
         for node in [0, 1] {
             world.crash(node);
             world.start(node);

@@ -12,7 +12,7 @@ use tidings_store::{Config, Fault};
 use crate::clients::Clients;
 use crate::history::History;
 use crate::rules::{self, Findings};
-use crate::world::{Content, World, ms};
+use crate::world::{Content, Mode, World, ms};
 
 pub(crate) struct Scenario {
     pub(crate) world: World,
@@ -67,19 +67,20 @@ pub(crate) fn config(fault: Option<Fault>) -> Config {
 }
 
 impl Scenario {
-    pub(crate) fn new(seed: u64, fault: Option<Fault>, orders: bool) -> Scenario {
-        Scenario::with(seed, config(fault), orders)
+    pub(crate) fn new(seed: u64, fault: Option<Fault>, mode: Mode) -> Scenario {
+        Scenario::with(seed, config(fault), mode)
     }
 
     /// Sets and hashes are split as soon as they have one to three elements.
     pub(crate) fn splitting(seed: u64) -> Scenario {
-        Scenario::with(seed, Config { split_above: seed as usize % 3, ..config(None) }, true)
+        let mode = if seed.is_multiple_of(2) { Mode::Ordered } else { Mode::Linearizable };
+        Scenario::with(seed, Config { split_above: seed as usize % 3, ..config(None) }, mode)
     }
 
-    fn with(seed: u64, config: Config, orders: bool) -> Scenario {
+    fn with(seed: u64, config: Config, mode: Mode) -> Scenario {
         let mut rng = Rng::from_u64(!seed);
         let members = [3, 3, 3, 4, 4, 5, 5, 6, 7][rng.index(9)];
-        let mut world = World::cluster_with(orders, seed, config, members, (7 - members).min(2));
+        let mut world = World::cluster_with(mode, seed, config, members, (7 - members).min(2));
         world.network.loss = [0.0, 0.0, 0.01, 0.05][rng.index(4)];
         world.network.late = [0.0, 0.01, 0.05][rng.index(3)];
         world.network.lag = ms([0, 300, 2000][rng.index(3)]);
@@ -91,7 +92,8 @@ impl Scenario {
             2 => Loss::Damage(None),
             _ => Loss::None,
         };
-        let (history, events, repairs) = Default::default();
+        let (mut history, events, repairs): (History, _, _) = Default::default();
+        history.ledger.has_plain_calls = mode == Mode::Linearizable;
         let (clocks, victim) = (clocks[rng.index(5)], rng.index(members));
         Scenario { world, history, events, clocks, loss, victim, repairs }
     }
@@ -274,7 +276,7 @@ impl Scenario {
             None => (history.has_wiped, world.machines[*victim].id) = (true, None),
         }
         (*disk.content(), *loss) = (content.unwrap_or_default(), Loss::Done);
-        history.knows_rollback = world.orders && !history.has_wiped && world.rng.chance(0.5);
+        history.knows_rollback = world.orders() && !history.has_wiped && world.rng.chance(0.5);
         world.machines[*victim].assumes_restore = history.knows_rollback;
         world.start(*victim);
         self.note(if self.history.has_wiped { "a disk is wiped" } else { "a disk is rolled back" });

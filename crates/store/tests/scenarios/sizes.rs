@@ -9,7 +9,7 @@ use tidings_store::slot::{Partition, Position};
 use tidings_store::{Bytes, Config};
 
 use crate::bytes;
-use crate::world::{World, ms};
+use crate::world::{Mode, World, ms};
 
 fn set(value: Value) -> Operation {
     Operation::Set { value, lifetime: Lifetime::Unlimited }
@@ -104,7 +104,7 @@ fn what_is_at_a_limit_is_kept_and_what_is_beyond_it_is_refused() {
 #[test]
 fn an_edit_beyond_a_limit_changes_nothing() {
     // With ordering, the set would be split. `pieces` tests that limit.
-    let mut world = World::cluster_with(false, 1, Config::default(), 3, 0);
+    let mut world = World::cluster_with(Mode::Unordered, 1, Config::default(), 3, 0);
     let mut edit = |key, edit| world.strict(3, key, Operation::Edit(edit)).map(|it| it.number);
     let (first, second) = (filler(VALUE_BYTES_MAX / 2), filler(VALUE_BYTES_MAX / 2 + 1));
     assert_eq!(edit("set", Edit::Insert(vec![first.clone()])), Ok(1));

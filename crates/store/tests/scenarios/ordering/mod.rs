@@ -2,15 +2,17 @@
 
 mod commands;
 mod leaders;
+mod linearizable;
 mod races;
+mod time;
 
-use tidings_store::Config;
-use tidings_store::io::{Command, Error, Lifetime, Reply};
+use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Reply};
 use tidings_store::record::{Edit, Value};
 use tidings_store::transaction::{Action, If, Revision, Transaction, Verdict, Yield};
+use tidings_store::{Config, Fault};
 
 use crate::bytes;
-use crate::world::World;
+use crate::world::{Mode, World, ms};
 
 const KEY: &str = "{t}key";
 const OTHER: &str = "{t}other";
@@ -20,9 +22,53 @@ const DELETE: Action = Action::Delete { only: If::Always, gets: false };
 
 /// Three members and three spares. It also returns the owners, of which the first leads.
 fn cluster(seed: u64, config: Config) -> (World, [usize; 3]) {
-    let world = World::cluster_with(true, seed, config, 3, 3);
+    cluster_with(Mode::with_order(), seed, config)
+}
+
+fn cluster_with(mode: Mode, seed: u64, config: Config) -> (World, [usize; 3]) {
+    let world = World::cluster_with(mode, seed, config, 3, 3);
     let owners = world.owners(KEY.as_bytes()).try_into().unwrap();
     (world, owners)
+}
+
+/// The script holds for all seeds, and fails for one with each of the faults.
+fn needs(faults: &[Fault], seeds: u64, holds: impl Fn(&mut World, [usize; 3]) -> bool) {
+    needs_in(&[Mode::Ordered, Mode::Linearizable], faults, seeds, holds);
+}
+
+fn needs_in(
+    modes: &[Mode],
+    faults: &[Fault],
+    seeds: u64,
+    holds: impl Fn(&mut World, [usize; 3]) -> bool,
+) {
+    let first_failure = |fault| {
+        let config = Config {
+            fault,
+            hints: false,
+            upkeep: ms(1500),
+            timeout: ms(8000),
+            ..Config::default()
+        };
+        let mut runs = modes.iter().flat_map(|&mode| (0..seeds).map(move |seed| (mode, seed)));
+        runs.find(|&(mode, seed)| {
+            let (mut world, owners) = cluster_with(mode, seed, config.clone());
+            !holds(&mut world, owners)
+        })
+    };
+
+    assert_eq!(first_failure(None), None);
+    for &fault in faults {
+        assert!(first_failure(Some(fault)).is_some(), "{fault:?} is not found");
+    }
+}
+
+fn plain(text: &str) -> Operation {
+    Operation::Set { value: Value::Bytes(bytes(text)), lifetime: Lifetime::Unlimited }
+}
+
+fn command(operation: Operation) -> Command {
+    Command::Key { key: bytes(KEY).into(), operation, level: Level::default() }
 }
 
 fn set(text: &str, only: If) -> Action {
@@ -58,6 +104,11 @@ impl World {
 
     fn acquires(&mut self, node: usize, holder: &str) -> bool {
         self.act(node, set(holder, If::Absent)).unwrap().number == 1
+    }
+
+    /// Has a batch decided that leaves [`KEY`] alone.
+    fn count_other(&mut self, node: usize) {
+        first(self.command(node, guarded(None, &[(OTHER, COUNT)]))).unwrap();
     }
 
     /// Whether the disk of this node has no trace of the key but its fence.

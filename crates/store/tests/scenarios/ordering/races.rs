@@ -1,13 +1,15 @@
 //! The narrow races of ordered commands. Each goes wrong without its rule.
 
-use tidings_store::io::{Command, Level, Lifetime, Operation, Reply};
-use tidings_store::record::{Edit, Value};
+use tidings_store::io::{Level, Lifetime, Operation, Reply};
+use tidings_store::record::Edit;
 use tidings_store::transaction::Action;
 use tidings_store::{Config, Fault};
 
-use super::{COUNT, DELETE, GUEST, KEY, OTHER, cluster, first, guarded, on_key};
+use super::{
+    COUNT, DELETE, GUEST, KEY, OTHER, cluster, command, first, guarded, needs, on_key, plain,
+};
 use crate::clients::{READ_ONE, SLOPPY};
-use crate::world::{World, ms};
+use crate::world::{Mode, World, ms};
 use crate::{bytes, text};
 
 #[test]
@@ -26,7 +28,7 @@ fn a_transaction_runs_once_and_whole_whenever_its_leader_dies() {
 #[test]
 fn a_late_first_send_takes_no_lock_whose_client_was_refused() {
     needs(&[Fault::NoIdleReceipt], 1, |world, [a, b, _]| {
-        assert!(world.acquires(b, "first"));
+        assert!(world.acquires(GUEST, "first"));
         world.network.detours.insert((GUEST, a), ms(6000));
         assert!(!world.acquires(GUEST, "second"));
         world.act(b, DELETE).unwrap();
@@ -38,10 +40,13 @@ fn a_late_first_send_takes_no_lock_whose_client_was_refused() {
 #[test]
 fn a_send_that_arrives_after_its_receipt_has_gone_does_not_run() {
     needs(&[Fault::NoReceipt], 1, |world, [a, b, _]| {
+        world.act(GUEST, Action::Get).unwrap();
         world.network.detours.insert((GUEST, a), ms(20_000));
         world.act(GUEST, COUNT).unwrap();
         world.run(ms(15_000));
         world.act(b, COUNT).unwrap();
+        // With a right clock, the deadline of the command would stop it first.
+        world.machines[a].clock_error_ms = -19_000;
         world.run(ms(10_000));
         world.get(b, KEY) == Ok(text("2"))
     });
@@ -118,6 +123,28 @@ fn a_blind_batch_that_is_written_again_takes_no_later_set_for_a_conflict() {
 }
 
 #[test]
+fn a_blind_batch_that_arrives_late_begins_no_shadow() {
+    needs(&[], 1, |world, [a, b, c]| {
+        [b, c].into_iter().for_each(|node| world.crash(node));
+        world.start(b);
+        world.run(ms(1000));
+        world.network.detours.insert((a, c), ms(5000));
+        assert!(world.acquires(a, "first"));
+
+        world.reconnect();
+        world.start(c);
+        world.run(ms(4000));
+        world.count_other(a);
+        assert!(world.shadowed().is_empty());
+
+        // Nobody could drop a new shadow now.
+        world.crash(b);
+        world.run(ms(2000));
+        world.shadowed().is_empty()
+    });
+}
+
+#[test]
 fn a_delete_beats_an_earlier_sloppy_set_that_it_has_not_seen() {
     needs(&[Fault::DeletesOnlySeen], 1, |world, [a, _, c]| {
         [Operation::Delete, Operation::Expire(Lifetime::For { ms: 0 })].into_iter().all(|delete| {
@@ -165,6 +192,7 @@ fn what_a_command_has_seen_on_one_disk_outlasts_that_owner() {
 #[test]
 fn a_concurrent_set_is_seen_or_wins() {
     needs(&[Fault::StampsFromClock], 10, |world, [a, ..]| {
+        world.set(GUEST, OTHER, "shows the clocks").unwrap();
         assert!(world.acquires(GUEST, "old"));
         world.network.detours.extend((0..3).map(|owner| ((GUEST, owner), ms(5))));
         world.submit(GUEST, command(plain("new")));
@@ -204,8 +232,8 @@ fn receipts_move_with_their_partition() {
 
 #[test]
 fn a_delete_that_meets_an_increment_leaves_no_counter_without_a_lifetime() {
-    let flaws = |orders| {
-        let mut world = World::cluster_with(orders, 1, Config::default(), 3, 0);
+    let flaws = |mode| {
+        let mut world = World::cluster_with(mode, 1, Config::default(), 3, 0);
         let count = || Operation::Edit(Edit::Add(1));
         let is_flawed = |_: &u32| {
             world.strict(0, KEY, Operation::Delete).unwrap();
@@ -220,8 +248,8 @@ fn a_delete_that_meets_an_increment_leaves_no_counter_without_a_lifetime() {
         };
         (0..200).filter(is_flawed).count()
     };
-    assert!(flaws(false) > 0);
-    assert_eq!(flaws(true), 0);
+    assert!(flaws(Mode::Unordered) > 0);
+    assert_eq!(flaws(Mode::with_order()), 0);
 }
 
 #[test]
@@ -237,30 +265,4 @@ fn ordered_edits_and_lifetimes_keep_a_sloppy_edit_that_they_have_not_seen() {
     world.reconnect();
     world.run(ms(10_000));
     assert_eq!(world.act(a, COUNT).unwrap().number, 112);
-}
-
-/// The script holds for all seeds, and fails for one with each of the faults.
-fn needs(faults: &[Fault], seeds: u64, holds: fn(&mut World, [usize; 3]) -> bool) {
-    let always_holds = |fault| {
-        let config = Config {
-            fault,
-            hints: false,
-            upkeep: ms(1500),
-            timeout: ms(8000),
-            ..Config::default()
-        };
-        (0..seeds)
-            .map(|seed| cluster(seed, config.clone()))
-            .all(|(mut it, owners)| holds(&mut it, owners))
-    };
-    assert!(always_holds(None));
-    faults.iter().for_each(|&fault| assert!(!always_holds(Some(fault)), "{fault:?} is not found"));
-}
-
-fn plain(text: &str) -> Operation {
-    Operation::Set { value: Value::Bytes(bytes(text)), lifetime: Lifetime::Unlimited }
-}
-
-fn command(operation: Operation) -> Command {
-    Command::Key { key: bytes(KEY).into(), operation, level: Level::default() }
 }

@@ -14,7 +14,7 @@ use tidings_store::ring::{Layout, Member, Ring, StoreId};
 use tidings_store::slot::{PARTITIONS, Partition, Position};
 use tidings_store::{Bytes, Config};
 
-use super::{Content, MemoryDisk, World, ms};
+use super::{Content, MemoryDisk, Mode, World, ms};
 
 impl World {
     /// A world whose first machines are members, with three copies, and ready.
@@ -24,15 +24,15 @@ impl World {
         world
     }
 
-    /// The same for a test that chooses whether the ring has ordering.
+    /// The same for a test that chooses which writes are ordered.
     pub(crate) fn cluster_with(
-        orders: bool,
+        mode: Mode,
         seed: u64,
         config: Config,
         members: usize,
         spares: usize,
     ) -> World {
-        let mut world = World { orders, ..World::new(seed, config, members + spares) };
+        let mut world = World { mode, ..World::new(seed, config, members + spares) };
         world.form(&Vec::from_iter(0..members), 3);
         world
     }
@@ -46,9 +46,8 @@ impl World {
 
     /// Decides the first ring.
     pub(crate) fn form(&mut self, nodes: &[usize], copies: usize) {
-        self.decide(Arc::new(
-            Ring::first(1, self.layout(nodes, copies)).with_ordering(self.orders),
-        ));
+        let ring = Ring::first(1, self.layout(nodes, copies)).with_ordering(self.orders());
+        self.decide(Arc::new(ring.with_linearizable(self.mode == Mode::Linearizable)));
         self.run(ms(500));
     }
 
@@ -131,6 +130,11 @@ impl World {
         self.crash(node);
         *self.disk(node).content() = snapshot;
         self.start(node);
+    }
+
+    /// Waits until the owners have written the records of the batches that were answered.
+    pub(crate) fn finish_commits(&mut self) {
+        self.run(ms(20));
     }
 
     pub(crate) fn snapshot(&self, node: usize) -> Content {

@@ -3,10 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use tidings_store::io::notes;
 use tidings_store::record::{Record, Stamp, Value};
 use tidings_store::ring::{Member, Ring, StoreId};
 use tidings_store::slot::{Partition, Position};
-use tidings_store::{Bytes, Wire};
+use tidings_store::{Bytes, Wire, pending_records};
 
 use super::linear::keys_of;
 use super::world::{FIRST_WALL_MS, World};
@@ -18,6 +19,8 @@ pub(super) struct Copies {
     /// For each machine, the timestamp of its value or tombstone. A tombstone that was collected
     /// still counts, because its fence remains.
     stamps: Vec<Stamp>,
+    /// The same in its pending batch, which may be all that it has of an acknowledged write.
+    pending: Vec<Stamp>,
     /// For each machine, its shadow of the key.
     shadows: Vec<Option<Bytes>>,
     owners: Vec<usize>,
@@ -41,7 +44,11 @@ pub(super) struct Blow {
 
 impl Copies {
     pub(super) fn any_has(&self, least: Stamp) -> bool {
-        self.stamps.iter().any(|stamp| *stamp >= least)
+        (0..self.stamps.len()).any(|machine| self.has(machine, least))
+    }
+
+    fn has(&self, machine: usize, least: Stamp) -> bool {
+        self.stamps.get(machine).max(self.pending.get(machine)).is_some_and(|stamp| *stamp >= least)
     }
 
     /// Then every quorum of undisturbed owners has it.
@@ -65,9 +72,7 @@ impl Blow {
     }
 
     pub(super) fn takes_from(&self, machine: usize, key: usize, least: Stamp) -> bool {
-        let has = |all: &[Copies]| {
-            all.get(key).and_then(|it| it.stamps.get(machine)).is_some_and(|it| *it >= least)
-        };
+        let has = |all: &[Copies]| all.get(key).is_some_and(|copies| copies.has(machine, least));
         has(&self.before) && !has(&self.after)
     }
 
@@ -136,7 +141,9 @@ impl World {
     /// Call it before versions are destroyed, and at the end.
     pub(super) fn note_stamps(&self) {
         let keys = self.record().keys.clone();
-        for version in keys.iter().flat_map(|key| self.all_versions(key)).flatten().flatten() {
+        let records = keys.iter().flat_map(|key| self.all_versions(key)).flatten().flatten();
+        let pending = keys.iter().flat_map(|key| self.all_pending(key)).flatten();
+        for version in records.chain(pending) {
             if let Some(Value::Bytes(bytes)) = Record::decode(&version).unwrap().value() {
                 let value = str::from_utf8(&bytes).unwrap().parse().unwrap();
                 let mut record = self.record();
@@ -215,6 +222,10 @@ impl World {
         let shadow = [&SHADOWS[..], &place(key)].concat();
         Copies {
             stamps: self.all_versions(key).map(stamp).collect(),
+            pending: self
+                .all_pending(key)
+                .map(|record| record.as_ref().map(generation).unwrap_or_default())
+                .collect(),
             shadows: (0..self.cluster.size()).map(|it| self.stored(it, &shadow)).collect(),
             owners: owners.filter_map(|owner| self.machine_of(owner)).collect(),
         }
@@ -223,12 +234,24 @@ impl World {
     /// `None` if no disk has the store of this member.
     fn machine_of(&self, member: &Member) -> Option<usize> {
         let machine = self.cluster.machine(&member.name);
-        let id = self.stored(machine, &tidings_store::io::notes::IDENTITY[1])?;
+        let id = self.stored(machine, &notes::IDENTITY[1])?;
         (StoreId::decode(&id).unwrap() == member.id).then_some(machine)
     }
 
     fn stored(&self, machine: usize, place: &[u8]) -> Option<Bytes> {
         self.cluster.network.store_versions(NAMES[machine], place).pop().flatten()
+    }
+
+    /// For each machine, the record of the key in its pending batch.
+    fn all_pending(&self, key: &str) -> impl Iterator<Item = Option<Bytes>> {
+        let first_slot = Partition::of(key.as_bytes()).slots().start;
+        let place = [notes::PENDING, first_slot.to_be_bytes()].concat();
+
+        (0..self.cluster.size()).map(move |machine| {
+            let note = self.stored(machine, &place).filter(|_| self.is_linearizable)?;
+            let mut records = pending_records(&note).unwrap().into_iter();
+            records.find(|(name, _)| **name == *key.as_bytes()).map(|(_, record)| record)
+        })
     }
 
     fn all_versions(&self, key: &str) -> impl Iterator<Item = Vec<Option<Bytes>>> {

@@ -40,7 +40,7 @@ pub(super) enum Excuse {
     Conflict,
     /// As `NotYetRepaired`, although the members assume restores: they have forgotten who the owners are.
     RingRolledBack,
-    /// The clock of the node that set the deadline was slow, or those of two nodes were fast.
+    /// The clock of the writer was slow, or those of two nodes were wrong.
     ClockPastLease,
     /// A second disk has lost votes on ordered commands before the first had caught up.
     VotesDestroyed,
@@ -183,8 +183,9 @@ impl Case<'_> {
         passed_ms + error_ms + left.as_millis() as i64 >= lifetime.as_millis() as i64
     }
 
-    /// How much the wrong clocks can shorten a lifetime. Of slow ones, only the writer's counts. A
-    /// read asks two owners, so the second fastest is the first that can end a lifetime.
+    /// How much the wrong clocks can shorten a lifetime. It begins and ends by the clocks of two
+    /// owners, so the second slowest and the second fastest count. The writer's stands in for that
+    /// of a silent owner.
     fn clock_error_ms(&self, lease: &Request) -> i64 {
         let errors = |machine, until| {
             let clocks = self.record.clocks.iter().filter(move |it| it.machine == machine);
@@ -193,9 +194,13 @@ impl Case<'_> {
         };
         let machines = 0..crate::cluster::NAMES.len();
         let mut leads: Vec<_> =
-            machines.map(|it| errors(it, self.read.ended).fold(0, i64::max)).collect();
+            machines.clone().map(|it| errors(it, self.read.ended).fold(0, i64::max)).collect();
         leads.sort_unstable();
-        leads[leads.len() - 2] - errors(lease.machine, lease.ended).fold(0, i64::min)
+
+        let lag_of = |machine| errors(machine, lease.ended).fold(0, i64::min);
+        let mut lags = Vec::from_iter(machines.map(lag_of));
+        lags.sort_unstable();
+        leads[leads.len() - 2] - lags[1].min(lag_of(lease.machine))
     }
 
     /// The writes that the read has to see.

@@ -29,6 +29,7 @@ pub(super) struct World {
     pub(super) expiry: tokio::sync::Mutex<()>,
     /// Whether the ring has ordering.
     pub(super) orders: bool,
+    pub(super) is_linearizable: bool,
     record: Mutex<Record>,
 }
 
@@ -103,9 +104,20 @@ impl World {
         cluster.count("seeds that assume restores", assumes_restores.into());
         let orders = !seed.is_multiple_of(7);
         cluster.count("seeds with ordering", orders.into());
-        let stage = Stage::new(&cluster);
-        let record = Mutex::new(Record { assumes_restores, ..Record::default() });
-        Arc::new(World { cluster, stage, credentials, expiry: Default::default(), orders, record })
+        let is_linearizable = orders && seed % 7 != 6;
+        cluster.count("seeds with linearizable slots", is_linearizable.into());
+
+        let mut record = Record { assumes_restores, ..Record::default() };
+        record.ledger.has_plain_calls = is_linearizable;
+        Arc::new(World {
+            stage: Stage::new(&cluster),
+            cluster,
+            credentials,
+            expiry: Default::default(),
+            orders,
+            is_linearizable,
+            record: Mutex::new(record),
+        })
     }
 
     pub(super) fn record(&self) -> MutexGuard<'_, Record> {
