@@ -6,8 +6,10 @@ use tidings::store::Change;
 
 use crate::support::{Agent, cluster, eventually, sleep};
 
-const COMMANDS: [&str; 13] = [
+const COMMANDS: [&str; 15] = [
     "GET k",
+    "SET k v",
+    "MSET a 1 b 2",
     "EXISTS k",
     "SISMEMBER s eve",
     "MGET a b {a}c",
@@ -25,7 +27,7 @@ const COMMANDS: [&str; 13] = [
 #[test]
 fn without_a_layout_each_command_gets_an_error_that_clients_raise() {
     let agent = Agent::start("a", &[]);
-    for command in COMMANDS.into_iter().chain(["SET k v", "MSET a 1 b 2", "MULTI", "SELECT 1"]) {
+    for command in COMMANDS.into_iter().chain(["MULTI", "SELECT 1"]) {
         agent.connect().expect(&[(command, "-NOREPLICAS the store has no layout")]);
     }
 }
@@ -42,6 +44,24 @@ fn without_a_quorum_each_command_gets_an_error_that_clients_raise() {
         a.connect().expect(&[(command, refusal)]);
     }
     a.connect().exec("INCR a; INCR b", refusal);
+}
+
+#[test]
+fn a_set_that_fails_during_a_cut_erases_no_later_write() {
+    let [a, _b, c, _outsider] = cluster();
+    for is_linearizable in [true, false] {
+        a.commit(Change::new().linearizable(is_linearizable));
+        a.connect().check("SET stock 100 -> +OK");
+
+        a.network().partition(["c"]);
+        sleep(Duration::from_secs(60));
+        c.connect().check("SET stock 7 -> -NOREPLICAS");
+        a.connect().check("DECR stock -> :99");
+
+        a.network().heal();
+        sleep(Duration::from_secs(60));
+        c.connect().check("QUORUM R 3 -> +OK\nGET stock -> 99");
+    }
 }
 
 #[test]

@@ -100,7 +100,7 @@ fn an_agent_without_a_store_serves_the_keys_of_the_ring() {
     assert!(refusal.starts_with("-NOREPLICAS no quorum, and nothing was changed"), "{refusal}");
     assert!(refusal.contains("b does not") && refusal.contains("c does not"), "{refusal}");
     client.expect(&[
-        ("SET other 1", "-UNCERTAIN no quorum, so the write may or may not take effect"),
+        ("SET other 1", "-NOREPLICAS no quorum, and nothing was changed"),
         ("DEL x y", "-NOREPLICAS no quorum, and nothing was changed"),
         ("QUORUM R 4", "-ERR R '4': expected 1 to 3"),
         ("QUORUM R 1", "+OK"),
