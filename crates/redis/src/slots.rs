@@ -141,7 +141,7 @@ impl Slots {
         match self.stages.last_mut() {
             _ if stage.0.contains_key(&None) => self.keyless.append(stage),
             Some(last) if last.0.len() == 1 && last.0.keys().eq(stage.0.keys()) => {
-                last.append(stage)
+                last.append(stage);
             }
             _ => self.stages.push(stage),
         }

@@ -140,7 +140,7 @@ impl<T> Window<T> {
         }
         match (kind, &result) {
             (Kind::Read, Ok((done, _))) if done.entry.is_some() => {
-                session.server.counts.hits.add(1)
+                session.server.counts.hits.add(1);
             }
             (Kind::Read, Ok(_)) => session.server.counts.misses.add(1),
             (Kind::Read | Kind::Watch, _) => {}
