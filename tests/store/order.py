@@ -21,7 +21,7 @@ EFFECTS = {
 DEADLINE_SECONDS = 5
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)  # the search hashes calls all the time
 class Call:
     key: str
     verb: str  # "count", "count both", "take", "release", or a command on registers: "MSET a b"
