@@ -9,43 +9,45 @@ from loads import CLIENTS, Load
 from rounds import Plan, fill, in_turns, load_of, rate_table, ratio
 from stores import KVROCKS_VERSION, Kvrocks, Store, Tidings, Valkey
 
-OTHER = "Tidings, the other build"
+READS = [("`GET`", "1"), ("`GET` in pipelines of 16", "16")]
+WRITES = [("`SET`", "write"), ("`SET NX`", "create"), ("`INCR`", "count")]
 
 
 def commands(plan: Plan, root: Path, stack: ExitStack) -> str:
     plan = plan._replace(keys=min(plan.keys, 100_000), round_seconds=min(plan.round_seconds, 2))
     tidings, kvrocks, valkey = Tidings(3, root, stack), Kvrocks(root, stack), Valkey(1, root, stack)
-    readers: list[Store] = [tidings, kvrocks, valkey]
+    switched_off = Tidings(3, root, stack, name="Tidings, not linearizable")
+    switched_off.operate("ring", "commit", "--linearizable=false")
+
+    writers: list[Store] = [tidings, switched_off, kvrocks]
+    about_other = ""
+    if program := os.environ.get("OTHER_BIN"):
+        name = "Tidings, the other build"
+        writers.append(Tidings(3, root, stack, name=name, program=Path(program)))
+        about_other = f" The other build is {os.environ.get('OTHER_NAME', 'that of `OTHER_BIN`')}."
+
+    readers = [*writers, valkey]
     for store in readers:
         loads.fill_for_benchmark(store.nodes[0].redis, plan.keys)
         fill(store, 0, plan.keys)
-    reading = {}
-    for kind, depth in [("`GET`", "1"), ("`GET` in pipelines of 16", "16")]:
-        for it in readers:
-            reading[f"{kind}: {it.name}"] = Load("benchmark", [it.nodes[0].redis], it.nodes, depth)
+    reading = {
+        f"{kind}: {store.name}": Load("benchmark", [store.nodes[0].redis], store.nodes, depth)
+        for kind, depth in READS
+        for store in readers
+    }
     reads = in_turns(plan, reading)
+
     kvrocks.flush_each_write()
     writing = {
-        f"{kind}: {store.name}": load_of(mode, store)
-        for kind, mode in [("`SET`", "write"), ("`SET NX`", "create"), ("`INCR`", "count")]
-        for store in (tidings, kvrocks)
+        f"{kind}: {store.name}": load_of(mode, store) for kind, mode in WRITES for store in writers
     }
-    about_other = ""
-    if program := os.environ.get("OTHER_BIN"):
-        other = Tidings(3, root, stack, name="Other", program=Path(program))
-        loads.fill_for_benchmark(other.nodes[0].redis, plan.keys)
-        fill(other, 0, plan.keys)
-        writing[f"`SET`: {OTHER}"] = load_of("write", other)
-        about_other = f" The other build is {os.environ.get('OTHER_NAME', 'that of `OTHER_BIN`')}."
     writes = in_turns(plan, writing)
+
     results, ratios = reads | writes, []
     for name, theirs in results.items():
         kind, peer = name.split(": ")
         if peer != tidings.name:
             ratios.append(ratio(f"{kind}, to {peer}", results[f"{kind}: Tidings"], theirs))
-    for kind in ("`SET NX`", "`INCR`"):
-        ours, plain = writes[f"{kind}: Tidings"], writes["`SET`: Tidings"]
-        ratios.append(ratio(f"{kind}, to its own `SET`", ours, plain))
     table = "\n".join(ratios)
     return f"""\
 | the rate of Tidings | ratio |
@@ -58,6 +60,7 @@ def commands(plan: Plan, root: Path, stack: ExitStack) -> str:
 
 Tidings has three nodes and its default quorums, so each read asks two owners, and each write \
 waits for two disks.{about_other}
+The store that is not linearizable has had `ring commit --linearizable=false`.
 Kvrocks {KVROCKS_VERSION} and Valkey have one node each. Kvrocks flushes each write to its disk \
 (`rocksdb.write_options.sync yes`).
 The systems take turns, in {plan.rounds} rounds of {plan.round_seconds} s.

@@ -41,7 +41,8 @@ class Store:
     """Servers that speak the Redis protocol. They end, and their files go, with the stack."""
 
     def __init__(self, name: str, program: Path, count: int, root: Path, stack: ExitStack) -> None:
-        self.name, self.scratch = name, root / f"{name}-{count}".replace(" ", "-")
+        self.name = name
+        self.scratch = root / f"{name}-{count}".replace(",", "").replace(" ", "-")
         self.scratch.mkdir()
         stack.callback(shutil.rmtree, self.scratch)
         self.program = str(program)
