@@ -3,7 +3,7 @@
 //! A failure prints a command that replays it: `SEED=n WORKLOAD=w cargo test -p tidings-sim
 //! --test sim -- --exact swarm::replay --nocapture` shows the run with its options and events.
 //! `TEXT=1` adds every input and output. `SHRINK=300` shows the smallest failing scenario found in 300
-//! attempts instead. `SEEDS=n` sets the number of random scenarios.
+//! attempts instead. `SEEDS=n` sets the number of random scenarios, and `FROM=n` the first seed.
 
 use tidings_sim::setup::soak;
 use tidings_sim::swarm::{BatchResults, NO_RULE, Options, Workload, run, run_seeds, shrink};
@@ -25,14 +25,14 @@ fn run_and_check(workload: Workload, seeds: std::ops::Range<u64>) -> BatchResult
 
 #[test]
 fn random_scenarios_break_no_rule_and_become_equal_within_the_bound() {
+    let from = asked("FROM").unwrap_or(0);
     let seeds = asked("SEEDS").unwrap_or(if soak() { 20_000 } else { 500 });
-    let results = run_and_check(Workload::Network, 0..seeds);
+    let results = run_and_check(Workload::Network, from..from + seeds);
     let (served, stale) = (results.served, results.stale);
     println!("{served} acts of clients with sessions served, {stale} refused as stale");
     assert!(served > seeds && stale > seeds / 10, "{served} served, {stale} stale");
 }
 
-/// `FROM=n` and `SEEDS=n` select the seeds.
 #[test]
 fn processes_start_and_stop_without_harm() {
     let from = asked("FROM").unwrap_or(0);

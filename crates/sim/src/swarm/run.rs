@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use tidings_proto::base::rng::Rng;
-use tidings_proto::config::PeerChoice;
+use tidings_proto::config::{Detector, PeerChoice, PhiForm};
 use tidings_proto::flow;
 use tidings_proto::io::{Command, CommandError};
 use tidings_proto::{Config, Time};
@@ -360,8 +360,17 @@ impl<'a> Run<'a> {
                 self.world.run_for(late);
                 converges(&mut self.world, bound, every, calm).map(|_| None)
             }
+            // Each false alarm raises an incarnation, so the nodes are equal only between two of them.
+            Err(found) if found.starts_with("rule 6") && self.expects_false_alarms() => {
+                converges(&mut self.world, calm, every, Duration::ZERO).map(|_| None).or(Err(found))
+            }
             healed => healed.map(Some),
         }
+    }
+
+    /// These formulas underrate the delays of gossiped heartbeats, even in a network without faults.
+    fn expects_false_alarms(&self) -> bool {
+        matches!(self.config(0).detector, Detector::Phi(PhiForm::Normal | PhiForm::Akka))
     }
 
     /// The time limit for convergence, for the largest possible cluster.
