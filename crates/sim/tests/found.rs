@@ -71,3 +71,28 @@ fn a_write_gets_a_higher_timestamp_than_one_that_waits_for_the_disk() {
     assert_eq!(world.get(1, "k").as_deref(), Some(&b"second"[..]));
     assert_eq!(world.check_quiet(), Ok(()));
 }
+
+/// The last event of each sender is part of the fingerprint. Here, two members forget a failed
+/// sender during a cut, while the third goes on listing it.
+#[test]
+fn states_become_equal_when_only_some_have_forgotten_a_sender_of_events() {
+    let config = Config {
+        member_retention: Duration::from_secs(20),
+        event_window: Duration::from_secs(10),
+        ..Config::lan()
+    };
+    let mut world = joined(1, WorldConfig::default(), 4, &config);
+    world.configure(2, Config { member_retention: Duration::from_secs(3600), ..config }).unwrap();
+    world.command(3, Command::Emit { name: "deploy".to_owned(), payload: Vec::new() });
+    world.run_for(Duration::from_secs(5));
+    world.crash(3);
+    world.run_for(Duration::from_secs(10));
+
+    world.split_off([2]);
+    world.run_for(Duration::from_secs(300));
+    world.net.heal();
+    world.run_for(Duration::from_secs(60));
+
+    assert!(world.view(2).member("n3").is_some());
+    assert_eq!(world.view(0).fingerprints(), world.view(2).fingerprints());
+}

@@ -17,6 +17,7 @@ mod detectors;
 mod flags;
 mod flapping;
 mod floods;
+mod force_leave;
 mod found;
 mod golden;
 mod heal;

@@ -110,7 +110,9 @@ fn a_member_that_returns_lists_those_that_it_misses_as_soon_as_it_has_decided() 
         let mut world = cluster(3, 3, Config::lan());
         (0..3).for_each(|host| world.crash(host));
         restart(&mut world, returning);
-        world.run_for(secs(10));
+
+        let is_undecided = |world: &World| world.view(0).owning() == Ownership::Undecided;
+        assert!(world.run_while(secs(15), Duration::from_millis(10), is_undecided).is_some());
         assert_eq!(world.view(0).member("n2").map(|member| member.status), Some(Status::Failed));
     }
 }
@@ -189,6 +191,41 @@ fn the_last_member_of_a_cluster_without_keys_returns_without_most_of_its_seeds()
     restart(&mut world, &[2]);
     world.run_for(secs(10));
     assert_eq!(owners(&world), [2]);
+}
+
+#[test]
+fn a_member_that_restarts_as_a_cut_moves_waits_for_the_one_that_has_taken_over() {
+    expect_time_to_let_go(|world, returning| {
+        world.crash(returning);
+        restart(world, &[returning]);
+    });
+}
+
+#[test]
+fn a_member_that_regains_a_majority_waits_for_the_one_that_has_taken_over() {
+    expect_time_to_let_go(|_, _| {});
+}
+
+/// Two of three take over from the third. Then the cut moves, and one of those two is alone.
+fn expect_time_to_let_go(on_move: impl Fn(&mut World, usize)) {
+    for seed in 0..10 {
+        let mut world = cluster(seed, 3, Config::lan());
+        let mut hosts = [0, 1, 2];
+        hosts.sort_by_key(|&host| world.id(host).short());
+        let [_, successor, returning] = hosts;
+
+        world.split_off([returning]);
+        world.run_for(secs(40));
+        assert!(owners(&world).contains(&successor), "seed {seed}");
+
+        world.split_off([successor]);
+        on_move(&mut world, returning);
+        let step = Duration::from_millis(100);
+        world.run_while(secs(30), step, |world| world.view(successor).owning() != Ownership::No);
+
+        let margin = world.run_while(secs(30), step, |world| !owners(world).contains(&returning));
+        assert!(margin.is_some_and(|margin| margin > secs(6)), "seed {seed}: {margin:?}");
+    }
 }
 
 fn changes_of_ownership(world: &World, host: usize, skipped: usize) -> Vec<Ownership> {

@@ -256,11 +256,21 @@ impl ReplicaCx<'_> {
     pub(crate) fn take_applied(&mut self, body: &[u8]) -> Result<WriteSet, DecodeError> {
         let applied = WriteSet::read(&mut Reader::new(body), APPLIED_RUNS_MAX)?;
         for run in applied.runs().filter(|run| run.from == 1) {
-            if self.is_over(run.origin, self.replica.store.vector().last(run.origin)) {
+            let last = self.replica.store.vector().last(run.origin);
+            if self.is_over(run.origin, last) || run.to == 0 && self.is_failed_sender(run.origin) {
                 self.drop_writer(run.origin, 0);
             }
         }
         Ok(applied)
+    }
+
+    /// Whether all that remains of a failed member is the number of its last event. A peer that has
+    /// dropped that number does not take it back, so keeping it would keep the fingerprints apart.
+    fn is_failed_sender(&self, origin: NodeId) -> bool {
+        let table = self.swim.table();
+        table.find(origin).is_some_and(|slot| table.standing(slot) == Standing::Failed)
+            && self.replica.store.is_idle(origin, 0)
+            && self.replica.events.is_quiet(origin)
     }
 
     pub(super) fn drop_writer(&mut self, origin: NodeId, last: u64) {

@@ -34,8 +34,11 @@ pub(super) struct Owner {
     majority_seen_at: Time,
     /// When a regular probe last succeeded.
     answered_at: Time,
-    /// Its list may lack members that still own: it has given up, or has forgotten a lost member.
+    /// Its list may not show who still owns: it has given up, has restarted, or has forgotten a
+    /// lost member.
     must_wait: bool,
+    /// It has lacked a majority, and its wait for the stable time has not begun yet.
+    was_outnumbered: bool,
     /// Until then, a lost member may still own.
     take_over_at: Time,
     /// Until then, the result of a call may be one that has waited for a paused process.
@@ -68,6 +71,7 @@ impl Owner {
             majority_seen_at: Time::ZERO,
             answered_at: Time::ZERO,
             must_wait: false,
+            was_outnumbered: false,
             take_over_at: Time::ZERO,
             distrusts_until: Time::ZERO,
             changed: Time::ZERO,
@@ -80,8 +84,10 @@ impl Owner {
     }
 
     /// A node that starts with a roll on its disk owns nothing until a majority has answered.
-    pub(super) fn on_return(&mut self) {
+    /// Others may have taken over from it, and one that is cut off does not hear of its return.
+    pub(super) fn on_return(&mut self, counts_alone: bool) {
         self.owning = Ownership::Undecided;
+        self.must_wait = !counts_alone;
     }
 
     pub(super) fn next_deadline(&self) -> Time {
@@ -172,13 +178,14 @@ impl SwimCx<'_> {
 
         // The side that has had the majority until now may only just be finding out.
         if !self.swim.owner.has_seen_majority && self.swim.owner.owning != Ownership::Yes {
-            self.postpone_take_over();
+            self.wait_for_earlier_majority();
         }
 
         // An open suspicion raises no second doubt, although its cut may have grown since.
         let is_settled = at >= doubt.renewed && self.swim.suspicions.is_empty();
         let owner = &mut self.swim.owner;
         owner.has_seen_majority = true;
+        owner.was_outnumbered = false;
         owner.majority_seen_at = owner.majority_seen_at.max(at);
         owner.doubt = (!is_settled).then(|| Doubt { since: doubt.since.max(at), ..doubt });
         owner.decide_soon(self.env.now.mono);
@@ -230,9 +237,32 @@ impl SwimCx<'_> {
         }
     }
 
+    fn note_outnumbered(&mut self) {
+        if self.env.config.split_policy == SplitPolicy::KeepMajority {
+            self.swim.owner.must_wait = true;
+            self.swim.owner.was_outnumbered = true;
+        }
+    }
+
+    /// The other side needs time to notice a cut. It usually has that while this side reaches its
+    /// verdicts, but a node that was away may have reached them long ago.
+    fn wait_for_earlier_majority(&mut self) {
+        let notice = if self.swim.owner.must_wait { self.timeouts().min } else { Duration::ZERO };
+        self.begin_stable_time(self.env.now.mono + notice);
+    }
+
     fn postpone_take_over(&mut self) {
-        let at = self.env.now.mono + self.patience() * 2;
+        self.begin_stable_time(self.env.now.mono);
+    }
+
+    fn begin_stable_time(&mut self, start: Time) {
+        let at = start + self.patience() * 2;
         self.swim.owner.take_over_at = self.swim.owner.take_over_at.max(at);
+    }
+
+    fn end_wait(&mut self) {
+        self.swim.owner.must_wait = false;
+        self.swim.owner.was_outnumbered = false;
     }
 
     fn decides_by_roll(&self) -> bool {
@@ -296,7 +326,7 @@ impl SwimCx<'_> {
         let give_up_at = owner.doubt_since().map_or(Time::NEVER, |since| since + patience);
         if give_up_at <= now {
             owner.has_seen_majority = false;
-            owner.must_wait = true;
+            self.note_outnumbered();
             return (Ownership::No, Time::NEVER);
         }
         if !owner.has_seen_majority && owner.owning != Ownership::Yes {
@@ -327,7 +357,7 @@ impl SwimCx<'_> {
         let doubt_since = self.swim.owner.doubt_since();
         let give_up_at = doubt_since.map_or(Time::NEVER, |since| since + self.patience());
         if has_counted && take_over_at <= now {
-            self.swim.owner.must_wait = false;
+            self.end_wait();
             return (Ownership::Yes, give_up_at);
         }
         let steps = [count_at, take_over_at].into_iter().filter(|&at| at > now);
@@ -356,18 +386,37 @@ impl SwimCx<'_> {
         let (give_up, take_over) = (first + stable / 2, self.swim.owner.changed + stable);
         if self.swim.absent().count() > lost && !self.swim.is_majority() {
             // After a restart, members that only the disk knows may be running on another side.
+            self.note_outnumbered();
             (Ownership::Undecided, now.mono + self.env.config.probe_period)
         } else if lost == 0 {
-            (Ownership::Yes, Time::NEVER)
+            self.decide_without_losses()
         } else if now.mono < give_up {
             (Ownership::Undecided, give_up)
         } else if !self.side_keeps_ownership() {
+            self.note_outnumbered();
             (Ownership::No, Time::NEVER)
         } else if now.mono < take_over {
             (Ownership::Undecided, take_over)
         } else {
+            self.end_wait();
             (Ownership::Yes, Time::NEVER)
         }
+    }
+
+    /// Nobody is listed as failed. That does not end a wait, because the lost members may only
+    /// have been removed or forgotten.
+    fn decide_without_losses(&mut self) -> Decision {
+        if std::mem::take(&mut self.swim.owner.was_outnumbered) {
+            self.postpone_take_over();
+        }
+
+        let take_over_at = self.swim.owner.take_over_at;
+        if self.swim.owner.must_wait && self.env.now.mono < take_over_at {
+            return (Ownership::Undecided, take_over_at);
+        }
+
+        self.end_wait();
+        (Ownership::Yes, Time::NEVER)
     }
 
     fn side_keeps_ownership(&self) -> bool {

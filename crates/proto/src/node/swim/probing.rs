@@ -142,11 +142,11 @@ impl SwimCx<'_> {
             Purpose::Helper { .. } => nack_after(given),
             // Leave time for the member's record under its next identity to arrive.
             Purpose::Retired => given / 5,
-            _ => {
-                let rtt = self.swim.table.find(target).and_then(|slot| self.swim.table.rtt(slot));
-                let floor = (self.env.config.probe_period / 5).min(self.env.config.probe_timeout);
-                self.swim.health.stretch(direct_timeout(rtt, floor, self.env.config.probe_timeout))
+            // The verdict does not wait for this probe, and must not rest on one lost datagram.
+            Purpose::Witness if self.is_verdict_near(target) => {
+                self.ack_timeout(target).min(self.env.config.refused_wait * 2 / 3)
             }
+            _ => self.ack_timeout(target),
         };
         let probe = Probe {
             target,
@@ -178,6 +178,19 @@ impl SwimCx<'_> {
             let probe = self.swim.probes.get_mut(seq).expect("it has just started").clone();
             self.probe_by_stream(seq, &probe);
         }
+    }
+
+    fn ack_timeout(&self, member: NodeId) -> Duration {
+        let rtt = self.swim.table.find(member).and_then(|slot| self.swim.table.rtt(slot));
+        let floor = (self.env.config.probe_period / 5).min(self.env.config.probe_timeout);
+        self.swim.health.stretch(direct_timeout(rtt, floor, self.env.config.probe_timeout))
+    }
+
+    /// Whether this member is a suspect that is being asked for the last time.
+    fn is_verdict_near(&self, member: NodeId) -> bool {
+        let suspicion =
+            self.swim.table.find(member).and_then(|slot| self.swim.suspicions.get(slot));
+        suspicion.is_some_and(|suspicion| suspicion.asked.is_some())
     }
 
     fn reads_short_pings(&self, member: NodeId) -> bool {
@@ -240,6 +253,7 @@ impl SwimCx<'_> {
                 self.repeat_ping(seq);
             }
             Purpose::Witness => {
+                self.restore_timeout(seq, probe.target);
                 self.probe_by_stream(seq, &probe);
                 self.repeat_ping(seq);
             }
@@ -254,6 +268,14 @@ impl SwimCx<'_> {
                 }
             }
             Purpose::Recontact => {}
+        }
+    }
+
+    /// Only the first repetition of a last question is early. The others keep the usual pace.
+    fn restore_timeout(&mut self, seq: u16, target: NodeId) {
+        let usual = self.ack_timeout(target);
+        if let Some(probe) = self.swim.probes.get_mut(seq) {
+            probe.timeout_at = probe.timeout_at.max(probe.sent + usual);
         }
     }
 

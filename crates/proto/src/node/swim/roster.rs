@@ -46,7 +46,7 @@ impl Swim {
             self.keeper.begin_complete(known.roll(), self.table.id(ME).short());
             self.table.insert_known(known.members(), now, &mut self.rng_probe);
         } else if self.keeper.is_exact() && self.has_roll() {
-            self.owner.on_return();
+            self.owner.on_return(self.keeper.counts_only(self.table.id(ME).short()));
         }
     }
 

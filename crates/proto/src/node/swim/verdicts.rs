@@ -655,6 +655,24 @@ mod tests {
     }
 
     #[test]
+    fn the_last_question_to_a_suspect_is_repeated_before_the_verdict() {
+        for config in [Config::local(), Config::lan(), Config::wan()] {
+            let mut node = Alone::new(config.clone());
+            let suspect = node.add_member(2);
+            let id = node.swim.table.id(suspect);
+            node.swim.next_probe = Time::NEVER;
+            node.swim().accuse(id, Cause::Silence);
+
+            node.swim().ask_suspect(suspect, 1);
+            node.wait(config.refused_wait * 3 / 4);
+            node.swim().run_probes();
+
+            assert_eq!(node.env.stats.probes_repeated, 1);
+            assert_eq!(node.env.stats.stream_probes_sent, 1);
+        }
+    }
+
+    #[test]
     fn two_accusers_are_enough_to_declare_a_silent_member_failed() {
         let mut node = Alone::new(Config::lan());
         let (a, b, suspect) = (node.add_member(2), node.add_member(3), node.add_member(4));

@@ -103,6 +103,11 @@ impl RollKeeper {
         &self.register.roll
     }
 
+    /// Whether no other member counts, or may have been added by a change whose outcome is unknown.
+    pub(super) fn counts_only(&self, member: u64) -> bool {
+        self.roll().members() == [member] && self.register.votes.accepted.is_none()
+    }
+
     pub(super) fn next_deadline(&self) -> Time {
         self.review_at.min(self.calling.next_deadline())
     }
