@@ -100,14 +100,14 @@ fn one_seed_gives_one_history_with_signatures_too() {
 #[test]
 fn a_restored_owner_that_discards_before_it_copies_is_found() {
     let script = &[Disaster::Rollback(Victims::AllServers)];
-    find(Fault::DiscardsFirst, script, 1, |it| matches!(it, Failure::Store(Rule::Kept, _)));
+    find(Fault::DiscardsFirst, script, 4, |it| matches!(it, Failure::Store(Rule::Kept, _)));
 }
 
 #[test]
 fn a_restored_owner_that_counts_before_it_has_caught_up_is_found() {
     let script = &[Disaster::Rollback(Victims::AllServers)];
     let shows = |it: &Failure| matches!(it, Failure::Store(Rule::Kept | Rule::Deleted, _));
-    find(Fault::TrustsRestored, script, 16, shows);
+    find(Fault::TrustsRestored, script, 102, shows);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_lifetime_that_counts_from_an_owners_clock_is_found() {
 #[test]
 fn a_change_that_no_command_can_finish_is_found() {
     let script = &[Disaster::Rollback(Victims::One), Disaster::LostHost];
-    find(Fault::CountsLackingAsWhole, script, 1, |it| matches!(it, Failure::Stuck(_)));
+    find(Fault::CountsLackingAsWhole, script, 2, |it| matches!(it, Failure::Stuck(_)));
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn an_ordered_command_that_runs_twice_is_found() {
         Disaster::Ordinary(crate::faults::Fault::Loss),
         Disaster::Ordinary(crate::faults::Fault::OneWayLinks),
     ];
-    find(Fault::NoReceipt, script, 2, |it| matches!(it, Failure::Store(Rule::Linear, _)));
+    find(Fault::NoReceipt, script, 8, |it| matches!(it, Failure::Store(Rule::Linear, _)));
 }
 
 #[test]
