@@ -152,7 +152,6 @@ impl Node {
         let mut shelf = Shelf::new(disk);
         let id = identity(&mut shelf, &mut rng)?;
         let (ring, standings) = (shelf.note(Note::Ring)?, Standing::load(&mut shelf, &mut rng)?);
-        let shadows = Shadows::load(&mut shelf)?;
         let pledges = voting::load(&mut shelf)?;
         let mut node = Node {
             config,
@@ -165,10 +164,10 @@ impl Node {
             interruptions: Interruptions::default(),
             orders: Orders::default(),
             heartbeats: Heartbeats::new(),
+            shadows: Shadows::load(&mut shelf)?,
             shelf,
             peers: Peers::new(name),
             hints: Hints::default(),
-            shadows,
             splits: Splits::default(),
             tasks: Tasks::default(),
             stats: Stats::default(),

@@ -100,21 +100,11 @@ impl Node {
                 }
                 self.keep_pending(partition, &pending, Arrival::Accepted)?;
             }
-            Motion::Write { mut changes, finishes } => {
-                if finishes.0.is_some_and(|rank| self.is_superseded(partition, rank)) {
-                    // The others may have dropped their shadows. A new one would miss later writes.
-                    Arc::make_mut(&mut changes).iter_mut().for_each(Change::spare_shadow);
-                }
-
+            Motion::Write { changes, finishes } => {
                 let is_low = std::mem::replace(&mut self.room.is_low, spares_reserve);
-                let written = self.write_changes(scope, &changes);
+                let written = self.take_records(scope, changes, finishes.0);
                 self.room.is_low = is_low;
                 written?;
-
-                match finishes.0 {
-                    Some(rank) => self.finish_batch(partition, rank),
-                    None => self.release_reads(partition),
-                }
             }
         }
 
@@ -205,6 +195,26 @@ impl Node {
         }
         let is_complete = owners.count_ones() as usize == ring.owners(partition).count();
         *hearing = Hearing { epoch, owners, is_complete };
+    }
+
+    /// Writes what a leader has sent. `finishes` names the batch if these are all its changes.
+    fn take_records(
+        &mut self,
+        scope: Scope,
+        mut changes: Arc<Vec<Change>>,
+        finishes: Option<Rank>,
+    ) -> Result<(), Refusal> {
+        if finishes.is_some_and(|rank| self.is_superseded(scope.partition, rank)) {
+            // The others may have dropped their shadows. A new one would miss later writes.
+            Arc::make_mut(&mut changes).iter_mut().for_each(Change::spare_shadow);
+        }
+        self.write_changes(scope, &changes)?;
+
+        match finishes {
+            Some(rank) => self.finish_batch(scope.partition, rank),
+            None => self.release_reads(scope.partition),
+        }
+        Ok(())
     }
 
     /// B4: if so, a quorum has written that batch. Number 0 may be the same batch again.

@@ -274,6 +274,7 @@ impl Attempts {
 fn effort(transaction: &Transaction) -> usize {
     let names = transaction.steps.iter().map(|(_, action)| match action {
         Action::Edit(edit) => edit.count(),
+        Action::Set { value, .. } => value.parts(),
         Action::Select(Selection::Names(names)) => names.len(),
         Action::Pop { count, .. } | Action::Select(Selection::Sample { count, .. }) => *count,
         _ => 0,
