@@ -297,10 +297,11 @@ fn deaths(seed: u64, n: usize, silent: bool) -> Vec<DetectionTimes> {
             continue;
         }
         gone.push(victim);
+
+        // A victim that went on running behind the cut would probe and judge the later ones.
+        world.crash(victim);
         if silent {
             world.split_off(gone.iter().copied());
-        } else {
-            world.crash(victim);
         }
         found.push(follow(&mut world, victim, n - gone.len()));
     }
