@@ -19,6 +19,8 @@ pub(super) struct Reclaim {
     phase: Phase,
     /// The committed bytes at the start of the last survey, if its result still stands.
     surveyed: Option<u64>,
+    /// The committed bytes when its last work ended.
+    rested_at: u64,
 }
 
 enum Phase {
@@ -40,21 +42,31 @@ struct Survey {
 
 impl Reclaim {
     pub(super) fn new() -> Reclaim {
-        Reclaim { phase: Phase::Resting { since: Instant::now() }, surveyed: None }
+        Reclaim { phase: Phase::Resting { since: Instant::now() }, surveyed: None, rested_at: 0 }
     }
 
     pub(super) fn is_resting(&self) -> bool {
         matches!(self.phase, Phase::Resting { .. })
     }
 
+    /// Whether the disk could get low during the usual pauses, although most of the store is dead.
+    pub(super) fn is_urgent(&self, engine: &Engine) -> bool {
+        let written = engine.tree.committed_bytes() - self.rested_at;
+        outruns_pauses(written, engine.tree.stored_bytes(), engine.space().headroom)
+    }
+
     /// Does a piece of work that holds up the next flush only briefly.
     pub(super) fn step(&mut self, engine: &Engine) -> io::Result<()> {
+        let committed = engine.tree.committed_bytes();
         let resting = Phase::Resting { since: Instant::now() };
         let next = match std::mem::replace(&mut self.phase, resting) {
             Phase::Resting { since } => Ok(Some(self.rest(engine, since))),
             Phase::Surveying(survey) => self.survey(engine, survey),
             Phase::Thinning { after } => self.thin_next(engine, &after),
         };
+        if !matches!(next, Ok(Some(_))) {
+            self.rested_at = committed;
+        }
         if let Some(next) = next.inspect_err(|_| self.surveyed = None)? {
             self.phase = next;
         }
@@ -65,7 +77,8 @@ impl Reclaim {
         let (stored, committed) = (engine.tree.stored_bytes(), engine.tree.committed_bytes());
         let pause = REST + Duration::from_secs(stored / SURVEYED_BYTES_PER_SECOND);
         let pause = if engine.space().is_low() { pause / 10 } else { pause };
-        if stored < DEAD_BYTES_MIN || self.surveyed == Some(committed) || since.elapsed() < pause {
+        let is_due = since.elapsed() >= pause || self.is_urgent(engine);
+        if stored < DEAD_BYTES_MIN || self.surveyed == Some(committed) || !is_due {
             return Phase::Resting { since };
         }
         self.surveyed = Some(committed);
@@ -121,6 +134,12 @@ impl Reclaim {
         }
         Ok(Some(Phase::Thinning { after: last }))
     }
+}
+
+/// A stored byte takes up to four of the headroom, with the reserve that it needs. The share of the
+/// store keeps the cost of these surveys in proportion to the writes.
+fn outruns_pauses(written: u64, stored: u64, headroom: u64) -> bool {
+    written >= DEAD_BYTES_MIN.max(headroom / 8).max(stored / 4)
 }
 
 /// Replaces the tables that lie within these keys by their live entries, if that is worthwhile.
@@ -212,3 +231,17 @@ pub(super) const DEAD_BYTES_MIN: u64 = MEMTABLE_BYTES / 4;
 const REST: Duration = Duration::from_millis(if cfg!(test) { 300 } else { 20_000 });
 const SURVEYED_BYTES_PER_SECOND: u64 = 4 << 20;
 const SLICE_ENTRIES: usize = 50_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn a_survey_is_urgent_only_if_writes_are_many_for_the_disk_and_for_the_store() {
+        assert!(outruns_pauses(8 * MIB, 20 * MIB, 55 * MIB));
+        assert!(!outruns_pauses(8 * MIB, 20 * MIB, 10_000 * MIB));
+        assert!(!outruns_pauses(8 * MIB, 10_000 * MIB, 55 * MIB));
+    }
+}

@@ -20,11 +20,14 @@ pub(super) struct Space {
     /// A flush or a compaction is using the room that is kept for it.
     is_lent: bool,
     is_low: bool,
+    /// The free bytes beyond the reserve.
+    pub(super) headroom: u64,
 }
 
 impl Space {
     pub(super) fn new(folder: &Path) -> Space {
-        Space { folder: folder.to_owned(), files_bytes: 0, is_lent: false, is_low: false }
+        let folder = folder.to_owned();
+        Space { folder, files_bytes: 0, is_lent: false, is_low: false, headroom: u64::MAX }
     }
 
     pub(super) fn is_low(&self) -> bool {
@@ -46,6 +49,7 @@ impl Space {
         let slack = (stats.total_space() / 8).min(SLACK_MAX);
         let upkeep = stored.min(COMPACTION_BYTES) + tree.sealed_bytes() + tree.active_bytes();
         let usable = (free + ballast).saturating_sub(wanted);
+        self.headroom = usable.saturating_sub(upkeep + slack);
         self.is_low = match (self.is_lent, self.is_low) {
             (true, is_low) => is_low || usable < slack / 2,
             (false, false) => usable < upkeep + slack,

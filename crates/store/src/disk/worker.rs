@@ -99,11 +99,12 @@ impl Work {
                 }
             }
         }
-        if now >= self.next_reclaim && self.engine.check_trusted().is_ok() {
+        let is_urgent = self.reclaim.is_urgent(&self.engine);
+        if (now >= self.next_reclaim || is_urgent) && self.engine.check_trusted().is_ok() {
             let stepped = self.reclaim.step(&self.engine);
             self.next_reclaim = match self.reclaim.is_resting() {
                 true => self.next_patrol,
-                false if self.engine.space().is_low() => now,
+                false if is_urgent || self.engine.space().is_low() => now,
                 false => Instant::now() + RECLAIM_PAUSE,
             };
             stepped?;
