@@ -74,6 +74,7 @@ PARTS = [
     Part("store/faults", "store.faults", 900, MACHINE, "libfaketime",
          "[--seconds N] [--seed N] [--trial NAME]", root=True, on_disk=True, on_request=True),
     Part("store/resuming", "store.resuming", 90, MACHINE, root=True, on_request=True),
+    Part("store/expiry", "store.expiry", 900, MACHINE, "", "[CASE...]", root=True, on_request=True),
     UPGRADE,
 ]
 # fmt: on
