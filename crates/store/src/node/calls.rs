@@ -289,7 +289,7 @@ impl Node {
             return self.reply(caller, Err(refusal));
         }
         match question {
-            // Its client has been told of a failure, and may have written the key since.
+            // Its client has received an error, and may have written the key since.
             _ if self.now.mono >= caller.deadline => return self.reply(caller, Err(Refusal::Busy)),
             Question::Delegated(request) => return self.delegated.push_back((caller, request)),
             Question::Order(_) if self.draining.has_begun && caller.peer.is_some() => {

@@ -128,7 +128,7 @@ impl Node {
         }
     }
 
-    /// The leader writes a batch that a quorum has accepted, and tells the other owners to.
+    /// The leader writes a batch that a quorum has accepted, and sends the decision to the owners.
     pub(crate) fn announce_decision(
         &mut self,
         ring: &Ring,

@@ -104,7 +104,7 @@ impl<'a> Run<'a> {
             return self.steps(ticket);
         }
 
-        // Its client has been told of a failure, and may have written the key since.
+        // Its client has received an error, and may have written the key since.
         if self.now >= ticket.caller.deadline {
             return Err(Skipped::Late);
         }

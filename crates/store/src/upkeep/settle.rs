@@ -1,6 +1,6 @@
 //! Ends an interrupted batch without waiting for a client's next command.
 //!
-//! It asks for a new batch. Whoever leads that one first finishes the old batch, or displaces it if
+//! It asks for a new batch, whose leader first finishes the old batch, or displaces it if
 //! no quorum has accepted it.
 
 use crate::node::{Interruption, Task};
