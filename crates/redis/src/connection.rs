@@ -18,9 +18,9 @@ use tokio::time::{sleep, timeout};
 use super::budget::{FREE_BYTES, Share};
 use super::errors::NO_TOKEN;
 use super::pipeline::Pipeline;
-use super::pubsub;
 use super::requests::{Limits, Request, Requests};
 use super::session::Session;
+use super::{pubsub, turns};
 
 const LIMITS: Limits =
     Limits { arguments: 65_536, argument_bytes: VALUE_BYTES_MAX, request_bytes: 8 << 20 };
@@ -51,7 +51,7 @@ pub(super) async fn serve(stream: Stream, pipeline: Pipeline, activity: Arc<Acti
     let share = pipeline.session.server.budget.share();
     let requests = Requests::default();
     let mut connection = Connection { stream, requests, pipeline, share, activity };
-    if let Err(error) = connection.run().await {
+    if let Err(error) = turns::timed(pin!(connection.run())).await {
         tracing::debug!("redis: a connection has ended: {error}");
     }
 }
@@ -104,6 +104,7 @@ impl Connection {
             }
             // The store runs on this thread too.
             tokio::task::coop::consume_budget().await;
+            turns::yield_if_due().await;
         }
         self.pipeline.finish().await;
         Ok(needs_input)

@@ -1,6 +1,87 @@
 //! The patterns of `SCAN MATCH` and of users: `*`, `?`, `[a-c]`, `[^a]` and `\`, on bytes.
 
-/// Takes at most the product of both lengths in steps.
+/// A pattern for many or long texts. It follows all ways to match at once, with one bit for each
+/// element, so a byte of text costs one step for every 64 elements.
+pub(super) struct Pattern {
+    words: Vec<Word>,
+    /// The bit after the last element, in the last word.
+    end: u64,
+    /// The elements that may take the next byte.
+    reached: Vec<u64>,
+}
+
+/// 64 elements of a pattern.
+struct Word {
+    /// Those that take each byte.
+    taking: [u64; 256],
+    after_star: u64,
+}
+
+impl Pattern {
+    pub(super) fn new(mut pattern: &[u8]) -> Pattern {
+        let mut words = vec![Word::EMPTY];
+        let mut bit: u64 = 1;
+        while let [first, after @ ..] = pattern {
+            let word = words.last_mut().expect("there is always one");
+            if *first == b'*' {
+                word.after_star |= bit;
+                pattern = after;
+                continue;
+            }
+
+            pattern = word.add(pattern, bit);
+            bit = bit.rotate_left(1);
+            if bit == 1 {
+                words.push(Word::EMPTY);
+            }
+        }
+        Pattern { reached: vec![0; words.len()], words, end: bit }
+    }
+
+    pub(super) fn matches(&mut self, text: &[u8]) -> bool {
+        self.reached.fill(0);
+        self.reached[0] = 1;
+
+        for &byte in text {
+            let mut carry = 0;
+            let mut any = 0;
+            for (reached, word) in self.reached.iter_mut().zip(&self.words) {
+                let taken = *reached & word.taking[usize::from(byte)];
+                *reached = taken << 1 | carry | *reached & word.after_star;
+                carry = taken >> 63;
+                any |= *reached;
+            }
+            if any == 0 {
+                return false;
+            }
+        }
+        self.reached.last().is_some_and(|reached| reached & self.end != 0)
+    }
+}
+
+impl Word {
+    const EMPTY: Word = Word { taking: [0; 256], after_star: 0 };
+
+    /// Gives this bit to the first element of a pattern, and returns the rest.
+    fn add<'a>(&mut self, pattern: &'a [u8], bit: u64) -> &'a [u8] {
+        if !b"?[\\".contains(&pattern[0]) {
+            self.taking[usize::from(pattern[0])] |= bit;
+            return &pattern[1..];
+        }
+
+        // If the element takes no byte, nothing matches, so the rest is dropped.
+        let mut rest = &[][..];
+        for byte in 0..=u8::MAX {
+            if let Some(after) = step(pattern, byte) {
+                self.taking[usize::from(byte)] |= bit;
+                rest = after;
+            }
+        }
+        rest
+    }
+}
+
+/// For one short text. It needs no memory, but takes up to the product of both lengths in steps.
 pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     // Where to go on if the last star has to take one byte more.
     let mut retry: Option<(&[u8], &[u8])> = None;
@@ -92,6 +173,13 @@ mod tests {
         for _ in 0..20_000 {
             let (pattern, text) = (draw(b"aab***?[]^-\\"), draw(b"aab*"));
             assert_eq!(matches(&pattern, &text), slowly(&pattern, &text), "{pattern:?} {text:?}");
+
+            // The prefix lets the elements straddle two words.
+            for prefix in [&[][..], &[b'c'; 62]] {
+                let mut compiled = Pattern::new(&[prefix, &pattern].concat());
+                let is_taken = compiled.matches(&[prefix, &text].concat());
+                assert_eq!(is_taken, slowly(&pattern, &text), "{pattern:?} {text:?}");
+            }
         }
     }
 }

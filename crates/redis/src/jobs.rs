@@ -33,6 +33,8 @@ const BATCH_MAX: usize = 64;
 /// A job fails, without any effect, if it has waited or lost to other writers for so long.
 const PATIENCE: Duration = Duration::from_secs(10);
 const OUTRUN: &str = "TRYAGAIN other clients keep these keys busy, and nothing was changed";
+const TOO_LONG: &str = "ERR the commands exceed 10 s, and nothing was changed";
+const NO_THREAD: &str = "TRYAGAIN other scripts keep all threads busy, and nothing was changed";
 
 #[derive(Default)]
 pub(super) struct Job {
@@ -256,6 +258,7 @@ fn rehearse(
     server: &Server,
 ) -> Outcome<(Vec<Option<Ran>>, Drafts)> {
     let (mut all, mut bytes) = (Vec::from_iter(skips_first.then_some(None)), 0);
+    let began = Instant::now();
     for queued in &batch[all.len()..] {
         let mut ran = Ran::default();
         for part in &queued.job.parts {
@@ -264,13 +267,24 @@ fn rehearse(
             bytes += drafts.steps[earlier..].iter().map(|(_, it)| it.encode().len()).sum::<usize>();
             check_values(bytes + ran.bytes, &server.budget)?;
             if drafts.are_late() {
-                return Err(OUTRUN.to_owned());
+                return Err(cause_of_delay(batch, began.elapsed()).to_owned());
             }
         }
         bytes += ran.bytes;
         all.push(Some(ran));
     }
     Ok((all, drafts))
+}
+
+/// A client should repeat only what has lost its time to others.
+fn cause_of_delay(batch: &[Arc<Queued>], own_time: Duration) -> &'static str {
+    if own_time > PATIENCE / 2 {
+        TOO_LONG
+    } else if keys_of(batch).is_empty() {
+        NO_THREAD
+    } else {
+        OUTRUN
+    }
 }
 
 impl Part {

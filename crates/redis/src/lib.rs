@@ -6,7 +6,7 @@
 //! | Part | Job |
 //! |---|---|
 //! | `service` | Starts what connections share, and serves any stream, also one in memory. |
-//! | `connection` | Reads `requests` and writes `replies`, within the `budget` of memory. |
+//! | `connection` | Reads `requests` and writes `replies`, within its `turns` and the `budget` of memory. |
 //! | `pipeline` | Finds each command in `table`, and keeps its operations in a `window`. |
 //! | `group` | Sends several operations of one slot together. |
 //! | `keys`, `reading`, `several`, `sets`, `moves`, `scan`, `flush` | The commands for keys. |
@@ -62,6 +62,7 @@ mod shape;
 mod slots;
 mod table;
 mod texts;
+mod turns;
 mod users;
 mod window;
 

@@ -5,15 +5,13 @@ use tidings_store::record::Selection;
 
 use super::arguments::{ScanOptions, integer, keyword};
 use super::errors::{Outcome, SYNTAX};
-use super::glob;
+use super::glob::Pattern;
 use super::replies::Replies;
 
 /// A larger sample with repetitions is refused.
 const REPEATED_MAX: u64 = 65_536;
 /// A larger sample is drawn from the whole value.
 const SMALL_SAMPLE: u64 = 256;
-/// A scan of one value is refused if matching could take more steps, because the store waits.
-const STEPS_MAX: usize = 1 << 26;
 
 /// An element of a set, or a field of a hash with its value.
 pub(super) type Part<'a> = (&'a Bytes, Option<&'a Bytes>);
@@ -47,19 +45,15 @@ pub(super) fn scan(
     options: &ScanOptions<'_>,
     next: usize,
     replies: &mut Replies,
-) -> Outcome {
-    if let Some(pattern) = options.pattern {
-        if parts.iter().map(|(name, _)| name.len() * pattern.len()).sum::<usize>() > STEPS_MAX {
-            return Err("ERR the pattern is too long for so large a value: shorten it".to_owned());
-        }
-        parts.retain(|(name, _)| glob::matches(pattern, name));
+) {
+    if let Some(mut pattern) = options.pattern.map(Pattern::new) {
+        parts.retain(|(name, _)| pattern.matches(name));
     }
     let words =
         parts.into_iter().flat_map(|(name, it)| [Some(name), it.filter(|_| options.has_values)]);
     replies.array(2);
     replies.bulk(next.to_string());
     replies.list(Vec::from_iter(words.flatten()).into_iter());
-    Ok(())
 }
 
 impl Collection {

@@ -8,19 +8,18 @@ use tidings_store::slot::{Partition, Position};
 use super::arguments::{ScanOptions, cursor, pattern};
 use super::budget::FREE_BYTES;
 use super::errors::{self, Outcome};
-use super::glob;
+use super::glob::Pattern;
 use super::permission::READ;
 use super::replies::Replies;
 use super::session::Session;
 use super::shape::type_of;
+use super::turns;
 use super::window::WIDTH;
 
 /// `KEYS` and flushes take about so many keys in each step.
 pub(super) const WALK_KEYS: usize = 256;
 /// `KEYS` fails if its reply would be longer.
 const KEYS_BYTES_MAX: usize = 64 << 20;
-/// After so many steps of matching, other work gets its turn.
-const STEPS_AT_ONCE: usize = 1 << 18;
 /// A call returns after so many rounds, even if it has found only tombstones. They are enough to
 /// cross an empty store.
 const ROUNDS_MAX: usize = 24;
@@ -72,20 +71,17 @@ async fn matching(
     options: &ScanOptions<'_>,
 ) -> Outcome<(Vec<Bytes>, Position)> {
     let found = gather(session, from, options.count, session.level).await?;
-    let (mut keys, mut steps) = (Vec::new(), 0);
+    let mut pattern = options.pattern.map(Pattern::new);
+    let mut keys = Vec::new();
     for (Key { database, bytes: key }, kind) in found.keys {
         if database == session.identity.database()
             && options.kind.is_none_or(|wanted| wanted == kind)
             && session.identity.user().is_some_and(|user| user.may_use(&key, READ))
-            && options.pattern.is_none_or(|pattern| glob::matches(pattern, &key))
+            && pattern.as_mut().is_none_or(|pattern| pattern.matches(&key))
         {
             keys.push(key.clone());
         }
-        steps += key.len() * options.pattern.map_or(0, <[u8]>::len);
-        if steps >= STEPS_AT_ONCE {
-            steps = 0;
-            tokio::task::yield_now().await;
-        }
+        turns::yield_if_due().await;
     }
     Ok((keys, found.next))
 }

@@ -14,6 +14,7 @@ use super::session::Session;
 use super::sets::{self, Combined};
 use super::shape::{Shape, check_values, string};
 use super::table::{Each, Run};
+use super::turns;
 use super::window::{WHOLE, Window};
 
 pub(super) type Steps = Vec<(Bytes, Action)>;
@@ -84,6 +85,47 @@ impl Answer {
         check_values(kept, budget).map(|()| kept)
     }
 
+    /// The same, on another thread if that takes long.
+    async fn with(
+        mut self,
+        result: Result<Yield, Error>,
+        budget: &Budget,
+    ) -> (Answer, Outcome<usize>) {
+        let parts = match self {
+            Answer::Members(_) | Answer::Cardinality(..) => {
+                self.parts() + result.as_ref().map_or(0, turns::parts_of)
+            }
+            _ => 0,
+        };
+        let budget = budget.clone();
+        let add = move || {
+            let added = self.add(result, &budget);
+            (self, added)
+        };
+        turns::work_on(parts, add).await
+    }
+
+    /// As [`Answer::write`], on another thread if that takes long.
+    pub(super) async fn reply(self, budget: &Budget, replies: &mut Replies) -> Outcome {
+        let parts = self.parts();
+        let budget = budget.clone();
+        let mut moved = std::mem::take(replies);
+
+        let (outcome, written) =
+            turns::work_on(parts, move || (self.write(&budget, &mut moved), moved)).await;
+        *replies = written;
+        outcome
+    }
+
+    fn parts(&self) -> usize {
+        match self {
+            Answer::One(_, done) => turns::parts_of(done),
+            Answer::Count(_) => 0,
+            Answer::Values(values, _) => values.len(),
+            Answer::Members(all) | Answer::Cardinality(all, _) => all.members.len(),
+        }
+    }
+
     /// `places` says where in the reply each result belongs that was added.
     fn move_values_to(&mut self, places: &[usize]) {
         if let Answer::Values(values, _) = self {
@@ -117,27 +159,32 @@ pub(super) async fn run(
 ) -> Outcome {
     let (steps, mut answer) = plan(run, arguments)?;
     if session.is_linearizable() {
-        // The sort is stable, so the last value for a key still wins. `SDIFF` keeps its first key.
-        let first_slot = slot_of(&steps[0].0);
-        let mut places = Vec::from_iter(0..steps.len());
-        places.sort_by_cached_key(|&place| slot_of(&steps[place].0).wrapping_sub(first_slot));
-        let sorted = Steps::from_iter(places.iter().map(|&place| steps[place].clone()));
+        let (sorted, places) = turns::work_on(steps.len(), move || by_slot(&steps)).await;
 
         let requests = sorted.chunk_by(|(key, _), (next, _)| slot_of(key) == slot_of(next));
-        gather(session, requests.collect(), &mut answer).await?;
+        answer = gather(session, requests.collect(), answer).await?;
         answer.move_values_to(&places);
     } else {
-        gather(session, steps.chunks(1).collect(), &mut answer).await?;
+        answer = gather(session, steps.chunks(1).collect(), answer).await?;
     }
-    answer.write(&session.server.budget, replies)
+    answer.reply(&session.server.budget, replies).await
+}
+
+/// Also returns the place that each step had. The sort is stable, so the last value for a key
+/// still wins. `SDIFF` keeps its first key.
+fn by_slot(steps: &Steps) -> (Steps, Vec<usize>) {
+    let first_slot = slot_of(&steps[0].0);
+    let mut places = Vec::from_iter(0..steps.len());
+    places.sort_by_cached_key(|&place| slot_of(&steps[place].0).wrapping_sub(first_slot));
+    (places.iter().map(|&place| steps[place].clone()).collect(), places)
 }
 
 /// After a failure, no further request begins.
 async fn gather(
     session: &mut Session,
     requests: Vec<&[(Bytes, Action)]>,
-    answer: &mut Answer,
-) -> Outcome {
+    mut answer: Answer,
+) -> Outcome<Answer> {
     let writes = requests.iter().any(|steps| steps[0].1.writes());
     let mut waiting = requests.into_iter().peekable();
     let mut window = Window::new();
@@ -154,7 +201,8 @@ async fn gather(
         }
         let Some((key, result)) = window.next(session).await else { break };
 
-        let added = answer.add(result, &session.server.budget);
+        let added;
+        (answer, added) = answer.with(result, &session.server.budget).await;
         may_have_written |= added.as_ref().err().is_none_or(|why| errors::is_uncertain(why));
         match added {
             Ok(bytes) => share.hold(bytes),
@@ -165,7 +213,7 @@ async fn gather(
     }
 
     match failure {
-        None => Ok(()),
+        None => Ok(answer),
         Some((key, why)) if may_have_written => {
             let what = format!("other keys may have changed; for '{}'", shown(key));
             Err(errors::partial(&what, &why))

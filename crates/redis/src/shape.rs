@@ -133,7 +133,7 @@ impl Shape {
             Shape::Scan(of, _, options) => {
                 let (parts, next) = (parts(*of, value)?, excerpt.map_or(0, |it| it.next % PIECES));
                 // Valkey does not look at the options for a missing key.
-                reading::scan(parts, &of.options(value.map_or(&[], |_| options))?, next, replies)?;
+                reading::scan(parts, &of.options(value.map_or(&[], |_| options))?, next, replies);
             }
             Shape::Sample(of, sample) => {
                 let drawn = sample.draw(parts(*of, value)?);

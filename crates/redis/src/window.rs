@@ -122,6 +122,7 @@ impl<T> Window<T> {
 
         let Started { key, slot, kind, wants_whole, state, note, audited, _place } =
             self.started.pop_front()?;
+        super::turns::yield_if_due().await;
         let mut result = match state {
             State::Unsent(_) => unreachable!("the oldest operation waits for no other"),
             State::Alone(reply) => reply.await.and_then(yielded),

@@ -34,12 +34,13 @@ const LAYERS: &[(&str, &str)] = &[
     ("crates/http/src", "server < kv ui < consul native"),
     (
         "crates/dns/src",
-        "key < clients names reply socket < addresses recursors < directory records < sites \
-         < zone < prepared < responder < server",
+        "key < offer < writer < clients names reply socket < addresses recursors \
+         < directory records < offers < services < sites < zone < prepared < responder < server",
     ),
     (
         "crates/redis/src",
-        "budget counts errors glob inline key_count permission replies < arguments ports requests \
+        "budget counts errors glob inline key_count permission replies turns \
+         < arguments ports requests \
          < reading < shape < refusals < keys users < logins < identity rechecking claims texts < hub \
          < session < group pubsub < acl cluster info table window < sets < scan several \
          < drafts flush < moves < scripts < jobs < slots < pipeline < connection < service",

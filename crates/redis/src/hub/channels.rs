@@ -112,9 +112,10 @@ impl Channels {
 
     fn list(&self, kind: Kind, pattern: &[u8]) -> Answer {
         let (mut found, mut bytes, mut steps, weight) = (Vec::new(), 0, 0, weight(pattern));
+        let mut compiled = glob::Pattern::new(pattern);
         for name in self.names(kind).keys() {
             steps += pattern.len() + weight * name.len();
-            if glob::matches(pattern, name) {
+            if compiled.matches(name) {
                 bytes += name.len();
                 found.push(name.clone());
             }

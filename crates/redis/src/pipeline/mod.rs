@@ -22,7 +22,7 @@ use super::session::Session;
 use super::shape::Shape;
 use super::table::{self, Control, Each, Run, Spec};
 use super::window::Window;
-use super::{acl, cluster, flush, info, key_count, pubsub, refusals, scan, several, slots};
+use super::{acl, cluster, flush, info, key_count, pubsub, refusals, scan, several, slots, turns};
 
 pub(super) struct Pipeline {
     pub(super) session: Session,
@@ -59,9 +59,15 @@ impl Pipeline {
 
     async fn finish_oldest(&mut self) -> bool {
         let Some((shape, result)) = self.window.next(&mut self.session).await else { return false };
-        let result = result.map_err(|error| shape.error(error));
         let budget = &self.session.server.budget;
-        if let Err(text) = result.and_then(|done| shape.write(&done, budget, &mut self.replies)) {
+        let written = match result {
+            Ok(done) if turns::are_many(turns::parts_of(&done)) => {
+                Box::pin(several::Answer::One(shape, done).reply(budget, &mut self.replies)).await
+            }
+            Ok(done) => shape.write(&done, budget, &mut self.replies),
+            Err(error) => Err(shape.error(error)),
+        };
+        if let Err(text) = written {
             self.session.server.counts.errors.add(1);
             self.replies.error(&text);
         }

@@ -200,6 +200,7 @@ impl Pipeline {
         };
         self.replies.array(multi.queued.len());
         for (spec, arguments) in &multi.queued {
+            crate::turns::yield_if_due().await;
             let outcome = if self.replies.unsent().len() > REPLY_BYTES_MAX {
                 self.note_refused_select(spec.name.as_bytes(), arguments);
                 Err(format!("UNCERTAIN the replies have more than {REPLY_BYTES_MAX} bytes"))

@@ -100,8 +100,13 @@ impl Sandbox {
     ) -> Result<std::result::Result<Value, (String, usize)>> {
         let (lua, fuel) = (&self.lua, Rc::clone(&self.fuel));
         for (name, words) in [("KEYS", keys), ("ARGV", arguments)] {
-            lua.globals()
-                .raw_set(name, lua.create_sequence_from(words.iter().map(LuaString::wrap))?)?;
+            let table = lua.create_table_with_capacity(words.len(), 0)?;
+            for (word, place) in words.iter().zip(1..) {
+                // Strings that were made to collide take long, and no hook runs yet.
+                fuel.spend(0)?;
+                table.raw_set(place, LuaString::wrap(word))?;
+            }
+            lua.globals().raw_set(name, table)?;
         }
         let often = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
         lua.set_global_hook(often, move |_, _| {

@@ -108,3 +108,36 @@ fn patterns_match_as_in_lua() {
         tidings_redis::script_trials::check_pattern([text, pattern, with].join("\0").as_bytes());
     }
 }
+
+/// If Lua sampled their bytes, these records would collide, and so come out of a table in the
+/// same order whatever their numbers are.
+#[test]
+fn every_byte_of_a_long_string_counts_for_its_hash() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    client.wait_for("UNLINK k", ":0");
+
+    let mut order_from = |first: u32| {
+        let fill = format!("for i = 1, 30 do t[({first} + i) .. ('x'):rep(997)] = i end");
+        let list = "for _, i in pairs(t) do order[#order + 1] = i end";
+        client
+            .send(format!("EVAL \"local t, order = {{}}, {{}} {fill} {list} return order\" 0\r\n"));
+        client.reply()
+    };
+    let orders = [order_from(100), order_from(567)];
+    assert!(orders[0].starts_with("*[:") && orders[0] != orders[1], "{orders:?}");
+}
+
+#[test]
+fn the_longest_pattern_works_on_long_elements() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    client.wait_for("UNLINK k", ":0");
+
+    let element = "a".repeat(4000);
+    for number in 0..20 {
+        client.check(&format!("SADD k {element}{number} -> :1"));
+    }
+    let pattern = format!("*{}7", &element[..1022]);
+    eval(client, &format!("return #redis.call('sscan', 'k', 0, 'match', '{pattern}')[2] -> :1"));
+}

@@ -12,6 +12,9 @@ use super::document::short;
 use super::hcl::parse as parse_hcl;
 use crate::text::lookalike_near;
 
+/// Further repeated fields are not named.
+pub(super) const REPEATED_MAX: usize = 64;
+
 /// The content of a file.
 #[derive(Clone, Debug)]
 pub(super) struct Content {
@@ -45,7 +48,6 @@ pub(super) fn read(path: &Path) -> Result<Content, String> {
     };
     let is_empty = document.as_object().is_some_and(serde_json::Map::is_empty);
     let only_comments = is_empty && !text.trim().is_empty();
-    let repeated = repeated.iter().map(|path| short(path)).collect();
     Ok(Content { document, repeated, only_comments })
 }
 
@@ -111,6 +113,7 @@ impl<'de> Visitor<'de> for Repeated {
         while let Some((name, Repeated(inner))) = object.next_entry::<String, _>()? {
             self.0.extend(inner.iter().map(|path| format!("{}.{path}", short(&name))));
             self.0.extend(names.replace(name).map(|name| short(&name)));
+            self.0.truncate(REPEATED_MAX);
         }
         Ok(self)
     }
@@ -118,6 +121,7 @@ impl<'de> Visitor<'de> for Repeated {
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Repeated, A::Error> {
         while let Some(Repeated(inner)) = items.next_element()? {
             self.0.extend(inner);
+            self.0.truncate(REPEATED_MAX);
         }
         Ok(self)
     }

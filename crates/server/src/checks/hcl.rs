@@ -1,276 +1,181 @@
-//! Reads HCL 1, the language of Consul's files, with a library for HCL 2.
+//! Reads HCL 1, the language of Consul's files, in one pass.
 //!
-//! HCL 1 needs no separators, allows quoted and repeated names, and has no templates. So the text is
-//! first rewritten, line for line, as one object of HCL 2 in which every name is unique.
+//! Libraries read HCL 2, which differs too much: HCL 1 needs no separators, allows quoted and
+//! repeated names, and has no templates.
 
-use hcl::{Expression, ObjectKey};
+mod tokens;
+
 use serde_json::map::Entry;
-use serde_json::{Map, Value};
+use serde_json::{Map, Number, Value};
+
+use self::tokens::Token;
+use super::document::short;
+use super::formats::REPEATED_MAX;
 
 /// A block is an object. Repeated blocks and lists form one list, and of repeated single values the
-/// last one counts. Returns the document, and the paths of the values that were replaced.
+/// last one counts. Returns the document, and the paths of the first values that were replaced.
 pub fn parse(text: &str) -> Result<(Value, Vec<String>), String> {
-    let body = hcl::parse(&rewrite(text)?).map_err(|error| match error {
-        hcl::Error::Parse(error) => {
-            format!("line {}: {}", error.location().line(), error.message())
+    let mut parser =
+        Parser { text, at: 0, end: 0, open: Vec::new(), path: Vec::new(), replaced: Vec::new() };
+    match parser.fields(&Token::End) {
+        Ok(document) => Ok((document, parser.replaced)),
+        Err(what) => {
+            let line = 1 + text[..parser.at].matches('\n').count();
+            Err(format!("line {line}: {what}{}", crate::text::lookalike_near(text, parser.at)))
         }
-        error => error.to_string(),
-    })?;
-    let file = body.into_attributes().next().ok_or("expected attributes or blocks")?;
-    let mut replaced = Vec::new();
-    Ok((value(file.expr, "", &mut replaced)?, replaced))
+    }
 }
 
-/// Where the rewriting is within an object or a list.
-#[derive(Clone, Copy, PartialEq)]
-enum Place {
-    BeforeName,
-    AfterName,
-    InValue,
-    InList,
-}
-
-/// An object or a list that is not closed yet.
-struct Open {
-    place: Place,
-    /// The labels of the current block. Each has opened one more object.
-    labels: usize,
-    /// The offset of its bracket.
+struct Parser<'a> {
+    text: &'a str,
+    /// Where the last token begins and ends. An error refers to its beginning.
     at: usize,
+    end: usize,
+    /// The offsets of the brackets that are not closed yet.
+    open: Vec<usize>,
+    /// The names and labels that lead to the present value.
+    path: Vec<String>,
+    replaced: Vec<String>,
 }
 
-fn rewrite(text: &str) -> Result<String, String> {
-    let error = |at: usize, what: &str| {
-        let line = 1 + text[..at].matches('\n').count();
-        format!("line {line}: {what}{}", crate::text::lookalike_near(text, at))
-    };
-    let mut out = "file = {".to_owned();
-    let mut open = vec![Open { place: Place::BeforeName, labels: 0, at: 0 }];
-    let (mut end, mut line_ends) = (0, 0);
-    while end < text.len() {
-        let at = end;
-        let (length, token) = token(&text[at..]).map_err(|what| error(at, what))?;
-        end += length;
-        // HCL 2 allows the end of a line only between items.
-        if open.last().is_some_and(|it| matches!(it.place, Place::BeforeName | Place::InList)) {
-            out.push_str(&"\n".repeat(std::mem::take(&mut line_ends)));
-        }
-        line_ends += text[at..end].matches('\n').count();
-        if let Some(token) = token {
-            put(&token, at, &mut open, &mut out).map_err(|what| error(at, what))?;
+type Parsed<T> = Result<T, &'static str>;
+
+/// Names, labels and brackets around a value. More would overflow the stack.
+const DEPTH_MAX: usize = 256;
+
+impl<'a> Parser<'a> {
+    fn fields(&mut self, closing: &Token<'_>) -> Parsed<Value> {
+        let mut object = Map::new();
+        loop {
+            let name = match self.next()? {
+                token if token == *closing => return Ok(object.into()),
+                Token::Sign(b',') => continue,
+                token => name_in(token).ok_or("expected a name")?,
+            };
+
+            self.path.push(name);
+            let value = match self.next()? {
+                Token::Sign(b'=') => self.next().and_then(|first| self.value(first))?,
+                first => self.block(first)?,
+            };
+            self.set(&mut object, value);
+            self.path.pop();
         }
     }
-    match &open[..] {
-        [Open { place: Place::BeforeName, .. }] => Ok(out + "}"),
-        [_, .., last] => Err(error(last.at, "this bracket is never closed")),
-        _ => Err(error(text.trim_end().len(), "expected a value")),
+
+    /// Each label makes one more object.
+    fn block(&mut self, first: Token<'_>) -> Parsed<Value> {
+        if matches!(first, Token::Sign(b'{') | Token::End) {
+            return self.value(first);
+        }
+
+        self.path.push(name_in(first).ok_or("expected = or { after a name")?);
+        let inner = self.next().and_then(|next| self.block(next))?;
+        let label = self.path.pop().expect("it was just added");
+        Ok(Map::from_iter([(label, inner)]).into())
     }
-}
 
-/// Writes one token, with the signs that HCL 2 needs around it.
-fn put(token: &str, at: usize, open: &mut Vec<Open>, out: &mut String) -> Result<(), &'static str> {
-    let (is_top, is_sign) = (open.len() == 1, "{}[]=,".contains(token));
-    let name = || match token.strip_prefix('"') {
-        Some(quoted) => format!("\"{at} {quoted} = "),
-        None => format!("\"{at} {token}\" = "),
-    };
-    let current = open.last_mut().ok_or("expected the end of the file")?;
-    match (current.place, token) {
-        (Place::BeforeName, ",") => {}
-        (Place::BeforeName, "}") if !is_top => return close(token, open, out),
-        (Place::InList, "]") => return close(token, open, out),
-        (Place::BeforeName, _) if is_sign => return Err("expected a name"),
-        (Place::BeforeName, _) => {
-            out.push_str(&name());
-            current.place = Place::AfterName;
-        }
-        (Place::AfterName, "=") if current.labels == 0 => current.place = Place::InValue,
-        (Place::AfterName, _) if !is_sign => {
-            out.push_str(&format!("{{{}", name()));
-            current.labels += 1;
-        }
-        (_, "{") | (Place::InValue | Place::InList, "[") => {
-            out.push_str(token);
-            let place = if token == "{" { Place::BeforeName } else { Place::InList };
-            open.push(Open { place, labels: 0, at });
-        }
-        (Place::AfterName, _) => return Err("expected = or { after a name"),
-        (Place::InList, ",") => out.push(','),
-        _ if is_sign => return Err("expected a value"),
-        _ => {
-            out.push_str(&literal(token)?);
-            end_value(current, out);
-        }
-    }
-    Ok(())
-}
-
-fn close(bracket: &str, open: &mut Vec<Open>, out: &mut String) -> Result<(), &'static str> {
-    out.push_str(bracket);
-    open.pop();
-    end_value(open.last_mut().ok_or("expected a name")?, out);
-    Ok(())
-}
-
-fn end_value(current: &mut Open, out: &mut String) {
-    if current.place == Place::InList {
-        return out.push(' ');
-    }
-    out.push_str(&"}".repeat(std::mem::take(&mut current.labels)));
-    out.push(',');
-    current.place = Place::BeforeName;
-}
-
-/// A string, a number or a truth value in HCL 2.
-fn literal(token: &str) -> Result<String, &'static str> {
-    let lower = token.to_lowercase();
-    let whole = match (lower.strip_prefix("0x"), lower.strip_prefix('0')) {
-        (Some(digits), _) => u64::from_str_radix(digits, 16).ok(),
-        (_, Some(digits)) => u64::from_str_radix(digits, 8).ok(),
-        _ => None,
-    };
-    match whole {
-        Some(number) => Ok(number.to_string()),
-        None if token.starts_with('"') => Ok(token.to_owned()),
-        None if ["true", "false"].contains(&&*lower) || lower.parse::<f64>().is_ok() => Ok(lower),
-        None => Err("expected a number, true, false or a string in double quotes"),
-    }
-}
-
-/// The length of the first token, and the token unless it is a space or a comment.
-fn token(text: &str) -> Result<(usize, Option<String>), &'static str> {
-    let until = |is_end: fn(char) -> bool| text.find(is_end).unwrap_or(text.len());
-    let length = match text.as_bytes() {
-        [b'#', ..] | [b'/', b'/', ..] => return Ok((until(|c| c == '\n'), None)),
-        [b'/', b'*', ..] => {
-            return Ok((text[2..].find("*/").ok_or("this comment never ends")? + 4, None));
-        }
-        [b'"', ..] => return string(text).map(|(length, string)| (length, Some(string))),
-        [b'<', b'<', ..] => return heredoc(text).map(|(length, string)| (length, Some(string))),
-        [b'{' | b'}' | b'[' | b']' | b'=' | b',', ..] => 1,
-        _ if text.starts_with(char::is_whitespace) => {
-            return Ok((until(|c| !c.is_whitespace()), None));
-        }
-        _ => until(|c| !c.is_alphanumeric() && !"_-+.".contains(c)),
-    };
-    match length {
-        0 => Err("expected a name, a value or a bracket"),
-        _ => Ok((length, Some(text[..length].to_owned()))),
-    }
-}
-
-/// Between `${` and `}`, quotes and backslashes are ordinary characters.
-fn string(text: &str) -> Result<(usize, String), &'static str> {
-    // Several escapes can form one character, so this collects bytes.
-    let (mut bytes, mut braces, mut at) = (Vec::new(), 0, 1);
-    while let Some(&byte) = text.as_bytes().get(at) {
-        match byte {
-            b'\n' if braces == 0 => break,
-            b'"' if braces == 0 => {
-                let mut out = '"'.to_string();
-                String::from_utf8_lossy(&bytes).chars().for_each(|c| put_char(c, &mut out));
-                return Ok((at + 1, out + "\""));
+    fn value(&mut self, first: Token<'_>) -> Parsed<Value> {
+        match first {
+            Token::Text(text) => Ok(text.into()),
+            Token::Word(word) => {
+                literal(word).ok_or("expected a number, true, false or a string in double quotes")
             }
-            b'\\' if braces == 0 => {
-                at += unescape(&text[at + 1..], &mut bytes).ok_or(ESCAPE_EXPECTED)?;
+            Token::Sign(bracket @ (b'{' | b'[')) => {
+                self.open.push(self.at);
+                let inner =
+                    if bracket == b'{' { self.fields(&Token::Sign(b'}')) } else { self.items() };
+                self.open.pop();
+                inner
             }
-            _ => {
-                braces += usize::from(byte == b'{' && (braces > 0 || text[..at].ends_with('$')));
-                braces -= usize::from(byte == b'}' && braces > 0);
-                bytes.push(byte);
+            Token::Sign(_) | Token::End => Err("expected a value"),
+        }
+    }
+
+    fn items(&mut self) -> Parsed<Value> {
+        let mut items = Vec::new();
+        loop {
+            match self.next()? {
+                Token::Sign(b']') => return Ok(items.into()),
+                first => items.push(self.value(first)?),
+            }
+            match self.next()? {
+                Token::Sign(b']') => return Ok(items.into()),
+                Token::Sign(b',') => {}
+                _ => return Err("expected a comma or ] after an item of a list"),
             }
         }
-        at += 1;
     }
-    Err("this string never ends")
-}
 
-const ESCAPE_EXPECTED: &str =
-    r"expected an escape such as \n, \x41 or \u00e9, or \\ for a backslash";
-
-/// Reads what follows a backslash, which is one of Go's escapes or a slash. Returns its length.
-fn unescape(text: &str, bytes: &mut Vec<u8>) -> Option<usize> {
-    let number = |digits: std::ops::Range<usize>, radix| {
-        text.get(digits)?.chars().try_fold(0, |sum, c| Some(sum * radix + c.to_digit(radix)?))
-    };
-    let (length, byte) = match *text.as_bytes().first()? {
-        letter @ (b'u' | b'U') => {
-            let length = if letter == b'u' { 5 } else { 9 };
-            bytes.extend(char::from_u32(number(1..length, 16)?)?.to_string().bytes());
-            return Some(length);
-        }
-        b'x' => (3, u8::try_from(number(1..3, 16)?).ok()?),
-        b'0'..=b'7' => (3, u8::try_from(number(0..3, 8)?).ok()?),
-        b'a' => (1, 0x07),
-        b'b' => (1, 0x08),
-        b'f' => (1, 0x0c),
-        b'n' => (1, b'\n'),
-        b'r' => (1, b'\r'),
-        b't' => (1, b'\t'),
-        b'v' => (1, 0x0b),
-        sign @ (b'\\' | b'"' | b'/') => (1, sign),
-        _ => return None,
-    };
-    bytes.push(byte);
-    Some(length)
-}
-
-/// The lines between `<<END` and `END`. After `<<-END`, they lose the indentation of that last line.
-fn heredoc(text: &str) -> Result<(usize, String), &'static str> {
-    let mut lines = text.split_inclusive('\n');
-    let first = lines.next().unwrap_or_default();
-    let marker = first.trim_start_matches(['<', '-']).trim();
-    let content: Vec<&str> = lines.take_while(|line| line.trim() != marker).collect();
-    let length = first.len() + content.iter().map(|line| line.len()).sum::<usize>();
-    let last = text[length..].lines().next().ok_or("this text never ends")?;
-    let indent = &last[..last.len() - last.trim_start().len()];
-    let indent = if first.starts_with("<<-") { indent } else { "" };
-    let mut out = '"'.to_string();
-    for line in content {
-        line.strip_prefix(indent).unwrap_or(line).chars().for_each(|c| put_char(c, &mut out));
-    }
-    Ok((length + last.len(), out + "\""))
-}
-
-/// Writes a character of a string so that it begins no template and no escape.
-fn put_char(c: char, out: &mut String) {
-    match c {
-        '$' | '%' | '"' | '\\' | '\0'..' ' => out.push_str(&format!("\\u{:04x}", u32::from(c))),
-        c => out.push(c),
-    }
-}
-
-fn value(expression: Expression, path: &str, replaced: &mut Vec<String>) -> Result<Value, String> {
-    let unknown =
-        || format!("{path:?}: expected a string, a number, true, false, a list or a block");
-    Ok(match expression {
-        Expression::Bool(flag) => flag.into(),
-        Expression::String(text) => text.into(),
-        Expression::Number(number) => serde_json::to_value(number).map_err(|_| unknown())?,
-        Expression::Array(items) => {
-            items.into_iter().map(|item| value(item, path, replaced)).collect::<Result<_, _>>()?
-        }
-        Expression::Object(items) => {
-            let mut object = Map::new();
-            for (key, item) in items {
-                let ObjectKey::Expression(Expression::String(key)) = key else {
-                    return Err(unknown());
-                };
-                let (_offset, name) = key.split_once(' ').ok_or_else(unknown)?;
-                let path = if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
-                let new = value(item, &path, replaced)?;
-                match object.get_mut(name) {
-                    Some(old) if is_single(old) && is_single(&new) && !is_list(&path) => {
-                        *old = new;
-                        replaced.push(path);
-                    }
-                    _ => add(&mut object, name, new),
+    /// Adds the field at the end of the path.
+    fn set(&mut self, object: &mut Map<String, Value>, new: Value) {
+        let (name, parents) = self.path.split_last().expect("a field has a name");
+        let parent = parents.last().map_or("", String::as_str);
+        match object.get_mut(name) {
+            Some(old) if is_single(old) && is_single(&new) && !is_list(parent, name) => {
+                *old = new;
+                if self.replaced.len() < REPEATED_MAX {
+                    let names = Vec::from_iter(self.path.iter().map(|name| short(name)));
+                    self.replaced.push(names.join("."));
                 }
             }
-            object.into()
+            _ => add(object, name, new),
         }
-        _ => return Err(unknown()),
-    })
+    }
+
+    fn next(&mut self) -> Parsed<Token<'a>> {
+        if self.open.len() + self.path.len() > DEPTH_MAX {
+            return Err("this is nested too deeply");
+        }
+
+        loop {
+            self.at = self.end;
+            let (length, token) = tokens::first(&self.text[self.at..])?;
+            self.end += length;
+
+            match (token, self.open.last()) {
+                (None, _) => {}
+                (Some(Token::End), Some(&bracket)) => {
+                    self.at = bracket;
+                    return Err("this bracket is never closed");
+                }
+                (Some(Token::End), None) => {
+                    self.at = self.text.trim_end().len();
+                    return Ok(Token::End);
+                }
+                (Some(token), _) => return Ok(token),
+            }
+        }
+    }
+}
+
+fn name_in(token: Token<'_>) -> Option<String> {
+    match token {
+        Token::Word(word) => Some(word.to_owned()),
+        Token::Text(text) => Some(text),
+        Token::Sign(_) | Token::End => None,
+    }
+}
+
+/// A number or a truth value.
+fn literal(word: &str) -> Option<Value> {
+    let word = word.to_lowercase();
+    if let Ok(truth) = word.parse::<bool>() {
+        return Some(truth.into());
+    }
+
+    let in_radix = |prefix, radix| u64::from_str_radix(word.strip_prefix(prefix)?, radix).ok();
+    if let Some(whole) = in_radix("0x", 16).or(in_radix("0", 8)).or(in_radix("", 10)) {
+        return Some(whole.into());
+    }
+    if let Ok(negative) = word.parse::<i64>() {
+        return Some(negative.into());
+    }
+
+    // A field for whole numbers also takes `80.0` or `1e3`.
+    let number: f64 = word.parse().ok()?;
+    let is_whole = number as i64 as f64 == number;
+    if is_whole { Some((number as i64).into()) } else { Number::from_f64(number).map(Value::from) }
 }
 
 fn is_single(value: &Value) -> bool {
@@ -278,13 +183,14 @@ fn is_single(value: &Value) -> bool {
 }
 
 /// Whether a field is a list of strings, which can be given one by one.
-fn is_list(path: &str) -> bool {
-    let path = path.to_lowercase().replace('_', "");
-    let (parent, name) = path.rsplit_once('.').unwrap_or(("", path.as_str()));
-    match parent.rsplit('.').next() {
-        Some("header") => true,
-        Some("meta" | "nodemeta") => false,
-        _ => ["tags", "args", "scriptargs", "retryjoin", "startjoin", "recursors"].contains(&name),
+fn is_list(parent: &str, name: &str) -> bool {
+    const LISTS: [&str; 6] = ["tags", "args", "scriptargs", "retryjoin", "startjoin", "recursors"];
+    let plain = |name: &str| short(name).to_lowercase().replace('_', "");
+
+    match plain(parent).as_str() {
+        "header" => true,
+        "meta" | "nodemeta" => false,
+        _ => LISTS.contains(&plain(name).as_str()),
     }
 }
 
@@ -335,6 +241,23 @@ mod tests {
         let service = json!({ "port": 2, "tags": ["a", "b"], "header": { "X": ["c", "d"] } });
         let expected = (json!({ "s": service }), vec!["s.port".to_owned()]);
         assert_eq!(super::parse(text), Ok(expected));
+    }
+
+    #[test]
+    fn many_repeated_fields_under_a_long_label_leave_a_few_short_paths() {
+        let text = format!("key \"{}\" {{ {} }}", "k".repeat(60_000), "a=1 ".repeat(15_000));
+        let (_, replaced) = super::parse(&text).unwrap();
+        assert_eq!(replaced.len(), REPEATED_MAX);
+        assert!(replaced.iter().all(|path| path.len() < 200 && path.ends_with("kk.a")));
+    }
+
+    #[test]
+    fn numbers_are_whole_where_they_can_be() {
+        let document = parse("x = [0, 08, 80.0, 1e3, -0.5, 18446744073709551615]").unwrap();
+        assert_eq!(document["x"], json!([0, 8, 80, 1000, -0.5, u64::MAX]));
+        for bad in ["x = inf", "x = nan", "x = [,]", &"label ".repeat(9999)] {
+            assert!(parse(bad).is_err(), "{bad}");
+        }
     }
 
     #[test]
