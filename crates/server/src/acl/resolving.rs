@@ -134,7 +134,8 @@ impl State {
         let rules: Vec<Rule> =
             grants.iter().flat_map(|it| self.rules_of_identities(it, is_meant)).collect();
         let identities = (!rules.is_empty()).then(|| Arc::new(Tables::of(&rules)));
-        let tables = policies.into_values().chain(identities).collect();
+        let mut tables = self.merged.of(policies.into_values().collect());
+        tables.extend(identities);
         Some(Rights::of_tables(tables, self.options.allows_by_default))
     }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use super::KEYSPACE;
 use super::rules::{Level, Resource, Rules};
-use super::table::{Table, Tables};
+use super::table::{Merged, Table, Tables};
 use crate::config::tokens::Access;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl Rights {
     /// The rights of a token whose policies have these rules.
     pub fn of_rules(policies: &[Rules], allows_by_default: bool) -> Arc<Rights> {
         let tables = policies.iter().map(|rules| Arc::new(Tables::of(&rules.0)));
-        Rights::of_tables(tables.collect(), allows_by_default)
+        Rights::of_tables(Merged::default().of(tables.collect()), allows_by_default)
     }
 
     pub fn may_read(&self, resource: Resource, name: impl AsRef<[u8]>) -> bool {
@@ -69,7 +69,7 @@ impl Rights {
 
     /// Whether any name with this prefix may be read.
     pub fn may_read_below(&self, resource: Resource, prefix: &[u8]) -> bool {
-        self.levels_below(resource, prefix).any(|level| level.allows(Level::Read))
+        self.has_level_below(resource, prefix, |level| level.allows(Level::Read))
     }
 
     /// Whether every name with this prefix may be written.
@@ -103,9 +103,9 @@ impl Rights {
     /// The services that may be written, as a certificate lists them: names, and `PREFIX*`.
     pub fn writable_services(&self) -> Vec<String> {
         let of = Resource::Service;
-        let names = self.tables(of).flat_map(|table| table.exact.below(b""));
+        let names = self.tables(of).flat_map(|table| table.exact.names());
         let names = names.filter(|name| self.may_write(of, name)).map(|name| (name, ""));
-        let trees = self.tables(of).flat_map(|table| table.prefixes.below(b"")).chain([&b""[..]]);
+        let trees = self.tables(of).flat_map(|table| table.prefixes.names()).chain([&b""[..]]);
         let trees = trees.filter(|it| self.may_write_tree(of, it)).map(|prefix| (prefix, "*"));
         // In a rule a star is an ordinary character, but in a certificate it is not.
         let plain = names.chain(trees).filter(|(name, _)| !name.contains(&b'*'));
@@ -149,7 +149,7 @@ impl Rights {
         let closed = self.closed_keyspaces();
         let has_closed = closed.starts_with(prefix) || prefix.starts_with(closed);
         (resource != Resource::Keyspace || !has_closed || self.manages())
-            && self.levels_below(resource, prefix).all(|level| level.allows(needed))
+            && !self.has_level_below(resource, prefix, |level| !level.allows(needed))
     }
 
     /// The beginning of the keyspaces that need `acl` write. The reserved ones hold services and
@@ -158,16 +158,21 @@ impl Rights {
         if self.file.is_some() { KEYSPACE.as_bytes() } else { b"." }
     }
 
-    /// The levels that apply to some name with this prefix.
-    fn levels_below<'a>(
-        &'a self,
+    /// Whether such a level applies to some name with this prefix.
+    fn has_level_below(
+        &self,
         resource: Resource,
-        prefix: &'a [u8],
-    ) -> impl Iterator<Item = Level> {
-        let trees = self.tables(resource).flat_map(move |table| table.prefixes.below(prefix));
-        let names = self.tables(resource).flat_map(move |table| table.exact.below(prefix));
-        let trees = [prefix].into_iter().chain(trees).map(move |it| self.inherited(resource, it));
-        trees.chain(names.map(move |name| self.level(resource, name)))
+        prefix: &[u8],
+        fits: impl Fn(Level) -> bool,
+    ) -> bool {
+        // Only a rule that fits needs the lookup, which shows whether another policy overrules it.
+        let has_rule = |table: &Table| {
+            let mut trees = table.prefixes.below(prefix).iter();
+            let mut names = table.exact.below(prefix).iter();
+            trees.any(|(tree, level)| fits(*level) && fits(self.inherited(resource, tree)))
+                || names.any(|(name, level)| fits(*level) && fits(self.level(resource, name)))
+        };
+        fits(self.inherited(resource, prefix)) || self.tables(resource).any(has_rule)
     }
 
     fn level(&self, resource: Resource, name: &[u8]) -> Level {
@@ -194,5 +199,49 @@ impl Rights {
 impl Level {
     fn allows(self, needed: Level) -> bool {
         self != Level::Deny && self >= needed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::rules::Rule;
+    use super::*;
+
+    #[test]
+    fn many_policies_are_merged_and_allow_what_each_name_by_itself_does() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let names = ["", "a", "aa", "ab", "aba", "b", "ba", "bb"];
+        let key = Resource::Key;
+
+        for _ in 0..500 {
+            let mut rule = || Rule {
+                resource: key,
+                name: rng.choice(names).unwrap().to_owned(),
+                is_prefix: rng.bool(),
+                level: rng.choice([Level::Read, Level::Write, Level::Write, Level::Deny]).unwrap(),
+            };
+            let policies = Vec::from_iter((0..10).map(|_| Rules(vec![rule()])));
+            let tables = policies.iter().map(|rules| Arc::new(Tables::of(&rules.0)));
+            let separate = Rights::of_tables(tables.collect(), false);
+            let merged = Rights::of_rules(&policies, false);
+            assert_eq!(merged.policies.len(), 1);
+
+            for prefix in names {
+                let below = names.iter().filter(|name| name.starts_with(prefix));
+                let below = below.flat_map(|name| [name.to_string(), format!("{name}x")]);
+                let levels = Vec::from_iter(below.map(|name| separate.level(key, name.as_bytes())));
+                let all_are = |wanted| levels.iter().all(|level| *level == wanted);
+
+                for rights in [&separate, &merged] {
+                    assert_eq!(rights.level(key, prefix.as_bytes()), levels[0]);
+                    assert_eq!(rights.may_read_tree(key, prefix), !levels.contains(&Level::Deny));
+                    assert_eq!(rights.may_write_tree(key, prefix), all_are(Level::Write));
+                    assert_eq!(
+                        rights.may_read_below(key, prefix.as_bytes()),
+                        !all_are(Level::Deny)
+                    );
+                }
+            }
+        }
     }
 }

@@ -7,7 +7,7 @@ use tidings::acl::AclChanges;
 
 use super::records::{DELETED, Stored};
 use super::rules::{Level, Rule};
-use super::table::Tables;
+use super::table::{Merged, Tables};
 use super::{
     ANONYMOUS, AclToken, Caller, Kind, Link, MANAGEMENT_POLICY, Options, Policy, Resource, Role,
     Rules, Stamp,
@@ -26,6 +26,7 @@ pub(super) struct State {
     pub(super) policies: BTreeMap<String, (Policy, Arc<Tables>)>,
     pub(super) roles: BTreeMap<String, Role>,
     pub(super) tokens: HashMap<String, KnownToken>,
+    pub(super) merged: Merged,
     /// Sorted. Only concurrent creations give a secret several, and then the first one counts.
     pub(super) accessors: HashMap<Token, Vec<String>>,
     /// The keys of deleted records. They stay here even if the keyspace loses the delete.
@@ -85,6 +86,7 @@ impl State {
         if !linked.is_empty() {
             self.forget_rights(linked);
         }
+        self.merged.forget_unused();
         has_changed
     }
 

@@ -1,7 +1,7 @@
-//! The rules of one policy, arranged for lookups. All tokens with that policy share them.
+//! Rules, arranged for lookups. All tokens with the same policy share its tables.
 
-use std::collections::BTreeMap;
-use std::ops::Bound::{Included, Unbounded};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::rules::{Level, Resource, Rule};
 
@@ -16,8 +16,17 @@ pub(super) struct Table {
     pub(super) prefixes: Levels,
 }
 
+/// Sorted, with each name once.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Levels(BTreeMap<Vec<u8>, Level>);
+pub(super) struct Levels(Vec<(Arc<[u8]>, Level)>);
+
+/// The merged tables of tokens with many policies, by the digest of those.
+#[derive(Default)]
+pub(super) struct Merged(Mutex<HashMap<blake3::Hash, Arc<Tables>>>);
+
+/// A lookup asks each policy, so more are merged. To merge fewer would copy a large policy for
+/// every token that has a small one beside it.
+const SEPARATE_MAX: usize = 8;
 
 impl Tables {
     pub(super) fn of(rules: &[Rule]) -> Tables {
@@ -25,29 +34,75 @@ impl Tables {
         for Rule { resource, name, is_prefix, level } in rules {
             let table = tables.entry(*resource).or_default();
             let levels = if *is_prefix { &mut table.prefixes } else { &mut table.exact };
-            let known = levels.0.entry(name.clone().into_bytes()).or_insert(*level);
-            *known = (*known).max(*level);
+            levels.0.push((name.as_bytes().into(), *level));
+
             let rule = [&[u8::from(*is_prefix), *level as u8], name.as_bytes()].concat();
             table.digest = blake3::keyed_hash(&table.digest, &rule).into();
         }
-        Tables(tables)
+        Tables::sorted(tables)
     }
 
     pub(super) fn get(&self, resource: Resource) -> Option<&Table> {
         self.0.get(&resource)
     }
+
+    fn merged(policies: &[Arc<Tables>]) -> Tables {
+        let mut tables = BTreeMap::<Resource, Table>::new();
+        for (resource, part) in policies.iter().flat_map(|policy| &policy.0) {
+            let table = tables.entry(*resource).or_default();
+            table.exact.0.extend_from_slice(&part.exact.0);
+            table.prefixes.0.extend_from_slice(&part.prefixes.0);
+
+            // No rule begins with this letter.
+            let merging = [&b"m"[..], &part.digest].concat();
+            table.digest = blake3::keyed_hash(&table.digest, &merging).into();
+        }
+        Tables::sorted(tables)
+    }
+
+    fn sorted(mut tables: BTreeMap<Resource, Table>) -> Tables {
+        for table in tables.values_mut() {
+            table.exact.sort();
+            table.prefixes.sort();
+        }
+        Tables(tables)
+    }
+}
+
+impl Merged {
+    /// A few tables that have all the rules of these policies.
+    pub(super) fn of(&self, policies: Vec<Arc<Tables>>) -> Vec<Arc<Tables>> {
+        if policies.len() <= SEPARATE_MAX {
+            return policies;
+        }
+
+        let mut hasher = blake3::Hasher::new();
+        for (resource, table) in policies.iter().flat_map(|policy| &policy.0) {
+            hasher.update(&[*resource as u8]).update(&table.digest);
+        }
+
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let merge = || Arc::new(Tables::merged(&policies));
+        vec![Arc::clone(known.entry(hasher.finalize()).or_insert_with(merge))]
+    }
+
+    pub(super) fn forget_unused(&mut self) {
+        let known = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        known.retain(|_, tables| Arc::strong_count(tables) > 1);
+    }
 }
 
 impl Levels {
     pub(super) fn get(&self, name: &[u8]) -> Option<Level> {
-        self.0.get(name).copied()
+        let place = self.0.binary_search_by(|(known, _)| known[..].cmp(name)).ok()?;
+        Some(self.0[place].1)
     }
 
     /// The length and the level of the longest entry with which `name` begins.
     pub(super) fn longest(&self, mut name: &[u8]) -> Option<(usize, Level)> {
         loop {
-            let (before, level) =
-                self.0.range::<[u8], _>((Unbounded, Included(name))).next_back()?;
+            let end = self.0.partition_point(|(known, _)| known[..] <= *name);
+            let (before, level) = self.0[..end].last()?;
             let shared = before.iter().zip(name).take_while(|(a, b)| a == b).count();
             if shared == before.len() {
                 return Some((shared, *level));
@@ -58,8 +113,19 @@ impl Levels {
     }
 
     /// The entries that begin with `prefix`.
-    pub(super) fn below<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
-        let from = self.0.range::<[u8], _>((Included(prefix), Unbounded));
-        from.map(|(name, _)| &name[..]).take_while(move |name| name.starts_with(prefix))
+    pub(super) fn below(&self, prefix: &[u8]) -> &[(Arc<[u8]>, Level)] {
+        let from = &self.0[self.0.partition_point(|(name, _)| name[..] < *prefix)..];
+        &from[..from.partition_point(|(name, _)| name.starts_with(prefix))]
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.iter().map(|(name, _)| &name[..])
+    }
+
+    /// Of several rules for a name, the one with the winning level stays.
+    fn sort(&mut self) {
+        self.0.sort_by(|one, other| one.0.cmp(&other.0).then(other.1.cmp(&one.1)));
+        self.0.dedup_by(|later, first| later.0 == first.0);
+        self.0.shrink_to_fit();
     }
 }
