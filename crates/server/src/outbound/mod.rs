@@ -1,5 +1,7 @@
 //! Connections to the servers of others, with or without TLS, and one HTTP request on each.
 
+#[cfg(feature = "tls")]
+pub(crate) mod causes;
 mod client;
 #[cfg(feature = "tls")]
 pub(crate) mod pem;

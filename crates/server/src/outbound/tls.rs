@@ -18,9 +18,10 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
+use super::causes::{explain, of_certificate};
 use super::pem::PemFile;
 use super::{Trust, Verification};
 
@@ -98,7 +99,7 @@ async fn connect(
         None => config.with_no_client_auth(),
     };
     config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
-    TlsConnector::from(Arc::new(config)).connect(name, stream).await
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(explain)
 }
 
 /// Fails unless the text has certificates that can be trusted.
@@ -156,9 +157,7 @@ impl ServerCertVerifier for Trusted {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match self.chains.verify_server_cert(own, intermediates, name, ocsp, now) {
-            Err(Error::InvalidCertificate(CertificateError::Other(cause)))
-                if matches!(cause.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) =>
-            {
+            Err(error) if of_certificate(&error) == Some(&webpki::Error::CaUsedAsEndEntity) => {
                 if !self.certificates.iter().any(|trusted| **trusted == **own) {
                     let expected = "it in SSL_CERT_FILE or among those of the system";
                     let text = format!("the certificate is its own authority: expected {expected}");

@@ -13,6 +13,7 @@ use tokio_rustls::rustls::server::{
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
+use super::clients::TrustedClients;
 use super::x509::Certificate;
 use crate::config::access::TlsSettings;
 use crate::outbound::pem::PemFile;
@@ -62,8 +63,8 @@ fn configure(
     };
     let mut roots = RootCertStore::empty();
     authorities.iter().try_for_each(|authority| roots.add(authority.clone()))?;
-    let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build()?;
+    let chains = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build()?;
+    let verifier = Arc::new(TrustedClients { chains, certificates: authorities.to_vec() });
     let mut config = builder.with_client_cert_verifier(verifier).with_cert_resolver(pair);
     // A client that resumes a session shows no certificate, so it could outlast the expiry.
     config.session_storage = Arc::new(NoServerSessionStorage {});

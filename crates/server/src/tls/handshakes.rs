@@ -75,7 +75,7 @@ impl Handshakes {
             Ok(stream) => finish(*stream),
             Err((error, socket)) => {
                 close(socket, "").await;
-                Err(error)
+                Err(outbound::causes::explain(error))
             }
         }
     }

@@ -10,6 +10,8 @@
 #[cfg(not(feature = "tls"))]
 mod absent;
 #[cfg(feature = "tls")]
+mod clients;
+#[cfg(feature = "tls")]
 mod credentials;
 #[cfg(feature = "tls")]
 mod handshakes;
@@ -125,7 +127,10 @@ impl Tls {
             let left_ms = health.expires_ms.saturating_sub(now_ms);
             if health.is_early(now_ms) || left_ms <= health.life_ms() / 4 {
                 let settings = shared.state().settings.clone();
-                match self.reload(&settings) {
+                let tls = self.clone();
+                let reloading = tokio::task::spawn_blocking(move || tls.reload(&settings));
+                let Ok(reloaded) = reloading.await else { return }; // the agent is ending
+                match reloaded {
                     Ok(changed) if changed.is_empty() => {}
                     Ok(changed) => tracing::info!("tls: took the new {}", changed.join(" and ")),
                     Err(failure) if Some(failure.to_string()) == health.refused => {}

@@ -2,6 +2,8 @@
 
 use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::Decode;
+use x509_cert::der::oid::db::rfc5280::{ANY_EXTENDED_KEY_USAGE, ID_KP_CLIENT_AUTH};
+use x509_cert::ext::pkix::ExtendedKeyUsage;
 use x509_cert::time::Time;
 
 pub(super) struct Certificate(CertificateInner<Raw>);
@@ -28,6 +30,14 @@ impl Certificate {
     pub(super) fn only_name(&self) -> Option<String> {
         let subject = self.0.tbs_certificate().subject();
         subject.common_name().ok()?.filter(|_| subject.iter().count() == 1).map(String::from)
+    }
+
+    /// A certificate that names no purpose serves all.
+    pub(super) fn is_for_clients(&self) -> bool {
+        let Ok(usage) = self.0.tbs_certificate().get_extension() else { return false };
+        usage.is_none_or(|(_, ExtendedKeyUsage(purposes))| {
+            purposes.contains(&ID_KP_CLIENT_AUTH) || purposes.contains(&ANY_EXTENDED_KEY_USAGE)
+        })
     }
 
     pub(super) fn public_key(&self) -> &[u8] {
