@@ -32,6 +32,7 @@ enum Item {
 }
 
 /// The running log.
+#[derive(Clone)]
 pub struct Log {
     queue: SyncSender<Item>,
 }

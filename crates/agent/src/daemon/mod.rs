@@ -1,6 +1,7 @@
 //! Runs an agent: starts the node and its HTTP interface, reacts to signals, and leaves the cluster
 //! at the end.
 
+mod aside;
 mod networks;
 #[cfg(feature = "sites")]
 mod pool;
@@ -29,7 +30,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
 use self::ports::Ports;
-use self::reloading::{Parts, note_reload, reload};
+use self::reloading::{Parts, Reloader};
 
 /// How long a leaving agent waits for its peers to hear of it.
 const LEAVE_WAIT: Duration = Duration::from_secs(5);
@@ -105,7 +106,7 @@ impl Signals {
     }
 }
 
-async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Result<(), Failure> {
+async fn run_until_stopped(flags: &Agent, loaded: Loaded, log: &Log) -> Result<(), Failure> {
     let mut signals = Signals::install()
         .map_err(|error| Failure::Failed(format!("cannot listen for signals: {error}")))?;
     let enrolled = tokio::select! {
@@ -131,7 +132,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
         Handlers::new(node.clone(), Arc::clone(&app.registrar), ports.endpoint, routes);
     handlers.prepare(&loaded.settings.handlers)?;
     handlers.apply(&loaded.settings.handlers).await;
-    let mut parts = Parts {
+    let parts = Parts {
         handlers,
         joining,
         #[cfg(feature = "store")]
@@ -144,8 +145,9 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     if let Err(failure) = app.tls.check_dates() {
         tracing::error!("{failure}");
     }
-    let served = serve(flags, &mut loaded, &app, &mut parts, log, &mut signals, reloads).await;
-    served.inspect_err(|_| app.audit.flush())?;
+    let reloader = Reloader { flags: flags.clone(), loaded, parts, log: log.clone() };
+    let served = serve(Box::new(reloader), &app, &mut signals, reloads).await;
+    let parts = served.inspect_err(|_| app.audit.flush())?;
     drop(parts.joining);
     app.registrar.close().await;
     node.stop().await;
@@ -157,48 +159,39 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
 
 /// Answers signals and requests for a reload until the agent has to stop.
 async fn serve(
-    flags: &Agent,
-    loaded: &mut Loaded,
-    app: &App,
-    parts: &mut Parts,
-    log: &Log,
+    mut reloader: Box<Reloader>,
+    app: &Arc<App>,
     signals: &mut Signals,
     mut reloads: mpsc::Receiver<ReloadRequest>,
-) -> Result<(), Failure> {
+) -> Result<Parts, Failure> {
     let mut renewal = renewal::Renewal::default();
     loop {
         tokio::select! {
             expires_ms = renewal::due(&app.node) => {
-                renewal.look(&mut loaded.settings.signatures, app, expires_ms).await;
+                renewal.look(&mut reloader.loaded.settings.signatures, app, expires_ms).await;
             }
             action = signals.next() => match action {
-                SignalAction::Reload => {
-                    note_reload(app, &reload(flags, loaded, app, parts, log, false).await);
-                }
-                SignalAction::Terminate if !loaded.settings.leave_on_terminate => {
+                SignalAction::Reload => reloader = reloader.run(app, None).await,
+                SignalAction::Terminate if !reloader.loaded.settings.leave_on_terminate => {
                     tracing::info!("stopping without leaving the cluster");
                     systemd::stopping();
-                    return Ok(());
+                    return Ok(reloader.parts);
                 }
                 SignalAction::Terminate | SignalAction::Interrupt => {
                     tracing::info!("leaving");
                     systemd::stopping();
                     leave(&app.node, signals).await;
-                    return Ok(());
+                    return Ok(reloader.parts);
                 }
             },
-            Some(ReloadRequest { force, answer }) = reloads.recv() => {
-                let result = reload(flags, loaded, app, parts, log, force).await;
-                note_reload(app, &result);
-                let _ = answer.send(result); // who asked may have gone
-            }
+            Some(request) = reloads.recv() => reloader = reloader.run(app, Some(request)).await,
             () = app.leaving.notified() => {
                 tokio::time::sleep(LAST_ANSWER_WAIT).await;
-                return Ok(());
+                return Ok(reloader.parts);
             }
             reason = app.node.stopped() => match reason {
                 Some(reason) => return Err(Failure::Failed(format!("the node ended: {reason}"))),
-                None => return Ok(()),
+                None => return Ok(reloader.parts),
             },
         }
     }

@@ -1,10 +1,12 @@
 //! Applies the settings and files that can change while the agent runs.
 
+use std::sync::Arc;
+
 use tidings::config::Zones;
 use tidings::errors::CommandError;
 use tidings::keyring::Rekeyed;
 use tidings::{Config, Node};
-use tidings_http::{App, Guard};
+use tidings_http::{App, Guard, ReloadRequest};
 use tidings_server::api::reload::Reloaded;
 use tidings_server::checks::{Defined, check_services};
 use tidings_server::config::flags::Agent;
@@ -14,6 +16,7 @@ use tidings_server::handlers::Handlers;
 use tidings_server::joining::Joining;
 use tidings_server::log::Log;
 
+use super::aside::aside;
 use super::{networks, signatures};
 
 /// What a reload changes besides the node and the HTTP interface.
@@ -24,8 +27,39 @@ pub(super) struct Parts {
     pub(super) gate: tidings_redis::Gate,
 }
 
+/// All that a reload needs, so that it can move to another thread.
+pub(super) struct Reloader {
+    pub(super) flags: Agent,
+    pub(super) loaded: Loaded,
+    pub(super) parts: Parts,
+    pub(super) log: Log,
+}
+
+impl Reloader {
+    /// A signal comes without a request.
+    pub(super) async fn run(
+        mut self: Box<Self>,
+        app: &Arc<App>,
+        request: Option<ReloadRequest>,
+    ) -> Box<Reloader> {
+        let app = Arc::clone(app);
+        let force = request.as_ref().is_some_and(|request| request.force);
+
+        let reloading = async move || {
+            let Reloader { flags, loaded, parts, log } = &mut *self;
+            let result = reload(flags, loaded, &app, parts, log, force).await;
+            note_reload(&app, &result);
+            if let Some(request) = request {
+                let _ = request.answer.send(result); // who asked may have gone
+            }
+            self
+        };
+        aside(reloading).await
+    }
+}
+
 /// Takes over what can change while running. An error says what changed all the same.
-pub(super) async fn reload(
+async fn reload(
     flags: &Agent,
     running: &mut Loaded,
     app: &App,
@@ -165,7 +199,7 @@ async fn apply_settings(
 }
 
 /// Says in the log and the audit log what a reload came to.
-pub(super) fn note_reload(app: &App, result: &Result<Reloaded, Failure>) {
+fn note_reload(app: &App, result: &Result<Reloaded, Failure>) {
     app.audit.reloaded(result.as_ref().ok().map(|it| &it.changed[..]));
     match result {
         Ok(Reloaded { changed, restart, .. }) => {

@@ -1,6 +1,7 @@
 //! Takes a renewed certificate from its file without a reload, because a Secret of Kubernetes or a
 //! timer replaces the file and tells nobody.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tidings::Node;
@@ -12,6 +13,7 @@ use tidings_server::config::signatures::SignatureSettings;
 use tidings_server::failure::Failure;
 use tidings_server::os;
 
+use super::aside::aside;
 use super::signatures;
 
 #[derive(Default)]
@@ -38,10 +40,16 @@ impl Renewal {
     pub(super) async fn look(
         &mut self,
         running: &mut SignatureSettings,
-        app: &App,
+        app: &Arc<App>,
         expires_ms: u64,
     ) {
-        let Err(failure) = take(running, app, expires_ms).await else {
+        let app = Arc::clone(app);
+        let mut settings = running.clone();
+        let (taken, settings) =
+            aside(async move || (take(&mut settings, &app, expires_ms).await, settings)).await;
+        *running = settings;
+
+        let Err(failure) = taken else {
             self.complaint = None;
             return;
         };
