@@ -19,7 +19,7 @@ pub(super) struct Directory {
     pub(super) acl: Option<Arc<Acl>>,
     #[cfg(feature = "sites")]
     pub(super) sites: tidings::sites::Sites,
-    catalog: Arc<Catalog>,
+    pub(super) catalog: Arc<Catalog>,
     /// The worst health of an instance that is found.
     health_max: Health,
     distances: Mutex<Distances>,
@@ -74,41 +74,39 @@ impl Directory {
         self.acl.as_ref().map_or_else(|| self.rights(), |acl| acl.dns_in(site))
     }
 
-    /// The healthy instances. The nearest come first, in random order.
-    pub(super) async fn instances(
+    /// The nodes of these instances that are not among the nearest. They all count as equally far.
+    pub(super) async fn far_hosts(
         &self,
-        service: &str,
-        tag: Option<&str>,
-    ) -> Vec<Arc<PackedInstance>> {
-        let rights = self.acl.as_ref().map(|acl| acl.dns());
-        let mut instances = self.usable(&self.catalog.packed(service), tag, rights.as_deref());
-        if instances.windows(2).any(|pair| pair[0].host.id != pair[1].host.id) {
-            self.measure(&instances).await;
-            let known = &locked(&self.distances).known;
-            let distance = |i: &Arc<PackedInstance>| known.get(&i.host.id).copied();
-            let nearest = instances.iter().filter_map(distance).min().unwrap_or_default();
-            let near = nearest.saturating_add(EQUALLY_NEAR);
-            instances.sort_by_cached_key(|i| distance(i).is_some_and(|d| d > near));
+        instances: &[Arc<PackedInstance>],
+    ) -> HashMap<NodeId, Duration> {
+        if instances.windows(2).all(|pair| pair[0].host.id == pair[1].host.id) {
+            return HashMap::new();
         }
-        instances
+
+        self.measure(instances).await;
+        let known = &locked(&self.distances).known;
+        let measured =
+            instances.iter().filter_map(|instance| known.get_key_value(&instance.host.id));
+        let nearest = measured.clone().map(|(_, distance)| *distance).min().unwrap_or_default();
+
+        let far =
+            measured.filter(|(_, distance)| **distance > nearest.saturating_add(EQUALLY_NEAR));
+        far.map(|(id, _)| (*id, Duration::MAX)).collect()
     }
 
-    /// The healthy instances of a listing, in random order.
+    /// The healthy instances of a listing.
     pub(super) fn usable(
         &self,
         listing: &PackedListing,
         tag: Option<&str>,
-        rights: Option<&Rights>,
+        rights: &Rights,
     ) -> Vec<Arc<PackedInstance>> {
         let has_tag =
             |i: &PackedInstance| tag.is_none_or(|tag| i.service.tags().any(|t| same(t, tag)));
         let usable = |i: &&Arc<PackedInstance>| i.health <= self.health_max && has_tag(i);
         let mut instances: Vec<_> = listing.instances.iter().filter(usable).cloned().collect();
-        if let Some(rights) = rights {
-            instances.retain(|i| sees(rights, i.service.name(), &i.host.name));
-        }
+        instances.retain(|i| sees(rights, i.service.name(), &i.host.name));
         PackedInstance::avoid_suspects(&mut instances);
-        fastrand::shuffle(&mut instances);
         instances
     }
 

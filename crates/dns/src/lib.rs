@@ -11,23 +11,29 @@
 //! | `recursors` | Asks other servers about other names. |
 //! | `zone` | Reads a name (`names`), looks it up (`directory`, `addresses`) and makes `records`. |
 //! | `sites` | Looks up the names of other sites in copies. Only the first query of one waits. |
-//! | `prepared` | Runs prepared queries. |
-//! | `reply` | Encodes an answer. It and `records` find names by a `key`. |
+//! | `prepared` | Answers the names of prepared queries. |
+//! | `services` | Finds the instances of a service or a query. |
+//! | `offer`, `offers` | Encode the records of a service in advance, and keep them. |
+//! | `reply`, `writer` | Encode an answer. They and `records` find names by a `key`. |
 
 mod addresses;
 mod clients;
 mod directory;
 mod key;
 pub mod names; // public for its fuzz target
+mod offer;
+mod offers;
 mod prepared;
 mod records;
 mod recursors;
 mod reply;
 mod responder;
 mod server;
+mod services;
 #[cfg(feature = "sites")]
 mod sites;
 mod socket;
+mod writer;
 mod zone;
 
 use std::io;

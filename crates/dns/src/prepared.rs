@@ -7,7 +7,6 @@ use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption};
 use tidings_server::prepared::{Outcome, QueryError};
 
-use super::directory::doubtful_hosts;
 use super::names::{Domain, Subject};
 use super::records::Question;
 use super::reply::Answer;
@@ -35,11 +34,7 @@ impl Prepared {
 
     /// This waits only for another site.
     pub(super) async fn run(&self) -> Result<Outcome, QueryError> {
-        let rights = |site: &str| match self.zone.is_own(site) {
-            true => self.zone.directory.rights(),
-            false => self.zone.directory.rights_in(site),
-        };
-        self.zone.queries.run(self.domain.site(), &self.name, &rights).await
+        self.zone.services.run(&self.domain, &self.name).await
     }
 
     pub(super) async fn answer(
@@ -50,24 +45,20 @@ impl Prepared {
     ) -> Answer {
         let (zone, asked) = (&self.zone, &message.queries[0]);
         let question = Question { name: &asked.name, domain: &self.domain, kind: asked.query_type };
-        let mut outcome = match outcome {
+        let outcome = match outcome {
             Ok(outcome) if !outcome.instances.is_empty() => outcome,
             Err(error) if !is_absence(&error) => return Answer::error(ResponseCode::ServFail),
             _ => return zone.conclude(None, question, Some(&self.domain)).await,
         };
         let client = subnet(message).unwrap_or(client);
-        if zone.queries.arrange(&mut outcome, None, Some(client)).await.is_err() {
+        let depends_on_client = outcome.query.service.near == "_ip";
+        let Ok(found) = zone.services.records(question, outcome, Some(client)).await else {
             return Answer::error(ResponseCode::ServFail);
-        }
-        let Outcome { query, site, instances, .. } = &outcome;
-        let ttl = query.ttl().unwrap_or_else(|| zone.ttl_of(&query.service.name.to_lowercase()));
-        let ambiguous = || match zone.is_own(site) {
-            true => zone.directory.ambiguous_hosts(instances),
-            false => doubtful_hosts(instances),
         };
-        let found = Question { domain: &self.domain.in_site(site), ..question }
-            .instances(instances, ambiguous, ttl);
-        zone.conclude(Some(found), question, Some(&self.domain)).await
+        Answer {
+            depends_on_client,
+            ..zone.conclude(Some(found), question, Some(&self.domain)).await
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use tidings::services::{Endpoint, Health, Host, PackedInstance};
 use super::addresses::{Address, Addresses};
 use super::key::Key;
 use super::names::Domain;
+use super::offer::{Item, Offer};
 
 /// A name, its domain, and the type of records that is wanted.
 #[derive(Clone, Copy)]
@@ -27,10 +28,24 @@ pub(super) struct Question<'a> {
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) answers: Vec<Record>,
-    /// The addresses of the targets of the answers.
-    pub(super) additionals: Vec<Vec<Record>>,
+    pub(super) offer: Option<Arc<Offer>>,
     /// Targets whose addresses have yet to be looked up.
     pub(super) unresolved: Vec<Name>,
+}
+
+/// The instances for which a name stands.
+pub(super) struct Instances {
+    pub(super) all: Vec<Arc<PackedInstance>>,
+    /// Nodes that are missing here come first.
+    pub(super) distances: HashMap<NodeId, Duration>,
+    /// The names of these nodes are not used as targets.
+    pub(super) ambiguous: HashSet<NodeId>,
+}
+
+impl Instances {
+    fn distance_of(&self, instance: &PackedInstance) -> Duration {
+        self.distances.get(&instance.host.id).copied().unwrap_or_default()
+    }
 }
 
 impl Question<'_> {
@@ -48,70 +63,80 @@ impl Question<'_> {
         Found { answers, ..Found::default() }
     }
 
-    /// The wanted IP addresses, each once. Without any, the first alias: a name can have only one.
-    pub(super) fn addresses(&self, all: impl Iterator<Item = Addresses>) -> Vec<RData> {
-        let (mut data, mut known, mut alias) = (Vec::new(), HashSet::new(), None);
-        for addresses in all {
-            let ips = addresses.ips().filter(|ip| known.insert(*ip));
-            data.extend(ips.map(address).filter(|data| self.wants(data)));
-            if let Address::Alias(name) = addresses.main {
-                alias.get_or_insert(name);
-            }
+    /// The wanted IP addresses. Without any, the alias.
+    pub(super) fn addresses(&self, addresses: Addresses) -> Vec<RData> {
+        let wanted = Vec::from_iter(addresses.ips().map(address).filter(|data| self.wants(data)));
+        match addresses.main {
+            Address::Alias(name) if wanted.is_empty() => vec![RData::CNAME(CNAME(name))],
+            _ => wanted,
         }
-        if data.is_empty() {
-            data.extend(alias.map(|name| RData::CNAME(CNAME(name))));
-        }
-        data
     }
 
-    /// The records of a name that stands for these instances.
-    pub(super) fn instances(
-        &self,
-        instances: &[Arc<PackedInstance>],
-        ambiguous: impl FnOnce() -> HashSet<NodeId>,
-        ttl: Duration,
-    ) -> Found {
-        if self.kind == RecordType::SRV {
-            return self.locations(instances, &ambiguous(), ttl);
-        }
-        let all = instances.iter().filter_map(|i| Addresses::of_instance(i, self.name));
-        self.found(self.addresses(all), ttl)
-    }
-
-    /// The SRV records of these instances, one for each target and port. The names of `ambiguous`
-    /// nodes are not used as targets.
-    fn locations(
-        &self,
-        instances: &[Arc<PackedInstance>],
-        ambiguous: &HashSet<NodeId>,
-        ttl: Duration,
-    ) -> Found {
-        let (mut found, ttl) = (Found::default(), seconds(ttl));
-        let mut ports: HashMap<Key<Name>, Vec<u16>> = HashMap::with_capacity(instances.len());
-        for instance in instances {
-            let service @ Endpoint { port, weights, .. } = instance.service.endpoint();
-            let Some((target, addresses)) = self.target(&instance.host, &service, ambiguous) else {
-                continue;
+    /// A name can have only one alias, so each query gets any of them.
+    pub(super) fn offered(&self, offer: Arc<Offer>) -> Found {
+        if offer.len() > 0 {
+            return Found {
+                answers: Vec::new(),
+                unresolved: offer.host_names.clone(),
+                offer: Some(offer),
             };
-            let known = ports.entry(Key(target.clone())).or_default();
-            if known.contains(&port) {
-                continue;
-            }
-            match addresses {
-                _ if !known.is_empty() => {}
-                Some(addresses) => {
-                    let record = |ip| Record::from_rdata(target.clone(), ttl, address(ip));
-                    found.additionals.push(addresses.ips().map(record).collect());
+        }
+
+        let alias = fastrand::choice(&offer.aliases).map(|name| RData::CNAME(CNAME(name.clone())));
+        self.found(alias, Duration::from_secs(offer.ttl.into()))
+    }
+
+    pub(super) fn offer(&self, mut instances: Instances, ttl: Duration, seed: u64) -> Offer {
+        // Of instances with the same record, the nearest counts.
+        let Instances { all, distances, .. } = &mut instances;
+        all.sort_by_cached_key(|instance| distances.get(&instance.host.id).copied());
+
+        let (items, aliases) = match self.kind {
+            RecordType::SRV => (self.locations(&instances), Vec::new()),
+            _ => self.addresses_and_aliases(&instances),
+        };
+        Offer::new(items, aliases, seconds(ttl), seed)
+    }
+
+    /// Each wanted address once, and the nearest aliases.
+    fn addresses_and_aliases(&self, instances: &Instances) -> (Vec<Item>, Vec<Name>) {
+        let mut items = Vec::new();
+        let mut known = HashSet::new();
+        let mut aliases = Vec::new();
+        let mut nearest_alias = None;
+
+        for instance in &instances.all {
+            let Some(addresses) = Addresses::of_instance(instance, self.name) else { continue };
+            let distance = instances.distance_of(instance);
+            for data in self.addresses(addresses) {
+                if let RData::CNAME(CNAME(name)) = data {
+                    let is_nearest = *nearest_alias.get_or_insert(distance) == distance;
+                    aliases.extend(is_nearest.then_some(name));
+                } else if known.insert(data.ip_addr()) {
+                    items.push(Item { data, distance, addresses: None });
                 }
-                None => found.unresolved.push(target.clone()),
             }
-            known.push(port);
+        }
+        (items, aliases)
+    }
+
+    /// One SRV record for each target and port.
+    fn locations(&self, instances: &Instances) -> Vec<Item> {
+        let mut known = HashSet::new();
+        let locate = |instance: &Arc<PackedInstance>| {
+            let service @ Endpoint { port, weights, .. } = instance.service.endpoint();
+            let (target, addresses) =
+                self.target(&instance.host, &service, &instances.ambiguous)?;
             let is_passing = instance.health == Health::Passing;
             let weight = if is_passing { weights.passing } else { weights.warning };
-            let srv = RData::SRV(SRV::new(1, weight, port, target));
-            found.answers.push(Record::from_rdata(self.name.clone(), ttl, srv));
-        }
-        found
+
+            known.insert((Key(target.clone()), port)).then(|| Item {
+                data: RData::SRV(SRV::new(1, weight, port, target)),
+                distance: instances.distance_of(instance),
+                addresses: addresses.map(|addresses| addresses.ips().collect()),
+            })
+        };
+        instances.all.iter().filter_map(locate).collect()
     }
 
     /// The name for the SRV record of an instance, and its addresses unless it is a host name.

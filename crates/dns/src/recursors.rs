@@ -7,8 +7,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hickory_proto::op::{Edns, Message, MessageType, Query, ResponseCode};
+use hickory_proto::op::{Edns, Header, Message, MessageType, Metadata, Query, ResponseCode};
 use hickory_proto::rr::{Name, Record, RecordType};
+use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
 use tidings_server::config::dns::DnsAnswers;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
@@ -34,7 +35,7 @@ pub(super) struct Turn {
 /// A recursor's reply to the question that was asked.
 pub(super) struct Foreign {
     pub(super) bytes: Vec<u8>,
-    message: Message,
+    metadata: Metadata,
 }
 
 impl Recursors {
@@ -66,7 +67,7 @@ impl Turn {
         }
         for &server in self.servers.iter() {
             match timeout(self.timeout, exchange(server, &mut query, transport)).await {
-                Ok(Ok(foreign)) => match foreign.message.metadata.response_code {
+                Ok(Ok(foreign)) => match foreign.metadata.response_code {
                     code @ (ResponseCode::ServFail | ResponseCode::Refused) => {
                         tracing::debug!("DNS recursor {server}: {code}");
                     }
@@ -99,7 +100,7 @@ impl Turn {
         edns.set_max_payload(DATAGRAM_BYTES_MAX);
         query.set_edns(edns);
         let mut foreign = self.ask(query.clone(), Transport::Datagram).await?;
-        if foreign.message.metadata.truncation {
+        if foreign.metadata.truncation {
             foreign = self.ask(query, Transport::Stream).await?;
         }
         Some(foreign.addresses())
@@ -108,7 +109,9 @@ impl Turn {
 
 impl Foreign {
     fn addresses(self) -> Vec<Record> {
-        self.message.answers.into_iter().filter(leads_to_address).collect()
+        let answers = Message::from_vec(&self.bytes).map(|message| message.answers);
+        let answers = answers.inspect_err(|error| tracing::debug!("DNS recursor: {error}"));
+        answers.into_iter().flatten().filter(leads_to_address).collect()
     }
 }
 
@@ -141,13 +144,26 @@ async fn exchange(
     }
 }
 
+/// Reads only the header and the question. The rest may be cut off, or unknown to the library.
 fn reply_to(query: &Message, bytes: &[u8]) -> Option<Foreign> {
-    let message = Message::from_vec(bytes).ok()?;
-    let matches = message.metadata.message_type == MessageType::Response
-        && message.metadata.id == query.metadata.id
-        && message.metadata.op_code == query.metadata.op_code
-        && message.queries == query.queries;
-    matches.then(|| Foreign { bytes: bytes.to_vec(), message })
+    let mut decoder = BinDecoder::new(bytes);
+    let Header { metadata, counts, .. } = Header::read(&mut decoder).ok()?;
+
+    // Only a reply that says nothing about the name may leave out the question.
+    let is_about_name =
+        matches!(metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain);
+    let fits_question = match counts.queries {
+        _ if decoder.is_empty() => metadata.truncation || !is_about_name,
+        0 => !is_about_name,
+        1 => query.queries == [Query::read(&mut decoder).ok()?],
+        _ => false,
+    };
+
+    let matches = fits_question
+        && metadata.message_type == MessageType::Response
+        && metadata.id == query.metadata.id
+        && metadata.op_code == query.metadata.op_code;
+    matches.then(|| Foreign { bytes: bytes.to_vec(), metadata })
 }
 
 /// Queries that wait for recursors at once. Further ones get SERVFAIL, or an alias without address.

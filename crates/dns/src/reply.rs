@@ -3,16 +3,16 @@
 //! A reply has all answers or the truncation flag (RFC 2181, 9). HAProxy uses a truncated reply all
 //! the same, and takes down the servers that it lacks. So the same records are left out each time.
 
-use std::collections::{HashMap, HashSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use hickory_proto::ProtoError;
 use hickory_proto::op::{Edns, Message, ResponseCode};
-use hickory_proto::rr::rdata::opt::EdnsCode;
+use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsCode, EdnsOption};
 use hickory_proto::rr::{Name, RData, Record};
-use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
+use hickory_proto::serialize::binary::BinEncodable;
 
-use super::key::Key;
+use super::offer::{Offer, rank};
+use super::writer::{Counts, HEADER_BYTES, Writer};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
@@ -26,6 +26,10 @@ pub(super) struct Answer {
     pub(super) code: ResponseCode,
     pub(super) authoritative: bool,
     pub(super) answers: Vec<Record>,
+    /// Further answers, after any aliases.
+    pub(super) offer: Option<Arc<Offer>>,
+    /// Whether a client in another subnet may get another order.
+    pub(super) depends_on_client: bool,
     pub(super) authority: Option<Record>,
     /// One group for each target of an answer. A group is sent whole or not at all.
     pub(super) additionals: Vec<Vec<Record>>,
@@ -80,40 +84,27 @@ impl Reply {
         self.head.metadata.authoritative = answer.authoritative;
         if let Some(edns) = &mut self.edns {
             edns.set_rcode_high(answer.code.high());
+            if answer.depends_on_client {
+                narrow_scope(edns);
+            }
         }
-        answer.additionals.retain(|group| !group.is_empty());
-        let all: Vec<&Record> = answer.answers.iter().collect();
-        let write = |reply: &Reply, answers: &[&Record], groups: &[Vec<Record>]| {
-            reply.write(answers, answer.authority.as_ref(), groups).ok().flatten()
-        };
-        let has_all_answers = match write(&self, &all, &answer.additionals) {
-            Some(Written { bytes, has_all_groups: true }) => return bytes,
-            written => written.is_some(),
-        };
-        answer.additionals.sort_by_cached_key(|group| self.rank(&group[0].name));
-        let groups = &answer.additionals;
-        if has_all_answers && let Some(written) = write(&self, &all, groups) {
-            return written.bytes;
+
+        let mut written = self.write(&answer);
+        if answer.offer.is_none() && written.as_deref().is_ok_and(is_truncated) {
+            // Aliases stay, because the other records mean nothing without them.
+            answer.answers.sort_by_cached_key(|record| match &record.data {
+                RData::CNAME(_) => 0,
+                data => rank(self.seed, data),
+            });
+            written = self.write(&answer);
         }
-        self.head.metadata.truncation = true;
-        // Aliases stay, because the other records mean nothing without them.
-        let rank =
-            |r: &Record| if matches!(r.data, RData::CNAME(_)) { 0 } else { self.rank(&r.data) };
-        let mut ranked: Vec<usize> = (0..all.len()).collect();
-        ranked.sort_by_cached_key(|&at| rank(all[at]));
-        let first = |count: usize| ranked[..count].iter().map(|&at| all[at]).collect::<Vec<_>>();
-        let fits =
-            |count: &usize| write(&self, &first(*count), groups).is_some_and(|w| w.has_all_groups);
-        let counts: Vec<usize> = (1..=all.len().min(self.bytes_max / RECORD_BYTES_MIN)).collect();
-        let kept: HashSet<usize> = ranked[..counts.partition_point(fits)].iter().copied().collect();
-        let kept: Vec<&Record> =
-            (0..all.len()).filter(|at| kept.contains(at)).map(|at| all[at]).collect();
-        write(&self, &kept, groups).map_or_else(|| self.truncated(), |written| written.bytes)
+        written.unwrap_or_else(|_| self.truncated())
     }
 
     /// Passes on the reply of a recursor.
     pub(super) fn relay(self, mut bytes: Vec<u8>) -> Vec<u8> {
-        if bytes.len() > self.bytes_max {
+        // Many clients ignore a reply without its question, and so would never try TCP.
+        if bytes.len() > self.bytes_max || bytes.len() == HEADER_BYTES && is_truncated(&bytes) {
             return self.truncated();
         }
         bytes[..2].copy_from_slice(&self.head.metadata.id.to_be_bytes());
@@ -131,47 +122,46 @@ impl Reply {
         })
     }
 
-    /// Writes the answers and as many groups of their targets as fit. `None` if the answers do not.
-    fn write(
-        &self,
-        answers: &[&Record],
-        authority: Option<&Record>,
-        groups: &[Vec<Record>],
-    ) -> Result<Option<Written>, ProtoError> {
+    /// Writes as many answers as fit, and then as many groups of their targets.
+    fn write(&self, answer: &Answer) -> Result<Vec<u8>, ProtoError> {
         let options = self.edns.as_ref().map(|edns| Record::from(edns).to_bytes()).transpose()?;
+        let room = self.bytes_max.saturating_sub(options.as_ref().map_or(0, Vec::len));
         let mut bytes = Vec::with_capacity(PLAIN_BYTES);
-        let mut writer = Writer {
-            encoder: BinEncoder::new(&mut bytes),
-            room: self.bytes_max.saturating_sub(options.as_ref().map_or(0, Vec::len)),
-            asked: self.head.queries.first().map(|asked| &asked.name),
-            targets: HashMap::with_capacity(groups.len().min(answers.len())),
+        let mut writer = Writer::new(&mut bytes, &self.head, room)?;
+
+        let plain = answer.answers.iter().take_while(|record| writer.add([*record])).count();
+        let mut counts = match &answer.offer {
+            Some(offer) if plain == answer.answers.len() => {
+                writer.add_offer(offer, last_alias(&answer.answers))?
+            }
+            _ => Counts::default(),
         };
-        self.head.emit(&mut writer.encoder)?;
-        if !writer.add(answers.iter().copied().chain(authority)) {
-            return Ok(None);
-        }
-        let (mut additionals, mut has_all_groups) = (usize::from(options.is_some()), true);
-        for group in groups {
-            if writer.targets.contains_key(&Key(&group[0].name)) {
-                has_all_groups = writer.add(group);
-                if !has_all_groups {
-                    break;
-                }
-                additionals += group.len();
+        counts.answers += plain;
+
+        assert!(
+            counts.answers == 0 || answer.authority.is_none(),
+            "only an empty answer has a SOA"
+        );
+        let has_authority = answer.authority.is_some() && writer.add(&answer.authority);
+        for group in &answer.additionals {
+            if group.first().is_some_and(|first| writer.has_target(&first.name))
+                && writer.add(group)
+            {
+                counts.additionals += group.len();
             }
         }
+        counts.additionals += usize::from(options.is_some());
         bytes.extend(options.unwrap_or_default());
-        let counts = [answers.len(), usize::from(authority.is_some()), additionals];
+
+        let all = answer.answers.len() + answer.offer.as_deref().map_or(0, Offer::len);
+        if counts.answers < all || has_authority != answer.authority.is_some() {
+            bytes[2] |= TRUNCATION_FLAG;
+        }
+        let counts = [counts.answers, usize::from(has_authority), counts.additionals];
         for (field, count) in bytes[6..HEADER_BYTES].chunks_mut(2).zip(counts) {
             field.copy_from_slice(&(count as u16).to_be_bytes());
         }
-        Ok(Some(Written { bytes, has_all_groups }))
-    }
-
-    fn rank(&self, item: &impl Hash) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        (self.seed, item).hash(&mut hasher);
-        hasher.finish()
+        Ok(bytes)
     }
 }
 
@@ -184,67 +174,26 @@ pub(super) fn leads_to_address(record: &Record) -> bool {
     matches!(record.data, RData::A(_) | RData::AAAA(_) | RData::CNAME(_))
 }
 
-struct Written {
-    bytes: Vec<u8>,
-    has_all_groups: bool,
-}
-
-/// Writes the name of each record as a pointer to the question or to a target. The library
-/// compresses only the first 120 names of a message, which can double the size of a long reply.
-struct Writer<'a> {
-    encoder: BinEncoder<'a>,
-    room: usize,
-    asked: Option<&'a Name>,
-    /// The names that records refer to, with their offsets.
-    targets: HashMap<Key<&'a Name>, usize>,
-}
-
-impl<'a> Writer<'a> {
-    /// Adds all of these records, or none if they do not fit.
-    fn add(&mut self, records: impl IntoIterator<Item = &'a Record>) -> bool {
-        let start = self.encoder.offset();
-        // Writing fails only beyond the largest size of a message.
-        let fits =
-            records.into_iter().all(|r| self.emit(r).is_ok() && self.encoder.len() <= self.room);
-        if !fits {
-            self.encoder.set_offset(start);
-            self.encoder.trim();
-        }
-        fits
-    }
-
-    fn emit(&mut self, record: &'a Record) -> Result<(), ProtoError> {
-        let encoder = &mut self.encoder;
-        let earlier = match self.asked {
-            Some(asked) if asked.iter().eq(record.name.iter()) => Some(HEADER_BYTES),
-            _ => self.targets.get(&Key(&record.name)).copied(),
-        };
-        match earlier.filter(|offset| *offset <= POINTER_MAX) {
-            Some(offset) => encoder.emit_u16(0xc000 | offset as u16)?,
-            None => record.name.emit(encoder)?,
-        }
-        record.record_type().emit(encoder)?;
-        record.dns_class.emit(encoder)?;
-        encoder.emit_u32(record.ttl)?;
-        let (length, start) = (encoder.place::<u16>()?, encoder.offset());
-        record.data.emit(encoder)?;
-        let bytes = encoder.len_since_place(&length) as u16;
-        length.replace(encoder, bytes)?;
-        let (target, offset) = match &record.data {
-            RData::SRV(srv) => (&srv.target, start + 6), // after priority, weight and port
-            RData::CNAME(alias) => (&alias.0, start),
-            RData::NS(server) => (&server.0, start),
-            _ => return Ok(()),
-        };
-        self.targets.entry(Key(target)).or_insert(offset);
-        Ok(())
+pub(super) fn last_alias(records: &[Record]) -> Option<&Name> {
+    match &records.last()?.data {
+        RData::CNAME(alias) => Some(&alias.0),
+        _ => None,
     }
 }
 
-const HEADER_BYTES: usize = 12;
-const RECORD_BYTES_MIN: usize = 12;
-/// The largest offset that a pointer can hold.
-const POINTER_MAX: usize = 0x3fff;
+/// With the scope 0, a cache would give the answer to all its clients (RFC 7871, 7.3.1).
+fn narrow_scope(edns: &mut Edns) {
+    let Some(EdnsOption::Subnet(asked)) = edns.option(EdnsCode::Subnet) else { return };
+    let scoped = ClientSubnet::new(asked.addr(), asked.source_prefix(), asked.source_prefix());
+    edns.options_mut().remove(EdnsCode::Subnet);
+    edns.options_mut().insert(EdnsOption::Subnet(scoped));
+}
+
+fn is_truncated(message: &[u8]) -> bool {
+    message[2] & TRUNCATION_FLAG != 0
+}
+
+const TRUNCATION_FLAG: u8 = 0x02;
 /// Clients that do not say how much they accept get at most this in a datagram (RFC 1035).
 const PLAIN_BYTES: usize = 512;
 /// What the agent says that it accepts: no more than arrives without fragments.
@@ -258,9 +207,10 @@ mod tests {
 
     use hickory_proto::op::Query;
     use hickory_proto::rr::RecordType;
-    use hickory_proto::rr::rdata::{A, SRV};
+    use hickory_proto::rr::rdata::SRV;
 
     use super::*;
+    use crate::offer::Item;
 
     /// The reply with these instances, each of which has the address with its number.
     fn reply(instances: &[u32], accepted: u16, seed: u64) -> Message {
@@ -270,13 +220,17 @@ mod tests {
         let mut edns = Edns::new();
         edns.set_max_payload(accepted);
         query.set_edns(edns);
-        let mut answer = Answer::default();
-        for &n in instances {
+        let item = |&n: &u32| {
             let target = Name::from_ascii(format!("{n:08x}.addr.dc1.consul.")).unwrap();
-            let srv = RData::SRV(SRV::new(1, 1, 80, target.clone()));
-            answer.answers.push(Record::from_rdata(name.clone(), 0, srv));
-            answer.additionals.push(vec![Record::from_rdata(target, 0, RData::A(A(n.into())))]);
-        }
+            let addresses = Some(vec![n.to_be_bytes().into()]);
+            Item {
+                data: RData::SRV(SRV::new(1, 1, 80, target)),
+                distance: Default::default(),
+                addresses,
+            }
+        };
+        let offer = Offer::new(instances.iter().map(item).collect(), Vec::new(), 0, seed);
+        let answer = Answer { offer: Some(offer.into()), ..Answer::default() };
         let bytes = Reply::to(&query, Transport::Datagram, false, seed).encode(answer);
         assert!(bytes.len() <= usize::from(accepted));
         let reply = Message::from_vec(&bytes).unwrap();

@@ -1,6 +1,5 @@
 //! Reads a query, and has the zone or the recursors answer it.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,8 +19,6 @@ pub struct Responder {
     recursors: Recursors,
     /// The queries that may wait for the first answer of another site.
     turns_abroad: Arc<tokio::sync::Semaphore>,
-    /// Chooses the records of truncated replies. It differs between agents, which spreads the load.
-    seed: u64,
 }
 
 pub enum Outcome {
@@ -37,13 +34,10 @@ pub enum Outcome {
 
 impl Responder {
     pub fn new(zone: Zone, recursors: Recursors) -> Responder {
-        let mut hasher = DefaultHasher::new();
-        zone.node_name().hash(&mut hasher);
         Responder {
             zone: Arc::new(zone),
             recursors,
             turns_abroad: Arc::new(tokio::sync::Semaphore::new(WAITING_ABROAD_MAX)),
-            seed: hasher.finish(),
         }
     }
 
@@ -61,11 +55,12 @@ impl Responder {
             return Outcome::Ready(reply.encode(Answer::error(ResponseCode::Refused)));
         }
         if let Some(prepared) = Prepared::named_in(asked, &self.zone) {
-            return self.respond_prepared(query, transport, reply, prepared, client).await;
+            return Box::pin(self.respond_prepared(query, transport, reply, prepared, client))
+                .await;
         }
         #[cfg(feature = "sites")]
         if let Some(abroad) = self.zone.abroad(asked) {
-            return self.respond_abroad(query, transport, reply, abroad).await;
+            return Box::pin(self.respond_abroad(query, transport, reply, abroad)).await;
         }
         let answer = self.zone.answer(asked, self.recursors.exist()).await;
         self.finish(query, transport, reply, answer)
@@ -182,7 +177,7 @@ impl Responder {
     }
 
     fn reply_to(&self, query: &Message, transport: Transport) -> Reply {
-        Reply::to(query, transport, self.recursors.exist(), self.seed)
+        Reply::to(query, transport, self.recursors.exist(), self.zone.services.seed)
     }
 }
 

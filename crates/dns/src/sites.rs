@@ -12,6 +12,9 @@ use tidings_server::acl::{Resource, Rights};
 
 use super::directory::Directory;
 use super::names::{Domain, Subject, readings};
+use super::offer::Offer;
+use super::records::Question;
+use super::services::Services;
 
 /// A name in another site, with the copies that can answer it.
 pub(super) struct Abroad {
@@ -33,8 +36,7 @@ enum Reading {
 }
 
 pub(super) enum Finding {
-    /// The name of the service, and its healthy instances.
-    Instances(String, Vec<Arc<PackedInstance>>),
+    Instances(Arc<Offer>),
     /// It stands for its host.
     Node(Arc<PackedInstance>),
     Branch,
@@ -94,7 +96,7 @@ impl Abroad {
         }
     }
 
-    pub(super) fn find(&self, directory: &Directory) -> Finding {
+    pub(super) async fn find(&self, services: &Services, question: Question<'_>) -> Finding {
         for (reading, copy) in &self.readings {
             let held = copy.as_ref().map(CopyReader::now).map_err(SiteError::clone);
             let listing = match held.and_then(|it| Ok(Arc::clone(it.usable(true)?.listing()))) {
@@ -113,9 +115,10 @@ impl Abroad {
                     }
                 }
                 Reading::Service { name, tag } => {
-                    let instances = directory.usable(&listing, tag.as_deref(), Some(&self.rights));
-                    if !instances.is_empty() {
-                        return Finding::Instances(name.clone(), instances);
+                    let offer =
+                        services.offer(question, name, tag.as_deref(), &listing, &self.rights);
+                    if let Some(offer) = offer.await {
+                        return Finding::Instances(offer);
                     }
                 }
             }

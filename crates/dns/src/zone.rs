@@ -15,18 +15,17 @@ use tidings_server::prepared::Queries;
 
 #[cfg(feature = "sites")]
 use super::addresses::Addresses;
-#[cfg(feature = "sites")]
-use super::directory::doubtful_hosts;
-use super::directory::{Directory, Machine, sees};
+use super::directory::{Machine, sees};
 use super::names::{Domain, Subject, readings};
+use super::offer::Offer;
 use super::records::{Found, Question, address, seconds, text};
-use super::reply::{Answer, leads_to_address};
+use super::reply::{Answer, last_alias, leads_to_address};
+use super::services::Services;
 #[cfg(feature = "sites")]
 use super::sites::{Abroad, Finding};
 
 pub struct Zone {
-    pub(super) directory: Directory,
-    pub(super) queries: Arc<Queries>,
+    pub(super) services: Services,
     /// The main domain comes first.
     domains: Vec<Domain>,
     settings: DnsAnswers,
@@ -35,6 +34,7 @@ pub struct Zone {
 /// Where a chain of aliases ends.
 enum End {
     Inside,
+    Service(Name, Arc<Offer>),
     Outside(Name),
     TooDeep,
 }
@@ -47,31 +47,17 @@ impl Zone {
         };
         let names = [&settings.domain].into_iter().chain(&settings.alt_domain);
         let domains = names.map(domain).collect::<io::Result<_>>()?;
-        let queries = Queries::new(node.clone(), None, datacenter);
-        Ok(Zone {
-            directory: Directory::new(node, settings.only_passing),
-            queries,
-            domains,
-            settings,
-        })
+        Ok(Zone { services: Services::new(node, datacenter, &settings), domains, settings })
     }
 
     /// With ACLs, a name exists only if the token for DNS may read it.
     pub fn under(mut self, acl: Option<Arc<Acl>>, queries: Arc<Queries>) -> Zone {
-        (self.directory.acl, self.queries) = (acl, queries);
+        (self.services.directory.acl, self.services.queries) = (acl, queries);
         self
     }
 
-    pub(super) fn is_own(&self, site: &str) -> bool {
-        site.eq_ignore_ascii_case(self.domains[0].site())
-    }
-
-    pub(super) fn ttl_of(&self, service: &str) -> Duration {
-        service_ttl(&self.settings.service_ttl, service)
-    }
-
-    pub(super) fn node_name(&self) -> &str {
-        self.directory.node.name()
+    fn node_name(&self) -> &str {
+        self.services.directory.node.name()
     }
 
     /// `None` if the name is for another server. With `recursion`, so are unknown reverse names.
@@ -85,7 +71,7 @@ impl Zone {
             None => {
                 let network = name.parse_arpa_name().ok()?;
                 let is_address = network.prefix_len() == network.max_prefix_len();
-                match self.directory.owner(network) {
+                match self.services.directory.owner(network) {
                     Some((owner, kind)) if is_address => {
                         let pointer = domain.name_of(&owner, kind).map(|to| RData::PTR(PTR(to)));
                         Some(question.found(pointer, Duration::ZERO))
@@ -101,7 +87,7 @@ impl Zone {
     /// `None` unless the name may be one of another site.
     #[cfg(feature = "sites")]
     pub(super) fn abroad(&self, asked: &Query) -> Option<Abroad> {
-        Abroad::open(&self.directory, self.domain_of(&asked.name)?, &asked.name)
+        Abroad::open(&self.services.directory, self.domain_of(&asked.name)?, &asked.name)
     }
 
     /// Answers with what the copies have now.
@@ -109,7 +95,7 @@ impl Zone {
     pub(super) async fn answer_abroad(&self, asked: &Query, abroad: &Abroad) -> Answer {
         let question =
             Question { name: &asked.name, domain: &abroad.domain, kind: asked.query_type };
-        let found = match abroad.find(&self.directory) {
+        let found = match abroad.find(&self.services, question).await {
             Finding::Outage => return Answer::error(ResponseCode::ServFail),
             Finding::Nothing => None,
             Finding::Branch => Some(Found::default()),
@@ -117,11 +103,7 @@ impl Zone {
                 let (addresses, tags) = (Addresses::of_host(&it.host), it.host.tags.clone());
                 Some(self.machine(question, Machine { addresses, tags }))
             }
-            Finding::Instances(service, instances) => Some(question.instances(
-                &instances,
-                || doubtful_hosts(&instances),
-                self.ttl_of(&service),
-            )),
+            Finding::Instances(offer) => Some(question.offered(offer)),
         };
         self.conclude(found, question, Some(&abroad.domain)).await
     }
@@ -135,13 +117,13 @@ impl Zone {
         let mut answer = match found {
             Some(found) => self.complete(found, kind).await,
             // An agent that has not joined cannot know that a name does not exist.
-            None if self.directory.node.joined_within(Duration::ZERO).await.is_err() => {
+            None if self.services.directory.node.joined_within(Duration::ZERO).await.is_err() => {
                 Answer::error(ResponseCode::ServFail)
             }
             None => Answer::error(ResponseCode::NXDomain),
         };
         answer.authoritative = answer.code != ResponseCode::ServFail;
-        if answer.authoritative && answer.answers.is_empty() {
+        if answer.authoritative && answer.answers.is_empty() && answer.offer.is_none() {
             let ttl = seconds(self.settings.negative_ttl);
             let record = |soa| Record::from_rdata(domain.name.clone(), ttl, soa);
             answer.authority = own_domain.and_then(|domain| self.soa(domain)).map(record);
@@ -157,22 +139,26 @@ impl Zone {
 
     /// Adds what aliases and targets lead to (RFC 1034, 4.3.2).
     async fn complete(&self, found: Found, kind: RecordType) -> Answer {
-        let Found { answers, additionals, unresolved } = found;
-        let mut answer = Answer { answers, additionals, ..Answer::default() };
+        let Found { answers, offer, unresolved } = found;
+        let mut answer = Answer { answers, offer, ..Answer::default() };
         if kind != RecordType::CNAME {
-            let alias = last_alias(&answer.answers);
+            let alias = last_alias(&answer.answers).cloned();
             match self.follow(alias, kind, &mut answer.answers).await {
                 End::Inside => {}
+                End::Service(_, offer) => answer.offer = Some(offer),
                 End::Outside(name) => answer.outside.push((name, None)),
                 End::TooDeep => return Answer::error(ResponseCode::ServFail),
             }
         }
-        for target in unresolved.into_iter().take(TARGETS_MAX) {
+        for target in unresolved {
             let mut group = Vec::new();
             match self.follow(Some(target), RecordType::ANY, &mut group).await {
                 End::Inside => {}
                 End::Outside(name) => answer.outside.push((name, Some(answer.additionals.len()))),
-                End::TooDeep => continue,
+                End::Service(name, offer) if offer.len() <= TARGET_ADDRESSES_MAX => {
+                    group.extend(offer.address_records(&name));
+                }
+                End::Service(..) | End::TooDeep => continue,
             }
             answer.additionals.push(group);
         }
@@ -185,16 +171,20 @@ impl Zone {
             let Some(name) = next else { return End::Inside };
             let Some(domain) = self.domain_of(&name) else { return End::Outside(name) };
             let found = self.find(Question { name: &name, domain, kind }).await.unwrap_or_default();
+            if let Some(offer) = found.offer {
+                return End::Service(name, offer);
+            }
+
             let start = to.len();
             to.extend(found.answers.into_iter().filter(leads_to_address));
-            next = last_alias(&to[start..]);
+            next = last_alias(&to[start..]).cloned();
         }
         next.map_or(End::Inside, |_| End::TooDeep)
     }
 
     /// `None` if the name does not exist. One with names below it does (RFC 8020).
     async fn find(&self, question: Question<'_>) -> Option<Found> {
-        let directory = &self.directory;
+        let directory = &self.services.directory;
         let is_protocol = |tag: &str| tag == "tcp" || directory.has_tag(tag);
         let has_children = match question.domain.subject(question.name)? {
             Subject::Domain => return Some(self.apex(question)),
@@ -218,15 +208,17 @@ impl Zone {
                 None => directory.has_machines_below(&name),
             },
             Subject::Tag(tag) => is_protocol(&tag),
-            // Only an alias leads here. Its client asks for the query itself.
-            Subject::Query(_) => false,
+            // Only an alias leads here.
+            Subject::Query(name) => {
+                return Box::pin(self.services.behind_alias(question, &name)).await;
+            }
             Subject::Branch => true,
         };
         has_children.then(Found::default)
     }
 
     fn machine(&self, question: Question<'_>, machine: Machine) -> Found {
-        let mut all = question.addresses(machine.addresses.into_iter());
+        let mut all = machine.addresses.map_or_else(Vec::new, |own| question.addresses(own));
         let is_alias = all.iter().any(|data| matches!(data, RData::CNAME(_)));
         if !is_alias || question.kind == RecordType::TXT {
             all.extend(machine.tags.iter().filter_map(|(key, value)| text(key, value)));
@@ -237,8 +229,9 @@ impl Zone {
     /// Each agent is the name server of its own view.
     fn apex(&self, question: Question<'_>) -> Found {
         let server = question.domain.name_of(self.node_name(), "node");
-        let server =
-            server.filter(|_| self.directory.rights().may_read(Resource::Node, self.node_name()));
+        let server = server.filter(|_| {
+            self.services.directory.rights().may_read(Resource::Node, self.node_name())
+        });
         let mut found =
             question.found(server.clone().map(NS).map(RData::NS), self.settings.node_ttl);
         let soa = question.found(self.soa(question.domain), self.settings.negative_ttl);
@@ -253,20 +246,26 @@ impl Zone {
     }
 
     async fn service(&self, asked: Question<'_>, name: &str, tag: Option<&str>) -> Option<Found> {
-        let instances = self.directory.instances(name, tag).await;
-        let ttl = self.ttl_of(name);
-        if instances.is_empty() {
-            return (name == "consul" && tag.is_none()).then(|| self.this_agent(asked, ttl))?;
+        let listing = self.services.directory.catalog.packed(name);
+        match self
+            .services
+            .offer(asked, name, tag, &listing, &self.services.directory.rights())
+            .await
+        {
+            Some(offer) => Some(asked.offered(offer)),
+            None if name == "consul" && tag.is_none() => {
+                self.this_agent(asked, self.services.ttl_of(name))
+            }
+            None => None,
         }
-        Some(asked.instances(&instances, || self.directory.ambiguous_hosts(&instances), ttl))
     }
 
     /// The service `consul` names Consul's servers. Here, every agent can answer in their place.
     fn this_agent(&self, asked: Question<'_>, ttl: Duration) -> Option<Found> {
-        if !sees(&self.directory.rights(), "consul", self.node_name()) {
+        if !sees(&self.services.directory.rights(), "consul", self.node_name()) {
             return None;
         }
-        let addr = self.directory.node.members().get(self.node_name())?.addr;
+        let addr = self.services.directory.node.members().get(self.node_name())?.addr;
         let target = asked.domain.name_of(self.node_name(), "node");
         let target = target.filter(|_| asked.kind == RecordType::SRV);
         let srv = target.clone().map(|target| RData::SRV(SRV::new(1, 1, addr.port(), target)));
@@ -277,22 +276,5 @@ impl Zone {
 
 /// A longer chain of aliases is taken for a loop, and gets SERVFAIL.
 const ALIASES_MAX: usize = 8;
-/// Host names among the targets of one answer that are looked up. The client asks for the others.
-const TARGETS_MAX: usize = 256;
-
-fn last_alias(records: &[Record]) -> Option<Name> {
-    match &records.last()?.data {
-        RData::CNAME(alias) => Some(alias.0.clone()),
-        _ => None,
-    }
-}
-
-/// The rule with the service's own name applies, or else that with the longest prefix of it.
-fn service_ttl(rules: &[(String, Duration)], service: &str) -> Duration {
-    let closeness = |pattern: &str| match pattern.strip_suffix('*') {
-        Some(prefix) => service.starts_with(prefix).then_some(prefix.len()),
-        None => (pattern == service).then_some(usize::MAX),
-    };
-    let matching = rules.iter().filter_map(|(pattern, ttl)| Some((closeness(pattern)?, *ttl)));
-    matching.max_by_key(|(closeness, _)| *closeness).map_or(Duration::ZERO, |(_, ttl)| ttl)
-}
+/// If a target has more addresses, the client has to ask for them.
+const TARGET_ADDRESSES_MAX: usize = 64;

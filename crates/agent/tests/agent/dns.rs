@@ -1,6 +1,7 @@
 //! Tests DNS queries about services and nodes.
 
 mod client;
+mod prepared;
 mod records;
 mod recursors;
 mod rights;

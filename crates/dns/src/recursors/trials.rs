@@ -11,7 +11,7 @@ use crate::reply::{Answer, Reply, Transport};
 /// a client would get a wrong reply because of them.
 pub fn run(bytes: &[u8]) -> bool {
     let Some(foreign) = reply_to(&query(1, OUTSIDE, RecordType::A), bytes) else { return false };
-    let header = &foreign.message.metadata;
+    let header = &foreign.metadata;
     assert_eq!((header.message_type, header.op_code), (MessageType::Response, OpCode::Query));
     let addresses = foreign.addresses();
     for transport in [Transport::Datagram, Transport::Stream] {
@@ -25,7 +25,8 @@ pub fn run(bytes: &[u8]) -> bool {
 /// The client gets the reply with its own id, or is sent to TCP.
 fn relay(bytes: &[u8], transport: Transport) {
     let reply = Reply::to(&query(CLIENT, OUTSIDE, RecordType::A), transport, true, 0);
-    let fits = bytes.len() <= reply.bytes_max();
+    let is_bare_truncation = bytes.len() == 12 && bytes[2] & 2 != 0;
+    let fits = bytes.len() <= reply.bytes_max() && !is_bare_truncation;
     let relayed = reply.relay(bytes.to_vec());
     assert_eq!(relayed[..2], CLIENT.to_be_bytes());
     if fits {
@@ -83,6 +84,22 @@ mod tests {
             let mut other = reply.clone();
             other[at] ^= bits;
             assert!(reply_to(&query(1, OUTSIDE, RecordType::A), &other).is_none(), "{what}");
+        }
+    }
+
+    #[test]
+    fn a_cut_reply_and_a_bare_refusal_are_accepted_but_no_answer_without_its_question() {
+        let mut reply = query(1, OUTSIDE, RecordType::A).into_response();
+        reply.metadata.truncation = true;
+        let address = |last| RData::from(std::net::IpAddr::from([10, 0, 0, last]));
+        reply.add_answers((0..60).map(|last| Record::from_rdata(name(OUTSIDE), 0, address(last))));
+        let whole = reply.to_vec().unwrap();
+        assert!(run(&whole[..512]) && run(&whole[..12]));
+
+        for (code, is_accepted) in [(5, true), (2, true), (0, false), (3, false)] {
+            for questions in [0, 1] {
+                assert_eq!(run(&[0, 1, 0x80, code, 0, questions, 0, 0, 0, 0, 0, 0]), is_accepted);
+            }
         }
     }
 

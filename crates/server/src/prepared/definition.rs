@@ -43,7 +43,7 @@ pub struct Wanted {
     pub(super) only_passing: bool,
     #[serde(rename = "IgnoreCheckIDs")]
     pub(super) ignored_checks: Vec<String>,
-    pub(super) near: String,
+    pub near: String,
     /// One that begins with `!` must be absent.
     pub(super) tags: Vec<String>,
     pub(super) node_meta: BTreeMap<String, String>,

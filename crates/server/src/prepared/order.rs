@@ -1,8 +1,11 @@
 //! Puts the instances that a query has found in order.
 
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use tidings::services::PackedInstance;
 use tidings::{NodeId, Stopped};
 
 use super::{Outcome, Queries};
@@ -17,19 +20,43 @@ impl Queries {
         client: Option<IpAddr>,
     ) -> Result<(), Stopped> {
         fastrand::shuffle(&mut outcome.instances);
+        if let Some(origin) = self.origin(outcome, near, client) {
+            let distances = self.distances(origin, &outcome.instances).await?;
+            outcome.instances.sort_by_cached_key(|instance| distances[&instance.host.id]);
+        }
+        Ok(())
+    }
+
+    /// The node whose round trips give the order, unless that is random.
+    pub fn origin(
+        &self,
+        outcome: &Outcome,
+        near: Option<&str>,
+        client: Option<IpAddr>,
+    ) -> Option<NodeId> {
         let near = near.filter(|it| !it.is_empty()).unwrap_or(&outcome.query.service.near);
         if near.is_empty() || outcome.instances.len() < 2 || !self.is_own(&outcome.site) {
-            return Ok(());
+            return None;
         }
-        let Some(from) = self.node_meant_by(near, client) else { return Ok(()) };
-        let mut instances = std::mem::take(&mut outcome.instances);
-        let sorted = self.node.query(move |view, _| {
-            let distance = |to| view.rtt(from, to).map_or(Duration::MAX, |rtt| rtt.estimate);
-            instances.sort_by_cached_key(|it| (it.host.id != from, distance(it.host.id)));
-            instances
+        self.node_meant_by(near, client)
+    }
+
+    /// The round trip to the node of each instance. Only that of the origin itself is zero.
+    pub async fn distances(
+        &self,
+        origin: NodeId,
+        instances: &[Arc<PackedInstance>],
+    ) -> Result<HashMap<NodeId, Duration>, Stopped> {
+        let hosts: HashSet<NodeId> = instances.iter().map(|instance| instance.host.id).collect();
+        let measuring = self.node.query(move |view, _| {
+            let distance = |host| match view.rtt(origin, host) {
+                _ if host == origin => Duration::ZERO,
+                Some(rtt) => rtt.estimate.max(Duration::from_nanos(1)),
+                None => Duration::MAX,
+            };
+            hosts.into_iter().map(|host| (host, distance(host))).collect()
         });
-        outcome.instances = sorted.await?;
-        Ok(())
+        measuring.await
     }
 
     fn node_meant_by(&self, near: &str, client: Option<IpAddr>) -> Option<NodeId> {
