@@ -20,6 +20,7 @@ from systems import Agent, cluster
 from tests.harness import peers, real_consul, wait
 
 INSTANCES = 21
+MANY_INSTANCES = 1500
 CONNECTIONS = 32
 ROUNDS = 3
 SECONDS = 2
@@ -72,22 +73,32 @@ def changing(agents: list[Agent]) -> Load:
 
 
 def dns(agents: list[Agent]) -> Load:
+    # An authoritative reply without error or truncation, with one record for each instance.
+    return resolve(agents, b"web", re.escape(struct.pack(">4H", 1, 0x8500, 1, INSTANCES)))
+
+
+def dns_of_many(agents: list[Agent]) -> Load:
+    # At least 32 records. Only Tidings marks the reply as truncated.
+    return resolve(agents, b"big", b"\0\1[\x85\x87]\0\0\1\0[\x20-\xff]")
+
+
+def resolve(agents: list[Agent], service: bytes, expected: bytes) -> Load:
     """Keeps as many SRV queries in flight as wrk has connections."""
-    question = b"\3web\7service\6consul\0" + struct.pack(">HH", 33, 1)
+    question = bytes([len(service)]) + service + b"\7service\6consul\0" + struct.pack(">HH", 33, 1)
     edns = b"\0" + struct.pack(">HHIH", 41, 4096, 0, 0)
     query = struct.pack(">6H", 1, 0x100, 1, 0, 0, 1) + question + edns
-    # An authoritative reply without error or truncation, with one record for each instance.
-    expected = struct.pack(">4H", 1, 0x8500, 1, INSTANCES)
+    is_expected = re.compile(expected).match
     with socket.socket(type=socket.SOCK_DGRAM) as resolver:
         # Unlike settimeout, this costs no system call for each query.
         resolver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 10, 0))
+        resolver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
         resolver.connect(("127.0.0.1", agents[0].dns))
         begin, sent, answers = time.monotonic(), CONNECTIONS, 0
         for _ in range(CONNECTIONS):
             resolver.send(query)
         while answers < sent:
-            if (head := resolver.recv(len(expected))) != expected:
-                raise SystemExit(f"FAILED: a DNS reply begins {head.hex()}, not {expected.hex()}")
+            if not is_expected(head := resolver.recv(8)):
+                raise SystemExit(f"FAILED: a DNS reply begins {head!r}, not {expected!r}")
             answers += 1
             if time.monotonic() - begin < SECONDS:
                 resolver.send(query)
@@ -99,6 +110,7 @@ WORKLOADS: list[tuple[str, Callable[[list[Agent]], Load]]] = [
     (f"lookups of {INSTANCES} instances", lookups),
     (f"reads of a key with {len(VALUE)} bytes", keys),
     (f"DNS: SRV records of {INSTANCES} instances", dns),
+    (f"DNS: 4 kB of SRV records of {MANY_INSTANCES:,} instances", dns_of_many),
     (f"lookups with a filter that keeps {INSTANCES // 2}", filtered),
     ("lookups while health changes ten times a second", changing),
 ]
@@ -135,6 +147,10 @@ def fill(agents: list[Agent]) -> None:
             "Check": {"TTL": "1h", "Status": "passing"},
         }
         agents[number % len(agents)].put("/v1/agent/service/register", service)
+    for number in range(MANY_INSTANCES):
+        big = {"ID": f"big-{number}", "Service": "big", "Port": 1 + number}
+        node = {"Node": f"host-{number // 10}", "Address": f"10.1.0.{1 + number // 10}"}
+        agents[0].put("/v1/catalog/register", {**node, "Service": big})
     agents[0].put("/v1/kv/app/setting", VALUE)
     wait("the key is readable", lambda: agents[0].get("/v1/kv/app/setting?stale"))
     wait_for_instances(agents)
@@ -178,7 +194,7 @@ CPU time is that of all three agents.
             print(
                 f"| {name} | {ours:,.0f} | {theirs:,.0f} "
                 f"| {ratio:.1f} ({ratios[0]:.1f}–{ratios[-1]:.1f}) "
-                f"| {our_cpu:.0f} µs | {their_cpu:.0f} µs |",
+                f"| {our_cpu:.1f} µs | {their_cpu:.0f} µs |",
                 flush=True,
             )
 
