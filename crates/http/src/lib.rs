@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `consul`, `native`, `ui` | The API of Consul; `/v1/tidings/` and metrics; the dashboard. |
 //! | `kv` | Keys, for both APIs. |
-//! | `server` | What routes share: state, errors, the guard, blocking reads and limits. |
+//! | `server` | What routes share: state, errors, the guard, blocking reads, limits and threads. |
 
 mod consul;
 mod kv;
@@ -28,6 +28,7 @@ use tokio::sync::mpsc;
 
 use self::server::Routes;
 use self::server::serve::serve;
+use self::server::work::Workers;
 
 pub use consul::acl_trials; // for its fuzz target
 #[cfg(feature = "consensus")]
@@ -59,15 +60,18 @@ pub fn start(
     let router = router(Arc::clone(&app));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listeners = listeners.moved_to(runtime.handle())?;
+    let workers = Workers::new(std::thread::available_parallelism().map_or(1, usize::from));
+    app.registrar.expect_reports_on(runtime.handle().clone());
+
     let answer = async move {
         let Ok(pipeline) = router.await else {
             return; // the node has stopped, and the agent ends with it
         };
         #[cfg(feature = "sites")]
         begin_sites.notify_one();
-        tokio::spawn(consul::watches::answer(app, watches));
+        tokio::spawn(consul::watches::answer(app, Arc::clone(&workers), watches));
         // A task like the connections, so the runtime treats them equally.
-        let _ = tokio::spawn(serve(listeners, pipeline, files_max)).await;
+        let _ = tokio::spawn(serve(listeners, pipeline, workers, files_max)).await;
     };
     let thread = std::thread::Builder::new().name("http".to_owned());
     thread.spawn(move || runtime.block_on(answer))?;

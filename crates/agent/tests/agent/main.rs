@@ -28,6 +28,8 @@ mod dns;
 mod everything;
 mod expiry;
 mod external;
+#[cfg(target_os = "linux")]
+mod fairness;
 mod flags;
 mod guard;
 #[cfg(target_os = "linux")]

@@ -73,17 +73,22 @@ fn services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
     let (app, names) = (wanted.app, wanted.app.catalog.names().borrow().clone());
     let mut services: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     let fits = |instance: &&Arc<PackedInstance>| {
-        wanted.admits(instance)
-            && wanted.filter.admits(&shape::catalog_entry(&instance.unpack(), app.datacenter()))
+        wanted.keeps(|| shape::catalog_entry(&instance.unpack(), app.datacenter()))
     };
     for (name, tags) in
         names.tags.iter().filter(|it| wanted.caller.sees(Resource::Service, &**it.0))
     {
+        if !wanted.may_describe(1 + tags.len() / 50) {
+            break;
+        }
         if !wanted.has_conditions() {
             services.insert(name, tags.clone());
             continue;
         }
-        for instance in app.catalog.packed(name).named(name).filter(fits) {
+        let instances = wanted.instances_in(&app.catalog.packed(name));
+        for instance in
+            instances.iter().filter(|instance| instance.service.name() == &**name).filter(fits)
+        {
             services.entry(name).or_default().extend(instance.service.tags().map(str::to_owned));
         }
     }
@@ -93,7 +98,7 @@ fn services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
 /// The instances of a service, in the order of `/v1/health/service`.
 fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
     let datacenter = wanted.datacenter;
-    wanted.list(wanted.instances().iter().map(|it| shape::catalog_entry(it, datacenter)))
+    wanted.list(wanted.instances().iter().map(|it| shape::catalog_entry(&it.unpack(), datacenter)))
 }
 
 /// All members that have not left, and all external nodes.
@@ -125,7 +130,7 @@ fn services_on(wanted: &Selection<'_>, host: &Host) -> Vec<Service> {
     let instances = wanted.instances_on(host);
     let mut services: Vec<Service> =
         instances.iter().map(|it| shape::offered(&it.unpack())).collect();
-    services.retain(|service| wanted.filter.admits(service));
+    services.retain(|service| wanted.keeps(|| service));
     services.sort_by_cached_key(|service| service.id.to_lowercase());
     services
 }

@@ -14,7 +14,7 @@ use tidings::NodeId;
 use tidings_server::acl::Resource;
 use tidings_server::journal::{EventFilter, Listed};
 
-use super::filter::{Element, Filter};
+use super::filter::{self, Element, as_json};
 use super::shape::uuid;
 use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
 use crate::server::query::{Query, path_bytes};
@@ -98,23 +98,23 @@ pub(super) async fn events(
     // As in Consul, these are the events of this agent, whichever site the client is set to.
     query.check_common(&query.text("dc").unwrap_or_default())?;
     let name = query.text("name").filter(|name| !name.is_empty());
-    let filter = Filter::parse(&query, Element::Event)?;
     let since_ms = since.map_or(0, |Extension(SentSince(ms))| ms);
-    let read = || {
+    let read = || async {
         let mut events = app.journal.events();
         events.retain(|it| it.event.timestamp.wall_ms() >= since_ms);
         events.retain(|it| name.as_ref().is_none_or(|name| it.event.name == *name));
         events.retain(|it| caller.sees(Resource::Event, &it.event.name));
-        events.retain(|it| filter.is_empty() || filter.admits(&listed(it)));
+        let events =
+            filter::apply(&query, Element::Event, events, |event| as_json(&listed(event))).await?;
         let index = events.last().map_or(1, |it| event_index(it.event.origin, it.event.seq));
-        ReadResult { index, signature: index, value: events }
+        Ok::<_, ApiError>(ReadResult { index, signature: index, value: events })
     };
     // Agents can differ in their last event for good. Taken as a counter, the index slows down a
     // client that alternates between them.
-    let is_new = read().value.last().is_some_and(|last| last.arrived.elapsed() < NEW_FOR);
+    let is_new = read().await?.value.last().is_some_and(|last| last.arrived.elapsed() < NEW_FOR);
     let kind = if is_new { IndexKind::Hash } else { IndexKind::Counter };
     let (wait, arrivals) = (Wait::parse(&query)?, app.journal.arrivals());
-    let reading = wait.read(arrivals, |count| *count, kind, || async { Ok(read()) }).await?;
+    let reading = wait.read(arrivals, |count| *count, kind, read).await?;
     let events: Vec<EventRecord<'_>> = reading.value.iter().map(|event| listed(event)).collect();
     let headers = blocking::headers(reading.index);
     Ok((headers, json(&events, query.pretty())?).into_response())

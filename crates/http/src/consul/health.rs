@@ -1,6 +1,6 @@
 //! Consul's health endpoints: services with their checks.
 
-use tidings::services::{Health, Host};
+use tidings::services::{Health, Host, PackedInstance};
 use tidings_server::api::catalog::Check;
 
 use super::filter::Element;
@@ -44,19 +44,22 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
     let (mut instances, datacenter) = (wanted.instances(), wanted.datacenter);
     if wanted.passing()? {
-        instances.retain(|it| it.health() == Health::Passing);
+        instances.retain(|it| it.health == Health::Passing);
         if instances.iter().any(|it| it.host.avoided) {
             // The filter comes first, because the last instance that it admits has to stay.
-            instances.retain(|it| wanted.filter.admits(&shape::health_entry(it, datacenter)));
-            tidings::services::avoid_suspects(&mut instances);
+            instances.retain(|it| wanted.keeps(|| shape::health_entry(&it.unpack(), datacenter)));
+            PackedInstance::avoid_suspects(&mut instances);
         }
     }
-    wanted.list(instances.iter().map(|instance| shape::health_entry(instance, datacenter)))
+    wanted
+        .list(instances.iter().map(|instance| shape::health_entry(&instance.unpack(), datacenter)))
 }
 
 /// The checks of all instances of a service.
 fn checks(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(wanted.instances().iter().flat_map(|instance| shape::service_checks(instance)))
+    wanted.list(
+        wanted.instances().iter().flat_map(|instance| shape::service_checks(&instance.unpack())),
+    )
 }
 
 /// The checks of a node and its services.

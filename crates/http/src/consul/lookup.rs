@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 use std::sync::Arc;
+use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -12,13 +12,15 @@ use axum::response::Response;
 use tidings::Stopped;
 use tidings::services::PackedListing;
 use tidings_server::acl::Resource;
+use tokio::time::{Instant, timeout_at};
 
 use super::filter::Element;
 use super::selection::{Distances, PARAMETERS, Selection};
-use crate::server::answers::{Answer, Rendered};
-use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
+use crate::server::answers::{Answer, Data, Encoding, Rendered};
+use crate::server::blocking::{self, IndexKind, Wait};
 use crate::server::publication::JOIN_WAIT;
 use crate::server::query::{Query, path_bytes};
+use crate::server::work::{self, Meter};
 use crate::server::{ApiError, App, Caller, Need, Routes, gzip};
 
 pub(super) struct Endpoint {
@@ -52,21 +54,33 @@ pub(super) struct Lookup {
     query: Query,
     /// The same for all requests that get the same answer with the same rights.
     key: String,
-    accepts_gzip: bool,
+    encoding: Encoding,
     /// The name of another site, and the copy of the service there.
     copy: Option<(String, Arc<PackedListing>)>,
 }
 
+/// What a request needs of an answer.
+#[derive(Clone, Copy)]
+enum Part<'a> {
+    Index,
+    Body,
+    /// The body, in the order of the round trips from this node.
+    BodyNear(&'a str),
+}
+
+/// Round trips change all the time, so their order is kept only briefly, and is no part of the index.
+const ORDER_KEPT: Duration = Duration::from_secs(1);
+
 pub(super) fn routes(endpoints: &'static [Endpoint]) -> Routes {
     endpoints.iter().fold(Routes::new(), |routes, endpoint| {
         let handler = move |State(app), caller: Caller, request: Request| {
-            Lookup::new(app, caller, endpoint, &request.into_parts().0).answer()
+            Arc::new(Lookup::new(app, caller, endpoint, &request.into_parts().0)).answer()
         };
         match endpoint.path.ends_with('/') {
-            true => routes.get(&format!("{}{{*name}}", endpoint.path), Need::ByName, handler),
+            true => routes.quick_get(&format!("{}{{*name}}", endpoint.path), Need::ByName, handler),
             false => routes,
         }
-        .get(endpoint.path, Need::ByName, handler)
+        .quick_get(endpoint.path, Need::ByName, handler)
     })
 }
 
@@ -98,8 +112,9 @@ impl Lookup {
                 let _ = write!(key, "?{parameter}{}={value}", value.len()); // never fails
             }
         }
-        let accepts_gzip = gzip::accepts(&request.headers);
-        Lookup { app, caller, endpoint, name, query, key, accepts_gzip, copy: None }
+        let encoding =
+            if gzip::accepts(&request.headers) { Encoding::Gzip } else { Encoding::Plain };
+        Lookup { app, caller, endpoint, name, query, key, encoding, copy: None }
     }
 
     /// Answers from this copy, and not from the catalog.
@@ -109,69 +124,140 @@ impl Lookup {
         Lookup { key, copy: Some((site.to_owned(), listing)), ..self }
     }
 
-    /// The index and the answer, without waiting and in the order of the names.
-    pub(super) fn answer_now(&self) -> Result<(u64, Response), ApiError> {
-        let answer = self.current(true)?;
+    /// The index and the answer, without waiting for a change and in the order of the names.
+    pub(super) async fn answer_now(self: &Arc<Self>) -> Result<(u64, Response), ApiError> {
+        let answer = self.current(Part::Body).await?;
         let index = self.index(&answer);
-        Ok((index, self.response(index, answer.body.as_ref().expect("asked for"))))
+        Ok((index, self.response(index, answer).await?))
     }
 
-    async fn answer(self) -> Result<Response, ApiError> {
+    async fn answer(self: Arc<Self>) -> Result<Response, ApiError> {
         if self.name.is_empty() && self.endpoint.path.ends_with('/') {
             return Err(ApiError::bad(format!("Missing {}", self.endpoint.name)));
         }
         may_look_up(&self.app, &self.query).await?;
-        let wait = Wait::parse(&self.query)?;
-        if wait.may_block() {
-            Box::pin(self.wait(wait)).await?;
-        }
-        let Some(near) = self.query.text("near").filter(|node| !node.is_empty()) else {
-            return Ok(self.answer_now()?.1);
+
+        let mut answer = match Wait::parse(&self.query)? {
+            wait if wait.may_block() => Box::pin(self.wait(wait)).await?,
+            _ => self.current(Part::Index).await?,
         };
-        // Round trips change all the time, so this order is neither kept nor part of the index.
-        let index = self.index(&*self.current(false)?);
-        let service = (self.endpoint.source == Source::Service).then_some(&*self.name);
-        let distances = Box::pin(Distances::from(&self.app, near, service)).await?;
-        Ok(self.response(index, &Rendered::new(self.render(distances)?)))
+        let index = self.index(&answer);
+
+        if let Some(near) = self.query.text("near").filter(|node| !node.is_empty()) {
+            drop(answer);
+            answer = self.current(Part::BodyNear(&near)).await?;
+        } else if answer.body.is_none() {
+            return Ok(Box::pin(self.answer_now()).await?.1);
+        }
+        self.response(index, answer).await
     }
 
     /// Waits as the client has asked, without holding a body.
-    async fn wait(&self, wait: Wait) -> Result<(), ApiError> {
-        let read = || {
-            let read = |answer: Arc<Answer>| {
-                let index = self.index(&answer);
-                ReadResult { index, signature: index, value: () }
-            };
-            std::future::ready(self.current(false).map(read))
-        };
-        let (catalog, kind) = (&self.app.catalog, IndexKind::Counter);
-        let changes = match self.endpoint.source {
+    async fn wait(self: &Arc<Self>, wait: Wait) -> Result<Answer, ApiError> {
+        let catalog = &self.app.catalog;
+        let mut changes = match self.endpoint.source {
             Source::Service => catalog.follow_index(&self.name),
             Source::Registrations => catalog.registered(),
             Source::Everything => catalog.latest(),
         };
-        wait.read(changes, |index| *index, kind, read).await.map(drop)
+
+        let mut answer = self.current(Part::Index).await?;
+        let first = self.index(&answer);
+        let Some(patience) = wait.patience(first, IndexKind::Counter) else { return Ok(answer) };
+        let deadline = Instant::now() + patience;
+
+        loop {
+            drop(answer);
+            let has_changed = matches!(timeout_at(deadline, changes.changed()).await, Ok(Ok(())));
+            answer = self.current(Part::Index).await?;
+            if !has_changed || self.index(&answer) != first || Instant::now() >= deadline {
+                return Ok(answer);
+            }
+        }
     }
 
     /// The answer now. It is rendered only if its source has changed.
-    fn current(&self, needs_body: bool) -> Result<Arc<Answer>, ApiError> {
-        let App { catalog, answers, .. } = &*self.app;
-        let (version, key) = match self.endpoint.source {
+    async fn current(self: &Arc<Self>, part: Part<'_>) -> Result<Answer, ApiError> {
+        let data = self.data();
+        let key = self.key_for(&data, part);
+        let answer = match self.kept(&key, data.version, part) {
+            Some(kept) => kept,
+            None => Box::pin(self.render_once(&key, data.version, part)).await?,
+        };
+        self.caller.noting(!answer.is_filtered);
+        Ok(answer)
+    }
+
+    fn kept(&self, key: &str, version: u64, part: Part<'_>) -> Option<Answer> {
+        let kept = self.app.answers.get(key).filter(|kept| kept.version == version);
+        kept.filter(|kept| match part {
+            Part::Index => true,
+            Part::Body => kept.body.is_some(),
+            Part::BodyNear(_) => kept.body.is_some() && kept.rendered_at.elapsed() < ORDER_KEPT,
+        })
+    }
+
+    /// Of all who need an answer from this version on, the first renders it for the others.
+    async fn render_once(
+        self: &Arc<Self>,
+        key: &str,
+        version: u64,
+        part: Part<'_>,
+    ) -> Result<Answer, ApiError> {
+        let answers = &self.app.answers;
+        let mut turn = answers.turn(key).await;
+
+        // The versions of a copy can fall. And later data can have names that this caller may not see.
+        if let Some((data, answer)) = &*turn
+            && (data.version == version || data.version > version && self.copy.is_none())
+            && self.key_for(data, part) == key
+        {
+            return Ok(answer.clone());
+        }
+
+        let data = self.data();
+        let own_key = self.key_for(&data, part);
+        let distances = match part {
+            Part::BodyNear(near) => {
+                Distances::from(&self.app, near, data.listing.as_deref()).await?
+            }
+            Part::Index | Part::Body => Distances::default(),
+        };
+
+        let lookup = Arc::clone(self);
+        let source = data.clone();
+        let rendering = work::compute({
+            let key = own_key.to_string();
+            move |meter| lookup.render(&key, &source, &distances, meter)
+        });
+        let body = rendering.await?;
+
+        let answer = answers.put(&own_key, data.version, body, self.caller.is_filtered());
+        *turn = (own_key == key).then(|| (data, answer.clone()));
+        Ok(answer)
+    }
+
+    fn data(&self) -> Data {
+        let catalog = &self.app.catalog;
+        match self.endpoint.source {
             Source::Service => {
                 let copy = self.copy.as_ref().map(|(_, listing)| Arc::clone(listing));
                 let listing = copy.unwrap_or_else(|| catalog.packed(&self.name));
-                (listing.index, self.key_with_rights(Some(&listing)))
+                Data { version: listing.index, listing: Some(listing) }
             }
-            Source::Registrations => (*catalog.registered().borrow(), self.key_with_rights(None)),
-            Source::Everything => (*catalog.latest().borrow(), self.key_with_rights(None)),
-        };
-        if let Some(kept) = answers.get(&key, version).filter(|it| it.body.is_some() || !needs_body)
-        {
-            self.caller.noting(!kept.is_filtered);
-            return Ok(kept);
+            Source::Registrations => {
+                Data { version: *catalog.registered().borrow(), listing: None }
+            }
+            Source::Everything => Data { version: *catalog.latest().borrow(), listing: None },
         }
-        let body = self.render(Distances::default())?;
-        Ok(answers.put(&key, version, body, self.caller.is_filtered()))
+    }
+
+    fn key_for(&self, data: &Data, part: Part<'_>) -> Cow<'_, str> {
+        let key = self.key_with_rights(data.listing.as_deref());
+        match part {
+            Part::BodyNear(near) => format!("{key}?near{}={near}", near.len()).into(),
+            Part::Index | Part::Body => key,
+        }
     }
 
     /// Callers share an answer if their rules hide the same. So all that may read a service and all
@@ -201,35 +287,40 @@ impl Lookup {
         if self.endpoint.source == Source::Registrations { answer.version } else { answer.index }
     }
 
-    fn render(&self, distances: Distances) -> Result<Vec<u8>, ApiError> {
+    fn render(
+        &self,
+        key: &str,
+        data: &Data,
+        distances: &Distances,
+        meter: &Meter,
+    ) -> Result<Arc<Rendered>, ApiError> {
         let Lookup { app, caller, endpoint, name, query, .. } = self;
-        let mut wanted = Selection::new(app, caller, name, query, endpoint.element, distances)?;
-        if let Some((site, listing)) = &self.copy {
-            (wanted.datacenter, wanted.copy) = (site, Some(Arc::clone(listing)));
+        let mut wanted =
+            Selection::new(app, caller, name, query, endpoint.element, distances, meter)?;
+        wanted.listing = data.listing.as_deref();
+        if let Some((site, _)) = &self.copy {
+            wanted.datacenter = site;
         }
+
         let body = (endpoint.render)(&wanted);
         // The catalog of a node that has stopped is empty, which must not reach a proxy.
         if *app.catalog.latest().borrow() == 0 {
             return Err(Stopped.into());
         }
-        body
+
+        let last = app.answers.get(key).and_then(|last| last.body);
+        Ok(Rendered::new(body?, last.as_ref(), self.encoding, meter))
     }
 
-    fn response(&self, index: u64, body: &Rendered) -> Response {
+    async fn response(&self, index: u64, answer: Answer) -> Result<Response, ApiError> {
         let mut headers = blocking::headers(index);
-        let mut put = |name, value| headers.insert(name, HeaderValue::from_static(value));
-        put(header::CONTENT_TYPE, "application/json");
-        put(header::VARY, "Accept-Encoding");
-        let compressed = self.accepts_gzip.then(|| body.compressed()).flatten();
-        if compressed.is_some() {
-            put(header::CONTENT_ENCODING, "gzip");
-        }
+        headers
+            .insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+        headers.insert(header::VARY, const { HeaderValue::from_static("Accept-Encoding") });
         if self.query.has("cached") {
             // Consul says this of an answer that is as fresh as it can be.
             headers.insert("x-cache", HeaderValue::from_static("MISS"));
         }
-        let mut response = Response::new(Body::from(compressed.unwrap_or(body.plain.clone())));
-        *response.headers_mut() = headers;
-        response
+        answer.body.expect("it was asked for").response(headers, self.encoding).await
     }
 }

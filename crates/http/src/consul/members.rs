@@ -11,7 +11,7 @@ use tidings::{Member, Status};
 use tidings_proto::membership::facts::PROTOCOL;
 use tidings_server::acl::Resource;
 
-use super::filter::{Element, Filter};
+use super::filter::{self, Element, as_json};
 use super::shape::uuid;
 use crate::server::query::Query;
 use crate::server::{ApiError, App, Caller, json};
@@ -20,7 +20,7 @@ use crate::server::{ApiError, App, Caller, json};
 /// jobs with services from 1.8.0 on, and takes metadata that contains "ent" for Consul Enterprise.
 pub(super) const VERSION: &str = concat!("1.8.0+tidings.", env!("CARGO_PKG_VERSION"));
 
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct MemberRecord {
     name: String,
@@ -42,14 +42,13 @@ pub(super) async fn members(
     caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let filter = Filter::parse(&query, Element::Member)?;
+    let filtered =
+        |records| filter::apply::<MemberRecord>(&query, Element::Member, records, as_json);
     // Consul takes every value as true, except an empty one.
     let wan = query.bytes("wan").is_some_and(|value| !value.is_empty());
     #[cfg(feature = "sites")]
     if wan && app.node.sites().has_gateways() {
-        let mut records = pool(&app, &caller).await?;
-        records.retain(|record| filter.admits(record));
-        return json(&records, query.pretty());
+        return json(&filtered(pool(&app, &caller).await?).await?, query.pretty());
     }
     let (members, datacenter) = (app.node.members(), app.datacenter());
     let record = |member: &Member| {
@@ -61,8 +60,8 @@ pub(super) async fn members(
         }
     };
     let visible = members.iter().filter(|it| caller.sees(Resource::Node, &it.name));
-    let records = visible.map(record).filter(|record| filter.admits(record));
-    json(&records.collect::<Vec<_>>(), query.pretty())
+    let records = Vec::from_iter(visible.map(record));
+    json(&filtered(records).await?, query.pretty())
 }
 
 /// The gateways of all sites whose nodes the caller sees there.

@@ -46,11 +46,10 @@ pub(super) use unimplemented::no_endpoint;
 pub(super) fn routes() -> Routes {
     let routes =
         ["/v1/kv", "/v1/kv/", "/v1/kv/{*key}"].iter().fold(acl::routes(), |routes, path| {
-            routes.get(path, ByName, kv::consul::read).put(path, ByName, kv::consul::write).delete(
-                path,
-                ByName,
-                kv::consul::delete,
-            )
+            routes
+                .quick_get(path, ByName, kv::consul::read)
+                .put(path, ByName, kv::consul::write)
+                .delete(path, ByName, kv::consul::delete)
         });
     #[cfg(feature = "consensus")]
     let routes = routes.merge(sessions::routes()).merge(txn::routes());
@@ -82,7 +81,7 @@ fn discovery() -> Routes {
         .get("/v1/agent/checks", ByName, services::checks)
         .put("/v1/agent/maintenance", Write(Node), services::maintain_node)
         .put("/v1/agent/service/register", ByName, services::register)
-        .get("/v1/agent/service/{*id}", ByName, services::service)
+        .quick_get("/v1/agent/service/{*id}", ByName, services::service)
         .put("/v1/agent/service/deregister/", Nothing, no_endpoint)
         .put("/v1/agent/service/maintenance/", Nothing, no_endpoint)
         .put("/v1/agent/service/deregister/{*id}", ByName, services::deregister)
@@ -91,14 +90,14 @@ fn discovery() -> Routes {
         .get("/v1/agent/health/service/id/{*id}", ByName, local_health::by_id)
         .put("/v1/agent/check/register", ByName, services::register_check)
         .put("/v1/agent/check/deregister/{*id}", ByName, services::deregister_check)
-        .put("/v1/agent/check/pass/{*id}", ByName, services::pass)
-        .put("/v1/agent/check/warn/{*id}", ByName, services::warn)
-        .put("/v1/agent/check/fail/{*id}", ByName, services::fail)
-        .put("/v1/agent/check/update/{*id}", ByName, services::update)
+        .urgent_put("/v1/agent/check/pass/{*id}", ByName, services::pass)
+        .urgent_put("/v1/agent/check/warn/{*id}", ByName, services::warn)
+        .urgent_put("/v1/agent/check/fail/{*id}", ByName, services::fail)
+        .urgent_put("/v1/agent/check/update/{*id}", ByName, services::update)
         .get("/v1/catalog/datacenters", Nothing, catalog::datacenters)
         .put("/v1/catalog/register", ByName, external::register)
         .put("/v1/catalog/deregister", ByName, external::deregister)
-        .get("/v1/status/leader", Nothing, status::leader)
+        .quick_get("/v1/status/leader", Nothing, status::leader)
         .get("/v1/status/peers", Nothing, status::peers)
         .compressed()
 }

@@ -38,6 +38,9 @@ struct Executed {
     nodes: Vec<HealthEntry>,
 }
 
+/// The pattern of a template takes time for each byte of a name.
+const NAME_BYTES_MAX: usize = 4096;
+
 pub(super) fn routes() -> Routes {
     Routes::new()
         .get("/v1/query", ByName, read)
@@ -73,6 +76,9 @@ async fn read(
     let reading = Reading { app: &app, caller: &caller, query: &query };
     match parts_of(head.uri.path()) {
         (id, None) => reading.list(&id).await,
+        (name, Some(_)) if name.len() > NAME_BYTES_MAX => {
+            Err(ApiError::too_large("name", name.len() as u64, NAME_BYTES_MAX))
+        }
         (name, Some("explain")) => reading.explain(&name).await,
         (name, Some(_)) => reading.execute(&name, client(&head)).await,
     }

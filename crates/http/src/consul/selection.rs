@@ -1,39 +1,44 @@
 //! Which nodes, instances and checks a lookup asks for, and in which order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Serialize;
-use tidings::services::{Host, Instance, PackedInstance, PackedListing};
+use serde::{Serialize, Serializer};
+use tidings::services::{Host, PackedInstance, PackedListing};
 use tidings::{Member, NodeId, Status};
 use tidings_server::acl::Resource;
 
 use super::filter::{Element, Filter};
 use super::shape;
 use crate::server::query::Query;
+use crate::server::work::Meter;
 use crate::server::{ApiError, App, Caller};
 
 /// All parameters that an answer depends on, apart from `near`.
 pub(super) const PARAMETERS: [&str; 5] = ["passing", "tag", "node-meta", "filter", "pretty"];
 /// Characters of a node's ID that find the node. Fewer could be meant as a name, such as `db`.
 const ID_PREFIX_MIN: usize = 8;
+/// The steps to look at a node or an instance, and those to describe one.
+const LOOKING_STEPS: usize = 20;
+const DESCRIBING_STEPS: usize = 500;
 
 pub(super) struct Selection<'a> {
     pub(super) app: &'a App,
     pub(super) caller: &'a Caller,
     /// The end of the path.
     pub(super) name: &'a str,
-    pub(super) filter: Filter,
     pub(super) datacenter: &'a str,
-    /// The service in another site, which takes the place of the catalog.
-    pub(super) copy: Option<Arc<PackedListing>>,
+    /// The service, if the path names one.
+    pub(super) listing: Option<&'a PackedListing>,
+    filter: Filter,
     query: &'a Query,
     /// All of them, in lower case.
-    tags: Vec<String>,
+    tags: BTreeSet<String>,
     /// Tags of the node with their values, all of them.
-    node_meta: Vec<(String, String)>,
-    distances: Distances,
+    node_meta: BTreeSet<(String, String)>,
+    distances: &'a Distances,
+    meter: &'a Meter,
 }
 
 /// The round trips from the node in the parameter `near`.
@@ -47,7 +52,8 @@ impl<'a> Selection<'a> {
         name: &'a str,
         query: &'a Query,
         element: Element,
-        distances: Distances,
+        distances: &'a Distances,
+        meter: &'a Meter,
     ) -> Result<Selection<'a>, ApiError> {
         let tags = query.all("tag").filter(|tag| !tag.is_empty()).map(|tag| tag.to_lowercase());
         let pair = |text: String| {
@@ -55,19 +61,20 @@ impl<'a> Selection<'a> {
             (name.to_owned(), value.to_owned())
         };
         let (tags, node_meta) = (tags.collect(), query.all("node-meta").map(pair).collect());
-        let filter = Filter::parse(query, element)?;
-        let (datacenter, copy) = (app.datacenter(), None);
+        let filter = Filter::parse(query.text("filter").as_deref(), element, meter)?;
+        let datacenter = app.datacenter();
         Ok(Selection {
             app,
             caller,
             name,
-            filter,
             datacenter,
-            copy,
+            listing: None,
+            filter,
             query,
             tags,
             node_meta,
             distances,
+            meter,
         })
     }
 
@@ -84,25 +91,47 @@ impl<'a> Selection<'a> {
         self.query.has("node-meta") || self.query.has("filter")
     }
 
-    /// The wanted instances of the service with this name in any case.
-    pub(super) fn instances(&self) -> Vec<Arc<Instance>> {
-        let listing = self.copy.clone().unwrap_or_else(|| self.app.catalog.packed(self.name));
-        let wanted = listing.instances.iter().filter(|instance| self.admits(instance));
-        self.distances.sorted(wanted.map(|it| it.unpack()).collect(), |instance| instance.host.id)
+    /// The wanted instances of the service in the path.
+    pub(super) fn instances(&self) -> Vec<Arc<PackedInstance>> {
+        let listing = self.listing.expect("the path names a service");
+        self.distances.sorted(self.instances_in(listing), |instance| instance.host.id)
     }
 
-    pub(super) fn admits(&self, instance: &PackedInstance) -> bool {
+    pub(super) fn instances_in(&self, listing: &PackedListing) -> Vec<Arc<PackedInstance>> {
+        // With this estimate, a large service goes straight to the right lane.
+        if !self.may_describe(listing.instances.len()) {
+            return Vec::new();
+        }
+        listing.instances.iter().filter(|instance| self.admits(instance)).cloned().collect()
+    }
+
+    /// If not, the job is over for now.
+    pub(super) fn may_describe(&self, count: usize) -> bool {
+        self.meter.allows(count * DESCRIBING_STEPS)
+    }
+
+    /// Whether the filter admits what `describe` returns.
+    pub(super) fn keeps<T: Serialize>(&self, describe: impl FnOnce() -> T) -> bool {
+        self.filter.is_empty()
+            || self.meter.allows(0) && self.filter.admits_within(&describe(), self.meter)
+    }
+
+    fn admits(&self, instance: &PackedInstance) -> bool {
+        let has_tag = |tag: &String| {
+            let mut own = instance.service.tags();
+            own.any(|own| self.meter.allows_test(LOOKING_STEPS) && own.to_lowercase() == *tag)
+        };
         self.caller.sees_instance(instance)
-            && self
-                .tags
-                .iter()
-                .all(|tag| instance.service.tags().any(|own| own.to_lowercase() == *tag))
+            && self.tags.iter().all(has_tag)
             && self.admits_node(&instance.host)
     }
 
     /// The instances on a node that the caller sees.
     pub(super) fn instances_on(&self, host: &Host) -> Vec<Arc<PackedInstance>> {
         let mut instances = self.app.catalog.packed_on_node(host.id);
+        if !self.may_describe(instances.len()) {
+            return Vec::new();
+        }
         instances.retain(|instance| self.caller.sees_instance(instance));
         instances
     }
@@ -118,6 +147,7 @@ impl<'a> Selection<'a> {
     /// The node with this name: exactly, or else in any case. A member comes before an external node.
     fn node(&self) -> Option<Arc<Host>> {
         let (members, lower) = (self.app.node.members(), self.name.to_lowercase());
+        self.meter.allows(members.len() * LOOKING_STEPS).then_some(())?;
         let listed = || members.iter().filter(|member| is_listed(member));
         let exact = listed().find(|member| member.name == self.name);
         let member = exact.or_else(|| listed().find(|member| member.name.to_lowercase() == lower));
@@ -140,13 +170,24 @@ impl<'a> Selection<'a> {
         &self,
         elements: impl Iterator<Item = T>,
     ) -> Result<Vec<u8>, ApiError> {
-        self.json(&elements.filter(|element| self.filter.admits(element)).collect::<Vec<T>>())
+        let elements = elements.take_while(|_| self.meter.allows(0));
+        let kept = elements.filter(|element| self.keeps(|| element));
+
+        let mut body = self.meter.body();
+        let written = match self.query.pretty() {
+            true => serde_json::Serializer::pretty(&mut body).collect_seq(kept),
+            false => serde_json::Serializer::new(&mut body).collect_seq(kept),
+        };
+        written.map(|()| body.bytes).map_err(ApiError::internal)
     }
 
     pub(super) fn json(&self, value: &impl Serialize) -> Result<Vec<u8>, ApiError> {
-        let write =
-            if self.query.pretty() { serde_json::to_vec_pretty } else { serde_json::to_vec };
-        write(value).map_err(ApiError::internal)
+        let mut body = self.meter.body();
+        let written = match self.query.pretty() {
+            true => serde_json::to_writer_pretty(&mut body, value),
+            false => serde_json::to_writer(&mut body, value),
+        };
+        written.map(|()| body.bytes).map_err(ApiError::internal)
     }
 
     fn sees(&self, host: &Host) -> bool {
@@ -159,8 +200,13 @@ impl<'a> Selection<'a> {
 
     fn all_nodes(&self) -> Vec<Arc<Host>> {
         let members = self.app.node.members();
+        let external = self.app.catalog.external_hosts();
+        if !self.may_describe(members.len() + external.len()) {
+            return Vec::new();
+        }
+
         let hosts = members.iter().filter(|member| is_listed(member)).map(|it| self.host(it));
-        hosts.chain(self.app.catalog.external_hosts()).filter(|host| self.sees(host)).collect()
+        hosts.chain(external).filter(|host| self.sees(host)).collect()
     }
 
     /// A member, whether it offers services or not.
@@ -176,17 +222,17 @@ impl Distances {
     /// To the nodes of a service or, without one, to all members.
     pub(super) async fn from(
         app: &App,
-        near: String,
-        service: Option<&str>,
+        near: &str,
+        service: Option<&PackedListing>,
     ) -> Result<Distances, ApiError> {
         let members = app.node.members();
-        let named = |member: &&Member| member.name.eq_ignore_ascii_case(&near);
-        let from = match near.as_str() {
+        let named = |member: &&Member| member.name.eq_ignore_ascii_case(near);
+        let from = match near {
             "_agent" => Some(app.node.id()),
             _ => members.iter().filter(named).max_by_key(|it| it.name == near).map(|it| it.id),
         };
         let Some(from) = from else { return Ok(Distances::default()) };
-        let nodes: Vec<NodeId> = match service.map(|name| app.catalog.packed(name)) {
+        let nodes: BTreeSet<NodeId> = match service {
             Some(listing) => listing.instances.iter().map(|instance| instance.host.id).collect(),
             None => members.iter().map(|member| member.id).collect(),
         };

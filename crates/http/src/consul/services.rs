@@ -14,7 +14,7 @@ use tidings_server::api::catalog::Service;
 use tidings_server::checks::{CheckDefinition, Definition, Fields, Source, Unreported};
 use tokio::time::timeout;
 
-use super::filter::{Element, Filter};
+use super::filter::{self, Element, as_json};
 use super::registering::{may_change, may_change_check, may_define, may_offer};
 use super::shape;
 use crate::server::blocking::{IndexKind, ReadResult, Wait};
@@ -39,11 +39,13 @@ pub(super) async fn services(
     caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let (services, filter) = (app.registrar.services(), Filter::parse(&query, Element::Service)?);
+    let services = app.registrar.services();
     let entry = |s: &tidings::Service| (s.id.clone(), shape::service(s, 1, 1));
     let visible = services.iter().filter(|it| caller.sees(Resource::Service, &it.name));
-    let entries = visible.map(entry).filter(|(_, entry)| filter.admits(entry));
-    json(&entries.collect::<BTreeMap<_, _>>(), query.pretty())
+    let entries = Vec::from_iter(visible.map(entry));
+    let entries =
+        filter::apply(&query, Element::Service, entries, |(_, entry)| as_json(entry)).await?;
+    json(&BTreeMap::from_iter(entries), query.pretty())
 }
 
 /// `/v1/agent/service/ID`. Clients can wait for a change with the hash of the last answer.
@@ -75,15 +77,16 @@ pub(super) async fn checks(
     query: Query,
 ) -> Result<Response, ApiError> {
     let (node, checks) = (app.node.name(), app.registrar.checks());
-    let filter = Filter::parse(&query, Element::Check)?;
     let entry =
         |c: &tidings_server::checks::CheckView| (c.check.id.clone(), shape::own_check(node, c));
     let visible = checks.iter().filter(|it| match &it.service {
         Some(service) => caller.sees(Resource::Service, &service.name),
         None => caller.sees(Resource::Node, node),
     });
-    let entries = visible.map(entry).filter(|(_, entry)| filter.admits(entry));
-    json(&entries.collect::<BTreeMap<_, _>>(), query.pretty())
+    let entries = Vec::from_iter(visible.map(entry));
+    let entries =
+        filter::apply(&query, Element::Check, entries, |(_, entry)| as_json(entry)).await?;
+    json(&BTreeMap::from_iter(entries), query.pretty())
 }
 
 pub(super) async fn register(

@@ -48,8 +48,8 @@ pub(super) fn routes() -> Routes {
     for end in ["", "{*name}"] {
         routes = routes
             .put(&format!("/v1/session/destroy/{end}"), Need::ByName, destroy)
-            .put(&format!("/v1/session/renew/{end}"), Need::ByName, renew)
-            .get(&format!("/v1/session/info/{end}"), Need::ByName, info)
+            .urgent_put(&format!("/v1/session/renew/{end}"), Need::ByName, renew)
+            .quick_get(&format!("/v1/session/info/{end}"), Need::ByName, info)
             .get(&format!("/v1/session/node/{end}"), Need::ByName, node);
     }
     routes.needing_consensus()

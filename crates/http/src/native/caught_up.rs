@@ -17,7 +17,9 @@ use crate::server::{ApiError, App, Need, Routes};
 const CATCH_UP_MAX: Duration = Duration::from_secs(300);
 
 pub(super) fn routes() -> Routes {
-    Routes::new().get("/readyz", Need::Nothing, readyz).sharing(Arc::new(AtomicBool::new(false)))
+    Routes::new()
+        .quick_get("/readyz", Need::Nothing, readyz)
+        .sharing(Arc::new(AtomicBool::new(false)))
 }
 
 async fn readyz(

@@ -74,7 +74,7 @@ pub(super) fn routes() -> Routes {
         .get("/v1/tidings/rtt/{a}", ByName, rtt::from_here)
         .get("/v1/tidings/rtt/{a}/{b}", ByName, rtt::pair)
         .get("/v1/tidings/events", ByName, events::events)
-        .put("/v1/tidings/query/{name}", ByName, query::ask)
+        .costly_put("/v1/tidings/query/{name}", ByName, query::ask)
         .get("/v1/tidings/tags", Read(Agent), tags::tags)
         .put("/v1/tidings/tags", Write(Agent), tags::set_tags)
         .delete("/v1/tidings/tags/{key}", Write(Agent), tags::unset_tag)
@@ -100,7 +100,7 @@ pub(super) fn routes() -> Routes {
         .put("/v1/tidings/aggregate/{name}", Write(Agent), aggregate::put)
         .delete("/v1/tidings/aggregate/{name}", Write(Agent), aggregate::withdraw)
         .get("/metrics", Metrics, metrics::metrics)
-        .get("/healthz", Nothing, ready::healthz)
+        .quick_get("/healthz", Nothing, ready::healthz)
 }
 
 /// Keys, flags and snapshots.
@@ -108,7 +108,7 @@ fn data() -> Routes {
     let keys = ["", "/", "/{*key}"].iter().fold(kv::browse::routes(), |routes, end| {
         let path = &format!("/v1/tidings/kv/{{keyspace}}{end}");
         routes
-            .get(path, ByName, kv::native::read)
+            .quick_get(path, ByName, kv::native::read)
             .put(path, ByName, kv::native::write)
             .patch(path, ByName, kv::native::update)
             .delete(path, ByName, kv::native::delete)

@@ -16,7 +16,7 @@ use tidings::{Event, Watch};
 use tidings_proto::state::flag;
 use tidings_server::acl::Resource;
 use tidings_server::api::watch::{Record, TYPES};
-use tidings_server::journal::EventFilter;
+use tidings_server::journal::{EventFilter, Journal};
 use tokio::time::{Instant, Sleep};
 
 use super::redaction;
@@ -41,11 +41,24 @@ pub(crate) async fn follow(app: Arc<App>, mut changes: Watch) {
             let earlier = app.node.first_alarms().into_iter().filter(|it| it.seq <= change.seq);
             earlier.for_each(|alarm| app.journal.note(&alarm));
         }
-        app.journal.note(&change);
+        note(&app.journal, &change).await;
         app.feed.add(&change, &mut app.writers(&Caller::trusted()));
         tokio::task::consume_budget().await;
     }
     app.feed.end();
+}
+
+/// The patterns of an event are tried on all services of this agent, which can take seconds.
+async fn note(journal: &Arc<Journal>, change: &Change) {
+    match &change.what {
+        What::Event(Event::User(event)) if EventFilter::fired_name(&event.name) != event.name => {
+            let journal = Arc::clone(journal);
+            let change = change.clone();
+            let noting = tokio::task::spawn_blocking(move || journal.note(&change));
+            noting.await.expect("matching does not panic");
+        }
+        _ => journal.note(change),
+    }
 }
 
 pub(super) async fn watch(

@@ -1,52 +1,88 @@
 //! Keeps the answers of lookups, so that each is rendered and compressed once for each change, and
 //! gives each an index that changes only when the answer does.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderMap, HeaderValue, header};
+use axum::response::Response;
+use tidings::services::PackedListing;
+use tokio::sync::{OnceCell, OwnedMutexGuard};
+use tokio::time::Instant;
 
-use super::gzip;
+use super::budget::{FREE_BYTES, SharedBody};
+use super::in_use::InUse;
+use super::work::{self, Meter};
+use super::{ApiError, gzip};
 
 /// What one generation holds. Answers that nobody has asked for during two of them are dropped, and
 /// get a new index when they are needed again.
-const GENERATION_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Of a longer answer, only the index is kept.
-const BODY_BYTES_MAX: usize = GENERATION_BYTES_MAX / 2;
+const GENERATION_BYTES_MAX: usize = 4 << 20;
+/// Longer bodies are kept apart, so that they displace no index.
+const SMALL_BYTES_MAX: usize = GENERATION_BYTES_MAX / 8;
+/// Beyond this, the oldest of those are dropped. The newest stays, whatever its size.
+const LARGE_BYTES_MAX: usize = 32 << 20;
 /// What an answer costs besides its key and its body.
 const OVERHEAD_BYTES: usize = 256;
 
 #[derive(Default)]
-pub(crate) struct Answers(Mutex<Generations>);
+pub(crate) struct Answers {
+    kept: Mutex<Kept>,
+    turns: InUse<Box<str>, tokio::sync::Mutex<Option<(Data, Answer)>>>,
+}
 
+/// What an answer is rendered from.
+#[derive(Clone)]
+pub(crate) struct Data {
+    pub(crate) version: u64,
+    /// The service, if the lookup names one.
+    pub(crate) listing: Option<Arc<PackedListing>>,
+}
+
+#[derive(Clone)]
 pub(crate) struct Answer {
     /// The version of the data when this answer was first seen.
     pub(crate) index: u64,
-    /// Of the body.
-    hash: u64,
+    hash: blake3::Hash,
     /// The version of the data when this answer was last rendered.
     pub(crate) version: u64,
+    pub(crate) rendered_at: Instant,
     /// Whether ACLs have removed something.
     pub(crate) is_filtered: bool,
     pub(crate) body: Option<Arc<Rendered>>,
 }
 
 pub(crate) struct Rendered {
-    pub(crate) plain: Bytes,
-    compressed: OnceLock<Option<Bytes>>,
+    plain: Bytes,
+    hash: blake3::Hash,
+    /// `None` inside if the answer is not worth compressing.
+    compressed: OnceCell<Option<Bytes>>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Encoding {
+    Plain,
+    Gzip,
 }
 
 #[derive(Default)]
-struct Generations {
-    young: HashMap<Box<str>, Arc<Answer>>,
+struct Kept {
+    young: HashMap<Box<str>, Answer>,
     young_bytes: usize,
-    old: HashMap<Box<str>, Arc<Answer>>,
+    old: HashMap<Box<str>, Answer>,
+    large: VecDeque<(Box<str>, Arc<Rendered>)>,
 }
 
 impl Answers {
-    /// The answer for `key`, if it was rendered from this version of the data.
-    pub(crate) fn get(&self, key: &str, version: u64) -> Option<Arc<Answer>> {
-        self.locked().get(key).filter(|answer| answer.version == version)
+    /// The last answer for `key`. A large one may have lost its body.
+    pub(crate) fn get(&self, key: &str) -> Option<Answer> {
+        self.locked().get(key)
+    }
+
+    /// Only one request at a time renders for a key. It leaves its result here, for those that wait.
+    pub(crate) async fn turn(&self, key: &str) -> OwnedMutexGuard<Option<(Data, Answer)>> {
+        self.turns.get_or(key.into(), Default::default).lock_owned().await
     }
 
     /// Takes an answer that was rendered from this version or a later one. The result has the body.
@@ -54,51 +90,100 @@ impl Answers {
         &self,
         key: &str,
         version: u64,
-        body: Vec<u8>,
+        body: Arc<Rendered>,
         is_filtered: bool,
-    ) -> Arc<Answer> {
-        let hash = u64::from_be_bytes(*blake3::hash(&body).as_bytes().first_chunk().expect("32"));
+    ) -> Answer {
         let mut kept = self.locked();
-        let (index, known) = match kept.get(key) {
-            Some(before) if before.hash == hash => (before.index, before.body.clone()),
-            Some(before) => (version.max(before.index + 1), None),
-            None => (version, None),
+        let hash = body.hash;
+        let index = match kept.get(key) {
+            Some(before) if before.hash == hash => before.index,
+            Some(before) => version.max(before.index + 1),
+            None => version,
         };
-        let fits = body.len() <= BODY_BYTES_MAX;
-        let body = known.or_else(|| Some(Arc::new(Rendered::new(body))));
-        let answer = Arc::new(Answer { index, hash, version, is_filtered, body });
-        let without_body = || Arc::new(Answer { body: None, ..*answer });
-        kept.insert(key, if fits { answer.clone() } else { without_body() });
-        answer
+        let mut answer =
+            Answer { index, hash, version, rendered_at: Instant::now(), is_filtered, body: None };
+
+        kept.large.retain(|(other, _)| **other != *key);
+        if body.plain.len() > SMALL_BYTES_MAX {
+            kept.insert_large(key, Arc::clone(&body));
+        } else {
+            answer.body = Some(Arc::clone(&body));
+        }
+        kept.insert(key, answer.clone());
+        Answer { body: Some(body), ..answer }
     }
 
-    fn locked(&self) -> MutexGuard<'_, Generations> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn locked(&self) -> MutexGuard<'_, Kept> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Rendered {
-    pub(crate) fn new(body: Vec<u8>) -> Rendered {
-        Rendered { plain: body.into_boxed_slice().into(), compressed: OnceLock::new() }
+    /// Returns the `last` body if this one is the same. Compressing is part of the same job, or
+    /// plain bodies would pile up while they wait for a thread.
+    pub(crate) fn new(
+        body: Vec<u8>,
+        last: Option<&Arc<Rendered>>,
+        encoding: Encoding,
+        meter: &Meter,
+    ) -> Arc<Rendered> {
+        let hash = blake3::hash(&body);
+        if let Some(last) = last.filter(|last| last.hash == hash) {
+            return Arc::clone(last);
+        }
+
+        let compressed = OnceCell::new_with(
+            (encoding == Encoding::Gzip).then(|| gzip::compressed(&body, meter)),
+        );
+        Arc::new(Rendered { plain: body.into_boxed_slice().into(), hash, compressed })
     }
 
-    /// `None` if the answer is not worth compressing.
-    pub(crate) fn compressed(&self) -> Option<Bytes> {
-        self.compressed.get_or_init(|| gzip::compressed(&self.plain)).clone()
+    pub(crate) async fn response(
+        &self,
+        mut headers: HeaderMap,
+        encoding: Encoding,
+    ) -> Result<Response, ApiError> {
+        let compressed = match (encoding, self.compressed.get()) {
+            (Encoding::Plain, _) => &None,
+            (Encoding::Gzip, Some(compressed)) => compressed,
+            (Encoding::Gzip, None) => Box::pin(self.compress()).await?,
+        };
+        if compressed.is_some() {
+            headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        }
+
+        let bytes = compressed.as_ref().unwrap_or(&self.plain);
+        let mut response = Response::new(Body::from(bytes.clone()));
+        *response.headers_mut() = headers;
+        if bytes.len() > FREE_BYTES {
+            response.extensions_mut().insert(SharedBody(bytes.as_ptr().addr() as u64));
+        }
+        Ok(response)
+    }
+
+    async fn compress(&self) -> Result<&Option<Bytes>, ApiError> {
+        let plain = self.plain.clone();
+        let compress = || work::compute(move |meter| Ok(gzip::compressed(&plain, meter)));
+        self.compressed.get_or_try_init(compress).await
     }
 }
 
-impl Generations {
-    fn get(&mut self, key: &str) -> Option<Arc<Answer>> {
-        if let Some(answer) = self.young.get(key) {
-            return Some(answer.clone());
+impl Kept {
+    fn get(&mut self, key: &str) -> Option<Answer> {
+        let mut answer = self.young.get(key).cloned().or_else(|| {
+            let answer = self.old.remove(key)?;
+            self.insert(key, answer.clone());
+            Some(answer)
+        })?;
+
+        if answer.body.is_none() {
+            let large = self.large.iter().find(|(other, _)| **other == *key);
+            answer.body = large.map(|(_, body)| Arc::clone(body));
         }
-        let answer = self.old.remove(key)?;
-        self.insert(key, answer.clone());
         Some(answer)
     }
 
-    fn insert(&mut self, key: &str, answer: Arc<Answer>) {
+    fn insert(&mut self, key: &str, answer: Answer) {
         let bytes = |answer: &Answer| {
             OVERHEAD_BYTES + key.len() + answer.body.as_ref().map_or(0, |body| body.plain.len())
         };
@@ -109,33 +194,62 @@ impl Generations {
         self.young_bytes += bytes(&answer);
         self.young.insert(key.into(), answer);
     }
+
+    fn insert_large(&mut self, key: &str, body: Arc<Rendered>) {
+        let room = LARGE_BYTES_MAX.saturating_sub(body.plain.len());
+        while self.large_bytes() > room {
+            self.large.pop_front();
+        }
+        self.large.push_back((key.into(), body));
+    }
+
+    fn large_bytes(&self) -> usize {
+        self.large.iter().map(|(_, body)| body.plain.len()).sum()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn put(answers: &Answers, key: &str, version: u64, body: Vec<u8>) -> Answer {
+        answers.put(
+            key,
+            version,
+            Rendered::new(body, None, Encoding::Plain, &Meter::generous()),
+            false,
+        )
+    }
+
     #[test]
     fn the_index_follows_the_answer_and_not_the_data() {
         let answers = Answers::default();
-        let index = |version, body: &str| answers.put("k", version, body.into(), false).index;
+        let index = |version, body: &str| put(&answers, "k", version, body.into()).index;
         assert_eq!([index(5, "a"), index(7, "a"), index(9, "b"), index(9, "c")], [5, 5, 9, 10]);
-        assert!(answers.get("k", 7).is_none() && answers.get("other", 9).is_none());
-        assert_eq!(answers.get("k", 9).unwrap().body.as_ref().unwrap().plain, "c");
+        assert!(answers.get("other").is_none());
+        assert_eq!(answers.get("k").unwrap().body.unwrap().plain, "c");
     }
 
     #[test]
     fn memory_is_bounded_and_what_is_in_use_stays() {
         let answers = Answers::default();
-        answers.put("used", 1, vec![1], false);
-        assert!(answers.put("huge", 1, vec![0; BODY_BYTES_MAX + 1], false).body.is_some());
-        assert!(answers.get("huge", 1).unwrap().body.is_none());
+        put(&answers, "used", 1, vec![1]);
         for key in 0..100 {
-            answers.put(&key.to_string(), 1, vec![0; 100_000], false);
-            assert!(answers.get("used", 1).is_some());
+            put(&answers, &key.to_string(), 1, vec![0; 100_000]);
+            assert!(answers.get("used").is_some());
         }
         let kept = answers.locked();
         let bodies = kept.young.values().chain(kept.old.values()).flat_map(|it| &it.body);
         assert!(bodies.map(|body| body.plain.len()).sum::<usize>() <= 2 * GENERATION_BYTES_MAX);
+    }
+
+    #[test]
+    fn the_newest_body_stays_at_any_size_and_displaced_ones_leave_their_index() {
+        let answers = Answers::default();
+        put(&answers, "large", 1, vec![0; SMALL_BYTES_MAX + 1]);
+        put(&answers, "huge", 2, vec![0; LARGE_BYTES_MAX + 1]);
+
+        let state = |key| answers.get(key).map(|answer| (answer.index, answer.body.is_some()));
+        assert_eq!([state("large"), state("huge")], [Some((1, false)), Some((2, true))]);
     }
 }

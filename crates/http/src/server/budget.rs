@@ -27,7 +27,7 @@ const BUDGET_BYTES: usize = 32 * 1024 * 1024;
 /// A larger answer counts as this much, so that it can be sent, and smaller ones beside it.
 const COUNTED_BYTES_MAX: usize = BUDGET_BYTES / 4 * 3;
 /// Answers up to this size never wait: they fit into the buffer of the socket.
-const FREE_BYTES: usize = 128 * 1024;
+pub(super) const FREE_BYTES: usize = 128 * 1024;
 /// How long an answer waits for its part. Then the client gets 503.
 const ROOM_WAIT: Duration = Duration::from_secs(60);
 /// How long a client may read nothing of a large answer.
@@ -56,6 +56,10 @@ pub(crate) struct Footprint {
 #[derive(Clone, Copy)]
 #[cfg_attr(not(feature = "consensus"), allow(dead_code))]
 pub(crate) struct StrongRead;
+
+/// The extension of an answer whose bytes other answers send too, with their address.
+#[derive(Clone, Copy)]
+pub(super) struct SharedBody(pub(super) u64);
 
 /// The part of the budget that one answer holds.
 pub(crate) struct Charge {
@@ -112,7 +116,8 @@ impl Footprint {
         let Some(bytes) = response.body().size_hint().exact() else {
             return response.extensions().get().copied();
         };
-        let whole = Footprint { data_bytes: bytes as usize, shared: None, chunk_bytes: 0 };
+        let shared = response.extensions().get().map(|&SharedBody(address)| address);
+        let whole = Footprint { data_bytes: bytes as usize, shared, chunk_bytes: 0 };
         (whole.data_bytes > FREE_BYTES).then_some(whole)
     }
 

@@ -2,10 +2,12 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, Bytes};
 use serde::Serialize;
+
+use super::work;
 
 /// Pieces are joined until a chunk has this size.
 pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
@@ -16,11 +18,9 @@ pub(crate) fn body<R>(render: R) -> io::Result<Body>
 where
     R: FnMut(&mut Vec<u8>) -> io::Result<bool> + Send + Unpin + 'static,
 {
-    let mut chunks = Chunks { render, more: true, ready: None };
-    let first = chunks.render_chunk()?;
-    Ok(match chunks.more {
-        true => Body::from_stream(Chunks { ready: Some(first), ..chunks }),
-        false => Body::from(first),
+    Ok(match chunk_of(render)? {
+        (only, None) => Body::from(only),
+        first => Body::from_stream(Chunks(Some(Box::pin(std::future::ready(Ok(first)))))),
     })
 }
 
@@ -62,33 +62,36 @@ pub(crate) fn json_list_between<T: Serialize + Send + Unpin + 'static>(
     })
 }
 
-struct Chunks<R> {
-    render: R,
-    more: bool,
-    ready: Option<Bytes>,
-}
+/// A chunk, and what renders the rest if there is any.
+type Chunk<R> = io::Result<(Bytes, Option<R>)>;
 
-impl<R: FnMut(&mut Vec<u8>) -> io::Result<bool>> Chunks<R> {
-    fn render_chunk(&mut self) -> io::Result<Bytes> {
-        let mut chunk = Vec::with_capacity(256);
-        while self.more && chunk.len() < CHUNK_BYTES {
-            self.more = (self.render)(&mut chunk)?;
+struct Chunks<R>(Option<Pin<Box<dyn Future<Output = Chunk<R>> + Send>>>);
+
+fn chunk_of<R: FnMut(&mut Vec<u8>) -> io::Result<bool>>(mut render: R) -> Chunk<R> {
+    let mut chunk = Vec::with_capacity(256);
+    while chunk.len() < CHUNK_BYTES {
+        if !render(&mut chunk)? {
+            return Ok((chunk.into(), None));
         }
-        Ok(chunk.into())
     }
+    Ok((chunk.into(), Some(render)))
 }
 
-impl<R: FnMut(&mut Vec<u8>) -> io::Result<bool> + Unpin> futures_core::Stream for Chunks<R> {
+impl<R: FnMut(&mut Vec<u8>) -> io::Result<bool> + Send + 'static> futures_core::Stream
+    for Chunks<R>
+{
     type Item = io::Result<Bytes>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if self.ready.is_some() || !self.more {
-            return Poll::Ready(self.ready.take().map(Ok));
+        let Some(next) = &mut self.0 else { return Poll::Ready(None) };
+        let rendered = ready!(next.as_mut().poll(cx));
+        self.0 = None;
+
+        let (chunk, rest) = rendered?;
+        if let Some(render) = rest {
+            self.0 = Some(Box::pin(work::beside(async move { chunk_of(render) })));
         }
-        self.ready = Some(self.render_chunk()?);
-        // Other clients get a turn after each chunk.
-        cx.waker().wake_by_ref();
-        Poll::Pending
+        Poll::Ready(Some(Ok(chunk)))
     }
 }
 

@@ -11,6 +11,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 use super::ApiError;
+use super::work::{self, Meter};
 
 /// Shorter answers are sent as they are: they fit one packet anyway.
 const BYTES_MIN: usize = 1024;
@@ -27,8 +28,13 @@ pub(crate) async fn compress(request: Request, next: Next) -> Response {
             return ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text).into_response();
         }
     };
-    let Some(compressed) = accepted.then(|| compressed(&body)).flatten() else {
+    if !accepted || body.len() < BYTES_MIN {
         return Response::from_parts(head, Body::from(body));
+    }
+
+    let compressed = match work::compute(move |meter| Ok(compressed(&body, meter))).await {
+        Ok(compressed) => compressed.expect("the answer is long enough"),
+        Err(error) => return error.into_response(),
     };
     head.headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     head.headers.remove(header::CONTENT_LENGTH);
@@ -36,8 +42,8 @@ pub(crate) async fn compress(request: Request, next: Next) -> Response {
 }
 
 /// `None` if the answer is not worth it.
-pub(crate) fn compressed(body: &[u8]) -> Option<Bytes> {
-    if body.len() < BYTES_MIN {
+pub(crate) fn compressed(body: &[u8], meter: &Meter) -> Option<Bytes> {
+    if body.len() < BYTES_MIN || !meter.allows(body.len() / 2) {
         return None;
     }
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());

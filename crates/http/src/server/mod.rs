@@ -18,6 +18,7 @@ pub(super) mod guard;
 pub(super) mod gzip;
 #[cfg(feature = "consensus")]
 pub(super) mod hurried;
+mod in_use;
 pub(super) mod kept;
 pub(super) mod keys;
 pub(super) mod leave;
@@ -42,7 +43,9 @@ pub(super) mod stages;
 pub(super) mod strong;
 #[cfg(feature = "consensus")]
 pub(super) mod sums;
+mod unfinished;
 pub(super) mod value;
+pub(super) mod work;
 
 pub use app::{AgentInfo, App, Setup};
 pub(super) use body::{body_within, json, millis};

@@ -18,7 +18,7 @@ use tidings_server::acl::Acl;
 
 use super::audited::Audited;
 use super::budget::{Budget, without_blocking};
-use super::{ApiError, App, Caller, Routes, error, guard, pass};
+use super::{ApiError, App, Caller, Routes, error, guard, pass, work};
 
 /// The request line and the headers. If they are longer, the answer is 431.
 pub(super) const HEAD_BYTES_MAX: usize = 64 * 1024;
@@ -108,6 +108,7 @@ impl Pipeline {
         {
             caller = caller.now_known_as(Box::pin(acl.resolve_or_sync(caller.token())).await);
         }
+        work::note_token(caller.token().filter(|_| caller.has_token()));
         let audited = Audited::begin(&app.audit, &head, &caller, from);
         let mut response = match (self.at_once(&head, &caller, from), &app.acl) {
             (Ok(Some(response)), _) => response,

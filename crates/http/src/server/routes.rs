@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use axum::body::HttpBody;
 use axum::extract::Request;
 use axum::handler::Handler;
 use axum::http::Method;
@@ -11,7 +12,8 @@ use axum::routing::{MethodFilter, on};
 use axum::{Extension, Router, middleware};
 use tidings_server::acl::Resource;
 
-use super::{ApiError, App, Caller, guard, gzip};
+use super::query::Query;
+use super::{ApiError, App, Caller, guard, gzip, work};
 
 /// What a caller needs under ACLs. Without them, the guard decides by the method alone.
 #[derive(Clone, Copy)]
@@ -47,7 +49,20 @@ impl<T, H: Handler<T, Arc<App>, Future = Handling>> Answering<T> for H {}
 
 /// A handler behind its need. Unlike a layer, this allocates nothing.
 #[derive(Clone)]
-struct Checked<H>(Need, H);
+struct Checked<H>(Need, Cost, H);
+
+/// Decides whether a handler runs on the thread of the port.
+#[derive(Clone, Copy)]
+enum Cost {
+    /// A lock or a check depends on it, so it waits for no thread, however its body arrives.
+    Urgent,
+    /// It concerns one thing, unless the request is long or names a whole prefix.
+    Small,
+    /// Its work grows with the cluster or its data.
+    Growing,
+}
+
+const SMALL_BODY_BYTES: u64 = 16 * 1024;
 
 impl Routes {
     pub(crate) fn new() -> Routes {
@@ -55,19 +70,47 @@ impl Routes {
     }
 
     pub(crate) fn get<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::GET, path, Checked(need, by))
+        self.add(Method::GET, path, Checked(need, Cost::Growing, by))
+    }
+
+    /// A read that takes microseconds, or gives its costly part to [`work::compute`].
+    pub(crate) fn quick_get<T: 'static>(
+        self,
+        path: &str,
+        need: Need,
+        by: impl Answering<T>,
+    ) -> Routes {
+        self.add(Method::GET, path, Checked(need, Cost::Small, by))
+    }
+
+    pub(crate) fn urgent_put<T: 'static>(
+        self,
+        path: &str,
+        need: Need,
+        by: impl Answering<T>,
+    ) -> Routes {
+        self.add(Method::PUT, path, Checked(need, Cost::Urgent, by))
+    }
+
+    pub(crate) fn costly_put<T: 'static>(
+        self,
+        path: &str,
+        need: Need,
+        by: impl Answering<T>,
+    ) -> Routes {
+        self.add(Method::PUT, path, Checked(need, Cost::Growing, by))
     }
 
     pub(crate) fn put<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::PUT, path, Checked(need, by))
+        self.add(Method::PUT, path, Checked(need, Cost::Small, by))
     }
 
     pub(crate) fn post<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::POST, path, Checked(need, by))
+        self.add(Method::POST, path, Checked(need, Cost::Small, by))
     }
 
     pub(crate) fn patch<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::PATCH, path, Checked(need, by))
+        self.add(Method::PATCH, path, Checked(need, Cost::Small, by))
     }
 
     pub(crate) fn delete<T: 'static>(
@@ -76,7 +119,7 @@ impl Routes {
         need: Need,
         by: impl Answering<T>,
     ) -> Routes {
-        self.add(Method::DELETE, path, Checked(need, by))
+        self.add(Method::DELETE, path, Checked(need, Cost::Small, by))
     }
 
     pub(crate) fn merge(mut self, other: Routes) -> Routes {
@@ -125,9 +168,26 @@ impl<T, H: Answering<T>> Handler<T, Arc<App>> for Checked<H> {
     type Future = Handling;
 
     fn call(self, request: Request, app: Arc<App>) -> Handling {
-        match self.0.check(&app, &request) {
-            Ok(()) => self.1.call(request, app),
+        let Checked(need, cost, handler) = self;
+        match need.check(&app, &request) {
+            Ok(()) if cost.is_small_for(&request) => handler.call(request, app),
+            Ok(()) => Box::pin(work::beside(handler.call(request, app))),
             Err(refusal) => Box::pin(guard::refuse(refusal, request.into_body())),
+        }
+    }
+}
+
+impl Cost {
+    fn is_small_for(self, request: &Request) -> bool {
+        let names_prefix = |query: Query| query.has("recurse") || query.has("keys");
+        let is_short =
+            request.body().size_hint().upper().is_some_and(|bytes| bytes <= SMALL_BODY_BYTES);
+        match self {
+            Cost::Urgent => true,
+            Cost::Small => {
+                is_short && !request.uri().query().map(Query::parse).is_some_and(names_prefix)
+            }
+            Cost::Growing => false,
         }
     }
 }

@@ -25,6 +25,8 @@ use tokio::time::Sleep;
 
 use super::budget::{self, Charge};
 use super::pipeline::{HEAD_BYTES_MAX, Pipeline};
+use super::unfinished::Unfinished;
+use super::work::Workers;
 
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
 /// is idle for longest.
@@ -51,14 +53,22 @@ pub fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-pub(crate) async fn serve(listeners: Listeners, pipeline: Pipeline, files_max: usize) {
+pub(crate) async fn serve(
+    listeners: Listeners,
+    pipeline: Pipeline,
+    workers: Arc<Workers>,
+    files_max: usize,
+) {
     let pipeline = Arc::new(pipeline);
     let mut connections = Connections::new("http", CONNECTIONS_MAX.min(files_max));
     let long_heads = Arc::new(Semaphore::new(LONG_HEADS_MAX));
     loop {
         let accepted = listeners.accept(&mut connections).await;
         let (pipeline, long_heads) = (Arc::clone(&pipeline), Arc::clone(&long_heads));
-        connections.add(|activity| answer(accepted, pipeline, activity, long_heads)).await;
+        let client = accepted.from.ip();
+        let serve =
+            |activity| workers.serve(client, answer(accepted, pipeline, activity, long_heads));
+        connections.add(serve).await;
     }
 }
 
@@ -74,14 +84,25 @@ async fn answer(
     let stream = HeadLimited::new(stream, Arc::clone(&activity), long_heads);
     let (charges, latest_charge) = tokio::sync::watch::channel(Weak::<Charge>::new());
     let (pipeline, activity, charges) = (&*pipeline, &*activity, &charges);
+    let unfinished = &Unfinished::new();
     let service = service_fn(move |mut request: Request<Incoming>| {
         if let Some(secured) = &secured {
             request.extensions_mut().insert(secured.clone());
         }
         activity.begun.fetch_add(1, Ordering::Relaxed);
         activity.answering.store(true, Ordering::Relaxed);
+        let read = if request.method().is_safe() {
+            Some(request)
+        } else {
+            unfinished.begin(pipeline.answer(request, from));
+            None
+        };
+
         async move {
-            let response = pipeline.answer(request, from).await;
+            let response = match read {
+                Some(request) => pipeline.answer(request, from).await,
+                None => unfinished.finish().await.expect("it has just begun"),
+            };
             activity.answering.store(false, Ordering::Relaxed);
             if let Some(charge) = response.extensions().get() {
                 charges.send_replace(Weak::clone(charge));
@@ -99,6 +120,7 @@ async fn answer(
             tracing::info!("http: closed a connection whose client stopped reading a large answer");
         }
     }
+    unfinished.finish().await;
 }
 
 /// A stream that fails if a request's head does not arrive in time, or if it is long and many

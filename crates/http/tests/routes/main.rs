@@ -14,6 +14,7 @@ mod consul_agent;
 mod consul_parameters;
 mod consul_programs;
 mod coordinates;
+mod costly;
 mod enrolment;
 mod expiry;
 mod external;

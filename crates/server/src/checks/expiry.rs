@@ -6,9 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tidings::services::Health;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::clock::Clock;
 use super::state::State;
@@ -20,7 +21,14 @@ pub(super) struct Deadlines {
     all: BTreeSet<(Duration, Box<str>)>,
     /// Wakes the task when another deadline is the first.
     moved: Arc<Notify>,
+    /// The runtime that reads the reports of services.
+    port: Option<Handle>,
 }
+
+/// A port that takes longer to respond was stalled.
+const STALL_MIN: Duration = Duration::from_millis(100);
+/// After a stall, it gets so long for the reports that have waited.
+const CATCHING_UP: Duration = Duration::from_secs(1);
 
 impl Deadlines {
     pub(super) fn replace(&mut self, id: &str, old: Option<Duration>, new: Option<Duration>) {
@@ -52,32 +60,65 @@ impl Registrar {
         }
     }
 
-    /// Fails the first check if it is due. Returns the time that it had left, if there is one.
-    fn expire_first(self: &Arc<Registrar>) -> Option<Duration> {
-        let mut state = self.state();
-        let (at, id) = state.deadlines().first()?;
-        let left = at.saturating_sub(self.clock.elapsed());
-        if left.is_zero() {
-            let id = id.to_owned();
-            let ttl = ttl_of(&state, &id).expect("only a check with a TTL has a deadline");
-            let output = format!("the service did not report within {ttl:?} (TTL expired)");
-            state.set_deadline(&id, None);
-            self.count(&mut state, &id, Health::Critical, output);
+    /// While this runtime is stalled, no check expires, because its report may be waiting there.
+    pub fn expect_reports_on(&self, port: Handle) {
+        self.state().deadlines_mut().port = Some(port);
+    }
+
+    fn time_to_first(&self) -> Option<Duration> {
+        Some(self.state().deadlines().first()?.0.saturating_sub(self.clock.elapsed()))
+    }
+
+    async fn expire_due(self: Arc<Registrar>) {
+        let now = self.clock.elapsed();
+        let port = self.state().deadlines().port.clone();
+        if let Some(port) = port {
+            hear_out(&port).await;
         }
-        Some(left)
+
+        while self.expire_first(now) {
+            yield_now().await;
+        }
+    }
+
+    /// Fails the first check if it was due by that time, and returns whether it was.
+    fn expire_first(self: &Arc<Registrar>, time: Duration) -> bool {
+        let mut state = self.state();
+        let due = state.deadlines().first().filter(|(at, _)| *at <= time);
+        let Some(id) = due.map(|(_, id)| id.to_owned()) else { return false };
+
+        let ttl = ttl_of(&state, &id).expect("only a check with a TTL has a deadline");
+        let output = format!("the service did not report within {ttl:?} (TTL expired)");
+        state.set_deadline(&id, None);
+        self.count(&mut state, &id, Health::Critical, output);
+        true
     }
 }
 
 /// Runs until the agent ends.
 async fn run(registrar: Weak<Registrar>, clock: Arc<Clock>, moved: Arc<Notify>) {
     let mut running = None;
-    while let Some(left) = registrar.upgrade().map(|registrar| registrar.expire_first()) {
+    while let Some(left) = registrar.upgrade().map(|registrar| registrar.time_to_first()) {
         running = left.map(|_| running.unwrap_or_else(|| clock.run()));
         match left {
-            Some(Duration::ZERO) => yield_now().await,
+            Some(Duration::ZERO) => {
+                let Some(registrar) = registrar.upgrade() else { return };
+                registrar.expire_due().await;
+            }
             Some(left) => drop(timeout(left, moved.notified()).await), // either way, look again
             None => moved.notified().await,
         }
+    }
+}
+
+/// Waits until the port has read the reports that have reached it so far.
+async fn hear_out(port: &Handle) {
+    let asked = Instant::now();
+
+    // Its timers run only after it has looked at its sockets.
+    let has_responded = port.spawn(async { sleep(Duration::from_millis(5)).await }).await.is_ok();
+    if has_responded && asked.elapsed() >= STALL_MIN {
+        sleep(CATCHING_UP).await;
     }
 }
 

@@ -98,6 +98,10 @@ impl State {
         self.services.iter().map(|(id, known)| known.service.unpack(id))
     }
 
+    pub(super) fn deadlines_mut(&mut self) -> &mut Deadlines {
+        &mut self.deadlines
+    }
+
     pub(super) fn deadlines(&self) -> &Deadlines {
         &self.deadlines
     }

@@ -12,8 +12,13 @@ use serde_json::Value;
 pub use self::fields::Element;
 use crate::server::ApiError;
 use crate::server::query::Query;
+use crate::server::work::{self, Meter};
 
 const BYTES_MAX: usize = 4096;
+/// The steps to compile a pattern, to turn an element into JSON, and to find one of its fields.
+const COMPILING_STEPS: usize = 20_000;
+const ELEMENT_STEPS: usize = 1500;
+const FIELD_STEPS: usize = 5;
 
 /// Which elements of an answer a client wants.
 #[derive(Debug)]
@@ -46,17 +51,46 @@ enum Test {
     /// The list, text or object contains this element, part or name.
     Contains(String),
     Empty,
-    /// The text contains a match.
-    Matches(Regex),
+    /// The text contains a match. Each of its bytes may visit each state.
+    Matches {
+        pattern: Regex,
+        states: usize,
+    },
+}
+
+/// The items that the filter of a request admits. It applies to what `shown` returns.
+pub(super) async fn apply<T: Clone + Send + Sync + 'static>(
+    query: &Query,
+    element: Element,
+    items: Vec<T>,
+    shown: fn(&T) -> Value,
+) -> Result<Vec<T>, ApiError> {
+    let Some(text) = query.text("filter") else { return Ok(items) };
+    let job = move |meter: &Meter| {
+        let filter = Filter::parse(Some(&text), element, meter)?;
+        let reached = items.iter().take_while(|_| meter.allows(ELEMENT_STEPS));
+        Ok(reached.filter(|item| filter.holds(&shown(item), meter)).cloned().collect())
+    };
+    work::compute(job).await
+}
+
+pub(super) fn as_json(element: &impl Serialize) -> Value {
+    serde_json::to_value(element).expect("the keys of all maps are text")
 }
 
 impl Filter {
-    pub(super) fn parse(query: &Query, element: Element) -> Result<Filter, ApiError> {
-        let Some(text) = query.text("filter").filter(|text| !text.trim().is_empty()) else {
+    pub(super) fn parse(
+        text: Option<&str>,
+        element: Element,
+        meter: &Meter,
+    ) -> Result<Filter, ApiError> {
+        let is_affordable =
+            |text: &&str| meter.allows(text.matches("matches").count() * COMPILING_STEPS);
+        let Some(text) = text.filter(|text| !text.trim().is_empty()).filter(is_affordable) else {
             return Ok(Filter(None));
         };
         let refused = |expected| ApiError::bad(format!("filter {text:?}: expected {expected}"));
-        Filter::read(&text, element).map_err(refused)
+        Filter::read(text, element).map_err(refused)
     }
 
     /// The error says what was expected.
@@ -72,41 +106,69 @@ impl Filter {
     }
 
     pub fn admits(&self, element: &impl Serialize) -> bool {
-        let as_json = || serde_json::to_value(element).expect("the keys of all maps are text");
-        self.0.as_ref().is_none_or(|expression| expression.holds(&as_json()))
+        self.admits_within(element, &Meter::generous())
+    }
+
+    pub(super) fn admits_within(&self, element: &impl Serialize, meter: &Meter) -> bool {
+        meter.allows(ELEMENT_STEPS) && self.holds(&as_json(element), meter)
+    }
+
+    fn holds(&self, element: &Value, meter: &Meter) -> bool {
+        self.0.as_ref().is_none_or(|expression| expression.holds(element, meter))
     }
 }
 
 impl Expression {
-    fn holds(&self, element: &Value) -> bool {
+    fn holds(&self, element: &Value, meter: &Meter) -> bool {
         match self {
-            Expression::Or(parts) => parts.iter().any(|part| part.holds(element)),
-            Expression::And(parts) => parts.iter().all(|part| part.holds(element)),
-            Expression::Not(part) => !part.holds(element),
-            Expression::Field(field) => field.holds(Some(element), &field.path, field.is_in_list),
+            Expression::Or(parts) => parts.iter().any(|part| part.holds(element, meter)),
+            Expression::And(parts) => parts.iter().all(|part| part.holds(element, meter)),
+            Expression::Not(part) => !part.holds(element, meter),
+            Expression::Field(field) => {
+                field.holds(Some(element), &field.path, field.is_in_list, meter)
+            }
         }
     }
 }
 
 impl Field {
     /// `path` is what is left of the way, and `before_list` says whether a list is still on it.
-    fn holds(&self, value: Option<&Value>, path: &[String], before_list: bool) -> bool {
+    fn holds(
+        &self,
+        value: Option<&Value>,
+        path: &[String],
+        before_list: bool,
+        meter: &Meter,
+    ) -> bool {
         match (path, value) {
+            _ if !meter.allows_test(FIELD_STEPS) => false,
             (_, None | Some(Value::Null)) => {
-                !before_list && self.test.holds(&self.zero) == self.result
+                !before_list && self.test.holds(&self.zero, meter) == self.result
             }
-            ([], Some(value)) => self.test.holds(value) == self.result,
+            ([], Some(value)) => self.test.holds(value, meter) == self.result,
             (_, Some(Value::Array(items))) => {
-                items.iter().any(|item| self.holds(Some(item), path, false))
+                items.iter().any(|item| self.holds(Some(item), path, false, meter))
             }
-            ([name, rest @ ..], Some(value)) => self.holds(value.get(name), rest, before_list),
+            ([name, rest @ ..], Some(value)) => {
+                self.holds(value.get(name), rest, before_list, meter)
+            }
         }
     }
 }
 
 impl Test {
-    fn holds(&self, value: &Value) -> bool {
+    fn steps_for(&self, value: &Value) -> usize {
         match (self, value) {
+            (Test::Matches { states, .. }, Value::String(text)) => states * (text.len() + 1),
+            (Test::Contains(_), Value::String(text)) => text.len() / 8,
+            (Test::Contains(_), Value::Array(items)) => items.len(),
+            _ => 0,
+        }
+    }
+
+    fn holds(&self, value: &Value, meter: &Meter) -> bool {
+        match (self, value) {
+            _ if !meter.allows_test(self.steps_for(value)) => false,
             (Test::Equal(wanted), value) => is(value, wanted),
             (Test::Contains(wanted), Value::Array(items)) => items.iter().any(|it| is(it, wanted)),
             (Test::Contains(wanted), Value::Object(fields)) => fields.contains_key(wanted),
@@ -115,7 +177,7 @@ impl Test {
             (Test::Empty, Value::Array(items)) => items.is_empty(),
             (Test::Empty, Value::Object(fields)) => fields.is_empty(),
             (Test::Empty, Value::String(text)) => text.is_empty(),
-            (Test::Matches(pattern), Value::String(text)) => pattern.is_match(text),
+            (Test::Matches { pattern, .. }, Value::String(text)) => pattern.is_match(text),
             _ => false,
         }
     }
@@ -135,8 +197,8 @@ mod tests {
 
     use super::*;
 
-    fn parse(text: &str) -> Result<Expression, String> {
-        syntax::parse(text, Element::HealthEntry)
+    fn parse(text: &str) -> Result<Filter, String> {
+        Filter::read(text, Element::HealthEntry)
     }
 
     #[test]
@@ -158,7 +220,7 @@ mod tests {
             ("Node.Node matches `^[a-m]`", false),
             ("not Node.Node == n2 and Service.Tags not contains v2", true),
         ] {
-            assert_eq!(parse(text).unwrap().holds(&element), expected, "{text}");
+            assert_eq!(parse(text).unwrap().admits(&element), expected, "{text}");
         }
     }
 
@@ -177,7 +239,7 @@ mod tests {
             ("Service.Proxy.Upstreams.Datacenter == \"\"", [false, true]),
         ] {
             let filter = parse(text).unwrap();
-            assert_eq!([filter.holds(&plain), filter.holds(&proxy)], expected, "{text}");
+            assert_eq!([filter.admits(&plain), filter.admits(&proxy)], expected, "{text}");
         }
     }
 
@@ -191,7 +253,7 @@ mod tests {
             r#"Service.ID == "\u00e9\x2d\061\t\\""#,
             r#"Service.ID == "\xc3\xa9-\U00000031\t\\""#,
         ] {
-            assert!(parse(text).unwrap().holds(&element), "{text}");
+            assert!(parse(text).unwrap().admits(&element), "{text}");
         }
     }
 
@@ -208,7 +270,7 @@ mod tests {
             let word = |roll: &u8| words[usize::from(*roll) % words.len()];
             let parts: Vec<&str> = dice[1..][..usize::from(dice[0] % 8)].iter().map(word).collect();
             for text in [parts.join(" "), format!("Service.ID == \"{}\"", parts.concat())] {
-                accepted += parse(&text).map(|filter| filter.holds(&element)).iter().count();
+                accepted += parse(&text).map(|filter| filter.admits(&element)).iter().count();
             }
         }
         assert!(accepted > 1000, "{accepted}");
@@ -224,7 +286,7 @@ mod tests {
             ("not Checks.Status == critical", false),
             ("Checks is not empty", true),
         ] {
-            assert_eq!(parse(text).unwrap().holds(&element), expected, "{text}");
+            assert_eq!(parse(text).unwrap().admits(&element), expected, "{text}");
         }
     }
 

@@ -10,6 +10,8 @@ use super::{Expression, Field, Test};
 const DEPTH_MAX: usize = 32;
 /// Memory of one compiled pattern.
 const PATTERN_BYTES_MAX: usize = 64 * 1024;
+/// Memory of one of its states.
+const STATE_BYTES: usize = 32;
 
 #[derive(Clone, Debug, PartialEq)]
 enum Word {
@@ -210,7 +212,7 @@ impl Parser<'_> {
                 _ => return refuse("true or false"),
             },
             (Type::Number | Type::Switch, _) => return refuse("== or !="),
-            (Type::List | Type::Map, Test::Equal(_) | Test::Matches(_)) => {
+            (Type::List | Type::Map, Test::Equal(_) | Test::Matches { .. }) => {
                 return refuse("in, contains or is empty");
             }
             (_, test) => test,
@@ -240,8 +242,16 @@ impl Parser<'_> {
     }
 }
 
-fn matches(pattern: String) -> Result<Test, String> {
-    let compiled = RegexBuilder::new(&pattern).size_limit(PATTERN_BYTES_MAX).build();
-    let refused = |error| format!("a regular expression instead of {pattern:?} ({error})");
-    Ok(Test::Matches(compiled.map_err(refused)?))
+/// The library does not say how large a pattern is, so this finds the least limit that it fits.
+fn matches(text: String) -> Result<Test, String> {
+    let mut states = 8;
+    loop {
+        match RegexBuilder::new(&text).size_limit(states * STATE_BYTES).build() {
+            Ok(pattern) => return Ok(Test::Matches { pattern, states }),
+            Err(_) if states * STATE_BYTES < PATTERN_BYTES_MAX => states *= 2,
+            Err(error) => {
+                return Err(format!("a regular expression instead of {text:?} ({error})"));
+            }
+        }
+    }
 }

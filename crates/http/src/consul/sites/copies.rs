@@ -36,8 +36,8 @@ pub(super) async fn look_up(
         let listing =
             held.usable(allows_stale).map_err(|error| failure(asked.caller, error))?.listing();
         let lookup = Lookup::new(Arc::clone(app), caller.clone(), endpoint, head);
-        let lookup = lookup.of_copy(site, Arc::clone(listing));
-        let (index, mut response) = lookup.answer_now()?;
+        let lookup = Arc::new(lookup.of_copy(site, Arc::clone(listing)));
+        let (index, mut response) = lookup.answer_now().await?;
         let patience = || Some((index, Instant::now() + wait.patience(index, IndexKind::Counter)?));
         first = first.or_else(patience);
         let Some((_, deadline)) =

@@ -42,7 +42,7 @@ const PATH: &str = "/v1/tidings/store/";
 pub(super) fn routes() -> Routes {
     let keys = [PATH, "/v1/tidings/store/{*key}"].iter().fold(Routes::new(), |routes, path| {
         routes
-            .get(path, Need::ByName, read)
+            .quick_get(path, Need::ByName, read)
             .put(path, Need::ByName, write)
             .patch(path, Need::ByName, update)
             .delete(path, Need::ByName, delete)

@@ -1,0 +1,53 @@
+//! Runs as many jobs at once as there are cores. Clients take turns, however many jobs each has.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use tidings_server::config::tokens::Token;
+use tokio::sync::Semaphore;
+use tokio::task::{JoinSet, spawn_blocking};
+
+use crate::server::in_use::InUse;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct ClientId {
+    pub(super) address: IpAddr,
+    pub(super) token: Option<Token>,
+}
+
+pub(super) struct Lane {
+    width: usize,
+    threads: Arc<Semaphore>,
+    /// A client has only so many jobs running or in the queue for threads. Its others wait here.
+    places: InUse<ClientId, Semaphore>,
+}
+
+impl Lane {
+    pub(super) fn new(width: usize) -> Lane {
+        Lane { width, threads: Arc::new(Semaphore::new(width)), places: InUse::default() }
+    }
+
+    /// A job that is dropped while it waits never runs.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        client: ClientId,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let places = self.places.get_or(client, || Semaphore::new(self.width));
+        let threads = Arc::clone(&self.threads);
+
+        // The caller may itself need a thread to go on. If it held the permits, all could be stuck.
+        let mut queued = JoinSet::new();
+        queued.spawn(async move {
+            let permits = (places.acquire_owned().await, threads.acquire_owned().await);
+            let running = spawn_blocking(move || {
+                let _held = permits;
+                job()
+            });
+            running.await
+        });
+
+        let ended = queued.join_next().await.expect("one task was spawned");
+        ended.flatten().expect("a job does not panic")
+    }
+}

@@ -1,0 +1,88 @@
+//! Counts the work of one attempt at an answer. A step is about ten nanoseconds.
+
+use std::cell::Cell;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::server::ApiError;
+
+/// Once it has refused a step, the job may skip all that is left, because its result is discarded.
+pub(crate) struct Meter {
+    allowance: u64,
+    spent: Cell<u64>,
+    spent_on_filter: Cell<u64>,
+    is_abandoned: Arc<AtomicBool>,
+}
+
+/// The body of an answer. Writing to it counts as work.
+pub(crate) struct MeteredBody<'a> {
+    pub(crate) bytes: Vec<u8>,
+    meter: &'a Meter,
+}
+
+/// A filter that needs more is refused.
+const FILTER_STEPS_MAX: u64 = 500_000_000;
+/// A longer answer is refused.
+const BODY_BYTES_MAX: usize = 256 << 20;
+
+impl Meter {
+    pub(super) fn new(allowance: u64, is_abandoned: Arc<AtomicBool>) -> Meter {
+        Meter { allowance, spent: Cell::new(0), spent_on_filter: Cell::new(0), is_abandoned }
+    }
+
+    /// Only the limit for filters applies.
+    pub(crate) fn generous() -> Meter {
+        Meter::new(u64::MAX, Arc::default())
+    }
+
+    /// Call this before the work. Returns whether to do it.
+    #[must_use]
+    pub(crate) fn allows(&self, steps: usize) -> bool {
+        self.spent.set(self.spent.get().saturating_add(steps as u64));
+        self.spent.get() <= self.allowance
+            && self.spent_on_filter.get() <= FILTER_STEPS_MAX
+            && !self.is_abandoned.load(Ordering::Relaxed)
+    }
+
+    /// The same for a test of a filter.
+    #[must_use]
+    pub(crate) fn allows_test(&self, steps: usize) -> bool {
+        self.spent_on_filter.set(self.spent_on_filter.get().saturating_add(steps as u64));
+        self.allows(steps)
+    }
+
+    pub(crate) fn body(&self) -> MeteredBody<'_> {
+        MeteredBody { bytes: Vec::new(), meter: self }
+    }
+
+    /// Runs a job. The outer error has the steps that it needs at least.
+    pub(super) fn attempt<T>(
+        self,
+        job: &impl Fn(&Meter) -> Result<T, ApiError>,
+    ) -> Result<Result<T, ApiError>, u64> {
+        let result = job(&self);
+        if self.spent_on_filter.get() > FILTER_STEPS_MAX {
+            return Ok(Err(ApiError::bad(format!(
+                "the filter needs more than {FILTER_STEPS_MAX} steps: expected shorter or fewer \
+                 patterns, or `contains` in place of `matches`"
+            ))));
+        }
+        if self.allows(0) { Ok(result) } else { Err(self.spent.get()) }
+    }
+}
+
+impl io::Write for MeteredBody<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.bytes.len() > BODY_BYTES_MAX || !self.meter.allows(bytes.len()) {
+            let text = format!("the answer has more than {BODY_BYTES_MAX} bytes: add a filter");
+            return Err(io::Error::other(text));
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,137 @@
+//! Keeps costly work from the thread of the port, which has to answer renewals and probes at once.
+//!
+//! Work leaves its thread only within [`Workers::serve`]. Routes that are asked without a socket
+//! run in place, and so follow virtual time. A thread starts with its first job, and ends when idle.
+
+mod lane;
+mod meter;
+#[cfg(test)]
+mod tests;
+
+use std::cell::Cell;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+
+use tidings_server::config::tokens::Token;
+use tokio::sync::Notify;
+
+use self::lane::{ClientId, Lane};
+pub(crate) use self::meter::Meter;
+use super::ApiError;
+
+/// With two lanes, a job of milliseconds never waits for one of seconds.
+pub(crate) struct Workers {
+    short: Lane,
+    long: Lane,
+}
+
+#[derive(Clone)]
+struct Client {
+    workers: Arc<Workers>,
+    id: Cell<ClientId>,
+}
+
+tokio::task_local! {
+    static CLIENT: Client;
+}
+
+/// Stops a job when nobody waits for it any more.
+#[derive(Default)]
+struct Abandonment(Arc<AtomicBool>);
+
+#[derive(Default)]
+struct Woken(Notify);
+
+const STEPS_IN_PLACE: u64 = 60_000;
+const SHORT_STEPS: u64 = 4_000_000;
+
+impl Workers {
+    pub(crate) fn new(cores: usize) -> Arc<Workers> {
+        Arc::new(Workers { short: Lane::new(cores), long: Lane::new(cores) })
+    }
+
+    /// The costly work of this task counts as that of a client.
+    pub(crate) fn serve<F: Future>(
+        self: &Arc<Workers>,
+        address: IpAddr,
+        task: F,
+    ) -> impl Future<Output = F::Output> + use<F> {
+        let id = Cell::new(ClientId { address, token: None });
+        CLIENT.scope(Client { workers: Arc::clone(self), id }, task)
+    }
+}
+
+/// Programs on one host are different clients if they have different tokens.
+pub(super) fn note_token(token: Option<Token>) {
+    let note = |client: &Client| client.id.set(ClientId { token, ..client.id.get() });
+    let _ = CLIENT.try_with(note); // without a socket, nobody takes turns
+}
+
+/// Runs a job that has no effects. It begins in place, and begins again in a lane if it is costly.
+pub(crate) async fn compute<T: Send + 'static>(
+    job: impl Fn(&Meter) -> Result<T, ApiError> + Send + Sync + 'static,
+) -> Result<T, ApiError> {
+    let abandonment = Abandonment::default();
+    let job = Arc::new(job);
+    let attempt = |allowance| {
+        let job = Arc::clone(&job);
+        let meter = Meter::new(allowance, Arc::clone(&abandonment.0));
+        move || meter.attempt(&*job)
+    };
+
+    let needed = match attempt(STEPS_IN_PLACE)() {
+        Ok(result) => return result,
+        Err(needed) => needed,
+    };
+
+    // A job needs several times what it knows of at its start.
+    if needed <= SHORT_STEPS / 4
+        && let Ok(result) = run_in(|workers| &workers.short, attempt(SHORT_STEPS)).await
+    {
+        return result;
+    }
+    run_in(|workers| &workers.long, attempt(u64::MAX)).await.expect("the allowance has no end")
+}
+
+/// Runs `task` in the short lane. It takes no thread while it waits for something.
+pub(crate) async fn beside<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> T {
+    let Ok(client) = CLIENT.try_with(Client::clone) else { return task.await };
+    #[cfg(feature = "consensus")]
+    let task = tidings_consensus::access::for_client(tidings_consensus::access::client(), task);
+
+    let mut task = Box::pin(CLIENT.scope(client, task));
+    let woken = Arc::new(Woken::default());
+    loop {
+        let waker = Waker::from(Arc::clone(&woken));
+        let step = move || (task.as_mut().poll(&mut Context::from_waker(&waker)), task);
+        match run_in(|workers| &workers.short, step).await {
+            (Poll::Ready(output), _) => return output,
+            (Poll::Pending, unfinished) => task = unfinished,
+        }
+        woken.0.notified().await;
+    }
+}
+
+async fn run_in<T: Send + 'static>(
+    lane: fn(&Workers) -> &Lane,
+    job: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    match CLIENT.try_with(|client| (Arc::clone(&client.workers), client.id.get())) {
+        Ok((workers, id)) => lane(&workers).run(id, job).await,
+        Err(_) => job(),
+    }
+}
+
+impl Drop for Abandonment {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Wake for Woken {
+    fn wake(self: Arc<Woken>) {
+        self.0.notify_one();
+    }
+}
