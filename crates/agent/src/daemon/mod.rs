@@ -10,13 +10,14 @@ mod reloading;
 mod renewal;
 mod signatures;
 mod systemd;
+mod upkeep;
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidings::{Node, StartError};
-use tidings_http::{App, Guard, ReloadRequest, Setup};
+use tidings_http::{App, Guard, Setup};
 use tidings_server::config::flags::Agent;
 use tidings_server::config::{self, Loaded};
 use tidings_server::enrolment::Enrolled;
@@ -31,6 +32,7 @@ use tokio::sync::mpsc;
 
 use self::ports::Ports;
 use self::reloading::{Parts, Reloader};
+use self::upkeep::Upkeep;
 
 /// How long a leaving agent waits for its peers to hear of it.
 const LEAVE_WAIT: Duration = Duration::from_secs(5);
@@ -146,52 +148,43 @@ async fn run_until_stopped(flags: &Agent, loaded: Loaded, log: &Log) -> Result<(
         tracing::error!("{failure}");
     }
     let reloader = Reloader { flags: flags.clone(), loaded, parts, log: log.clone() };
-    let served = serve(Box::new(reloader), &app, &mut signals, reloads).await;
-    let parts = served.inspect_err(|_| app.audit.flush())?;
-    drop(parts.joining);
+    let upkeep = Upkeep::start(reloader, Arc::clone(&app), reloads);
+    serve(&upkeep, &app, &mut signals).await.inspect_err(|_| app.audit.flush())?;
+
+    let handlers = upkeep.stop().await.map(|parts| parts.handlers);
     app.registrar.close().await;
     node.stop().await;
-    drop(parts.handlers);
+    drop(handlers);
     app.audit.flush();
     tracing::info!("agent ended");
     Ok(())
 }
 
-/// Answers signals and requests for a reload until the agent has to stop.
-async fn serve(
-    mut reloader: Box<Reloader>,
-    app: &Arc<App>,
-    signals: &mut Signals,
-    mut reloads: mpsc::Receiver<ReloadRequest>,
-) -> Result<Parts, Failure> {
-    let mut renewal = renewal::Renewal::default();
+/// Answers signals until the agent has to stop.
+async fn serve(upkeep: &Upkeep, app: &App, signals: &mut Signals) -> Result<(), Failure> {
     loop {
         tokio::select! {
-            expires_ms = renewal::due(&app.node) => {
-                renewal.look(&mut reloader.loaded.settings.signatures, app, expires_ms).await;
-            }
             action = signals.next() => match action {
-                SignalAction::Reload => reloader = reloader.run(app, None).await,
-                SignalAction::Terminate if !reloader.loaded.settings.leave_on_terminate => {
+                SignalAction::Reload => upkeep.reload(),
+                SignalAction::Terminate if !upkeep.leaves_on_terminate() => {
                     tracing::info!("stopping without leaving the cluster");
                     systemd::stopping();
-                    return Ok(reloader.parts);
+                    return Ok(());
                 }
                 SignalAction::Terminate | SignalAction::Interrupt => {
                     tracing::info!("leaving");
                     systemd::stopping();
                     leave(&app.node, signals).await;
-                    return Ok(reloader.parts);
+                    return Ok(());
                 }
             },
-            Some(request) = reloads.recv() => reloader = reloader.run(app, Some(request)).await,
             () = app.leaving.notified() => {
                 tokio::time::sleep(LAST_ANSWER_WAIT).await;
-                return Ok(reloader.parts);
+                return Ok(());
             }
             reason = app.node.stopped() => match reason {
                 Some(reason) => return Err(Failure::Failed(format!("the node ended: {reason}"))),
-                None => return Ok(reloader.parts),
+                None => return Ok(()),
             },
         }
     }

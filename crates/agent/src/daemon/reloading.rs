@@ -6,7 +6,7 @@ use tidings::config::Zones;
 use tidings::errors::CommandError;
 use tidings::keyring::Rekeyed;
 use tidings::{Config, Node};
-use tidings_http::{App, Guard, ReloadRequest};
+use tidings_http::{App, Guard};
 use tidings_server::api::reload::Reloaded;
 use tidings_server::checks::{Defined, check_services};
 use tidings_server::config::flags::Agent;
@@ -36,23 +36,16 @@ pub(super) struct Reloader {
 }
 
 impl Reloader {
-    /// A signal comes without a request.
     pub(super) async fn run(
         mut self: Box<Self>,
         app: &Arc<App>,
-        request: Option<ReloadRequest>,
-    ) -> Box<Reloader> {
+        force: bool,
+    ) -> (Box<Reloader>, Result<Reloaded, Failure>) {
         let app = Arc::clone(app);
-        let force = request.as_ref().is_some_and(|request| request.force);
-
         let reloading = async move || {
             let Reloader { flags, loaded, parts, log } = &mut *self;
             let result = reload(flags, loaded, &app, parts, log, force).await;
-            note_reload(&app, &result);
-            if let Some(request) = request {
-                let _ = request.answer.send(result); // who asked may have gone
-            }
-            self
+            (self, result)
         };
         aside(reloading).await
     }
@@ -199,7 +192,7 @@ async fn apply_settings(
 }
 
 /// Says in the log and the audit log what a reload came to.
-fn note_reload(app: &App, result: &Result<Reloaded, Failure>) {
+pub(super) fn note_reload(app: &App, result: &Result<Reloaded, Failure>) {
     app.audit.reloaded(result.as_ref().ok().map(|it| &it.changed[..]));
     match result {
         Ok(Reloaded { changed, restart, .. }) => {

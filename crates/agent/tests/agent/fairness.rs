@@ -2,6 +2,7 @@
 
 use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
+use std::process::Command;
 
 use serde_json::json;
 
@@ -69,4 +70,24 @@ fn a_write_finishes_after_its_client_has_left() {
             (agent.get(&format!("/v1/kv/{size}?raw")).body.len() == size).then_some(())
         });
     }
+}
+
+#[test]
+fn a_reload_whose_file_hangs_stops_neither_gossip_nor_the_end() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("agent.toml");
+    std::fs::write(&file, "profile = 'lan'").unwrap();
+    let mut agent = Agent::start("a", &["--config", file.to_str().unwrap()]);
+    agent.wait_until_ready();
+
+    std::fs::remove_file(&file).unwrap();
+    assert!(Command::new("mkfifo").arg(&file).status().unwrap().success());
+    agent.signal("HUP");
+    // This returns once the agent has opened the pipe too.
+    let _silent = std::fs::File::create(&file).unwrap();
+
+    assert_eq!(agent.put("/v1/kv/through-gossip", b"1").status, 200);
+    agent.signal("TERM");
+    assert_eq!(agent.wait(), Some(0));
+    assert!(agent.log().contains("still reading its files"), "{}", agent.log());
 }

@@ -2,7 +2,6 @@
 //!
 //! They need no token, because only the settings file can name a watch.
 
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -15,23 +14,22 @@ use tidings_server::handlers::{Answer, Read};
 use tokio::sync::mpsc;
 
 use super::events::SentSince;
-use crate::server::work::Workers;
 use crate::server::{App, Caller};
 
 /// A watch with a longer answer fails.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-pub(crate) async fn answer(app: Arc<App>, workers: Arc<Workers>, mut reads: mpsc::Receiver<Read>) {
+pub(crate) async fn answer(app: Arc<App>, mut reads: mpsc::Receiver<Read>) {
     let mut routes = None; // an agent without watches does not build them
     while let Some(Read { target, events_since_ms, mut answer }) = reads.recv().await {
         let routes: Router = routes.get_or_insert_with(|| super::routes().served_by(&app)).clone();
-        tokio::spawn(workers.serve(Ipv4Addr::UNSPECIFIED.into(), async move {
+        tokio::spawn(async move {
             tokio::select! {
                 // A reload may remove the watch at any time.
                 result = read(&routes, &target, events_since_ms) => drop(answer.send(result)),
                 () = answer.closed() => {}
             }
-        }));
+        });
     }
 }
 

@@ -204,7 +204,7 @@ fn add(object: &mut Map<String, Value>, name: &str, new: Value) {
         Entry::Occupied(mut entry) => {
             let mut items = list(entry.get_mut().take());
             items.extend(list(new));
-            entry.insert(items.into());
+            entry.insert(Value::Array(items)); // `into` would visit every item
         }
     }
 }

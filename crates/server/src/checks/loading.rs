@@ -13,6 +13,8 @@ use super::results::REPORTS_SAVED_EVERY;
 use super::state::{NODE, State, service_id};
 use super::{CheckDefinition, Defined, Definition, Probe, Registrar, Saved, files};
 
+const SERVICES_AT_ONCE: usize = 128;
+
 /// The checks that this agent published before it restarted, by owner.
 #[derive(Default)]
 struct Offered(BTreeMap<String, Vec<Check>>);
@@ -90,30 +92,53 @@ impl Registrar {
     }
 
     /// Replaces the services and checks that come from files. Returns whether anything has changed.
+    /// It blocks, and lets the reports of checks pass between its steps.
     pub fn replace_files(self: &Arc<Registrar>, files: Defined) -> bool {
+        let offered = Offered::default();
+        let mut has_changed = false;
         let mut state = self.state();
-        self.put_files(&mut state, files, &Offered::default());
-        self.commit(&mut state)
+        Registrar::begin_files(&mut state, &files);
+
+        for (definition, count) in files.services.into_values().zip(1_usize..) {
+            self.put_service(&mut state, definition, &offered);
+            if count.is_multiple_of(SERVICES_AT_ONCE) {
+                has_changed |= self.commit(&mut state);
+                drop(state);
+                // Without a pause, this thread would get the lock again before any that waits.
+                std::thread::sleep(Duration::from_millis(1));
+                state = self.state();
+            }
+        }
+
+        self.put_node_checks(&mut state, files.checks, &offered);
+        self.commit(&mut state) || has_changed
     }
 
     fn put_files(self: &Arc<Registrar>, state: &mut State, files: Defined, offered: &Offered) {
+        Registrar::begin_files(state, &files);
+        for definition in files.services.into_values() {
+            self.put_service(state, definition, offered);
+        }
+        self.put_node_checks(state, files.checks, offered);
+    }
+
+    /// Notes the warnings of the files, and removes the services that they no longer have.
+    fn begin_files(state: &mut State, files: &Defined) {
         state.file_warnings = files.warnings.iter().map(ToString::to_string).collect();
         state.file_warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-        state.readable = files.readable;
+        state.readable.clone_from(&files.readable);
         let gone = state.services().iter();
         let gone = gone.filter(|(id, known)| known.from_file && !files.services.contains_key(*id));
         for id in gone.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             state.remove_service(&id);
         }
-        for definition in files.services.into_values() {
-            if !is_registered(state, &definition) {
-                self.put_service(state, definition, offered);
-            }
-        }
-        self.put_node_checks(state, files.checks, offered);
     }
 
     fn put_service(self: &Arc<Registrar>, state: &mut State, new: Definition, offered: &Offered) {
+        if is_registered(state, &new) {
+            return;
+        }
+
         let id = new.service.id.clone();
         // A changed file leaves the checks that were added over HTTP.
         let keeps_added = state.services().get(&id).is_some_and(|known| known.from_file);
