@@ -24,8 +24,11 @@ fn likely_cause(error: &Error) -> Option<&'static str> {
     Some(match error {
         Error::AlertReceived(HandshakeFailure | InsufficientSecurity | ProtocolVersion)
         | Error::PeerIncompatible(_) => {
-            "the other side may lack a common cipher: expected TLS 1.3, or TLS 1.2 with ECDHE, \
-             AES-GCM or ChaCha20, and a key that is not on P-521"
+            "the other side may lack a common cipher or curve: expected TLS 1.3, or TLS 1.2 with \
+             ECDHE and AES-GCM or ChaCha20, and another curve than P-521"
+        }
+        Error::InvalidCertificate(CertificateError::BadSignature) => {
+            "a signature is from another key, or from an RSA key of fewer than 2,048 bits"
         }
         Error::InvalidCertificate(CertificateError::InvalidPurpose) => {
             "the certificate is for another purpose: expected clientAuth for a client"
