@@ -33,7 +33,7 @@ pub(super) struct Topic {
 /// What an offer was made of. The catalog replaces what changes, so equal addresses prove equal content.
 pub(super) enum Basis {
     Service { listing: Weak<PackedListing>, rules: [u128; 2] },
-    Query { instances: Vec<Arc<PackedInstance>>, ttl: Duration },
+    Query { instances: Arc<[Arc<PackedInstance>]>, ttl: Duration },
 }
 
 /// Round trips and the names of other nodes change without notice.
@@ -108,7 +108,8 @@ impl Basis {
                 Basis::Query { instances: theirs, ttl: their_ttl },
             ) => {
                 ttl == their_ttl
-                    && instances.iter().map(Arc::as_ptr).eq(theirs.iter().map(Arc::as_ptr))
+                    && (Arc::ptr_eq(instances, theirs)
+                        || instances.iter().map(Arc::as_ptr).eq(theirs.iter().map(Arc::as_ptr)))
             }
             _ => false,
         }

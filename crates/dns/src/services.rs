@@ -118,7 +118,8 @@ impl Services {
         };
 
         let there = Question { domain: &question.domain.in_site(&site), ..question };
-        let offer = there.offer(Instances { all, distances, ambiguous }, ttl, self.seed);
+        let offer =
+            there.offer(Instances { all: all.to_vec(), distances, ambiguous }, ttl, self.seed);
         Ok(question.offered(self.offers.keep(topic, basis, offer)))
     }
 

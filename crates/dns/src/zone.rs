@@ -158,7 +158,9 @@ impl Zone {
                 End::Service(name, offer) if offer.len() <= TARGET_ADDRESSES_MAX => {
                     group.extend(offer.address_records(&name));
                 }
-                End::Service(..) | End::TooDeep => continue,
+                // Each further target could stand for a service as large.
+                End::Service(..) => break,
+                End::TooDeep => continue,
             }
             answer.additionals.push(group);
         }
@@ -276,5 +278,5 @@ impl Zone {
 
 /// A longer chain of aliases is taken for a loop, and gets SERVFAIL.
 const ALIASES_MAX: usize = 8;
-/// If a target has more addresses, the client has to ask for them.
+/// If a target has more addresses, the client has to ask for them, and for the later targets.
 const TARGET_ADDRESSES_MAX: usize = 64;

@@ -28,7 +28,7 @@ use tokio::sync::mpsc;
 
 use self::server::Routes;
 use self::server::serve::serve;
-use self::server::work::Workers;
+use self::server::work::{NO_ADDRESS, Workers};
 
 pub use consul::acl_trials; // for its fuzz target
 #[cfg(feature = "consensus")]
@@ -60,7 +60,7 @@ pub fn start(
     let router = router(Arc::clone(&app));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listeners = listeners.moved_to(runtime.handle())?;
-    let workers = Workers::new(std::thread::available_parallelism().map_or(1, usize::from));
+    let workers = Workers::for_all_cores();
     app.registrar.expect_reports_on(runtime.handle().clone());
 
     let answer = async move {
@@ -69,7 +69,7 @@ pub fn start(
         };
         #[cfg(feature = "sites")]
         begin_sites.notify_one();
-        tokio::spawn(consul::watches::answer(app, Arc::clone(&workers), watches));
+        tokio::spawn(workers.serve(NO_ADDRESS, consul::watches::answer(app, watches)));
         // A task like the connections, so the runtime treats them equally.
         let _ = tokio::spawn(serve(listeners, pipeline, workers, files_max)).await;
     };
@@ -121,7 +121,8 @@ fn serve_sites_apart(app: &Arc<App>) -> io::Result<Arc<tokio::sync::Notify>> {
     let (app, ready) = (Arc::clone(app), Arc::clone(&begin));
     std::thread::Builder::new().name("sites".to_owned()).spawn(move || {
         runtime.block_on(ready.notified());
-        runtime.block_on(consul::sites::serve(app, inquiries));
+        let workers = Workers::for_all_cores();
+        runtime.block_on(workers.serve(NO_ADDRESS, consul::sites::serve(app, inquiries)));
     })?;
     Ok(begin)
 }

@@ -6,12 +6,15 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use tidings_store::transaction::Yield;
+use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
 const TURN: Duration = Duration::from_millis(1);
 /// Work on more elements, fields or keys than this is too long for a turn.
 const PARTS_MAX: usize = 4096;
+/// Such work runs on so many threads at once. Those of scripts can be taken for seconds.
+static THREADS: Semaphore = Semaphore::const_new(4);
 
 thread_local! {
     /// Set while a connection has the thread.
@@ -45,6 +48,7 @@ pub(super) async fn work_on<T: Send + 'static>(
         return work();
     }
 
+    let _thread = Box::pin(THREADS.acquire()).await;
     match tokio::task::spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
         Ok(result) => result,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),

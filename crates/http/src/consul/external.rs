@@ -54,7 +54,8 @@ pub(super) async fn deregister(
     }
     let (node, fields) = request(&app, &uri, &body).await?;
     let external = app.node.services().external();
-    let (ids, known) = (removal(&fields)?, External::new(&app, &caller, &node));
+    let ids = removal(&fields)?;
+    let known = External::new(&app, &caller, &node, ids.0.iter().chain(&ids.1));
     let verdict = match &ids {
         (Some(id), _) => known.may_change_service(id),
         (None, Some(id)) => known.may_change_check(id),
@@ -71,11 +72,15 @@ pub(super) async fn deregister(
 
 /// As in Consul, a registration that leaves the node as it is needs no right to the node.
 fn may_register(app: &App, caller: &Caller, name: &str, fields: &Fields) -> Result<(), ApiError> {
-    let (known, bad) = (External::new(app, caller, name), |why: String| ApiError::bad(why));
+    let bad = |why: String| ApiError::bad(why);
     let offered = fields.object("Service").map_err(bad)?;
     let offered = offered.as_ref().map(service).transpose().map_err(bad)?;
     let (node, checks) = (node(name, fields).map_err(bad)?, checks(name, fields).map_err(bad)?);
     let keeps_node = fields.flag("SkipNodeUpdate").map_err(bad)?;
+
+    let ids = checks.iter().flat_map(|(owner, check)| owner.iter().chain([&check.id]));
+    let known =
+        External::new(app, caller, name, ids.chain(offered.iter().map(|service| &service.id)));
     let before = known.host.as_ref().and_then(|host| host.external.as_ref());
     let stays = before.is_some_and(|before| keeps_node || node == **before);
     if !stays || offered.is_none() && checks.is_empty() {
@@ -85,10 +90,10 @@ fn may_register(app: &App, caller: &Caller, name: &str, fields: &Fields) -> Resu
         may_offer(app, caller, &service.name)?;
         known.may_change_service(&service.id).transpose()?;
     }
-    for (owner, check) in checks {
+    for (owner, check) in &checks {
         known.may_change_check(&check.id).transpose()?;
         if offered.as_ref().is_none_or(|service| owner.as_ref() != Some(&service.id)) {
-            let verdict = owner.and_then(|id| known.may_change_service(&id));
+            let verdict = owner.as_ref().and_then(|id| known.may_change_service(id));
             verdict.unwrap_or_else(|| known.may_change_node())?;
         }
     }

@@ -1,5 +1,7 @@
 //! Consul's health endpoints: services with their checks.
 
+use std::sync::Arc;
+
 use tidings::services::{Health, Host, PackedInstance};
 use tidings_server::api::catalog::Check;
 
@@ -72,13 +74,34 @@ fn state(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
     wanted.list(wanted.nodes().iter().flat_map(|host| checks_on(wanted, host, wanted.name)))
 }
 
-fn checks_on(wanted: &Selection<'_>, host: &Host, state: &str) -> Vec<Check> {
+/// A check that is described only when its turn comes, because each repeats the tags of its service.
+enum Listed {
+    OfNode(Box<Check>),
+    OfService(Arc<PackedInstance>, usize),
+}
+
+fn checks_on(wanted: &Selection<'_>, host: &Host, state: &str) -> impl Iterator<Item = Check> {
     let is_any = state.eq_ignore_ascii_case("any");
     let fits = |status: &str| is_any || state.eq_ignore_ascii_case(status);
-    let mut instances = wanted.instances_on(host);
-    instances.retain(|it| it.service.results().any(|(_, health)| fits(health.as_str())));
-    let mut checks = shape::node_checks(host);
-    checks.extend(instances.iter().flat_map(|it| shape::service_checks(&it.unpack())));
-    checks.retain(|check| fits(&check.status));
-    shape::sorted(checks)
+
+    let mut by_id = Vec::new();
+    for check in shape::node_checks(host).into_iter().filter(|check| fits(&check.status)) {
+        by_id.push((check.id.to_lowercase(), Listed::OfNode(check.into())));
+    }
+    for instance in wanted.instances_on(host) {
+        for (place, (id, health)) in instance.service.results().enumerate() {
+            if fits(health.as_str()) {
+                by_id.push((id.to_lowercase(), Listed::OfService(Arc::clone(&instance), place)));
+            }
+        }
+    }
+    by_id.sort_by(|(one, _), (other, _)| one.cmp(other));
+
+    by_id.into_iter().map(|(_, listed)| match listed {
+        Listed::OfNode(check) => *check,
+        Listed::OfService(packed, place) => {
+            let instance = packed.unpack();
+            shape::service_check(&instance, &instance.service.checks[place])
+        }
+    })
 }

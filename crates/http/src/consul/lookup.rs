@@ -205,13 +205,21 @@ impl Lookup {
         part: Part<'_>,
     ) -> Result<Answer, ApiError> {
         let answers = &self.app.answers;
-        let mut turn = answers.turn(key).await;
-
         // The versions of a copy can fall. And later data can have names that this caller may not see.
-        if let Some((data, answer)) = &*turn
-            && (data.version == version || data.version > version && self.copy.is_none())
-            && self.key_for(data, part) == key
+        let serves = |(data, _): &(Data, Answer)| {
+            (data.version == version || data.version > version && self.copy.is_none())
+                && self.key_for(data, part) == key
+        };
+
+        let mut turn = answers.turn(key, None).await;
+        if let Some(client) = work::backlogged_client()
+            && !turn.as_ref().is_some_and(serves)
         {
+            // Otherwise all who want this answer would wait behind that client's other jobs.
+            drop(turn);
+            turn = answers.turn(key, Some(client)).await;
+        }
+        if let Some((_, answer)) = turn.as_ref().filter(|last| serves(last)) {
             return Ok(answer.clone());
         }
 

@@ -87,7 +87,7 @@ fn discovery() -> Routes {
         .put("/v1/agent/service/deregister/{*id}", ByName, services::deregister)
         .put("/v1/agent/service/maintenance/{*id}", ByName, services::maintain_service)
         .get("/v1/agent/health/service/name/{*name}", ByName, local_health::by_name)
-        .get("/v1/agent/health/service/id/{*id}", ByName, local_health::by_id)
+        .quick_get("/v1/agent/health/service/id/{*id}", ByName, local_health::by_id)
         .put("/v1/agent/check/register", ByName, services::register_check)
         .put("/v1/agent/check/deregister/{*id}", ByName, services::deregister_check)
         .urgent_put("/v1/agent/check/pass/{*id}", ByName, services::pass)

@@ -11,16 +11,17 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tidings_server::acl::{Resource, Rights};
-use tidings_server::api::catalog::HealthEntry;
 use tidings_server::prepared::{Definition, QueryError};
 
 use super::lookup::may_look_up;
+use super::selection::DESCRIBING_STEPS;
 use super::shape;
 use crate::server::Need::ByName;
 use crate::server::audited::Created;
 use crate::server::blocking::{self, Wait};
+use crate::server::body::json_body;
 use crate::server::query::{Query, path_bytes};
-use crate::server::{ApiError, App, Caller, Routes, body_within, json};
+use crate::server::{ApiError, App, Caller, Routes, body_within, json, streamed, work};
 
 /// A request that reads or runs a query.
 struct Reading<'a> {
@@ -31,11 +32,11 @@ struct Reading<'a> {
 
 /// The answer of `execute`. Only its instances are worth a type.
 #[derive(Serialize)]
-struct Executed {
+struct Executed<L> {
     #[serde(flatten)]
     rest: Value,
     #[serde(rename = "Nodes")]
-    nodes: Vec<HealthEntry>,
+    nodes: L,
 }
 
 /// The pattern of a template takes time for each byte of a name.
@@ -144,11 +145,11 @@ impl Reading<'_> {
     async fn execute(&self, name: &str, client: Option<IpAddr>) -> Result<Response, ApiError> {
         let (home, limit, queries) = (self.home().await?, self.limit()?, &self.app.queries);
         let found = queries.run(&home, name, &|site| self.rights_in(site)).await;
-        let mut found = found.map_err(|error| refusal(self.caller, error))?;
-        queries.arrange(&mut found, self.query.text("near").as_deref(), client).await?;
+        let found = found.map_err(|error| refusal(self.caller, error))?;
+        let mut instances =
+            queries.arranged(&found, self.query.text("near").as_deref(), client).await?;
         self.caller.noting(!found.is_filtered);
-        let instances = found.instances.iter().take(limit);
-        let nodes = instances.map(|it| shape::health_entry(&it.unpack(), &found.site)).collect();
+        instances.truncate(limit);
         let mut rest = with_meta(json!({
             "Service": found.query.service.name,
             "DNS": found.query.dns,
@@ -156,7 +157,18 @@ impl Reading<'_> {
             "Failovers": found.failovers,
         }));
         rest["LastContact"] = json!(found.age.as_nanos() as u64);
-        let mut response = self.answer(0, &Executed { rest, nodes })?;
+
+        let pretty = self.query.pretty();
+        let rendering = work::compute(move |meter| {
+            let count =
+                if meter.allows(instances.len() * DESCRIBING_STEPS) { instances.len() } else { 0 };
+            let nodes = instances[..count]
+                .iter()
+                .map(|instance| shape::health_entry(&instance.unpack(), &found.site));
+            meter.json(&Executed { rest: rest.clone(), nodes: streamed::list(nodes) }, pretty)
+        });
+        let mut response =
+            (blocking::headers(0), json_body(rendering.await?.into())).into_response();
         let headers = response.headers_mut();
         headers.insert("x-consul-lastcontact", HeaderValue::from(found.age.as_millis() as u64));
         if self.query.has("cached") {

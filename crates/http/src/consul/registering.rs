@@ -1,5 +1,6 @@
 //! Who may change services and checks. A change also needs the right to whatever it replaces.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidings::services::{Host, PackedInstance};
@@ -13,7 +14,8 @@ pub(super) struct External<'a> {
     caller: &'a Caller,
     name: &'a str,
     pub(super) host: Option<Arc<Host>>,
-    instances: Vec<Arc<PackedInstance>>,
+    by_id: BTreeMap<&'a str, Arc<PackedInstance>>,
+    by_check: BTreeMap<&'a str, Arc<PackedInstance>>,
 }
 
 /// Lookups ignore the case, so a new spelling would get the clients of the known ones.
@@ -65,10 +67,25 @@ pub(super) fn may_define(
 }
 
 impl<'a> External<'a> {
-    pub(super) fn new(app: &App, caller: &'a Caller, name: &'a str) -> External<'a> {
+    /// It knows only the services and checks with these ids, which it finds in one pass.
+    pub(super) fn new(
+        app: &App,
+        caller: &'a Caller,
+        name: &'a str,
+        ids: impl Iterator<Item = &'a String>,
+    ) -> External<'a> {
         let host = app.catalog.external_host(name);
-        let instances = host.iter().flat_map(|it| app.catalog.packed_on_node(it.id)).collect();
-        External { caller, name, host, instances }
+        let ids = BTreeSet::from_iter(ids.map(String::as_str));
+        let mut by_id = BTreeMap::new();
+        let mut by_check = BTreeMap::new();
+
+        for instance in host.iter().flat_map(|host| app.catalog.packed_on_node(host.id)) {
+            by_id.extend(ids.get(instance.id()).map(|&id| (id, Arc::clone(&instance))));
+            for &check in instance.service.results().filter_map(|(check, _)| ids.get(check)) {
+                by_check.entry(check).or_insert_with(|| Arc::clone(&instance));
+            }
+        }
+        External { caller, name, host, by_id, by_check }
     }
 
     /// The known node may have the name in another case.
@@ -79,21 +96,17 @@ impl<'a> External<'a> {
 
     /// `None` if the node has no such service.
     pub(super) fn may_change_service(&self, id: &str) -> Option<Result<(), ApiError>> {
-        self.may_change_instance(|instance| instance.id() == id)
+        self.by_id.get(id).map(|instance| self.may_change_instance(instance))
     }
 
     /// `None` if the node has no such check.
     pub(super) fn may_change_check(&self, id: &str) -> Option<Result<(), ApiError>> {
         let is_own = self.host.iter().flat_map(|it| &it.checks).any(|it| it.id == id);
-        let of_services = self.may_change_instance(|it| it.service.results().any(|it| it.0 == id));
+        let of_services = self.by_check.get(id).map(|instance| self.may_change_instance(instance));
         is_own.then(|| self.may_change_node()).or(of_services)
     }
 
-    fn may_change_instance(
-        &self,
-        is_meant: impl Fn(&PackedInstance) -> bool,
-    ) -> Option<Result<(), ApiError>> {
-        let meant = self.instances.iter().find(|it| is_meant(it))?;
-        Some(self.caller.write(Resource::Service, meant.service.name()))
+    fn may_change_instance(&self, instance: &PackedInstance) -> Result<(), ApiError> {
+        self.caller.write(Resource::Service, instance.service.name())
     }
 }

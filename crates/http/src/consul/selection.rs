@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use tidings::services::{Host, PackedInstance, PackedListing};
 use tidings::{Member, NodeId, Status};
 use tidings_server::acl::Resource;
@@ -13,7 +13,7 @@ use super::filter::{Element, Filter};
 use super::shape;
 use crate::server::query::Query;
 use crate::server::work::Meter;
-use crate::server::{ApiError, App, Caller};
+use crate::server::{ApiError, App, Caller, streamed};
 
 /// All parameters that an answer depends on, apart from `near`.
 pub(super) const PARAMETERS: [&str; 5] = ["passing", "tag", "node-meta", "filter", "pretty"];
@@ -21,7 +21,7 @@ pub(super) const PARAMETERS: [&str; 5] = ["passing", "tag", "node-meta", "filter
 const ID_PREFIX_MIN: usize = 8;
 /// The steps to look at a node or an instance, and those to describe one.
 const LOOKING_STEPS: usize = 20;
-const DESCRIBING_STEPS: usize = 500;
+pub(super) const DESCRIBING_STEPS: usize = 500;
 
 pub(super) struct Selection<'a> {
     pub(super) app: &'a App,
@@ -121,7 +121,7 @@ impl<'a> Selection<'a> {
             let mut own = instance.service.tags();
             own.any(|own| self.meter.allows_test(LOOKING_STEPS) && own.to_lowercase() == *tag)
         };
-        self.caller.sees_instance(instance)
+        self.sees_instance(instance)
             && self.tags.iter().all(has_tag)
             && self.admits_node(&instance.host)
     }
@@ -132,7 +132,7 @@ impl<'a> Selection<'a> {
         if !self.may_describe(instances.len()) {
             return Vec::new();
         }
-        instances.retain(|instance| self.caller.sees_instance(instance));
+        instances.retain(|instance| self.sees_instance(instance));
         instances
     }
 
@@ -172,22 +172,19 @@ impl<'a> Selection<'a> {
     ) -> Result<Vec<u8>, ApiError> {
         let elements = elements.take_while(|_| self.meter.allows(0));
         let kept = elements.filter(|element| self.keeps(|| element));
-
-        let mut body = self.meter.body();
-        let written = match self.query.pretty() {
-            true => serde_json::Serializer::pretty(&mut body).collect_seq(kept),
-            false => serde_json::Serializer::new(&mut body).collect_seq(kept),
-        };
-        written.map(|()| body.bytes).map_err(ApiError::internal)
+        self.json(&streamed::list(kept))
     }
 
     pub(super) fn json(&self, value: &impl Serialize) -> Result<Vec<u8>, ApiError> {
-        let mut body = self.meter.body();
-        let written = match self.query.pretty() {
-            true => serde_json::to_writer_pretty(&mut body, value),
-            false => serde_json::to_writer(&mut body, value),
-        };
-        written.map(|()| body.bytes).map_err(ApiError::internal)
+        self.meter.json(value, self.query.pretty())
+    }
+
+    /// It also counts the copies of the tags, of which each check has one.
+    fn sees_instance(&self, instance: &PackedInstance) -> bool {
+        let copies = || instance.service.tags().count() * (1 + instance.service.results().count());
+        self.meter.allows(0)
+            && self.caller.sees_instance(instance)
+            && self.meter.allows(copies() * LOOKING_STEPS)
     }
 
     fn sees(&self, host: &Host) -> bool {

@@ -14,12 +14,16 @@ use tidings_server::api::catalog::Service;
 use tidings_server::checks::{CheckDefinition, Definition, Fields, Source, Unreported};
 use tokio::time::timeout;
 
-use super::filter::{self, Element, as_json};
+use super::filter::{Element, Filter};
 use super::registering::{may_change, may_change_check, may_define, may_offer};
+use super::selection::DESCRIBING_STEPS;
 use super::shape;
 use crate::server::blocking::{IndexKind, ReadResult, Wait};
+use crate::server::body::json_body;
 use crate::server::publication::{CHANGE_WAIT, STALLED, published, unfinished};
 use crate::server::query::Query;
+use crate::server::streamed;
+use crate::server::work::{self, Meter};
 use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// Bytes of a registration. A longer one is refused.
@@ -39,13 +43,32 @@ pub(super) async fn services(
     caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let services = app.registrar.services();
-    let entry = |s: &tidings::Service| (s.id.clone(), shape::service(s, 1, 1));
-    let visible = services.iter().filter(|it| caller.sees(Resource::Service, &it.name));
-    let entries = Vec::from_iter(visible.map(entry));
-    let entries =
-        filter::apply(&query, Element::Service, entries, |(_, entry)| as_json(entry)).await?;
-    json(&BTreeMap::from_iter(entries), query.pretty())
+    let rendering = work::compute(move |meter| {
+        let services =
+            affordable_ids(&app, meter).into_iter().filter_map(|id| app.registrar.service(&id));
+        let visible = services.filter(|service| caller.sees(Resource::Service, &service.name));
+        let entries = visible.map(|service| (service.id.clone(), shape::service(&service, 1, 1)));
+        filtered(entries, Element::Service, &query, meter)
+    });
+    rendering.await
+}
+
+fn affordable_ids(app: &App, meter: &Meter) -> Vec<String> {
+    let ids = app.registrar.service_ids();
+    if meter.allows(ids.len() * DESCRIBING_STEPS) { ids } else { Vec::new() }
+}
+
+/// An object with the entries that the filter of the request admits.
+fn filtered(
+    entries: impl Iterator<Item = (String, impl Serialize)>,
+    element: Element,
+    query: &Query,
+    meter: &Meter,
+) -> Result<Response, ApiError> {
+    let filter = Filter::parse(query.text("filter").as_deref(), element, meter)?;
+    let entries = entries.take_while(|_| meter.allows(0));
+    let kept = entries.filter(|(_, entry)| filter.is_empty() || filter.admits_within(entry, meter));
+    Ok(json_body(meter.json(&streamed::object(kept), query.pretty())?.into()))
 }
 
 /// `/v1/agent/service/ID`. Clients can wait for a change with the hash of the last answer.
@@ -76,17 +99,22 @@ pub(super) async fn checks(
     caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let (node, checks) = (app.node.name(), app.registrar.checks());
-    let entry =
-        |c: &tidings_server::checks::CheckView| (c.check.id.clone(), shape::own_check(node, c));
-    let visible = checks.iter().filter(|it| match &it.service {
-        Some(service) => caller.sees(Resource::Service, &service.name),
-        None => caller.sees(Resource::Node, node),
+    let rendering = work::compute(move |meter| {
+        let node = app.node.name();
+        let ids = affordable_ids(&app, meter);
+        let owners = ids.iter().map(|id| Some(id.as_str())).chain([None]);
+        let visible = owners.flat_map(|owner| app.registrar.checks_of(owner)).filter(|view| {
+            match &view.service {
+                Some(service) => caller.sees(Resource::Service, &service.name),
+                None => caller.sees(Resource::Node, node),
+            }
+        });
+
+        let by_id = BTreeMap::from_iter(visible.map(|view| (view.check.id.clone(), view)));
+        let entries = by_id.into_iter().map(|(id, view)| (id, shape::own_check(node, &view)));
+        filtered(entries, Element::Check, &query, meter)
     });
-    let entries = Vec::from_iter(visible.map(entry));
-    let entries =
-        filter::apply(&query, Element::Check, entries, |(_, entry)| as_json(entry)).await?;
-    json(&BTreeMap::from_iter(entries), query.pretty())
+    rendering.await
 }
 
 pub(super) async fn register(

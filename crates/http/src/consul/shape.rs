@@ -77,17 +77,20 @@ pub(super) fn node_checks(host: &Host) -> Vec<api::Check> {
 }
 
 pub(super) fn service_checks(instance: &Instance) -> Vec<api::Check> {
+    sorted(instance.service.checks.iter().map(|own| service_check(instance, own)).collect())
+}
+
+pub(super) fn service_check(instance: &Instance, own: &Check) -> api::Check {
     let Instance { host, service, created, modified, .. } = instance;
-    let describe = |own| api::Check {
+    api::Check {
         create_index: *created,
         modify_index: *modified,
         ..check(&host.name, own, Some(service))
-    };
-    sorted(service.checks.iter().map(describe).collect())
+    }
 }
 
 /// Checks of one node in Consul's order.
-pub(super) fn sorted(mut checks: Vec<api::Check>) -> Vec<api::Check> {
+fn sorted(mut checks: Vec<api::Check>) -> Vec<api::Check> {
     checks.sort_by_cached_key(|check| check.id.to_lowercase());
     checks
 }
@@ -98,7 +101,7 @@ pub(super) fn own_check(node: &str, view: &CheckView) -> api::Check {
         output: view.output.clone(),
         interval: view.interval.map(duration::show).unwrap_or_default(),
         timeout: view.timeout.map(duration::show).unwrap_or_default(),
-        ..check(node, &view.check, view.service.as_ref())
+        ..check(node, &view.check, view.service.as_deref())
     }
 }
 

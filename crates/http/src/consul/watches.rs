@@ -14,7 +14,7 @@ use tidings_server::handlers::{Answer, Read};
 use tokio::sync::mpsc;
 
 use super::events::SentSince;
-use crate::server::{App, Caller};
+use crate::server::{App, Caller, work};
 
 /// A watch with a longer answer fails.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -23,7 +23,7 @@ pub(crate) async fn answer(app: Arc<App>, mut reads: mpsc::Receiver<Read>) {
     let mut routes = None; // an agent without watches does not build them
     while let Some(Read { target, events_since_ms, mut answer }) = reads.recv().await {
         let routes: Router = routes.get_or_insert_with(|| super::routes().served_by(&app)).clone();
-        tokio::spawn(async move {
+        work::spawn(async move {
             tokio::select! {
                 // A reload may remove the watch at any time.
                 result = read(&routes, &target, events_since_ms) => drop(answer.send(result)),

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::budget::{FREE_BYTES, SharedBody};
 use super::in_use::InUse;
-use super::work::{self, Meter};
+use super::work::{self, ClientId, Meter};
 use super::{ApiError, gzip};
 
 /// What one generation holds. Answers that nobody has asked for during two of them are dropped, and
@@ -29,7 +29,7 @@ const OVERHEAD_BYTES: usize = 256;
 #[derive(Default)]
 pub(crate) struct Answers {
     kept: Mutex<Kept>,
-    turns: InUse<Box<str>, tokio::sync::Mutex<Option<(Data, Answer)>>>,
+    turns: InUse<(Box<str>, Option<ClientId>), tokio::sync::Mutex<Option<(Data, Answer)>>>,
 }
 
 /// What an answer is rendered from.
@@ -81,8 +81,13 @@ impl Answers {
     }
 
     /// Only one request at a time renders for a key. It leaves its result here, for those that wait.
-    pub(crate) async fn turn(&self, key: &str) -> OwnedMutexGuard<Option<(Data, Answer)>> {
-        self.turns.get_or(key.into(), Default::default).lock_owned().await
+    /// `among` names a client whose requests have a turn of their own.
+    pub(crate) async fn turn(
+        &self,
+        key: &str,
+        among: Option<ClientId>,
+    ) -> OwnedMutexGuard<Option<(Data, Answer)>> {
+        self.turns.get_or((key.into(), among), Default::default).lock_owned().await
     }
 
     /// Takes an answer that was rendered from this version or a later one. The result has the body.
@@ -146,6 +151,8 @@ impl Rendered {
         let compressed = match (encoding, self.compressed.get()) {
             (Encoding::Plain, _) => &None,
             (Encoding::Gzip, Some(compressed)) => compressed,
+            // Other clients would wait for this one to get a thread.
+            (Encoding::Gzip, None) if work::backlogged_client().is_some() => &None,
             (Encoding::Gzip, None) => Box::pin(self.compress()).await?,
         };
         if compressed.is_some() {

@@ -177,12 +177,12 @@ impl Guard {
     }
 }
 
-pub(super) fn identify(app: &App, request: &Parts) -> Caller {
+pub(super) async fn identify(app: &App, request: &Parts) -> Caller {
     let Some(acl) = &app.acl else {
         return app.guard.lock().unwrap_or_else(PoisonError::into_inner).caller(request);
     };
     let secret = presented(request).next().map(Secret::new);
-    let known = acl.resolve(secret.as_ref().map(|it| it.hash));
+    let known = acl.resolve_aside(secret.as_ref().map(|it| it.hash)).await;
     Caller::new(secret, known)
 }
 

@@ -9,12 +9,15 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use tokio::sync::Semaphore;
 
 use super::ApiError;
 use super::work::{self, Meter};
 
 /// Shorter answers are sent as they are: they fit one packet anyway.
 const BYTES_MIN: usize = 1024;
+/// The bytes that may wait for a thread. Further answers go as they are, and so count in the budget.
+static WAITING_ROOM: Semaphore = Semaphore::const_new(64 << 20);
 
 pub(crate) async fn compress(request: Request, next: Next) -> Response {
     let accepted = accepts(request.headers());
@@ -28,7 +31,8 @@ pub(crate) async fn compress(request: Request, next: Next) -> Response {
             return ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text).into_response();
         }
     };
-    if !accepted || body.len() < BYTES_MIN {
+    let room = WAITING_ROOM.try_acquire_many(body.len().try_into().unwrap_or(u32::MAX));
+    if !accepted || body.len() < BYTES_MIN || room.is_err() {
         return Response::from_parts(head, Body::from(body));
     }
 

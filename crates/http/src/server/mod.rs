@@ -39,6 +39,7 @@ pub(super) mod samples;
 pub(super) mod serve;
 pub(super) mod session;
 pub(super) mod stages;
+pub(super) mod streamed;
 #[cfg(feature = "consensus")]
 pub(super) mod strong;
 #[cfg(feature = "consensus")]

@@ -101,7 +101,7 @@ impl Pipeline {
             head.extensions.insert(from);
         }
         let app = &*self.app;
-        let mut caller = guard::identify(app, &head);
+        let mut caller = guard::identify(app, &head).await;
         if let Some(acl) = &app.acl
             && caller.is_unknown()
             && !guard::is_open(head.uri.path())
@@ -184,7 +184,7 @@ impl Pipeline {
             if let Some(response) = answered {
                 break response;
             }
-            *caller = caller.now_known_as(acl.resolve(caller.token()));
+            *caller = caller.now_known_as(acl.resolve_aside(caller.token()).await);
             (head.uri, body) = (without_blocking(&head.uri), Body::empty());
         };
         let response = error::explain_method(&head.method, head.uri.path(), response);

@@ -91,7 +91,7 @@ async fn answer(
         }
         activity.begun.fetch_add(1, Ordering::Relaxed);
         activity.answering.store(true, Ordering::Relaxed);
-        let read = if request.method().is_safe() {
+        let read = if ends_with_its_client(&request) {
             Some(request)
         } else {
             unfinished.begin(pipeline.answer(request, from));
@@ -121,6 +121,11 @@ async fn answer(
         }
     }
     unfinished.finish().await;
+}
+
+/// A query to the members can wait for minutes, and only so many may be open.
+fn ends_with_its_client(request: &Request<Incoming>) -> bool {
+    request.method().is_safe() || request.uri().path().starts_with("/v1/tidings/query/")
 }
 
 /// A stream that fails if a request's head does not arrive in time, or if it is long and many

@@ -5,10 +5,10 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::Request;
 use http_body_util::BodyExt;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::support::{Agent, block_on, eventually, sleep};
+use crate::support::{Agent, MANAGEMENT, block_on, eventually, sleep};
 
 const WEB: &str = "/v1/health/service/web";
 
@@ -119,4 +119,46 @@ fn a_check_does_not_expire_while_its_report_may_wait_at_a_stalled_port() {
     agent.put("/v1/agent/check/pass/reported", b"");
     sleep(Duration::from_secs(1));
     assert_eq!([status("reported"), status("silent")], ["passing", "critical"]);
+}
+
+#[test]
+fn a_registration_does_not_multiply_its_input() {
+    let agent = with_instances(0);
+    let header = json!({ "h".repeat(30_000): vec!["1"; 8000] });
+    let check =
+        json!({ "Name": "x", "HTTP": "http://127.0.0.1:1", "Interval": "1h", "Header": header });
+    let refusal = agent.put("/v1/agent/check/register", check.to_string().as_bytes());
+    assert!(refusal.status == 400 && refusal.text().contains("all headers"), "{}", refusal.text());
+
+    let checks = ["critical", "warning", "passing"]
+        .map(|status| json!({ "CheckID": "a", "TTL": "1h", "Status": status }));
+    agent.put(
+        "/v1/agent/service/register",
+        json!({ "Name": "db", "Checks": checks }).to_string().as_bytes(),
+    );
+    assert_eq!(agent.get("/v1/agent/checks").json()["a"]["Status"], "passing");
+}
+
+#[test]
+fn a_token_with_many_large_policies_follows_a_change_of_the_smallest() {
+    let agent = Agent::start_with_acl("a", "deny", &[]);
+    let manage = |path: &str, body: Value| {
+        agent.request_as(MANAGEMENT, "PUT", path, body.to_string().as_bytes()).json()
+    };
+    let policy = |number: usize, count: usize, level: &str| {
+        let rules =
+            (0..count).map(|rule| format!("key \"{number}/{rule}\" {{ policy = \"{level}\" }}\n"));
+        json!({ "Name": format!("p{number}"), "Rules": String::from_iter(rules) })
+    };
+    let links = Vec::from_iter((0..12).map(|number| json!({ "ID": manage("/v1/acl/policy", policy(number, 500 + number, "read"))["ID"] })));
+    let token = manage("/v1/acl/token", json!({ "Policies": links }));
+    let read = |key: &str| {
+        agent.begin_as(token["SecretID"].as_str().unwrap(), "GET", &format!("/v1/kv/{key}"), b"")
+    };
+    assert_eq!(["0/0", "11/0", "12/0"].map(|key| read(key).answer().status), [404, 404, 403]);
+
+    let waiting = read(&format!("0/0?index={}", read("0/0").answer().index()));
+    waiting.assert_waits();
+    manage(&format!("/v1/acl/policy/{}", links[0]["ID"].as_str().unwrap()), policy(0, 1, "deny"));
+    assert_eq!(waiting.answer().status, 403);
 }

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::rules::{Level, Rule};
 use super::state::State;
-use super::table::Tables;
+use super::table::{Merged, Tables};
 use super::{ANONYMOUS, Acl, AclToken, Grants, Kind, Resource, Rights};
 use crate::config::tokens::{Access, Token};
 
@@ -28,6 +30,20 @@ impl Acl {
         self.unexpired(state.caller(token.or_else(|| state.file.as_ref()?.default)))
     }
 
+    /// As [`Acl::resolve`]. But if the rules of a token have to be merged first, that happens on
+    /// another thread, and without the lock that all requests need.
+    pub async fn resolve_aside(&self, token: Option<Token>) -> Option<Caller> {
+        static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
+
+        let Some(policies) = self.state().unmerged(token) else { return self.resolve(token) };
+        let merged = Arc::clone(&self.state().merged);
+        let turn = Box::pin(ONE_AT_A_TIME.lock()).await;
+
+        // The result keeps the table in use until the token has it.
+        let _held = spawn_blocking(move || (merged.of(policies), turn)).await;
+        self.resolve(token)
+    }
+
     /// An unknown token may have been created on another agent a moment ago.
     pub async fn resolve_or_sync(&self, token: Option<Token>) -> Option<Caller> {
         let is_deleted = token.is_some_and(|it| self.state().deleted_secrets.contains(&it));
@@ -45,8 +61,14 @@ impl Acl {
 
     /// Waits until a token no longer has these rights.
     pub async fn changed(&self, token: Option<Token>, rights: &Rights) {
+        // Rules that await a merge count as changed. To wait for it would keep the old ones in force.
+        let resolved = || {
+            let is_quick = self.state().unmerged(token).is_none();
+            is_quick.then(|| self.resolve(token)).flatten()
+        };
+
         let mut changes = self.changes();
-        while let Some(caller) = self.resolve(token).filter(|caller| *caller.rights == *rights) {
+        while let Some(caller) = resolved().filter(|caller| *caller.rights == *rights) {
             let left = caller.expires_ms.map(|at| at.saturating_sub(self.now_ms()));
             // Timers do not follow a clock that is set.
             let pause = Duration::from_millis(left.unwrap_or(0)).min(CLOCK_PERIOD);
@@ -120,23 +142,52 @@ impl State {
     /// `None` if a policy or a role is missing without being deleted, because it may deny something.
     /// `is_meant` knows the datacenter in which the rights apply.
     pub(super) fn rights_of(&self, token: &AclToken, is_meant: IsMeant<'_>) -> Option<Arc<Rights>> {
+        let grants = self.grants_of(token)?;
+        let rules: Vec<Rule> =
+            grants.iter().flat_map(|it| self.rules_of_identities(it, is_meant)).collect();
+
+        let mut tables = self.merged.of(self.policies_in(&grants, is_meant)?);
+        tables.extend((!rules.is_empty()).then(|| Arc::new(Tables::of(&rules))));
+        Some(Rights::of_tables(tables, self.options.allows_by_default))
+    }
+
+    /// The policies of a token whose rights are not known yet, if it takes long to merge them.
+    fn unmerged(&self, token: Option<Token>) -> Option<Vec<Arc<Tables>>> {
+        let accessor = match token.or_else(|| self.file.as_ref()?.default) {
+            Some(token) if self.file.iter().any(|file| file.access_of(token).is_some()) => {
+                return None;
+            }
+            Some(token) => self.accessors.get(&token)?.first()?,
+            None => ANONYMOUS,
+        };
+        let known = self
+            .tokens
+            .get(accessor)
+            .filter(|known| self.has_copy && known.caller.get().is_none())?;
+
+        let is_here = |name: &str| name == self.options.datacenter;
+        let policies = self.policies_in(&self.grants_of(&known.token)?, &is_here)?;
+        Merged::takes_long(&policies).then_some(policies)
+    }
+
+    fn grants_of<'a>(&'a self, token: &'a AclToken) -> Option<Vec<&'a Grants>> {
         let mut grants = vec![&token.grants];
         for link in token.roles.iter().filter(|it| !self.is_deleted(Kind::Role, &it.id)) {
             grants.push(&self.roles.get(&link.id)?.grants);
         }
-        let (links, mut policies) = (grants.iter().flat_map(|it| &it.policies), BTreeMap::new());
+        Some(grants)
+    }
+
+    fn policies_in(&self, grants: &[&Grants], is_meant: IsMeant<'_>) -> Option<Vec<Arc<Tables>>> {
+        let links = grants.iter().flat_map(|it| &it.policies);
+        let mut policies = BTreeMap::new();
         for link in links.filter(|it| !self.is_deleted(Kind::Policy, &it.id)) {
             let (policy, tables) = self.policies.get(&link.id)?;
             if is_in(&policy.datacenters, is_meant) {
                 policies.insert(&link.id, Arc::clone(tables));
             }
         }
-        let rules: Vec<Rule> =
-            grants.iter().flat_map(|it| self.rules_of_identities(it, is_meant)).collect();
-        let identities = (!rules.is_empty()).then(|| Arc::new(Tables::of(&rules)));
-        let mut tables = self.merged.of(policies.into_values().collect());
-        tables.extend(identities);
-        Some(Rights::of_tables(tables, self.options.allows_by_default))
+        Some(policies.into_values().collect())
     }
 
     fn rules_of_identities(&self, grants: &Grants, is_meant: IsMeant<'_>) -> Vec<Rule> {

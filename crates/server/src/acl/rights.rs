@@ -220,11 +220,11 @@ mod tests {
                 is_prefix: rng.bool(),
                 level: rng.choice([Level::Read, Level::Write, Level::Write, Level::Deny]).unwrap(),
             };
-            let policies = Vec::from_iter((0..10).map(|_| Rules(vec![rule()])));
+            let policies = Vec::from_iter((0..14).map(|_| Rules(vec![rule()])));
             let tables = policies.iter().map(|rules| Arc::new(Tables::of(&rules.0)));
             let separate = Rights::of_tables(tables.collect(), false);
             let merged = Rights::of_rules(&policies, false);
-            assert_eq!(merged.policies.len(), 1);
+            assert_eq!(merged.policies.len(), 9);
 
             for prefix in names {
                 let below = names.iter().filter(|name| name.starts_with(prefix));

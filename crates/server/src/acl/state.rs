@@ -26,7 +26,7 @@ pub(super) struct State {
     pub(super) policies: BTreeMap<String, (Policy, Arc<Tables>)>,
     pub(super) roles: BTreeMap<String, Role>,
     pub(super) tokens: HashMap<String, KnownToken>,
-    pub(super) merged: Merged,
+    pub(super) merged: Arc<Merged>,
     /// Sorted. Only concurrent creations give a secret several, and then the first one counts.
     pub(super) accessors: HashMap<Token, Vec<String>>,
     /// The keys of deleted records. They stay here even if the keyspace loses the delete.

@@ -1,7 +1,8 @@
 //! Rules, arranged for lookups. All tokens with the same policy share its tables.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::rules::{Level, Resource, Rule};
 
@@ -24,9 +25,11 @@ pub(super) struct Levels(Vec<(Arc<[u8]>, Level)>);
 #[derive(Default)]
 pub(super) struct Merged(Mutex<HashMap<blake3::Hash, Arc<Tables>>>);
 
-/// A lookup asks each policy, so more are merged. To merge fewer would copy a large policy for
-/// every token that has a small one beside it.
+/// A lookup asks each policy, so all but this many are merged. The largest stay as they are, or
+/// they would be copied for every token that has a small policy beside them.
 const SEPARATE_MAX: usize = 8;
+/// To merge more rules takes over a millisecond.
+const QUICK_RULES_MAX: usize = 5000;
 
 impl Tables {
     pub(super) fn of(rules: &[Rule]) -> Tables {
@@ -44,6 +47,10 @@ impl Tables {
 
     pub(super) fn get(&self, resource: Resource) -> Option<&Table> {
         self.0.get(&resource)
+    }
+
+    fn rules(&self) -> usize {
+        self.0.values().map(|table| table.exact.0.len() + table.prefixes.0.len()).sum()
     }
 
     fn merged(policies: &[Arc<Tables>]) -> Tables {
@@ -71,24 +78,37 @@ impl Tables {
 
 impl Merged {
     /// A few tables that have all the rules of these policies.
-    pub(super) fn of(&self, policies: Vec<Arc<Tables>>) -> Vec<Arc<Tables>> {
-        if policies.len() <= SEPARATE_MAX {
+    pub(super) fn of(&self, mut policies: Vec<Arc<Tables>>) -> Vec<Arc<Tables>> {
+        if policies.len() <= SEPARATE_MAX + 1 {
             return policies;
         }
+        policies.sort_by_cached_key(|policy| Reverse(policy.rules()));
+        let smaller = policies.split_off(SEPARATE_MAX);
 
         let mut hasher = blake3::Hasher::new();
-        for (resource, table) in policies.iter().flat_map(|policy| &policy.0) {
+        for (resource, table) in smaller.iter().flat_map(|policy| &policy.0) {
             hasher.update(&[*resource as u8]).update(&table.digest);
         }
+        let digest = hasher.finalize();
 
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let merge = || Arc::new(Tables::merged(&policies));
-        vec![Arc::clone(known.entry(hasher.finalize()).or_insert_with(merge))]
+        let known = self.locked().get(&digest).cloned();
+        let merged = known.unwrap_or_else(|| Arc::new(Tables::merged(&smaller)));
+        self.locked().insert(digest, Arc::clone(&merged));
+        policies.push(merged);
+        policies
     }
 
-    pub(super) fn forget_unused(&mut self) {
-        let known = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|_, tables| Arc::strong_count(tables) > 1);
+    pub(super) fn takes_long(policies: &[Arc<Tables>]) -> bool {
+        policies.len() > SEPARATE_MAX + 1
+            && policies.iter().map(|policy| policy.rules()).sum::<usize>() > QUICK_RULES_MAX
+    }
+
+    pub(super) fn forget_unused(&self) {
+        self.locked().retain(|_, tables| Arc::strong_count(tables) > 1);
+    }
+
+    fn locked(&self) -> MutexGuard<'_, HashMap<blake3::Hash, Arc<Tables>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -173,6 +173,10 @@ impl Definition {
             }
             checks.push(read);
         }
+        checks.reverse();
+        checks.retain(|check| ids.remove(&check.id));
+        checks.reverse();
+
         let records = || checks.iter().map(|check| check.record(Health::Critical));
         mesh::read(fields, &mut service, |service| admit(service, records()).is_ok());
         fields.warn_of_unused("a service");

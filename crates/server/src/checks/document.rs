@@ -224,6 +224,7 @@ impl Fields {
     /// The headers of an HTTP request: each name has one value or a list of them.
     pub(crate) fn header_lists(&self) -> Result<Vec<(String, String)>, String> {
         let mut headers = Vec::new();
+        let mut bytes_of_names = 0;
         for (name, value) in self.values.values() {
             let texts = match value {
                 Value::Array(items) => items.iter().map(scalar).collect(),
@@ -233,6 +234,14 @@ impl Fields {
             let texts = texts.ok_or_else(|| {
                 unexpected(&format!("{}{name}", self.path), value, "a list of strings")
             })?;
+
+            // Each value gets a copy of its name.
+            bytes_of_names += name.len() * texts.len();
+            if bytes_of_names > HEADER_NAMES_BYTES_MAX {
+                let expected =
+                    format!("at most {HEADER_NAMES_BYTES_MAX} bytes in the names of all headers");
+                return Err(format!("{}{}: expected {expected}", self.path, short(name)));
+            }
             headers.extend(texts.into_iter().map(|text| (self.trimmed(name.clone()), text)));
         }
         Ok(headers)
@@ -371,6 +380,7 @@ const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX as u64);
 const SHOWN_MAX: usize = 60;
 /// Warnings about one document. One more says that others are left out.
 const WARNINGS_MAX: usize = 20;
+const HEADER_NAMES_BYTES_MAX: usize = 256 * 1024;
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,6 @@
 //! Shows the registrations of this agent, with what only it knows.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidings::Service;
@@ -17,7 +18,7 @@ pub struct CheckView {
     pub check: Check,
     pub output: String,
     /// The service that it belongs to, if any.
-    pub service: Option<Service>,
+    pub service: Option<Arc<Service>>,
     /// Only a check that runs periodically has this, and `timeout`.
     pub interval: Option<Duration>,
     pub timeout: Option<Duration>,
@@ -26,7 +27,12 @@ pub struct CheckView {
 impl Registrar {
     /// The services of this agent, by id.
     pub fn services(&self) -> Vec<Service> {
-        self.state().all_services().collect()
+        self.service_ids().iter().filter_map(|id| self.service(id)).collect()
+    }
+
+    /// With these, a long list takes the lock for one service at a time, and reports get their turn.
+    pub fn service_ids(&self) -> Vec<String> {
+        self.state().services().keys().cloned().collect()
     }
 
     pub fn service(&self, id: &str) -> Option<Service> {
@@ -38,13 +44,6 @@ impl Registrar {
         let state = self.state();
         let named = state.services().iter().filter(|(_, known)| known.service.name() == name);
         named.map(|(id, known)| known.service.unpack(id)).collect()
-    }
-
-    /// The checks of all services and of the node.
-    pub fn checks(&self) -> Vec<CheckView> {
-        let state = self.state();
-        let owners = state.services().keys().map(String::as_str).chain([NODE]);
-        owners.flat_map(|owner| views(&state, owner)).collect()
     }
 
     /// The checks of one service, or those of the node.
@@ -76,16 +75,17 @@ fn listed(mut all: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 fn views(state: &State, owner: &str) -> Vec<CheckView> {
+    let service = state.service(owner).map(Arc::new);
     let view = |running: &Running| CheckView {
         check: running.definition.record(running.health),
         output: running.output.clone(),
-        service: state.service(owner),
+        service: service.clone(),
         interval: running.definition.probe.is_periodic().then_some(running.definition.interval),
         timeout: running.definition.probe.is_periodic().then_some(running.definition.timeout),
     };
     let maintenance = state.maintenance_check(owner).map(|check| {
         let output = check.notes.clone();
-        CheckView { check, output, service: state.service(owner), interval: None, timeout: None }
+        CheckView { check, output, service: service.clone(), interval: None, timeout: None }
     });
     state.checks_of(owner).map(view).chain(maintenance).collect()
 }

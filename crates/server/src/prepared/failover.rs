@@ -165,7 +165,8 @@ impl Search<'_> {
         let held =
             timeout_at(self.deadline, copy.settled()).await.map_err(|_| late(&outcome.site))?;
         let (listing, rights) = (held.usable(true)?.listing(), (self.asker)(&outcome.site));
-        (outcome.instances, outcome.is_filtered) = self.query.service.select(listing, &rights);
+        (outcome.instances, outcome.is_filtered) =
+            self.queries.selections.select(&self.query.service, listing, &rights);
         outcome.age = held.age();
         held.fault.map_or(Ok(()), Err)
     }

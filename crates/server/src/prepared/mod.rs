@@ -40,6 +40,7 @@ pub struct Queries {
     acl: Option<Arc<Acl>>,
     site: String,
     table: Mutex<Arc<Table>>,
+    selections: selection::Selections,
     #[cfg(feature = "sites")]
     foreign: failover::ForeignTables,
     /// Two writes at once could both take a name.
@@ -67,6 +68,7 @@ impl Queries {
             acl,
             site: site.to_owned(),
             table: Mutex::default(),
+            selections: Default::default(),
             #[cfg(feature = "sites")]
             foreign: Mutex::default(),
             writing: tokio::sync::Mutex::default(),

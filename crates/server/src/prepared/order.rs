@@ -13,18 +13,19 @@ use super::{Outcome, Queries};
 impl Queries {
     /// The order is random, or by the round trip from `near`, which replaces the query's own `Near`.
     /// Only the round trips within this site are known.
-    pub async fn arrange(
+    pub async fn arranged(
         &self,
-        outcome: &mut Outcome,
+        outcome: &Outcome,
         near: Option<&str>,
         client: Option<IpAddr>,
-    ) -> Result<(), Stopped> {
-        fastrand::shuffle(&mut outcome.instances);
+    ) -> Result<Vec<Arc<PackedInstance>>, Stopped> {
+        let mut instances = outcome.instances.to_vec();
+        fastrand::shuffle(&mut instances);
         if let Some(origin) = self.origin(outcome, near, client) {
             let distances = self.distances(origin, &outcome.instances).await?;
-            outcome.instances.sort_by_cached_key(|instance| distances[&instance.host.id]);
+            instances.sort_by_cached_key(|instance| distances[&instance.host.id]);
         }
-        Ok(())
+        Ok(instances)
     }
 
     /// The node whose round trips give the order, unless that is random.

@@ -16,7 +16,7 @@ pub struct Outcome {
     pub query: Arc<Definition>,
     /// Where the instances are.
     pub site: String,
-    pub instances: Vec<Arc<PackedInstance>>,
+    pub instances: Arc<[Arc<PackedInstance>]>,
     /// How many known sites come before that one.
     pub failovers: usize,
     /// For how long that site has not answered.
@@ -74,7 +74,8 @@ impl Queries {
     ) -> Result<Outcome, QueryError> {
         let listing = self.catalog.packed(&query.service.name);
         self.check_running()?;
-        let (instances, is_filtered) = query.service.select(&listing, &asker(&self.site));
+        let (instances, is_filtered) =
+            self.selections.select(&query.service, &listing, &asker(&self.site));
         Ok(Outcome { instances, is_filtered, ..Outcome::empty(query, &self.site) })
     }
 

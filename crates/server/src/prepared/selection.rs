@@ -1,20 +1,69 @@
 //! Chooses the instances of a service that a query wants.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tidings::services::{Health, PackedInstance, PackedListing};
 
 use super::definition::Wanted;
 use crate::acl::{Resource, Rights};
 
-impl Wanted {
-    /// Also returns whether the rights hide an instance.
+/// The latest choices from large services, so that not every run looks at every instance.
+#[derive(Default)]
+pub(super) struct Selections(Mutex<VecDeque<Selection>>);
+
+struct Selection {
+    wanted: Wanted,
+    /// The catalog replaces a listing that changes.
+    listing: Weak<PackedListing>,
+    rules: [u128; 2],
+    selected: Selected,
+}
+
+/// The instances, and whether the rights hide one.
+type Selected = (Arc<[Arc<PackedInstance>]>, bool);
+
+const SMALL_SERVICE_MAX: usize = 8;
+const KEPT_MAX: usize = 64;
+
+impl Selections {
     pub(super) fn select(
         &self,
-        listing: &PackedListing,
+        wanted: &Wanted,
+        listing: &Arc<PackedListing>,
         rights: &Rights,
-    ) -> (Vec<Arc<PackedInstance>>, bool) {
+    ) -> Selected {
+        if listing.instances.len() <= SMALL_SERVICE_MAX {
+            return wanted.select(listing, rights);
+        }
+
+        let locked = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let rules =
+            [Resource::Node, Resource::Service].map(|resource| rights.fingerprint(resource));
+        let weak = Arc::downgrade(listing);
+        let fits = |kept: &&Selection| {
+            kept.listing.ptr_eq(&weak) && kept.rules == rules && kept.wanted == *wanted
+        };
+        if let Some(kept) = locked().iter().find(fits) {
+            return kept.selected.clone();
+        }
+
+        let selected = wanted.select(listing, rights);
+        let mut all = locked();
+        all.retain(|kept| kept.listing.strong_count() > 0);
+        all.push_front(Selection {
+            wanted: wanted.clone(),
+            listing: weak,
+            rules,
+            selected: selected.clone(),
+        });
+        all.truncate(KEPT_MAX);
+        selected
+    }
+}
+
+impl Wanted {
+    fn select(&self, listing: &PackedListing, rights: &Rights) -> Selected {
         let mut instances = listing.instances.clone();
         instances.retain(|it| {
             rights.may_read(Resource::Service, it.service.name())
@@ -23,7 +72,7 @@ impl Wanted {
         let is_filtered = instances.len() < listing.instances.len();
         instances.retain(|it| self.is_healthy(it) && self.has_tags(it) && self.has_meta(it));
         PackedInstance::avoid_suspects(&mut instances);
-        (instances, is_filtered)
+        (instances.into(), is_filtered)
     }
 
     fn is_healthy(&self, PackedInstance { host, service, health, .. }: &PackedInstance) -> bool {

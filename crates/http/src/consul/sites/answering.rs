@@ -47,7 +47,9 @@ pub(crate) async fn serve(app: Arc<App>, mut inquiries: mpsc::Receiver<Inquiry>)
                 Inquiry::Call { origin, bytes, answer } => {
                     let places = if matches!(origin, Origin::Pool(_)) { &pool } else { &kept };
                     let place = Arc::clone(places).try_acquire_owned().ok();
-                    tokio::spawn(async move { host.call(origin, bytes, answer, place).await });
+                    crate::server::work::spawn(async move {
+                        host.call(origin, bytes, answer, place).await
+                    });
                 }
             }
         }

@@ -70,6 +70,16 @@ async fn answer(
     caller: Caller,
     request: Request,
 ) -> Result<Response, ApiError> {
+    // What a read brings from there may have megabytes, which are filtered here.
+    let is_copied =
+        matches!(Target::of(request.method(), request.uri().path()), Some(Target::Service(_)));
+    if request.method().is_safe() && !is_copied && app.acl.is_some() {
+        return crate::server::work::beside(ask_site(app, caller, request)).await;
+    }
+    ask_site(app, caller, request).await
+}
+
+async fn ask_site(app: Arc<App>, caller: Caller, request: Request) -> Result<Response, ApiError> {
     let (head, body) = request.into_parts();
     let query = Query::parse(head.uri.query().unwrap_or_default());
     let found = other_site(&app, &query).zip(Target::of(&head.method, head.uri.path()));

@@ -33,7 +33,7 @@ use tidings_store::slot::Position;
 use self::conditions::Condition;
 use super::consensus::switch;
 use crate::server::query::{Query, path_bytes};
-use crate::server::{ApiError, App, Caller, Need, Routes, body_within, json};
+use crate::server::{ApiError, App, Caller, Need, Routes, body_within, json, work};
 
 pub(super) use self::metrics::metrics;
 
@@ -123,7 +123,10 @@ async fn read(
     let Some(Entry { value, left_ms, .. }) = done.entry else {
         return Ok((StatusCode::NOT_FOUND, headers).into_response());
     };
-    let (kind, response) = shown(&value, in_base64, query.pretty())?;
+    let (kind, response) = match value {
+        Value::Bytes(_) => shown(&value, in_base64, query.pretty())?,
+        _ => work::beside(async move { shown(&value, in_base64, query.pretty()) }).await?,
+    };
     headers.insert(KIND, HeaderValue::from_static(kind));
     // A browser must not take a value for a page.
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

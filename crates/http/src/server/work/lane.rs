@@ -10,7 +10,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use crate::server::in_use::InUse;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct ClientId {
+pub(crate) struct ClientId {
     pub(super) address: IpAddr,
     pub(super) token: Option<Token>,
 }
@@ -27,13 +27,21 @@ impl Lane {
         Lane { width, threads: Arc::new(Semaphore::new(width)), places: InUse::default() }
     }
 
+    pub(super) fn has_place_for(&self, client: ClientId) -> bool {
+        self.places_of(client).available_permits() > 0
+    }
+
+    fn places_of(&self, client: ClientId) -> Arc<Semaphore> {
+        self.places.get_or(client, || Semaphore::new(self.width))
+    }
+
     /// A job that is dropped while it waits never runs.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         client: ClientId,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        let places = self.places.get_or(client, || Semaphore::new(self.width));
+        let places = self.places_of(client);
         let threads = Arc::clone(&self.threads);
 
         // The caller may itself need a thread to go on. If it held the permits, all could be stuck.

@@ -5,6 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use serde::Serialize;
+
 use crate::server::ApiError;
 
 /// Once it has refused a step, the job may skip all that is left, because its result is discarded.
@@ -16,8 +18,8 @@ pub(crate) struct Meter {
 }
 
 /// The body of an answer. Writing to it counts as work.
-pub(crate) struct MeteredBody<'a> {
-    pub(crate) bytes: Vec<u8>,
+struct MeteredBody<'a> {
+    bytes: Vec<u8>,
     meter: &'a Meter,
 }
 
@@ -52,8 +54,13 @@ impl Meter {
         self.allows(steps)
     }
 
-    pub(crate) fn body(&self) -> MeteredBody<'_> {
-        MeteredBody { bytes: Vec::new(), meter: self }
+    pub(crate) fn json(&self, value: &impl Serialize, pretty: bool) -> Result<Vec<u8>, ApiError> {
+        let mut body = MeteredBody { bytes: Vec::new(), meter: self };
+        let written = match pretty {
+            true => serde_json::to_writer_pretty(&mut body, value),
+            false => serde_json::to_writer(&mut body, value),
+        };
+        written.map(|()| body.bytes).map_err(ApiError::internal)
     }
 
     /// Runs a job. The outer error has the steps that it needs at least.
@@ -74,15 +81,24 @@ impl Meter {
 
 impl io::Write for MeteredBody<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.bytes.len() > BODY_BYTES_MAX || !self.meter.allows(bytes.len()) {
-            let text = format!("the answer has more than {BODY_BYTES_MAX} bytes: add a filter");
-            return Err(io::Error::other(text));
+            return Err(too_long());
         }
         self.bytes.extend_from_slice(bytes);
-        Ok(bytes.len())
+        Ok(())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+#[cold]
+fn too_long() -> io::Error {
+    io::Error::other(format!("the answer has more than {BODY_BYTES_MAX} bytes: add a filter"))
 }

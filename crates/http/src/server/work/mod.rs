@@ -9,7 +9,7 @@ mod meter;
 mod tests;
 
 use std::cell::Cell;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -17,7 +17,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use tidings_server::config::tokens::Token;
 use tokio::sync::Notify;
 
-use self::lane::{ClientId, Lane};
+pub(crate) use self::lane::ClientId;
+use self::lane::Lane;
 pub(crate) use self::meter::Meter;
 use super::ApiError;
 
@@ -44,11 +45,18 @@ struct Abandonment(Arc<AtomicBool>);
 #[derive(Default)]
 struct Woken(Notify);
 
+/// The address of the client for work that has no socket of its own.
+pub(crate) const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+
 const STEPS_IN_PLACE: u64 = 60_000;
 const SHORT_STEPS: u64 = 4_000_000;
 
 impl Workers {
-    pub(crate) fn new(cores: usize) -> Arc<Workers> {
+    pub(crate) fn for_all_cores() -> Arc<Workers> {
+        Workers::new(std::thread::available_parallelism().map_or(1, usize::from))
+    }
+
+    fn new(cores: usize) -> Arc<Workers> {
         Arc::new(Workers { short: Lane::new(cores), long: Lane::new(cores) })
     }
 
@@ -67,6 +75,21 @@ impl Workers {
 pub(super) fn note_token(token: Option<Token>) {
     let note = |client: &Client| client.id.set(ClientId { token, ..client.id.get() });
     let _ = CLIENT.try_with(note); // without a socket, nobody takes turns
+}
+
+/// The present client, if its next job may have to wait for its earlier ones.
+pub(crate) fn backlogged_client() -> Option<ClientId> {
+    let Client { workers, id } = CLIENT.try_with(Client::clone).ok()?;
+    let has_places = workers.short.has_place_for(id.get()) && workers.long.has_place_for(id.get());
+    (!has_places).then(|| id.get())
+}
+
+/// Spawns a task whose work counts as that of the present client.
+pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
+    match CLIENT.try_with(Client::clone) {
+        Ok(client) => tokio::spawn(CLIENT.scope(client, task)),
+        Err(_) => tokio::spawn(task),
+    };
 }
 
 /// Runs a job that has no effects. It begins in place, and begins again in a lane if it is costly.
