@@ -31,6 +31,13 @@ fn weeks_of_churn_keep_their_rules() {
     assert!(violations.is_empty(), "weeks that break each rule: {violations:?}");
 }
 
+/// In this week, a node misses a `force-leave`, and a peer pushes the records to it a minute later.
+#[test]
+fn a_late_departure_does_not_begin_its_retention_again() {
+    let broken = week::run(652, Text::Off).broken;
+    assert!(broken.is_empty(), "{broken:?}");
+}
+
 fn seeds() -> std::ops::Range<u64> {
     let Ok(range) = std::env::var("SEEDS") else { return 0..if soak() { 5000 } else { 30 } };
     let (from, to) = range.split_once("..").expect("SEEDS is a range, such as 17..18");

@@ -16,7 +16,7 @@ use crate::base::id::NodeId;
 use crate::detection::message::Ping;
 use crate::io::{Alarm, RequestId};
 use crate::limits::STREAM_BYTES_MAX;
-use crate::membership::call::Call;
+use crate::membership::call::{Call, read_age};
 use crate::membership::record::Record;
 use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{Frames, kind};
@@ -145,6 +145,7 @@ impl Node {
     ) -> Result<(), DecodeError> {
         let (mut joining, mut records) = (false, Vec::new());
         let mut meant_for = None;
+        let mut gone_for = None;
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
             match kind {
@@ -171,7 +172,8 @@ impl Node {
                         self.replica().take_over_writes(&record);
                     }
                 }
-                kind::MEMBER => records.push(Record::decode(body)?),
+                kind::GONE_FOR => gone_for = Some(read_age(&mut Reader::new(body))?),
+                kind::MEMBER => records.push((Record::decode(body)?, gone_for.take())),
                 kind::MEMBER_PUSH => {} // the records follow
                 kind::MEMBER_DIGEST => {
                     self.swim().put_members_page(&MemberDigest::decode(body)?, response);
@@ -180,8 +182,8 @@ impl Node {
             }
         }
         self.env.stats.sync_records_received += records.len() as u64;
-        for record in &records {
-            self.swim().apply_record(record, Source::Sync);
+        for (record, gone_for) in &records {
+            self.swim().take_pushed(record, *gone_for);
             self.swim().put_removed(record, response);
         }
         Ok(())

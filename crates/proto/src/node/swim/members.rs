@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::anti_entropy::digest::MembersEnd;
 use crate::base::clocks::Hlc;
@@ -128,6 +129,16 @@ impl SwimCx<'_> {
             }
         }
         Err(DecodeError::Truncated("member page"))
+    }
+
+    /// Applies a record that a peer has pushed at the end of a sync.
+    pub(crate) fn take_pushed(&mut self, record: &Record<'_>, gone_for: Option<Duration>) {
+        let before = self.swim.standing_of(record.id);
+        self.apply_record(record, Source::Sync);
+
+        if let Some(age) = gone_for.filter(|_| self.swim.standing_of(record.id) != before) {
+            self.inherit_age(record.id, age);
+        }
     }
 
     /// Applies a received record. A stale one costs only a lookup and a comparison.

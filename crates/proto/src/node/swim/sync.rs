@@ -187,6 +187,7 @@ impl SwimCx<'_> {
                 && known
                 && self.env.out.bytes.len() - start < self.page_bytes()
             {
+                put_age(self.age_of(slot), &mut self.env.out.bytes);
                 self.swim.put_member(slot, &mut self.env.out.bytes);
                 self.env.stats.sync_records_sent += 1;
             }
@@ -197,6 +198,17 @@ impl SwimCx<'_> {
         }
         let asked = PendingRequest { ask: RequestKind::Push, peer: Some(peer), addr };
         self.gossip().ask(start, asked, SYNC_TIMEOUT);
+    }
+
+    /// For how long a member has been gone, unless it is live.
+    fn age_of(&self, slot: Slot) -> Option<Duration> {
+        if self.swim.table.standing(slot).is_live() {
+            return None;
+        }
+
+        let age = self.swim.gone_for(slot, self.env.now.mono);
+        let is_forgotten = self.swim.table.is_forgotten(slot);
+        Some(if is_forgotten { age.max(self.env.config.member_retention) } else { age })
     }
 
     fn page_bytes(&self) -> usize {
@@ -225,16 +237,16 @@ impl SwimCx<'_> {
                 end.next = Some(u64::from(slot));
                 break;
             }
-            if !self.swim.table.standing(slot).is_live() {
-                let mut age = self.swim.gone_for(slot, self.env.now.mono);
-                if self.swim.table.is_forgotten(slot) {
-                    age = age.max(self.env.config.member_retention);
-                }
-                put_frame(out, kind::GONE_FOR, |out| put_varint(out, age.as_millis() as u64));
-            }
+            put_age(self.age_of(slot), out);
             self.swim.put_member(slot, out);
             self.env.stats.sync_records_sent += 1;
         }
         end.put(out);
+    }
+}
+
+fn put_age(age: Option<Duration>, out: &mut Vec<u8>) {
+    if let Some(age) = age {
+        put_frame(out, kind::GONE_FOR, |out| put_varint(out, age.as_millis() as u64));
     }
 }
