@@ -3,13 +3,14 @@
 //! fjall would keep 64 MB of journal, and go on in the same file after a flush of it has failed.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use tidings_files::{Identity, if_present, private, sync_folder};
 
 use super::directory::numbered;
 use super::journal::{self, SUFFIX, Seal};
+use super::space::is_full;
 use crate::Bytes;
 
 pub(super) struct Log {
@@ -29,6 +30,8 @@ struct Active {
     written: u64,
     /// The length of the file, with the zeros at its end.
     length: u64,
+    /// The zeros up to here have blocks on the disk.
+    allocated: u64,
     /// A write has failed, so nobody knows what the disk holds after `written`.
     is_spoilt: bool,
 }
@@ -101,7 +104,16 @@ impl Active {
         let file = private::options().truncate(true).open(&path)?;
         sync_folder(folder)?;
         let identity = Identity::from(&file.metadata()?);
-        Ok(Active { number, path, file, identity, written: 0, length: 0, is_spoilt: false })
+        Ok(Active {
+            number,
+            path,
+            file,
+            identity,
+            written: 0,
+            length: 0,
+            allocated: 0,
+            is_spoilt: false,
+        })
     }
 
     fn write(&mut self, batch: &[u8]) -> io::Result<()> {
@@ -115,9 +127,26 @@ impl Active {
             }
         }
         self.file.write_all(batch)?;
+        if end > self.allocated && batch.len() <= SMALL_BATCH_BYTES {
+            self.allocate_after(end)?;
+        }
+
         self.file.sync_data()?;
         self.written = end;
         Ok(())
+    }
+
+    /// Writes zeros ahead. Otherwise nearly every small commit would need a new block, and its
+    /// flush would have to write the tables of the file system too.
+    fn allocate_after(&mut self, end: u64) -> io::Result<()> {
+        self.allocated = (end + AHEAD_BYTES).min(self.length);
+        let zeros = vec![0; self.allocated.saturating_sub(end) as usize];
+        match self.file.write_all(&zeros) {
+            // The commit itself has found room.
+            Err(error) if is_full(&error) => {}
+            other => other?,
+        }
+        self.file.seek(SeekFrom::Start(end)).map(drop)
     }
 }
 
@@ -135,5 +164,8 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 const GROWTH_BYTES: u64 = if cfg!(test) { 16 << 10 } else { 1 << 20 };
+const AHEAD_BYTES: u64 = GROWTH_BYTES / 8;
+/// For larger commits, the zeros would cost more than they save.
+const SMALL_BATCH_BYTES: usize = AHEAD_BYTES as usize / 4;
 /// The memory of a larger commit is given back.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
