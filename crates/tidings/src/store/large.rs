@@ -1,6 +1,6 @@
 //! Reads and writes a whole set or hash that is too large for one request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidings_store::io::{Command, Done, Entry, Error, Level, Lifetime, Operation, Reply};
 use tidings_store::key::Key;
@@ -39,7 +39,7 @@ impl Store {
     ) -> Result<Option<Entry>, Error> {
         let select =
             |it| send(Command::Key { key: key.clone(), operation: Operation::Select(it), level });
-        let (mut all, mut id, mut restarts, mut turn) = (BTreeMap::new(), None, 0, None);
+        let (mut pages, mut id, mut restarts, mut turn) = (Vec::new(), None, 0, None);
         loop {
             let Some(Entry { value, excerpt: Some(excerpt), deadline_ms, left_ms }) = entry else {
                 return Ok(entry);
@@ -48,22 +48,15 @@ impl Store {
                 if restarts > RESTARTS_MAX {
                     return Err(Error::Busy);
                 }
-                (all, id, restarts) = (BTreeMap::new(), None, restarts + 1);
+                (pages, id, restarts) = (Vec::new(), None, restarts + 1);
                 entry = entry_in(select(Selection::Whole).await?);
                 continue;
             }
-            let is_set = matches!(value, Value::Set(_));
-            match value {
-                Value::Set(some) => all.extend(some.into_iter().map(|it| (it, Default::default()))),
-                Value::Hash(some) => all.extend(some),
-                Value::Bytes(_) => {}
-            }
+            pages.push(value);
             if excerpt.next >= PIECES {
-                let value = if is_set {
-                    Value::Set(all.into_keys().collect())
-                } else {
-                    Value::Hash(Vec::from_iter(all))
-                };
+                // The caller may be on the thread of the store, and sorting can take a second.
+                let joining = tokio::task::spawn_blocking(move || joined(pages));
+                let value = joining.await.map_err(|_| Error::Busy)?;
                 return Ok((value.parts() > 0).then_some(Entry {
                     value,
                     deadline_ms,
@@ -156,6 +149,24 @@ impl Store {
             }
             other => unreachable!("steps without guards are not answered by {other:?}"),
         }
+    }
+}
+
+/// The pages belong to one value, so they are all of a set or all of a hash.
+fn joined(pages: Vec<Value>) -> Value {
+    let mut elements = Vec::new();
+    let mut fields = Vec::new();
+    for page in pages {
+        match page {
+            Value::Set(some) => elements.extend(some),
+            Value::Hash(some) => fields.extend(some),
+            Value::Bytes(_) => {}
+        }
+    }
+
+    match fields.is_empty() {
+        true => Value::Set(Vec::from_iter(BTreeSet::from_iter(elements))),
+        false => Value::Hash(Vec::from_iter(BTreeMap::from_iter(fields))),
     }
 }
 
