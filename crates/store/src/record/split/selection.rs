@@ -140,7 +140,7 @@ impl Split {
         };
         let pieces = match tally.is_counting() {
             true => count.min(PAGE_PIECES_UNCOUNTED),
-            false => share(count, tally.parts).min(share(PAGE_BYTES, tally.bytes)),
+            false => share(count.min(PAGE_PARTS), tally.parts).min(share(PAGE_BYTES, tally.bytes)),
         };
         let mut rest = (from..PIECES).filter(|&it| tally.is_occupied(it));
         from..rest.nth(pieces.max(1)).unwrap_or(PIECES)
@@ -160,6 +160,8 @@ fn named(all: &Merged, names: &[Bytes]) -> Value {
 
 /// About the most that a page has.
 const PAGE_BYTES: usize = 128 << 10;
+/// Without this, a page of tiny elements would keep the thread for a tenth of a second.
+const PAGE_PARTS: usize = 2048;
 const PAGE_PIECES_UNCOUNTED: usize = 64;
 
 record!(Excerpt { id, count, next, head });
