@@ -20,7 +20,7 @@ use super::selection::DESCRIBING_STEPS;
 use super::shape;
 use crate::server::blocking::{IndexKind, ReadResult, Wait};
 use crate::server::body::json_body;
-use crate::server::publication::{CHANGE_WAIT, STALLED, published, unfinished};
+use crate::server::publication::{CHANGE_WAIT, STALLED, published, report_published, unfinished};
 use crate::server::query::Query;
 use crate::server::streamed;
 use crate::server::work::{self, Meter};
@@ -234,7 +234,7 @@ async fn report(
              type {kind}; use maintenance mode to take a service out of use"
         )),
     })?;
-    published(app, app.registrar.service_of(id).as_deref()).await?;
+    report_published(app, id, health).await?;
     Ok(StatusCode::OK.into_response())
 }
 

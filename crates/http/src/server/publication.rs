@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use tidings::Error;
-use tokio::time::timeout;
+use tidings::services::Health;
+use tokio::time::{sleep, timeout};
 
 use super::{ApiError, App};
 
@@ -12,6 +13,8 @@ use super::{ApiError, App};
 pub(crate) const CHANGE_WAIT: Duration = Duration::from_secs(8);
 /// How long it waits if the agent has not joined its cluster yet.
 pub(crate) const JOIN_WAIT: Duration = Duration::from_secs(3);
+/// A report that is not published by then may be waiting for the changes of other services.
+const REPORT_WAIT: Duration = Duration::from_millis(10);
 pub(crate) const STALLED: &str = "the write takes too long";
 
 /// Waits until other nodes can see the change of a service or the node. An agent that has not joined
@@ -28,6 +31,39 @@ pub(crate) async fn published(app: &App, service: Option<&str>) -> Result<(), Ap
     };
     let subject = service.map_or("this node".to_owned(), |id| format!("service {id:?}"));
     Err(unfinished(&format!("other nodes do not see the change of {subject} yet"), &why))
+}
+
+/// The same for the report of a check. One that repeats the published health need not wait.
+pub(crate) async fn report_published(
+    app: &App,
+    check: &str,
+    health: Health,
+) -> Result<(), ApiError> {
+    let service = app.registrar.service_of(check);
+    let is_nothing_new = async {
+        sleep(REPORT_WAIT).await;
+        health_in_catalog(app, service.as_deref(), check) == Some(health)
+    };
+
+    tokio::select! {
+        biased;
+        result = published(app, service.as_deref()) => result,
+        true = is_nothing_new => Ok(()),
+    }
+}
+
+fn health_in_catalog(app: &App, service: Option<&str>, check: &str) -> Option<Health> {
+    let node = app.node.id();
+    let Some(id) = service else {
+        return Some(app.catalog.node_checks(node).iter().find(|own| own.id == check)?.health);
+    };
+
+    let listing = app.catalog.packed(&app.registrar.service(id)?.name);
+    let instance = listing
+        .instances
+        .iter()
+        .find(|instance| instance.host.id == node && instance.id() == id)?;
+    instance.service.results().find(|(own, _)| *own == check).map(|(_, health)| health)
 }
 
 /// The same for the node and all its services.
