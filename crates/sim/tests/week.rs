@@ -38,6 +38,13 @@ fn a_late_departure_does_not_begin_its_retention_again() {
     assert!(broken.is_empty(), "{broken:?}");
 }
 
+/// In this week, the last accusation of a crashed member arrives a second after its restart.
+#[test]
+fn a_late_accusation_does_not_fail_a_member_that_has_restarted() {
+    let broken = week::run(2841, Text::Off).broken;
+    assert!(broken.is_empty(), "{broken:?}");
+}
+
 fn seeds() -> std::ops::Range<u64> {
     let Ok(range) = std::env::var("SEEDS") else { return 0..if soak() { 5000 } else { 30 } };
     let (from, to) = range.split_once("..").expect("SEEDS is a range, such as 17..18");

@@ -71,6 +71,11 @@ impl Suspicion {
         self.silent_until(terms).max(self.not_before) - terms.refused_wait
     }
 
+    /// Whether a verdict would rest only on a port that was closed before this time.
+    pub fn rests_on_refusal_before(&self, time: Time) -> bool {
+        self.asked.is_none() && self.refused.is_some_and(|at| at < time)
+    }
+
     /// Until when the member may be silent.
     fn silent_until(&self, terms: &Timeouts) -> Time {
         if self.failed_elsewhere {

@@ -383,9 +383,15 @@ impl SwimCx<'_> {
             return;
         }
         let terms = self.timeouts();
+        let lately = now - (terms.refused_wait + self.env.config.probe_period / 2);
         for slot in self.swim.suspicions.slots() {
             let Some(suspicion) = self.swim.suspicions.get_mut(slot) else { continue };
-            if suspicion.deadline(&terms) <= now {
+            let is_due = suspicion.deadline(&terms) <= now;
+            if is_due && suspicion.rests_on_refusal_before(lately) {
+                // The last accusation has come late, and the member may have restarted meanwhile.
+                suspicion.hold_until(now + terms.refused_wait);
+                self.ask_suspect(slot, self.swim.last_witnesses(&self.env.config));
+            } else if is_due {
                 self.decide(slot, &terms);
             } else if suspicion.ask_at(&terms) <= now {
                 self.ask_suspect(slot, self.swim.last_witnesses(&self.env.config));
