@@ -48,7 +48,7 @@ pub(crate) async fn serve(app: Arc<App>, mut inquiries: mpsc::Receiver<Inquiry>)
                     let places = if matches!(origin, Origin::Pool(_)) { &pool } else { &kept };
                     let place = Arc::clone(places).try_acquire_owned().ok();
                     crate::server::work::spawn(async move {
-                        host.call(origin, bytes, answer, place).await
+                        host.call(origin, bytes, answer, place).await;
                     });
                 }
             }
