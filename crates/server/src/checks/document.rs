@@ -222,7 +222,10 @@ impl Fields {
     }
 
     /// The headers of an HTTP request: each name has one value or a list of them.
-    pub(crate) fn header_lists(&self) -> Result<Vec<(String, String)>, String> {
+    pub(crate) fn header_lists(
+        &self,
+        names_bytes_max: usize,
+    ) -> Result<Vec<(String, String)>, String> {
         let mut headers = Vec::new();
         let mut bytes_of_names = 0;
         for (name, value) in self.values.values() {
@@ -237,9 +240,9 @@ impl Fields {
 
             // Each value gets a copy of its name.
             bytes_of_names += name.len() * texts.len();
-            if bytes_of_names > HEADER_NAMES_BYTES_MAX {
+            if bytes_of_names > names_bytes_max {
                 let expected =
-                    format!("at most {HEADER_NAMES_BYTES_MAX} bytes in the names of all headers");
+                    format!("at most {names_bytes_max} bytes in the names of all headers");
                 return Err(format!("{}{}: expected {expected}", self.path, short(name)));
             }
             headers.extend(texts.into_iter().map(|text| (self.trimmed(name.clone()), text)));
@@ -380,7 +383,6 @@ const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX as u64);
 const SHOWN_MAX: usize = 60;
 /// Warnings about one document. One more says that others are left out.
 const WARNINGS_MAX: usize = 20;
-const HEADER_NAMES_BYTES_MAX: usize = 256 * 1024;
 
 #[cfg(test)]
 mod tests {

@@ -12,6 +12,7 @@ const IMPOSSIBLE: [(&str, &str, &str); 4] = [
     ("H2PING", "h2ping", "this agent cannot run H2PING checks"),
     ("OSService", "os_service", "this agent cannot run checks of operating system services"),
 ];
+const HEADER_NAMES_BYTES_MAX: usize = 256 * 1024;
 const POSSIBLE: &str = "one of TTL, HTTP, TCP, GRPC, Args and AliasService";
 const NO_SCRIPTS: &str = "this agent runs no scripts: expected the setting scripts = true";
 
@@ -21,7 +22,7 @@ pub(super) fn read(fields: &Fields, source: Source) -> Result<Probe, String> {
         return Ok(Probe::Ttl(ttl));
     }
     if let Some(url) = fields.word("HTTP")? {
-        return http(fields, address::url(url)).map(Box::new).map(Probe::Http);
+        return http(fields, address::url(url), source).map(Box::new).map(Probe::Http);
     }
     if let Some(addr) = address::target(fields, "TCP")? {
         return Ok(Probe::Tcp(addr, fields.flag("TCPUseTLS")?.then_some(tls(fields)?)));
@@ -65,12 +66,20 @@ fn script(fields: &Fields, name: &str, source: Source) -> Result<Probe, String> 
     Err(fields.refuse(name, expected))
 }
 
-fn http(fields: &Fields, url: String) -> Result<HttpProbe, String> {
+fn http(fields: &Fields, url: String, source: Source) -> Result<HttpProbe, String> {
     let uri = url.parse::<hyper::Uri>().ok();
     if !uri.is_some_and(|uri| is_http(&uri)) {
         return Err(fields.refuse("HTTP", "a URL that begins with http:// or https://"));
     }
-    let headers = fields.object("Header")?.map(|headers| headers.header_lists()).transpose()?;
+
+    let names_bytes_max = match source {
+        Source::Http => HEADER_NAMES_BYTES_MAX,
+        // Release 0.4 has no limit, and an agent must still start with its files.
+        Source::Saved | Source::File { .. } => usize::MAX,
+    };
+    let headers = fields.object("Header")?;
+    let headers = headers.map(|headers| headers.header_lists(names_bytes_max)).transpose()?;
+
     let method = fields.word("Method")?.unwrap_or_else(|| "GET".to_owned()).to_uppercase();
     if hyper::Method::from_bytes(method.as_bytes()).is_err() {
         return Err(fields.refuse("Method", "a method such as GET"));

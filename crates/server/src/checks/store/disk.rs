@@ -203,7 +203,7 @@ mod tests {
     use tidings::services::PackedService;
 
     use super::*;
-    use crate::checks::{Definition, Fields, Source};
+    use crate::checks::{Definition, Fields, Probe, Source};
 
     fn record(number: usize) -> Records {
         let text = format!(r#"{{"Name": "s{number}", "Check": {{"TTL": "1h"}}}}"#);
@@ -230,6 +230,24 @@ mod tests {
         save(&mut disk, record(100));
         assert!(dir.join(JOURNAL).exists());
         disk
+    }
+
+    #[test]
+    fn a_saved_check_opens_whole_although_a_request_may_not_have_so_many_headers() {
+        let header = serde_json::json!({ "h".repeat(1000): vec!["1"; 300] });
+        let check = serde_json::json!({ "HTTP": "http://a", "Interval": "1h", "Header": header });
+        let service = serde_json::json!({ "Name": "web", "Checks": [check] }).to_string();
+
+        let request = Fields::parse(service.as_bytes()).unwrap();
+        assert!(
+            Definition::read(&request, Source::Http).is_err_and(|why| why.contains("all headers"))
+        );
+
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(FILE), format!(r#"{{"services": [{service}]}}"#)).unwrap();
+        let saved = Saved::read(Some(dir.path())).unwrap();
+        let probe = &saved.records["web"].checks[0].probe;
+        assert!(matches!(probe, Probe::Http(http) if http.headers.len() == 300));
     }
 
     #[test]
