@@ -162,6 +162,12 @@ pub fn pending_records(note: &[u8]) -> Decoded<Vec<(Bytes, Bytes)>> {
     Ok(changes.map(|change| (change.key.clone(), change.record.bytes().clone())).collect())
 }
 
+/// The rank in the note of a pending batch, for the same tests.
+#[cfg(feature = "_trials")]
+pub fn pending_rank(note: &[u8]) -> Decoded<impl Ord + use<>> {
+    Ok(Pending::decode(note)?.rank)
+}
+
 impl Progress {
     /// That of two answers together.
     pub(crate) fn with(self, other: Progress) -> Progress {

@@ -50,7 +50,7 @@ pub mod transaction;
 mod upkeep;
 
 #[cfg(feature = "_trials")]
-pub use ballot::pending_records;
+pub use ballot::{pending_rank, pending_records};
 pub use config::{Config, Fault};
 pub use io::Disk;
 #[cfg(feature = "_trials")]

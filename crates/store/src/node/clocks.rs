@@ -1,7 +1,7 @@
 //! The clocks of the other nodes, as their answers show them.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,9 +74,9 @@ impl Node {
         let mut least = [0; COPIES_MAX];
         let mut most = [0; COPIES_MAX];
         for (place, owner) in layout.owners(partition).enumerate() {
-            let clock = self.clock_of(owner);
-            least[place] = clock.unwrap_or(0);
-            most[place] = clock.unwrap_or(u64::MAX);
+            let clock = self.clock_of(owner).unwrap_or(0..=u64::MAX);
+            least[place] = *clock.start();
+            most[place] = *clock.end();
         }
 
         least.sort_unstable();
@@ -85,15 +85,17 @@ impl Node {
         OwnersTime { least_ms: least[middle], most_ms: most[middle] }
     }
 
-    /// The time of day at a member, if it has answered lately.
-    pub(crate) fn clock_of(&self, member: &Member) -> Option<u64> {
+    /// The time of day at a member, if it has answered lately. Unless it fits this node's clock, it
+    /// is only as exact as that answer was quick.
+    pub(crate) fn clock_of(&self, member: &Member) -> Option<RangeInclusive<u64>> {
+        let own = self.now.wall_ms..=self.now.wall_ms;
         if member.name == *self.peers.name() {
-            return Some(self.now.wall_ms);
+            return Some(own);
         }
 
-        let ahead_ms = self.clocks.recent(&member.name, self.now)?.ahead_ms(self.now);
-        let is_exact = ahead_ms.unsigned_abs() <= PRECISION_MS;
-        Some(self.now.wall_ms.saturating_add_signed(if is_exact { 0 } else { ahead_ms }))
+        let sample = self.clocks.recent(&member.name, self.now)?;
+        let fits = sample.ahead_ms(self.now).unsigned_abs() <= PRECISION_MS;
+        Some(if fits { own } else { sample.clock_at(self.now.mono) })
     }
 
     /// A time that the clock of a member will have reached at that moment, however wrong it is.
@@ -117,6 +119,12 @@ impl OwnersTime {
     /// A further clock stands in for the unknown ones, and so settles a disagreement.
     pub(crate) fn nearest(self, wall_ms: u64) -> u64 {
         wall_ms.clamp(self.least_ms, self.most_ms)
+    }
+
+    /// Whether a lifetime would begin well before its writer's time. Then the owners must be asked
+    /// again: if one has had its clock corrected since its last answer, the key would end early.
+    pub(crate) fn lags_behind(self, wall_ms: u64) -> bool {
+        self.most_ms.saturating_add(JUMP_MS) < wall_ms
     }
 }
 
@@ -167,12 +175,17 @@ impl Clocks {
 }
 
 impl Sample {
+    /// What the clock may show at a later moment.
+    fn clock_at(&self, moment: Time) -> RangeInclusive<u64> {
+        let shown =
+            |named_at| self.wall_ms.saturating_add(moment.since(named_at).as_millis() as u64);
+        shown(self.between.end)..=shown(self.between.start)
+    }
+
     /// The least difference from this node's clock that fits, so that a slow answer raises no alarm.
     fn ahead_ms(&self, now: Now) -> i64 {
-        let lead = |named_at: Time| {
-            let theirs = self.wall_ms.saturating_add(now.mono.since(named_at).as_millis() as u64);
-            i64::try_from(theirs).unwrap_or(i64::MAX).saturating_sub_unsigned(now.wall_ms)
-        };
-        0.clamp(lead(self.between.end), lead(self.between.start))
+        let clock = self.clock_at(now.mono);
+        let nearest = now.wall_ms.clamp(*clock.start(), *clock.end());
+        i64::try_from(nearest).unwrap_or(i64::MAX).saturating_sub_unsigned(now.wall_ms)
     }
 }

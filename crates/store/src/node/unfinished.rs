@@ -272,9 +272,10 @@ impl Node {
         Ok((!is_obsolete).then_some((changes, promised)))
     }
 
-    /// S4: a later batch is decided before a fence settles, so a quorum has written this one. Its
-    /// keys may have been deleted since, without a trace.
+    /// S4: a later batch is decided before an owner vouches, so it has the records of this one. Their
+    /// keys may have been deleted since, without a trace. The fence alone does not show that: after a
+    /// rollback of all owners, it comes from another member, and the batch may be the last copy.
     fn is_obsolete(&self, partition: Partition, rank: Rank, promised: Mark) -> bool {
-        !self.is_in_force(rank.ballot) || promised < self.fence(partition).settled
+        !self.is_in_force(rank.ballot) || promised < self.standing(partition).stored.vouched
     }
 }

@@ -110,6 +110,7 @@ impl Leader<'_> {
 
         let reading = self.read(&mut term, chosen).await?;
         assert_eq!(term.stage, Stage::Written, "B4: a batch follows only one that is written");
+        self.refresh_clocks(chosen).await;
 
         let mut run = Run::new(&self.task.node(), partition, chosen, &reading, term.receipts);
         let commands = chosen.tickets.iter().enumerate();

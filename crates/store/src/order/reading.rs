@@ -115,6 +115,19 @@ impl Leader<'_> {
         Ok(Reading { keys, moment, votes, pieces: BTreeMap::new(), skipped: BTreeMap::new() })
     }
 
+    /// Asks all owners for the time, if their last answers would shorten a lifetime of the batch.
+    pub(super) async fn refresh_clocks(&self, chosen: &Chosen) {
+        let orders = chosen.tickets.iter().map(|ticket| &ticket.order);
+        let leases = orders.filter(|order| order.transaction.begins_lifetime());
+        let Some(sent_ms) = leases.map(|order| order.wall_ms).max() else { return };
+
+        let lags = self.task.node().owners_time(self.scope.partition).lags_behind(sent_ms);
+        if lags {
+            let until = self.task.now() + self.task.node().config.patience;
+            Box::pin(majority_time(self.task, self.ring, self.scope, until)).await;
+        }
+    }
+
     /// A time that a majority has reached, if any of the records has expired by then.
     async fn time_of_expiry(&self, reading: &Reading) -> Option<u64> {
         let expired = |at_ms| reading.records().filter(|record| record.has_expired(at_ms)).count();

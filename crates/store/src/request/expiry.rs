@@ -56,7 +56,10 @@ impl Request<'_> {
             let node = self.task.node();
             node.clock_of(owner).is_some() || node.suspects(owner)
         });
-        if !knows_clocks {
+        let wall_ms = self.task.node().usual_wall_ms();
+        let own_ms = self.task.node().now.wall_ms;
+        let lags = self.task.node().owners_time(partition).lags_behind(wall_ms.max(own_ms));
+        if !knows_clocks || lags {
             let until = self.deadline.min(self.task.now() + self.patience());
             Box::pin(majority_time(self.task, &ring, self.scope, until)).await;
         }

@@ -128,6 +128,15 @@ pub struct Yield {
 }
 
 impl Transaction {
+    pub(crate) fn begins_lifetime(&self) -> bool {
+        self.steps.iter().any(|(_, action)| match action {
+            Action::Set { lifetime, .. } | Action::Expire { lifetime, .. } => {
+                matches!(lifetime, Lifetime::For { .. })
+            }
+            _ => false,
+        })
+    }
+
     pub fn of(key: Key, action: Action, level: Level) -> Transaction {
         Transaction { guards: Vec::new(), steps: vec![(key, action)], level }
     }

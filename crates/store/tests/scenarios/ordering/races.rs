@@ -84,6 +84,25 @@ fn a_batch_from_a_snapshot_brings_no_deleted_key_back_after_blind_ballots() {
 }
 
 #[test]
+fn a_write_that_all_snapshots_have_only_as_a_batch_survives_a_later_fence() {
+    needs(&[], 3, |world, owners @ [a, _, c]| {
+        assert!(world.acquires(a, "first"));
+        let snapshots = owners.map(|owner| (owner, world.snapshot(owner)));
+        world.act(a, DELETE).unwrap();
+        assert!(world.run_until(ms(5000), |world| world.has_removed(c)));
+        assert_eq!(world.get(GUEST, KEY), Ok(None));
+
+        owners.into_iter().for_each(|owner| world.crash(owner));
+        snapshots.into_iter().for_each(|(owner, snapshot)| world.roll_back(owner, snapshot));
+        (0..20).all(|_| {
+            let read = world.get(GUEST, KEY);
+            world.run(ms(250));
+            read != Ok(None)
+        }) && world.get(GUEST, KEY) == Ok(text("first"))
+    });
+}
+
+#[test]
 fn a_batch_that_a_blind_ballot_finishes_leaves_no_conflict() {
     needs(&[], 10, |world, [a, b, c]| {
         [b, c].into_iter().for_each(|node| world.crash(node));

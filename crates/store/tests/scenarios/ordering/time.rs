@@ -64,6 +64,26 @@ fn one_wrong_clock_changes_no_lifetime() {
 }
 
 #[test]
+fn a_clock_that_was_corrected_shortens_no_lifetime() {
+    let set = Operation::Set { value: Value::Bytes(bytes("value")), lifetime: LIFETIME };
+    needs(&[], 1, |world, [a, b, c]| {
+        [(a, b), (b, c), (c, a), (c, b)].into_iter().all(|(corrected, slow)| {
+            world.machines[corrected].clock_error_ms = -4000;
+            world.machines[slow].clock_error_ms = -4000;
+            world.command(GUEST, command(set.clone())).unwrap();
+            world.run(ms(50));
+
+            world.machines[corrected].clock_error_ms = 0;
+            world.command(GUEST, command(set.clone())).unwrap();
+            world.machines[slow].clock_error_ms = 0;
+
+            world.run(ms(2800));
+            world.get(GUEST, KEY) == Ok(text("value"))
+        })
+    });
+}
+
+#[test]
 fn a_key_that_a_read_has_shown_as_expired_stays_so() {
     for reader in [0, GUEST] {
         let faults: &[_] = if reader == GUEST { &[Fault::ExpiresOutsideOrder] } else { &[] };
