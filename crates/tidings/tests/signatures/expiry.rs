@@ -202,3 +202,26 @@ async fn one_peer_with_a_wrong_clock_does_not_make_a_member_think_that_it_is_shu
     fixture.network.set_clock_error("c", 0);
     meet(&nodes).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_rolled_back_returns_above_its_record_with_an_expired_certificate() {
+    let fixture = Fixture::new(1);
+    let mut nodes = cluster(&fixture, &["a", "b", "c"], &["c"]).await;
+    let snapshot = fixture.network.snapshot("c");
+    for _ in 0..3 {
+        fixture.network.crash("c");
+        nodes[2] = start(&fixture, "c", "a").await;
+    }
+    sleep(3 * LIFE).await;
+
+    // It meets only a member that has forgotten its later incarnations too.
+    fixture.network.pause("b");
+    fixture.network.roll_back("c", &snapshot);
+    fixture.network.erase_disk("a");
+    fixture.issue("c", |terms| terms);
+    nodes[0] = start(&fixture, "a", "a").await;
+    nodes[2] = start(&fixture, "c", "a").await;
+
+    fixture.network.resume("b");
+    meet(&nodes).await;
+}

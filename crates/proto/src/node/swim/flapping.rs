@@ -21,10 +21,21 @@ pub(crate) fn is_restart(before: &Facts, after: &Facts) -> bool {
 }
 
 impl Swim {
+    /// Whether a member has announced its leave. That is remembered if it is about to be retired.
+    pub(super) fn note_leave(&mut self, slot: Slot, next: Standing) -> bool {
+        let has_left = matches!(self.table.standing(slot), Standing::Leaving | Standing::Left);
+        if has_left && next == Standing::Retired {
+            self.retired_after_leave.insert(self.table.id(slot));
+        }
+        has_left
+    }
+
     /// Whether a member of this name has announced its leave. Its successor may have another id.
-    pub(crate) fn has_left(&self, name: &str) -> bool {
-        let mut has_left = false;
-        self.table.each_named(name, |slot| {
+    pub(crate) fn has_left(&self, successor: &Facts) -> bool {
+        // Gossip can bring the retirement of the old identity before the record of the new one.
+        let mut has_left =
+            successor.replaces.is_some_and(|old| self.retired_after_leave.contains(&old));
+        self.table.each_named(&successor.name, |slot| {
             has_left |= matches!(self.table.standing(slot), Standing::Leaving | Standing::Left);
         });
         has_left

@@ -115,6 +115,7 @@ impl SwimCx<'_> {
 
     /// The id is kept, so that a late record cannot bring the member back.
     pub(super) fn remove_member(&mut self, slot: Slot) {
+        self.swim.retired_after_leave.remove(&self.swim.table.id(slot));
         let id = self.swim.table.id(slot);
         let last = match self.swim.table.standing(slot) {
             Standing::Retired => u64::MAX,

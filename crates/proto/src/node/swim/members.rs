@@ -192,6 +192,10 @@ impl SwimCx<'_> {
             return self.apply_admitted(found, record, via);
         }
         if !self.admits(found, record, via) {
+            if found == Some(ME) {
+                self.outbid_uncertified(record);
+            }
+
             // A peer that was cut off may still list an expired member as alive. It must count
             // here too, or a node that joins a minority would take that for the whole cluster.
             if found.is_none() && !via.is_pushed() && self.is_alive_but_expired(record) {
@@ -230,7 +234,7 @@ impl SwimCx<'_> {
         self.swim.unmet.remove(facts.id);
         let replacing =
             self.swim.table.find_name(&facts.name).is_some() || facts.replaces.is_some();
-        let had_left = replacing && self.swim.has_left(&facts.name);
+        let had_left = replacing && self.swim.has_left(&facts);
         if record.standing.is_live() {
             self.retire_replaced(&facts);
         }
@@ -401,7 +405,7 @@ impl SwimCx<'_> {
             facts.as_deref().is_some_and(|new| is_restart(self.swim.table.facts(slot), new));
         let alive = precedence.standing == Standing::Alive;
         let returns = alive && (!was.live || was.leaving || another);
-        let had_left = was.leaving || self.swim.table.standing(slot) == Standing::Left;
+        let had_left = self.swim.note_leave(slot, precedence.standing);
         // A refutation must spread at once, so flap damping does not apply to it.
         let damped = was.leaving || another;
         self.overrule_suspicion(slot, precedence, renewed);

@@ -60,7 +60,7 @@ mod updates;
 mod verdicts;
 pub(crate) mod vetting;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -140,6 +140,8 @@ pub(crate) struct Swim {
     flaps: Flaps,
     /// Flapping members that have returned lately, and until when lookups do without them.
     held_back: BTreeMap<NodeId, Time>,
+    /// The retired identities that had announced their leave, while they are in the table.
+    retired_after_leave: BTreeSet<NodeId>,
     /// When the last member that has returned from a cut was lost.
     last_cut: Option<Time>,
     forgetting: Forgetting,
@@ -237,6 +239,7 @@ impl Swim {
             past: Box::default(),
             flaps: Flaps::default(),
             held_back: BTreeMap::new(),
+            retired_after_leave: BTreeSet::new(),
             last_cut: None,
             forgetting: Forgetting::default(),
             seeds: Vec::new(),

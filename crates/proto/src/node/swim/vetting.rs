@@ -11,7 +11,7 @@ use crate::io::{Alarm, CommandError};
 use crate::membership::facts::Facts;
 use crate::membership::record::{Accusers, Cause, Precedence, Record, Standing};
 use crate::membership::table::{ME, Slot};
-use crate::node::env::{Env, Source};
+use crate::node::env::{Env, Phase, Source};
 use crate::node::swim::{Swim, SwimCx};
 use crate::trust::{Flaw, TaggedSignature, is_bound, tagged, untagged};
 
@@ -135,6 +135,22 @@ impl SwimCx<'_> {
         let proof = facts.and_then(|facts| facts.proof.as_ref());
         record.standing == Standing::Alive
             && proof.is_some_and(|it| it.certificate.grant.expires_ms <= self.env.now.wall_ms)
+    }
+
+    /// For a record about this node that `admits` has just refused. After a rollback of the disk, peers
+    /// can hold a higher incarnation under an earlier certificate, and would never take the present one.
+    pub(super) fn outbid_uncertified(&mut self, record: &Record<'_>) {
+        let facts = self.swim.vetted.as_ref().filter(|facts| facts.id == record.id);
+        let Some(proof) = facts.and_then(|facts| facts.proof.as_ref()) else { return };
+        let Some(guard) = &self.env.guard else { return };
+
+        let screen = |certificate| guard.verifier.screen(certificate, self.env.now.wall_ms);
+        let is_renewed =
+            screen(&proof.certificate).is_err() && screen(&guard.trust.certificate).is_ok();
+        let is_higher = record.precedence() > self.swim.table.precedence(ME);
+        if is_renewed && is_higher && self.env.phase == Phase::Running {
+            self.refute(record.incarnation);
+        }
     }
 
     /// Checks the certificate and the signature of facts, and reports a live member with a flaw.

@@ -7,7 +7,7 @@ use tidings_store::io::notes;
 use tidings_store::record::{Record, Stamp, Value};
 use tidings_store::ring::{Member, Ring, StoreId};
 use tidings_store::slot::{Partition, Position};
-use tidings_store::{Bytes, Wire, pending_records};
+use tidings_store::{Bytes, Wire, pending_rank, pending_records};
 
 use super::linear::keys_of;
 use super::world::{FIRST_WALL_MS, World};
@@ -21,6 +21,8 @@ pub(super) struct Copies {
     stamps: Vec<Stamp>,
     /// The same in its pending batch, which may be all that it has of an acknowledged write.
     pending: Vec<Stamp>,
+    /// The owners whose pending batch has the highest rank among the owners.
+    latest: Vec<usize>,
     /// For each machine, its shadow of the key.
     shadows: Vec<Option<Bytes>>,
     owners: Vec<usize>,
@@ -56,6 +58,11 @@ impl Copies {
         self.owners_with(least) >= MAJORITY
     }
 
+    /// Whether every new leader finds it in the pending batch that it has to finish.
+    fn is_decided(&self, least: Stamp) -> bool {
+        self.latest.iter().filter(|&&owner| self.pending[owner] >= least).count() >= MAJORITY
+    }
+
     fn owners_with(&self, least: Stamp) -> usize {
         self.owners.iter().filter(|&&owner| self.stamps[owner] >= least).count()
     }
@@ -77,7 +84,14 @@ impl Blow {
     }
 
     pub(super) fn takes_last(&self, key: usize, least: Stamp) -> bool {
-        self.takes_one(key, least) && self.after[key].owners_with(least) == 0
+        let Some((before, after)) = self.before.get(key).zip(self.after.get(key)) else {
+            return false;
+        };
+
+        // A disk can go back to when the record was only pending. That looks like a batch that was
+        // never decided, unless a majority has it as the latest.
+        let undecides = before.owners_with(least) > 0 && !after.is_decided(least);
+        (self.takes_one(key, least) || undecides) && after.owners_with(least) == 0
     }
 
     /// Whether the key had shadows, and no owner has its own any more.
@@ -220,14 +234,22 @@ impl World {
             last.map(generation).unwrap_or_default()
         };
         let shadow = [&SHADOWS[..], &place(key)].concat();
+
+        let mut latest = Vec::from_iter(owners.filter_map(|owner| self.machine_of(owner)));
+        let owners = latest.clone();
+        let rank = |&machine: &usize| Some(pending_rank(&self.pending(machine, key)?).unwrap());
+        let highest = owners.iter().filter_map(rank).max();
+        latest.retain(|machine| rank(machine) == highest);
+
         Copies {
+            latest,
             stamps: self.all_versions(key).map(stamp).collect(),
             pending: self
                 .all_pending(key)
                 .map(|record| record.as_ref().map(generation).unwrap_or_default())
                 .collect(),
             shadows: (0..self.cluster.size()).map(|it| self.stored(it, &shadow)).collect(),
-            owners: owners.filter_map(|owner| self.machine_of(owner)).collect(),
+            owners,
         }
     }
 
@@ -242,13 +264,17 @@ impl World {
         self.cluster.network.store_versions(NAMES[machine], place).pop().flatten()
     }
 
-    /// For each machine, the record of the key in its pending batch.
-    fn all_pending(&self, key: &str) -> impl Iterator<Item = Option<Bytes>> {
+    /// The note with the pending batch of the key's partition.
+    fn pending(&self, machine: usize, key: &str) -> Option<Bytes> {
         let first_slot = Partition::of(key.as_bytes()).slots().start;
         let place = [notes::PENDING, first_slot.to_be_bytes()].concat();
+        self.stored(machine, &place).filter(|_| self.is_linearizable)
+    }
 
+    /// For each machine, the record of the key in its pending batch.
+    fn all_pending(&self, key: &str) -> impl Iterator<Item = Option<Bytes>> {
         (0..self.cluster.size()).map(move |machine| {
-            let note = self.stored(machine, &place).filter(|_| self.is_linearizable)?;
+            let note = self.pending(machine, key)?;
             let mut records = pending_records(&note).unwrap().into_iter();
             records.find(|(name, _)| **name == *key.as_bytes()).map(|(_, record)| record)
         })
@@ -285,13 +311,15 @@ fn place(key: &str) -> Vec<u8> {
 }
 
 impl fmt::Display for Copies {
-    /// Owners have a star, and machines with a shadow a plus.
+    /// Owners have a star, machines with a shadow a plus, and those with a later pending record a `?`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let disks = self.stamps.iter().enumerate().skip(1).map(|(machine, stamp)| {
             let star = if self.owners.contains(&machine) { "*" } else { "" };
             let ms = (stamp.time > 0).then(|| (stamp.time >> 16) as i64 - FIRST_WALL_MS);
             let plus = if self.shadows[machine].is_some() { "+" } else { "" };
-            format!("{star}{}{plus}:{}", NAMES[machine], ms.map_or("-".into(), |ms| ms.to_string()))
+            let pending = if self.pending[machine] > *stamp { "?" } else { "" };
+            let ms = ms.map_or("-".into(), |ms| ms.to_string());
+            format!("{star}{}{plus}:{ms}{pending}", NAMES[machine])
         });
         write!(f, "[{}]", disks.collect::<Vec<_>>().join(" "))
     }

@@ -89,6 +89,15 @@ fn the_whole_system_keeps_its_promises() {
     assert_happened(&total, EXPECTED, RARE);
 }
 
+/// A record under an expired certificate outlasts a rollback; a clock is corrected, or known only from
+/// a slow answer; and rollbacks leave a write only in pending batches.
+#[test]
+fn rare_overlaps_of_faults_break_no_promise() {
+    for seed in [2120, 5522, 7037, 6346, 8207] {
+        run(seed, Plot::default()).unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
+    }
+}
+
 #[test]
 fn one_seed_gives_one_history_with_signatures_too() {
     let outcome = || run(2, Plot::default()).ok().map(|history| (history.events, history.tally));
