@@ -54,12 +54,13 @@ exec cp $keep "${@:1:$#-1}" "../${to%%:*}${to#*:}"
 """
 
 
-def install(addresses: dict[str, str] = ADDRESSES) -> dict[str, Host]:
+def install(addresses: dict[str, str] = ADDRESSES, variables: str = "") -> dict[str, Host]:
     # The unit's user may have no access to the checkout.
     program = Path("program").resolve()
     program.touch()
     call(["mount", "--no-mtab", "--bind", TIDINGS, program])
     unit = (CHECKOUT / "packaging/tidings.service").read_text()
+    unit = unit.replace("\nEnvironment=", f"\nEnvironment={variables} ")
     lines = re.findall(r"(?m)^(\w+)=(.*)$", unit.replace("/usr/bin/tidings", str(program)))
     peers.add_script("systemctl", SYSTEMCTL.format(logs=LOGS, **dict(lines)))
     peers.add_script("ssh", SSH)
@@ -91,7 +92,7 @@ class Operator(Host):
             printed = re.sub(r"(?m)^tidings: waiting for .*\n", "", self.type(command))
             pattern = re.escape(expected or "…").replace("…", ".*")
             require(re.fullmatch(pattern, printed, re.DOTALL), f"`{command}` printed\n{printed}")
-            if command.startswith(". "):
+            if command.startswith((". ", "deploy()")):
                 self.before += f"\n{command}"
             if until in command:
                 return printed
@@ -141,7 +142,8 @@ def check_renewal(me: Operator) -> None:
         return {it["name"]: it["expires_ms"] for it in members}
 
     before, old = expiries(), me.read("hosts/a/tls.pem")
-    me.follow("systemctl reload")
+    me.follow("setup renew")
+    me.follow("deploy")
     require(me.read("hosts/a/tls.pem") != old, "the TLS certificate is the same")
     for name, port in [*((it, 8501) for it in ADDRESSES), ("a", 6380)]:
         with network_of(me.pid):
@@ -163,7 +165,7 @@ def lose_all_disks(me: Operator, shop: str) -> None:
     me.run("sed -i 's/founded = true/founded = false/' cluster/setup.toml")
     me.fails("tidings setup finish cluster --timeout 0s", "not joined: c;")
     me.type("ssh c systemctl start")
-    me.follow("tidings restore")
+    me.follow("setup finish")
     require(me.type("tidings store get session/7") == "ada", "the store is not restored")
     require(me.status("a", "PUT /v1/kv/shop/price", shop) == 200, "the token is not restored")
     me.type("""echo 'key "x" { policy = "read" }' | tidings acl policy update shop --rules -""")
@@ -199,7 +201,8 @@ def main() -> None:
     printed = me.type(f"{added} lock locks/report -- {added} store get session/7")
     require(printed == "ada", f"the added host answers {printed}")
     check_renewal(me)
-    me.follow("authorities.txt")
+    me.follow("setup remove")
+    me.follow("deploy")
     wait("web-1 is out", lambda: "web-1" in me.type("tidings members --status left"))
     lose_all_disks(me, shop)
     require(not me.steps, f"these steps have not run: {me.steps}")

@@ -8,6 +8,17 @@ ADDRESSES = {f"e{it}": f"10.0.0.{it}" for it in "123"}
 ADDRESSES |= {f"w{it}": f"10.0.0.1{it}" for it in "1234"}
 
 
+def check_expired_gateway(me: Operator) -> None:
+    me.type("cd pool/authority && tidings authority issue e3.east --lifetime 1s && sleep 2")
+    me.type("scp pool/authority/e3.east.cert root@e3:/etc/tidings/wan.cert")
+    me.type("ssh root@e3 systemctl restart tidings")
+    wait("e1 names the problem", lambda: "(gateway_off" in me.type("tidings status"), 0.5)
+
+    me.type("tidings setup renew east e3 && scp east/hosts/e3/* root@e3:/etc/tidings/")
+    me.type("ssh root@e3 systemctl restart tidings")
+    wait("it ends", lambda: "gateway_off" not in me.type("tidings status"), 0.5)
+
+
 def main() -> None:
     add_switches()
     install(ADDRESSES)
@@ -25,8 +36,10 @@ def main() -> None:
     me.fails(f"{in_west} kv list --dc east", "its wan_access is discovery")
     me.fails(". east/env; TIDINGS_TOKEN= tidings kv get locks/a --dc west", "Permission denied")
 
-    me.type("cd pool/authority && tidings authority revoke w4.west")
-    me.type("scp pool/authority/authorities.txt root@e1:/etc/tidings/wan-authorities.txt")
+    check_expired_gateway(me)
+
+    me.type("tidings setup remove west w4 && tidings setup renew east")
+    me.type("scp east/hosts/e1/wan-authorities.txt root@e1:/etc/tidings/")
     me.type("ssh root@e1 systemctl reload tidings")
     wait("w4 is out", lambda: "west does not answer" in me.type("tidings sites"), 0.5)
     print("docs/start/two-sites.md works as written")

@@ -28,6 +28,9 @@ pub struct Args {
     #[arg(long, global = true, env = "TIDINGS_HTTP_ADDR", default_value = HTTP_ADDR_DEFAULT)]
     #[arg(value_name = "URL", hide_env = true, hide_default_value = true)]
     pub(crate) http_addr: String,
+    /// Whether the address comes from the command line.
+    #[arg(skip)]
+    pub(crate) names_agent: bool,
     #[command(subcommand)]
     pub(crate) command: Command,
 }
@@ -225,9 +228,10 @@ fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
         ErrorKind::UnknownArgument => matches(with_two_dashes(words)).map_err(explained),
         _ => Err(error),
     })?;
-    let args = Args::from_arg_matches(&matches)?;
+    let mut args = Args::from_arg_matches(&matches)?;
     // The variable may be set for the other commands of this shell. Only the flag is a mistake.
     let asked = matches.value_source("http_addr") == Some(ValueSource::CommandLine);
+    args.names_agent = asked;
     if let (Command::Agent(_), true) = (&args.command, asked) {
         let text = format!(
             "--http-addr {}: expected --http IP:PORT for the agent itself; --http-addr is \

@@ -2,10 +2,13 @@
 
 mod issuers;
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use tidings::signatures::succession::latest_certificates;
 use tidings::signatures::{Authority, CertificateStatus, FileError, Role, Terms, read_certificate};
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_server::api::signatures::{Certificate, Issuer, List, Listed};
@@ -132,8 +135,10 @@ fn init(files: &Files) -> Result<(), Failure> {
 fn issue(flags: &Issue) -> Result<(), Failure> {
     let file = flags.out.as_deref().map_or_else(|| default_file(&flags.name), path)?;
     let (authority, is_renewal) = (flags.files.open()?, file.exists());
-    let earlier = earlier(&authority, &flags.name, &file)?;
+    let earlier = earlier(&authority, flags, &file)?;
     let issued = authority.issue(&flags.terms(earlier.as_ref()), &file).map_err(refused)?;
+    prepare_for_host(&file)?;
+
     let roles = earlier.iter().flat_map(|earlier| &earlier.roles);
     for role in roles.filter(|role| !issued.roles.contains(role)) {
         warn(&format!("the role {role} is dropped, so the reload needs --force"));
@@ -163,19 +168,49 @@ fn issue(flags: &Issue) -> Result<(), Failure> {
     print_line(&format!("next: {file} holds a private key; copy it only to that node, and {then}"))
 }
 
-/// The certificate that a new one renews: the one in its file, or else the last one in the list.
+/// The certificate that a new one renews: the one in its file, or else the last one in the list. A new
+/// authority takes it from the list of its predecessor.
 fn earlier(
     authority: &Authority,
-    name: &str,
+    Issue { name, files, .. }: &Issue,
     file: &Path,
 ) -> Result<Option<CertificateStatus>, Failure> {
     if file.exists() {
         // The issue refuses any other file, and says why.
         return Ok(read_certificate(file).ok());
     }
+
     let mut listed = authority.issued().map_err(refused)?.certificates.into_iter();
-    let last = listed.rfind(|(certificate, _)| certificate.name == name);
-    Ok(last.filter(|(_, is_revoked)| !is_revoked).map(|(certificate, _)| certificate))
+    if let Some((certificate, is_revoked)) =
+        listed.rfind(|(certificate, _)| certificate.name == *name)
+    {
+        return Ok((!is_revoked).then_some(certificate));
+    }
+    if authority.others().map_err(refused)?.is_empty() {
+        return Ok(None);
+    }
+
+    let all = latest_certificates(folder_of(&path(&files.key)?), &path(&files.authorities)?, &[]);
+    let last = all.map_err(refused)?.remove(name).filter(|last| !last.is_revoked);
+    if last.is_none() {
+        warn(&format!(
+            "no list beside the key has {name:?}, so it gets only the --role and --service that you name"
+        ));
+    }
+    Ok(last.map(|last| last.certificate))
+}
+
+/// On its host, the agent's group has to read the file. Here, a private folder still protects it.
+fn prepare_for_host(file: &Path) -> Result<(), Failure> {
+    let failed = |error| Failure::Failed(format!("{file:?}: {error}"));
+    if fs::metadata(folder_of(file)).map_err(failed)?.permissions().mode() & 0o077 != 0 {
+        return Ok(());
+    }
+    fs::set_permissions(file, Permissions::from_mode(0o640)).map_err(failed)
+}
+
+fn folder_of(file: &Path) -> &Path {
+    file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 fn list(files: &Files, json: bool) -> Result<(), Failure> {

@@ -10,7 +10,7 @@ use tidings_server::failure::{Failure, print_error};
 use super::client::{Answer, Client, refused, segment};
 use super::flags::Json;
 use super::progress::Progress;
-use super::{block_on, plain, print_json, print_line, read_json, to_json};
+use super::{block_on, plain, print_json, print_line, read_json, to_json, warn};
 
 const POLL_PAUSE: Duration = Duration::from_millis(250);
 
@@ -19,7 +19,7 @@ const POLL_PAUSE: Duration = Duration::from_millis(250);
     with 2 for a wrong argument or a name that is not in the cluster.")]
 pub(crate) struct Flags {
     /// The member [default: the agent that is asked].
-    name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Ask again until the answer is yes, also while the agent does not answer.
     #[arg(long)]
     wait: bool,
@@ -33,6 +33,10 @@ pub(crate) struct Flags {
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let answer = block_on(last_answer(agent, flags))?;
+    for warning in &answer.warnings {
+        warn(&plain(&format!("{}: {warning}", answer.name)));
+    }
+
     let printed = match (flags.output.json, answer.can_stop) {
         (true, _) => print_json(&to_json(&answer)?),
         (false, true) => print_line(&format!("{} can stop now", plain(&answer.name))),

@@ -1,9 +1,11 @@
 //! The client of the agent's HTTP interface: HTTP/1.1, one connection per request.
 
 mod environment;
+mod hidden;
 
 use std::error::Error;
 use std::io::{self, ErrorKind, Read};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
 use self::environment::{AGENT, CONSUL, Peer, bearer};
+pub(crate) use self::hidden::IfHidden;
 
 const CONNECT_WAIT: Duration = Duration::from_secs(3);
 /// How long to wait for an answer. Longer than any request takes that has no timeout of its own.
@@ -47,6 +50,9 @@ pub(crate) struct Client {
     session: Option<Arc<Mutex<String>>>,
     /// The parameters that lead each request to another site.
     site: Option<String>,
+    if_hidden: IfHidden,
+    /// Whether the last answer to any clone has refused it under ACLs.
+    was_denied: Arc<AtomicBool>,
 }
 
 /// A complete answer.
@@ -104,6 +110,8 @@ impl Client {
             token,
             session: None,
             site: None,
+            if_hidden: IfHidden::GoOn,
+            was_denied: Arc::default(),
         })
     }
 
@@ -112,10 +120,18 @@ impl Client {
         Ok(Client { token: bearer("the token", token)?, ..self.clone() })
     }
 
-    /// The same address over HTTPS, with other files than those of the environment.
+    /// The same address over HTTPS, with other authorities than those of the environment. The client
+    /// shows the certificate and key of `own` unless the environment has some.
     #[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
-    pub(crate) fn with_tls(self, tls: ClientTls) -> Client {
-        Client { tls: Some(tls), ..self }
+    pub(crate) fn trusting(
+        self,
+        authorities: std::path::PathBuf,
+        own: Option<[std::path::PathBuf; 2]>,
+    ) -> Result<Client, Failure> {
+        let own = self.peer.pair().or(own);
+        let pair = own.as_ref().map(|[certificate, key]| (&**certificate, &**key));
+        let tls = ClientTls::read(Some(&authorities), pair).map_err(Failure::Failed)?;
+        Ok(Client { tls: Some(tls), ..self })
     }
 
     /// `HOST:PORT`
@@ -188,7 +204,9 @@ impl Client {
             let body = body.collect().await.map_err(|error| self.failed(&error))?.to_bytes();
             Ok(Answer { status: head.status, headers: head.headers, body })
         };
-        self.in_time(whole).await
+
+        let answer = self.in_time(whole).await?;
+        self.check_hidden(&answer).map(|()| answer)
     }
 
     /// Fails if the agent takes too long for this step.
@@ -208,7 +226,7 @@ impl Client {
 
     /// Follows the server-sent events with which the agent answers a PUT.
     pub(crate) async fn events_of_put(&self, path: &str, body: Bytes) -> Result<Events, Failure> {
-        Ok(self.events_in(successful(self.send(Method::PUT, path, body).await?).await?))
+        Ok(self.events_in(self.successful(self.send(Method::PUT, path, body).await?).await?))
     }
 
     fn events_in(&self, body: Incoming) -> Events {
@@ -225,7 +243,19 @@ impl Client {
     }
 
     async fn stream(&self, path: &str) -> Result<Incoming, Failure> {
-        successful(self.send(Method::GET, path, Bytes::new()).await?).await
+        self.successful(self.send(Method::GET, path, Bytes::new()).await?).await
+    }
+
+    /// The body of a successful answer, still unread.
+    async fn successful(&self, response: Response<Incoming>) -> Result<Incoming, Failure> {
+        let (head, body) = response.into_parts();
+        if !head.status.is_success() {
+            let text = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+            return Err(refused(head.status, String::from_utf8_lossy(&text).into_owned()));
+        }
+
+        self.warn_if_hidden(&head.headers);
+        Ok(body)
     }
 
     async fn send(
@@ -260,6 +290,10 @@ impl Client {
                 return Err(self.failed_in_tls(&error));
             }
         };
+
+        let has_acls = response.headers().contains_key("x-consul-default-acl-policy");
+        self.was_denied
+            .store(has_acls && response.status() == StatusCode::FORBIDDEN, Ordering::Relaxed);
         self.keep_session(&response);
         Ok(response)
     }
@@ -367,17 +401,6 @@ impl Events {
             }
         }
     }
-}
-
-/// The body of a successful answer, still unread.
-async fn successful(response: Response<Incoming>) -> Result<Incoming, Failure> {
-    let status = response.status();
-    let body = response.into_body();
-    if !status.is_success() {
-        let text = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-        return Err(refused(status, String::from_utf8_lossy(&text).into_owned()));
-    }
-    Ok(body)
 }
 
 /// A failed request as a failure of the command: a bad request is misuse.

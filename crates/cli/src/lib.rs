@@ -1,6 +1,7 @@
 //! The commands, each with its flags in its own file, and what they share to run and to print.
 
 mod acl;
+mod agents;
 mod aggregate;
 mod aliases;
 mod anomalies;
@@ -86,9 +87,11 @@ pub struct Daemon {
 
 /// Runs the command of a command line.
 pub fn run(args: Args, daemon: &Daemon) -> Result<(), Failure> {
-    match Client::new(&args.http_addr) {
+    match agents::choose(&args) {
         Ok(agent) => {
-            readiness::noted(&agent.clone(), args.command, |it| call(Ok(agent), it, daemon))
+            let reader = agent.clone().if_hidden(readiness::if_hidden(&args.command));
+            let done = readiness::noted(&agent, args.command, |it| call(Ok(reader), it, daemon));
+            done.map_err(|failure| agent.with_advice(failure))
         }
         wrong => call(wrong, args.command, daemon),
     }

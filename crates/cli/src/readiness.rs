@@ -7,7 +7,7 @@ use hyper::{Method, StatusCode};
 use tidings_server::failure::Failure;
 
 use super::args::Command;
-use super::client::Client;
+use super::client::{Client, IfHidden};
 use super::flag::Flag;
 use super::keyring::Keyring;
 use super::keyspace::Keyspace;
@@ -39,6 +39,16 @@ pub(crate) fn noted(
             warn(&note);
             done
         }
+    }
+}
+
+/// A list that ACLs have emptied looks like an empty cluster too.
+pub(crate) fn if_hidden(command: &Command) -> IfHidden {
+    match command {
+        _ if relies_on_gossip(command) => IfHidden::Fail,
+        _ if is_endless(command) => IfHidden::Warn,
+        Command::Kv(_) => IfHidden::Warn,
+        _ => IfHidden::GoOn,
     }
 }
 

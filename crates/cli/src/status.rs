@@ -21,9 +21,12 @@ type Line = (&'static str, String);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
-    /// Print only the verdict, and exit with it: 0 ok, 1 warning, 2 critical, 3 no verdict.
+    /// Print only this agent's verdict, and exit with it: 0 ok, 1 warning, 2 critical, 3 no verdict.
     #[arg(long, conflicts_with_all = ["wait", "history", "all"])]
     check: bool,
+    /// With --check: take the verdict of all members together.
+    #[arg(long, requires = "check")]
+    cluster: bool,
     /// Also show the internals of gossip, and the alarms that have ended.
     #[arg(long, conflicts_with_all = ["wait", "history"])]
     all: bool,
@@ -43,7 +46,7 @@ pub(crate) struct Flags {
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.check {
-        verdict::check(agent, flags.json);
+        verdict::check(agent, flags);
     }
     if flags.wait {
         return receipt::agreement(agent, flags.timeout, flags.json);
@@ -92,8 +95,9 @@ fn screen(status: &Status, all: bool) -> String {
         let chosen = status.alarms.iter().filter(move |it| it.open == open);
         chosen.flat_map(|it| verdict::alarm(it, status.verdict.is_some()))
     };
-    let trouble =
-        Vec::from_iter(status.verdict.iter().flat_map(verdict::lines).chain(alarms(true)));
+    let trouble = Vec::from_iter(
+        status.verdict.iter().map(Verdict::widest).flat_map(verdict::lines).chain(alarms(true)),
+    );
     let mut parts = vec![trouble, essentials(status)];
     if all {
         parts.extend([internals::lines(status), alarms(false).collect()]);
@@ -106,10 +110,11 @@ fn screen(status: &Status, all: bool) -> String {
 fn essentials(status: &Status) -> Vec<Line> {
     let Status { members, entries, .. } = status;
     let (alive, failed, left) = (members.alive, members.failed, members.left);
+    let dns = status.dns.as_ref().map(|dns| format!("  dns {dns}")).unwrap_or_default();
     let mut lines = vec![
         ("node", format!("{}  {}", status.name, status.status)),
         ("ready", status.not_ready.as_ref().map_or("yes".to_owned(), |why| format!("NO: {why}"))),
-        ("addresses", format!("gossip {}  http {}", status.addr, status.http)),
+        ("addresses", format!("gossip {}  http {}{dns}", status.addr, status.http)),
         ("cluster", format!("{}  profile {}", status.cluster, status.profile)),
         ("encryption", encryption(status)),
         ("protocol", protocol(status.protocol.as_ref())),

@@ -7,6 +7,7 @@ use serde_json::Value;
 use tidings_server::config::consul::{self, Outcome, Verdict};
 use tidings_server::config::{self, Loaded, Settings};
 use tidings_server::failure::{Failure, print_error};
+use tidings_server::tls::Tls;
 use tidings_server::{checks, enrolment, os, text};
 
 use super::{Daemon, counted, plain, print, print_json, print_line, to_json};
@@ -89,6 +90,11 @@ impl Report {
         self.slips += loaded.slips.len();
         self.notes.push(format!("{}: settings of an agent", file.display()));
         let refused = [(daemon.check_http)(&loaded).err(), keyring_fault(&loaded)];
+        if let Ok(Some(warning)) = Tls::check(&loaded) {
+            self.warnings.push(warning.to_owned());
+            self.slips += 1;
+        }
+
         let will_enrol = enrolment::check(&loaded.settings);
         let needs_certificate = matches!(will_enrol, Ok(false));
         self.errors.extend(will_enrol.err().map(|failure| failure.to_string()));
@@ -148,6 +154,7 @@ impl Report {
         }
         let keyring = consul::KEYRING;
         self.notes.push(format!("run `tidings keygen {keyring}` once, and copy it to every host"));
+        self.notes.extend(limits_of_move(&settings));
         (self.consul, self.settings) = (verdicts, Some(settings));
     }
 
@@ -169,6 +176,34 @@ impl Report {
         self.warnings.iter().for_each(|it| print_error(&plain(&format!("warning: {it}"))));
         Ok(())
     }
+}
+
+/// What no setting of Consul shows, but a move has to plan for.
+fn limits_of_move(settings: &str) -> impl Iterator<Item = String> {
+    let has = |key: &str| settings.lines().any(|line| line.starts_with(key));
+    let limits = [
+        (
+            true,
+            "no key or lock passes between Consul and Tidings: pause the writers of keys, and stop \
+            the holders of locks, until all hosts have moved",
+        ),
+        (
+            has("acl_default_policy"),
+            "there is no acl/login: auth methods and workload identities fail, \
+            and Nomad's templates read only the keys that need no token",
+        ),
+        (
+            has("wan"),
+            "Tidings cannot federate with Consul: requests between a moved datacenter and the \
+            others fail until all have moved",
+        ),
+        (
+            has("wan") && has("acl_default_policy"),
+            "other sites see nothing of this one until you create \
+            the policy wan-access (docs/guides/sites.md)",
+        ),
+    ];
+    limits.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned())
 }
 
 fn sentence(Verdict { setting, outcome, text, .. }: &Verdict) -> String {

@@ -39,6 +39,7 @@ pub trait Resolver: Send + Sync {
 pub trait Grant: Send + Sync {
     fn may_read(&self, item: Item<'_>) -> bool;
     fn may_write(&self, item: Item<'_>) -> bool;
+    fn may_back_up(&self) -> bool;
 }
 
 #[derive(Clone, Copy)]

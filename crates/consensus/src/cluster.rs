@@ -19,6 +19,8 @@ pub trait Cluster: Send + Sync + 'static {
     fn members(&self) -> Vec<Peer>;
     /// This is cheap.
     fn member(&self, name: &str) -> Option<Peer>;
+    /// Whether the catalog has a node of this name that runs no agent.
+    fn is_external(&self, name: &str) -> bool;
     /// Whether this check of a node, or of one of its services, exists and is not critical.
     fn check_passes(&self, node: &str, check: &str) -> Option<bool>;
     /// Opens a lasting stream to a member, whatever gossip says about its health. The error has the
@@ -70,6 +72,8 @@ pub struct Peer {
     pub offers: Option<VoterId>,
     /// It runs a release without lasting streams.
     pub is_older: bool,
+    /// The newest version of the gossip protocol that it knows.
+    pub protocol: u8,
     /// What it has announced with [`Cluster::announce_retirement`].
     pub retires: bool,
     pub zone: Option<String>,

@@ -35,6 +35,9 @@ pub(super) struct Answer {
     pub(super) additionals: Vec<Vec<Record>>,
     /// Names that only a recursor knows, each with the group for its records (`None`: the answers).
     pub(super) outside: Vec<(Name, Option<usize>)>,
+    /// The last alias leads to this name in another site, whose first copy is on its way.
+    #[cfg(feature = "sites")]
+    pub(super) awaited: Option<Name>,
 }
 
 impl Answer {

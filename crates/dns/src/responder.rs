@@ -59,7 +59,7 @@ impl Responder {
                 .await;
         }
         #[cfg(feature = "sites")]
-        if let Some(abroad) = self.zone.abroad(asked) {
+        if let Some(abroad) = self.zone.abroad(&asked.name) {
             return Box::pin(self.respond_abroad(query, transport, reply, abroad)).await;
         }
         let answer = self.zone.answer(asked, self.recursors.exist()).await;
@@ -113,6 +113,27 @@ impl Responder {
         })
     }
 
+    /// The same for an alias that leads to another site.
+    #[cfg(feature = "sites")]
+    fn finish_abroad(
+        &self,
+        query: Message,
+        transport: Transport,
+        reply: Reply,
+        answer: Answer,
+    ) -> Outcome {
+        let Ok(turn) = Arc::clone(&self.turns_abroad).try_acquire_owned() else {
+            return Outcome::Ready(reply.encode(Answer::error(ResponseCode::ServFail)));
+        };
+
+        let zone = Arc::clone(&self.zone);
+        let kind = query.queries[0].query_type;
+        self.finish_later(query, transport, reply, async move {
+            let _turn = turn;
+            zone.complete_abroad(answer, kind).await
+        })
+    }
+
     fn finish_later(
         &self,
         query: Message,
@@ -139,6 +160,14 @@ impl Responder {
         reply: Reply,
         answer: Option<Answer>,
     ) -> Outcome {
+        #[cfg(feature = "sites")]
+        let answer = match answer {
+            Some(answer) if answer.awaited.is_some() => {
+                return self.finish_abroad(query, transport, reply, answer);
+            }
+            complete => complete,
+        };
+
         let (asked, bytes_max) = (&query.queries[0], reply.bytes_max());
         let needs_recursor = answer.as_ref().is_none_or(|answer| !answer.outside.is_empty());
         let turn = needs_recursor.then(|| self.recursors.turn()).flatten();

@@ -36,7 +36,11 @@ enum End {
     Inside,
     Service(Name, Arc<Offer>),
     Outside(Name),
-    TooDeep,
+    /// The first copy from its site is on its way.
+    #[cfg(feature = "sites")]
+    Abroad(Name),
+    /// It is too long, or leads to a site that does not answer.
+    Failure,
 }
 
 impl Zone {
@@ -86,8 +90,8 @@ impl Zone {
 
     /// `None` unless the name may be one of another site.
     #[cfg(feature = "sites")]
-    pub(super) fn abroad(&self, asked: &Query) -> Option<Abroad> {
-        Abroad::open(&self.services.directory, self.domain_of(&asked.name)?, &asked.name)
+    pub(super) fn abroad(&self, name: &Name) -> Option<Abroad> {
+        Abroad::open(&self.services.directory, self.domain_of(name)?, name)
     }
 
     /// Answers with what the copies have now.
@@ -95,8 +99,20 @@ impl Zone {
     pub(super) async fn answer_abroad(&self, asked: &Query, abroad: &Abroad) -> Answer {
         let question =
             Question { name: &asked.name, domain: &abroad.domain, kind: asked.query_type };
-        let found = match abroad.find(&self.services, question).await {
-            Finding::Outage => return Answer::error(ResponseCode::ServFail),
+        match self.find_abroad(question, abroad).await {
+            Ok(found) => self.conclude(found, question, Some(&abroad.domain)).await,
+            Err(code) => Answer::error(code),
+        }
+    }
+
+    #[cfg(feature = "sites")]
+    async fn find_abroad(
+        &self,
+        question: Question<'_>,
+        abroad: &Abroad,
+    ) -> Result<Option<Found>, ResponseCode> {
+        Ok(match abroad.find(&self.services, question).await {
+            Finding::Outage => return Err(ResponseCode::ServFail),
             Finding::Nothing => None,
             Finding::Branch => Some(Found::default()),
             Finding::Node(it) => {
@@ -104,8 +120,23 @@ impl Zone {
                 Some(self.machine(question, Machine { addresses, tags }))
             }
             Finding::Instances(offer) => Some(question.offered(offer)),
-        };
-        self.conclude(found, question, Some(&abroad.domain)).await
+        })
+    }
+
+    /// Waits for the copies to which the aliases of an answer lead, and adds their addresses.
+    #[cfg(feature = "sites")]
+    pub(super) async fn complete_abroad(&self, mut answer: Answer, kind: RecordType) -> Answer {
+        for _ in 0..ALIASES_MAX {
+            let Some(alias) = answer.awaited.take() else { return answer };
+            if let Some(abroad) = self.abroad(&alias) {
+                abroad.settle().await;
+                if !abroad.is_settled() {
+                    break;
+                }
+            }
+            answer = self.resolve_alias(answer, Some(alias), kind).await;
+        }
+        Answer::error(ResponseCode::ServFail)
     }
 
     pub(super) async fn conclude(
@@ -118,6 +149,10 @@ impl Zone {
             Some(found) => self.complete(found, kind).await,
             // An agent that has not joined cannot know that a name does not exist.
             None if self.services.directory.node.joined_within(Duration::ZERO).await.is_err() => {
+                Answer::error(ResponseCode::ServFail)
+            }
+            // Neither can one without its token, and resolvers would take a denial for the truth.
+            None if self.services.directory.acl.iter().any(|acl| acl.lacks_dns_token()) => {
                 Answer::error(ResponseCode::ServFail)
             }
             None => Answer::error(ResponseCode::NXDomain),
@@ -143,12 +178,7 @@ impl Zone {
         let mut answer = Answer { answers, offer, ..Answer::default() };
         if kind != RecordType::CNAME {
             let alias = last_alias(&answer.answers).cloned();
-            match self.follow(alias, kind, &mut answer.answers).await {
-                End::Inside => {}
-                End::Service(_, offer) => answer.offer = Some(offer),
-                End::Outside(name) => answer.outside.push((name, None)),
-                End::TooDeep => return Answer::error(ResponseCode::ServFail),
-            }
+            answer = self.resolve_alias(answer, alias, kind).await;
         }
         for target in unresolved {
             let mut group = Vec::new();
@@ -160,11 +190,45 @@ impl Zone {
                 }
                 // Each further target could stand for a service as large.
                 End::Service(..) => break,
-                End::TooDeep => continue,
+                // The client asks for a target whose addresses are missing.
+                #[cfg(feature = "sites")]
+                End::Abroad(_) => continue,
+                End::Failure => continue,
             }
             answer.additionals.push(group);
         }
         answer
+    }
+
+    async fn resolve_alias(
+        &self,
+        mut answer: Answer,
+        alias: Option<Name>,
+        kind: RecordType,
+    ) -> Answer {
+        match self.follow(alias, kind, &mut answer.answers).await {
+            End::Inside => {}
+            End::Service(_, offer) => answer.offer = Some(offer),
+            End::Outside(name) => answer.outside.push((name, None)),
+            #[cfg(feature = "sites")]
+            End::Abroad(name) => answer.awaited = Some(name),
+            End::Failure => return Answer::error(ResponseCode::ServFail),
+        }
+        answer
+    }
+
+    /// What the target of an alias has, in this site or in another one.
+    async fn find_target(&self, question: Question<'_>) -> Result<Option<Found>, End> {
+        #[cfg(feature = "sites")]
+        if let Some(abroad) = self.abroad(question.name) {
+            if !abroad.is_settled() {
+                return Err(End::Abroad(question.name.clone()));
+            }
+
+            let question = Question { domain: &abroad.domain, ..question };
+            return Box::pin(self.find_abroad(question, &abroad)).await.map_err(|_| End::Failure);
+        }
+        Ok(self.find(question).await)
     }
 
     /// Appends the aliases and addresses that `next` leads to.
@@ -172,7 +236,10 @@ impl Zone {
         for _ in 0..ALIASES_MAX {
             let Some(name) = next else { return End::Inside };
             let Some(domain) = self.domain_of(&name) else { return End::Outside(name) };
-            let found = self.find(Question { name: &name, domain, kind }).await.unwrap_or_default();
+            let found = match self.find_target(Question { name: &name, domain, kind }).await {
+                Ok(found) => found.unwrap_or_default(),
+                Err(end) => return end,
+            };
             if let Some(offer) = found.offer {
                 return End::Service(name, offer);
             }
@@ -181,7 +248,7 @@ impl Zone {
             to.extend(found.answers.into_iter().filter(leads_to_address));
             next = last_alias(&to[start..]).cloned();
         }
-        next.map_or(End::Inside, |_| End::TooDeep)
+        next.map_or(End::Inside, |_| End::Failure)
     }
 
     /// `None` if the name does not exist. One with names below it does (RFC 8020).

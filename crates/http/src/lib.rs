@@ -44,6 +44,7 @@ pub use server::guard::trials as guard_trials; // for its fuzz target
 pub use server::pipeline::Pipeline;
 pub use server::query::{Query, cleaned}; // for their fuzz target
 pub use server::reload::ReloadRequest;
+pub use server::restart::Restart;
 pub use server::serve::listen;
 pub use server::{AgentInfo, App, Setup};
 
@@ -88,11 +89,13 @@ pub fn router(app: Arc<App>) -> impl Future<Output = Result<Pipeline, Stopped>> 
         tokio::spawn(async move { shared.keys.follow().await });
         let shared = Arc::clone(&app);
         tokio::spawn(async move { shared.samples.take(&shared.node).await });
+        tokio::spawn(consul::administrators::serve(Arc::clone(&app)));
+        tokio::spawn(native::keep_announcing(Arc::clone(&app)));
         tokio::spawn(native::keep_watch(Arc::clone(&app)));
         tokio::spawn(native::announce_ignored_acls(Arc::clone(&app)));
         tokio::spawn(native::follow(Arc::clone(&app), changes));
         if let Some(questions) = app.node.questions() {
-            tokio::spawn(native::answer(Arc::clone(&app.registrar), questions));
+            tokio::spawn(native::answer(Arc::clone(&app), questions));
         }
         #[cfg(feature = "sites")]
         if let Some(inquiries) = app.node.sites().inquiries() {

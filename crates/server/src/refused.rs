@@ -50,7 +50,7 @@ impl Refused {
     /// The recent refusals that programs suffer from, such as "EVAL, SET NX".
     pub fn recent(&self, now: Instant) -> Option<String> {
         let all = self.locked();
-        let recent = all.iter().filter(|(it, tally)| !it.is_probe && now < tally.last + RECENT);
+        let recent = all.iter().filter(|(it, tally)| it.is_missed() && now < tally.last + RECENT);
         let names: Vec<_> = recent.clone().take(NAMED_MAX).map(|(it, _)| it.to_string()).collect();
         let more = match recent.count() - names.len() {
             0 => String::new(),
@@ -61,6 +61,13 @@ impl Refused {
 
     fn locked(&self) -> MutexGuard<'_, BTreeMap<Command, Tally>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Command {
+    /// A command that Redis lacks too is a typing error, and no reason for an alarm.
+    fn is_missed(&self) -> bool {
+        !self.is_probe && self.name != "unknown"
     }
 }
 

@@ -167,6 +167,13 @@ impl Node {
         self.handle.announce(name, value, failed).await
     }
 
+    /// Removes a reserved tag. This exists for the agent.
+    #[doc(hidden)]
+    pub async fn unset_reserved_tag(&self, name: &str) -> Result<(), Error> {
+        let unset = vec![name.to_owned()];
+        self.handle.command(Command::SetTags { set: Vec::new(), unset }).await.map(drop)
+    }
+
     /// During a partition, whether this side may own things that must have only one owner,
     /// according to the setting `split_policy`. [`Node::watch`] reports each change.
     pub async fn owning(&self) -> Result<Ownership, Stopped> {

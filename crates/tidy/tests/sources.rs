@@ -51,7 +51,7 @@ const LAYERS: &[(&str, &str)] = &[
          certificates config consensus force_leave help join keygen keys keyspace kubernetes lab \
          leave lock maintenance manual members monitor query receipt reload ring rtt services \
          sites tags token validate why < acl authority event flag keyring kv publish service status \
-         < demo setup store < can_stop everything < args < readiness",
+         < demo setup store < can_stop everything < args < agents readiness",
     ),
     ("crates/agent/src", "name_service open_files < daemon"),
 ];

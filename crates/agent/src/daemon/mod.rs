@@ -9,6 +9,7 @@ mod ports;
 mod reloading;
 mod renewal;
 mod signatures;
+mod starting;
 mod systemd;
 mod upkeep;
 
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings::{Node, StartError};
-use tidings_http::{App, Guard, Setup};
+use tidings_http::{App, Setup};
 use tidings_server::config::flags::Agent;
 use tidings_server::config::{self, Loaded};
 use tidings_server::enrolment::Enrolled;
@@ -38,6 +39,7 @@ use self::upkeep::Upkeep;
 const LEAVE_WAIT: Duration = Duration::from_secs(5);
 /// How long the answer to a leave over HTTP may take to reach its caller.
 const LAST_ANSWER_WAIT: Duration = Duration::from_millis(50);
+const HTTP_PORT: u16 = 8500;
 
 /// Runs an agent in the foreground until it has left.
 pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
@@ -61,9 +63,7 @@ pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
 
 /// Reads the files of the ports, for `tidings validate`.
 pub(crate) fn check_http(loaded: &Loaded) -> Result<(), Failure> {
-    Guard::new(loaded, &loaded.settings)?;
-    #[cfg(feature = "store")]
-    tidings_redis::Logins::load(loaded, &loaded.settings)?;
+    starting::check_logins(loaded)?;
     Tls::load(loaded)?.check_dates()
 }
 
@@ -108,7 +108,7 @@ impl Signals {
     }
 }
 
-async fn run_until_stopped(flags: &Agent, loaded: Loaded, log: &Log) -> Result<(), Failure> {
+async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Result<(), Failure> {
     let mut signals = Signals::install()
         .map_err(|error| Failure::Failed(format!("cannot listen for signals: {error}")))?;
     let enrolled = tokio::select! {
@@ -118,13 +118,14 @@ async fn run_until_stopped(flags: &Agent, loaded: Loaded, log: &Log) -> Result<(
     let setup = Setup::read(&loaded)?;
     let ports = Ports::open(&loaded, &setup.tls)?;
     let (node, joining) = tokio::select! {
-        started = start(&loaded) => started?,
+        started = start(&mut loaded) => started?,
         () = signals.end() => return Ok(()),
     };
     let (reload_orders, reloads) = mpsc::channel(RELOADS_WAITING_MAX);
     systemd::reload::serve(reload_orders.clone())?;
     let about = ports.about(&loaded.settings);
     let app = App::start(node.clone(), setup, about, reload_orders).await?;
+    note_start(&app, flags, &loaded);
     if let Some(it) = enrolled {
         tokio::spawn(it.keep(node.clone(), Arc::clone(&app.registrar), Arc::clone(&app.enrolment)));
     }
@@ -204,8 +205,35 @@ fn warn_about(loaded: &Loaded, node: &Node) {
     }
 }
 
-async fn start(loaded: &Loaded) -> Result<(Node, Joining), Failure> {
+/// Gives the verdict and `can-stop` what only the start knows.
+fn note_start(app: &App, flags: &Agent, loaded: &Loaded) {
+    // Of several agents on one host, only that with the default port for HTTP needs the one for DNS.
+    let settings = &loaded.settings;
+    let is_main = settings.http.is_none_or(|addr| addr.port() == HTTP_PORT);
+    let lacks_dns = cfg!(feature = "dns") && is_main && app.about.dns.is_none();
+
+    app.restart.facts.send_modify(|facts| {
+        facts.taken_dns = settings.dns.filter(|_| lacks_dns);
+        #[cfg(feature = "sites")]
+        {
+            facts.lacks_gateway = settings.sites.bind.is_some() && app.node.pool().is_none();
+        }
+    });
+
+    app.restart.files.send_replace(config::fingerprints::of_files(settings));
+
+    let flags = flags.clone();
+    app.restart.check_with(move || starting::check(&flags));
+}
+
+async fn start(loaded: &mut Loaded) -> Result<(Node, Joining), Failure> {
+    let wan = loaded.settings.sites.bind;
+    if starting::has_gateway_expired(&loaded.settings) {
+        loaded.settings.sites.bind = None;
+    }
     let builder = loaded.configure(Node::builder(loaded.settings.name.clone()));
+    loaded.settings.sites.bind = wan;
+
     let (mut joining, builder) = Joining::prepare(&loaded.settings, builder).await;
     let node = builder.start().await.map_err(|error: StartError| {
         let text = match &error {

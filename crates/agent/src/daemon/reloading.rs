@@ -45,6 +45,9 @@ impl Reloader {
         let reloading = async move || {
             let Reloader { flags, loaded, parts, log } = &mut *self;
             let result = reload(flags, loaded, &app, parts, log, force).await;
+            if result.is_ok() {
+                app.restart.files.send_replace(config::fingerprints::of_files(&loaded.settings));
+            }
             (self, result)
         };
         aside(reloading).await
@@ -191,8 +194,15 @@ async fn apply_settings(
     joining.reload(new, node).await
 }
 
-/// Says in the log and the audit log what a reload came to.
+/// Says in the verdict, the log and the audit log what a reload came to.
 pub(super) fn note_reload(app: &App, result: &Result<Reloaded, Failure>) {
+    app.restart.facts.send_modify(|facts| {
+        facts.refusal = result.as_ref().err().map(ToString::to_string);
+        if let Ok(reloaded) = result {
+            facts.pending.clone_from(&reloaded.restart);
+        }
+    });
+
     app.audit.reloaded(result.as_ref().ok().map(|it| &it.changed[..]));
     match result {
         Ok(Reloaded { changed, restart, .. }) => {

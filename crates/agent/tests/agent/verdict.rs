@@ -1,6 +1,6 @@
 //! Tests the verdict in `tidings status`, and the lines that changes of health write to the log.
 
-use crate::support::{Agent, eventually, one_line_failure, run};
+use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 
 fn status(agent: &Agent, flags: &[&str]) -> (Option<i32>, String) {
     let output = run(&[&["status", "--http-addr", &agent.http], flags].concat());
@@ -51,4 +51,73 @@ fn an_alarm_ends_in_the_log_and_leaves_the_status() {
     wait_for_line(&a, "alarm ended: no_seed: ");
     assert!(!status(&a, &[]).1.contains("no_seed"));
     assert!(status(&a, &["--all"]).1.contains("\nended alarm   no_seed from "));
+}
+
+#[test]
+fn a_refused_reload_is_remembered_and_keeps_the_agent_from_stopping() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let a = Agent::start("a", &["--profile", "wan"]);
+    let b = Agent::start(
+        "b",
+        &["--profile", "wan", "--join", &a.gossip, "--config", file.path().to_str().unwrap()],
+    );
+    b.wait_until_ready();
+
+    for (settings, shown, code, warning) in [
+        ("join = [,]", "(reload_refused)", 1, "start"),
+        ("acl_default_policy = 'deny'", "(restart_pending)", 0, "changes acl_default_policy"),
+        ("", "All 2 members are alive", 0, ""),
+    ] {
+        std::fs::write(&file, settings).unwrap();
+        b.signal("HUP");
+        eventually(shown, || status(&a, &[]).1.contains(shown).then_some(()));
+        assert_eq!(status(&a, &["--check"]).0, Some(0));
+        assert_eq!(status(&a, &["--check", "--cluster"]).0, Some((!settings.is_empty()).into()));
+
+        let answer = run(&["can-stop", "b", "--http-addr", &a.http]);
+        assert_eq!(answer.status.code(), Some(code), "{answer:?}");
+        assert!(String::from_utf8_lossy(&answer.stderr).contains(warning), "{answer:?}");
+    }
+}
+
+#[test]
+fn a_missing_token_does_not_look_like_an_empty_cluster() {
+    let a = Agent::start("a", &["--acl-default-policy", "deny"]);
+    a.wait_until_ready();
+    assert_eq!(a.get("/v1/acl/token/self?token=anonymous").status, 200);
+
+    for line in
+        ["members", "services", "services web", "kv list", "event list", "flag list", "can-stop"]
+    {
+        let output =
+            tidings().args(line.split(' ')).args(["--http-addr", &a.http]).output().unwrap();
+        assert!(one_line_failure(&output, 1).contains("TIDINGS_TOKEN"), "{line}: {output:?}");
+    }
+}
+
+#[test]
+fn only_a_command_for_the_whole_cluster_tries_the_next_agent() {
+    let [mut first, second] = ["first", "second"].map(|name| Agent::start(name, &[]));
+    let agents = format!("{},{}", first.http, second.http);
+    first.kill();
+
+    let variables = [("TIDINGS_HTTP_ADDR", &first.http), ("TIDINGS_AGENTS", &agents)];
+    let attempt = |command| tidings().arg(command).envs(variables).output().unwrap();
+    one_line_failure(&attempt("leave"), 1);
+    assert!(String::from_utf8_lossy(&attempt("members").stdout).contains("second"));
+}
+
+#[test]
+#[cfg(feature = "consensus")]
+fn a_renamed_voter_takes_its_new_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = ["--voter", "--data-dir", dir.path().to_str().unwrap()];
+    let mut old = Agent::start("old", &flags);
+    old.wait_until_ready();
+    assert!(run(&["consensus", "init", "old", "--http-addr", &old.http]).status.success());
+    old.kill();
+
+    let new = Agent::start("new", &flags);
+    let voter = || new.get("/v1/tidings/status").json()["consensus"]["voters"][0].take();
+    eventually("it is renamed", || (voter() == "new").then_some(()));
 }

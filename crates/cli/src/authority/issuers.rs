@@ -8,7 +8,7 @@ use tidings_server::api::signatures::Issuer;
 use tidings_server::failure::Failure;
 use tidings_server::text;
 
-use super::{Files, lifetime, name, path, refused};
+use super::{Files, lifetime, name, path, prepare_for_host, refused};
 use crate::certificates::print_issuers;
 use crate::{print_json, print_line, to_json};
 
@@ -55,6 +55,7 @@ pub(super) fn delegate(flags: &Delegate) -> Result<(), Failure> {
         false => authority.delegate(&terms, &file),
     };
     let issuer = Issuer::of(&made.map_err(refused)?);
+    prepare_for_host(&file)?;
     if flags.json {
         return print_json(&to_json(&issuer)?);
     }
@@ -62,8 +63,8 @@ pub(super) fn delegate(flags: &Delegate) -> Result<(), Failure> {
     print_line(&format!("{file}: the private key of the issuer"))?;
     print_issuers(&[issuer])?;
     print_line(&format!(
-        "\nnext: copy {file} and {authorities} to two or three agents with HTTPS, and restart \
-         them with issuer_key; see docs/operating/enrolment.md"
+        "\nnext: copy {file} and {authorities} to two or three agents with HTTPS, let their user \
+         read the key (mode 0640), and restart them with issuer_key; see docs/operating/enrolment.md"
     ))
 }
 

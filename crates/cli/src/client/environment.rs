@@ -60,6 +60,13 @@ impl Peer {
         Ok(tls)
     }
 
+    /// The files of the client's certificate and key, if they exist.
+    #[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
+    pub(super) fn pair(&self) -> Option<[std::path::PathBuf; 2]> {
+        let file = |name| Some(text::path(self.variable(name)?.1)).filter(|path| path.exists());
+        Some([file("CLIENT_CERT")?, file("CLIENT_KEY")?])
+    }
+
     /// Adds what to do to an error of rustls.
     pub(super) fn explain(&self, error: &str) -> String {
         let (prefix, has) = (self.prefixes[0], |word| error.contains(word));

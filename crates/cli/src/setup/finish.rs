@@ -4,8 +4,6 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 use tidings_server::acl::WAN_POLICY;
 use tidings_server::api::members::Member;
 use tidings_server::api::sites::Site;
@@ -14,20 +12,22 @@ use tidings_server::api::verdict::{Level, Verdict};
 use tidings_server::api::{consensus, ring};
 use tidings_server::config::strong::ALL_KEYS;
 use tidings_server::failure::{Failure, print_error};
-use tidings_server::outbound::ClientTls;
 
-use super::folder::{
-    DNS_TOKEN, ENV, Folder, OPERATOR_TOKEN, RECOVERY_TOKEN, TLS_CA, WAN_RULES, quoted,
-};
+use super::asking::{first_ready, get, voters};
+use super::folder::{ENV, Folder, WAN_RULES, quoted, read_if_present};
+use super::host::Sources;
 use super::inventory::Inventory;
 use super::settings;
+use super::tokens::{DNS, OPERATOR, Token, create_policy};
 use crate::client::{Client, segment};
 use crate::progress::Progress;
 use crate::{block_on, plain, print_line, read_json, to_json, warn};
 
 pub(super) fn run(path: &Path, timeout: Duration) -> Result<(), Failure> {
     let (folder, mut inventory) = Folder::open(path)?;
-    let voters = clients(&folder, &inventory)?;
+    Sources { folder: &folder, inventory: &inventory, pool: None }.update_env(folder.root())?;
+
+    let voters = voters(&folder, &inventory)?;
     block_on(async {
         let (agent, status) = until("the agents", timeout, || ready(&voters, &inventory)).await?;
         let has_log = status.consensus.is_some_and(|it| it.log.is_some());
@@ -51,22 +51,15 @@ pub(super) fn run(path: &Path, timeout: Duration) -> Result<(), Failure> {
                   docs/start/production.md#restore-the-cluster, or begin again with `tidings setup init`",
             ));
         }
-        check_tokens(agent, &folder).await?;
+        check_tokens(agent, &folder, &inventory).await?;
         if inventory.gateways().next().is_some() {
-            print_line(&until("a gateway", timeout, || sites(agent)).await?)?;
+            let expected = usize::from(has_seeds(&folder, &inventory)?);
+            let reached = until("a gateway", timeout, || sites(agent, expected)).await;
+            print_line(&reached.map_err(|failure| failure.after("the cluster is founded"))?)?;
         }
         report(agent, timeout).await
     })?;
     print_line(&format!("next: run `. {}` to use the cluster", quoted(&folder.path(ENV))))
-}
-
-/// Only the voters know a management token at first.
-fn clients(folder: &Folder, inventory: &Inventory) -> Result<Vec<Client>, Failure> {
-    let tls = ClientTls::read(Some(&folder.path(TLS_CA)), None).map_err(Failure::Failed)?;
-    let token = folder.secret(RECOVERY_TOKEN)?;
-    // Without a scheme, the client reads no files that the environment names for another cluster.
-    let client = |addr: String| Client::new(&addr)?.with_tls(tls.clone()).with_token(&token);
-    inventory.voters().map(|it| settings::address(it, settings::HTTPS)).map(client).collect()
 }
 
 /// The first voter that is ready. Before the founding, it must see all voters and stores.
@@ -74,21 +67,16 @@ async fn ready<'a>(
     voters: &'a [Client],
     inventory: &Inventory,
 ) -> Result<(&'a Client, Status), Failure> {
-    let mut reasons = Vec::new();
-    for agent in voters {
-        match get(agent, "/v1/tidings/status").await {
-            Err(failure) => reasons.push(failure.to_string()),
-            Ok(Status { not_ready: Some(why), .. }) => reasons.push(agent.failed(&why).to_string()),
-            Ok(status) if inventory.founded => return Ok((agent, status)),
-            Ok(status) => return sees_founders(agent, inventory).await.map(|()| (agent, status)),
-        }
+    let (agent, status) = first_ready(voters).await?;
+    if !inventory.founded {
+        sees_founders(agent, inventory).await?;
     }
-    Err(Failure::Failed(plain(&reasons.join("; "))))
+    Ok((agent, status))
 }
 
 async fn sees_founders(agent: &Client, inventory: &Inventory) -> Result<(), Failure> {
     let alive: Vec<Member> = get(agent, "/v1/tidings/members?status=alive").await?;
-    let founders = inventory.hosts.iter().filter(|it| it.voter || it.store).map(|it| &*it.name);
+    let founders = inventory.members().filter(|it| it.voter || it.store).map(|it| &*it.name);
     let absent = Vec::from_iter(founders.filter(|name| alive.iter().all(|it| it.name != *name)));
     if absent.is_empty() {
         return Ok(());
@@ -100,49 +88,34 @@ async fn sees_founders(agent: &Client, inventory: &Inventory) -> Result<(), Fail
 }
 
 async fn create_tokens(agent: &Client, folder: &Folder) -> Result<(), Failure> {
-    create_token(agent, &folder.secret(OPERATOR_TOKEN)?, "operator", "global-management").await?;
-    let all = json!({"": {"policy": "read"}});
-    let rules = json!({"node_prefix": all, "service_prefix": all}).to_string();
-    create_policy(agent, "dns", &rules).await?;
-    create_token(agent, &folder.secret(DNS_TOKEN)?, "DNS of all agents", "dns").await
-}
-
-async fn create_policy(agent: &Client, name: &str, rules: &str) -> Result<(), Failure> {
-    let policies: Vec<Value> = get(agent, "/v1/acl/policies").await?;
-    if policies.iter().all(|it| it["Name"] != name) {
-        agent.put("/v1/acl/policy", to_json(&json!({"Name": name, "Rules": rules}))?).await?;
+    for token in [OPERATOR, DNS] {
+        token.replace_restored(agent, folder).await?;
+        token.create(agent, folder, &folder.secret(token.file)?).await?;
     }
     Ok(())
 }
 
-async fn create_token(agent: &Client, secret: &str, of: &str, policy: &str) -> Result<(), Failure> {
-    let tokens: Vec<Value> = get(agent, "/v1/acl/tokens").await?;
-    if tokens.iter().all(|it| it["Description"] != of) {
-        let token = json!({"SecretID": secret, "Description": of, "Policies": [{"Name": policy}]});
-        agent.put("/v1/acl/token", to_json(&token)?).await?;
-    }
-    let known = agent.with_token(secret)?.get("/v1/acl/token/self").await;
-    known.map(drop).map_err(|it| it.after(&format!("the token {of:?}")))
-}
+async fn check_tokens(
+    agent: &Client,
+    folder: &Folder,
+    inventory: &Inventory,
+) -> Result<(), Failure> {
+    let check = async |token: Token| {
+        if inventory.has_rotated {
+            token.replace_restored(agent, folder).await?;
+        }
+        // During a rotation, the backup may lack the next token too.
+        for next in &folder.secrets(token.file)?[1..] {
+            token.create(agent, folder, next).await?;
+        }
+        token.check(agent, folder).await
+    };
 
-/// A token that was deleted after the founding is not created again, because it may have leaked.
-async fn check_tokens(agent: &Client, folder: &Folder) -> Result<(), Failure> {
-    if let Err(failure) = check_token(agent, folder, DNS_TOKEN).await {
-        // The hosts may have got another one, or use no DNS.
+    // The hosts may have got another one, or use no DNS.
+    if let Err(failure) = check(DNS).await {
         warn(&failure.to_string());
     }
-    check_token(agent, folder, OPERATOR_TOKEN).await
-}
-
-async fn check_token(agent: &Client, folder: &Folder, file: &str) -> Result<(), Failure> {
-    let known = agent.with_token(&folder.secret(file)?)?.get("/v1/acl/token/self").await;
-    known.map(drop).map_err(|why| {
-        Failure::Failed(format!(
-            "the token in {} does not work: {why}; if it was deleted, put the secret of another \
-             one there, which `tidings acl token create` makes with {RECOVERY_TOKEN}",
-            quoted(&folder.path(file))
-        ))
-    })
+    check(OPERATOR).await
 }
 
 async fn found_log(agent: &Client, inventory: &Inventory, exists: bool) -> Result<(), Failure> {
@@ -169,14 +142,33 @@ async fn make_ring(agent: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Other sites may be started later, so their absence is no failure.
-async fn sites(agent: &Client) -> Result<String, Failure> {
+/// The gateways of the first site have none, because the others come later.
+fn has_seeds(folder: &Folder, inventory: &Inventory) -> Result<bool, Failure> {
+    for gateway in inventory.gateways() {
+        let settings = read_if_present(&folder.of_host(gateway).join("agent.toml"))?;
+        let seeds = settings.and_then(|text| text.parse::<toml::Table>().ok()?.remove("wan_join"));
+        if seeds.is_some_and(|seeds| seeds.get(0).is_some()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Fails unless at least the `expected` number of other sites answers.
+async fn sites(agent: &Client, expected: usize) -> Result<String, Failure> {
     let sites: Vec<Site> = get(agent, "/v1/tidings/sites").await?;
     let (own, others) =
         sites.split_first().filter(|(own, _)| !own.gateways.is_empty()).ok_or_else(|| {
             Failure::Failed("none has joined; see `journalctl -u tidings` there".to_owned())
         })?;
     let names = Vec::from_iter(others.iter().filter(|it| it.fault.is_none()).map(|it| &*it.name));
+    if names.len() < expected {
+        return Err(Failure::Failed(format!(
+            "it reaches no other site: start those, check wan_join, and open port {} for UDP and TCP",
+            settings::WAN
+        )));
+    }
+
     let others = if names.is_empty() { "no other site yet".to_owned() } else { names.join(" ") };
     Ok(plain(&format!("site          {}  reaches {others}", own.name)))
 }
@@ -186,7 +178,9 @@ async fn report(agent: &Client, timeout: Duration) -> Result<(), Failure> {
     let (lines, verdict) = match until("a good verdict", timeout, || works(agent)).await {
         Ok(found) => found,
         Err(failure) => {
-            return match crate::status::print_verdict(&get(agent, VERDICT).await?) {
+            return match crate::status::print_verdict(
+                get::<Verdict>(agent, VERDICT).await?.widest(),
+            ) {
                 Ok(()) | Err(Failure::PipeClosed) => Err(failure.after("the cluster is founded")),
                 other => other,
             };
@@ -200,8 +194,8 @@ async fn works(agent: &Client) -> Result<([String; 2], Verdict), Failure> {
     let log: consensus::Status = get(agent, LOG).await?;
     let store: ring::Status = get(agent, RING).await?;
     let verdict: Verdict = get(agent, VERDICT).await?;
-    if verdict.level != Level::Ok {
-        return Err(Failure::Failed(plain(&verdict.summary)));
+    if verdict.widest().level != Level::Ok {
+        return Err(Failure::Failed(plain(&verdict.widest().summary)));
     }
     let Some(leader) = log.leader.filter(|_| crate::ring::waiting::has_started(&store)) else {
         return Err(Failure::Failed("the log or the store has no quorum".to_owned()));
@@ -241,10 +235,6 @@ where
         }
         tokio::time::sleep(PAUSE).await;
     }
-}
-
-async fn get<T: DeserializeOwned>(agent: &Client, path: &str) -> Result<T, Failure> {
-    read_json(&agent.get(path).await?)
 }
 
 const LOG: &str = "/v1/tidings/consensus";

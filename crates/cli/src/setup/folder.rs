@@ -1,17 +1,19 @@
 //! The operator's folder: where its files are, and how they are read and written.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
-use tidings::signatures::{Authority, FileError};
-use tidings_files::{DirectoryLock, private};
+use tidings::signatures::FileError;
+use tidings::signatures::succession::{Latest, latest_certificates};
+use tidings_files::{DirectoryLock, if_present, private};
 use tidings_server::failure::Failure;
 use tidings_server::text;
 
-use super::inventory::Inventory;
+use super::inventory::{Host, Inventory};
 
 pub(super) const INVENTORY: &str = "setup.toml";
 pub(super) const HOSTS: &str = "hosts";
@@ -25,10 +27,15 @@ pub(super) const METRICS_TOKEN: &str = "metrics.token";
 pub(super) const DNS_TOKEN: &str = "dns.token";
 pub(super) const REDIS_PASSWORD: &str = "redis.password";
 pub(super) const WAN_RULES: &str = "wan-access.hcl";
+pub(super) const CLIENT_CERT: &str = "client.pem";
+pub(super) const CLIENT_KEY: &str = "client.key";
+pub(super) const TLS_KEY: &str = "authority/tls-ca.key";
+/// The new secrets during a rotation.
+pub(super) const NEXT: &str = "next";
 const LOCK: &str = ".lock";
 
 // `tidings authority` finds these two if it runs in that folder.
-const KEY: &str = "authority/authority.key";
+pub(super) const KEY: &str = "authority/authority.key";
 pub(super) const LIST: &str = "authority/authorities.txt";
 
 /// On the host, the agent's group reads these files. Until then their private folder protects them.
@@ -50,8 +57,50 @@ impl Folder {
             return Err(Failure::Misuse(text));
         }
         let folder = Folder::lock(&root)?;
-        let inventory = Inventory::parse(&folder.read(INVENTORY)?).map_err(failed(&file))?;
+        let mut inventory = Inventory::parse(&folder.read(INVENTORY)?).map_err(failed(&file))?;
+
+        // While the authority is offline, the last command that had it knows best.
+        if folder.has(LIST) {
+            let latest = folder.latest_certificates(&inventory)?;
+            for host in &mut inventory.hosts {
+                host.revoked = latest.get(&host.name).map_or(host.revoked, |last| last.is_revoked);
+            }
+        }
         Ok((folder, inventory))
+    }
+
+    pub(super) fn latest_certificates(
+        &self,
+        of: &Inventory,
+    ) -> Result<BTreeMap<String, Latest>, Failure> {
+        let files =
+            Vec::from_iter(of.hosts.iter().map(|host| self.of_host(host).join("node.cert")));
+        latest_certificates(&self.path(AUTHORITY), &self.path(LIST), &files).map_err(refused)
+    }
+
+    pub(super) fn check_names(
+        &self,
+        inventory: &Inventory,
+        names: &[String],
+    ) -> Result<(), Failure> {
+        let is_unknown = |name: &&String| inventory.hosts.iter().all(|host| host.name != **name);
+        let Some(name) = names.iter().find(is_unknown) else { return Ok(()) };
+        Err(Failure::Misuse(format!(
+            "NAME {name:?}: expected a host of {:?}",
+            self.path(INVENTORY)
+        )))
+    }
+
+    pub(super) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    pub(super) fn of_host(&self, host: &Host) -> PathBuf {
+        self.path(HOSTS).join(&host.name)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.path(name).exists()
     }
 
     pub(super) fn lock(root: &Path) -> Result<Folder, Failure> {
@@ -75,29 +124,26 @@ impl Folder {
         }
     }
 
+    /// During a rotation, the new secret follows the old one.
+    pub(super) fn secrets(&self, name: &str) -> Result<Vec<String>, Failure> {
+        let next = Some(next(name)).filter(|next| self.has(next));
+        [name].into_iter().chain(next.as_deref()).map(|file| self.secret(file)).collect()
+    }
+
+    pub(super) fn create_secret(&self, name: &str) -> Result<(), Failure> {
+        let secret = tidings_server::acl::new_id().map_err(failed(&self.path(name)))?;
+        self.write(name, &format!("{secret}\n"))
+    }
+
+    /// It does nothing if there is no such file, so that an interrupted step can be repeated.
+    pub(super) fn rename(&self, from: &str, to: &str) -> Result<(), Failure> {
+        let to = self.path(to);
+        if_present(fs::rename(self.path(from), &to)).map_err(failed(&to))?;
+        tidings_files::sync_name(&to).map_err(failed(&to))
+    }
+
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
         write(&self.path(name), text, 0o600)
-    }
-
-    /// Makes the keyring and the authority for gossip.
-    pub(super) fn create_keys(&self) -> Result<Authority, Failure> {
-        let (keyring, today) = (self.path(KEYRING), jiff::Zoned::now().date().to_string());
-        tidings::keyring::add_key(&keyring, &today).map_err(failed(&keyring))?;
-        let place = self.path(AUTHORITY);
-        private::create_folder(&place).map_err(failed(&place))?;
-        Authority::create(&self.path(KEY), &self.path(LIST)).map_err(refused)
-    }
-
-    /// Checks the keyring, and opens the authority.
-    pub(super) fn open_keys(&self) -> Result<Authority, Failure> {
-        let (place, keyring) = (self.path(AUTHORITY), self.path(KEYRING));
-        if !place.exists() {
-            return Err(failed(&place)(
-                "new certificates need this folder: put it back, or link it",
-            ));
-        }
-        tidings::keyring::count_keys(&keyring).map_err(failed(&keyring))?;
-        Authority::open(&self.path(KEY), &self.path(LIST)).map_err(refused)
     }
 
     pub(super) fn save(&self, inventory: &Inventory) -> Result<(), Failure> {
@@ -113,7 +159,7 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn begin(path: &Path) -> Result<Draft, Failure> {
-        let entries = tidings_files::if_present(fs::read_dir(path)).map_err(failed(path))?;
+        let entries = if_present(fs::read_dir(path)).map_err(failed(path))?;
         let target = match entries.map(Iterator::count) {
             None => std::path::absolute(path),
             Some(0) => path.canonicalize(),
@@ -128,7 +174,7 @@ impl Draft {
             return Err(Failure::Misuse(format!("{path:?}: expected a folder below this one")));
         }
         let parent = target.parent().unwrap_or(&target);
-        private::create_folder(parent).map_err(failed(parent))?;
+        create_folder(parent)?;
         let temporary = tempfile::Builder::new()
             .prefix(".setup-")
             .permissions(Permissions::from_mode(0o700))
@@ -152,6 +198,18 @@ impl Draft {
         self.temporary.disable_cleanup(true);
         tidings_files::sync_name(&self.target).map_err(failed(&self.target))
     }
+}
+
+pub(super) fn next(name: &str) -> String {
+    format!("{NEXT}/{name}")
+}
+
+pub(super) fn create_folder(path: &Path) -> Result<(), Failure> {
+    private::create_folder(path).map_err(failed(path))
+}
+
+pub(super) fn read_if_present(path: &Path) -> Result<Option<String>, Failure> {
+    path.exists().then(|| text::read(path)).transpose().map_err(failed(path))
 }
 
 pub(super) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {

@@ -1,108 +1,229 @@
-//! The files of one host, and the authorities that issue its certificates.
+//! Derives the settings and secrets of each host, and the operator's `env`, from the rest of the folder.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::Path;
 
-use tidings::signatures::{Authority, Issued, Role, Terms};
 use tidings_server::failure::Failure;
-use tidings_server::text;
-use tidings_server::tls::issuing;
+use toml::{Table, Value};
 
+use super::files::Files;
 use super::folder::{
-    DNS_TOKEN, Folder, KEYRING, LIST, METRICS_TOKEN, PUBLIC, RECOVERY_TOKEN, REDIS_PASSWORD,
-    SECRET, TLS_CA, failed, refused, set_mode, write,
+    CLIENT_CERT, DNS_TOKEN, ENV, Folder, HOSTS, KEYRING, LIST, METRICS_TOKEN, PUBLIC,
+    RECOVERY_TOKEN, REDIS_PASSWORD, SECRET, TLS_CA, failed, quoted,
 };
-use super::inventory::{DAY, Host, Inventory};
+use super::inventory::{Host, Inventory};
+use super::merging::{self, Merged};
 use super::pool::Pool;
 use super::settings;
+use crate::progress::Progress;
+use crate::{print_line, table};
 
-pub(super) struct Authorities<'a> {
-    folder: &'a Folder,
-    inventory: &'a Inventory,
-    nodes: Authority,
-    tls: issuing::Authority,
-    /// Only gateways need it.
-    pool: Option<&'a Pool>,
+/// What the files of the hosts follow from.
+#[derive(Clone, Copy)]
+pub(super) struct Sources<'a> {
+    pub(super) folder: &'a Folder,
+    pub(super) inventory: &'a Inventory,
+    /// Without it, the gateways keep their files for the pool.
+    pub(super) pool: Option<&'a Pool>,
 }
 
-impl<'a> Authorities<'a> {
-    pub(super) fn create(
-        folder: &'a Folder,
-        inventory: &'a Inventory,
-        pool: Option<&'a Pool>,
-    ) -> Result<Self, Failure> {
-        let nodes = folder.create_keys()?;
-        let name = format!("Tidings {}", nodes.id());
-        let tls = issuing::Authority::new(&name, 20 * 365 * DAY).map_err(Failure::Failed)?;
-        folder.write(TLS_KEY, &tls.pair().key)?;
-        write(&folder.path(TLS_CA), &tls.pair().certificate, PUBLIC)?;
-        Ok(Authorities { folder, inventory, nodes, tls, pool })
+/// The names of the files with a new content, by host.
+pub(super) struct Changes(pub(super) BTreeMap<String, Vec<&'static str>>);
+
+const SETTINGS: &str = "agent.toml";
+const TOKENS: &str = "tokens";
+const USERS: &str = "redis-users";
+
+impl Sources<'_> {
+    /// Brings all hosts up to date. `certify` may give each of them new certificates too.
+    pub(super) fn update_all(
+        self,
+        certify: impl Fn(&Host, &mut Files) -> Result<(), Failure>,
+    ) -> Result<Changes, Failure> {
+        let mut changes = BTreeMap::new();
+        let mut progress = Progress::new();
+
+        for host in self.inventory.members() {
+            progress.show(format_args!("writing {}", host.name));
+            let mut files = Files::open(&self.folder.of_host(host))?;
+            self.update(host, &mut files)?;
+            certify(host, &mut files)?;
+            changes.insert(host.name.clone(), files.changed);
+        }
+
+        self.update_env(self.folder.root())?;
+        changes.retain(|_, names| !names.is_empty());
+        Ok(Changes(changes))
     }
 
-    pub(super) fn open(
-        folder: &'a Folder,
-        inventory: &'a Inventory,
-        pool: Option<&'a Pool>,
-    ) -> Result<Self, Failure> {
-        let nodes = folder.open_keys()?;
-        let tls = issuing::Authority::from_pem(&folder.read(TLS_CA)?, &folder.read(TLS_KEY)?)
-            .map_err(failed(&folder.path(TLS_KEY)))?;
-        Ok(Authorities { folder, inventory, nodes, tls, pool })
+    pub(super) fn update(self, host: &Host, files: &mut Files) -> Result<(), Failure> {
+        self.update_settings(host, files)?;
+        self.update_tokens(host, files)?;
+        if host.store {
+            self.update_users(files)?;
+        }
+
+        files.copy(TLS_CA, &self.folder.read(TLS_CA)?, PUBLIC)?;
+        files.copy(KEYRING, &self.folder.read(KEYRING)?, SECRET)?;
+        if self.folder.has(LIST) {
+            files.copy("authorities.txt", &self.folder.read(LIST)?, PUBLIC)?;
+        }
+        self.pool.filter(|_| host.gateway).map_or(Ok(()), |pool| pool.share(files))
     }
 
-    pub(super) fn issued(&self) -> Result<Issued, Failure> {
-        self.nodes.issued().map_err(refused)
+    /// `place` is where the folder will be.
+    pub(super) fn update_env(self, place: &Path) -> Result<(), Failure> {
+        let place = std::path::absolute(place).map_err(failed(place))?;
+        let mut wanted = settings::of_shell(&place, self.inventory);
+        if self.folder.has(CLIENT_CERT) {
+            wanted += &settings::of_client(&place);
+        }
+
+        let mut files = Files::open(self.folder.root())?;
+        let kinds = [
+            "export TIDINGS_HTTP_ADDR=",
+            "export TIDINGS_AGENTS=",
+            "export TIDINGS_CACERT=",
+            "export TIDINGS_TOKEN=",
+        ];
+        files.put(ENV, &files.merge_lines(ENV, &wanted, &kinds)?.concat(), &wanted, 0o600)
     }
 
-    /// Writes all files of a new host.
-    pub(super) fn equip(&self, host: &Host, services: &[String], to: &Path) -> Result<(), Failure> {
-        let secret = |name| self.folder.secret(name);
-        let mut tokens =
-            format!("metrics {}\ndns {}\n", secret(METRICS_TOKEN)?, secret(DNS_TOKEN)?);
-        let mut roles = Vec::new();
+    fn update_settings(self, host: &Host, files: &mut Files) -> Result<(), Failure> {
+        let parse = |text: &str| {
+            text.parse::<Table>().map_err(|error| failed(&files.path(SETTINGS))(error.message()))
+        };
+        let present = files.present(SETTINGS)?;
+        let written = files.written(SETTINGS)?;
+        let earlier = written.as_deref().or(present.as_deref()).map(parse).transpose()?;
+
+        let text = settings::of_agent(self.inventory, host, self.seeds(earlier.as_ref()));
+        let wanted = parse(&text)?;
+        let Some((present, earlier)) = present.zip(earlier) else {
+            return files.put(SETTINGS, &text, &text, PUBLIC);
+        };
+
+        let written = if written.is_some() { earlier } else { guess_written(&earlier, &wanted) };
+        let Merged { text: merged, conflicts } = merging::settings(&written, &present, &wanted)
+            .map_err(|error| failed(&files.path(SETTINGS))(error.message()))?;
+        for setting in conflicts {
+            files.warn(
+                SETTINGS,
+                &format!("keeps your edit, although the cluster calls for {setting}"),
+            );
+        }
+
+        let merged = merged.replace(settings::FORMER_HEADING, settings::HEADING);
+        files.put(SETTINGS, &merged, &text, PUBLIC)
+    }
+
+    /// A change of `wan_join` needs a restart, so it stays while any of its gateways does.
+    fn seeds(self, earlier: Option<&Table>) -> Vec<String> {
+        let earlier = earlier.and_then(|table| addresses(table.get("wan_join")?));
+        match (earlier, self.pool) {
+            (Some(seeds), pool)
+                if seeds.is_empty() || pool.is_none_or(|pool| pool.has_any(&seeds)) =>
+            {
+                seeds.iter().map(ToString::to_string).collect()
+            }
+            (_, pool) => pool.map(|pool| pool.seeds(self.inventory.site())).unwrap_or_default(),
+        }
+    }
+
+    fn update_tokens(self, host: &Host, files: &mut Files) -> Result<(), Failure> {
+        let lines = |kind: &str, name| -> Result<Vec<String>, Failure> {
+            Ok(self
+                .folder
+                .secrets(name)?
+                .iter()
+                .map(|secret| format!("{kind} {secret}\n"))
+                .collect())
+        };
+        let mut wanted = lines("metrics", METRICS_TOKEN)?.concat();
+        let mut kinds = vec!["metrics ", "dns "];
+
+        let dns = lines("dns", DNS_TOKEN)?.pop().expect("there is at least the present one");
+        wanted += &dns;
         if host.voter {
             // Root on an administrator could sign itself such a token anyway.
-            tokens += &format!("management {}\n", secret(RECOVERY_TOKEN)?);
-            roles.extend([Role::Voter, Role::Administrator]);
+            wanted += &lines("management", RECOVERY_TOKEN)?.concat();
+            kinds.push("management ");
         }
-        if host.store {
-            let users = format!(
-                "user default off\nuser app on >{} ~* +@all -@admin\n",
-                secret(REDIS_PASSWORD)?
-            );
-            write(&to.join("redis-users"), &users, SECRET)?;
-            roles.push(Role::Store);
+
+        // An agent refuses a second line for DNS.
+        let mut merged = files.merge_lines(TOKENS, &wanted, &kinds)?;
+        if merged.iter().filter(|line| line.trim_start().starts_with("dns ")).count() > 1 {
+            merged.retain(|line| *line != dns);
+            files.warn(TOKENS, "keeps your line `dns`, so replace that token yourself");
         }
-        write(&to.join("tokens"), &tokens, SECRET)?;
-        let seeds = self.pool.map(|pool| pool.seeds(self.inventory.site())).unwrap_or_default();
-        write(&to.join("agent.toml"), &settings::of_agent(self.inventory, host, seeds), PUBLIC)?;
-        self.certify(host, &roles, services, to)
+        files.put(TOKENS, &merged.concat(), &wanted, SECRET)
     }
 
-    /// Writes its certificates with new keys, and the files that all hosts share.
-    pub(super) fn certify(
-        &self,
-        host: &Host,
-        roles: &[Role],
-        services: &[String],
-        to: &Path,
-    ) -> Result<(), Failure> {
-        let (lifetime, address) = (self.inventory.lifetime(host), host.address.to_string());
-        let names = [&host.name, &address].into_iter().chain(&host.aliases).map(String::as_str);
-        let pair = self.tls.issue(&host.name, &Vec::from_iter(names.chain(LOOPBACK)), lifetime);
-        let pair = pair.map_err(|why| Failure::Failed(format!("{}: {why}", host.name)))?;
-        let terms = roles.iter().copied().fold(Terms::new(&host.name), Terms::role);
-        let terms = services.iter().map(|it| text::trim(it)).fold(terms, Terms::service);
-        self.nodes.issue(&terms.lifetime(lifetime), &to.join("node.cert")).map_err(refused)?;
-        set_mode(&to.join("node.cert"), SECRET)?;
-        write(&to.join("tls.key"), &pair.key, SECRET)?;
-        write(&to.join("tls.pem"), &pair.certificate, PUBLIC)?;
-        write(&to.join(TLS_CA), &self.folder.read(TLS_CA)?, PUBLIC)?;
-        write(&to.join(KEYRING), &self.folder.read(KEYRING)?, SECRET)?;
-        write(&to.join("authorities.txt"), &self.folder.read(LIST)?, PUBLIC)?;
-        let pool = self.pool.filter(|_| host.gateway);
-        pool.map_or(Ok(()), |pool| pool.certify(self.inventory, host, to))
+    /// Only the passwords of the user `app` follow the folder.
+    fn update_users(self, files: &mut Files) -> Result<(), Failure> {
+        let passwords = Vec::from_iter(
+            self.folder.secrets(REDIS_PASSWORD)?.iter().map(|word| format!(">{word}")),
+        );
+        let wanted =
+            format!("user default off\nuser app on {} ~* &* +@all -@admin\n", passwords.join(" "));
+        let present = files.present(USERS)?.unwrap_or_else(|| wanted.clone());
+
+        let Some(line) = line_of_app(&present) else {
+            return files.put(USERS, &present, &wanted, SECRET);
+        };
+        let written = files.written(USERS)?;
+        let own = passwords_in(written.as_deref().unwrap_or(&present));
+        if written.is_none() && own.iter().any(|old| !passwords.iter().any(|new| new == old)) {
+            files.set_aside(
+                USERS,
+                "had another password for `app` than redis.password, which is replaced",
+            )?;
+        }
+
+        let before = passwords_in(&present);
+        let after = merging::items(&own, &before, &passwords_in(&wanted));
+        let kept =
+            line.split_whitespace().filter(|word| !before.contains(word) || after.contains(word));
+        let words = kept.chain(after.iter().copied().filter(|word| !before.contains(word)));
+        files.put(USERS, &present.replace(line, &Vec::from_iter(words).join(" ")), &wanted, SECRET)
     }
 }
 
-const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-const TLS_KEY: &str = "authority/tls-ca.key";
+impl Changes {
+    pub(super) fn print(&self, folder: &Folder) -> Result<(), Failure> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+
+        let rows = self.0.iter().map(|(host, names)| vec![host.clone(), names.join(" ")]);
+        print_line(&table(&["HOST", "CHANGED FILES"], rows.collect()))?;
+        print_line(&format!(
+            "next: copy them from {}/HOST to /etc/tidings, and run `systemctl reload tidings` on each host\n\
+             note: that undoes what was edited only on a host, so make such edits in this folder",
+            quoted(&folder.path(HOSTS))
+        ))
+    }
+}
+
+/// Release 0.4 kept no copy of what it wrote. Only its `join` goes out of date, which was a list of
+/// addresses.
+fn guess_written(present: &Table, wanted: &Table) -> Table {
+    let join = present.get("join").filter(|join| addresses(join).is_some());
+    let mut written = wanted.clone();
+    written.extend(join.map(|join| ("join".to_owned(), join.clone())));
+    written
+}
+
+fn addresses(list: &Value) -> Option<Vec<SocketAddr>> {
+    list.as_array()?.iter().map(|item| item.as_str()?.parse().ok()).collect()
+}
+
+fn line_of_app(users: &str) -> Option<&str> {
+    users.lines().find(|line| line.split_whitespace().take(2).eq(["user", "app"]))
+}
+
+fn passwords_in(users: &str) -> Vec<&str> {
+    let words = line_of_app(users).unwrap_or_default().split_whitespace();
+    words.filter(|word| word.starts_with('>')).collect()
+}

@@ -22,13 +22,52 @@ pub(super) struct Inventory {
     pub(super) datacenter: Option<String>,
     pub(super) strong: Vec<String>,
     pub(super) days: u16,
-    /// Whether new hosts get `acl_recheck`.
+    /// Whether the hosts get `acl_recheck`.
     #[serde(default)]
     pub(super) recheck: bool,
-    /// From then on, `finish` changes nothing.
+    /// From then on, `finish` founds nothing.
     pub(super) founded: bool,
+    /// Whether a backup may have earlier tokens than this folder.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_rotated: bool,
+    pub(super) rotation: Option<Rotation>,
     pub(super) wan: Option<Wan>,
     pub(super) hosts: Vec<Host>,
+}
+
+/// A change of secrets that is under way.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Rotation {
+    pub(super) what: Vec<Secret>,
+    pub(super) step: Step,
+    /// Whether the folder has all files of this step. An interrupted step is repeated.
+    pub(super) is_written: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Step {
+    /// The hosts accept the old and the new.
+    Add,
+    /// They get certificates of the new authorities.
+    Reissue,
+    /// They accept only the new.
+    Drop,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Secret {
+    Keyring,
+    OperatorToken,
+    RecoveryToken,
+    MetricsToken,
+    DnsToken,
+    RedisPassword,
+    Authority,
+    TlsAuthority,
+    All,
 }
 
 /// What the gateways have in common.
@@ -61,6 +100,9 @@ pub(super) struct Host {
     pub(super) store: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) gateway: bool,
+    /// `tidings authority revoke` has shut it out, and `setup remove` has yet to delete it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) revoked: bool,
 }
 
 impl Inventory {
@@ -71,7 +113,8 @@ impl Inventory {
 
     pub(super) fn check(&self) -> Result<(), String> {
         check_name(&self.cluster)?;
-        let first = self.voters().next().ok_or("expected at least one voter")?;
+        let first =
+            self.hosts.iter().find(|host| host.voter).ok_or("expected at least one voter")?;
         let (mut names, mut addresses) = (BTreeSet::new(), BTreeSet::new());
         for host @ Host { name, address, .. } in &self.hosts {
             host.check()?;
@@ -114,12 +157,17 @@ impl Inventory {
         format!("{}.{}", host.name, self.site())
     }
 
+    /// The hosts that are not revoked.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.iter().filter(|host| !host.revoked)
+    }
+
     pub(super) fn gateways(&self) -> impl Iterator<Item = &Host> {
-        self.hosts.iter().filter(|host| host.gateway)
+        self.members().filter(|host| host.gateway)
     }
 
     pub(super) fn voters(&self) -> impl Iterator<Item = &Host> {
-        self.hosts.iter().filter(|host| host.voter)
+        self.members().filter(|host| host.voter)
     }
 
     /// Lifetimes differ, by a week in a year, so that a forgotten renewal first costs only one voter.
@@ -127,6 +175,19 @@ impl Inventory {
         let alike = self.hosts.iter().filter(|it| it.voter == host.voter);
         let place = alike.take_while(|it| it.name != host.name).count() % 7;
         DAY * self.days.into() / 52 * (52 - place as u32)
+    }
+}
+
+impl Rotation {
+    pub(super) fn has(&self, secret: Secret) -> bool {
+        self.what.contains(&secret) || self.what.contains(&Secret::All)
+    }
+
+    pub(super) fn steps(&self) -> &'static [Step] {
+        match self.has(Secret::Authority) || self.has(Secret::TlsAuthority) {
+            true => &[Step::Add, Step::Reissue, Step::Drop],
+            false => &[Step::Add, Step::Drop],
+        }
     }
 }
 
@@ -144,6 +205,7 @@ impl Host {
             voter: false,
             store: false,
             gateway: false,
+            revoked: false,
         };
         host.check().map(|()| host)
     }

@@ -1,11 +1,28 @@
-//! `tidings setup`: writes the files of a secure cluster, and founds it once its agents run.
+//! `tidings setup`: keeps all files of a secure cluster in one folder, and founds the cluster once its
+//! agents run.
+
+// Each part uses only those in the groups above its own.
+mod inventory;
+mod merging;
+
+mod folder;
+
+mod files;
+mod keys;
+mod settings;
+
+mod asking;
+mod pool;
+
+mod certificates;
+mod host;
+mod tokens;
+
+mod checking;
 
 mod finish;
-mod folder;
-mod host;
-mod inventory;
-mod pool;
-mod settings;
+mod removing;
+mod rotating;
 mod writing;
 
 use std::path::PathBuf;
@@ -13,7 +30,7 @@ use std::time::Duration;
 
 use tidings_server::failure::Failure;
 
-use self::inventory::{Access, Host};
+use self::inventory::{Access, Host, Secret};
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Setup {
@@ -38,6 +55,34 @@ pub(crate) enum Setup {
         #[arg(value_name = "NAME")]
         names: Vec<String>,
     },
+    /// Revoke hosts, and take them out of the files of all others.
+    Remove(Remove),
+    /// Replace secrets or authorities, one step with each call, while the cluster goes on serving.
+    Rotate(Rotate),
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Remove {
+    /// The folder of `setup init`.
+    folder: PathBuf,
+    /// The hosts.
+    #[arg(required = true, value_name = "NAME")]
+    names: Vec<String>,
+    /// Do not ask the cluster whether they still vote or keep keys of the store.
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Rotate {
+    /// The folder of `setup init`.
+    folder: PathBuf,
+    /// What to replace. Leave it out to take the next step.
+    #[arg(value_name = "WHAT", value_delimiter = ',')]
+    what: Vec<Secret>,
+    /// Go on although some hosts lack the files of the last step, and will be shut out.
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(clap::Args, Debug)]
@@ -108,5 +153,7 @@ pub(crate) fn run(command: Setup) -> Result<(), Failure> {
         Setup::Finish { folder, timeout } => finish::run(&folder, timeout),
         Setup::Add(flags) => writing::add(flags),
         Setup::Renew { folder, names } => writing::renew(&folder, &names),
+        Setup::Remove(flags) => removing::run(&flags),
+        Setup::Rotate(flags) => rotating::run(&flags),
     }
 }

@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 use tidings::signatures::{Authority, Terms};
 use tidings_server::failure::Failure;
 
-use super::folder::{
-    Draft, Folder, KEYRING, LIST, PUBLIC, SECRET, failed, refused, set_mode, write,
-};
+use super::files::Files;
+use super::folder::{Draft, Folder, KEYRING, LIST, PUBLIC, SECRET, failed, refused, set_mode};
 use super::inventory::{Host, Inventory, VERSION, parse_versioned};
 use super::settings::WAN;
 
@@ -97,13 +96,31 @@ impl Pool {
             .is_some_and(|(_, is_revoked)| *is_revoked))
     }
 
-    /// Writes a gateway's certificate with a new key, and the files that all gateways share.
-    pub(super) fn certify(&self, of: &Inventory, host: &Host, to: &Path) -> Result<(), Failure> {
+    pub(super) fn has_any(&self, gateways: &[SocketAddr]) -> bool {
+        self.listed.sites.values().flatten().any(|listed| gateways.contains(listed))
+    }
+
+    /// Writes a gateway's certificate with a new key.
+    pub(super) fn certify(
+        &self,
+        of: &Inventory,
+        host: &Host,
+        to: &mut Files,
+    ) -> Result<(), Failure> {
         let terms = Terms::new(of.name_in_pool(host)).lifetime(of.lifetime(host));
-        self.authority.issue(&terms, &to.join("wan.cert")).map_err(refused)?;
-        set_mode(&to.join("wan.cert"), SECRET)?;
-        write(&to.join("wan-keyring"), &self.folder.read(KEYRING)?, SECRET)?;
-        write(&to.join("wan-authorities.txt"), &self.folder.read(LIST)?, PUBLIC)
+        self.authority.issue(&terms, &to.path("wan.cert")).map_err(refused)?;
+        to.changed.push("wan.cert");
+        set_mode(&to.path("wan.cert"), SECRET)
+    }
+
+    /// Writes the files that all gateways share.
+    pub(super) fn share(&self, to: &mut Files) -> Result<(), Failure> {
+        to.copy("wan-keyring", &self.folder.read(KEYRING)?, SECRET)?;
+        to.copy("wan-authorities.txt", &self.folder.read(LIST)?, PUBLIC)
+    }
+
+    pub(super) fn trusted_keys(&self) -> Result<Vec<Authority>, Failure> {
+        self.folder.trusted_keys()
     }
 
     pub(super) fn save(self) -> Result<(), Failure> {

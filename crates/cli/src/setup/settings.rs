@@ -5,8 +5,13 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::folder::{OPERATOR_TOKEN, TLS_CA, quoted};
+use super::folder::{CLIENT_CERT, CLIENT_KEY, OPERATOR_TOKEN, TLS_CA, quoted};
 use super::inventory::{Access, Host, Inventory};
+
+pub(super) const HEADING: &str =
+    "# Written by `tidings setup`. Edit the copy in its folder, where your edits are kept.";
+pub(super) const FORMER_HEADING: &str =
+    "# Written by `tidings setup`, which never changes this file again.";
 
 /// `seeds` are those of the pool.
 pub(super) fn of_agent(inventory: &Inventory, host: &Host, seeds: Vec<String>) -> String {
@@ -16,7 +21,7 @@ pub(super) fn of_agent(inventory: &Inventory, host: &Host, seeds: Vec<String>) -
     let join = Vec::from_iter(inventory.voters().map(|it| address(it, GOSSIP)));
     let [join, strong] = [join, inventory.strong.clone()].map(toml::Value::from);
     let mut text = format!(
-        r#"# Written by `tidings setup`, which never changes this file again.
+        r#"{HEADING}
 name = "{name}"
 cluster = "{cluster}"
 # The agent that the package starts at first keeps its data one level higher.
@@ -87,15 +92,23 @@ pub(super) fn of_other_sites(access: Access) -> String {
     Vec::from_iter(rules).concat()
 }
 
-pub(super) fn of_shell(folder: &Path, host: &Host) -> String {
+pub(super) fn of_shell(folder: &Path, inventory: &Inventory) -> String {
+    let voters = Vec::from_iter(inventory.voters().map(url));
     let [ca, token] = [TLS_CA, OPERATOR_TOKEN].map(|name| quoted(&folder.join(name)));
     format!(
         "# Read this file with `.` to give commands the operator's access.\n\
          export TIDINGS_HTTP_ADDR='{}'\n\
+         export TIDINGS_AGENTS='{}'\n\
          export TIDINGS_CACERT={ca}\n\
          export TIDINGS_TOKEN=\"$(cat {token})\"\n",
-        url(host)
+        voters.first().map_or("", String::as_str),
+        voters.join(",")
     )
+}
+
+pub(super) fn of_client(folder: &Path) -> String {
+    let [certificate, key] = [CLIENT_CERT, CLIENT_KEY].map(|name| quoted(&folder.join(name)));
+    format!("export TIDINGS_CLIENT_CERT={certificate}\nexport TIDINGS_CLIENT_KEY={key}\n")
 }
 
 pub(super) fn url(host: &Host) -> String {

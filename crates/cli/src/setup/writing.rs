@@ -1,15 +1,20 @@
 //! `setup init`, `add` and `renew`, which work on files alone and print no secret.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use tidings::signatures::{Authority, Role};
 use tidings_server::failure::Failure;
 use tidings_server::text;
+use tidings_server::tls::issuing;
 
+use super::certificates::{for_gossip, for_operator, for_tls};
+use super::files::Files;
 use super::folder::{
-    AUTHORITY, DNS_TOKEN, Draft, ENV, Folder, HOSTS, INVENTORY, METRICS_TOKEN, OPERATOR_TOKEN,
-    RECOVERY_TOKEN, REDIS_PASSWORD, WAN_RULES, failed, quoted,
+    AUTHORITY, DNS_TOKEN, Draft, Folder, HOSTS, INVENTORY, METRICS_TOKEN, OPERATOR_TOKEN,
+    RECOVERY_TOKEN, REDIS_PASSWORD, TLS_CA, TLS_KEY, WAN_RULES, failed, quoted,
 };
-use super::host::Authorities;
+use super::host::Sources;
 use super::inventory::{Host, Inventory, VERSION, Wan};
 use super::pool::Pool;
 use super::{Add, Init, NewHosts, settings};
@@ -37,6 +42,8 @@ pub(super) fn init(flags: Init) -> Result<(), Failure> {
         days,
         recheck,
         founded: false,
+        has_rotated: false,
+        rotation: None,
         wan: None,
         hosts: Vec::new(),
     };
@@ -45,9 +52,15 @@ pub(super) fn init(flags: Init) -> Result<(), Failure> {
 
     let (draft, pool) = (Draft::begin(&path)?, pool_of(&new, &inventory)?);
     let folder = Folder::lock(draft.path())?;
-    write_secrets(&folder)?;
-    folder.write(ENV, &settings::of_shell(draft.target(), &new.hosts[0]))?;
-    write_hosts(&folder, &Authorities::create(&folder, &inventory, pool.as_ref())?, &new)?;
+    for name in [OPERATOR_TOKEN, RECOVERY_TOKEN, METRICS_TOKEN, DNS_TOKEN, REDIS_PASSWORD] {
+        folder.create_secret(name)?;
+    }
+    folder.create_keys()?;
+    for_operator(&folder.create_tls(TLS_CA, TLS_KEY)?, &folder, &inventory)?;
+
+    let sources = Sources { folder: &folder, inventory: &inventory, pool: pool.as_ref() };
+    write_hosts(sources, &new)?;
+    sources.update_env(draft.target())?;
     save(&folder, &inventory, &new, pool)?;
     draft.finish()?;
 
@@ -67,11 +80,17 @@ pub(super) fn add(Add { folder, mut new, voter, store }: Add) -> Result<(), Fail
     new.hosts.iter_mut().for_each(|it| (it.voter, it.store) = (voter, store));
     enlist(&mut new, &mut inventory, &folder.path(""))?;
     inventory.check().map_err(|why| {
-        Failure::Misuse(format!("{why}; {:?} lists the earlier hosts", folder.path(INVENTORY)))
+        Failure::Misuse(format!(
+            "{why}; {:?} lists the earlier hosts, and `setup remove` deletes one",
+            folder.path(INVENTORY)
+        ))
     })?;
     let pool = pool_of(&new, &inventory)?;
-    write_hosts(&folder, &Authorities::open(&folder, &inventory, pool.as_ref())?, &new)?;
+    write_hosts(Sources { folder: &folder, inventory: &inventory, pool: pool.as_ref() }, &new)?;
     save(&folder, &inventory, &new, pool)?;
+    let changes =
+        Sources { folder: &folder, inventory: &inventory, pool: None }.update_all(|_, _| Ok(()))?;
+
     print_hosts(&folder.path(HOSTS), &new.hosts)?;
     if inventory.founded && new.pool.is_some() {
         let rules = quoted(&folder.path(WAN_RULES));
@@ -83,31 +102,34 @@ pub(super) fn add(Add { folder, mut new, voter, store }: Add) -> Result<(), Fail
     if inventory.founded && voter {
         print_line("note: a new voter is a spare, until `tidings consensus voters set` names it")?;
     }
-    Ok(())
+    changes.print(&folder)
 }
 
 pub(super) fn renew(path: &Path, names: &[String]) -> Result<(), Failure> {
     let (folder, inventory) = Folder::open(path)?;
-    if let Some(name) = names.iter().find(|&name| inventory.hosts.iter().all(|it| it.name != *name))
-    {
-        let file = folder.path(INVENTORY);
-        return Err(Failure::Misuse(format!("NAME {name:?}: expected a host of {file:?}")));
-    }
+    folder.check_names(&inventory, names)?;
     let is_named = |host: &&Host| names.is_empty() || names.contains(&host.name);
     let wan = inventory.wan.as_ref().filter(|_| inventory.gateways().any(|it| is_named(&it)));
     let pool = wan.map(|wan| Pool::open(&wan.pool)).transpose()?;
-    let authorities = Authorities::open(&folder, &inventory, pool.as_ref())?;
-    let (issued, mut due) = (authorities.issued()?.certificates, Vec::new());
+
+    let nodes = folder.open_keys()?;
+    let tls = folder.open_tls()?;
+    let latest = folder.latest_certificates(&inventory)?;
+    let mut due = BTreeMap::new();
     for host in inventory.hosts.iter().filter(is_named) {
         let name = &host.name;
         let is_shut_out = match &pool {
             Some(pool) if host.gateway => pool.has_revoked(&inventory.name_in_pool(host))?,
             _ => false,
         };
-        match issued.iter().rfind(|(it, _)| it.name == *name) {
-            Some((earlier, false)) if !is_shut_out => due.push((host, earlier)),
+        match latest.get(name) {
+            Some(last) if !host.revoked && !is_shut_out => {
+                due.insert(name, &last.certificate);
+            }
             // A later certificate would let it in again.
-            Some(_) if names.is_empty() => warn(&format!("{name} is revoked, and is left out")),
+            _ if names.is_empty() && (host.revoked || is_shut_out) => {
+                warn(&format!("{name} is revoked, and is left out"))
+            }
             _ if is_shut_out => {
                 let text = format!("{name} is revoked in the pool, so nothing was renewed");
                 return Err(Failure::Failed(text));
@@ -121,22 +143,35 @@ pub(super) fn renew(path: &Path, names: &[String]) -> Result<(), Failure> {
             }
         }
     }
-    let (mut progress, mut rows) = (Progress::new(), Vec::new());
-    for (host, earlier) in due {
-        progress.show(format_args!("renewing {}", host.name));
-        let to = folder.path(HOSTS).join(&host.name);
-        tidings_files::private::create_folder(&to).map_err(failed(&to))?;
-        authorities.certify(host, &earlier.roles, &earlier.services, &to)?;
+
+    for_operator(&tls, &folder, &inventory)?;
+    let sources = Sources { folder: &folder, inventory: &inventory, pool: pool.as_ref() };
+    let changes = sources.update_all(|host, files| match due.get(&host.name) {
+        Some(earlier) => {
+            certify(sources, (&nodes, &tls), host, (&earlier.roles, &earlier.services), files)
+        }
+        None => Ok(()),
+    })?;
+    folder.save(&inventory)?;
+
+    let rows = inventory.members().filter(|host| due.contains_key(&host.name)).map(|host| {
         let end = jiff::Timestamp::now() + inventory.lifetime(host);
-        rows.push(vec![host.name.clone(), format!("{end:.0}"), quoted(&to)]);
-    }
-    progress.erase();
-    print_line(&table(&["HOST", "EXPIRES", "FOLDER"], rows))?;
-    print_line(
-        "next: copy node.cert, tls.pem and tls.key to /etc/tidings on each host, and run \
-         `systemctl reload tidings` there",
-    )?;
-    pool.map_or(Ok(()), |_| print_line("note: a gateway needs its new wan.cert too"))
+        vec![host.name.clone(), format!("{end:.0}"), quoted(&folder.of_host(host))]
+    });
+    print_line(&table(&["HOST", "EXPIRES", "FOLDER"], rows.collect()))?;
+    changes.print(&folder)
+}
+
+fn certify(
+    Sources { inventory, pool, .. }: Sources<'_>,
+    (nodes, tls): (&Authority, &issuing::Authority),
+    host: &Host,
+    terms: (&[Role], &[String]),
+    files: &mut Files,
+) -> Result<(), Failure> {
+    for_tls(tls, (inventory, host), files)?;
+    for_gossip(nodes, (inventory, host), terms, files)?;
+    pool.filter(|_| host.gateway).map_or(Ok(()), |pool| pool.certify(inventory, host, files))
 }
 
 /// Adds the hosts to the inventory of the folder at `root`, and with the first gateways their pool.
@@ -184,21 +219,18 @@ fn save(
     folder.save(inventory)
 }
 
-fn write_secrets(folder: &Folder) -> Result<(), Failure> {
-    for name in [OPERATOR_TOKEN, RECOVERY_TOKEN, METRICS_TOKEN, DNS_TOKEN, REDIS_PASSWORD] {
-        let secret = tidings_server::acl::new_id().map_err(failed(&folder.path(name)))?;
-        folder.write(name, &format!("{secret}\n"))?;
-    }
-    Ok(())
-}
-
 /// No folder appears before all are complete.
-fn write_hosts(folder: &Folder, by: &Authorities<'_>, new: &NewHosts) -> Result<(), Failure> {
-    let drafts = new.hosts.iter().map(|host| Draft::begin(&folder.path(HOSTS).join(&host.name)));
+fn write_hosts(sources: Sources<'_>, new: &NewHosts) -> Result<(), Failure> {
+    let nodes = sources.folder.open_keys()?;
+    let tls = sources.folder.open_tls()?;
+
+    let drafts = new.hosts.iter().map(|host| Draft::begin(&sources.folder.of_host(host)));
     let (drafts, mut progress) = (drafts.collect::<Result<Vec<_>, _>>()?, Progress::new());
     for (host, draft) in new.hosts.iter().zip(&drafts) {
         progress.show(format_args!("writing {}", host.name));
-        by.equip(host, &new.services, draft.path())?;
+        let mut files = Files::open(draft.path())?;
+        sources.update(host, &mut files)?;
+        certify(sources, (&nodes, &tls), host, (&[], &new.services), &mut files)?;
     }
     drafts.into_iter().try_for_each(Draft::finish)
 }

@@ -18,6 +18,9 @@ use crate::model::{Directory, LogId, VoterId};
 impl Shared {
     /// The future is boxed, or every crate that awaits a request would compile all answers again.
     pub(super) fn answer<'a>(&'a self, request: Request, from: &'a dyn Party) -> Later<'a, Reply> {
+        if request.is_backup() && !from.may(Right::Operate) {
+            return Box::pin(self.route_backup(request, from));
+        }
         if self.access.requires && !from.may(Right::Operate) {
             return Box::pin(self.route_checked(request, from));
         }

@@ -186,7 +186,8 @@ impl Shared {
 
 impl Gossip for Shared {
     fn health(&self, node: &str) -> Option<Health> {
-        self.cluster.member(node).map(|member| member.health)
+        let of_member = self.cluster.member(node).map(|member| member.health);
+        of_member.or_else(|| self.cluster.is_external(node).then_some(Health::Alive))
     }
 
     fn retires(&self, node: &str) -> bool {

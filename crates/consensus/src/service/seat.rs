@@ -11,6 +11,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
 use super::Shared;
+use super::knowledge::Knowledge;
 use super::links::Links;
 use super::member::Member;
 use super::messages::{Answer, Refusal, Request};
@@ -228,7 +229,11 @@ impl Keeper {
         self.fault = Some(store.next_fault(self.timing.heartbeat * REOPEN_BEATS));
         let (shared, id) = (self.shared.clone(), store.id());
         if let Some(founding) = store.founding() {
-            let peers = Arc::new(RaftPeers { links: shared.links.clone(), log: founding.log });
+            let peers = Arc::new(RaftPeers {
+                knowledge: Arc::clone(&shared.knowledge),
+                links: shared.links.clone(),
+                log: founding.log,
+            });
             let replica = match Replica::start(store, self.timing, peers, &shared.tasks).await {
                 Ok(replica) => replica,
                 Err(reason) => return self.fail(reason).await,
@@ -373,6 +378,7 @@ impl Drop for Keeper {
 }
 
 struct RaftPeers {
+    knowledge: Arc<Knowledge>,
     links: Links,
     log: LogId,
 }
@@ -386,6 +392,11 @@ impl Peers for RaftPeers {
         limit: Duration,
     ) -> Later<'a, Option<Vec<u8>>> {
         let request = Request::Raft { log: self.log, voter: to.id, message: message.into() };
+
+        // A stream of Raft keeps the name with which it began, even if its voter is renamed.
+        let directory = self.knowledge.directory();
+        let mut voters = directory.iter().flat_map(|directory| &directory.voters);
+        let to = voters.find(|voter| voter.id == to.id).unwrap_or(to);
         let call = self.links.call(&to.name, lane, &request);
         Box::pin(async move {
             match call.within(limit).await {

@@ -11,7 +11,7 @@ use super::answering::blocked;
 use super::messages::{Answer, Found, Read, Refusal, Reply, Request, Subject, Task};
 use super::{SessionScope, Shared};
 use crate::Error;
-use crate::access::{Grant, Item, Secret};
+use crate::access::{Grant, Item, Secret, client};
 use crate::cluster::{Party, Right};
 use crate::model::{Command, Operation, Outcome, Pick, Session, SessionId, Transacted};
 
@@ -38,7 +38,28 @@ impl Shared {
         {
             *secret = self.access.secret();
         }
+
+        if request.is_backup()
+            && !self.own.may(Right::Operate)
+            && let Some(secret) = request.secret_mut()
+        {
+            *secret = client();
+        }
         request
+    }
+
+    /// A member without a role gets a backup if its client's token may take one at this voter.
+    pub(super) async fn route_backup(&self, mut request: Request, from: &dyn Party) -> Reply {
+        assert!(request.is_backup(), "no other request may borrow the role of a voter");
+        let secret = request.secret_mut().and_then(Option::take);
+        let Some(secret) = secret.filter(|_| self.access.resolver.get().is_some()) else {
+            return self.route(request, from).await;
+        };
+
+        if !self.resolve(&secret).await?.may_back_up() {
+            return Err(denied(NO_RIGHT));
+        }
+        self.route(request, &*self.own).await
     }
 
     pub(super) async fn route_checked(&self, mut request: Request, from: &dyn Party) -> Reply {
@@ -102,6 +123,13 @@ impl Shared {
 }
 
 impl Request {
+    pub(super) fn is_backup(&self) -> bool {
+        matches!(
+            self,
+            Request::Leader { task: Task::Backup, .. } | Request::Relay { task: Task::Backup, .. }
+        )
+    }
+
     fn secret_mut(&mut self) -> Option<&mut Option<Secret>> {
         match self {
             Request::Leader { secret, .. }

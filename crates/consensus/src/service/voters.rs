@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidings_proto::membership::facts::ROLL_SINCE;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
@@ -20,6 +21,8 @@ impl Shared {
         let names = checked_names(names)?;
         let _changing = member.changing.lock().await;
         settle(member).await?;
+        self.follow_renames(member).await?;
+
         let status = member.replica.status();
         let silent = member.silent(&status, VOTER_SILENCE_BEATS);
         let mut wanted = Vec::new();
@@ -90,6 +93,9 @@ impl Shared {
         if status.is_joint || !status.learners.is_empty() {
             return settle(member).await;
         }
+
+        self.follow_renames(member).await?;
+        let status = member.replica.status();
         let shrunk =
             |voter: &&Voter| status.progress.iter().any(|p| p.id == voter.id && p.rolled_back);
         let silent = member.silent(&status, CONTACT_BEATS);
@@ -121,6 +127,39 @@ impl Shared {
             }
         }
         Ok(())
+    }
+
+    /// A voter that has restarted with its data under another name keeps its place.
+    async fn follow_renames(&self, member: &Member) -> Result<(), Refusal> {
+        let status = member.replica.status();
+        let silent = member.silent(&status, CONTACT_BEATS);
+
+        // While the old name answers, the other host has only a copy of its disk, and must not vote.
+        let is_live = |peer: &Peer| matches!(peer.health, Health::Alive | Health::Suspect);
+        let gone = status.voters.iter().filter(|voter| {
+            (silent.contains(voter) || voter.id == member.id)
+                && !self.cluster.member(&voter.name).is_some_and(|peer| is_live(&peer))
+        });
+
+        for old in gone {
+            let mut holders = self.cluster.members();
+            holders.retain(|peer| is_live(peer) && peer.offers == Some(old.id));
+            let [Peer { name, .. }] = &holders[..] else { continue };
+
+            if status.voters.iter().all(|voter| voter.name != *name) {
+                member.replica.rename(&Voter { name: name.clone(), id: old.id }).await?;
+                tracing::info!("the voter {:?} is now called {name:?}", old.name);
+            }
+        }
+        Ok(())
+    }
+
+    /// A voter that runs a release before 0.5.
+    pub(super) fn outdated_voter(&self) -> Option<String> {
+        let directory = self.knowledge.directory()?;
+        let mut voters =
+            directory.voters.iter().filter_map(|voter| self.cluster.member(&voter.name));
+        voters.find(|voter| voter.protocol < ROLL_SINCE).map(|voter| voter.name)
     }
 
     /// How long a silent voter keeps its place. Gossip no longer lists one that was pruned.
@@ -197,6 +236,15 @@ impl Shared {
             return Ok(());
         }
         for voter in &new {
+            if let Some(twin) = present.iter().find(|twin| twin.id == voter.id) {
+                let reason = format!(
+                    "{:?} has the data of the voter {:?}: if it was renamed, try again once the old \
+                     name has failed; if it has a copy, start it with an empty data directory",
+                    voter.name, twin.name
+                );
+                return Err(blocked(reason).into());
+            }
+
             let accept = Request::Accept { voter: voter.id, founding: member.founding.clone() };
             self.ask_member(&voter.name, accept).await?;
             member.replica.add_learner(voter).await?;

@@ -186,7 +186,10 @@ pub(super) async fn force_leave(
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    node_for(&app, &query)?.force_leave(name, query.has("prune")).await?;
+    node_for(&app, &query)?.force_leave(name.clone(), query.has("prune")).await?;
+    if !query.has("wan") {
+        crate::server::leave::end_sessions(&app, vec![name]).await;
+    }
     Ok(StatusCode::OK.into_response())
 }
 

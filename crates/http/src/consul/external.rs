@@ -8,21 +8,34 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{StatusCode, Uri};
+use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
 use tidings::Service;
 use tidings::services::{Check, ExternalNode, Health, Registration, Weights};
+use tidings_server::audit::{Action, Change};
 use tidings_server::checks::{Fields, Source, check_namespace};
 
+use super::administrators::pass_on;
 use super::lookup::may_look_up;
 use super::registering::{External, may_offer};
+use crate::server::Need::ByName;
+use crate::server::audited::recording;
+use crate::server::leave::end_sessions;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, body_within, json};
+use crate::server::{ApiError, App, Caller, Routes, body_within, json};
 
 /// Bytes of a request. A longer one is refused.
 const BODY_BYTES_MAX: usize = 256 * 1024;
 
-pub(super) async fn register(
+pub(super) fn routes() -> Routes {
+    Routes::new().put("/v1/catalog/register", ByName, register).put(
+        "/v1/catalog/deregister",
+        ByName,
+        deregister,
+    )
+}
+
+async fn register(
     State(app): State<Arc<App>>,
     caller: Caller,
     uri: Uri,
@@ -36,12 +49,15 @@ pub(super) async fn register(
     let (node, fields) = request(&app, &uri, &body).await?;
     let registration = addition(node.clone(), &fields)?;
     may_register(&app, &caller, &node, &fields)?;
-    app.node.services().external().register(registration).await?;
-    json(&true, false)
+
+    if pass_on(&app, &caller, (Method::PUT, &uri), &body).await?.is_none() {
+        app.node.services().external().register(registration).await?;
+    }
+    Ok(recording(json(&true, false)?, registered(&node, &fields).map_err(ApiError::bad)?))
 }
 
 /// Removes a service, or else a check, or else the whole node.
-pub(super) async fn deregister(
+async fn deregister(
     State(app): State<Arc<App>>,
     caller: Caller,
     uri: Uri,
@@ -61,13 +77,37 @@ pub(super) async fn deregister(
         (None, Some(id)) => known.may_change_check(id),
         (None, None) => None,
     };
-    verdict.unwrap_or_else(|| known.may_change_node())?;
-    match ids {
-        (Some(id), _) => external.deregister_service(&node, &id).await?,
-        (None, Some(id)) => external.deregister_check(&node, &id).await?,
-        (None, None) => external.deregister_node(&node).await?,
+    // As in Consul, the right to a node is enough to clean it up.
+    known.may_change_node().or_else(|refusal| verdict.unwrap_or(Err(refusal)))?;
+
+    if pass_on(&app, &caller, (Method::PUT, &uri), &body).await?.is_none() {
+        match &ids {
+            (Some(id), _) => external.deregister_service(&node, id).await?,
+            (None, Some(id)) => external.deregister_check(&node, id).await?,
+            (None, None) => {
+                external.deregister_node(&node).await?;
+                end_sessions(&app, known.host.iter().map(|host| host.name.clone()).collect()).await;
+            }
+        }
     }
-    json(&true, false)
+
+    let deleted = match &ids {
+        (Some(id), _) => Change::new(Action::Delete, "service", format!("{node}/{id}")),
+        (None, Some(id)) => Change::new(Action::Delete, "check", format!("{node}/{id}")),
+        (None, None) => Change::new(Action::Delete, "node", &node),
+    };
+    Ok(recording(json(&true, false)?, vec![deleted]))
+}
+
+/// What the audit log says about a registration.
+fn registered(node: &str, fields: &Fields) -> Result<Vec<Change>, String> {
+    let written = |kind, id: String| Change::new(Action::Write, kind, format!("{node}/{id}"));
+    let offered = fields.object("Service")?.as_ref().map(service).transpose()?;
+
+    let mut changes = vec![Change::new(Action::Write, "node", node)];
+    changes.extend(offered.map(|service| written("service", service.id)));
+    changes.extend(checks(node, fields)?.into_iter().map(|(_, check)| written("check", check.id)));
+    Ok(changes)
 }
 
 /// As in Consul, a registration that leaves the node as it is needs no right to the node.

@@ -1,6 +1,7 @@
 //! The API of Consul, with the fields that its clients expect.
 
 mod acl;
+pub(super) mod administrators;
 mod agent;
 #[cfg(feature = "consensus")]
 pub mod bodies;
@@ -95,8 +96,7 @@ fn discovery() -> Routes {
         .urgent_put("/v1/agent/check/fail/{*id}", ByName, services::fail)
         .urgent_put("/v1/agent/check/update/{*id}", ByName, services::update)
         .get("/v1/catalog/datacenters", Nothing, catalog::datacenters)
-        .put("/v1/catalog/register", ByName, external::register)
-        .put("/v1/catalog/deregister", ByName, external::deregister)
+        .merge(external::routes())
         .quick_get("/v1/status/leader", Nothing, status::leader)
         .get("/v1/status/peers", Nothing, status::peers)
         .compressed()

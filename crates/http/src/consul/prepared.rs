@@ -6,18 +6,20 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidings_server::acl::{Resource, Rights};
+use tidings_server::audit::{Action, Change};
 use tidings_server::prepared::{Definition, QueryError};
 
+use super::administrators::pass_on;
 use super::lookup::may_look_up;
 use super::selection::DESCRIBING_STEPS;
 use super::shape;
 use crate::server::Need::ByName;
-use crate::server::audited::Created;
+use crate::server::audited::{Created, recording};
 use crate::server::blocking::{self, Wait};
 use crate::server::body::json_body;
 use crate::server::query::{Query, path_bytes};
@@ -39,17 +41,25 @@ struct Executed<L> {
     nodes: L,
 }
 
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    #[serde(rename = "ID")]
+    id: String,
+}
+
 /// The pattern of a template takes time for each byte of a name.
 const NAME_BYTES_MAX: usize = 4096;
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
-        .get("/v1/query", ByName, read)
-        .post("/v1/query", ByName, save)
-        .get("/v1/query/{*id}", ByName, read)
-        .put("/v1/query/{*id}", ByName, save)
-        .delete("/v1/query/{*id}", ByName, delete)
-        .compressed()
+    write_routes().get("/v1/query", ByName, read).get("/v1/query/{*id}", ByName, read).compressed()
+}
+
+pub(super) fn write_routes() -> Routes {
+    Routes::new().post("/v1/query", ByName, save).put("/v1/query/{*id}", ByName, save).delete(
+        "/v1/query/{*id}",
+        ByName,
+        delete,
+    )
 }
 
 /// What follows `/v1/query/`: an ID, or a name with `execute` or `explain`.
@@ -89,20 +99,33 @@ async fn save(
     State(app): State<Arc<App>>,
     caller: Caller,
     query: Query,
+    method: Method,
     uri: Uri,
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_BYTES_MAX, "query").await?;
     may_look_up(&app, &query).await?;
     let (id, new) = (id_in(&uri), parse(&body, caller.is_other_site())?);
-    let saved = app.queries.save(Some(&*id).filter(|it| !it.is_empty()), new, caller.rights());
-    let saved = saved.await.map_err(|error| refusal(&caller, error))?;
+    let changes = vec![Change::new(Action::Write, "query", &new.name)];
+
+    let saved = match pass_on(&app, &caller, (method, &uri), &body).await? {
+        Some(answer) if id.is_empty() => {
+            serde_json::from_str(&answer).map_err(ApiError::internal)?
+        }
+        Some(_) => Saved { id: id.clone() },
+        None => {
+            let replaced = Some(&*id).filter(|id| !id.is_empty());
+            let saved = app.queries.save(replaced, new, caller.rights()).await;
+            Saved { id: saved.map_err(|error| refusal(&caller, error))? }
+        }
+    };
     if !id.is_empty() {
-        return Ok(().into_response());
+        return Ok(recording(().into_response(), changes));
     }
-    let mut response = json(&json!({ "ID": saved }), query.pretty())?;
-    response.extensions_mut().insert(Created(saved));
-    Ok(response)
+
+    let mut response = json(&saved, query.pretty())?;
+    response.extensions_mut().insert(Created(saved.id));
+    Ok(recording(response, changes))
 }
 
 async fn delete(
@@ -110,9 +133,16 @@ async fn delete(
     caller: Caller,
     query: Query,
     uri: Uri,
-) -> Result<(), ApiError> {
+) -> Result<Response, ApiError> {
     may_look_up(&app, &query).await?;
-    app.queries.delete(&id_in(&uri), caller.rights()).await.map_err(|error| refusal(&caller, error))
+    let id = id_in(&uri);
+    let table = app.queries.table();
+    let deleted = table.get(&id).map(|query| Change::new(Action::Delete, "query", &query.name));
+
+    if pass_on(&app, &caller, (Method::DELETE, &uri), &[]).await?.is_none() {
+        app.queries.delete(&id, caller.rights()).await.map_err(|error| refusal(&caller, error))?;
+    }
+    Ok(recording(().into_response(), Vec::from_iter(deleted)))
 }
 
 impl Reading<'_> {

@@ -11,6 +11,7 @@ use serde::Serialize;
 use tidings::services::Health;
 use tidings_server::acl::Resource;
 use tidings_server::api::catalog::Service;
+use tidings_server::audit::{Action, Change};
 use tidings_server::checks::{CheckDefinition, Definition, Fields, Source, Unreported};
 use tokio::time::timeout;
 
@@ -18,6 +19,7 @@ use super::filter::{Element, Filter};
 use super::registering::{may_change, may_change_check, may_define, may_offer};
 use super::selection::DESCRIBING_STEPS;
 use super::shape;
+use crate::server::audited::recording;
 use crate::server::blocking::{IndexKind, ReadResult, Wait};
 use crate::server::body::json_body;
 use crate::server::publication::{CHANGE_WAIT, STALLED, published, report_published, unfinished};
@@ -132,7 +134,8 @@ pub(super) async fn register(
     may_change(&app, &caller, Some(&id))?;
     definition.checks.iter().try_for_each(|check| may_define(&app, &caller, check))?;
     app.registrar.register(definition, only, fields.warnings())?;
-    changed(&app, true, Some(&id)).await
+    let response = changed(&app, true, Some(&id)).await?;
+    Ok(recording(response, vec![Change::new(Action::Write, "service", id)]))
 }
 
 pub(super) async fn deregister(
@@ -159,8 +162,10 @@ pub(super) async fn register_check(
         CheckDefinition::read(&fields, Source::Http, &name, &name).map_err(ApiError::bad)?;
     may_change(&app, &caller, service.as_deref())?;
     may_define(&app, &caller, &check)?;
+
+    let written = Change::new(Action::Write, "check", &check.id);
     let known = app.registrar.add_check(check, service.as_deref(), fields.warnings())?;
-    changed(&app, known, service.as_deref()).await
+    Ok(recording(changed(&app, known, service.as_deref()).await?, vec![written]))
 }
 
 pub(super) async fn deregister_check(

@@ -206,7 +206,8 @@ fn member_name(app: &App, name: String) -> String {
     let exact = members.iter().find(|member| member.name == name);
     let member = exact.or_else(|| members.iter().find(|it| it.name.to_lowercase() == lower));
     let member = member.or_else(|| members.iter().find(|it| uuid(it.id.as_u128()) == lower));
-    member.map_or(name, |member| member.name.to_string())
+    let external = || app.catalog.external_host(&name).map(|host| host.name.clone());
+    member.map(|member| member.name.clone()).or_else(external).unwrap_or(name)
 }
 
 fn id(uri: &Uri, path: &str) -> Result<SessionId, ApiError> {

@@ -14,10 +14,11 @@ use tidings_consensus::model::{self, Failed, Failure, Operation, Transacted};
 use tidings_consensus::service::Place;
 use tidings_server::acl::Resource;
 use tidings_server::api::kv::Entry;
+use tidings_server::audit::{Action, Change};
 
 use super::bodies::txn;
 use crate::kv::strong::{record, size};
-use crate::server::audited::Denial;
+use crate::server::audited::{Denial, recording};
 use crate::server::budget::{Footprint, StrongRead};
 use crate::server::query::Query;
 use crate::server::strong::{UsingConsensus, listed};
@@ -62,14 +63,24 @@ async fn transact(
     }
     let sent = operations.iter().cloned().enumerate().filter(|(_, it)| !is_hidden(&caller, it));
     let (places, sent): (Vec<usize>, Vec<Operation>) = sent.unzip();
+    let writes = operations.iter().filter(|operation| operation.writes() && app.audit.is_on());
     let outcome = match sent.is_empty() {
         true => Transacted::Done { index: 0, results: Vec::new() },
-        false => consensus.transact(sent).await?,
+        false => match consensus.transact(sent).await {
+            Ok(outcome) => outcome,
+            // It may have taken effect all the same.
+            Err(error) => {
+                return Ok(recording(
+                    ApiError::from(error).into_response(),
+                    writes.map(change_of).collect(),
+                ));
+            }
+        },
     };
     let mut response = match outcome {
         Transacted::Done { mut results, .. } => {
             results.retain(|entry| caller.sees(Resource::Key, &entry.key));
-            done(results, query.pretty())?
+            recording(done(results, query.pretty())?, writes.map(change_of).collect())
         }
         Transacted::Failed(failed) => {
             let errors = failed.iter().map(|Failed { operation: at, why }| {
@@ -85,6 +96,15 @@ async fn transact(
         response.extensions_mut().insert(StrongRead);
     }
     Ok(response)
+}
+
+fn change_of(operation: &Operation) -> Change {
+    let (action, kind) = match operation {
+        Operation::DeleteTree { .. } => (Action::Delete, "key_prefix"),
+        Operation::Delete { .. } | Operation::DeleteCas { .. } => (Action::Delete, "key"),
+        _ => (Action::Write, "key"),
+    };
+    Change::of_key(action, kind, operation.key())
 }
 
 fn done(results: Vec<Arc<model::Entry>>, pretty: bool) -> Result<Response, ApiError> {

@@ -4,19 +4,27 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use tidings_server::acl::Resource;
 use tidings_server::api::can_stop::CanStop;
 
 use super::ready::why_not_ready;
+use super::redaction::withhold;
 use crate::server::can_stop::{Obstacle, obstacles};
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::reported::{Inquiry, inquire};
+use crate::server::restart::{CHECK_WAIT, Outlook};
+use crate::server::{ApiError, App, Caller, json};
 
 pub(super) async fn can_stop(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let name = query.text("name").unwrap_or_else(|| app.node.name().to_owned());
-    let found = match app.node.query(|view, _| why_not_ready(view)).await? {
+
+    // This comes first, so that the answers of the quorums are as recent as possible.
+    let Outlook { failure, warnings } = outlook(&app, &caller, &name).await;
+    let mut found = match app.node.query(|view, _| why_not_ready(view)).await? {
         Some(why) => {
             vec![Obstacle::passing(format!("this agent cannot know, as it is not ready: {why}"))]
         }
@@ -36,9 +44,33 @@ pub(super) async fn can_stop(
         }
         None => obstacles(&app.node, &name).await,
     };
+    #[cfg(feature = "sites")]
+    found.extend(crate::server::can_stop::gateways::obstacle(&app.node, &name).await?);
+    found.extend(failure.map(|why| Obstacle {
+        reason: format!("it could not start again: {why}"),
+        is_lasting: true,
+    }));
+
     let (can_stop, lasting) = (found.is_empty(), found.iter().any(|it| it.is_lasting));
     let reasons = found.into_iter().map(|it| it.reason).collect();
-    json(&CanStop { name, can_stop, reasons, lasting }, query.pretty())
+    json(&CanStop { name, can_stop, reasons, lasting, warnings }, query.pretty())
+}
+
+/// A program, an earlier release and a member that is down say nothing about their files.
+async fn outlook(app: &App, caller: &Caller, name: &str) -> Outlook {
+    if name == app.node.name() {
+        return app.restart.outlook().await;
+    }
+    if !app.node.members().healthy().any(|member| member.name == name) {
+        return Outlook::default();
+    }
+
+    let asked = inquire(&app.node, name, Inquiry::Restart, CHECK_WAIT * 4 / 3).await;
+    let mut outlook: Outlook = asked.unwrap_or_default();
+    if !caller.sees(Resource::Agent, name) {
+        outlook.failure.iter_mut().chain(&mut outlook.warnings).for_each(withhold);
+    }
+    outlook
 }
 
 #[cfg(feature = "consensus")]

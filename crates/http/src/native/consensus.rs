@@ -10,6 +10,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
+use tidings_consensus::access::{Secret, for_client};
 use tidings_consensus::model::{Bytes, Prefix, Role, Status, VoterStatus};
 use tidings_consensus::{Consensus, Error};
 use tidings_server::acl::Resource::Operator;
@@ -22,7 +23,7 @@ use tokio::time::Instant;
 
 use crate::server::body::body_until;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Need, Routes, body_within, json};
+use crate::server::{ApiError, App, Caller, Need, Routes, body_within, json};
 
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
 /// How long a backup may take to arrive.
@@ -105,10 +106,18 @@ async fn set_voters(
     json(&shape(status.await?), query.pretty())
 }
 
-async fn backup(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+async fn backup(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, ApiError> {
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     if !switch(&query, "salvage")? {
-        return Ok((kind, app.node.consensus().backup().await?).into_response());
+        // If this agent has no role, the voters decide by the token.
+        let secret = app.acl.as_ref().and_then(|acl| acl.secret_or_default(caller.secret()));
+        let log = app.node.consensus();
+        let file = for_client(secret.map(|text| Secret { text }), log.backup()).await?;
+        return Ok((kind, file).into_response());
     }
     let (voter, file) = app.node.consensus().salvage().await?;
     let voter = [(SALVAGED_FROM, utf8_percent_encode(&voter, NON_ALPHANUMERIC).to_string())];

@@ -20,6 +20,7 @@ pub(super) async fn force_leave_failed(
     query: Query,
 ) -> Result<Response, ApiError> {
     let removed = app.node.force_leave_failed(switch(&query, "prune")?).await?;
+    server::leave::end_sessions(&app, removed.clone()).await;
     json(&Removed { removed }, query.pretty())
 }
 

@@ -19,6 +19,7 @@ mod metrics;
 mod output;
 mod overview;
 mod query;
+mod questions;
 mod ready;
 mod receipt;
 mod redaction;
@@ -51,9 +52,9 @@ use super::server::Need::{
 };
 use super::server::{Routes, guard};
 
+pub(super) use questions::answer;
 pub use ready::ready;
-pub(super) use reports::answer;
-pub(super) use verdict::{announce_ignored_acls, keep_watch};
+pub(super) use verdict::{announce_ignored_acls, keep_announcing, keep_watch};
 pub(super) use watch::follow;
 
 pub(super) fn routes() -> Routes {

@@ -15,7 +15,6 @@ use tidings_server::api::overview::{Overview, ServiceCounts, States, Zone};
 use tidings_server::api::remedies::remedy;
 use tidings_server::api::status::Alarm;
 use tidings_server::os;
-use tidings_server::verdict::judge;
 
 use super::ready::why_not_ready;
 use super::redaction;
@@ -36,7 +35,7 @@ pub(super) async fn overview(
     }
     may_read?;
     let services = super::service_counts::ServiceCounts::of(&app.catalog);
-    let verdict = judge(&super::verdict::gather(&app, &services).await?);
+    let verdict = super::verdict::judged(&app, &services).await?;
     let of_node = app.node.query(|view, _| of_node(view)).await?;
     let members = app.node.members();
     let (zones, zones_total) = zones(&caller, &members);

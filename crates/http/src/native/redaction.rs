@@ -6,7 +6,7 @@ use tidings_server::acl::Resource;
 use tidings_server::api::overview::Overview;
 use tidings_server::api::signatures::Signatures;
 use tidings_server::api::status::{Alarm, Consensus, Status};
-use tidings_server::api::verdict::Verdict;
+use tidings_server::api::verdict::{Problem, Verdict};
 
 use crate::server::Caller;
 
@@ -43,8 +43,18 @@ pub(super) fn sees_text(caller: &Caller, name: &str) -> bool {
 }
 
 pub(super) fn verdict(caller: &Caller, mut verdict: Verdict) -> Verdict {
-    for problem in verdict.problems.iter_mut().filter(|it| !sees_text(caller, &it.name)) {
-        let what = format!("This agent reports the problem `{}`.", problem.name);
+    verdict.cluster = verdict.cluster.map(|cluster| Box::new(self::verdict(caller, *cluster)));
+
+    // A member describes its own files and settings, which need the right to that agent.
+    let is_hidden = |problem: &&mut Problem| {
+        !problem.names().all(|name| sees_text(caller, name))
+            || !problem.authors.iter().all(|member| caller.sees(Resource::Agent, member))
+    };
+    for problem in verdict.problems.iter_mut().filter(is_hidden) {
+        let reporter = if problem.members.is_empty() { "This agent" } else { "A member" };
+        nodes(caller, &mut problem.members);
+
+        let what = format!("{reporter} reports the problem `{}`.", problem.name);
         if verdict.summary == problem.what {
             verdict.summary.clone_from(&what);
         }
@@ -68,6 +78,8 @@ pub(super) fn overview(caller: &Caller, mut overview: Overview) -> Overview {
 
 pub(super) fn status(caller: &Caller, mut status: Status) -> Status {
     status.verdict = status.verdict.map(|it| verdict(caller, it));
+    // With a hash, anybody could test guesses of a password.
+    status.files.retain(|_, _| caller.rights().manages());
     status.keyspaces.retain(|name| caller.sees_keyspace(name));
     status
         .delays

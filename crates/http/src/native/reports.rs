@@ -5,12 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidings::questions::Question;
 use tidings::services::Instance;
 use tidings::{Node, NodeId};
 use tidings_server::api::services::CheckResult;
 use tidings_server::checks::Registrar;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::server::App;
@@ -162,20 +161,14 @@ pub(super) fn own(registrar: &Registrar, service: &str, history: bool) -> Report
     report
 }
 
-/// Answers the questions of other agents.
-pub(crate) async fn answer(registrar: Arc<Registrar>, mut questions: mpsc::Receiver<Question>) {
-    while let Some(question) = questions.recv().await {
-        // An agent of a later version may ask for something else, and gets no answer.
-        if let Ok(OutputsOf { service, history }) = serde_json::from_slice(&question.text) {
-            let report = own(&registrar, &service, history);
-            let answer =
-                if history { Answer::Report(report) } else { Answer::Outputs(report.outputs) };
-            question.answer(encoded(&answer));
-        }
-    }
+/// `None` if the question is about something else.
+pub(super) fn answer(registrar: &Registrar, question: &[u8]) -> Option<Vec<u8>> {
+    let OutputsOf { service, history } = serde_json::from_slice(question).ok()?;
+    let report = own(registrar, &service, history);
+    Some(encoded(&if history { Answer::Report(report) } else { Answer::Outputs(report.outputs) }))
 }
 
-fn encoded(message: &impl Serialize) -> Vec<u8> {
+pub(super) fn encoded(message: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(message).expect("texts are JSON")
 }
 

@@ -14,6 +14,8 @@ pub(super) struct ServiceCounts {
     pub(super) degraded: usize,
     /// Services with only critical instances.
     pub(super) unavailable: Vec<String>,
+    /// How many of those have no instance on a live member.
+    pub(super) stranded: usize,
     /// The others of which a check warns or fails.
     pub(super) ailing: Vec<String>,
     /// Services with an instance that does not pass, for whatever reason.
@@ -53,7 +55,10 @@ impl ServiceCounts {
         match serves {
             true if check_fails => self.degraded += 1,
             true => self.available += 1,
-            false if critical => self.unavailable.push(name.to_owned()),
+            false if critical => {
+                self.unavailable.push(name.to_owned());
+                self.stranded += usize::from(!check_fails);
+            }
             false => {} // its last instance was removed after the names were read
         }
     }

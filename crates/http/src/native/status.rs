@@ -48,6 +48,8 @@ pub(super) async fn status(
         cluster: app.about.cluster.clone(),
         profile: app.about.profile(),
         http: app.about.http.map(|addr| addr.to_string()).or(https).unwrap_or_default(),
+        dns: Some(app.about.dns.map_or_else(|| "off".to_owned(), |addr| addr.to_string())),
+        files: app.restart.files.borrow().clone(),
         data_dir: app.about.data_dir.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: Some(protocol(&app.node.members())),

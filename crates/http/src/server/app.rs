@@ -30,6 +30,8 @@ use super::free_space::FreeSpace;
 use super::guard::Guard;
 use super::polls::Polls;
 use super::reload::ReloadRequest;
+use super::reported::Reported;
+use super::restart::Restart;
 use super::samples::Samples;
 use super::{Caller, feed, keys, listing};
 
@@ -87,6 +89,8 @@ pub struct App {
     #[cfg(feature = "sites")]
     pub(crate) crossings: super::crossings::Crossings,
     pub(crate) polls: Polls,
+    pub(crate) reported: Reported,
+    pub restart: Restart,
     pub(crate) free_space: FreeSpace,
     /// Signalled when a leave over HTTP is done.
     pub leaving: Notify,
@@ -111,11 +115,13 @@ pub struct AgentInfo {
     pub(crate) http: Option<SocketAddr>,
     pub https: Option<SocketAddr>,
     /// Where DNS queries are answered, if anywhere.
-    pub(crate) dns: Option<SocketAddr>,
+    pub dns: Option<SocketAddr>,
     pub(crate) cluster: String,
     pub(crate) datacenter: String,
     #[cfg(feature = "sites")]
     pub(crate) wan_access: tidings_server::config::sites::WanAccess,
+    #[cfg(feature = "sites")]
+    pub(crate) has_wan_seeds: bool,
     pub(crate) profile: Mutex<String>,
     pub(crate) data_dir: Option<String>,
     /// Whether signatures are on.
@@ -159,6 +165,8 @@ impl App {
             queries: Queries::new(node.clone(), acl.clone(), &about.datacenter),
             registrar,
             polls: Polls::new(about.votes_or_stores),
+            reported: Reported::default(),
+            restart: Restart::default(),
             free_space: FreeSpace::new(data_dir),
             node,
             about,
@@ -249,6 +257,8 @@ impl AgentInfo {
             datacenter: settings.datacenter.clone(),
             #[cfg(feature = "sites")]
             wan_access: settings.sites.access,
+            #[cfg(feature = "sites")]
+            has_wan_seeds: !settings.sites.join.is_empty(),
             profile: Mutex::new(settings.profile.clone()),
             data_dir: settings.data_dir.as_ref().map(|dir| dir.display().to_string()),
             signs: settings.signatures.is_on(),

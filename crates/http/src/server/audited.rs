@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
-use tidings_server::audit::{Audit, Client, Kind};
+use tidings_server::audit::{Audit, Change, Client, Effects, Kind};
 use tidings_server::tls::Secured;
 
 use super::Caller;
@@ -39,7 +39,13 @@ pub(super) struct Audited<'a> {
     /// 0 until there is an answer.
     status: u16,
     is_refused: bool,
-    created: Option<String>,
+    effects: Effects,
+}
+
+/// Has the line about this answer name what the request has changed.
+pub(crate) fn recording(mut response: Response, changes: Vec<Change>) -> Response {
+    response.extensions_mut().insert(changes);
+    response
 }
 
 impl<'a> Audited<'a> {
@@ -60,7 +66,7 @@ impl<'a> Audited<'a> {
                 uri: head.uri.clone(),
                 status: 0,
                 is_refused: false,
-                created: None,
+                effects: Effects::default(),
             })
         })
     }
@@ -68,7 +74,8 @@ impl<'a> Audited<'a> {
     pub(super) fn answered(&mut self, response: &Response) {
         let status = response.status();
         self.status = status.as_u16();
-        self.created = response.extensions().get::<Created>().map(|it| it.0.clone());
+        self.effects.changes = response.extensions().get().cloned().unwrap_or_default();
+        self.effects.created = response.extensions().get::<Created>().map(|it| it.0.clone());
         self.is_refused = matches!(status, StatusCode::FORBIDDEN | StatusCode::MISDIRECTED_REQUEST)
             || response.extensions().get::<Denial>().is_some();
     }
@@ -88,13 +95,6 @@ impl Drop for Audited<'_> {
         let who = self.caller.known().filter(|_| has_acted).map(|it| &*it.accessor);
         let client = Client { from: self.from, who, subject: self.subject.as_deref() };
         let target = self.uri.path_and_query().map_or("", |target| target.as_str());
-        self.audit.http(
-            &client,
-            self.method.as_str(),
-            target,
-            self.status,
-            kind,
-            self.created.as_deref(),
-        );
+        self.audit.http(&client, self.method.as_str(), target, self.status, kind, &self.effects);
     }
 }

@@ -28,9 +28,17 @@ struct Identity {
     rights: Arc<Rights>,
     secret: Option<Secret>,
     known: Option<acl::Caller>,
-    /// Whether it needs no token.
-    is_trusted: bool,
+    origin: Origin,
     is_filtered: AtomicBool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Origin {
+    /// It needs no token.
+    Trusted,
+    Client,
+    /// Another member has passed its request on.
+    Member,
 }
 
 impl Secret {
@@ -54,14 +62,20 @@ impl Caller {
     pub(super) fn new(secret: Option<Secret>, known: Option<acl::Caller>) -> Caller {
         let rights = known.as_ref().map_or_else(Rights::none, |it| Arc::clone(&it.rights));
         let is_filtered = false.into();
-        Caller(Arc::new(Identity { rights, secret, known, is_trusted: false, is_filtered }))
+        Caller(Arc::new(Identity { rights, secret, known, origin: Origin::Client, is_filtered }))
     }
 
     /// The agent itself, or a client of an agent without tokens.
     pub(crate) fn trusted() -> Caller {
         static TRUSTED: LazyLock<Arc<Identity>> = LazyLock::new(|| {
             let (rights, is_filtered) = (Rights::of_access(Access::Write), false.into());
-            Arc::new(Identity { rights, secret: None, known: None, is_trusted: true, is_filtered })
+            Arc::new(Identity {
+                rights,
+                secret: None,
+                known: None,
+                origin: Origin::Trusted,
+                is_filtered,
+            })
         });
         Caller(Arc::clone(&TRUSTED))
     }
@@ -73,6 +87,17 @@ impl Caller {
         Caller::new(None, Some(acl::Caller { rights, accessor, file: None, expires_ms: None }))
     }
 
+    /// A client of another member, whose secret this agent has resolved.
+    pub(crate) fn passed_on(known: acl::Caller) -> Caller {
+        Caller(Arc::new(Identity {
+            rights: Arc::clone(&known.rights),
+            secret: None,
+            known: Some(known),
+            origin: Origin::Member,
+            is_filtered: false.into(),
+        }))
+    }
+
     pub(crate) fn is_other_site(&self) -> bool {
         self.known().is_some_and(|known| known.accessor.starts_with(SITE_ACCESSOR))
     }
@@ -82,6 +107,11 @@ impl Caller {
         let Some(acl) = app.acl.as_ref().filter(|_| !self.is_trusted()) else {
             return Ok(self.clone());
         };
+        // It has no secret here, and would get the rights of this agent's line `default`.
+        if self.0.origin == Origin::Member {
+            return Err(ApiError::denied_because("an administrator writes only in its own site"));
+        }
+
         let known = acl.resolve_in(self.token(), site).ok_or_else(ApiError::unknown_token)?;
         Ok(self.now_known_as(Some(known)))
     }
@@ -114,15 +144,16 @@ impl Caller {
 
     /// Whether the request itself has a valid token.
     pub(crate) fn has_token(&self) -> bool {
-        self.0.secret.is_some() && self.0.known.is_some()
+        self.0.secret.is_some()
+            && self.known().is_some_and(|known| *known.accessor != *acl::ANONYMOUS)
     }
 
     pub(super) fn is_trusted(&self) -> bool {
-        self.0.is_trusted
+        self.0.origin == Origin::Trusted
     }
 
     pub(super) fn is_unknown(&self) -> bool {
-        self.0.known.is_none() && !self.0.is_trusted
+        self.0.known.is_none() && !self.is_trusted()
     }
 
     /// Whether something was left out of its answer.
@@ -132,7 +163,7 @@ impl Caller {
 
     /// Returns `is_visible`, and remembers if it is false.
     pub(crate) fn noting(&self, is_visible: bool) -> bool {
-        if !is_visible && !self.0.is_trusted {
+        if !is_visible && !self.is_trusted() {
             self.0.is_filtered.store(true, Ordering::Relaxed);
         }
         is_visible

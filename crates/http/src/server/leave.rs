@@ -24,6 +24,41 @@ pub(crate) async fn leave(app: Arc<App>, force: bool) -> Result<Left, ApiError> 
     leaving.await.map_err(ApiError::internal)?
 }
 
+/// Ends the sessions of nodes that an operator has removed. The leader would wait a minute for their
+/// return, and does so if this fails.
+#[cfg(feature = "consensus")]
+pub(crate) async fn end_sessions(app: &App, nodes: Vec<String>) {
+    use tidings_consensus::service::{Consistency, SessionScope};
+
+    let log = app.node.consensus();
+    let ending = async {
+        for node in nodes.into_iter().filter(|_| log.directory().is_some()) {
+            // A live member can have the name of an external node, or of its own earlier identity.
+            if app
+                .node
+                .members()
+                .get(&node)
+                .is_some_and(|member| member.status != tidings::Status::Left)
+            {
+                continue;
+            }
+
+            let scope = SessionScope::Node(node);
+            for session in log.sessions(scope, Consistency::Linearizable, None).await?.sessions {
+                log.destroy_session(session.id).await?;
+            }
+        }
+        Ok::<_, tidings_consensus::Error>(())
+    };
+
+    if let Err(error) = ending.await {
+        tracing::warn!("the sessions of a removed node may last another minute: {error}");
+    }
+}
+
+#[cfg(not(feature = "consensus"))]
+pub(crate) async fn end_sessions(_: &App, _: Vec<String>) {}
+
 /// Gives the place of a voter to a spare, and returns the warnings.
 #[cfg(feature = "consensus")]
 async fn prepare(node: &Node, force: bool) -> Result<Vec<String>, ApiError> {

@@ -34,11 +34,15 @@ pub(super) mod publication;
 pub(super) mod query;
 pub(super) mod receipt;
 pub(super) mod reload;
+pub(super) mod reported;
+pub(super) mod restart;
 mod routes;
 pub(super) mod samples;
 pub(super) mod serve;
 pub(super) mod session;
 pub(super) mod stages;
+mod staleness;
+mod strangers;
 pub(super) mod streamed;
 #[cfg(feature = "consensus")]
 pub(super) mod strong;

@@ -18,12 +18,13 @@ use tidings_server::acl::Acl;
 
 use super::audited::Audited;
 use super::budget::{Budget, without_blocking};
-use super::{ApiError, App, Caller, Routes, error, guard, pass, work};
+use super::{ApiError, App, Caller, Routes, error, guard, pass, staleness, strangers, work};
 
 /// The request line and the headers. If they are longer, the answer is 431.
 pub(super) const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
+const NEEDS_TOKEN: HeaderName = HeaderName::from_static("x-tidings-needs-token");
 
 /// Refuses a request for its parameters.
 type Check = fn(&Parts) -> Result<(), ApiError>;
@@ -57,9 +58,8 @@ impl Pipeline {
         Pipeline { detour: Some((turn, router)), ..self }
     }
 
-    /// Answers a request of another site. `admitted` takes the place of the guard.
-    #[cfg(feature = "sites")]
-    pub(crate) async fn answer_site(
+    /// Answers a request of another site or member. `admitted` takes the place of the guard.
+    pub(crate) async fn answer_peer(
         &self,
         request: Request,
         caller: &Caller,
@@ -110,6 +110,10 @@ impl Pipeline {
         }
         work::note_token(caller.token().filter(|_| caller.has_token()));
         let audited = Audited::begin(&app.audit, &head, &caller, from);
+        let max_stale = staleness::limit_of(&head.uri).filter(|_| head.method.is_safe());
+        let is_stranger = app.acl.is_some() && !caller.has_token();
+        let may_miss_items = is_stranger && strangers::may_miss_items(&caller, &head.uri);
+
         let mut response = match (self.at_once(&head, &caller, from), &app.acl) {
             (Ok(Some(response)), _) => response,
             (Ok(None), None) => Box::pin(self.route(head, Body::new(body), &caller)).await,
@@ -123,6 +127,13 @@ impl Pipeline {
             }
             (Err(refusal), _) => Box::pin(guard::refuse(refusal, Body::new(body))).await,
         };
+
+        if let Some(limit) = max_stale {
+            response = staleness::within(limit, response);
+        }
+        if may_miss_items {
+            response.headers_mut().insert(NEEDS_TOKEN, HeaderValue::from_static("true"));
+        }
         if let Some(acl) = &app.acl {
             add_acl_headers(acl, &caller, &mut response);
         }

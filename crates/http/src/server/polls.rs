@@ -41,6 +41,10 @@ impl Polls {
         last.borrow().clone()
     }
 
+    pub(crate) fn last(&self) -> Arc<Poll> {
+        self.last.borrow().clone()
+    }
+
     pub(crate) fn began(&self) -> Option<Instant> {
         self.last.borrow().began
     }

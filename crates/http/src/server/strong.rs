@@ -37,6 +37,8 @@ pub(crate) async fn wrong_method(_: UsingConsensus) -> StatusCode {
 /// The consistency that a client asks for.
 pub(crate) fn consistency(query: &Query, default: Consistency) -> Consistency {
     match (query.has("stale"), query.has("consistent")) {
+        // Any voter may be too far behind, and only the leader is not.
+        (true, _) if query.has("max_stale") => Consistency::Preferred,
         (true, _) => Consistency::Stale,
         (_, true) => Consistency::Linearizable,
         _ => default,

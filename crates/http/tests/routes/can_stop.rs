@@ -19,7 +19,7 @@ fn refuses(agent: &Agent, name: &str, why: &str) {
 }
 
 #[track_caller]
-fn wait_for_yes(agent: &Agent, name: &str) {
+pub(crate) fn wait_for_yes(agent: &Agent, name: &str) {
     eventually("it can stop", || (ask(agent, name)["can_stop"] == true).then_some(()));
 }
 
@@ -38,7 +38,7 @@ fn commit(agent: &Agent, members: usize) {
 }
 
 /// Voters with a store, and an agent that has neither role.
-fn storing(count: usize) -> (Voters, Agent) {
+pub(crate) fn storing(count: usize) -> (Voters, Agent) {
     let voters = Voters::found(count, &["--store", "--strong", "s/"]);
     let client = voters.join("x", &[]);
     commit(&client, count);

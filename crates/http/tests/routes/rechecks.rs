@@ -2,6 +2,7 @@
 //! that skip the checks of an agent. This file has what the tests share.
 
 mod agents;
+mod catalog;
 mod library;
 mod verdict;
 

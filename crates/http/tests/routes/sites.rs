@@ -5,6 +5,7 @@ mod kept;
 mod metrics;
 mod roles;
 mod trust;
+mod verdict;
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 
 mod acls;
 #[cfg(feature = "store")]
+mod cluster;
+#[cfg(feature = "store")]
 mod quorums;
 
 use std::time::Duration;
@@ -45,6 +47,20 @@ pub(crate) fn expect_calm(agent: &Agent) {
     within(60, agent, |it| (it["level"] == "ok" && have_ended()).then_some(()));
     let page = agent.get("/metrics").text();
     assert!(page.contains("\ntidings_verdict 0\n") && !page.contains("tidings_alarm_open"));
+}
+
+/// Waits at most ten seconds for a problem in the verdict of the cluster.
+#[track_caller]
+#[cfg(any(feature = "store", feature = "sites"))]
+pub(crate) fn expect_in_cluster(agent: &Agent, name: &str, text: &str) -> Value {
+    let matches = |problem: &&Value| problem["name"] == name && problem.to_string().contains(text);
+    within(10, agent, |all| all["cluster"]["problems"].as_array()?.iter().find(matches).cloned())
+}
+
+#[track_caller]
+#[cfg(any(feature = "store", feature = "sites"))]
+pub(crate) fn expect_calm_cluster(agent: &Agent, seconds: u64) {
+    within(seconds, agent, |all| (all["cluster"]["level"] == "ok").then_some(()));
 }
 
 fn leave(agent: &mut Agent) {

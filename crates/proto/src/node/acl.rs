@@ -8,6 +8,7 @@ use crate::base::id::NodeId;
 use crate::base::policy::ACL;
 use crate::base::time::Now;
 use crate::io::{Input, Outbox};
+use crate::signed::Subject;
 
 impl Node {
     /// Fetches the records of access control that a member has and this node lacks, unless the node
@@ -47,6 +48,13 @@ impl View<'_> {
     /// Whether the start has found a damaged record on the disk.
     pub fn has_found_damage(&self) -> bool {
         self.node.env.journal.unreadable > 0
+    }
+
+    /// The version of an author's document that this node holds, or 0.
+    pub fn document_version(&self, keyspace: &str, author: &str) -> u64 {
+        let subject = Subject::of(keyspace, author);
+        let document = self.node.signed.as_ref().and_then(|signed| signed.document(&subject));
+        document.map_or(0, |document| document.root.version)
     }
 
     /// Why an administrator cannot sign the records of access control now.

@@ -79,6 +79,17 @@ impl Verifier {
         if revocation.is_signed_by(authority, self.verify) { Ok(()) } else { Err(Flaw::Forged) }
     }
 
+    /// A verifier that knows only the authorities.
+    pub(crate) fn without_revocations(&self) -> Verifier {
+        Verifier {
+            cluster: self.cluster.clone(),
+            authorities: self.authorities.clone(),
+            revoked: BTreeMap::new(),
+            issuers: BTreeMap::new(),
+            verify: self.verify,
+        }
+    }
+
     /// Adds a revocation that was checked.
     pub fn revoke(&mut self, revocation: Revocation) {
         if self.lacks(&revocation) {

@@ -4,24 +4,30 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tidings::Stopped;
 use tidings::acl::Peer;
 use tidings::questions::Question;
 use tidings::signatures::Role;
+use tidings_proto::trust::Trust;
 use tokio::time::{sleep, timeout};
 
 use super::changing::{Change, Changed};
 use super::records::{Stored, decode, encode};
-use super::{Acl, AclError, KEYSPACE};
+use super::requests::Request;
+use super::{Acl, AclError, Caller, KEYSPACE};
 use crate::config::tokens::Token;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Forwarded {
+pub(super) enum Forwarded {
     /// Asks whether the administrator could make a change now.
     Ready,
     /// It has the secret itself, because every member knows the hashes.
     Change { by: Option<Vec<u8>>, change: Change },
+    /// A write to the catalog or to prepared queries.
+    Request { by: Option<Vec<u8>>, request: Request },
 }
 
 impl Acl {
@@ -30,29 +36,38 @@ impl Acl {
         by: Option<&[u8]>,
         change: Change,
     ) -> Result<Changed, AclError> {
-        let may_write = self.node.query(|view, _| {
-            !view.is_signed(KEYSPACE)
-                || view.trust().is_some_and(|it| it.certificate.has(Role::Administrator))
-        });
-        if may_write.await? {
+        if !self.needs_administrator().await? {
             return self.make(change).await;
         }
-        // The change is sent only once, because a second administrator would make it again.
-        let to = self.find_administrator().await?;
+
         let request = Forwarded::Change { by: by.map(<[u8]>::to_vec), change };
-        let failed =
-            |what| AclError::Unavailable(format!("the administrator {:?} {what}", to.name));
-        let changed = match self.ask(&to, &request, CHANGE_TIME).await {
-            None => Err(failed("has not answered, so the change may or may not take effect")),
+        let (to, changed): (_, Changed) = self.forward(&request).await?;
+        self.fetch(&to, || std::future::ready(Ok(self.has_records(&changed.records)))).await?;
+        Ok(changed)
+    }
+
+    /// Whether signatures are required, and this agent lacks the role for changes.
+    pub async fn needs_administrator(&self) -> Result<bool, Stopped> {
+        let lacks_role = |trust: &Trust| !trust.certificate.has(Role::Administrator);
+        self.node
+            .query(move |view, _| view.is_signed(KEYSPACE) && view.trust().is_none_or(lacks_role))
+            .await
+    }
+
+    /// The change is sent only once, because a second administrator would make it again.
+    pub(super) async fn forward<T: DeserializeOwned>(
+        &self,
+        request: &Forwarded,
+    ) -> Result<(Peer, T), AclError> {
+        let to = self.find_administrator().await?;
+        match self.ask(&to, request, CHANGE_TIME).await {
+            None => Err(failed(&to, "has not answered, so the change may or may not take effect")),
             Some(Err(AclError::UnknownToken)) => Err(failed(
+                &to,
                 "does not know this token: expected one of `tidings acl`, or one in its http_tokens",
             )),
-            Some(answer) => answer,
-        }?;
-        let fetched = timeout(FETCH_TIME, self.fetch(&to, &changed.records)).await;
-        fetched
-            .map_err(|_| failed("has made the change, but it has not reached this agent yet"))??;
-        Ok(changed)
+            Some(answer) => Ok((to, answer?)),
+        }
     }
 
     pub(super) async fn serve(&self, question: Question) {
@@ -61,9 +76,23 @@ impl Acl {
             Some(Forwarded::Change { by, change }) => {
                 self.make_for(question.from, by.as_deref().map(Token::of), change).await
             }
+            Some(Forwarded::Request { by, request }) => {
+                let by = by.as_deref().map(Token::of);
+                let reply = self.answer_for(question.from, by, request).await;
+                return question.answer(encode(&reply));
+            }
             None => Err(AclError::Unavailable("it cannot read the request: upgrade it".to_owned())),
         };
         question.answer(encode(&answer));
+    }
+
+    pub(super) async fn forwarded_caller(&self, by: Option<Token>) -> Result<Caller, AclError> {
+        let caller = match by {
+            Some(_) => self.resolve_or_sync(by).await,
+            // The line `default` is only for the clients of this agent.
+            None => self.unexpired(self.state().caller(None)),
+        };
+        caller.ok_or(AclError::UnknownToken)
     }
 
     async fn make_for(
@@ -72,12 +101,7 @@ impl Acl {
         by: Option<Token>,
         change: Change,
     ) -> Result<Changed, AclError> {
-        let caller = match by {
-            Some(_) => self.resolve_or_sync(by).await,
-            // The line `default` is only for the clients of this agent.
-            None => self.unexpired(self.state().caller(None)),
-        };
-        let caller = caller.ok_or(AclError::UnknownToken)?;
+        let caller = self.forwarded_caller(by).await?;
         if !caller.rights.manages() && !matches!(change, Change::Bootstrap(_)) {
             return Err(AclError::Denied);
         }
@@ -97,7 +121,7 @@ impl Acl {
     async fn find_administrator(&self) -> Result<Peer, AclError> {
         let mut why = "start an agent that has this role and acl_default_policy".to_owned();
         for peer in self.replica.peers().await?.into_iter().filter(|peer| peer.is_administrator) {
-            match self.ask(&peer, &Forwarded::Ready, READY_TIME).await {
+            match self.ask::<Changed>(&peer, &Forwarded::Ready, READY_TIME).await {
                 Some(Ok(_)) => return Ok(peer),
                 Some(Err(error)) => why = format!("{:?} says: {error}", peer.name),
                 None => {}
@@ -106,32 +130,50 @@ impl Acl {
         Err(AclError::Unavailable(format!("no administrator can sign this change: {why}")))
     }
 
-    async fn ask(
+    async fn ask<T: DeserializeOwned>(
         &self,
         to: &Peer,
         request: &Forwarded,
         limit: Duration,
-    ) -> Option<Result<Changed, AclError>> {
+    ) -> Option<Result<T, AclError>> {
         decode(&self.replica.forward(to.id, &encode(request), limit).await.ok()?)
     }
 
-    /// Waits until this agent has these records, or later ones.
-    async fn fetch(&self, from: &Peer, records: &[Stored]) -> Result<(), AclError> {
-        let has = |record: &Stored| {
-            let (state, (kind, id)) = (self.state(), record.subject());
+    /// Syncs with an administrator until its change has arrived.
+    pub(super) async fn fetch<F: Future<Output = Result<bool, Stopped>>>(
+        &self,
+        from: &Peer,
+        has_arrived: impl Fn() -> F,
+    ) -> Result<(), AclError> {
+        let fetching = async {
+            loop {
+                self.replica.sync(from.id).await?;
+                self.refresh();
+                if has_arrived().await? {
+                    return Ok(());
+                }
+                sleep(FETCH_PAUSE).await;
+            }
+        };
+
+        let late = |_| failed(from, "has made the change, but it has not reached this agent yet");
+        timeout(FETCH_TIME, fetching).await.map_err(late)?
+    }
+
+    /// Whether this agent has these records, or later ones.
+    fn has_records(&self, records: &[Stored]) -> bool {
+        let state = self.state();
+        records.iter().all(|record| {
+            let (kind, id) = record.subject();
             let stamps = state.stamp(kind, id).zip(record.stamp());
             state.is_deleted(kind, id)
                 || stamps.is_some_and(|(own, new)| own.modified_ms >= new.modified_ms)
-        };
-        loop {
-            self.replica.sync(from.id).await?;
-            self.refresh();
-            if records.iter().all(has) {
-                return Ok(());
-            }
-            sleep(FETCH_PAUSE).await;
-        }
+        })
     }
+}
+
+fn failed(administrator: &Peer, what: &str) -> AclError {
+    AclError::Unavailable(format!("the administrator {:?} {what}", administrator.name))
 }
 
 const READY_TIME: Duration = Duration::from_secs(2);

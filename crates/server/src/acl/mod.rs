@@ -7,6 +7,7 @@
 //! | `records`, `state` | the format of the keyspace, and this agent's copy |
 //! | `resolving`, `reading` | answer from that copy |
 //! | `changing`, `forwarding`, `validating`, `writing` | the steps of a change |
+//! | `requests` | passes writes to the catalog on in the same way |
 //! | `room` | the limits, and forgetting old deletes |
 //! | `bootstrap`, `claim` | the first management token |
 //! | `rechecking` | the tokens that members send to voters and owners |
@@ -22,6 +23,7 @@ mod reading;
 #[cfg(feature = "consensus")]
 mod rechecking;
 mod records;
+pub mod requests;
 mod resolving;
 mod rights;
 mod room;
@@ -33,7 +35,7 @@ pub mod trials; // for the fuzz target
 mod validating;
 mod writing;
 
-use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use tidings::Node;
 use tidings::acl::AclReplica;
@@ -70,6 +72,7 @@ pub struct Acl {
     writing: Mutex<()>,
     /// It is locked during a sync on demand.
     synced_at: Mutex<Option<Instant>>,
+    routes: OnceLock<mpsc::Sender<requests::Passed>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -99,7 +102,8 @@ impl Acl {
         let state = RwLock::new(State::new(options, file));
         let (changes, writing, synced_at) =
             (watch::Sender::new(0), Mutex::new(()), Mutex::new(None));
-        let acl = Arc::new(Acl { node, replica, state, changes, writing, synced_at });
+        let routes = OnceLock::new();
+        let acl = Arc::new(Acl { node, replica, state, changes, writing, synced_at, routes });
         acl.refresh();
         #[cfg(feature = "consensus")]
         acl.begin_rechecks();

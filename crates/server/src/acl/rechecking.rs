@@ -15,8 +15,7 @@ struct ForLog(Weak<Acl>);
 impl Acl {
     /// What the requests for a client carry. `None` if this agent sends no tokens.
     pub fn secret_to_send(&self, presented: Option<&[u8]>) -> Option<Secret> {
-        let default = || self.state().file.as_ref()?.default_secret.clone();
-        let text = || presented.map(Arc::from).or_else(default).unwrap_or_default();
+        let text = || self.secret_or_default(presented).unwrap_or_default();
         self.node.consensus().access().sends.then(|| Secret { text: text() })
     }
 
@@ -81,6 +80,10 @@ impl Resolver for ForLog {
 }
 
 impl Grant for Rights {
+    fn may_back_up(&self) -> bool {
+        Rights::may_back_up(self)
+    }
+
     fn may_read(&self, item: Item<'_>) -> bool {
         match item {
             Item::Key(key) => Rights::may_read(self, Resource::Key, key),

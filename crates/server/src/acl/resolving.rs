@@ -59,6 +59,28 @@ impl Acl {
         self.resolve(token).map_or_else(Rights::none, |caller| caller.rights)
     }
 
+    /// Whether DNS cannot know what it may show, so that no name may count as absent.
+    pub fn lacks_dns_token(&self) -> bool {
+        let token = self.state().file.as_ref().and_then(|file| file.dns);
+        self.resolve(token).is_none()
+    }
+
+    /// The lines of the file that name a token which is deleted, expired or unknown.
+    pub fn lost_lines(&self) -> Vec<&'static str> {
+        let state = self.state();
+        let Some(file) = state.file.as_ref().filter(|_| state.has_copy) else { return Vec::new() };
+
+        let agent = file.agent_secret.as_deref().map(Token::of);
+        let lines = [("dns", file.dns), ("default", file.default), ("agent", agent)];
+        let is_lost = |token: Option<Token>| self.unexpired(state.caller(token)).is_none();
+        lines.into_iter().filter(|&(_, token)| is_lost(token)).map(|(line, _)| line).collect()
+    }
+
+    /// The secret that stands for a client at another member.
+    pub fn secret_or_default(&self, presented: Option<&[u8]>) -> Option<Arc<[u8]>> {
+        presented.map(Arc::from).or_else(|| self.state().file.as_ref()?.default_secret.clone())
+    }
+
     /// Waits until a token no longer has these rights.
     pub async fn changed(&self, token: Option<Token>, rights: &Rights) {
         // Rules that await a merge count as changed. To wait for it would keep the old ones in force.
@@ -126,7 +148,11 @@ impl State {
         if self.deleted_secrets.contains(&token) {
             return None;
         }
-        self.caller_of(self.accessors.get(&token)?.first()?)
+        match self.accessors.get(&token).and_then(|accessors| accessors.first()) {
+            Some(accessor) => self.caller_of(accessor),
+            None if token == Token::of(b"anonymous") => self.caller(None),
+            None => None,
+        }
     }
 
     pub(super) fn caller_of(&self, accessor: &str) -> Option<Caller> {

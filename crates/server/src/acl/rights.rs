@@ -117,7 +117,7 @@ impl Rights {
         Rights::new(policies, if allows_by_default { Level::Write } else { Level::Deny }, None)
     }
 
-    pub(super) fn manages(&self) -> bool {
+    pub fn manages(&self) -> bool {
         self.may_write(Resource::Acl, "")
     }
 

@@ -92,6 +92,29 @@ impl Rule {
 }
 
 impl Rules {
+    /// Each rule in a few words, such as `key_prefix "shop/" write`.
+    pub fn described(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|Rule { resource, name, is_prefix, level }| {
+            let level = format!("{level:?}").to_lowercase();
+            match (resource.has_names(), is_prefix) {
+                (false, _) => format!("{resource} {level}"),
+                (true, false) => format!("{resource} {name:?} {level}"),
+                (true, true) => format!("{resource}_prefix {name:?} {level}"),
+            }
+        })
+    }
+
+    /// A rule that is valid, but probably does not do what its author means. It is one line of ASCII.
+    pub fn doubt(&self) -> Option<String> {
+        let rule = self.0.iter().find(|rule| rule.name.contains('*'))?;
+        let name = String::from_iter(rule.name.escape_default().take(200));
+        Some(format!(
+            "the star in the rule for \"{name}\" matches only a star: to cover many names, use \
+             {}_prefix without it",
+            rule.resource
+        ))
+    }
+
     pub fn parse(text: &str) -> Result<Rules, String> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(format!("{} bytes: expected at most {TEXT_BYTES_MAX}", text.len()));

@@ -8,6 +8,9 @@ pub struct CanStop {
     pub can_stop: bool,
     /// Why it may not.
     pub reasons: Vec<String>,
-    /// Waiting does not help, because there are too few voters or copies.
+    /// Waiting does not help, because there are too few voters, copies or gateways, or a file is wrong.
     pub lasting: bool,
+    /// What a restart may change or break, although the agent could start.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }

@@ -178,9 +178,13 @@ fn of_signatures(alarm: &str) -> &'static str {
         }
         "certificate_expires" => {
             "if this host has enrolled, correct what `renewal_failing` reports; otherwise \
-             run `tidings authority issue` again, and copy the file to this host"
+             run `tidings setup renew FOLDER`, or without such a folder `tidings authority issue`, \
+             and copy the files to this host"
         }
-        "revoked" => "change the key of the keyring, and copy the file of authorities to all hosts",
+        "revoked" => {
+            "copy the file of authorities to all hosts, and change the key of the keyring, as \
+             `tidings setup rotate FOLDER keyring` does"
+        }
         "rejected" => {
             "examine the host that sent it, and revoke its certificate if it is compromised"
         }

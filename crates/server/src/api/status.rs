@@ -22,6 +22,13 @@ pub struct Status {
     pub cluster: String,
     pub profile: String,
     pub http: String,
+    /// The address for DNS, or `off`. Release 0.4 lacks it.
+    #[serde(default)]
+    pub dns: Option<String>,
+    /// A hash of each file with secrets or certificates that is in use, by its setting. Only a
+    /// management token sees them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<String, String>,
     pub data_dir: Option<String>,
     /// The id of the key in use, or `plain`.
     pub encryption: Option<String>,

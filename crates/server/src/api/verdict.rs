@@ -9,10 +9,13 @@ pub struct Verdict {
     pub summary: String,
     /// The worst first. No name appears twice.
     pub problems: Vec<Problem>,
+    /// The same for all members together, with one problem for each cause. Release 0.4 lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<Box<Verdict>>,
 }
 
 /// The texts are whole sentences, with commands in backticks.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Problem {
     pub name: String,
     pub level: Level,
@@ -21,6 +24,15 @@ pub struct Problem {
     pub cost: String,
     /// What the operator should do.
     pub next: String,
+    /// In the verdict of the cluster: the members that report it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<String>,
+    /// There too: the names of further problems with the same cause.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub includes: Vec<String>,
+    /// The other members whose words it has.
+    #[serde(skip)]
+    pub authors: Vec<String>,
 }
 
 /// The number is the value of the gauge, and the exit code of `tidings status --check`.
@@ -31,6 +43,19 @@ pub enum Level {
     Ok = 0,
     Warning = 1,
     Critical = 2,
+}
+
+impl Verdict {
+    /// That of the cluster, or else that of an agent which knows no other.
+    pub fn widest(&self) -> &Verdict {
+        self.cluster.as_deref().unwrap_or(self)
+    }
+}
+
+impl Problem {
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        [&self.name].into_iter().chain(&self.includes).map(String::as_str)
+    }
 }
 
 impl Level {

@@ -1,5 +1,6 @@
 //! The audit log: one line of JSON for each write, refusal, backup and reload, on both ports.
 
+mod change;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use serde::Serialize;
 
+pub use self::change::{Action, Change, Effects};
 pub use self::target::without_secrets;
 pub use self::writer::Health;
 use self::writer::{Queue, Rank};
@@ -67,8 +69,8 @@ enum Event<'a> {
         method: &'a str,
         path: String,
         status: u16,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        created: Option<&'a str>,
+        #[serde(flatten)]
+        effects: &'a Effects,
     },
     Redis {
         port: &'static str,
@@ -108,7 +110,6 @@ impl Audit {
     }
 
     /// `target` is the path with its query. The status is 0 if the client left before the answer.
-    /// `created` is the ID or accessor of a new policy, role or token.
     pub fn http(
         &self,
         client: &Client<'_>,
@@ -116,7 +117,7 @@ impl Audit {
         target: &str,
         status: u16,
         kind: Kind,
-        created: Option<&str>,
+        effects: &Effects,
     ) {
         // A stranger can also cause redirections and 404s, which change nothing either.
         let is_refused = client.who.is_none() && matches!(status, 300..=499 | 501);
@@ -125,7 +126,7 @@ impl Audit {
             let mut path = without_secrets(target, status >= 400);
             path.truncate(path.floor_char_boundary(kind.bytes_max()));
             let method = &method[..method.floor_char_boundary(REFUSED_BYTES_MAX)];
-            Event::Http { port: "http", method, path, status, created }
+            Event::Http { port: "http", method, path, status, effects }
         });
     }
 

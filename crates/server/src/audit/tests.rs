@@ -60,7 +60,9 @@ fn neither_a_key_nor_half_a_line_spoils_a_line() {
 fn each_refusal_of_a_stranger_is_written_or_counted() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let (audit, sent) = (audit_at(file.path()), 200 * u64::from(STRANGERS_MAX));
-    (0..sent).for_each(|_| audit.http(&client(None), "GET", "/", 403, Kind::Refusal, None));
+    (0..sent).for_each(|_| {
+        audit.http(&client(None), "GET", "/", 403, Kind::Refusal, &Effects::default())
+    });
     let stands_for = |line: &Value| line["omitted"].as_u64().unwrap_or(1);
     lines(&audit, file.path(), |lines| lines.iter().map(stands_for).sum::<u64>() == sent);
     let health = audit.health().unwrap();
@@ -72,7 +74,7 @@ fn a_deleted_file_is_made_again() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let audit = audit_at(file.path());
     std::fs::remove_file(&file).unwrap();
-    audit.http(&client(None), "PUT", "/v1/kv/a", 200, Kind::Write, None);
+    audit.http(&client(None), "PUT", "/v1/kv/a", 200, Kind::Write, &Effects::default());
     assert_eq!(lines(&audit, file.path(), |lines| !lines.is_empty())[0]["path"], "/v1/kv/a");
 }
 

@@ -26,7 +26,7 @@ pub struct SiteSettings {
     pub join: Vec<String>,
     pub keyring: Option<PathBuf>,
     allow: Vec<IpNet>,
-    pub(super) certificate: Option<PathBuf>,
+    pub certificate: Option<PathBuf>,
     pub(super) authorities: Option<PathBuf>,
     pub access: WanAccess,
     /// Each site with a prefix of its keys.

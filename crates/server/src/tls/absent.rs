@@ -13,6 +13,7 @@ pub(super) struct Credentials {
     pub(super) authorities: Vec<u8>,
     pub(super) begins_ms: u64,
     pub(super) expires_ms: u64,
+    pub(super) has_names: bool,
 }
 
 impl Credentials {

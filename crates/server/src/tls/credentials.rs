@@ -24,6 +24,7 @@ pub(super) struct Credentials {
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) begins_ms: u64,
     pub(super) expires_ms: u64,
+    pub(super) has_names: bool,
     pub(super) authorities: Vec<CertificateDer<'static>>,
 }
 
@@ -33,14 +34,22 @@ impl Credentials {
         let pair = certificates.with_key(file("tls_key_file", settings.key_file.as_deref())?)?;
         let chain = pair.cert.clone();
         let parsed: Result<Vec<_>, _> = chain.iter().map(|der| Certificate::parse(der)).collect();
-        let (begins_ms, expires_ms) = parsed.map_err(|it| certificates.fault(&it))?[0].dates_ms();
+        let own = &parsed.map_err(|it| certificates.fault(&it))?[0];
+        let (begins_ms, expires_ms) = own.dates_ms();
         let authorities = match settings.verify_clients || settings.ca_file.is_some() {
             true => file("tls_ca_file", settings.ca_file.as_deref())?.authorities()?,
             false => Vec::new(),
         };
         let config = configure(pair, settings.verify_clients.then_some(&authorities[..]));
         let config = Arc::new(config.map_err(|error| format!("tls: {error}"))?);
-        Ok(Credentials { config, chain, begins_ms, expires_ms, authorities })
+        Ok(Credentials {
+            config,
+            chain,
+            begins_ms,
+            expires_ms,
+            has_names: own.has_names(),
+            authorities,
+        })
     }
 
     pub(super) fn has_name(&self, name: &str) -> bool {

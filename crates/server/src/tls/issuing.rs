@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
-    PKCS_ECDSA_P256_SHA256,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyIdMethod,
+    KeyPair, PKCS_ECDSA_P256_SHA256,
 };
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -24,7 +25,9 @@ pub struct Pair {
 pub struct Authority {
     pair: Pair,
     issuer: Issuer<'static, KeyPair>,
-    expires_ms: u64,
+    own: Certificate,
+    /// In PEM format. Clients that trust only the root need them.
+    intermediates: String,
 }
 
 impl Authority {
@@ -35,18 +38,36 @@ impl Authority {
         Authority::from_pem(&params.self_signed(&key).map_err(failed)?.pem(), &key.serialize_pem())
     }
 
-    /// Reads an authority that [`Authority::new`] has made.
-    pub fn from_pem(certificate: &str, key: &str) -> Result<Authority, String> {
-        let pair = Pair { certificate: certificate.to_owned(), key: key.to_owned() };
-        let der = CertificateDer::from_pem_slice(certificate.as_bytes());
-        let own = Certificate::parse(&der.map_err(|_| "expected a certificate in PEM format")?)?;
-        let key = KeyPair::from_pem(key).map_err(|_| "expected a private key in PEM format")?;
-        if key.public_key_raw() != own.public_key() {
-            return Err("expected the key of the authority's certificate".to_owned());
+    /// Reads any authority. Beside the certificate of the key, there may be those of others.
+    pub fn from_pem(certificates: &str, key: &str) -> Result<Authority, String> {
+        let pair = Pair { certificate: certificates.to_owned(), key: key.to_owned() };
+        let key = KeyPair::from_pem(key)
+            .map_err(|_| "expected a private key in PEM format, without a passphrase")?;
+
+        let mut all = Vec::new();
+        for der in CertificateDer::pem_slice_iter(certificates.as_bytes()) {
+            let der = der.map_err(|_| "expected a certificate in PEM format")?;
+            all.push((Certificate::parse(&der)?, pem(&der)));
         }
-        let name = own.only_name().ok_or("expected an authority that `tidings setup` has made")?;
-        let issuer = Issuer::new(params(&name, &[], Duration::ZERO)?, key);
-        Ok(Authority { pair, issuer, expires_ms: own.dates_ms().1 })
+        let place = all.iter().position(|(parsed, _)| parsed.public_key() == key.public_key_raw());
+        let place = place.ok_or("expected the key of the authority's certificate")?;
+
+        let parent = |(child, _): &&(Certificate, _)| {
+            all.iter().find(|(other, _)| child.is_issued_by(other))
+        };
+        let chain = std::iter::successors(all.get(place), parent).take(all.len());
+        let intermediates = chain.take_while(|(parsed, _)| !parsed.is_issued_by(parsed));
+        let intermediates = intermediates.map(|(_, text)| text.as_str()).collect();
+
+        let (own, _) = all.swap_remove(place);
+        if !own.may_issue() {
+            return Err("expected the certificate of an authority, with CA:TRUE".to_owned());
+        }
+
+        let mut params = CertificateParams::default();
+        params.key_identifier_method =
+            KeyIdMethod::PreSpecified(own.key_identifier().unwrap_or_default());
+        Ok(Authority { pair, issuer: Issuer::new(params, key), own, intermediates })
     }
 
     pub fn pair(&self) -> &Pair {
@@ -56,16 +77,17 @@ impl Authority {
     /// Makes a certificate for a client, which is also good for a server at `hosts`: DNS names or
     /// IP addresses. It ends no later than the authority, so that its expiry is the one that counts.
     pub fn issue(&self, name: &str, hosts: &[&str], lifetime: Duration) -> Result<Pair, String> {
-        let left_ms = self.expires_ms.checked_sub(os::unix_ms());
+        let left_ms = self.own.dates_ms().1.checked_sub(os::unix_ms());
         let left = Duration::from_millis(left_ms.ok_or("the authority for TLS has expired")?);
         let (mut params, key) = (params(name, hosts, lifetime.min(left))?, new_key()?);
         params.is_ca = IsCa::ExplicitNoCa;
-        params.use_authority_key_identifier_extension = true;
+        params.use_authority_key_identifier_extension = self.own.key_identifier().is_some();
         params.key_usages = vec![DigitalSignature];
         params.extended_key_usages = vec![ClientAuth];
         params.extended_key_usages.extend((!hosts.is_empty()).then_some(ServerAuth));
         let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?;
-        Ok(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
+        let certificate = self.own.adopt(certificate.der(), self.issuer.key()).map_err(failed)?;
+        Ok(Pair { certificate: pem(&certificate) + &self.intermediates, key: key.serialize_pem() })
     }
 }
 
@@ -86,7 +108,12 @@ fn new_key() -> Result<KeyPair, String> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)
 }
 
-fn failed(error: rcgen::Error) -> String {
+fn pem(der: &[u8]) -> String {
+    let lines = der.chunks(48).map(|line| BASE64_STANDARD.encode(line) + "\n");
+    format!("-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n", String::from_iter(lines))
+}
+
+fn failed(error: impl std::fmt::Display) -> String {
     format!("cannot make a certificate: {error}")
 }
 

@@ -48,6 +48,8 @@ pub struct Tls(Option<Arc<Shared>>);
 pub struct Health {
     pub begins_ms: u64,
     pub expires_ms: u64,
+    /// Whether it has a `subjectAltName`.
+    pub has_names: bool,
     /// Why the files that were read last are not in use.
     pub refused: Option<String>,
     pub failed_handshakes: u64,
@@ -82,6 +84,18 @@ impl Tls {
         })?;
         let state = State { settings, credentials, refused: None, failures: 0, logged_at: None };
         Ok(Tls(Some(Arc::new(Shared { state: Mutex::new(state), handshakes }))))
+    }
+
+    /// Fails if [`Tls::load`] would. Otherwise it returns a warning if clients would refuse the names.
+    pub fn check(loaded: &Loaded) -> Result<Option<&'static str>, Failure> {
+        if loaded.settings.tls_ports().next().is_none() {
+            return Ok(None);
+        }
+
+        let credentials = Credentials::read(&loaded.settings.tls).map_err(Failure::Misuse)?;
+        let warning =
+            "tls_cert_file: the certificate has no subjectAltName, so most clients refuse it";
+        Ok((!credentials.has_names).then_some(warning))
     }
 
     /// Fails if clients refuse the certificate in use for its dates.
@@ -146,6 +160,7 @@ impl Tls {
         Some(Health {
             begins_ms: state.credentials.begins_ms,
             expires_ms: state.credentials.expires_ms,
+            has_names: state.credentials.has_names,
             refused: state.refused.clone(),
             failed_handshakes: state.failures,
         })

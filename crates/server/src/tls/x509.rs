@@ -1,9 +1,15 @@
 //! Reads what rustls does not tell of a certificate. Nothing here verifies one.
 
+use std::error::Error;
+
+use rcgen::{KeyPair, SigningKey};
 use x509_cert::certificate::{CertificateInner, Raw};
-use x509_cert::der::Decode;
+use x509_cert::der::asn1::BitString;
 use x509_cert::der::oid::db::rfc5280::{ANY_EXTENDED_KEY_USAGE, ID_KP_CLIENT_AUTH};
-use x509_cert::ext::pkix::ExtendedKeyUsage;
+use x509_cert::der::{Any, Decode, Encode};
+use x509_cert::ext::pkix::{
+    BasicConstraints, ExtendedKeyUsage, SubjectAltName, SubjectKeyIdentifier,
+};
 use x509_cert::time::Time;
 
 pub(super) struct Certificate(CertificateInner<Raw>);
@@ -26,10 +32,46 @@ impl Certificate {
         self.0.tbs_certificate().subject().to_string()
     }
 
-    /// The common name, if the subject has nothing else.
-    pub(super) fn only_name(&self) -> Option<String> {
-        let subject = self.0.tbs_certificate().subject();
-        subject.common_name().ok()?.filter(|_| subject.iter().count() == 1).map(String::from)
+    pub(super) fn is_issued_by(&self, other: &Certificate) -> bool {
+        self.0.tbs_certificate().issuer() == other.0.tbs_certificate().subject()
+    }
+
+    pub(super) fn may_issue(&self) -> bool {
+        let constraints = self.0.tbs_certificate().get_extension::<BasicConstraints>();
+        !matches!(constraints, Ok(Some((_, BasicConstraints { ca: false, .. }))))
+    }
+
+    pub(super) fn key_identifier(&self) -> Option<Vec<u8>> {
+        let (_, SubjectKeyIdentifier(id)) = self.0.tbs_certificate().get_extension().ok()??;
+        Some(id.as_bytes().to_vec())
+    }
+
+    /// Gives a certificate the exact name of this one as its issuer, and signs it again. rcgen cannot
+    /// write a name with a repeated attribute, such as `DC=example,DC=com`.
+    pub(super) fn adopt(
+        &self,
+        certificate: &[u8],
+        key: &KeyPair,
+    ) -> Result<Vec<u8>, Box<dyn Error>> {
+        // These are the places in the sequences of RFC 5280, 4.1.
+        const CONTENT: usize = 0;
+        const SIGNATURE: usize = 2;
+        const ISSUER: usize = 3;
+
+        let mut parts = Vec::<Any>::from_der(certificate)?;
+        let mut fields = Vec::<Any>::from_der(&parts[CONTENT].to_der()?)?;
+        fields[ISSUER] = Any::encode_from(self.0.tbs_certificate().subject())?;
+
+        let content = fields.to_der()?;
+        parts[CONTENT] = Any::from_der(&content)?;
+        parts[SIGNATURE] = Any::encode_from(&BitString::from_bytes(&key.sign(&content)?)?)?;
+        Ok(parts.to_der()?)
+    }
+
+    /// Clients compare the name of a server only with `subjectAltName`.
+    pub(super) fn has_names(&self) -> bool {
+        let names = self.0.tbs_certificate().get_extension::<SubjectAltName>();
+        !matches!(names, Ok(None))
     }
 
     /// A certificate that names no purpose serves all.

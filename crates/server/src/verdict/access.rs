@@ -4,7 +4,7 @@ use tidings_proto::base::shell::word;
 
 use super::facts::Access;
 use super::gaps;
-use super::words::{expiry, listed, problem};
+use super::words::{expiry, listed, problem, renewal};
 use crate::api::verdict::Level::{Critical, Warning};
 use crate::api::verdict::Problem;
 
@@ -12,10 +12,11 @@ const ACL_PERCENT_WARNED: usize = 80;
 
 pub(super) fn problems(access: &Access) -> impl Iterator<Item = Option<Problem>> {
     let acl = gaps::problems(&access.gaps).into_iter().chain(acl(access));
+    let acl = acl.chain(access.lost_lines.iter().map(|line| Some(lost_line(line))));
     tls(access).into_iter().chain(acl).chain(enrolment(access)).chain([audit(access)])
 }
 
-fn tls(access: &Access) -> [Option<Problem>; 3] {
+fn tls(access: &Access) -> [Option<Problem>; 4] {
     let refused = access.tls_refused.as_ref().map(|why| {
         let what = format!("this agent has refused its new files for TLS: {why}");
         let cost = "clients still get the old certificate, and a restart may fail";
@@ -28,8 +29,8 @@ fn tls(access: &Access) -> [Option<Problem>; 3] {
             false => ("tls_expiring", Warning, "afterwards, clients cannot connect with TLS"),
         };
         let what = format!("the TLS certificate of this agent {}", expiry(left));
-        let next = "replace `tls_cert_file` and `tls_key_file`, and run `tidings reload`";
-        problem(name, level, &what, cost, next)
+        let next = renewal("replace `tls_cert_file` and `tls_key_file`, and run `tidings reload`");
+        problem(name, level, &what, cost, &next)
     });
     let early = access.is_tls_early.then(|| {
         let what = "the TLS certificate of this agent is not valid yet";
@@ -38,7 +39,33 @@ fn tls(access: &Access) -> [Option<Problem>; 3] {
             right, replace `tls_cert_file` and `tls_key_file`, and run `tidings reload`";
         problem("tls_not_yet_valid", Critical, what, cost, next)
     });
-    [refused, early, ending]
+    let nameless = access.is_tls_nameless.then(|| {
+        let what = "the TLS certificate of this agent has no `subjectAltName`";
+        let cost = "commands and most other clients refuse it";
+        let next = "issue it again with the names and addresses of the host in `subjectAltName`, \
+            and run `tidings reload`";
+        problem("tls_without_names", Warning, what, cost, next)
+    });
+    [refused, early, ending, nameless]
+}
+
+fn lost_line(line: &str) -> Problem {
+    let what =
+        format!("the token in the line `{line}` of `http_tokens` is deleted, expired or unknown");
+    let next = "put the secret of a token from `tidings acl token create` into that line, and run \
+        `tidings reload`";
+    let (cost, next) = match line {
+        "dns" => (
+            "DNS answers SERVFAIL",
+            &*format!(
+                "run `tidings setup rotate FOLDER dns-token`, or in a new cluster `tidings setup \
+                 finish FOLDER`. Without a folder of `setup`, {next}"
+            ),
+        ),
+        "default" => ("requests without a token are refused", next),
+        _ => ("watches cannot read strong keys", next),
+    };
+    problem(&format!("{line}_token_lost"), Critical, &what, cost, next)
 }
 
 fn acl(access: &Access) -> [Option<Problem>; 5] {

@@ -1,15 +1,18 @@
 //! What an agent knows when it judges its cluster.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use tidings::watch::Alarm;
 
+use super::differences::Difference;
 use super::gaps::Gaps;
 
 #[derive(Default)]
 pub struct Facts {
     pub own: Own,
     pub access: Access,
+    pub settings: Settings,
     /// Those that have not left, including the failed ones.
     pub members: usize,
     pub failed: Vec<String>,
@@ -50,11 +53,27 @@ pub struct Outnumbered {
     pub unlisted: usize,
 }
 
+/// About the settings and ports of the agent itself.
+#[derive(Clone, Default)]
+pub struct Settings {
+    /// Why the last reload was refused.
+    pub refusal: Option<String>,
+    /// The settings that have changed in its file, and need a restart.
+    pub pending: Vec<String>,
+    /// The default address of DNS, if another program has it.
+    pub taken_dns: Option<SocketAddr>,
+    /// It has started without its gateway, because that certificate had expired.
+    pub lacks_gateway: bool,
+    /// Unlike the other facts here, these concern all members.
+    pub differences: Vec<Difference>,
+}
+
 /// About TLS, policies, enrolment and the audit log of the agent itself.
 #[derive(Default)]
 pub struct Access {
     /// Its TLS certificate is not valid yet.
     pub is_tls_early: bool,
+    pub is_tls_nameless: bool,
     /// The time that its TLS certificate has left, once that is due for renewal.
     pub tls_left: Option<Duration>,
     /// Why the files on disk are not in use.
@@ -63,6 +82,8 @@ pub struct Access {
     pub gaps: Gaps,
     /// Policies are on, and it has no copy of them.
     pub lacks_acl: bool,
+    /// The lines of its file of tokens whose token does not work.
+    pub lost_lines: Vec<&'static str>,
     pub acl_unreadable: usize,
     pub acl_duplicates: usize,
     /// The keys of records that are back although it has seen their delete.
@@ -79,6 +100,8 @@ pub struct Services {
     pub total: usize,
     /// Those with only critical instances.
     pub unavailable: Vec<String>,
+    /// How many of those have no instance on a live member.
+    pub stranded: usize,
     /// The others of which a check warns or fails on a live member.
     pub ailing: Vec<String>,
 }
@@ -105,6 +128,12 @@ pub struct Sites {
     pub certificate_left: Option<Duration>,
     /// It is a gateway with ACLs, and cannot tell what other sites may do.
     pub lacks_policy: bool,
+    /// It is a gateway with ACLs that deny by default, and there is no policy for other sites.
+    pub is_policy_missing: bool,
+    /// Its `wan_join` names gateways, and it has had the time to meet them.
+    pub expects_others: bool,
+    /// It has lately refused requests of other sites, because too many were under way.
+    pub is_busy: bool,
 }
 
 /// About the Raft log and the store.

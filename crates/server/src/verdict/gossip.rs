@@ -7,7 +7,7 @@ use tidings_proto::base::shell::word;
 use tidings_proto::io::JoinFailure;
 
 use super::facts::{Facts, Outnumbered, Own, Services};
-use super::words::{expiry, listed, problem, some_have};
+use super::words::{expiry, listed, problem, renewal, some_have};
 use crate::api::remedies::remedy;
 use crate::api::verdict::Level::{Critical, Warning};
 use crate::api::verdict::Problem;
@@ -41,7 +41,7 @@ pub(super) fn certificate(Facts { own, access, .. }: &Facts) -> Option<Problem> 
     let next = match access.renewal_fault {
         Some(_) => RENEWAL_REMEDY.to_owned(),
         None => {
-            format!("run `tidings authority issue {}`, and copy the file to that host", word(name))
+            renewal(&format!("run `tidings authority issue {}`, and copy that file", word(name)))
         }
     };
     let (level, cost) = match (own.requires_signatures, left.is_zero()) {
@@ -122,7 +122,9 @@ pub(super) fn failed(Facts { members, failed, .. }: &Facts) -> Option<Problem> {
     Some(problem("members_failed", Warning, &what, cost, &next))
 }
 
-pub(super) fn services(Services { total, unavailable, ailing }: &Services) -> [Option<Problem>; 2] {
+pub(super) fn services(
+    Services { total, unavailable, ailing, .. }: &Services,
+) -> [Option<Problem>; 2] {
     let of = |names: &[String], kind, level, state: &str, cost| {
         let next =
             format!("run `tidings why --service {}` to see the checks", word(names.first()?));

@@ -2,11 +2,15 @@
 
 mod access;
 mod alarms;
+pub mod announced;
+mod cluster;
+pub mod differences;
 pub mod facts;
 pub mod gaps;
 mod gossip;
 mod queries;
 mod quorums;
+mod settings;
 #[cfg(feature = "sites")]
 mod sites;
 #[cfg(test)]
@@ -15,8 +19,15 @@ mod words;
 
 use std::cmp::Reverse;
 
+pub use self::cluster::Report;
 use self::facts::Facts;
 use crate::api::verdict::{Level, Verdict};
+
+/// The verdict of this agent, with that of the cluster inside it.
+pub fn judge_with(facts: &Facts, reports: &[Report]) -> Verdict {
+    let own = judge(facts);
+    Verdict { cluster: Some(Box::new(cluster::judge(facts, &own, reports))), ..own }
+}
 
 pub fn judge(facts: &Facts) -> Verdict {
     let own = &facts.own;
@@ -24,6 +35,7 @@ pub fn judge(facts: &Facts) -> Verdict {
     let mut found = vec![gossip::disk(own), gossip::certificate(facts), gossip::not_ready(facts)];
     found.push(gossip::space(own));
     found.extend(access::problems(&facts.access));
+    found.extend(settings::problems(&facts.settings));
     // What an agent outside the cluster knows about it is out of date.
     if own.outside.is_none() {
         let (cut_off, mut losses) =
@@ -51,7 +63,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         Some(worst) => (worst.level, worst.what.clone()),
         None => (Level::Ok, all_is_well(facts)),
     };
-    Verdict { level, summary, problems }
+    Verdict { level, summary, problems, cluster: None }
 }
 
 fn all_is_well(facts: &Facts) -> String {

@@ -1,12 +1,16 @@
 //! The problems of gateways and other sites.
 
 use super::facts::Sites;
-use super::words::{expiry, listed, problem};
+use super::words::{expiry, listed, problem, renewal};
 use crate::api::verdict::Level::{Critical, Warning};
 use crate::api::verdict::Problem;
 
 pub(super) fn problems(sites: &Sites) -> impl Iterator<Item = Option<Problem>> {
-    [conflict(sites)].into_iter().chain(gateway(sites)).chain(reading(sites))
+    [conflict(sites)]
+        .into_iter()
+        .chain(gateway(sites))
+        .chain(other_sites(sites))
+        .chain(reading(sites))
 }
 
 fn conflict(Sites { health, name, .. }: &Sites) -> Option<Problem> {
@@ -50,8 +54,8 @@ fn gateway(sites: &Sites) -> [Option<Problem>; 4] {
     let ending = sites.certificate_left.map(|left| {
         let what = format!("the certificate of this gateway for the pool {}", expiry(left));
         let cost = "without one, other gateways refuse it";
-        let next = "replace `wan_certificate`, and run `tidings reload`";
-        problem("gateway_certificate", Warning, &what, cost, next)
+        let next = renewal("replace `wan_certificate`, and run `tidings reload`");
+        problem("gateway_certificate", Warning, &what, cost, &next)
     });
     let unknown = (sites.lacks_policy && !sites.is_starting).then(|| {
         let what = "this gateway cannot tell what the policy `wan-access` allows";
@@ -70,6 +74,32 @@ fn gateway(sites: &Sites) -> [Option<Problem>; 4] {
         problem("gateway_in_doubt", Warning, &what, cost, next)
     });
     [idle, doubting, ending, unknown]
+}
+
+fn other_sites(sites: &Sites) -> [Option<Problem>; 3] {
+    let unmet = (sites.expects_others && sites.health.is_alone).then(|| {
+        let what = "this gateway has never reached another site through `wan_join`";
+        let cost = "requests for other sites fail, and DNS denies their names";
+        let next = "start the gateways of the other site, check the addresses in `wan_join`, and \
+            open their port (7947 by default) for UDP and TCP";
+        problem("site_never_reached", Warning, what, cost, next)
+    });
+
+    let closed = (sites.is_policy_missing && !sites.health.is_alone).then(|| {
+        let what = "this site has ACLs, but no policy `wan-access`";
+        let cost = "other sites find none of its services, and prepared queries skip it";
+        let next = "run `tidings acl policy create wan-access --rules FILE`, with read on the nodes \
+            and services that other sites may see. Without rules, it keeps them out on purpose";
+        problem("wan_policy_missing", Warning, what, cost, next)
+    });
+
+    let busy = sites.is_busy.then(|| {
+        let what = "too many requests of other sites wait at this gateway";
+        let next =
+            "add a gateway, or let the other sites keep the keys that they watch with `wan_keep`";
+        problem("gateway_busy", Warning, what, "further requests get 503", next)
+    });
+    [unmet, closed, busy]
 }
 
 fn reading(Sites { health, is_starting, .. }: &Sites) -> [Option<Problem>; 4] {

@@ -12,7 +12,7 @@ const LISTED_MAX: usize = 5;
 /// No text may begin with a name, because its first letter becomes a capital.
 pub(super) fn problem(name: &str, level: Level, what: &str, cost: &str, next: &str) -> Problem {
     let [what, cost, next] = [what, cost, next].map(sentence);
-    Problem { name: name.to_owned(), level, what, cost, next }
+    Problem { name: name.to_owned(), level, what, cost, next, ..Problem::default() }
 }
 
 pub(super) fn listed(items: &[String]) -> String {
@@ -32,6 +32,14 @@ pub(super) fn some_have(count: usize, total: usize, noun: &str) -> String {
     format!("{count} of {total} {noun}{plural} {}", if count == 1 { "has" } else { "have" })
 }
 
+/// How to renew a certificate. `otherwise` is for a cluster that `tidings setup` has not made.
+pub(super) fn renewal(otherwise: &str) -> String {
+    format!(
+        "run `tidings setup renew FOLDER`, copy the files to that host, and reload its agent. \
+         Without a folder of `setup`, {otherwise}"
+    )
+}
+
 pub(super) fn expiry(left: Duration) -> String {
     match left.as_secs() {
         _ if left.is_zero() => "has expired".to_owned(),
@@ -42,7 +50,7 @@ pub(super) fn expiry(left: Duration) -> String {
     }
 }
 
-fn sentence(text: &str) -> String {
+pub(super) fn sentence(text: &str) -> String {
     let mut text = one_line(text) + ".";
     if let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();

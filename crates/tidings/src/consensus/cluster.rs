@@ -77,6 +77,7 @@ impl NodeCluster {
             health,
             offers,
             is_older: is_older(member),
+            protocol: member.protocol,
             retires,
             zone,
         }
@@ -103,9 +104,17 @@ impl Cluster for NodeCluster {
         self.mirror.members().get(name).map(|member| self.peer(member))
     }
 
+    fn is_external(&self, name: &str) -> bool {
+        self.catalog.external_host(name).is_some()
+    }
+
     fn check_passes(&self, node: &str, check: &str) -> Option<bool> {
-        let id = self.mirror.members().get(node)?.id;
-        let (own, instances) = (self.catalog.node_checks(id), self.catalog.packed_on_node(id));
+        let (id, own) = match self.mirror.members().get(node) {
+            Some(member) => (member.id, self.catalog.node_checks(member.id)),
+            None => self.catalog.external_host(node).map(|host| (host.id, host.checks.clone()))?,
+        };
+
+        let instances = self.catalog.packed_on_node(id);
         let own = own.iter().map(|it| (&*it.id, it.health));
         let mut results = own.chain(instances.iter().flat_map(|it| it.service.results()));
         results.find(|(id, _)| *id == check).map(|(_, health)| health != services::Health::Critical)

@@ -40,6 +40,8 @@ mod reload;
 #[doc(hidden)]
 pub mod repeatable;
 mod status;
+#[doc(hidden)]
+pub mod succession;
 #[cfg(all(test, feature = "encryption", feature = "_trials"))]
 mod tests;
 #[cfg(all(feature = "encryption", feature = "_trials"))]

@@ -22,6 +22,8 @@ pub(super) struct Copies {
     /// `None` once the node has ended.
     table: Mutex<Option<BTreeMap<(String, Topic), Entry>>>,
     bytes: AtomicUsize,
+    /// The last copy for which the table had no room.
+    refusal: Mutex<Option<(Instant, SiteError)>>,
 }
 
 /// Beyond the first two, the copy that was read longest ago ends. If all have readers, a new one
@@ -73,7 +75,7 @@ struct Entry {
 impl Copies {
     pub(super) fn new(limits: Limits, tasks: Arc<Tasks>) -> Arc<Copies> {
         let (table, bytes) = (Mutex::new(Some(BTreeMap::new())), AtomicUsize::new(0));
-        Arc::new(Copies { limits, tasks, table, bytes })
+        Arc::new(Copies { limits, tasks, table, bytes, refusal: Mutex::default() })
     }
 
     /// Reads a copy. If there is none, it starts the task that `feed` returns.
@@ -89,7 +91,9 @@ impl Copies {
         }
         if table.len() >= self.limits.count && !self.evict(table, |_| true) {
             let reason = format!("this node follows {} copies already", self.limits.count);
-            return Err(SiteError::new(&key.0, Fault::TooLarge, reason));
+            let error = SiteError::new(&key.0, Fault::TooLarge, reason);
+            *locked(&self.refusal) = Some((Instant::now(), error.clone()));
+            return Err(error);
         }
         let ((site, topic), (held, bytes)) = (key.clone(), Default::default());
         let readers = Mutex::new((0, Instant::now()));
@@ -115,6 +119,11 @@ impl Copies {
     /// How many copies there are, and about their memory.
     pub(super) fn size(&self) -> (usize, usize) {
         (locked(&self.table).as_ref().map_or(0, BTreeMap::len), self.bytes.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn recent_refusal(&self) -> Option<SiteError> {
+        let (at, error) = locked(&self.refusal).clone()?;
+        (at.elapsed() < EXPIRY_PERIOD).then_some(error)
     }
 
     pub(super) fn faults(&self) -> Vec<SiteError> {

@@ -16,6 +16,8 @@ pub struct SiteHealth {
     pub is_namesake: bool,
     /// The live gateways of any cluster that has the name of another one.
     pub namesakes: Vec<String>,
+    /// This node is a gateway that has never met another site.
+    pub is_alone: bool,
     /// Why this gateway does not serve.
     pub obstacle: Option<String>,
     /// How many members of its site this gateway misses, without knowing whether they have died.
@@ -46,10 +48,15 @@ impl SiteHealth {
             SiteHealth { strangers, kept, kept_ages, copies, copy_bytes, ..SiteHealth::default() };
         let faults = state.copies.faults();
         let too_large = faults.iter().find(|error| error.fault == Fault::TooLarge);
-        health.too_large = too_large.map(ToString::to_string);
+        let refused = state.copies.recent_refusal().or_else(|| state.exports.recent_refusal());
+        health.too_large = too_large.or(refused.as_ref()).map(ToString::to_string);
+
         if let Some(pool) = state.pool() {
             health.obstacle = pool.standing.read(|it| it.obstacle.clone().or(it.rejection.clone()));
             health.doubts = state.sources.knowledge.get().map_or(0, |known| known.doubts());
+            health.is_alone = pool.standing.read(|standing| {
+                standing.records.bound.len() < 2 && standing.records.removed.is_empty()
+            });
             health.namesakes = pool.namesakes();
             health.is_namesake = health.namesakes.iter().any(|name| name == pool.node.name());
             if health.obstacle.is_none() {

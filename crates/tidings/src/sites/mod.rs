@@ -54,6 +54,8 @@ mod pool;
 
 mod borrowing;
 mod sources;
+mod standby;
+
 mod upkeep;
 
 mod state;
@@ -148,6 +150,17 @@ impl Sites {
     #[doc(hidden)]
     pub fn is_used(&self) -> bool {
         self.state().is_used()
+    }
+
+    /// The names of this cluster's gateways, each with its status.
+    #[doc(hidden)]
+    pub fn gateways(&self) -> Vec<(String, Status)> {
+        self.state()
+            .roster
+            .all()
+            .into_iter()
+            .map(|gateway| (gateway.name, gateway.status))
+            .collect()
     }
 
     /// The names of the sites that this cluster has known, in lower case. No gateway is asked.

@@ -48,7 +48,11 @@ pub(super) struct Candidate {
 }
 
 /// Keeps a route in use.
-pub(super) struct Lease(Arc<Route>);
+pub(super) struct Lease {
+    route: Arc<Route>,
+    /// How long the route stays open afterwards.
+    linger: Duration,
+}
 
 #[derive(Clone)]
 enum Phase {
@@ -60,7 +64,7 @@ enum Phase {
 #[derive(Default)]
 struct Usage {
     leases: usize,
-    released_at: Option<Instant>,
+    open_until: Option<Instant>,
     is_running: bool,
     round_trip: Option<Duration>,
 }
@@ -109,7 +113,7 @@ impl Route {
         if !was_running {
             self.dialer.tasks.spawn(Keeper::run(Arc::clone(self)));
         }
-        Lease(Arc::clone(self))
+        Lease { route: Arc::clone(self), linger: LINGER }
     }
 
     /// A route to each of its live gateways by itself, apart from this node.
@@ -149,7 +153,8 @@ impl Route {
     /// Decides whether the task ends. A new lease then starts another one.
     fn ends(&self) -> bool {
         let mut usage = locked(&self.usage);
-        let ends = usage.leases == 0 && usage.released_at.is_some_and(|at| at.elapsed() >= LINGER);
+        let ends =
+            usage.leases == 0 && usage.open_until.is_some_and(|until| until <= Instant::now());
         if ends {
             usage.is_running = false;
             self.phase.change(|phase| *phase = Phase::Connecting);
@@ -185,6 +190,15 @@ impl Route {
 }
 
 impl Lease {
+    pub(super) fn without_lingering(mut self) -> Lease {
+        self.linger = Duration::ZERO;
+        self
+    }
+
+    pub(super) fn is_up(&self) -> bool {
+        self.route.phase.read(|phase| matches!(phase, Phase::Up(_)))
+    }
+
     /// The link to use now, or why no gateway answers. This takes less than three seconds.
     pub(super) async fn link(&self) -> Result<Arc<Link>, String> {
         let decided = |phase: &Phase| match phase {
@@ -192,25 +206,25 @@ impl Lease {
             Phase::Down(reason) => Some(Err(reason.clone())),
             _ => None,
         };
-        self.0.phase.wait(decided).await
+        self.route.phase.wait(decided).await
     }
 
     /// Waits until another gateway has taken over, or none answers.
     pub(super) async fn replaced(&self, link: &Arc<Link>) {
-        self.0.phase.until(|it| !matches!(it, Phase::Up(now) if Arc::ptr_eq(now, link))).await;
+        self.route.phase.until(|it| !matches!(it, Phase::Up(now) if Arc::ptr_eq(now, link))).await;
     }
 
     /// Waits until the route is no longer down for this reason.
     pub(super) async fn changed_from(&self, reason: &str) {
-        self.0.phase.until(|it| !matches!(it, Phase::Down(now) if now == reason)).await;
+        self.route.phase.until(|it| !matches!(it, Phase::Down(now) if now == reason)).await;
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let mut usage = locked(&self.0.usage);
+        let mut usage = locked(&self.route.usage);
         usage.leases -= 1;
-        usage.released_at = Some(Instant::now());
+        usage.open_until = usage.open_until.max(Some(Instant::now() + self.linger));
     }
 }
 

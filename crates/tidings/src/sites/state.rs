@@ -51,7 +51,7 @@ pub(crate) struct State {
     pub(super) copies: Arc<Copies>,
     pub(super) sources: Arc<Sources>,
     /// What other sites follow here.
-    exports: Arc<Copies>,
+    pub(super) exports: Arc<Copies>,
     /// With the task that keeps it up. `None` before its start and after its end.
     pool: Mutex<Option<(Arc<Pool>, Option<AbortHandle>)>>,
     pub(super) kept: OnceLock<Arc<Kept>>,
@@ -392,7 +392,7 @@ fn is_same(a: &str, b: &str) -> bool {
 
 const NO_GATEWAY: &str = "this cluster has no gateway to other sites";
 const HOUR: Duration = Duration::from_secs(3600);
-const MEMBER_LIMITS: Limits = Limits { count: 4096, bytes: 64 << 20, unread: HOUR };
+const MEMBER_LIMITS: Limits = Limits { count: 8192, bytes: 64 << 20, unread: HOUR };
 const GATEWAY_LIMITS: Limits = Limits { count: 65_536, bytes: 1 << 30, unread: HOUR };
 /// The source of a copy is cheap to start again.
 const EXPORT_LIMITS: Limits =

@@ -20,6 +20,7 @@ use super::pool::{IDENTITY_TAG, Pool, Standing, is_namesake, is_of};
 use super::records::{self, Claim, Ledger, Records, Write};
 use super::roster::{self, Roster};
 use super::sources::Sources;
+use super::standby::keep_trying;
 use crate::driver::{Shared, WeakHandle};
 use crate::errors::Error;
 use crate::host::Host;
@@ -64,6 +65,7 @@ impl Upkeep {
             () = self.keep_company() => None,
             () = self.keep_standing() => None,
             () = self.keep_meeting() => None,
+            () = keep_trying(&self.pool) => None,
             () = self.keep_announcing() => None,
         };
         let obstacle = match reason {

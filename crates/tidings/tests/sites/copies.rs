@@ -192,11 +192,11 @@ async fn a_member_drops_the_copy_that_was_read_longest_ago_and_keeps_those_in_us
     let world = World::of_two(9, |it| it).await;
     let sites = world.node("e3").sites();
     let open = |number: usize| sites.copy("west", Topic::Service(number.to_string()));
-    let mut readers = Vec::from_iter((0..4096).map(|number| open(number).unwrap()));
-    assert_eq!(open(4096).err().unwrap().fault, Fault::TooLarge);
+    let mut readers = Vec::from_iter((0..8192).map(|number| open(number).unwrap()));
+    assert_eq!(open(8192).err().unwrap().fault, Fault::TooLarge);
     readers.pop();
     assert_eq!(world.ports("e3").await, Ok(vec![1]));
-    assert_eq!(sites.health().copies, 4096);
+    assert_eq!(sites.health().copies, 8192);
     for reader in &readers {
         assert!(reader.settled().await.usable(false).is_ok());
     }

@@ -1,6 +1,6 @@
 //! Tests that DNS knows only the names that its token may read.
 
-use hickory_proto::op::ResponseCode::{NXDomain, NoError};
+use hickory_proto::op::ResponseCode::{NXDomain, NoError, ServFail};
 use hickory_proto::rr::RecordType::{self, A, NS, PTR, SRV};
 use serde_json::{Value, json};
 
@@ -46,7 +46,7 @@ fn a_forbidden_name_does_not_exist() {
         put("catalog/register", json!({ "Node": node, "Address": address, "Service": service }));
     }
     let code = |name, kind| ask(&dns, name, kind).metadata.response_code;
-    assert_eq!(code("web.service.consul.", A), NXDomain, "the token does not exist yet");
+    assert_eq!(code("web.service.consul.", A), ServFail, "the token does not exist yet");
 
     let policy = put("acl/policy", json!({ "Name": "dns" }));
     put("acl/token", json!({ "SecretID": DNS, "Policies": [{ "Name": "dns" }] }));

@@ -4,7 +4,16 @@ use hickory_proto::op::ResponseCode::{NXDomain, NoError, ServFail};
 use hickory_proto::rr::RecordType::{A, SRV};
 
 use super::{answers, ask, start};
-use crate::support::{eventually, free_address, one_line_failure, run};
+use crate::support::{Agent, eventually, free_address, one_line_failure, run};
+
+fn assert_alias_has_address(east: &Agent, dns: &str) {
+    let alias = br#"{"Name": "primary", "Address": "web.service.west.consul"}"#;
+    assert_eq!(east.put("/v1/agent/service/register", alias).status, 200);
+    assert_eq!(
+        answers(dns, "primary.service.consul.", A),
+        ["web.service.west.consul.", "127.0.0.1"]
+    );
+}
 
 #[test]
 fn another_site_is_found_and_its_last_copies_outlast_it() {
@@ -63,6 +72,7 @@ fn another_site_is_found_and_its_last_copies_outlast_it() {
     eventually("the prefix is on disk", || {
         std::fs::read(dir.path().join("eg/sites.kept")).is_ok_and(is_stored).then_some(())
     });
+    assert_alias_has_address(&east, &dns);
 
     west.kill();
     east_gateway.kill();

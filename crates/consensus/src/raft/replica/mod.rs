@@ -218,6 +218,10 @@ impl Replica {
         self.change(ChangeMembers::AddNodes([(learner.id, learner.name.clone())].into())).await
     }
 
+    pub(crate) async fn rename(&self, voter: &Voter) -> Result<(), RaftError> {
+        self.change(ChangeMembers::SetNodes([(voter.id, voter.name.clone())].into())).await
+    }
+
     pub(crate) async fn remove_learner(&self, learner: VoterId) -> Result<(), RaftError> {
         self.change(ChangeMembers::RemoveNodes([learner].into())).await
     }

@@ -11,7 +11,8 @@ use tidings_server::acl::{Acl, AclError, Kind, Link, Put};
 use tidings_server::audit::without_secrets;
 use tidings_settings::duration;
 
-use crate::server::audited::Created;
+use super::changes::{Outline, between};
+use crate::server::audited::{Created, recording};
 use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
 use crate::server::body::json_body;
 use crate::server::budget::Footprint;
@@ -84,8 +85,19 @@ impl Call {
     }
 
     pub(super) async fn delete(self, kind: Kind) -> Result<Response, ApiError> {
+        let old = self.outline(kind).await?;
         let deleted = self.acl.delete(self.caller.secret(), kind, &self.id()).await?;
-        self.changed(&Value::Bool(true), deleted.warning)
+        Ok(recording(self.changed(&Value::Bool(true), deleted.warning)?, between(old, None)))
+    }
+
+    /// The record that the path names, if the audit log needs it.
+    pub(super) async fn outline(&self, kind: Kind) -> Result<Option<Outline>, ApiError> {
+        match kind {
+            _ if !self.app.audit.is_on() => Ok(None),
+            Kind::Token => Ok(self.acl.token(&self.id()).as_ref().map(Outline::of_token)),
+            Kind::Role => Ok(self.acl.role(&self.id()).as_ref().map(Outline::of_role)),
+            Kind::Policy => Outline::of_policy(self.acl.policy(&self.id())).await,
+        }
     }
 
     pub(super) async fn prune(self) -> Result<Response, ApiError> {

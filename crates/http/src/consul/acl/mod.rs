@@ -3,6 +3,7 @@
 
 mod bodies;
 mod call;
+mod changes;
 mod policies;
 mod roles;
 mod shapes;

@@ -2,11 +2,13 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use tidings_server::acl::{Policy, Put, Saved};
+use tidings_server::acl::{Kind, Policy, Put, Saved};
 
 use super::call::{Call, not_found};
+use super::changes::{Outline, between};
 use super::{bodies, shapes};
 use crate::server::ApiError;
+use crate::server::audited::{Created, recording};
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     call.read(|| call.list(call.acl.policies(), shapes::listed_policy)).await
@@ -25,9 +27,16 @@ pub(super) async fn read_named(call: Call) -> Result<Response, ApiError> {
 pub(super) async fn write(call: Call, body: Body) -> Result<Response, ApiError> {
     let mut policy: Policy = bodies::required(body).await?;
     let put = call.put(&mut policy.id)?;
+    let old = call.outline(Kind::Policy).await?;
     let Saved { record, warning } = call.acl.put_policy(call.caller.secret(), put, policy).await?;
-    match put {
-        Put::Create => call.created(&shapes::policy(&record), record.id),
-        Put::Update => call.changed(&shapes::policy(&record), warning),
+
+    let new = Outline::of_policy(Some(record.clone())).await?;
+    let doubt = new.as_ref().and_then(|new| new.doubt.clone());
+    let warning = warning.into_iter().chain(doubt).reduce(|first, next| format!("{first}; {next}"));
+
+    let mut response = call.changed(&shapes::policy(&record), warning)?;
+    if put == Put::Create {
+        response.extensions_mut().insert(Created(record.id));
     }
+    Ok(recording(response, between(old, new)))
 }

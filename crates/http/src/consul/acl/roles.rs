@@ -3,11 +3,13 @@
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use tidings_server::acl::{Put, Role, Saved};
+use tidings_server::acl::{Kind, Put, Role, Saved};
 
 use super::call::Call;
+use super::changes::{Outline, between};
 use super::{bodies, shapes};
 use crate::server::ApiError;
+use crate::server::audited::recording;
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     let selected = || {
@@ -29,11 +31,15 @@ pub(super) async fn read_named(call: Call) -> Result<Response, ApiError> {
 pub(super) async fn write(call: Call, body: Body) -> Result<Response, ApiError> {
     let mut role: Role = bodies::required(body).await?;
     let put = call.put(&mut role.id)?;
+    let old = call.outline(Kind::Role).await?;
     let Saved { record, warning } = call.acl.put_role(call.caller.secret(), put, role).await?;
-    match put {
+
+    let changes = between(old, Some(Outline::of_role(&record)));
+    let response = match put {
         Put::Create => call.created(&shapes::role(&record), record.id),
         Put::Update => call.changed(&shapes::role(&record), warning),
-    }
+    };
+    Ok(recording(response?, changes))
 }
 
 fn answer(call: &Call, role: Option<Role>) -> Result<Response, ApiError> {

@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 use axum::body::Body;
 use axum::response::Response;
 use serde_json::Value;
-use tidings_server::acl::{self, AclToken, Link, MANAGEMENT_POLICY, Put};
+use tidings_server::acl::{self, AclToken, Kind, Link, MANAGEMENT_POLICY, Put};
 use tidings_server::config::tokens::Access;
 
 use super::bodies::{self, AskedToken, Bootstrap};
 use super::call::{Call, not_found};
+use super::changes::{Outline, between};
 use super::shapes::{self, HIDDEN};
 use crate::server::ApiError;
+use crate::server::audited::recording;
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     let (service, method) = (call.wanted("servicename"), call.wanted("authmethod"));
@@ -41,8 +43,10 @@ pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
 /// Shows only a secret that the caller has presented, and so never that of the line `default`.
 pub(super) async fn own(call: Call) -> Result<Response, ApiError> {
     // Consul refuses a caller without any token here.
+    let has_secret = call.caller.secret().is_some();
     let known =
-        call.caller.known().filter(|it| &*it.accessor != acl::ANONYMOUS).ok_or_else(not_found)?;
+        call.caller.known().filter(|known| has_secret || &*known.accessor != acl::ANONYMOUS);
+    let known = known.ok_or_else(not_found)?;
     let secret = call.caller.secret().map_or(HIDDEN.into(), String::from_utf8_lossy);
     let token = || match known.file {
         Some(access) => Ok(of_file(&call, &known.accessor, access)),
@@ -65,8 +69,11 @@ pub(super) async fn write(call: Call, body: Body) -> Result<Response, ApiError> 
         return create(&call, token, secret).await;
     }
     let secret = Some(secret.as_str()).filter(|it| !["", HIDDEN].contains(it));
+    let old = call.outline(Kind::Token).await?;
     let saved = call.acl.put_token(call.caller.secret(), put, token, secret).await?;
-    call.changed(&shapes::token(&saved.record, HIDDEN), saved.warning)
+
+    let response = call.changed(&shapes::token(&saved.record, HIDDEN), saved.warning)?;
+    Ok(recording(response, between(old, Some(Outline::of_token(&saved.record)))))
 }
 
 pub(super) async fn clone(call: Call, body: Body) -> Result<Response, ApiError> {
@@ -83,13 +90,18 @@ pub(super) async fn bootstrap(call: Call, body: Body) -> Result<Response, ApiErr
     let Bootstrap { secret } = bodies::optional(body).await?;
     let secret = given_or_random(secret)?;
     let token = call.acl.bootstrap(&secret).await?;
-    call.created(&shapes::token(&token, &secret), token.accessor)
+    created(&call, token, &secret)
 }
 
 async fn create(call: &Call, token: AclToken, secret: String) -> Result<Response, ApiError> {
     let secret = given_or_random(secret)?;
     let saved = call.acl.put_token(call.caller.secret(), Put::Create, token, Some(&secret)).await?;
-    call.created(&shapes::token(&saved.record, &secret), saved.record.accessor)
+    created(call, saved.record, &secret)
+}
+
+fn created(call: &Call, token: AclToken, secret: &str) -> Result<Response, ApiError> {
+    let changes = between(None, Some(Outline::of_token(&token)));
+    Ok(recording(call.created(&shapes::token(&token, secret), token.accessor)?, changes))
 }
 
 fn given_or_random(secret: String) -> Result<String, acl::AclError> {

@@ -75,7 +75,7 @@ impl Host {
             (*request.method_mut(), *request.uri_mut()) = (method.clone(), uri.clone());
             let admitted = self.admit((&method, uri.path()), &body, rights.as_deref()).await;
             let caller = Caller::of_site(from, rights.clone().unwrap_or_else(Rights::none));
-            let answer = self.routes.answer_site(request, &caller, addr, admitted);
+            let answer = self.routes.answer_peer(request, &caller, addr, admitted);
             tokio::select! {
                 biased;
                 () = self.rights_changed(&rights), if method.is_safe() => {}
@@ -122,7 +122,10 @@ impl Host {
         drop(bytes);
         let is_read = request.as_ref().is_ok_and(|request| request.method.is_safe());
         let has_crossed = matches!(origin, Origin::Pool(_));
-        let busy = || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "a gateway is busy");
+        let busy = || {
+            self.app.crossings.busy_at.send_replace(Some(tokio::time::Instant::now()));
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "a gateway is busy")
+        };
         let response = async {
             match (request, origin, &place) {
                 (Err(error), ..) => error.into_response(),
@@ -177,7 +180,7 @@ impl Host {
             || Fields::parse(body).and_then(|it| it.text("Node")).is_ok_and(|it| it.is_some());
         if path == "/v1/session/create" && !has_node() {
             return Err(ApiError::bad(format!(
-                "a session in {site:?}: expected Node, a member there"
+                "a session in {site:?}: expected Node, a member or an external node there"
             )));
         }
         Ok(())

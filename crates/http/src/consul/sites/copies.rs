@@ -23,7 +23,8 @@ pub(super) async fn look_up(
     if name.is_empty() {
         return Err(ApiError::bad(format!("Missing {}", endpoint.name)));
     }
-    let (wait, allows_stale) = (Wait::parse(query)?, query.has("stale") || query.has("cached"));
+    let wait = Wait::parse(query)?;
+    let allows_stale = ["stale", "cached", "max_stale"].iter().any(|name| query.has(name));
     let copy = app
         .node
         .sites()

@@ -85,7 +85,8 @@ impl Asked<'_> {
             }
         };
         let is_write = target.access(&body) == WanAccess::Write;
-        let is_stale_read = matches!(target, Target::Keys) && self.query.has("stale");
+        let is_stale_read = matches!(target, Target::Keys)
+            && (self.query.has("stale") || self.query.has("max_stale"));
         let kept_key = is_stale_read.then(|| rights::key_of(path, &self.query));
         let method = if is_safe { Method::GET } else { self.head.method.clone() };
         let bytes = Forwarded { method, uri: self.forwarded_uri()?, body }.encode();

@@ -20,20 +20,17 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
     let (tls, now_ms) = (app.tls.health(), os::unix_ms());
     let ending = tls.as_ref().filter(|it| it.expires_soon(now_ms));
     let acl = app.acl.as_ref().map(|acl| acl.health());
-    let (mut gaps, is_signed) = app
-        .node
-        .query(|view, _| (Gaps::among(|| announced(view)), view.is_signed(KEYSPACE)))
-        .await?;
-    // Its tags may have no room for the announcement.
-    let me = app.node.name();
-    if is_unset(app) && gaps.unapplied.iter().all(|it| it != me) && has_records(app).await? {
-        gaps.unapplied.push(me.to_owned());
-    }
+    let is_signed = acl.is_some() && app.node.query(|view, _| view.is_signed(KEYSPACE)).await?;
+
+    let mut lost_lines = app.acl.as_ref().map(|acl| acl.lost_lines()).unwrap_or_default();
+    lost_lines.retain(|line| *line != "dns" || app.about.dns.is_some());
     Ok(Access {
         is_tls_early: tls.as_ref().is_some_and(|it| it.is_early(now_ms)),
+        is_tls_nameless: tls.as_ref().is_some_and(|health| !health.has_names),
         tls_left: ending.map(|it| Duration::from_millis(it.expires_ms.saturating_sub(now_ms))),
         tls_refused: tls.and_then(|it| it.refused),
-        gaps,
+        gaps: Gaps::default(),
+        lost_lines,
         acl_revived: app.acl.as_ref().map(|acl| acl.revived()).unwrap_or_default(),
         acl_percent_used: app.acl.as_ref().map_or(0, |acl| acl.percent_used(is_signed)),
         lacks_acl: acl.is_some_and(|it| !it.has_copy) && app.about.started.elapsed() > FIRST_SYNC,
@@ -43,6 +40,17 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
         issuer_obstacle: app.enrolment.obstacle(&app.node).await,
         audit_fault: app.audit.health().and_then(|it| it.fault),
     })
+}
+
+pub(super) async fn gaps(app: &App) -> Result<Gaps, Stopped> {
+    let mut gaps = app.node.query(|view, _| Gaps::among(|| announced(view))).await?;
+
+    // Its tags may have no room for the announcement.
+    let me = app.node.name();
+    if is_unset(app) && gaps.unapplied.iter().all(|it| it != me) && has_records(app).await? {
+        gaps.unapplied.push(me.to_owned());
+    }
+    Ok(gaps)
 }
 
 /// Tells the other members if this agent ignores their ACLs. In a cluster without any, this neither

@@ -1,9 +1,10 @@
 //! `/v1/tidings/verdict`: gathers the facts that `tidings_server::verdict` judges.
 //!
-//! That happens when somebody asks. Only an agent that votes, stores or has an open alarm also
-//! looks by itself, in `watching`.
+//! That happens when somebody asks. By itself, an agent looks only at its own facts, in `announcing`.
+//! One that votes or stores also asks the others that do, in `watching`.
 
 mod access;
+mod announcing;
 mod causes;
 #[cfg(feature = "consensus")]
 mod log;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
+use tidings::watch::Alarm;
 use tidings::{Member, Members, Status};
 use tidings_proto::View;
 use tidings_proto::io::Ownership;
@@ -24,13 +26,16 @@ use tidings_proto::node::Majority;
 use tidings_server::api::verdict::Verdict;
 use tidings_server::verdict::facts::Outnumbered;
 use tidings_server::verdict::facts::{Facts, Own, Services};
-use tidings_server::verdict::judge;
+use tidings_server::verdict::{differences, judge_with};
 
 pub(crate) use self::access::announce_ignored_acls;
+pub(crate) use self::announcing::keep_announcing;
+pub(super) use self::announcing::own_problems;
 pub(crate) use self::watching::keep_watch;
 use super::ready::why_outside;
 use super::service_counts::ServiceCounts;
 use crate::server::query::Query;
+use crate::server::reported::live_tags;
 use crate::server::{ApiError, App, Caller, json};
 
 /// Probe periods without a packet after which this agent may be cut off.
@@ -45,51 +50,77 @@ pub(super) async fn verdict(
 }
 
 pub(super) async fn current(app: &App) -> Result<Verdict, ApiError> {
-    Ok(judge(&gather(app, &ServiceCounts::of(&app.catalog)).await?))
+    judged(app, &ServiceCounts::of(&app.catalog)).await
+}
+
+pub(super) async fn judged(app: &App, services: &ServiceCounts) -> Result<Verdict, ApiError> {
+    let (facts, reports) = tokio::join!(gather(app, services), app.reported.reports(&app.node));
+    Ok(judge_with(&facts?, &reports?))
 }
 
 /// This also ends the alarms whose cause is gone, so read those afterwards.
 pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts, ApiError> {
     let quorums = quorums::known(app, &*app.polls.latest().await).await?;
     causes::review(app, &quorums).await?;
+
     let members = app.node.members();
     let is_missed = |it: &Member| matches!(it.status, Status::Suspect | Status::Failed);
     let doubted = members.iter().any(is_missed).then(|| members.clone());
-    let free_bytes = app.free_space.bytes().await;
-    let own = app.node.query(move |view, _| own(view, doubted.as_ref(), free_bytes)).await?;
-    let access = access::known(app).await?;
+
+    let mut facts = own_facts(app).await?;
+    facts.access.gaps = access::gaps(app).await?;
+    let facts = app.node.query(move |view, _| {
+        facts.own.hears_nobody = doubted.is_some_and(|members| hears_nobody(view, &members));
+        facts.own.outnumbered = outnumbered(view.majority());
+        facts.own.must_not_own = view.owning() == Ownership::No;
+        facts.settings.differences = differences::among(live_tags(view, differences::TAG));
+        facts
+    });
+    let facts = facts.await?;
+
     let failed = members.iter().filter(|it| it.status == Status::Failed);
     Ok(Facts {
-        own,
-        access,
         members: members.iter().filter(|it| it.status != Status::Left).count(),
         failed: failed.map(|it| it.name.clone()).collect(),
         services: Services {
             total: services.total(),
             unavailable: services.unavailable.clone(),
+            stranded: services.stranded,
             ailing: services.ailing.clone(),
         },
         queries: app.queries.facts(),
         quorums,
-        #[cfg(feature = "sites")]
-        sites: sites::known(app).await,
-        alarms: app.journal.open_alarms().into_iter().map(|it| it.alarm).collect(),
+        alarms: open_alarms(app),
+        ..facts
     })
 }
 
-/// `doubted` has all members, if any of them is suspected or has failed.
-fn own(view: &View<'_>, doubted: Option<&Members>, free_bytes: Option<u64>) -> Own {
-    Own {
+/// The facts that only this agent has. Their cost does not grow with the cluster.
+async fn own_facts(app: &App) -> Result<Facts, ApiError> {
+    let free_bytes = app.free_space.bytes().await;
+    let settings = app.restart.facts.borrow().clone();
+    let own = app.node.query(move |view, _| Own {
         name: view.me().name,
         outside: why_outside(view),
         has_disk_failed: view.writes_refused(),
         free_bytes,
-        hears_nobody: doubted.is_some_and(|members| hears_nobody(view, members)),
-        outnumbered: outnumbered(view.majority()),
-        must_not_own: view.owning() == Ownership::No,
         certificate_left: certificate_left(view),
         requires_signatures: view.trust().is_some_and(|trust| trust.requires),
-    }
+        ..Own::default()
+    });
+
+    Ok(Facts {
+        own: own.await?,
+        access: access::known(app).await?,
+        settings,
+        #[cfg(feature = "sites")]
+        sites: sites::known(app).await,
+        ..Facts::default()
+    })
+}
+
+fn open_alarms(app: &App) -> Vec<Alarm> {
+    app.journal.open_alarms().into_iter().map(|record| record.alarm).collect()
 }
 
 fn outnumbered(majority: Majority) -> Option<Outnumbered> {

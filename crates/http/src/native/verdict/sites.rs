@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tidings::watch::Alarm;
+use tidings_server::acl::WAN_POLICY;
 use tidings_server::verdict::facts::Sites;
 
 use crate::server::App;
@@ -23,5 +25,11 @@ pub(super) async fn known(app: &App) -> Sites {
         is_starting: app.about.started.elapsed() < FIRST_JOIN,
         certificate_left,
         lacks_policy: acl.is_some_and(|acl| acl.rights_of_other_sites().is_none()),
+        is_policy_missing: acl.is_some_and(|acl| {
+            acl.rights_of_other_sites().is_some_and(|rights| rights.is_empty())
+                && acl.policy_named(WAN_POLICY).is_none()
+        }),
+        expects_others: app.about.has_wan_seeds && app.about.started.elapsed() > FIRST_JOIN / 2,
+        is_busy: app.crossings.busy_at.borrow().is_some_and(|at| at.elapsed() < Alarm::QUIET),
     }
 }

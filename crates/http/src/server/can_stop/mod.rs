@@ -2,6 +2,8 @@
 //!
 //! No answer is reused: the last one may be from before the previous member stopped.
 
+#[cfg(feature = "sites")]
+pub(crate) mod gateways;
 #[cfg(feature = "consensus")]
 mod log;
 #[cfg(feature = "store")]

@@ -91,7 +91,7 @@ function verdictOf({ data, error }, isOld) {
   if (error) return { summary: "This page has lost its agent." };
   if (!data) return { summary: "Loading…" };
   if (isOld) return { summary: "Waiting for the agent…" };
-  return data.limited ? { summary: "This token may not read the verdict." } : data.verdict;
+  return data.limited ? { summary: "This token may not read the verdict." } : data.verdict.cluster ?? data.verdict;
 }
 
 // An answer also grows old without an error: while a request hangs, or the page is hidden.

@@ -4,6 +4,7 @@ import { Command, command } from "./command.js";
 import { Card, List, Row, State, Text, html } from "./parts.js";
 import { ago, clock, many } from "./text.js";
 
+const NAMES_SHOWN = 10;
 const LEVELS = new Map(Object.entries({
   ok: ["good", "OK"], warning: ["warn", "Warning"], critical: ["bad", "Critical"],
 }));
@@ -18,15 +19,21 @@ export function Headline({ of: { level, summary, problems }, isBrief }) {
 }
 
 export function Problems({ of }) {
-  const row = ({ name, level, what, cost, next }) => html`
+  const row = ({ name, level, what, cost, next, members = [] }) => html`
     <${Row} name=${name} state=${html`<${State} of=${level} />`}>
       <span class="line"><${Text} of=${what} /> <${Text} of=${cost} /></span>
+      ${members.length > 1 && html`<span class="line">Reported by <${Text} of=${some(members)} />.</span>`}
       <${Advice} of=${next} />
     <//>`;
   return of.length > 0 && html`<${Card} title="Problems" total=${of.length} wide>
     <ul id="problems">${of.map(row)}</ul>
     <${Command} line=${command("status")} />
   <//>`;
+}
+
+function some(names) {
+  const rest = names.length - NAMES_SHOWN;
+  return names.slice(0, NAMES_SHOWN).join(", ") + (rest > 0 ? ` and ${rest} more` : "");
 }
 
 export function Alarms({ cluster: { alarms, warnings, now_ms } }) {

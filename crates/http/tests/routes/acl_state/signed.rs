@@ -104,7 +104,7 @@ async fn a_change_without_a_warning_survives_the_revocation_of_its_signer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_disk_of_an_ordinary_member_does_not_end_the_warning() {
+async fn an_ordinary_member_passes_on_a_delete_whose_only_signer_is_revoked() {
     let fixture = Fixture::new(Some(Require));
     let [a, _b, d] = fixture.cluster(["admin-1", "admin-2", "d"]).await;
     let token = a.token("secret").await;
@@ -114,13 +114,11 @@ async fn the_disk_of_an_ordinary_member_does_not_end_the_warning() {
         assert!(warning.unwrap().contains("two administrators"));
     }
     fixture.revoke("admin-1", &d).await;
+    let d = fixture.restart("d").await;
     let b = fixture.start("admin-2").await;
     let _c = fixture.start_with(fixture.node("admin-3").join(["d:7946"]), Some(FILE)).await;
     sleep(60 * SECOND).await;
-    assert!(b.accepts("secret"), "this is what the warning is about");
     assert!(!d.accepts("secret"));
-    assert_eq!(d.acl.revived(), [format!("token/{}", token.accessor)]);
-    assert_eq!(d.delete(&token).await, None);
     assert!(!b.accepts("secret") && d.acl.revived().is_empty());
 }
 

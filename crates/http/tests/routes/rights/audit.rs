@@ -82,3 +82,33 @@ fn a_new_record_is_named_and_a_secret_in_a_path_is_not_repeated() {
         }
     }
 }
+
+#[test]
+fn a_line_names_what_was_granted_changed_or_deleted() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let flags = ["--strong", "s/", "--audit-log", file.path().to_str().unwrap()];
+    let agent = Agent::start_with_acl("a", "deny", &flags);
+    agent.wait_until_ready();
+    let token = format!("acl/token/{}", accessor(&agent, &agent.token_with("")));
+
+    for (path, body, expected) in [
+        (&*token, r#"{"Policies":[{"Name":"global-management"}]}"#, "add policy global-management"),
+        (&token, "{}", "remove policy global-management"),
+        ("acl/policy", r#"{"Name":"p","Rules":"acl = \"read\""}"#, "add rule acl read"),
+        ("catalog/register", r#"{"Node":"n","Address":"192.0.2.1"}"#, "write node n"),
+        ("txn", r#"[{"KV":{"Verb":"delete-tree","Key":"s/a"}}]"#, "delete key_prefix s/a"),
+    ] {
+        agent.put(&format!("/v1/{path}"), body.as_bytes());
+        agent.app().audit.flush();
+
+        let log = std::fs::read_to_string(&file).unwrap();
+        let line: Value = serde_json::from_str(log.lines().last().unwrap()).unwrap();
+        let words = |change: &Value| {
+            ["action", "kind", "name"].map(|field| change[field].as_str().unwrap()).join(" ")
+        };
+        assert!(
+            line["changes"].as_array().unwrap().iter().any(|change| words(change) == expected),
+            "{line}"
+        );
+    }
+}

@@ -90,3 +90,28 @@ fn wrong_sessions_are_refused() {
     assert_eq!((answer.status, answer.header("allow")), (405, Some("PUT")));
     assert_eq!(get(&x, "/v1/session/list").json(), json!([]));
 }
+
+#[test]
+fn force_leave_ends_the_sessions_of_the_member_at_once() {
+    let (voters, mut x) = cluster();
+    let a = &voters.agents[0];
+    session(&x, r#"{"Checks":[],"TTL":"1h"}"#);
+    x.kill();
+    eventually("it fails", || a.sees("x", "failed").then_some(()));
+    assert_ne!(get(a, "/v1/session/list").text(), "[]");
+
+    assert_eq!(put(a, "/v1/agent/force-leave/x", "").status, 200);
+    assert_eq!(get(a, "/v1/session/list").text(), "[]");
+}
+
+#[test]
+fn a_session_of_an_external_node_lasts_until_that_is_deregistered() {
+    let (_voters, x) = cluster();
+    put(&x, "/v1/catalog/register", r#"{"Node":"far","Address":"192.0.2.1"}"#);
+    session(&x, r#"{"Node":"far","Checks":[],"TTL":"1h"}"#);
+    crate::support::sleep(std::time::Duration::from_secs(180));
+    assert_eq!(get(&x, "/v1/session/list").json()[0]["Node"], "far");
+
+    put(&x, "/v1/catalog/deregister", r#"{"Node":"far"}"#);
+    assert_eq!(get(&x, "/v1/session/list").text(), "[]");
+}

@@ -63,7 +63,7 @@ impl SignedCx<'_> {
         let mut sums = vec![0u64; count];
         let statements = Statement::all(&self.guard().verifier).map(|it| (it.name, it.print()));
         let roots =
-            self.signed.offered().map(|it| (&*it.root.subject.author, it.root.print as u64));
+            self.signed.passed_on().map(|it| (&*it.root.subject.author, it.root.print as u64));
         for (name, print) in statements.chain(roots) {
             let sum = &mut sums[bucket_of(name, count)];
             *sum = sum.wrapping_add(print);
@@ -96,7 +96,7 @@ impl SignedCx<'_> {
         };
         // Statements come first, because they decide which documents the peer takes.
         let statements = Statement::all(&self.guard().verifier).map(|it| (Some(it), None));
-        let all = statements.chain(self.signed.offered().map(|it| (None, Some(it))));
+        let all = statements.chain(self.signed.passed_on().map(|it| (None, Some(it))));
         let (mut next, mut sent) = (0, 0);
         for (at, (statement, document)) in (0..).zip(all).filter(|(at, _)| *at >= cursor) {
             if out.len() >= SIGNED_PAGE_BYTES || sent == PAGE_ITEMS_MAX {
@@ -121,8 +121,12 @@ impl SignedCx<'_> {
         let mut r = Reader::new(request);
         let keyspace = r.text(KEYSPACE_BYTES_MAX, "keyspace")?;
         let subject = Subject::of(keyspace, r.text(NAME_BYTES_MAX, "author")?);
-        if let Some(document) = self.signed.document(&subject) {
-            let hashes = r.rest().as_chunks::<32>().0.iter().take(BLOBS_ASKED_MAX);
+        let hashes = r.rest().as_chunks::<32>().0.iter().take(BLOBS_ASKED_MAX);
+
+        let revoked = self.signed.revoked.documents.get(&subject).filter(|document| {
+            hashes.clone().all(|hash| document.content.blobs.contains_key(hash))
+        });
+        if let Some(document) = revoked.or(self.signed.document(&subject)) {
             let blobs = hashes.map(|hash| document.content.blobs.get(hash));
             if blobs.clone().any(|blob| blob.is_none()) {
                 put_root(out, document, INLINE_BYTES_MAX);

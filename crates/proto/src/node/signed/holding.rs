@@ -50,12 +50,12 @@ impl Statement<'_> {
 }
 
 impl Signed {
-    pub(super) fn lacks(&self, root: &SignedRoot) -> bool {
-        let held = self.documents.get(&root.subject);
-        held.is_none_or(|held| root.replaces(&held.document.root) || self.is_stray(held))
+    /// The documents that this node passes on.
+    pub(super) fn passed_on(&self) -> impl Iterator<Item = &SignedDocument> {
+        self.offered().chain(self.revoked.documents.values())
     }
 
-    /// The documents that this node passes on.
+    /// The documents that count whole.
     pub(super) fn offered(&self) -> impl Iterator<Item = &SignedDocument> {
         self.documents.values().filter(|held| !held.is_withdrawn).map(|held| &held.document)
     }
@@ -75,16 +75,29 @@ impl Signed {
 }
 
 impl SignedCx<'_> {
+    pub(super) fn lacks(&self, root: &SignedRoot) -> bool {
+        if self.is_revoked(root) {
+            return self.signed.revoked.awaits(root, self.env.now.mono);
+        }
+
+        let held = self.signed.documents.get(&root.subject);
+        held.is_none_or(|held| root.replaces(&held.document.root) || self.signed.is_stray(held))
+    }
+
     /// Whether a root from a peer is newer than what this node holds, and properly signed.
     pub(super) fn wants(&mut self, root: &SignedRoot) -> bool {
         let now = self.env.now.wall_ms;
         if is_ahead(root, now) {
             self.signed.on_shared(&root.subject, self.env.now.mono);
         }
-        if !self.signed.lacks(root) || self.signed.pulls.is_rejected(root) {
+        if !self.lacks(root) || self.signed.pulls.is_rejected(root) {
             return false;
         }
-        if let Err(flaw) = root.screen(&self.guard().verifier, now) {
+        let verifier = match self.is_revoked(root) {
+            true => Arc::new(self.guard().verifier.without_revocations()),
+            false => Arc::clone(&self.guard().verifier),
+        };
+        if let Err(flaw) = root.screen(&verifier, now) {
             // Peers learn of a revocation or of the time a little earlier or later.
             if flaw == Flaw::Foreign {
                 self.env.report_foreign(root.certificate.name());
@@ -102,7 +115,7 @@ impl SignedCx<'_> {
         if !self.env.may_check() {
             return false;
         }
-        if root.check(&self.guard().verifier, now).is_err() {
+        if root.check(&verifier, now).is_err() {
             self.env.reject_forgery(ROOT);
             return false;
         }
@@ -139,7 +152,7 @@ impl SignedCx<'_> {
         Some(held.document)
     }
 
-    fn add_to_sum(&mut self, print: u64) {
+    pub(super) fn add_to_sum(&mut self, print: u64) {
         let guard = self.guard_mut();
         guard.sum = guard.sum.wrapping_add(print);
     }
@@ -159,9 +172,17 @@ impl SignedCx<'_> {
         for subject in dropped {
             let Some(old) = self.take_document(&subject) else { continue };
             self.store_document(&subject, Some(&old), None);
+
+            // The pull that has brought the revocation may have brought a later version too.
+            let kept = self.signed.revoked.documents.get(&subject);
+            if self.is_revoked(&old.root) && kept.is_none_or(|kept| old.root.replaces(&kept.root)) {
+                self.keep_revoked(old.clone());
+            }
             self.show_when_stored(old.root, Some(old.content), None);
         }
-        let documents = self.signed.offered().map(|document| document.root.print as u64);
+        self.review_revoked();
+
+        let documents = self.signed.passed_on().map(|document| document.root.print as u64);
         let prints = documents.chain(Statement::all(&verifier).map(Statement::print));
         self.guard_mut().sum = prints.fold(0, u64::wrapping_add);
     }
@@ -221,6 +242,7 @@ impl SignedCx<'_> {
             self.env.out.event(Event::Alarm(alarm));
             self.signed.fresh.add_statement(kind::REVOCATION, revocation.bytes());
         }
+        self.signed.revoked.on_revocation(&revocation.name, self.env.now.mono);
         self.store_revocation(&revocation);
         Arc::make_mut(&mut self.guard_mut().verifier).revoke(revocation);
         self.signed.review_soon();

@@ -38,6 +38,8 @@ impl SignedCx<'_> {
         if !self.countersign() {
             self.signed.mirror_at = now + RETRY_DELAY;
         }
+        self.review_revoked();
+
         let table = self.swim.table();
         let warns = |&slot| table.facts(slot).proof.as_ref().is_some_and(|proof| !proof.requires);
         let requires = self.env.requires_signatures();

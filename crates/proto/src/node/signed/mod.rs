@@ -11,15 +11,17 @@
 //! | `pulling`, `answering` | compares with a peer, and fetches blobs |
 //! | `storing` | writes to the disk, and reads it at the start |
 //! | `mirroring` | copies between signed and unsigned entries while members are in `warn` |
-//! | `acl` | signs the records of access control that other administrators have written |
+//! | `countersigning` | signs what other administrators have written |
+//! | `revoked` | keeps the deletes that only a revoked administrator has signed |
 
-mod acl;
 mod ahead;
 mod answering;
+mod countersigning;
 mod holding;
 mod lineage;
 mod mirroring;
 mod pulling;
+mod revoked;
 mod shown;
 mod spreading;
 mod storing;
@@ -36,10 +38,11 @@ use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Swim, SwimCx};
 use crate::signed::{SignedDocument, Subject};
-use acl::AclProgress;
 use ahead::Ahead;
 pub(crate) use answering::is_for_signed;
+use countersigning::Countersigning;
 use pulling::Pulls;
+use revoked::Revoked;
 use shown::Shown;
 pub(crate) use shown::{ShownItem, is_signed_write};
 use spreading::Fresh;
@@ -55,7 +58,8 @@ pub(crate) struct Signed {
     fresh: Fresh,
     pulls: Pulls,
     unstored: Unstored,
-    acl: AclProgress,
+    countersigning: Countersigning,
+    revoked: Revoked,
     /// When to look for members and documents whose certificate no longer counts.
     review_at: Time,
     /// The wall clock at the last review.
@@ -104,7 +108,8 @@ impl Signed {
             fresh: Fresh::default(),
             pulls: Pulls::new(now),
             unstored: Unstored::default(),
-            acl: AclProgress::default(),
+            countersigning: Countersigning::default(),
+            revoked: Revoked::default(),
             review_at: now,
             reviewed_ms: 0,
             agreed_at: Time::ZERO,

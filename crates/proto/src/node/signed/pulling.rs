@@ -177,6 +177,7 @@ impl SignedCx<'_> {
         pulls.unasked_at = now + self.env.config.probe_period * UNPINGED_PERIODS;
         self.signed.review_soon();
         self.signed.mirror_soon(now);
+        self.on_first_sync();
         self.on_compared();
     }
 
@@ -310,7 +311,7 @@ impl SignedCx<'_> {
     fn go_on(&mut self, name: u64, mut pull: SignedPull) {
         while let Some(root) = pull.wanted.front().cloned() {
             let rests = |held: &super::Held| held.fetch_at > self.env.now.mono;
-            if self.signed.lacks(&root) {
+            if self.lacks(&root) {
                 match self.missing(&root, &pull.blobs) {
                     Ok(top) => {
                         pull.is_useful |= self.complete(root, top, &pull.blobs, !pull.is_whole);
@@ -371,7 +372,8 @@ impl SignedCx<'_> {
     /// Installs a version whose blobs are all here. Returns false if it is invalid.
     fn complete(&mut self, root: Arc<SignedRoot>, top: Blob, arrived: &Blobs, push: bool) -> bool {
         // A revocation may have arrived since the root.
-        if root.screen(&self.guard().verifier, self.env.now.wall_ms).is_err() {
+        let is_revoked = self.is_revoked(&root);
+        if !is_revoked && root.screen(&self.guard().verifier, self.env.now.wall_ms).is_err() {
             return false;
         }
         let leaf = |hash: &BlobHash| self.find_blob(&root, arrived, hash);
@@ -383,10 +385,16 @@ impl SignedCx<'_> {
             self.env.reject(ROOT, "its content is invalid, or not its author's to write");
             return false;
         };
-        if push {
-            self.signed.fresh.add(root.subject.clone());
+
+        let document = SignedDocument { root, content: Arc::new(content) };
+        if is_revoked {
+            self.keep_revoked(document);
+            return true;
         }
-        self.install(SignedDocument { root, content: Arc::new(content) });
+        if push {
+            self.signed.fresh.add(document.root.subject.clone());
+        }
+        self.install(document);
         true
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
-use crate::base::policy::{ACL, REMOVALS, SERVICES};
+use crate::base::policy::{REMOVALS, SERVICES};
 use crate::io::Event;
 use crate::membership::record::Standing;
 use crate::node::signed::{Signed, SignedCx};
@@ -101,6 +101,11 @@ impl Signed {
 
     /// The latest write to a key among all documents of a shared keyspace.
     pub(super) fn latest(&self, keyspace: &str, key: &[u8]) -> Option<&SignedItem> {
+        self.latest_valid(keyspace, key).max(self.revoked.latest_delete(keyspace, key))
+    }
+
+    /// The same without the documents of revoked authors.
+    pub(super) fn latest_valid(&self, keyspace: &str, key: &[u8]) -> Option<&SignedItem> {
         self.documents_of(keyspace).filter_map(|document| document.content.items.get(key)).max()
     }
 }
@@ -114,7 +119,7 @@ impl SignedCx<'_> {
         new: Option<&Content>,
     ) {
         let (none, keyspace) = (Items::new(), Arc::clone(root.keyspace()));
-        self.signed.acl.has_changed |= *keyspace == *ACL;
+        self.signed.countersigning.note_change(&keyspace);
         let is_dropped = new.is_none();
         let [old, new] = [old, new].map(|content| content.map_or(&none, |it| &it.items));
         for key in changed_keys(old, new) {

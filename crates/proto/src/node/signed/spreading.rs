@@ -44,7 +44,7 @@ impl SignedCx<'_> {
     /// Handles a root that a member has pushed.
     pub(crate) fn on_pushed_root(&mut self, body: &[u8], sender: NodeId) -> Decoded<Handled> {
         let (root, top) = read_root(body)?;
-        if !self.signed.lacks(&root) || self.signed.pulls.is_fetching(&root) {
+        if !self.lacks(&root) || self.signed.pulls.is_fetching(&root) {
             return Ok(Handled::Duplicate);
         }
         if self.wants(&root) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::base::time::Time;
 use crate::io::{CommandError, CommandId, Reply};
+use crate::node::signed::revoked::{REVOKED_MARK, stored_as};
 use crate::node::signed::{Held, Signed, SignedCx};
 use crate::signed::content::{Blob, BlobHash, Content};
 use crate::signed::root::SignedRoot;
@@ -45,8 +46,10 @@ impl Unstored {
 impl Signed {
     /// All documents and revocations, as a data directory would hold them.
     pub(crate) fn encoded(&self, verifier: &Verifier) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let documents = self.documents.iter();
-        let changes = documents.flat_map(|(of, held)| changes(of, None, Some(&held.document)));
+        let valid = self.documents.iter().map(|(of, held)| (of.clone(), &held.document));
+        let revoked = self.revoked.documents.iter().map(|(of, document)| (stored_as(of), document));
+        let documents = valid.chain(revoked);
+        let changes = documents.flat_map(|(of, document)| changes(&of, None, Some(document)));
         let all = changes.chain(verifier.all_revocations().map(revocation_change));
         let all = all.chain(verifier.delegations().map(delegation_change));
         all.filter_map(|(at, value)| Some((at, value?))).collect()
@@ -74,16 +77,22 @@ impl SignedCx<'_> {
             let content = Content::assemble(top, leaf, root.authorship.limits()).ok()?;
             Some(SignedDocument { root: Arc::new(root), content: Arc::new(content) })
         };
-        for (_, bytes) in of_class(ROOT) {
+        for (place, bytes) in of_class(ROOT) {
             let Some(document) = read(bytes) else {
                 self.env.journal.unreadable += 1;
                 continue;
             };
             let SignedDocument { root, content } = document.clone();
-            let held = Held::new(document, self.env.now.mono, Time::ZERO);
-            self.signed.documents.insert(root.subject.clone(), held);
+            if place.ends_with(REVOKED_MARK.as_bytes()) && !root.subject.author.is_empty() {
+                self.signed.revoked.documents.insert(root.subject.clone(), document);
+            } else {
+                let held = Held::new(document, self.env.now.mono, Time::ZERO);
+                self.signed.documents.insert(root.subject.clone(), held);
+            }
             self.show(root, None, Some(&content));
         }
+
+        self.signed.revoked.is_newcomer = self.signed.documents.is_empty();
         self.review_documents();
     }
 

@@ -233,7 +233,14 @@ const RULES: &[(&str, Rule)] = &[
         Needless("a gateway has the port 7947, and tries its seeds forever"),
     ),
     (
-        "advertise_addr_wan_* gossip_wan reconnect_timeout_wan translate_wan_addrs \
+        "translate_wan_addrs",
+        Unsupported(
+            "other sites get the same address of a service as its own, and cannot reach it behind \
+             NAT: route between the sites, or register an address that works in all of them",
+        ),
+    ),
+    (
+        "advertise_addr_wan_* gossip_wan reconnect_timeout_wan \
          primary_gateways* peering segment segments partition",
         Unsupported("run one cluster per datacenter, and join them with `wan` and `wan_join`"),
     ),

@@ -258,6 +258,13 @@ impl ExternalServices {
         for group in writes.chunks(WRITES_PER_COMMAND_MAX) {
             keyspace.write(group.to_vec()).await?;
         }
+        self.shown().await
+    }
+
+    /// Waits until the catalog shows what this node has. This exists for the agent, so any release
+    /// may change it.
+    #[doc(hidden)]
+    pub async fn shown(&self) -> Result<(), Error> {
         let mut is_behind = super::catalog(self.node.shared()).is_behind.subscribe();
         is_behind.wait_for(|behind| !behind).await.map(drop).map_err(|_| Error::Stopped)
     }

@@ -22,7 +22,7 @@ export function Overview({ cluster, search }) {
     <${ServiceList} search=${search} limit=${SHOWN} action=${all("services")} />
     <${KeyList} keyspace="kv" prefix="" search=${search} limit=${SHOWN} action=${all("keys")} wide />`;
   const summary = () => html`
-    <${Problems} of=${cluster.verdict.problems} />
+    <${Problems} of=${(cluster.verdict.cluster ?? cluster.verdict).problems} />
     <${Zones} cluster=${cluster} action=${all("members")} />
     <${ServiceList} search="" limit=${SHOWN} action=${all("services")} />
     <${Alarms} cluster=${cluster} />

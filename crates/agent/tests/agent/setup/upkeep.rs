@@ -1,0 +1,107 @@
+//! The folder after its first day. `tests/guides/year.py` changes one beside a running cluster.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use super::{Desk, files};
+
+impl Desk {
+    fn edit(&self, name: &str, change: impl Fn(String) -> String) {
+        fs::write(self.path(name), change(self.read(name))).unwrap();
+    }
+
+    fn rotate(&self, what: &str, steps: usize) {
+        let line = format!("setup rotate x {what} --force");
+        for step in 1..=steps {
+            assert!(self.run(&line).contains(&format!("Step {step} of {steps}")));
+        }
+        assert!(self.run(&line).contains("complete"));
+    }
+
+    /// Release 0.4 wrote the same files, without these.
+    fn forget_written(&self) {
+        for folder in ["", "hosts/a", "hosts/b", "hosts/c", "hosts/web"] {
+            fs::remove_dir_all(self.path(&format!("x/{folder}/.written"))).unwrap();
+        }
+    }
+}
+
+#[test]
+fn no_file_keeps_a_removed_host_or_an_old_secret_and_edits_stay() {
+    for prepare in [|_: &Desk| {}, Desk::forget_written] {
+        let desk = Desk::with_cluster();
+        prepare(&desk);
+        let edits = [
+            ("x/hosts/b/agent.toml", "[tags]\nrack = '7' # mine"),
+            ("x/hosts/b/tokens", "read my-own-secret"),
+            ("x/hosts/b/redis-users", "user shop on >my-own-password ~shop:* +@read"),
+            ("x/env", "export MINE=1"),
+        ];
+        for (file, lines) in edits {
+            desk.edit(file, |text| format!("\u{feff}{}{lines}", text.replace('\n', "\r\n")));
+        }
+        let old = ["recovery.token", "metrics.token", "redis.password", "keyring", "tls-ca.pem"];
+        let old = old.map(|name| desk.read(&format!("x/{name}")));
+        let before = desk.certificate("c");
+
+        desk.run("setup add x d=127.0.0.5 --voter");
+        desk.run("setup remove x c");
+        assert!(!desk.read("x/hosts/b/agent.toml").contains("127.0.0.3"));
+        assert!(desk.read("x/hosts/b/agent.toml").contains("127.0.0.5"));
+        assert!(!desk.read("x/env").contains("127.0.0.3"));
+
+        desk.rotate(
+            "recovery-token,metrics-token,redis-password,keyring,authority,tls-authority",
+            3,
+        );
+        let mut copied = files(&desk.path("x/hosts"));
+        copied.retain(|path, _| !path.parent().unwrap().ends_with(".written"));
+        for (path, text) in copied {
+            assert!(old.iter().all(|secret| !text.contains(secret.trim())), "{path:?}");
+        }
+        for (file, lines) in edits {
+            assert!(desk.read(file).contains(lines), "{}", desk.read(file));
+        }
+
+        desk.run("setup add x c=127.0.0.3");
+        desk.run("setup renew x");
+        assert_eq!(desk.certificate("b")["roles"], before["roles"]);
+        assert_ne!(desk.certificate("b")["authority"], before["authority"]);
+    }
+}
+
+#[test]
+fn an_edit_that_conflicts_is_reported() {
+    let desk = Desk::with_cluster();
+    desk.edit("x/hosts/a/agent.toml", |text| text.replace("127.0.0.2:7946", "seed.example"));
+    desk.edit("x/hosts/a/keyring", |text| text + "plain\n");
+
+    let printed = desk.run("setup remove x c");
+    assert!(printed.contains("keeps your edit") && printed.contains("keyring.edited"), "{printed}");
+    assert!(desk.read("x/hosts/a/agent.toml").contains("seed.example"));
+    assert!(desk.read("x/hosts/a/.written/keyring.edited").ends_with("plain\n"));
+}
+
+#[test]
+fn a_step_that_would_shut_hosts_out_changes_no_file() {
+    let desk = Desk::with_cluster();
+    desk.refuses("setup remove x a b c", 2, "no voter would be left");
+    desk.refuses("setup remove x web nobody", 2, "nobody");
+    desk.refuses("setup rotate x", 2, "expected WHAT");
+
+    desk.run("setup rotate x keyring --force");
+    desk.refuses("setup rotate x", 1, "a cannot be checked");
+    desk.refuses("setup rotate x all", 2, "another rotation");
+}
+
+#[test]
+fn a_new_authority_takes_the_terms_from_the_list_of_the_old_one() {
+    let desk = Desk::with_cluster();
+    let new = "--key x/authority/new.key --authorities x/authority/authorities.txt";
+    desk.run(&format!("authority init {new}"));
+    desk.run(&format!("authority issue a {new}"));
+    assert!(desk.run("authority show a.cert").contains("administrator"));
+
+    desk.run(&format!("authority delegate pods --names pod-* --force --out x/pods.issuer {new}"));
+    assert_eq!(desk.path("x/pods.issuer").metadata().unwrap().permissions().mode() & 0o777, 0o640);
+}

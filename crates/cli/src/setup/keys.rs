@@ -1,0 +1,193 @@
+//! The keyring and the two authorities of a folder, and the steps in which each is replaced.
+//!
+//! Each step may be repeated after an interruption.
+
+use std::fs;
+
+use tidings::signatures::Authority;
+use tidings::signatures::succession::trust_only;
+use tidings_server::config::is_key;
+use tidings_server::failure::Failure;
+use tidings_server::tls::issuing;
+
+use super::folder::{
+    AUTHORITY, Folder, KEY, KEYRING, LIST, PUBLIC, TLS_CA, TLS_KEY, create_folder, failed, next,
+    read_if_present, refused, write,
+};
+use super::inventory::{DAY, Inventory, Step};
+
+const NEXT_KEY: &str = "authority/next.key";
+const FORMER_KEY: &str = "authority/former.key";
+const NEXT_TLS_CA: &str = "authority/next-tls-ca.pem";
+const NEXT_TLS_KEY: &str = "authority/next-tls-ca.key";
+
+impl Folder {
+    /// Makes the keyring and the authority for gossip.
+    pub(super) fn create_keys(&self) -> Result<Authority, Failure> {
+        self.add_key(KEYRING)?;
+        create_folder(&self.path(AUTHORITY))?;
+        Authority::create(&self.path(KEY), &self.path(LIST)).map_err(refused)
+    }
+
+    /// Checks the keyring, and opens the authority that issues certificates.
+    pub(super) fn open_keys(&self) -> Result<Authority, Failure> {
+        let keyring = self.path(KEYRING);
+        tidings::keyring::count_keys(&keyring).map_err(failed(&keyring))?;
+
+        // After a change with `tidings authority`, the only trusted key may have another name.
+        let mut trusted = self.trusted_keys()?;
+        match Authority::open(&self.path(KEY), &self.path(LIST)) {
+            Ok(authority) => Ok(authority),
+            Err(_) if trusted.len() == 1 => Ok(trusted.remove(0)),
+            Err(error) => Err(Failure::Failed(format!("{error}; {IF_LOST} authority`"))),
+        }
+    }
+
+    /// The keys in the folder `authority` whose authority the hosts trust.
+    pub(super) fn trusted_keys(&self) -> Result<Vec<Authority>, Failure> {
+        self.check_online()?;
+        let place = self.path(AUTHORITY);
+
+        let mut trusted = Vec::<Authority>::new();
+        for entry in fs::read_dir(&place).map_err(failed(&place))? {
+            let key =
+                Authority::open(&entry.map_err(failed(&place))?.path(), &self.path(LIST)).ok();
+            trusted.extend(key.filter(|key| trusted.iter().all(|known| known.id() != key.id())));
+        }
+        Ok(trusted)
+    }
+
+    pub(super) fn check_online(&self) -> Result<(), Failure> {
+        if self.has(AUTHORITY) {
+            return Ok(());
+        }
+        Err(failed(&self.path(AUTHORITY))(
+            "this command needs that folder: put it back, or link it; if it is lost, see \
+             docs/operating/rotating.md",
+        ))
+    }
+
+    pub(super) fn create_tls(
+        &self,
+        certificate: &str,
+        key: &str,
+    ) -> Result<issuing::Authority, Failure> {
+        let id = tidings_server::acl::new_id().map_err(failed(&self.path(key)))?;
+        let made = issuing::Authority::new(&format!("Tidings {id}"), 20 * 365 * DAY);
+        let made = made.map_err(Failure::Failed)?;
+
+        self.write(key, &made.pair().key)?;
+        write(&self.path(certificate), &made.pair().certificate, PUBLIC).map(|()| made)
+    }
+
+    pub(super) fn open_tls(&self) -> Result<issuing::Authority, Failure> {
+        self.read_tls(TLS_CA, TLS_KEY)
+            .map_err(|failure| Failure::Failed(format!("{failure}; {IF_LOST} tls-authority`")))
+    }
+
+    pub(super) fn rotate_keyring(&self, step: Step) -> Result<(), Failure> {
+        let new = next(KEYRING);
+        match step {
+            Step::Add if !self.has(&new) => {
+                self.add_key(&new).and_then(|()| self.rotate_keyring(step))
+            }
+            Step::Add => {
+                let both = self.with_appended(KEYRING, &new)?;
+                if both.split_whitespace().filter(|word| is_key(word)).count() > KEYS_MAX {
+                    return Err(failed(&self.path(KEYRING))("it is full: delete its first line"));
+                }
+                self.write(KEYRING, &both)
+            }
+            Step::Reissue => Ok(()),
+            Step::Drop => self.rename(&new, KEYRING),
+        }
+    }
+
+    /// It does not need the old key.
+    pub(super) fn rotate_authority(
+        &self,
+        step: Step,
+        inventory: &Inventory,
+    ) -> Result<(), Failure> {
+        match step {
+            Step::Add if !self.has(NEXT_KEY) => {
+                self.recover_list(inventory)?;
+                Authority::create(&self.path(NEXT_KEY), &self.path(LIST)).map(drop).map_err(refused)
+            }
+            Step::Add => {
+                Authority::open(&self.path(NEXT_KEY), &self.path(LIST)).map(drop).map_err(refused)
+            }
+            Step::Reissue => [".issued", ""].iter().try_for_each(|ending| {
+                let [new, own, old] =
+                    [NEXT_KEY, KEY, FORMER_KEY].map(|key| format!("{key}{ending}"));
+                if self.has(&new) {
+                    self.rename(&own, &old)?;
+                }
+                self.rename(&new, &own)
+            }),
+            Step::Drop => trust_only(&self.open_keys()?).map_err(refused),
+        }
+    }
+
+    /// It takes the next authority that the operator has put there, or else makes one.
+    pub(super) fn rotate_tls(&self, step: Step) -> Result<(), Failure> {
+        match step {
+            Step::Add => {
+                if !self.has(NEXT_TLS_CA) && !self.has(NEXT_TLS_KEY) {
+                    self.create_tls(NEXT_TLS_CA, NEXT_TLS_KEY)?;
+                }
+
+                let trial = self.read_tls(NEXT_TLS_CA, NEXT_TLS_KEY)?.issue("trial", &[], DAY);
+                trial.map_err(failed(&self.path(NEXT_TLS_CA)))?;
+                write(&self.path(TLS_CA), &self.with_appended(TLS_CA, NEXT_TLS_CA)?, PUBLIC)
+            }
+            Step::Reissue => self.rename(NEXT_TLS_KEY, TLS_KEY),
+            // A rename would fail if the folder is a link to another disk.
+            Step::Drop => {
+                let file = self.path(NEXT_TLS_CA);
+                let Some(new) = read_if_present(&file)? else { return Ok(()) };
+                write(&self.path(TLS_CA), &new, PUBLIC)?;
+                fs::remove_file(&file).map_err(failed(&file))
+            }
+        }
+    }
+
+    /// If the file of authorities is lost, the longest copy for a host has all revocations.
+    fn recover_list(&self, inventory: &Inventory) -> Result<(), Failure> {
+        if self.has(LIST) {
+            return Ok(());
+        }
+
+        let copies = inventory
+            .members()
+            .map(|host| read_if_present(&self.of_host(host).join("authorities.txt")));
+        let copies = copies.collect::<Result<Vec<_>, _>>()?;
+        match copies.into_iter().flatten().max_by_key(String::len) {
+            Some(list) => write(&self.path(LIST), &list, PUBLIC),
+            None => Err(failed(&self.path(LIST))("copy it from /etc/tidings on a host")),
+        }
+    }
+
+    fn read_tls(&self, certificate: &str, key: &str) -> Result<issuing::Authority, Failure> {
+        issuing::Authority::from_pem(&self.read(certificate)?, &self.read(key)?)
+            .map_err(failed(&self.path(key)))
+    }
+
+    fn add_key(&self, keyring: &str) -> Result<(), Failure> {
+        let today = jiff::Zoned::now().date().to_string();
+        tidings::keyring::add_key(&self.path(keyring), &today)
+            .map(drop)
+            .map_err(failed(&self.path(keyring)))
+    }
+
+    /// The text of one file, and then that of another unless the first has it already.
+    fn with_appended(&self, first: &str, second: &str) -> Result<String, Failure> {
+        let first = self.read(first)?;
+        let second = self.read(second)?;
+        Ok(if first.contains(&second) { first } else { format!("{}\n{second}", first.trim_end()) })
+    }
+}
+
+/// An agent refuses a keyring with more.
+const KEYS_MAX: usize = 8;
+const IF_LOST: &str = "if the key is lost, run `tidings setup rotate FOLDER";

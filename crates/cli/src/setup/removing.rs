@@ -1,0 +1,122 @@
+//! `setup remove`: revokes hosts, and takes them out of the folder.
+
+use tidings::signatures::Authority;
+use tidings_server::api::ring;
+use tidings_server::failure::Failure;
+
+use super::Remove;
+use super::asking::{first_ready, get, voters};
+use super::folder::{Folder, HOSTS, create_folder, quoted, refused};
+use super::host::Sources;
+use super::inventory::{Host, Inventory};
+use super::pool::Pool;
+use crate::{block_on, print_line, warn};
+
+/// The folders of removed hosts, which may have an operator's edits.
+const REMOVED: &str = "removed";
+
+pub(super) fn run(Remove { folder, names, force }: &Remove) -> Result<(), Failure> {
+    let (folder, mut inventory) = Folder::open(folder)?;
+    folder.check_names(&inventory, names)?;
+    let removed = Vec::from_iter(inventory.hosts.extract_if(.., |host| names.contains(&host.name)));
+    if inventory.voters().next().is_none() {
+        return Err(Failure::Misuse(
+            "no voter would be left: run `tidings setup add --voter` first".to_owned(),
+        ));
+    }
+
+    let keys = folder.trusted_keys()?;
+    let wan = inventory.wan.as_ref().filter(|_| removed.iter().any(|host| host.gateway));
+    let pool = wan.map(|wan| Pool::open(&wan.pool)?.with_gateways(&inventory)).transpose()?;
+    if inventory.founded && !force && removed.iter().any(|host| host.voter || host.store) {
+        block_on(check_duties(&folder, &inventory, names)).map_err(|failure| {
+            Failure::Failed(format!("nothing was changed: {failure}; --force skips this check"))
+        })?;
+    }
+
+    for host in &removed {
+        revoke(&keys, &host.name)?;
+        if let Some(pool) = pool.as_ref().filter(|_| host.gateway) {
+            revoke(&pool.trusted_keys()?, &inventory.name_in_pool(host))?;
+        }
+    }
+
+    let sources = Sources { folder: &folder, inventory: &inventory, pool: pool.as_ref() };
+    let changes = sources.update_all(|_, _| Ok(()))?;
+    pool.map_or(Ok(()), Pool::save)?;
+    put_away(&folder, &removed)?;
+    folder.save(&inventory)?;
+
+    changes.print(&folder)?;
+    print_line(&format!(
+        "then: unless their disks are wiped, run `tidings setup rotate {} {}`",
+        quoted(folder.root()),
+        secrets_of(&removed).join(" ")
+    ))
+}
+
+/// A revoked host can hand nothing over, and counts against the quorums as a dead one does.
+async fn check_duties(
+    folder: &Folder,
+    inventory: &Inventory,
+    names: &[String],
+) -> Result<(), Failure> {
+    let voters = voters(folder, inventory)?;
+    let (agent, status) = first_ready(&voters).await?;
+
+    let voting = status.consensus.map(|log| log.voters).unwrap_or_default();
+    if let Some(name) = names.iter().find(|name| voting.contains(name)) {
+        let others = Vec::from_iter(inventory.voters().map(|host| &*host.name)).join(" ");
+        return Err(Failure::Failed(format!(
+            "{name} still votes: run `tidings consensus voters set {others}`"
+        )));
+    }
+
+    if status.store.is_some_and(|store| store.epoch.is_some()) {
+        let ring::Status { members, .. } = get(agent, "/v1/tidings/ring").await?;
+        if let Some(name) =
+            names.iter().find(|name| members.iter().any(|member| member.name == **name))
+        {
+            return Err(Failure::Failed(format!(
+                "{name} still keeps keys of the store: run `tidings store commit --remove {name}`"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// During a change of the authority, a host may have a certificate of each.
+fn revoke(keys: &[Authority], name: &str) -> Result<(), Failure> {
+    for key in keys {
+        let issued = key.issued().map_err(refused)?;
+        let is_valid =
+            issued.certificates.iter().any(|(of, is_revoked)| of.name == name && !is_revoked);
+        if is_valid || !issued.is_complete {
+            key.revoke(name).map_err(refused)?;
+        }
+    }
+
+    let others = keys.first().map(Authority::others).transpose().map_err(refused)?;
+    if others.is_none_or(|others| others.len() >= keys.len()) {
+        warn(&format!(
+            "the key of an authority is missing, so {name} may stay a member until `tidings setup \
+             rotate` has replaced the authority"
+        ));
+    }
+    Ok(())
+}
+
+fn put_away(folder: &Folder, removed: &[Host]) -> Result<(), Failure> {
+    create_folder(&folder.path(REMOVED))?;
+    let now = jiff::Timestamp::now().as_millisecond();
+    removed.iter().try_for_each(|Host { name, .. }| {
+        folder.rename(&format!("{HOSTS}/{name}"), &format!("{REMOVED}/{name}-{now}"))
+    })
+}
+
+fn secrets_of(removed: &[Host]) -> Vec<&'static str> {
+    let mut secrets = vec!["keyring", "metrics-token", "dns-token"];
+    secrets.extend(removed.iter().any(|host| host.voter).then_some("recovery-token"));
+    secrets.extend(removed.iter().any(|host| host.store).then_some("redis-password"));
+    secrets
+}

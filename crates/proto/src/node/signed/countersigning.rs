@@ -1,0 +1,132 @@
+//! Keeps the records of access control, the external services and the prepared queries complete in the
+//! document of every administrator. So the loss of one document neither removes nor revives any.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::base::policy::{ACL, BOOTSTRAPPED, EXTERNALS};
+use crate::io::{Alarm, CommandError};
+use crate::membership::facts::Facts;
+use crate::node::signed::{Signed, SignedCx};
+use crate::node::swim::Swim;
+use crate::signed::content::{Items, SignedItem};
+use crate::trust::certificate::{Role, TIME_MAX};
+
+pub(super) const COUNTERSIGNED: [&str; 2] = [ACL, EXTERNALS];
+
+#[derive(Default)]
+pub(super) struct Countersigning {
+    /// This process has compared its documents with those of a peer, while it reached a majority of
+    /// the members or of the administrators.
+    has_compared: bool,
+    /// The keyspaces in which another document may have items that the one of this node lacks.
+    changed: BTreeSet<&'static str>,
+}
+
+impl Countersigning {
+    pub(super) fn note_change(&mut self, keyspace: &str) {
+        self.changed.extend(COUNTERSIGNED.into_iter().find(|name| *name == keyspace));
+    }
+
+    /// The disk may be an old copy, and the next version would then replace later deletes.
+    fn may_be_behind(&self, swim: &Swim) -> bool {
+        let is_whole_cluster = swim.table().size() == 1 && swim.is_majority();
+        !self.has_compared && !is_whole_cluster
+    }
+}
+
+/// Nobody could overwrite an item with the last possible time, so it ends with its author.
+pub(super) fn may_outlast_author(item: &SignedItem) -> bool {
+    item.written_ms < TIME_MAX / 2
+}
+
+impl Signed {
+    /// Why this node must not sign the keyspace now, even if it has the role.
+    pub(crate) fn acl_obstacle(&self, swim: &Swim) -> Option<String> {
+        if self.countersigning.may_be_behind(swim) {
+            let why = "this administrator has not reached most administrators or most members since \
+                its start: bring them back, or remove them with `tidings force-leave --failed`";
+            return Some(why.to_owned());
+        }
+        if self.documents_of(ACL).next().is_some() {
+            return None;
+        }
+        // A release before issuers ends each pull at a root of this keyspace.
+        let is_older = |facts: &&Facts| facts.proof.as_ref().is_some_and(|it| !it.knows_issuers);
+        let live = swim.table().live().iter().map(|&slot| &**swim.table().facts(slot));
+        let older = live.chain(swim.absent().map(|(facts, _)| facts)).find(is_older)?;
+        Some(format!("{:?} cannot read signed policies: upgrade it, or remove it", older.name))
+    }
+}
+
+/// Other administrators sign the records of this one too, so they have what its disk may have lost.
+fn reaches_most_administrators(swim: &Swim) -> bool {
+    let is_administrator = |facts: &&Facts| {
+        facts.proof.as_ref().is_some_and(|proof| proof.certificate.has(Role::Administrator))
+    };
+    let live = swim.table().live().iter().map(|&slot| &**swim.table().facts(slot));
+    let reached = live.filter(is_administrator).count();
+    let missed = swim.absent().map(|(facts, _)| facts).filter(is_administrator).count();
+    reached > 0 && reached >= missed
+}
+
+impl SignedCx<'_> {
+    pub(super) fn on_compared(&mut self) {
+        let has_compared = &mut self.signed.countersigning.has_compared;
+        *has_compared =
+            *has_compared || self.swim.is_majority() || reaches_most_administrators(self.swim);
+
+        if *has_compared {
+            self.signed.revoked.on_compared(self.env.now.mono, self.env.config.probe_period);
+        }
+    }
+
+    /// Signs what other administrators have written. Returns false if it has to be tried again.
+    pub(super) fn countersign(&mut self) -> bool {
+        if self.env.check_role(Role::Administrator, "").is_err() {
+            return true;
+        }
+
+        let mut changed = self.signed.countersigning.changed.clone();
+        changed.retain(|keyspace| !self.countersign_in(keyspace));
+        self.signed.countersigning.changed = changed;
+
+        let has_unsigned = !self.env.requires_signatures()
+            && self.replica.store().with_prefix(ACL, b"").any(|it| *it.entry.key != *BOOTSTRAPPED);
+        let waits_to_mirror = has_unsigned && self.may_sign(ACL).is_err();
+        self.signed.countersigning.changed.is_empty() && !waits_to_mirror
+    }
+
+    /// Returns false if it has to be tried again.
+    fn countersign_in(&mut self, keyspace: &str) -> bool {
+        if self.signed.countersigning.may_be_behind(self.swim) || self.may_sign(keyspace).is_err() {
+            return false;
+        }
+
+        let own = self.signed.document(&self.own_subject(keyspace));
+        let own = own.map(|document| &document.content.items);
+        let lacking: Items = (self.signed.items(keyspace, b""))
+            .filter(|(_, shown)| may_outlast_author(&shown.item))
+            .filter(|(key, shown)| own.and_then(|items| items.get(*key)) != Some(&shown.item))
+            .map(|(key, shown)| (Arc::clone(key), shown.item.clone()))
+            .collect();
+        if lacking.is_empty() {
+            return true;
+        }
+
+        let mut items = self.own_items(keyspace);
+        items.extend(lacking);
+        match self.sign(keyspace, items) {
+            Ok(_) => true,
+            // Only a change can make room, and that starts another attempt.
+            Err(CommandError::Full { what, max }) => {
+                self.env.alarm(Alarm::Full { what, max });
+                true
+            }
+            Err(error) => {
+                self.replica().count_refusal(&error);
+                false
+            }
+        }
+    }
+}

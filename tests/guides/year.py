@@ -1,0 +1,208 @@
+"""Takes a cluster from `tidings setup` through a year under load, with the commands of the manual.
+
+After each step, all data must be there, no earlier secret may work, and the verdict must be OK.
+libfaketime moves the clocks of all hosts together.
+"""
+
+import json
+import re
+import shutil
+import time
+from functools import partial
+from pathlib import Path
+
+from tests.harness import add_switches, eventually, peers, require, steps, wait
+from tests.store.trials import faketime
+
+from .ledger import AGENT, Ledger
+from .production import Operator, install
+
+NAMES = ["a", "b", "c", "web-1", "d", "e", "f", "web-2"]
+ADDRESSES = {name: f"10.0.0.{place + 1}" for place, name in enumerate(NAMES)}
+TOKENS = ["operator.token", "recovery.token", "metrics.token", "dns.token"]
+SECRETS = [*TOKENS, "redis.password", "keyring", "tls-ca.pem"]
+PRODUCTION = list(steps("start/production"))
+ROTATING = list(steps("operating/rotating"))
+REQUEST = "openssl req -x509 -newkey rsa:2048 -nodes -days 3650"
+PREPARATIONS = {
+    "after the loss of their keys": "rm -r cluster/authority && mkdir -m 700 cluster/authority",
+    "with a company's intermediate authority": f"""set -e; next=cluster/authority/next-tls-ca
+        {REQUEST} -subj /O=Company/CN=Root -keyout root.key -out root.pem
+        {REQUEST} -subj /DC=com/DC=example/CN=Hosts -CA root.pem -CAkey root.key \\
+            -keyout $next.key -out $next.pem
+        cat root.pem >> $next.pem""",
+}
+CLOCK = Path("clock").resolve()
+
+
+class Year:
+    def __init__(self) -> None:
+        CLOCK.write_text("+0d")
+        library = shutil.copy(faketime(), Path.cwd())
+        variables = f"LD_PRELOAD={library} FAKETIME_TIMESTAMP_FILE={CLOCK} FAKETIME_DISABLE_SHM=1"
+        variables += " FAKETIME_CACHE_DURATION=1 DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1"
+
+        self.hosts = install(ADDRESSES, variables)
+        self.me = Operator()
+        self.me.inside += variables.split()
+        self.began = time.monotonic()
+        self.earlier: set[tuple[str, str]] = set()
+
+        self.follow("setup init", ". cluster/env")
+        self.follow("setup add", "deploy()")
+        self.ledger = Ledger(self.me)
+
+    def members(self) -> list[str]:
+        return self.me.run("ls cluster/hosts").split()
+
+    def type(self, commands: list[tuple[str, str, str]], names: dict[str, str]) -> None:
+        """`names` has the hosts that stand for those of the manual."""
+        words = names | {ADDRESSES[old]: ADDRESSES[new] for old, new in names.items()}
+        for label, command, expected in commands:
+            adapted = re.sub(r"[\w.-]+", lambda word: words.get(word[0], word[0]), command)
+            self.me.steps = [(label, adapted, expected)]
+            self.me.follow(adapted)
+
+    def follow(self, first: str, last: str, names: dict[str, str] | None = None) -> None:
+        """The commands of the production page from one with these words to one with those."""
+        start = next(at for at, step in enumerate(PRODUCTION) if first in step[1])
+        end = next(at for at, step in enumerate(PRODUCTION) if at >= start and last in step[1])
+        self.type(PRODUCTION[start : end + 1], names or {})
+
+    def do(self, task: str, names: dict[str, str] | None = None) -> None:
+        self.type([step for step in ROTATING if step[0] == task], names or {})
+
+    def check(self, step: str) -> None:
+        present = {(name, self.me.read(name)) for name in SECRETS}
+        for name in self.members():
+            eventually(partial(self.ledger.check, self.hosts[name]))
+        for name, secret in self.earlier | present:
+            works = self.accepts(name, secret)
+            require(works == ((name, secret) in present), f"{name} {secret}: accepted is {works}")
+        self.earlier |= present
+
+        eventually(lambda: self.me.type("tidings status --check --cluster"), 2)
+        print(f"{time.monotonic() - self.began:3.0f} s: {step}", flush=True)
+
+    def accepts(self, name: str, secret: str) -> bool:
+        hosts = [self.hosts[member] for member in self.members()]
+        if name in TOKENS:
+            path = "/v1/acl/token/self" if name == "dns.token" else "/metrics"
+            return any(host.ask(AGENT, "GET", path, token=secret)[0] == 200 for host in hosts)
+        if name == "keyring":
+            used = json.loads(self.me.type("tidings keyring list --json"))
+            require(len(used) == 1, f"the members have the keys {used}")
+            return any(secret in host.run("cat /etc/tidings/keyring") for host in hosts)
+
+        self.me.write("secret", secret)
+        redis = "valkey-cli -e --tls --insecure -p 6380 --user app --pass $(cat secret)"
+        command = {
+            "tls-ca.pem": "curl -sf --cacert secret https://{}:8501/healthz",
+            "redis.password": f"LD_PRELOAD= {redis} -h {{}} publish news 1",
+        }[name]
+        return any(self.me.attempt(command.format(host.address))[0] for host in hosts)
+
+    def replace_hosts(self) -> None:
+        for row in ["abcd", "bcde", "cdef"]:
+            # The agent that stops may cut off one request.
+            with self.ledger.load(failures_max=1):
+                self.ledger.change_records(self.hosts[row[0]])
+                self.me.fails(f"tidings setup remove cluster {row[0]}", "still votes")
+                self.do("replace", dict(zip("abcd", row, strict=True)))
+                self.do("secrets")
+            self.check(f"{row[3]} has replaced {row[0]}, and its secrets are changed")
+
+        with self.ledger.load():
+            self.follow("setup add", "ssh", {"web-1": "web-2"})
+            self.follow("systemctl stop", "deploy")
+            self.do("secrets")
+        self.check("web-2 has replaced web-1")
+
+    def change_authorities(self) -> None:
+        for case, how in PREPARATIONS.items():
+            before = self.authorities()
+            self.me.run(how)
+            with self.ledger.load():
+                self.do("all")
+            require(not before & self.authorities(), "the old authority is still trusted")
+            kept = [name for name in SECRETS if (name, self.me.read(name)) in self.earlier]
+            require(not kept, f"these are not replaced: {kept}")
+            self.check(f"all secrets and both authorities are changed, {case}")
+
+        require(self.accepts("tls-ca.pem", self.me.run("cat root.pem")), "the chain is incomplete")
+
+    def authorities(self) -> set[str]:
+        return set(json.loads(self.me.type("tidings certificates --json"))["authorities"])
+
+    def lose_dns_token(self) -> None:
+        host = self.hosts["web-2"]
+        _, token = host.ask(AGENT, "GET", "/v1/acl/token/self", token=self.me.read("dns.token"))
+        self.ledger.ask(host, f"DELETE acl/token/{token['AccessorID']}")
+        self.expect("setup rotate FOLDER dns-token")
+
+        self.me.type("tidings setup rotate cluster dns-token")
+        self.me.fails("tidings setup rotate cluster", "d has not loaded this folder's tokens")
+        self.me.type("deploy; tidings setup rotate cluster; tidings setup rotate cluster")
+        self.check("the lost token of DNS is replaced")
+
+    def expect(self, words: str) -> None:
+        eventually(lambda: self.me.fails(". cluster/env; tidings status --check --cluster", words))
+
+    def let_certificates_expire(self) -> None:
+        CLOCK.write_text("+325d")
+        self.expect("At f: ")
+        self.expect("tidings setup renew")
+
+        CLOCK.write_text("+366d")
+        for name in self.members():
+            ask = partial(self.hosts[name].ask, AGENT, "GET", "/readyz")
+            wait(f"{name} is out", lambda ask=ask: ask()[0] == 503)
+        self.follow("setup renew", "deploy")
+        self.check("all certificates have expired, and are renewed")
+
+    def lose_disks(self) -> None:
+        wipe = "systemctl stop; rm -rf /var/lib/tidings /etc/tidings/*"
+        self.me.type(f"for host in {' '.join(NAMES)}; do ssh $host '{wipe}' & done; wait")
+
+    def restore(self) -> None:
+        members = ". cluster/env; TIDINGS_TOKEN=$(cat cluster/recovery.token) tidings members"
+        wait("all join", lambda: self.me.attempt(members)[1].count(" alive") == len(self.members()))
+        self.type(PRODUCTION[-3:], {})
+
+    def restore_twice(self) -> None:
+        voters = dict(zip("abc", "def", strict=True))
+        self.me.type(f"tidings --http-addr https://{ADDRESSES['web-2']}:8501 backup monday")
+        self.do("all")
+
+        self.lose_disks()
+        self.follow("scp", "ssh", voters)
+        self.follow("hosts/web-1", "ssh", {"web-1": "web-2"})
+        self.restore()
+        self.check("the cluster is restored from a backup that is older than its secrets")
+
+        self.lose_disks()
+        self.me.run("rm -r cluster")
+        self.me.before = "set -e"
+        self.follow("setup init", "ssh")
+        self.restore()
+        self.check("the cluster is restored from the backup alone")
+
+
+def main() -> None:
+    add_switches()
+    peers.offer("dig", "valkey-cli")
+    year = Year()
+    with year.ledger.load():
+        year.ledger.change_records(year.hosts["web-1"])
+        eventually(lambda: require(all(year.ledger.written.values()), "no write has succeeded"))
+    year.check("the cluster is founded")
+
+    year.replace_hosts()
+    year.change_authorities()
+    year.lose_dns_token()
+    year.let_certificates_expire()
+    year.restore_twice()
+    print(f"{len(year.ledger.failures)} of {year.ledger.attempts} writes failed, and none is lost")
+
+
+main()
