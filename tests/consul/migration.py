@@ -50,6 +50,9 @@ seed_majority = true
 SYSTEMCTL = """#!/bin/bash
 verb=$1 unit=${!#}
 if [ "$verb" = set-environment ]; then echo "${@:2}" > environment; exit; fi
+if [ "$verb" = disable ]; then # many units of Consul stop it like this
+    grep -qx ExecStop= /etc/systemd/system/consul.service.d/*.conf || consul leave
+fi
 if [ -e "$unit.pid" ]; then
     kill "$(cat "$unit.pid")"
     while readlink "/proc/$(cat "$unit.pid")/exe"; do sleep 0.05; done > /dev/null
@@ -108,8 +111,9 @@ def start_with_consul() -> dict[str, Machine]:
     return hosts
 
 
-def follow_guide(hosts: dict[str, Machine]) -> None:
-    for only, first, second in steps("guides/from-consul"):
+def follow_guide(hosts: dict[str, Machine], part: list[tuple[str, str, str]]) -> None:
+    for label, first, second in part:
+        only = label.removeprefix("back").strip()
         for host in [hosts[only]] if only else hosts.values():
             if first.startswith("/etc/"):
                 host.write(first, second, "a")
@@ -141,24 +145,70 @@ def check_after_boot(hosts: list[Machine]) -> None:
             host.type(f"consul kv get -detailed {key} | sed -n 's/^Flags *//p'", str(flags))
 
 
-def main() -> None:
-    peers.offer("consul", "dig", "nft")
-    peers.add_script("systemctl", SYSTEMCTL)
-    hosts = start_with_consul()
+def check_other_addresses(host: Machine, neighbour: Machine) -> None:
+    """A web server stands for an agent that listens there."""
+    for address in ["::1", host.address]:
+        host.start("stand-in", [sys.executable, "-m", "http.server", "--bind", address, "8510"])
+    for client, address in [(host, "[::1]"), (host, host.address), (neighbour, host.address)]:
+        client.type(f"curl -s -o /dev/null -w '%{{http_code}}' 'http://{address}:8500/'", "200")
+
+
+def go_back_and_return(hosts: dict[str, Machine], part: list[tuple[str, str, str]]) -> None:
+    host = hosts["10.0.0.2"]
+    # With any other rule for NAT, as Docker has, connections stay redirected.
+    chain = "chain other { type nat hook output priority 0; tcp dport 1 redirect to 2; }"
+    host.type(f"nft 'table ip docker {{ {chain}; }}'")
+    host.type("consul kv put watched first && consul kv delete größe")
+    hosts["10.0.0.1"].type("consul kv get -keys | xargs", "app/ watched")
+
+    show = "jq -r '.Value | @base64d' > seen"
+    watch = host.start("watch", ["consul", "watch", "-type=key", "-key=watched", show])
+    host.type("cat seen", "first")
+    follow_guide(hosts, part)
+
+    host.type("curl -s localhost:8500/v1/agent/self | jq '.Stats | has(\"tidings\")'", "false")
+    host.type("consul kv get -keys | xargs", "app/ watched")
+    host.type("consul kv put watched second")
+    host.type("cat seen", "second")
+    watch.stop()
+
+    for machine in hosts.values():
+        machine.type("nft -f /etc/tidings/redirect.nft")
+    hosts["10.0.0.1"].type("tidings kv import @consul.json")
+
+
+def follow_with_clients(hosts: dict[str, Machine], part: list[tuple[str, str, str]]) -> int:
+    """Returns the number of lookups."""
     clients = [
         host.start("client", [sys.executable, str(Path(__file__).with_name("lookups.py"))])
         for host in hosts.values()
     ]
     let_look_up(clients)
-    follow_guide(hosts)
+    follow_guide(hosts, part)
     let_look_up(clients)
     for client in clients:
         client.stop()
     results = Counter(line for client in clients for line in lookups(client))
     if wrong := {line: times for line, times in results.items() if not line.endswith(" 3")}:
         raise SystemExit(f"FAILED: these lookups did not find three instances: {wrong}")
+    return results.total()
+
+
+def main() -> None:
+    peers.offer("consul", "dig", "nft")
+    peers.add_script("systemctl", SYSTEMCTL)
+    hosts = start_with_consul()
+
+    guide = list(steps("guides/from-consul"))
+    removal = next(at for at, step in enumerate(guide) if "stop.conf" in step[1])
+    back = next(at for at, step in enumerate(guide) if step[0].startswith("back"))
+
+    total = follow_with_clients(hosts, guide[:removal])
+    check_other_addresses(hosts["10.0.0.1"], hosts["10.0.0.2"])
+    go_back_and_return(hosts, guide[back:])
+    total += follow_with_clients(hosts, guide[removal:back])
     check_after_boot(list(hosts.values()))
-    print(f"docs/guides/from-consul.md works: all {results.total()} lookups found all instances")
+    print(f"docs/guides/from-consul.md works: all {total} lookups found all instances")
 
 
 if __name__ == "__main__":
