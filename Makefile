@@ -2,7 +2,7 @@
 .PHONY: help demo demo-locks demo-store demo-sites build package release test-package test-release test-crates fix
 .PHONY: check test test-changed coverage test-integrations test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
-.PHONY: bench bench-readme reconcile predict results results-store
+.PHONY: soak-year bench bench-readme reconcile predict results results-store
 
 export CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -156,7 +156,7 @@ reconcile: build            ## measures each method of sync with 10^6 keys
 predict: build              ## how long a key takes to reach 50 real agents, compared with `tidings plan`
 	./bench/predict.py > docs/results/prediction.md
 
-soak: soak-tests soak-models soak-store soak-consensus soak-troubles ## all long runs
+soak: soak-tests soak-models soak-store soak-consensus soak-troubles soak-year ## all long runs
 
 soak-tests:                 ## the full counts: 10,000 nodes, 10^6 schedules, 100 kills
 	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1
@@ -177,6 +177,9 @@ soak-store: $(if $(TIDINGS_BIN),,build) ## fifteen minutes of faults for five ag
 
 soak-troubles: $(if $(TIDINGS_BIN),,build) ## the verdict, the alerts and the advice in each kind of trouble (needs root); ONLY="NAME..." selects some
 	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/monitoring/run troubles $(ONLY)
+
+soak-year: $(if $(TIDINGS_BIN),,build) ## a cluster from `setup` gets new hosts, secrets and authorities, and is restored (needs root)
+	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/run guides/year
 
 results-store:              ## what hints, read repair and Merkle repair each contribute
 	$(CARGO) test --workspace --locked --test scenarios -- --ignored write_the_page

@@ -29,6 +29,7 @@ PATRONI = "consul dig patroni-postgresql"
 KUBECTL = "kubernetes-client"
 API_SERVER = f"etcd kubernetes-server {KUBECTL}"
 PROGRAMS = "valkey python-programs node-programs php-programs ruby-programs"
+LIBRARIES = "valkey node-libraries php-libraries"
 PICTURES = "[--pictures FOLDER]"
 # Its clients take all the CPU that they get. Beside other parts it takes three times as long.
 UPGRADE = Part("upgrade/rolling", "upgrade.rolling", 190, MACHINE, on_disk=True)
@@ -48,7 +49,8 @@ PARTS = [
     Part("guides/haproxy", "guides.reader haproxy", 10, LIGHT, PROXIES, root=True),
     Part("guides/instances", "guides.haproxy", 70, LIGHT, "haproxy"),
     Part("guides/production", "guides.production", 85, ORDINARY, "valkey dig", root=True),
-    Part("guides/year", "guides.year", 480, ORDINARY, "valkey dig libfaketime", root=True),
+    Part("guides/year", "guides.year", 480, ORDINARY, "valkey dig libfaketime", root=True,
+         on_request=True),
     Part("guides/two-sites", "guides.two_sites", 15, ORDINARY, "", root=True),
     Part("kubernetes/reporter", "kubernetes.reporter.story", 55, HEAVY, API_SERVER, root=True),
     Part("kubernetes/ipv4", "kubernetes.pods.all ipv4", 90, LIGHT, KUBECTL, root=True),
@@ -69,6 +71,9 @@ PARTS = [
          "prometheus libfaketime nft", "[TROUBLE...]", root=True, on_request=True),
     Part("redis/port", "redis.port", 45, ORDINARY, "valkey redis-py redis-npm redis-exporter"),
     Part("redis/programs", "redis.programs", 40, ORDINARY, PROGRAMS, "[all | PROGRAM...]"),
+    Part("redis/libraries", "redis.further", 20, ORDINARY, LIBRARIES),
+    Part("redis/survey", "redis.further all", 120, ORDINARY,
+         f"{LIBRARIES} python-libraries ruby-libraries", "[LIBRARY...]", on_request=True),
     Part("redis/outages", "redis.outages", 25, ORDINARY, f"{PROGRAMS} predis", root=True),
     Part("redis/removal", "redis.removal", 30, ORDINARY, "valkey node-redis"),
     Part("store/restoring", "store.restoring", 90, ORDINARY, "", "[CASE...]", on_disk=True),

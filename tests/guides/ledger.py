@@ -75,7 +75,9 @@ class Ledger:
                 self.failures.append(printed)
 
     def check(self, host: Host) -> None:
-        keys = {it["Key"]: base64.b64decode(it["Value"]) for it in self.ask(host, "GET kv/?recurse")}
+        keys = {
+            it["Key"]: base64.b64decode(it["Value"]) for it in self.ask(host, "GET kv/?recurse")
+        }
         for command in WRITES[:2]:
             prefix = command.split()[-1]
             lost = [it for it in self.written[command] if keys.get(prefix + it) != it.encode()]

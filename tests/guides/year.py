@@ -90,7 +90,7 @@ class Year:
             path = "/v1/acl/token/self" if name == "dns.token" else "/metrics"
             return any(host.ask(AGENT, "GET", path, token=secret)[0] == 200 for host in hosts)
         if name == "keyring":
-            used = json.loads(self.me.type("tidings keyring list --json"))
+            used = json.loads(self.me.type("tidings keyring list --json 2> /dev/null"))
             require(len(used) == 1, f"the members have the keys {used}")
             return any(secret in host.run("cat /etc/tidings/keyring") for host in hosts)
 
@@ -132,7 +132,19 @@ class Year:
         require(self.accepts("tls-ca.pem", self.me.run("cat root.pem")), "the chain is incomplete")
 
     def authorities(self) -> set[str]:
-        return set(json.loads(self.me.type("tidings certificates --json"))["authorities"])
+        return set(
+            json.loads(self.me.type("tidings certificates --json 2> /dev/null"))["authorities"]
+        )
+
+    def rotate_without_voter(self) -> None:
+        self.me.type("ssh f systemctl stop")
+        for _ in range(3):
+            printed = self.me.type("tidings setup rotate cluster authority --force; deploy || true")
+            require(printed.endswith("not up to date: f"), printed)
+            time.sleep(2)  # --force does not wait for gossip
+
+        self.me.type("ssh f systemctl start; tidings setup rotate cluster")
+        self.check("the authority is changed while a voter is down")
 
     def lose_dns_token(self) -> None:
         host = self.hosts["web-2"]
@@ -164,10 +176,10 @@ class Year:
         wipe = "systemctl stop; rm -rf /var/lib/tidings /etc/tidings/*"
         self.me.type(f"for host in {' '.join(NAMES)}; do ssh $host '{wipe}' & done; wait")
 
-    def restore(self) -> None:
+    def restore(self, voters: dict[str, str]) -> None:
         members = ". cluster/env; TIDINGS_TOKEN=$(cat cluster/recovery.token) tidings members"
         wait("all join", lambda: self.me.attempt(members)[1].count(" alive") == len(self.members()))
-        self.type(PRODUCTION[-3:], {})
+        self.type(PRODUCTION[-3:], voters)
 
     def restore_twice(self) -> None:
         voters = dict(zip("abc", "def", strict=True))
@@ -177,14 +189,14 @@ class Year:
         self.lose_disks()
         self.follow("scp", "ssh", voters)
         self.follow("hosts/web-1", "ssh", {"web-1": "web-2"})
-        self.restore()
+        self.restore(voters)
         self.check("the cluster is restored from a backup that is older than its secrets")
 
         self.lose_disks()
         self.me.run("rm -r cluster")
         self.me.before = "set -e"
         self.follow("setup init", "ssh")
-        self.restore()
+        self.restore({})
         self.check("the cluster is restored from the backup alone")
 
 
@@ -199,6 +211,7 @@ def main() -> None:
 
     year.replace_hosts()
     year.change_authorities()
+    year.rotate_without_voter()
     year.lose_dns_token()
     year.let_certificates_expire()
     year.restore_twice()

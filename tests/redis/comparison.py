@@ -44,6 +44,18 @@ FORMS = """
     SET k v IFEQ v, SET k v IFEQ v x, DELIFEQ k v, COPY g g, COPY g g REPLACE, SUNIONSTORE g g g,
     SINTERSTORE g g g, SDIFFSTORE g g g, SET r v, HSET r v v, DEL r
 """
+SORTED_FORMS = """
+    ZADD k z v, ZADD k z v z v z v, ZADD k a z v, ZADD k a a z v z v, ZADD k a INCR z v, DEL k,
+    ZINCRBY k z v, ZREM k v v, ZCARD k, ZSCORE k v, ZMSCORE k v v, ZCOUNT k b b, ZRANK k v,
+    ZREVRANK k v WITHSCORE, ZRANGE k i i, ZRANGE k i i REV WITHSCORES, ZREVRANGE k i i,
+    ZRANGE k b b BYSCORE LIMIT i i, ZRANGEBYSCORE k b b WITHSCORES, ZRANGE k 0 -1 WITHSCORES,
+    ZREVRANGEBYSCORE k b b LIMIT i i, ZREMRANGEBYSCORE k b b, ZREMRANGEBYRANK k i i, ZPOPMIN k,
+    ZPOPMAX k i, ZSCAN k 0 MATCH p, ZSCAN k 0 NOSCORES, ZRANDMEMBER k, ZRANDMEMBER k i WITHSCORES,
+    ZUNIONSTORE g 2 g g WEIGHTS i i, ZINTERSTORE g 2 g g AGGREGATE MAX, ZDIFFSTORE g 2 g g,
+    ZADD l 0 v 0 v, ZLEXCOUNT l w w, ZRANGEBYLEX l w w LIMIT i i, ZREVRANGEBYLEX l w w,
+    ZRANGE l w w BYLEX, ZREMRANGEBYLEX l w w
+"""
+SCORES = b"0 1 1 2 -3 0.5 0.1 inf -inf 1e30 1e-7 1767225600.25 1767225600123456 x".split()
 SCRIPTS = Path(__file__).with_name("scripts.lua").read_bytes().splitlines()[1:]
 CALL = b"return redis.pcall(unpack(ARGV))"
 # A longer or shorter form of these is another command, with a listed difference.
@@ -100,7 +112,9 @@ class Commands:
         self.slot = [b"{%d\xff}:%d" % (seed, n) for n in range(3)]
         self.keys = [b"%d:%d" % (seed, n) for n in range(4)] + self.slot
         self.real = b"%d:real" % seed  # It gets no number that 64-bit floats would round.
-        self.forms = [form.split() for form in FORMS.split(",")]
+        self.names = b"%d:names" % seed  # Ranges of names need equal scores.
+        forms = [FORMS] + [SORTED_FORMS] * [0, 1, 9][seed % 3]
+        self.forms = [form.split() for form in ",".join(forms).split(",")]
 
     def group(self) -> list[Command]:
         """A command, a transaction or a script."""
@@ -113,7 +127,7 @@ class Commands:
             changes = [[b"GET", key], [b"INCR", key], [b"SET", key, b"1"], [b"DEL", key]]
             return [[b"SET", key, b"1"], [b"WATCH", key], choice(changes), *self.transaction("g")]
         if roll < 0.19:
-            return [[b"EVAL", CALL, b"3", *self.slot, *self.on_keys("g")]]
+            return [[b"EVAL", CALL, b"1", self.slot[0], *self.on_keys("g")]]
         if roll < 0.27:
             script, rest = choice(SCRIPTS), [self.argument(it)[0] for it in "2ggvn"]
             digest = hashlib.sha1(script).hexdigest().encode()
@@ -160,6 +174,9 @@ class Commands:
         kinds |= {"c": NAMES, "d": [b"0", b"1", b"15", b"x"], "p": [b"*", b"?", b"[a0]*"]}
         kinds["i"] = [b"0", b"1", b"1", b"2", b"20", b"-1", b"-3", b"-20", b"x"]
         kinds |= {"g": self.slot, "x": [b"NX", b"xx", b"GET"], "e": [b"NX", b"XX", b"gt", b"LT"]}
+        kinds |= {"z": SCORES, "a": [b"NX", b"xx", b"GT", b"LT", b"CH"], "l": [self.names]}
+        kinds["b"] = [b"-inf", b"+inf", b"-inf", b"+inf", b"(1", b"(inf", b"0", b"1", b"2", b"x"]
+        kinds["w"] = [b"-", b"+", b"-", b"+", b"[a", b"(a", b"[", b"(7", b"x"]
         kinds["r"] = [self.real]
         kinds["f"] = [b"0.5", b"-2.25", b"1e3", b"0", b"inf", b"x"]
         kinds["t"] = [b"4102444800"] * 6 + [b"1", *BAD_TIMES]
@@ -173,11 +190,11 @@ def agree(command: Command, ours: Reply, theirs: Reply, seconds: float) -> bool:
     if ours[0] != theirs[0]:
         return False
     if name == b"EVAL" and command[1] == CALL:
-        if command[6].upper() == b"NOSUCH":
+        if command[4].upper() == b"NOSUCH":
             return b"unknown command" in ours[1].lower()
         if ours == (b":", b"%d" % (2**63 - 1)):  # Valkey's conversion from Lua can overflow.
             return int(theirs[1]) in [2**63 - 1, -(2**63)]
-        return agree(command[6:], ours, theirs, seconds)
+        return agree(command[4:], ours, theirs, seconds)
     if ours[0] == b"-" and name in [b"EVAL", b"EVALSHA", b"SCRIPT"]:
         return bool(ours[1].split()[0] == theirs[1].split()[0])
     if ours[0] in b"+-":
@@ -196,7 +213,7 @@ def agree(command: Command, ours: Reply, theirs: Reply, seconds: float) -> bool:
         if ours[1][0][1] != b"0":  # the first page of a split value
             return set(ours[1][1][1]) <= set(theirs[1][1][1])
         return ours[1][0] == theirs[1][0] and agree([whole], ours[1][1], theirs[1][1], seconds)
-    if name in [b"SRANDMEMBER", b"HRANDFIELD"]:
+    if name in [b"SRANDMEMBER", b"HRANDFIELD", b"ZRANDMEMBER"]:
         is_whole = command[2:3] == [b"20"]
         return sorted(ours[1]) == sorted(theirs[1]) if is_whole else form(ours) == form(theirs)
     return ours == theirs

@@ -15,16 +15,17 @@ PLAIN = [b"plain:%d" % n for n in range(600)]
 LARGE = [b"large:%d" % n for n in range(3)]
 FIT = [
     *(b"SET %s %s" % (key, key) for key in PLAIN),
-    *(b"SETRANGE %s 524287 x" % key for key in LARGE),
+    *(b"SETRANGE %s 1572863 x" % key for key in LARGE),
     *b"SET taken theirs,SET  ,SELECT 15,SET taken \0\xff\r\n EX 5000,SADD \xff c a b".split(b","),
-    *b"HSET hash z 1 a 2,EXPIRE hash 9000".split(b","),
+    *b"HSET hash z 1 a 2,EXPIRE hash 9000,ZADD scores 1.5 b -inf a".split(b","),
 ]
-UNFIT = b"""RPUSH list a,ZADD zset 1 a,SETRANGE huge 524288 x,HSET fading f v,\
-HEXPIRE fading 900 FIELDS 1 f,HSET wide a v b %s,SELECT 16,SET far v""" % (b"v" * 600_000)
+UNFIT = b"""RPUSH list a,ZADD zset 1 %s,SETRANGE huge 1572864 x,HSET fading f v,\
+HEXPIRE fading 900 FIELDS 1 f,HSET wide a v b %s,SELECT 16,SET far v""" % ((b"v" * 600_000,) * 2)
 READS = [
     b"SELECT 0",
     b" ".join([b"MGET", *PLAIN, *LARGE, b"", b"taken"]),
     *b"TTL taken,SELECT 15,GET taken,PTTL taken,SMEMBERS \xff,HGETALL hash,PTTL hash".split(b","),
+    b"ZRANGE scores 0 -1 WITHSCORES",
 ]
 
 
@@ -54,16 +55,16 @@ def check_import(agent: Agent, port: int) -> None:
     assert "mistyped" not in fails(f"redis://:mistyped@127.0.0.1:{source}", "WRONGPASS")
     fails(f"rediss://127.0.0.1:{secure}", "certificate")
     url = f"redis://default:p%40ss@127.0.0.1:{source}"
-    assert '"taken": the store has another' in fails(url, "imported 607 keys, but not the 1 ")
+    assert '"taken": the store has another' in fails(url, "imported 608 keys, but not the 1 ")
     assert send(port, b"GET taken") == [(b"$", b"ours")]
     with mock.patch.dict(os.environ, REDISCLI_AUTH="p@ss"):
         done = agent.run(f"store import --replace --from rediss://127.0.0.1:{secure} {TLS}")
-    assert done == "imported 608 keys\n", done
+    assert done == "imported 609 keys\n", done
     for line, ours, theirs in zip(READS, send(port, *READS), send(source, *READS), strict=True):
         require(agree(line.split(), ours, theirs, time.monotonic() - began), f"{line!r} differs")
 
     send(source, b"SELECT 15", *UNFIT.split(b","))
-    named = re.findall(r'key "(\w+)" of database', fails(url, "608 keys, but not the 6 "))
+    named = re.findall(r'key "(\w+)" of database', fails(url, "609 keys, but not the 6 "))
     assert sorted(named) == ["fading", "far", "huge", "list", "wide", "zset"], named
     assert len(send(port, b"KEYS *")[0][1]) == 605
     assert send(port, b"FLUSHALL", b"KEYS *", b"SELECT 15", b"KEYS *")[1::2] == [(b"*", [])] * 2

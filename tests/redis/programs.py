@@ -25,13 +25,13 @@ PROGRAMS = {
 LANGUAGES = {it.rstrip("*"): key for key, names in PROGRAMS.items() for it in names.split()}
 USUAL = [it for names in PROGRAMS.values() for it in names.split() if not it.endswith("*")]
 QUEUES = ["celery-broker", "rq", "bullmq", "sidekiq"]
-REASON = r".*job queues.*"
+REASON = r".*(?:job queues|key prefix).*"
 PHP_EXTENSIONS = ["ctype", "mbstring", "igbinary", "redis"]
 RUBY_LIBRARIES = ["ruby/vendor_ruby", "ruby/[0-9]*", "*/ruby/[0-9]*", "*/ruby/vendor_ruby/*"]
 
 
-def launcher(language: str) -> list[str]:
-    root = peers.folder(f"{language}-programs")
+def launcher(language: str, peer: str = "programs", script: str = "apps") -> list[str]:
+    root = peers.folder(f"{language}-{peer}")
 
     def find(*patterns: str) -> list[str]:
         """The folder lacks those of Debian's packages that the system has."""
@@ -39,9 +39,9 @@ def launcher(language: str) -> list[str]:
         return [str(it) for each in patterns for place in places for it in place.glob(each)]
 
     if language == "python":
-        return ["env", f"PYTHONPATH={root}", sys.executable, f"{APPS}/apps.py"]
+        return ["env", f"PYTHONPATH={root}", sys.executable, f"{APPS}/{script}.py"]
     if language == "node":
-        return ["env", f"NODE_PATH={root}/node_modules", "node", f"{APPS}/apps.js"]
+        return ["env", f"NODE_PATH={root}/node_modules", "node", f"{APPS}/{script}.js"]
     env = ["env", f"LD_LIBRARY_PATH={root}/usr/lib/x86_64-linux-gnu"]
     if language == "php":
         lines = [f"extension={find(f'lib/php/*/{it}.so')[0]}" for it in PHP_EXTENSIONS]
@@ -49,10 +49,11 @@ def launcher(language: str) -> list[str]:
             "\n".join([*lines, f"include_path={':'.join(find('share/php'))}"])
         )
         env += [f"PHPRC={os.getcwd()}", "PHP_INI_SCAN_DIR="]
-        return [*env, find("bin/php[0-9]*")[0], f"{APPS}/apps.php"]
-    env += [f"GEM_PATH={':'.join(find('share/rubygems-integration/*', 'lib/ruby/gems/*'))}"]
+        return [*env, find("bin/php[0-9]*")[0], f"{APPS}/{script}.php"]
+    gems = find("share/rubygems-integration/*", "lib/*/rubygems-integration/*", "lib/ruby/gems/*")
+    env += [f"GEM_PATH={':'.join(gems)}"]
     libraries = ":".join(find(*(f"lib/{it}" for it in RUBY_LIBRARIES)))
-    return [*env, f"RUBYLIB={libraries}", find("bin/ruby[0-9]*")[0], f"{APPS}/apps.rb"]
+    return [*env, f"RUBYLIB={libraries}", find("bin/ruby[0-9]*")[0], f"{APPS}/{script}.rb"]
 
 
 def failure(name: str, ports: list[int]) -> str:

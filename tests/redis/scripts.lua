@@ -19,3 +19,5 @@ return redis.call('NOSUCH')
 return undefined
 leaked = 1
 return (
+return {{map={left=4}}, {set={a=true}}, {double=2.5}, {double=3}, {big_number='12'}}
+math.randomseed(#ARGV[1] + 40) return {math.random(100), math.random(5, 1e6)}

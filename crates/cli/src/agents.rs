@@ -34,7 +34,7 @@ pub(crate) fn choose(args: &Args) -> Result<Client, Failure> {
     };
     if chosen.authority() != agents[0].authority() {
         warn(&format!(
-            "{} is down or not ready, so {} answers",
+            "{} is down, slow or not ready, so {} answers",
             agents[0].authority(),
             chosen.authority()
         ));

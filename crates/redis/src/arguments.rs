@@ -2,7 +2,7 @@
 
 use tidings_store::Bytes;
 
-use super::errors::{NOT_INTEGER, Outcome, SYNTAX, shown};
+use super::errors::{NOT_INTEGER, Outcome, SYNTAX, over_limit, shown};
 
 const COUNT_DEFAULT: usize = 100;
 /// A larger `COUNT` is lowered to this.
@@ -34,9 +34,9 @@ pub(super) fn cursor(argument: &[u8]) -> Outcome<u64> {
 pub(super) fn pattern(argument: &[u8]) -> Outcome<&[u8]> {
     match argument.len() {
         ..=PATTERN_BYTES_MAX => Ok(argument),
-        bytes => {
-            Err(format!("ERR a pattern of {bytes} bytes: expected at most {PATTERN_BYTES_MAX}"))
-        }
+        bytes => Err(over_limit(format!(
+            "a pattern of {bytes} bytes: expected at most {PATTERN_BYTES_MAX}"
+        ))),
     }
 }
 
@@ -58,13 +58,13 @@ pub(super) fn script_keys(arguments: &[Bytes]) -> Outcome<(&[Bytes], &[Bytes])> 
 }
 
 impl<'a> ScanOptions<'a> {
-    /// `own` is the option that only this command has: `type` or `novalues`.
+    /// `own` is the option that only this command has: `type`, `novalues` or `noscores`.
     pub(super) fn read(arguments: &'a [Bytes], own: Option<&str>) -> Outcome<ScanOptions<'a>> {
         let mut options =
             ScanOptions { count: COUNT_DEFAULT, pattern: None, kind: None, has_values: true };
         let mut arguments = arguments.iter();
         while let Some(name) = arguments.next() {
-            let name = keyword(name, &["count", "match", "type", "novalues"]);
+            let name = keyword(name, &["count", "match", "type", "novalues", "noscores"]);
             let mut value = || arguments.next().ok_or(SYNTAX);
             match name {
                 Some("count") => match integer(value()?)? {
@@ -78,7 +78,7 @@ impl<'a> ScanOptions<'a> {
                     let unknown = || format!("ERR unknown type name '{}'", shown(value));
                     options.kind = Some(kind.ok_or_else(unknown)?);
                 }
-                Some("novalues") if name == own => options.has_values = false,
+                Some("novalues" | "noscores") if name == own => options.has_values = false,
                 Some("novalues") => {
                     return Err("ERR NOVALUES option can only be used in HSCAN".to_owned());
                 }

@@ -11,12 +11,13 @@ use std::time::Duration;
 use tidings_server::connections::Activity;
 use tidings_server::tls::Stream;
 use tidings_store::Bytes;
-use tidings_store::limits::VALUE_BYTES_MAX;
+use tidings_store::limits::{STRING_BYTES_MAX, VALUE_BYTES_MAX};
+use tidings_store::ring::LINEARIZABLE_OFF;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
 use super::budget::{FREE_BYTES, Share};
-use super::errors::NO_TOKEN;
+use super::errors::{NO_TOKEN, over_limit};
 use super::pipeline::Pipeline;
 use super::requests::{Limits, Request, Requests};
 use super::session::Session;
@@ -76,6 +77,9 @@ impl Connection {
     /// Runs requests until their replies are worth a write. Returns whether all have run.
     async fn run_batch(&mut self) -> io::Result<bool> {
         let enough = if self.is_full() { 0 } else { self.unread_bytes() + FREE_BYTES };
+        let ring = self.pipeline.session.server.ring.current();
+        let is_linearizable = ring.is_some_and(|ring| ring.is_linearizable());
+
         let mut needs_input = false;
         while !needs_input && !self.pipeline.session.has_ended && self.unread_bytes() < enough {
             let has_access = self.pipeline.session.identity.is_logged_in();
@@ -85,6 +89,9 @@ impl Connection {
             let limits = match (has_access, is_tight) {
                 (false, _) => LIMITS_WITHOUT_TOKEN,
                 (true, true) => TIGHT_LIMITS,
+                (true, false) if is_linearizable => {
+                    Limits { argument_bytes: STRING_BYTES_MAX, ..LIMITS }
+                }
                 (true, false) => LIMITS,
             };
             match self.requests.next(limits) {
@@ -95,7 +102,11 @@ impl Connection {
                     let text = format!("OOM {text}, while other clients hold much memory");
                     self.pipeline.refuse(&text).await;
                 }
-                Some(Request::TooLarge(text)) => self.pipeline.refuse(&format!("ERR {text}")).await,
+                Some(Request::TooLarge(text)) => {
+                    let why =
+                        if is_linearizable { text } else { format!("{text}; {LINEARIZABLE_OFF}") };
+                    self.pipeline.refuse(&over_limit(why)).await;
+                }
                 Some(Request::Malformed(why)) => {
                     self.pipeline.refuse(&format!("ERR Protocol error: {why}")).await;
                     self.pipeline.session.has_ended = true;

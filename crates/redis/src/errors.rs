@@ -1,6 +1,7 @@
 //! The texts of error replies. Their first word is the kind, by which clients decide what to do.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 
 use tidings_store::io::{Error, Refusal};
 use tidings_store::record::EditError;
@@ -19,6 +20,8 @@ pub(super) const NO_TOKEN: &str = "NOAUTH Authentication required.";
 pub(super) const CROWDED: &str =
     "OOM the value is too large while other clients hold much memory: use HSCAN or SSCAN";
 
+const LIMIT: &str = " (docs/reference/redis.md#limits has the remedy)";
+
 /// An outage needs a kind that clients raise, and phpredis returns `false` for `ERR` and `NOQUORUM`.
 /// `CLUSTERDOWN` does not fit either: after it, redis-py repeats a whole pipeline, with the writes
 /// that have succeeded. After `TRYAGAIN`, clients repeat only what was refused.
@@ -36,6 +39,10 @@ pub(super) fn of_store(error: Error) -> String {
         Error::Edit(EditError::Overflow) => "ERR increment or decrement would overflow".to_owned(),
         Error::Edit(EditError::NotFloat) => NOT_FLOAT.to_owned(),
         Error::Edit(EditError::NotFinite) => "ERR increment would produce NaN or Infinity".into(),
+        Error::Invalid(_)
+        | Error::Edit(EditError::TooLarge | EditError::TooLong | EditError::TooWide) => {
+            over_limit(error)
+        }
         _ => format!("ERR {error}"),
     }
 }
@@ -51,6 +58,15 @@ pub(super) fn is_full(error: &Error) -> bool {
 pub(super) fn partial(what: &str, cause: &str) -> String {
     let why = cause.split_once(' ').map_or(cause, |(_kind, why)| why);
     format!("UNCERTAIN {what}: {why}")
+}
+
+/// For what Redis would have accepted. Frameworks hide such errors, so the pipeline counts them.
+pub(super) fn over_limit(what: impl Display) -> String {
+    format!("ERR {what}{LIMIT}")
+}
+
+pub(super) fn is_over_limit(text: &str) -> bool {
+    text.contains(LIMIT)
 }
 
 pub(super) fn is_uncertain(text: &str) -> bool {

@@ -2,7 +2,7 @@
 
 use tidings_store::Bytes;
 use tidings_store::io::{Command, Error, Level, Operation};
-use tidings_store::key::Key;
+use tidings_store::key::{Filter, Key};
 use tidings_store::ring::DATABASES_OFF;
 use tidings_store::slot::Position;
 
@@ -50,9 +50,10 @@ async fn delete_all(
 ) -> Outcome {
     let (server, database) = (session.server.clone(), session.identity.database());
     let _turn = server.walks.acquire().await;
+    let filter = Filter { database: (!is_all).then_some(database), pattern: None };
     let mut cursor = Position(0);
     while cursor < Position::END {
-        let found = scan::gather(session, cursor, scan::WALK_KEYS, level).await?;
+        let found = scan::gather(session, &filter, cursor, scan::WALK_KEYS, level).await?;
         if found.withheld.iter().any(|&it| is_all || it == database) {
             return Err("NOPERM the owners do not let this user read all keys".to_owned());
         }

@@ -1,7 +1,9 @@
 //! Sends several steps of one slot as one transaction, or in parts if the store refuses that.
 
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use tidings::store::Pending;
 use tidings_store::io::{Command, Copies, Done, Error, Level, Operation, Refusal, Reply};
@@ -43,25 +45,28 @@ impl Group {
         group
     }
 
-    pub(super) fn has_answer(&self) -> bool {
-        !self.results.is_empty() || self.reply.as_ref().is_some_and(Pending::is_ready)
-    }
-
     pub(super) fn has_ended(&self) -> bool {
         self.steps.is_empty() && self.results.is_empty()
     }
 
     /// Call it once for each step. A part begins only when its results are wanted, which limits the
     /// memory that they take.
-    pub(super) async fn next(&mut self, session: &Session) -> StepResult {
+    pub(super) fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &Session,
+    ) -> Poll<StepResult> {
         loop {
             if let Some(result) = self.results.pop_front() {
-                return result;
+                return Poll::Ready(result);
             }
 
             self.width = self.width.min(self.steps.len());
-            let reply = self.reply.take().unwrap_or_else(|| self.send(session));
-            match reply.await.and_then(|reply| results_in(reply, self.width)) {
+            let pending = self.reply.take().unwrap_or_else(|| self.send(session));
+            let reply = ready!(Pin::new(self.reply.insert(pending)).poll(cx));
+            self.reply = None;
+
+            match reply.and_then(|reply| results_in(reply, self.width)) {
                 Ok(results) => self.results = results,
                 Err(error) => self.divide_or_fail(error),
             }
@@ -77,7 +82,11 @@ impl Group {
         }
 
         let steps = self.steps.iter().take(self.width).cloned().collect();
-        session.send(Command::Transact(Arc::new(Transaction { guards: Vec::new(), steps, level })))
+        session.send(Command::Transact(Arc::new(Transaction {
+            steps,
+            level,
+            ..Transaction::default()
+        })))
     }
 
     fn divide_or_fail(&mut self, error: Error) {

@@ -55,6 +55,12 @@ impl Identity {
         Identity { logins, credentials: None, actor }
     }
 
+    /// Keeps this copy out of the audit log.
+    #[cfg(feature = "scripts")]
+    pub(super) fn mute(&mut self) {
+        self.actor.audit = Audit::default();
+    }
+
     pub(super) fn from(&self) -> SocketAddr {
         self.actor.from
     }

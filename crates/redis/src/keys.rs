@@ -132,7 +132,10 @@ pub(super) fn scan(of: Collection, arguments: &[Bytes]) -> Call {
 }
 
 pub(super) fn sample(of: Collection, arguments: &[Bytes]) -> Call {
-    read(Shape::Sample(of, Sample::read(of, arguments)?))
+    read(Shape::Sample(
+        of,
+        Sample::read((of == Collection::Hash).then_some("withvalues"), arguments)?,
+    ))
 }
 
 pub(super) fn decrby(arguments: &[Bytes]) -> Call {

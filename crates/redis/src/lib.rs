@@ -11,7 +11,9 @@
 //! | `group` | Sends several operations of one slot together. |
 //! | `keys`, `reading`, `several`, `sets`, `moves`, `scan`, `flush` | The commands for keys. |
 //! | `scripts`, `texts` | Run scripts, and keep them. |
-//! | `slots`, `jobs`, `drafts`, `claims` | Run transactions and scripts atomically in each slot. |
+//! | `sorted`, `ranking`, `combining` | The commands for sorted sets, and their replies. |
+//! | `slots`, `jobs`, `queues` | Run transactions and scripts atomically in each slot. |
+//! | `committing`, `drafts`, `excerpts` | Read what a script needs, run it on that, and commit it. |
 //! | `pubsub`, `hub` | Channels and their subscribers. |
 //! | `cluster` | The commands for the cluster and its `ports`. |
 //! | `session` | The state of a connection, and the commands for it. |
@@ -24,14 +26,15 @@
 mod acl;
 mod arguments;
 mod budget;
-mod claims;
 mod cluster;
+mod combining;
+mod committing;
 mod connection;
 mod counts;
 mod drafts;
 mod errors;
+mod excerpts;
 mod flush;
-mod glob;
 mod group;
 mod hub;
 mod identity;
@@ -46,6 +49,8 @@ mod permission;
 mod pipeline;
 mod ports;
 mod pubsub;
+mod queues;
+mod ranking;
 mod reading;
 mod rechecking;
 mod refusals;
@@ -60,6 +65,7 @@ mod sets;
 mod several;
 mod shape;
 mod slots;
+mod sorted;
 mod table;
 mod texts;
 mod turns;

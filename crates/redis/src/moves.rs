@@ -2,10 +2,11 @@
 
 use tidings_store::Bytes;
 use tidings_store::io::{Entry, Lifetime, Operation};
-use tidings_store::record::{Edit, Value};
+use tidings_store::record::{Edit, Selection, Value};
 use tidings_store::transaction::{Action, If};
 
 use super::arguments::keyword;
+use super::combining::combined;
 use super::drafts::Scope;
 use super::errors::{Outcome, SYNTAX};
 use super::refusals::Refusal;
@@ -27,6 +28,10 @@ pub(super) fn run(
         Move::RenameNew => rename(scope, from, to, If::Absent),
         Move::Copy => copy(scope, from, to, &arguments[2..]),
         Move::Member => smove(scope, from, to, &arguments[2]),
+        Move::StoreSorted(how) => {
+            let set = combined(scope, how, &arguments[1..])?;
+            replace(scope, &arguments[0], set.members().count(), Value::Sorted(set.clone()))
+        }
         Move::SetNew => msetnx(scope, arguments),
         Move::Store(how) => store(scope, how, &arguments[0], &arguments[1..]),
     };
@@ -34,7 +39,7 @@ pub(super) fn run(
 }
 
 fn rename(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, only: If) -> Outcome<i64> {
-    let entry = scope.get(from)?.ok_or("ERR no such key")?;
+    let entry = scope.whole(from)?.ok_or("ERR no such key")?;
     if from == to || place(scope, from, to, entry, only)? == 0 {
         return Ok(0);
     }
@@ -51,13 +56,15 @@ fn copy(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, options: &[Bytes]) -> O
         return Err("ERR source and destination objects are the same".to_owned());
     }
     let only = if options.is_empty() { If::Absent } else { If::Always };
-    scope.get(from)?.map_or(Ok(0), |entry| place(scope, from, to, entry, only))
+    scope.whole(from)?.map_or(Ok(0), |entry| place(scope, from, to, entry, only))
 }
 
 fn smove(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, member: &Bytes) -> Outcome<i64> {
-    let Some(source) = scope.get(from)? else { return Ok(0) };
+    let Some(source) = scope.select(from, Selection::Names(vec![member.clone()]))? else {
+        return Ok(0);
+    };
     let is_there = members(Some(&source.value))?.contains(member);
-    members(scope.get(to)?.as_ref().map(|entry| &entry.value))?;
+    members(scope.select(to, Selection::Kind)?.as_ref().map(|entry| &entry.value))?;
     if is_there && from != to {
         // Only the insertion can fail, so it comes first.
         scope.change(to, Action::Edit(Edit::Insert(vec![member.clone()])))?;
@@ -69,7 +76,7 @@ fn smove(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, member: &Bytes) -> Out
 fn msetnx(scope: &mut Scope<'_>, arguments: &[Bytes]) -> Outcome<i64> {
     let steps = several::assignments("msetnx", arguments)?;
     for (key, _) in &steps {
-        if scope.get(key)?.is_some() {
+        if scope.select(key, Selection::Kind)?.is_some() {
             return Ok(0);
         }
     }
@@ -79,12 +86,15 @@ fn msetnx(scope: &mut Scope<'_>, arguments: &[Bytes]) -> Outcome<i64> {
 fn store(scope: &mut Scope<'_>, how: Combination, to: &Bytes, keys: &[Bytes]) -> Outcome<i64> {
     let mut combined = Combined::new(how);
     for key in keys {
-        combined.add(scope.get(key)?)?;
+        combined.add(scope.whole(key)?)?;
     }
-    let count = combined.members.len() as i64;
-    let (value, lifetime) = (Value::Set(Vec::from_iter(combined.members)), Lifetime::Unlimited);
+    replace(scope, to, combined.members.len(), Value::Set(Vec::from_iter(combined.members)))
+}
+
+fn replace(scope: &mut Scope<'_>, to: &Bytes, count: usize, value: Value) -> Outcome<i64> {
+    let lifetime = Lifetime::Unlimited;
     let operation = if count == 0 { Operation::Delete } else { Operation::Set { value, lifetime } };
-    scope.change(to, operation).map(|_| count)
+    scope.change(to, operation).map(|_| count as i64)
 }
 
 fn place(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, entry: Entry, only: If) -> Outcome<i64> {

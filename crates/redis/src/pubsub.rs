@@ -8,7 +8,7 @@ use tidings_store::Bytes;
 use tidings_store::limits::VALUE_BYTES_MAX;
 
 use super::arguments::keyword;
-use super::errors::{self, Outcome, shown};
+use super::errors::{self, Outcome, over_limit, shown};
 use super::hub::{NAME_BYTES_MAX, Subscriber};
 use super::permission::Permission;
 use super::replies::Replies;
@@ -83,6 +83,10 @@ pub(super) fn check_publish(session: &Session, channel: &[u8]) -> Outcome {
     session.server.hub.check_role()
 }
 
+pub(super) fn check_payload(payload: &[u8]) -> Outcome {
+    at_most(payload.len(), "bytes in a message", VALUE_BYTES_MAX)
+}
+
 /// Returns the number of receivers.
 pub(super) async fn publish(
     session: &Session,
@@ -91,7 +95,7 @@ pub(super) async fn publish(
     payload: &Bytes,
 ) -> Outcome<i64> {
     check_publish(session, channel)?;
-    at_most(payload.len(), "bytes in a message", VALUE_BYTES_MAX)?;
+    check_payload(payload)?;
     let request = Request::Publish { kind, channel: channel.clone(), payload: payload.clone() };
     Ok(sum(&session.server.hub.ask(request).await?, 0))
 }
@@ -151,7 +155,9 @@ async fn list(session: &Session, kind: Kind, pattern: Option<&Bytes>) -> Outcome
         match answer {
             Answer::Names(names) => all.extend(names),
             Answer::TooLarge => {
-                return Err("ERR too many names: expected a narrow pattern such as PREFIX*".into());
+                return Err(over_limit(
+                    "too many names: expected a narrow pattern such as PREFIX*",
+                ));
             }
             Answer::Counts(_) | Answer::Repeated => {}
         }
@@ -186,5 +192,9 @@ fn check_name(name: &[u8]) -> Outcome {
 }
 
 fn at_most(count: usize, what: &str, most: usize) -> Outcome {
-    if count > most { Err(format!("ERR {count} {what}: expected at most {most}")) } else { Ok(()) }
+    if count > most {
+        Err(over_limit(format!("{count} {what}: expected at most {most}")))
+    } else {
+        Ok(())
+    }
 }

@@ -1,11 +1,11 @@
 //! The replies that need more than a look-up: ranges, scans and samples of one value.
 
 use tidings_store::Bytes;
+use tidings_store::glob::Pattern;
 use tidings_store::record::Selection;
 
 use super::arguments::{ScanOptions, integer, keyword};
-use super::errors::{Outcome, SYNTAX};
-use super::glob::Pattern;
+use super::errors::{Outcome, SYNTAX, over_limit};
 use super::replies::Replies;
 
 /// A larger sample with repetitions is refused.
@@ -72,17 +72,20 @@ impl Sample {
         }
     }
 
-    pub(super) fn read(of: Collection, arguments: &[Bytes]) -> Outcome<Sample> {
-        if of == Collection::Set && arguments.len() > 1 {
+    /// `option` is the word that asks for values or scores.
+    pub(super) fn read(option: Option<&'static str>, arguments: &[Bytes]) -> Outcome<Sample> {
+        if option.is_none() && arguments.len() > 1 {
             return Err(SYNTAX.to_owned());
         }
         let count = arguments.first().map(|count| integer(count)).transpose()?;
         if count.is_some_and(|count| count < 0 && count.unsigned_abs() > REPEATED_MAX) {
-            return Err(format!("ERR value is out of range: expected at least -{REPEATED_MAX}"));
+            return Err(over_limit(format!(
+                "value is out of range: expected at least -{REPEATED_MAX}"
+            )));
         }
         match arguments {
             [] | [_] => Ok(Sample { count, has_values: false }),
-            [_, word] if keyword(word, &["withvalues"]).is_some() => {
+            [_, word] if keyword(word, option.as_slice()).is_some() => {
                 Ok(Sample { count, has_values: true })
             }
             _ => Err(SYNTAX.to_owned()),

@@ -4,7 +4,7 @@ use tidings_server::refused::Command;
 use tidings_store::Bytes;
 
 use super::arguments::keyword;
-use super::errors::{shown, unsupported};
+use super::errors::{is_over_limit, shown, unsupported};
 
 /// Names, and why they are refused.
 const REFUSED: &[(&str, &str)] = &[
@@ -15,12 +15,16 @@ const REFUSED: &[(&str, &str)] = &[
         "the store has no lists, and runs no job queues; use a set or a hash, or a message broker",
     ),
     (
-        "zadd zrem zcard zcount zscore zmscore zincrby zrank zrevrank zrange zrevrange \
-         zrangebyscore zrevrangebyscore zrangebylex zrevrangebylex zlexcount zrangestore \
-         zremrangebyscore zremrangebyrank zremrangebylex zpopmin zpopmax bzpopmin bzpopmax zmpop \
-         bzmpop zrandmember zscan zunion zunionstore zinter zintercard zinterstore zdiff zdiffstore \
-         geoadd geodist geohash geopos geosearch geosearchstore georadius georadiusbymember",
-        "the store has no sorted sets, and runs no job queues; keep the scores in a hash",
+        "bzpopmin bzpopmax bzmpop",
+        "the store has no blocking pops, and runs no job queues; use ZPOPMIN, or pub/sub",
+    ),
+    (
+        "zmpop zrangestore zunion zinter zintercard zdiff",
+        "sorted sets lack this form; use ZPOPMIN, ZRANGE, ZUNIONSTORE and the like",
+    ),
+    (
+        "geoadd geodist geohash geopos geosearch geosearchstore georadius georadiusbymember",
+        "the store has no geographic indexes; use a Redis server for them",
     ),
     (
         "xadd xread xreadgroup xrange xrevrange xlen xdel xtrim xack xgroup xinfo xpending xclaim \
@@ -78,8 +82,8 @@ impl Refusal {
     }
 
     pub(super) fn of_slots(name: &'static str) -> Refusal {
-        let text = "CROSSSLOT Keys in request don't hash to the same slot: give them a common part \
-            in braces, such as {user:7}. The store runs no job queues";
+        let text = "CROSSSLOT Keys in request don't hash to the same slot: set the key prefix of \
+            your library to a text in braces, such as {app}:, or give the keys such a common part";
         let lacking = Command { name, detail: Some("crossslot"), is_probe: false };
         Refusal { text: text.to_owned(), lacking }
     }
@@ -102,6 +106,11 @@ pub(super) fn named(name: &'static str, arguments: &[Bytes]) -> Command {
     let detail = exceptions.and_then(|(_, subcommands)| keyword(first, subcommands));
     let is_probe = detail.is_none() && find(PROBES, name.as_bytes()).is_some();
     Command { name, detail, is_probe }
+}
+
+/// How an error of this command is counted, if a limit has caused it.
+pub(super) fn of_limit(name: &'static str, error: &str) -> Option<Command> {
+    is_over_limit(error).then_some(Command { name, detail: Some("over a limit"), is_probe: false })
 }
 
 /// Whether this is a command of Redis that the port lacks.

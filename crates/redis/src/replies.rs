@@ -60,6 +60,18 @@ impl Replies {
         }
     }
 
+    /// A number as text. `kind` is `,` for a double, or `(` for a big integer.
+    pub(super) fn number(&mut self, kind: u8, text: &[u8]) {
+        if !self.is_resp3 {
+            return self.bulk(text);
+        }
+
+        self.buffer.push(kind);
+        self.buffer
+            .extend(text.iter().map(|&byte| if b"\r\n".contains(&byte) { b' ' } else { byte }));
+        self.buffer.extend_from_slice(b"\r\n");
+    }
+
     /// Lines for people, which `valkey-cli` shows without quotes.
     pub(super) fn text(&mut self, text: &str) {
         if !self.is_resp3 {

@@ -1,14 +1,17 @@
 //! `SCAN` and `KEYS`. A cursor is a position in the order of all keys, so it is valid at every node.
 
+use std::time::Duration;
+
 use tidings_store::Bytes;
+use tidings_store::glob::Pattern;
 use tidings_store::io::{Command, Level, Reply};
-use tidings_store::key::{Database, Key};
+use tidings_store::key::{Database, Filter, Key};
 use tidings_store::slot::{Partition, Position};
+use tokio::time::Instant;
 
 use super::arguments::{ScanOptions, cursor, pattern};
 use super::budget::FREE_BYTES;
-use super::errors::{self, Outcome};
-use super::glob::Pattern;
+use super::errors::{self, Outcome, over_limit};
 use super::permission::READ;
 use super::replies::Replies;
 use super::session::Session;
@@ -23,6 +26,8 @@ const KEYS_BYTES_MAX: usize = 64 << 20;
 /// A call returns after so many rounds, even if it has found only tombstones. They are enough to
 /// cross an empty store.
 const ROUNDS_MAX: usize = 24;
+/// No round begins later, so that a rare pattern does not run into the timeout of its client.
+const TIME_MAX: Duration = Duration::from_millis(250);
 
 /// What some pages have together, with types in place of values.
 #[derive(Default)]
@@ -55,7 +60,7 @@ pub(super) async fn keys(session: &Session, given: &[u8], replies: &mut Replies)
         (from, count) = (next, count + keys.len());
         let most = if budget.is_spent() { FREE_BYTES } else { KEYS_BYTES_MAX };
         if encoded.unsent().len() > most {
-            return Err(format!("ERR the keys have more than {most} bytes: use SCAN"));
+            return Err(over_limit(format!("the keys have more than {most} bytes: use SCAN")));
         }
         share.hold(encoded.unsent().len());
     }
@@ -70,7 +75,11 @@ async fn matching(
     from: Position,
     options: &ScanOptions<'_>,
 ) -> Outcome<(Vec<Bytes>, Position)> {
-    let found = gather(session, from, options.count, session.level).await?;
+    let filter = Filter {
+        database: Some(session.identity.database()),
+        pattern: options.pattern.map(Bytes::from),
+    };
+    let found = gather(session, &filter, from, options.count, session.level).await?;
     let mut pattern = options.pattern.map(Pattern::new);
     let mut keys = Vec::new();
     for (Key { database, bytes: key }, kind) in found.keys {
@@ -86,22 +95,27 @@ async fn matching(
     Ok((keys, found.next))
 }
 
-/// About `count` keys of any database. A page is of one partition, so each round asks twice as many
+/// About `count` keys. A page is of one partition, so each round asks twice as many
 /// partitions as the last, until enough keys are found.
 pub(super) async fn gather(
     session: &Session,
+    filter: &Filter,
     from: Position,
     count: usize,
     level: Level,
 ) -> Outcome<Found> {
     let (mut found, mut width) = (Found { next: from, ..Found::default() }, 1);
-    for _ in 0..ROUNDS_MAX {
+    let began = Instant::now();
+
+    for _ in (0..ROUNDS_MAX).take_while(|&round| round == 0 || began.elapsed() < TIME_MAX) {
         // An owner answers itself at once, and the sockets need their turn too.
         tokio::task::yield_now().await;
         let starts = std::iter::successors(Some(found.next), |from| Some(end_of(from.partition())));
         let starts = starts.take_while(|&from| from < Position::END).take(width);
         let limit = count - found.keys.len();
-        let ask = |from| (from, session.send(Command::Scan { from, limit, level }));
+        let ask = |from| {
+            (from, session.send(Command::Names { from, limit, level, filter: filter.clone() }))
+        };
         let pages: Vec<_> = starts.map(ask).collect();
         width = (2 * width).min(WIDTH);
         for (from, page) in pages {

@@ -18,11 +18,11 @@ use super::budget::{Budget, ReadsAhead};
 use super::connection;
 use super::counts::Counts;
 use super::hub::Hub;
-use super::jobs::Queues;
 use super::key_count::KeyCount;
 use super::logins::Gate;
 use super::pipeline::Pipeline;
 use super::ports::KnownPorts;
+use super::queues::Queues;
 use super::session::{Server, Session};
 
 pub struct Setup {

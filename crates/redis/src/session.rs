@@ -15,13 +15,13 @@ use tidings_store::access::Login;
 use tidings_store::io::{Command, Copies, Error, Level};
 use tidings_store::key::Database;
 use tidings_store::limits::COPIES_MAX;
-use tidings_store::ring::DATABASES_OFF;
+use tidings_store::ring::{DATABASES_OFF, LINEARIZABLE_OFF};
 use tokio::sync::{Notify, Semaphore};
 
 use super::arguments::{integer, keyword};
 use super::budget::{Budget, ReadsAhead};
 use super::counts::Counts;
-use super::errors::{self, Outcome, SYNTAX, shown};
+use super::errors::{self, Outcome, SYNTAX, over_limit, shown};
 use super::hub::{Hub, Subscriber};
 use super::identity::Identity;
 use super::key_count::KeyCount;
@@ -93,7 +93,7 @@ pub(super) struct Session {
     pub(super) wants_other_database: bool,
     /// The last epoch in which this agent was seen to be a member, or 0.
     pub(super) member_at_epoch: u64,
-    id: i64,
+    pub(super) id: i64,
     name: Option<Bytes>,
     /// The fewest owners that have acknowledged a write since the last `WAIT`.
     fewest_owners: Option<usize>,
@@ -171,6 +171,16 @@ impl Session {
             Some(_) => return Ok(()),
         };
         Err(self.noted(Refusal::lacking(name, option, &why)))
+    }
+
+    /// The same for a command on sorted sets.
+    pub(super) fn require_linearizable(&self, name: &'static str) -> Outcome {
+        self.require_order(name, None)?;
+        if self.is_linearizable() {
+            Ok(())
+        } else {
+            Err(self.noted(Refusal::lacking(name, None, LINEARIZABLE_OFF)))
+        }
     }
 
     /// Whether the store orders all writes of this connection.
@@ -376,10 +386,10 @@ impl Drop for Session {
 /// An empty name removes the name.
 fn client_name(name: &Bytes) -> Outcome<Option<Bytes>> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(format!(
-            "ERR a name of {} bytes: expected at most {NAME_BYTES_MAX}",
+        return Err(over_limit(format!(
+            "a name of {} bytes: expected at most {NAME_BYTES_MAX}",
             name.len()
-        ));
+        )));
     }
     if !name.iter().all(u8::is_ascii_graphic) {
         return Err(

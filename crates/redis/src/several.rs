@@ -7,7 +7,7 @@ use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, Yield};
 
 use super::budget::Budget;
-use super::errors::{self, Outcome, shown};
+use super::errors::{self, Outcome, over_limit, shown};
 use super::keys;
 use super::replies::Replies;
 use super::session::Session;
@@ -53,7 +53,10 @@ pub(super) fn plan(run: Run, arguments: &[Bytes]) -> Outcome<(Steps, Answer)> {
     };
     // The store would refuse it only after the keys before it have changed.
     if let Some((key, _)) = steps.iter().find(|(key, _)| key.len() > KEY_BYTES_MAX) {
-        return Err(format!("ERR a key of {} bytes: expected at most {KEY_BYTES_MAX}", key.len()));
+        return Err(over_limit(format!(
+            "a key of {} bytes: expected at most {KEY_BYTES_MAX}",
+            key.len()
+        )));
     }
     Ok((steps, answer))
 }

@@ -7,7 +7,8 @@ use tidings_store::record::{EditError, PIECES, Selection, Value};
 use tidings_store::transaction::Yield;
 
 use super::budget::Budget;
-use super::errors::{self, Outcome, WRONG_TYPE};
+use super::errors::{self, Outcome, WRONG_TYPE, over_limit};
+use super::ranking::Ranking;
 use super::reading::{self, Collection, Part, Sample};
 use super::replies::Replies;
 
@@ -47,6 +48,7 @@ pub(super) enum Shape {
     /// With the cursor and the options, which are checked only if the key exists.
     Scan(Collection, usize, Vec<Bytes>),
     Sample(Collection, Sample),
+    Sorted(Ranking),
 }
 
 impl Shape {
@@ -77,6 +79,9 @@ impl Shape {
             }
             (Shape::FieldFloat, Error::Edit(EditError::NotFloat)) => {
                 "ERR hash value is not a float".into()
+            }
+            (Shape::Sorted(_), Error::Edit(EditError::NotFinite)) => {
+                "ERR resulting score is not a number (NaN)".into()
             }
             (_, error) => errors::of_store(error),
         }
@@ -136,10 +141,10 @@ impl Shape {
                 reading::scan(parts, &of.options(value.map_or(&[], |_| options))?, next, replies);
             }
             Shape::Sample(of, sample) => {
-                let drawn = sample.draw(parts(*of, value)?);
-                let bytes = drawn.iter().map(|(name, it)| name.len() + length(*it) as usize);
-                check_values(bytes.sum(), budget)?;
-                sample.write(&drawn, replies);
+                sample.write(&checked(sample.draw(parts(*of, value)?), budget)?, replies);
+            }
+            Shape::Sorted(ranking) => {
+                ranking.write(checked(ranking.parts(done), budget)?, done.number, replies)?
             }
             Shape::AllFields => {
                 let fields = fields(value)?;
@@ -159,14 +164,15 @@ pub(super) fn type_of(value: &Value) -> &'static str {
         Value::Bytes(_) => "string",
         Value::Set(_) => "set",
         Value::Hash(_) => "hash",
+        Value::Sorted(_) => "zset",
     }
 }
 
 pub(super) fn check_values(bytes: usize, budget: &Budget) -> Outcome {
     if bytes > VALUES_BYTES_MAX {
-        return Err(format!(
-            "ERR the values have more than {VALUES_BYTES_MAX} bytes: ask for fewer at once"
-        ));
+        return Err(over_limit(format!(
+            "the values have more than {VALUES_BYTES_MAX} bytes: ask for fewer at once"
+        )));
     }
     if bytes > VALUE_BYTES_MAX && budget.is_spent() {
         return Err(format!(
@@ -210,6 +216,11 @@ fn parts(of: Collection, value: Option<&Value>) -> Outcome<Vec<Part<'_>>> {
         Collection::Set => members(value)?.iter().map(|member| (member, None)).collect(),
         Collection::Hash => fields(value)?.iter().map(|(name, it)| (name, Some(it))).collect(),
     })
+}
+
+fn checked<'a>(parts: Vec<Part<'a>>, budget: &Budget) -> Outcome<Vec<Part<'a>>> {
+    let bytes = parts.iter().map(|(name, value)| name.len() + length(*value) as usize);
+    check_values(bytes.sum(), budget).map(|()| parts)
 }
 
 fn length(bytes: Option<&Bytes>) -> i64 {

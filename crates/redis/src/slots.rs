@@ -8,10 +8,12 @@ use tidings_store::key::Key;
 use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, If, Revision};
 
+use super::drafts::Reach;
 use super::errors::{self, Outcome};
 use super::identity::{AuditedWrite, Identity};
-use super::jobs::{self, Ended, Job, Part, Queues, Ran};
+use super::jobs::{Ended, Job, Part, Ran};
 use super::pubsub;
+use super::queues::{Queues, Starter};
 use super::refusals::Refusal;
 use super::replies::Replies;
 use super::session::Session;
@@ -168,6 +170,7 @@ impl Slots {
     pub(super) async fn run(&mut self, session: &mut Session, queues: &Queues) -> Outcome<bool> {
         let stages = self.take_stages();
         let count: usize = stages.iter().map(|stage| stage.0.len()).sum();
+        let keyless = if count == 1 { Reach::FirstSlot } else { Reach::Nothing };
         let budget = session.server.budget.clone();
         let mut share = budget.share();
         let mut progress = Progress::default();
@@ -182,7 +185,11 @@ impl Slots {
                 let width = if budget.is_spent() { 1 } else { AT_ONCE };
                 let mut started = Vec::new();
                 for (slot, (job, audited)) in (0..width).map_while(|_| stage.0.pop_first()) {
-                    started.push((slot, audited, jobs::start(session, queues, slot, job)));
+                    started.push((
+                        slot,
+                        audited,
+                        Starter::new(session, queues).start(slot.map_or(keyless, Reach::Slot), job),
+                    ));
                 }
 
                 for (slot, audited, ended) in started {
@@ -205,6 +212,30 @@ impl Slots {
                 Err(errors::partial(&what, &why))
             }
         }
+    }
+
+    /// Takes the job out if there is only one, for a caller that runs it beside others.
+    pub(super) fn take_single(&mut self) -> Option<(u16, Job, Vec<AuditedWrite>)> {
+        if self.are_several() || !self.keyless.0.is_empty() {
+            return None;
+        }
+
+        let (slot, (job, audited)) = self.stages.pop()?.0.pop_first()?;
+        assert!(self.stages.is_empty(), "the commands of one slot are one stage");
+        Some((slot?, job, audited))
+    }
+
+    /// What [`Slots::run`] does with the result of that job.
+    pub(super) async fn end_single(
+        &mut self,
+        session: &mut Session,
+        slot: u16,
+        ended: Ended,
+        audited: Vec<AuditedWrite>,
+    ) -> Outcome {
+        let mut progress = Progress::default();
+        self.ran.extend(progress.note(session, ended, audited).await.map(|ran| (Some(slot), ran)));
+        progress.failure.map_or(Ok(()), Err)
     }
 
     /// Takes the tickets in the order in which they were given.

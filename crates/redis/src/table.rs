@@ -1,7 +1,11 @@
 //! The supported commands: how many arguments each takes, which are keys, and how it runs.
 
+use std::time::Duration;
+
 use tidings_store::Bytes;
 use tidings_store::record::Edit;
+use tidings_store::transaction::sorted::Among;
+use tidings_store::transaction::sorted::Direction::{Falling, Rising};
 use tidings_store::transaction::{Action, If};
 
 use super::arguments::{counted_keys, integer, keyword, script_keys};
@@ -15,6 +19,7 @@ use super::refusals;
 use super::replies::Replies;
 use super::session::Session;
 use super::shape::Shape;
+use super::sorted::{self, By};
 
 pub(super) struct Spec {
     pub(super) name: &'static str,
@@ -99,6 +104,7 @@ pub(super) enum Move {
     Member,
     SetNew,
     Store(Combination),
+    StoreSorted(Combination),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -202,6 +208,36 @@ static COMMANDS: &[Spec] = &[
     spec("punsubscribe", -1, Run::Pubsub(Verb::Unsubscribe(Kind::Pattern))),
     spec("sunsubscribe", -1, Run::Pubsub(Verb::Unsubscribe(Kind::Shard))),
     spec("pubsub", -2, Run::Pubsub(Verb::Inspect)),
+    spec("zadd", -4, Run::Key(sorted::add)),
+    spec("zincrby", 4, Run::Key(sorted::increment)),
+    spec("zrem", -3, Run::Key(|words| sorted::remove(Among::Listed(words.to_vec())))),
+    spec("zcard", 2, Run::Key(|_| sorted::count(Among::ALL))),
+    spec("zscore", 3, Run::Key(sorted::score)),
+    spec("zmscore", -3, Run::Key(sorted::scores)),
+    spec("zcount", 4, Run::Key(|words| sorted::count(By::Score.between(words)?))),
+    spec("zlexcount", 4, Run::Key(|words| sorted::count(By::Name.between(words)?))),
+    spec("zrange", -4, Run::Key(|words| sorted::range(None, words))),
+    spec("zrevrange", -4, Run::Key(|words| sorted::range(Some((By::Rank, Falling)), words))),
+    spec("zrangebyscore", -4, Run::Key(|words| sorted::range(Some((By::Score, Rising)), words))),
+    spec("zrangebylex", -4, Run::Key(|words| sorted::range(Some((By::Name, Rising)), words))),
+    spec("zrank", -3, Run::Key(|words| sorted::rank(Rising, words))),
+    spec("zpopmin", -2, Run::Key(|words| sorted::pop(Rising, words))),
+    spec(
+        "zrevrangebyscore",
+        -4,
+        Run::Key(|words| sorted::range(Some((By::Score, Falling)), words)),
+    ),
+    spec("zrevrangebylex", -4, Run::Key(|words| sorted::range(Some((By::Name, Falling)), words))),
+    spec("zrevrank", -3, Run::Key(|words| sorted::rank(Falling, words))),
+    spec("zpopmax", -2, Run::Key(|words| sorted::pop(Falling, words))),
+    spec("zremrangebyrank", 4, Run::Key(|words| sorted::remove(By::Rank.between(words)?))),
+    spec("zremrangebyscore", 4, Run::Key(|words| sorted::remove(By::Score.between(words)?))),
+    spec("zremrangebylex", 4, Run::Key(|words| sorted::remove(By::Name.between(words)?))),
+    spec("zscan", -3, Run::Key(sorted::scan)),
+    spec("zrandmember", -2, Run::Key(sorted::sample)),
+    spec("zunionstore", -4, Run::Move(Move::StoreSorted(Combination::Union))),
+    spec("zinterstore", -4, Run::Move(Move::StoreSorted(Combination::Intersection))),
+    spec("zdiffstore", -4, Run::Move(Move::StoreSorted(Combination::Difference))),
     spec("time", 1, Run::Pure(time)),
     spec("keys", 2, Run::AllKeys),
     spec("flushdb", -1, Run::Flush { is_all: false }),
@@ -237,6 +273,10 @@ impl Spec {
         self.permission.is_some_and(|it| it.has_category("write"))
     }
 
+    pub(super) fn is_for_sorted_sets(&self) -> bool {
+        self.name.starts_with('z')
+    }
+
     /// Those that walk through all keys, or change how the connection works, do not.
     pub(super) fn fits_transaction(&self) -> bool {
         self.run.names_key() == self.run.uses_keys()
@@ -254,7 +294,7 @@ impl Spec {
             Run::Key(_) if self.name == "set" && arguments[2..].iter().any(reads) => (BOTH, BOTH),
             Run::Move(Move::Rename | Move::RenameNew | Move::Member) => (BOTH, WRITE),
             Run::Move(Move::Copy) => (READ, WRITE),
-            Run::Move(Move::Store(_)) => (WRITE, READ),
+            Run::Move(Move::Store(_) | Move::StoreSorted(_)) => (WRITE, READ),
             _ => return Ok(()),
         };
         let mut keys = self.keys(arguments).enumerate();
@@ -271,13 +311,17 @@ impl Spec {
             Run::Eval { .. } => script_keys(arguments).unwrap_or_default().0,
             _ => &arguments[..usize::try_from(last).unwrap_or(arguments.len())],
         };
-        span.iter().step_by(step.max(1) as usize)
+        let sources = match self.run {
+            Run::Move(Move::StoreSorted(_)) => counted_keys(&arguments[1..]).unwrap_or_default().0,
+            _ => &[],
+        };
+        span.iter().step_by(step.max(1) as usize).chain(sources)
     }
 
     /// The first and the last word that is a key, and the step. The word -1 is the last one.
     fn key_positions(&self) -> (i64, i64, i64) {
         match self.run {
-            Run::Key(_) | Run::Getex => (1, 1, 1),
+            Run::Key(_) | Run::Getex | Run::Move(Move::StoreSorted(_)) => (1, 1, 1),
             Run::Keys(Each::Set) | Run::Move(Move::SetNew) => (1, -1, 2),
             Run::Keys(_)
             | Run::Sets(_)
@@ -352,11 +396,14 @@ fn command(session: &mut Session, arguments: &[Bytes], replies: &mut Replies) ->
 }
 
 fn time(_: &[Bytes], replies: &mut Replies) -> Outcome {
-    let now = keys::now();
+    write_time(keys::now(), replies);
+    Ok(())
+}
+
+pub(super) fn write_time(now: Duration, replies: &mut Replies) {
     replies.array(2);
     replies.bulk(now.as_secs().to_string());
     replies.bulk(now.subsec_micros().to_string());
-    Ok(())
 }
 
 fn ping(arguments: &[Bytes], replies: &mut Replies) -> Outcome {
@@ -398,7 +445,8 @@ mod tests {
     fn a_command_that_changes_a_key_needs_a_write_token() {
         for spec in COMMANDS {
             let Run::Key(call) = spec.run else { continue };
-            let arguments = vec![Bytes::from(&b"1"[..]); spec.arity.unsigned_abs() as usize - 2];
+            let word = if spec.name.contains("lex") { b"+" } else { b"1" };
+            let arguments = vec![Bytes::from(*word); spec.arity.unsigned_abs() as usize - 2];
             let writes = call(&arguments).unwrap().0.writes();
             let permission = spec.permission.unwrap();
             assert_eq!(permission.has_category("write"), writes, "{}", spec.name);

@@ -61,7 +61,7 @@ pub(super) fn are_many(parts: usize) -> bool {
 }
 
 pub(super) fn parts_of(done: &Yield) -> usize {
-    done.entry.as_ref().map_or(0, |entry| entry.value.parts())
+    done.entry.as_ref().map_or(0, |entry| entry.value.parts()) + done.items.len()
 }
 
 #[cfg(test)]

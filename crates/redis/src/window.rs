@@ -4,6 +4,9 @@
 //! the operations that wait for it go together in the next. Otherwise each key has one at a time.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 use tidings::store::Pending;
 use tidings_store::Bytes;
@@ -23,10 +26,13 @@ pub(super) const WIDTH: usize = 64;
 
 pub(super) const WHOLE: Action = Action::Select(Selection::Whole);
 
+/// A script or a transaction. It begins when it is first polled, and delivers its result by itself.
+pub(super) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 /// `T` is what the caller needs to know when an operation has ended.
 pub(super) struct Window<T> {
     started: VecDeque<Started<T>>,
-    /// How many of them are [`State::Unsent`].
+    /// How many of them are [`State::Unsent`] or [`State::Unstarted`].
     unsent: usize,
     /// By slot.
     groups: BTreeMap<u16, Group>,
@@ -54,9 +60,13 @@ struct Started<T> {
 
 /// Only operations of one kind share a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+pub(super) enum Kind {
     Read,
-    Watch,
+    /// It needs the order, and counts as neither a hit nor a miss.
+    OrderedRead,
+    /// Consecutive ones begin together, because their queue keeps their order.
+    Script,
+    Transaction,
     /// These win over earlier sloppy writes, but only in a transaction that has nothing else.
     UnconditionalWrite,
     OtherWrite,
@@ -67,6 +77,9 @@ enum State {
     Alone(Pending),
     /// The group of its slot has the result.
     Grouped,
+    Unstarted(Task),
+    Running(Task),
+    Ended(StepResult),
 }
 
 impl<T> Window<T> {
@@ -111,23 +124,47 @@ impl<T> Window<T> {
         None
     }
 
+    /// The same for a task in a linearizable slot.
+    pub(super) fn start_task(
+        &mut self,
+        session: &Session,
+        slot: u16,
+        kind: Kind,
+        (task, note): (Task, T),
+    ) -> Option<(Task, T)> {
+        let place = session.server.reads_ahead.take();
+        let fits = self.order == Order::Slot && self.has_room(session, 1) && place.is_some();
+        if !fits && !self.started.is_empty() {
+            return Some((task, note));
+        }
+
+        self.order = Order::Slot;
+        self.unsent += 1;
+        self.started.push_back(Started {
+            key: Bytes::default(),
+            slot,
+            kind,
+            wants_whole: false,
+            state: State::Unstarted(task),
+            note,
+            audited: None,
+            _place: place,
+        });
+        None
+    }
+
     /// Waits for the oldest operation, if there is one.
     pub(super) async fn next(
         &mut self,
         session: &mut Session,
     ) -> Option<(T, Result<Yield, Error>)> {
-        if self.unsent > 0 && !self.has_answer() {
-            self.send_unsent(session);
-        }
-
-        let Started { key, slot, kind, wants_whole, state, note, audited, _place } =
-            self.started.pop_front()?;
+        self.started.front()?;
         super::turns::yield_if_due().await;
-        let mut result = match state {
-            State::Unsent(_) => unreachable!("the oldest operation waits for no other"),
-            State::Alone(reply) => reply.await.and_then(yielded),
-            State::Grouped => self.next_in_group(session, slot).await,
-        };
+        poll_fn(|cx| self.poll_oldest(cx, session)).await;
+
+        let Started { key, kind, wants_whole, state, note, audited, _place, .. } =
+            self.started.pop_front()?;
+        let State::Ended(mut result) = state else { unreachable!("it was polled until it ended") };
         if let Ok((done, copies)) = &mut result
             && let Some(first) = done.entry.take_if(|entry| wants_whole && entry.excerpt.is_some())
         {
@@ -144,7 +181,7 @@ impl<T> Window<T> {
                 session.server.counts.hits.add(1);
             }
             (Kind::Read, Ok(_)) => session.server.counts.misses.add(1),
-            (Kind::Read | Kind::Watch, _) => {}
+            (Kind::Read | Kind::OrderedRead | Kind::Script | Kind::Transaction, _) => {}
             _ => session.note_write(result.as_ref().map(|(_, copies)| *copies)),
         }
         Some((note, result.map(|(done, _)| done)))
@@ -160,52 +197,99 @@ impl<T> Window<T> {
         !only_writes && !self.started.is_empty()
     }
 
-    /// Whether the store has answered the oldest operation.
-    fn has_answer(&self) -> bool {
-        self.started.front().is_some_and(|oldest| match &oldest.state {
-            State::Unsent(_) => false,
-            State::Alone(reply) => reply.is_ready(),
-            State::Grouped => self.groups[&oldest.slot].has_answer(),
-        })
+    fn poll_oldest(&mut self, cx: &mut Context<'_>, session: &Session) -> Poll<()> {
+        if self.poll_at(0, cx, session).is_pending() && self.unsent > 0 {
+            self.advance(cx, session);
+        }
+        if matches!(self.started[0].state, State::Ended(_)) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
     }
 
-    /// Sends a request for each slot that has operations, but none under way.
-    fn send_unsent(&mut self, session: &Session) {
-        for first in 0..self.started.len() {
-            let Started { slot, kind, state: State::Unsent(_), .. } = self.started[first] else {
+    /// Lets each slot go on whose earlier operations have ended, so that a busy key stops only its own.
+    fn advance(&mut self, cx: &mut Context<'_>, session: &Session) {
+        let mut busy = Vec::with_capacity(WIDTH);
+        for place in 0..self.started.len() {
+            let Started { slot, kind, .. } = self.started[place];
+            if busy.contains(&slot) {
                 continue;
+            }
+
+            match self.started[place].state {
+                State::Unsent(_) => self.send_from(place, session),
+                State::Unstarted(_) => {
+                    self.begin_tasks(place, if kind == Kind::Script { WIDTH } else { 1 }, cx)
+                }
+                _ => {}
+            }
+            if self.poll_at(place, cx, session).is_pending() || self.started[place].reads_on() {
+                busy.push(slot);
+            }
+        }
+    }
+
+    fn poll_at(&mut self, place: usize, cx: &mut Context<'_>, session: &Session) -> Poll<()> {
+        let Started { state, slot, .. } = &mut self.started[place];
+        let result = match state {
+            State::Ended(_) => return Poll::Ready(()),
+            State::Unsent(_) | State::Unstarted(_) => Poll::Pending,
+            State::Alone(reply) => Pin::new(reply).poll(cx).map(|reply| reply.and_then(yielded)),
+            State::Running(task) => task.as_mut().poll(cx).map(|()| Ok(Default::default())),
+            State::Grouped => {
+                let group = self.groups.get_mut(slot).expect("a group stays until its last result");
+                let result = group.poll_next(cx, session);
+                if group.has_ended() {
+                    self.groups.remove(slot);
+                }
+                result
+            }
+        };
+        result.map(|result| *state = State::Ended(result))
+    }
+
+    /// This operation, and those of the same kind that follow it directly in its slot.
+    fn run_from(&mut self, first: usize) -> impl Iterator<Item = &mut Started<T>> {
+        let Started { slot, kind, .. } = self.started[first];
+        let of_slot = self.started.range_mut(first..).filter(move |started| started.slot == slot);
+        of_slot.take_while(move |started| started.kind == kind)
+    }
+
+    fn send_from(&mut self, first: usize, session: &Session) {
+        let mut steps = VecDeque::new();
+        for started in self.run_from(first) {
+            let State::Unsent(action) = std::mem::replace(&mut started.state, State::Grouped)
+            else {
+                unreachable!("no operation is sent before an earlier one of its slot")
             };
-            if self.started.range(..first).any(|earlier| earlier.slot == slot) {
-                continue;
-            }
+            steps.push_back((session.identity.key(&started.key), action));
+        }
 
-            let of_slot = self.started.range_mut(first..).filter(|started| started.slot == slot);
-            let mut steps = VecDeque::new();
-            for started in of_slot.take_while(|started| started.kind == kind) {
-                let State::Unsent(action) = std::mem::replace(&mut started.state, State::Grouped)
-                else {
-                    unreachable!("no operation is sent before an earlier one of its slot")
-                };
-                steps.push_back((session.identity.key(&started.key), action));
-            }
-            self.unsent -= steps.len();
-
-            if steps.len() > 1 {
-                self.groups.insert(slot, Group::start(session, Origin::Pipeline, steps));
-            } else if let Some((key, action)) = steps.pop_front() {
-                let reply = session.send(command(key, action, session.level));
-                self.started[first].state = State::Alone(reply);
-            }
+        self.unsent -= steps.len();
+        if steps.len() > 1 {
+            self.groups
+                .insert(self.started[first].slot, Group::start(session, Origin::Pipeline, steps));
+        } else if let Some((key, action)) = steps.pop_front() {
+            self.started[first].state =
+                State::Alone(session.send(command(key, action, session.level)));
         }
     }
 
-    async fn next_in_group(&mut self, session: &Session, slot: u16) -> StepResult {
-        let group = self.groups.get_mut(&slot).expect("a group stays until its last result");
-        let result = group.next(session).await;
-        if group.has_ended() {
-            self.groups.remove(&slot);
+    fn begin_tasks(&mut self, first: usize, most: usize, cx: &mut Context<'_>) {
+        let mut begun = 0;
+        for Started { state, .. } in self.run_from(first).take(most) {
+            let State::Unstarted(mut task) =
+                std::mem::replace(state, State::Ended(Ok(Default::default())))
+            else {
+                unreachable!("no task begins before an earlier one of its slot")
+            };
+            if task.as_mut().poll(cx).is_pending() {
+                *state = State::Running(task);
+            }
+            begun += 1;
         }
-        result
+        self.unsent -= begun;
     }
 }
 
@@ -244,6 +328,12 @@ impl<'a> Window<&'a Bytes> {
 }
 
 impl<T> Started<T> {
+    /// Whether it has only the first page of a large value, so that a later write has to wait.
+    fn reads_on(&self) -> bool {
+        let State::Ended(Ok((done, _))) = &self.state else { return false };
+        self.wants_whole && done.entry.as_ref().is_some_and(|entry| entry.excerpt.is_some())
+    }
+
     fn new(
         session: &Session,
         key: &Bytes,
@@ -254,7 +344,7 @@ impl<T> Started<T> {
     ) -> Started<T> {
         let kind = match action {
             Action::Get | Action::Select(_) => Kind::Read,
-            Action::Watch => Kind::Watch,
+            _ if !action.writes() => Kind::OrderedRead,
             _ if is_plain(action) => Kind::UnconditionalWrite,
             _ => Kind::OtherWrite,
         };

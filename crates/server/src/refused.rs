@@ -41,7 +41,8 @@ impl Refused {
     pub fn counters(&self) -> Vec<(String, &'static str, u64)> {
         let sample = |(command, tally): (&Command, &Tally)| {
             let labels = format!("command=\"{command}\",probe=\"{}\"", command.is_probe);
-            let help = "Commands that the Redis port lacks and has refused; probes are harmless.";
+            let help =
+                "Commands that the Redis port has refused, also for a limit; probes are harmless.";
             (format!("tidings_redis_refused_total{{{labels}}}"), help, tally.count)
         };
         self.locked().iter().map(sample).collect()

@@ -14,7 +14,7 @@ use tidings_proto::wire::record::{
 use tidings_proto::wire::record::{record, variants};
 
 use crate::access::Login;
-use crate::key::{Database, Key, KeyCounts};
+use crate::key::{Database, Filter, Key, KeyCounts};
 use crate::record::{Edit, EditError, Excerpt, Record, Selection, Value};
 use crate::ring::{Member, Ring, StoreId};
 use crate::slot::{Partition, Position};
@@ -150,6 +150,8 @@ pub enum Command {
     Transact(Arc<Transaction>),
     /// Gets [`Reply::Page`] with about `limit` keys from this position on, all of one partition.
     Scan { from: Position, limit: usize, level: Level },
+    /// The same, but a value shows only its kind.
+    Names { from: Position, limit: usize, level: Level, filter: Filter },
     /// Gets [`Reply::Count`].
     Count,
     /// Gets [`Reply::Survey`].
@@ -175,7 +177,7 @@ pub struct Delegated {
 pub(crate) enum Work {
     Transact(Arc<Transaction>),
     Key { key: Key, operation: Operation, level: Level },
-    Scan { from: Position, limit: usize, level: Level },
+    Scan { from: Position, limit: usize, level: Level, names: Appended<Filter> },
 }
 
 impl Command {
@@ -184,7 +186,12 @@ impl Command {
         let work = match self {
             Command::Transact(transaction) => Work::Transact(transaction),
             Command::Key { key, operation, level } => Work::Key { key, operation, level },
-            Command::Scan { from, limit, level } => Work::Scan { from, limit, level },
+            Command::Scan { from, limit, level } => {
+                Work::Scan { from, limit, level, names: Appended(None) }
+            }
+            Command::Names { from, limit, level, filter } => {
+                Work::Scan { from, limit, level, names: filter.into() }
+            }
             Command::Count
             | Command::Survey
             | Command::Conflicts { .. }
@@ -552,7 +559,7 @@ fn listed(members: &[Silent]) -> String {
 
 record!(Delegated { login, work });
 variants!(Work {
-    1 Key { key, operation, level }, 2 Scan { from, limit, level }, 3 Transact(transaction),
+    1 Key { key, operation, level }, 2 Scan { from, limit, level, names }, 3 Transact(transaction),
 });
 variants!(Operation {
     1 Get, 2 Set { value, lifetime }, 3 Delete, 4 Expire(lifetime), 5 Edit(edit),

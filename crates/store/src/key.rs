@@ -11,6 +11,7 @@ use std::sync::LazyLock;
 
 use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire, record};
 
+use crate::glob::Pattern;
 use crate::limits::{DATABASES, KEY_BYTES_MAX};
 use crate::slot::{Position, SLOTS, slot_of};
 
@@ -28,6 +29,13 @@ pub struct Key {
 pub(crate) struct Family {
     pub(crate) head: Position,
     pub(crate) id: u64,
+}
+
+/// The keys that a scan wants. Its caller has to check them again, because release 0.4 ignores this.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Filter {
+    pub database: Option<Database>,
+    pub pattern: Option<Bytes>,
 }
 
 /// The number of keys in each database.
@@ -92,6 +100,24 @@ impl Key {
     }
 }
 
+impl Filter {
+    /// The test for a name. No piece passes it.
+    pub(crate) fn test(&self, ring_id: u64) -> impl FnMut(&[u8]) -> bool {
+        let pattern = self.pattern.as_deref().filter(|pattern| pattern.len() <= PATTERN_BYTES_MAX);
+        let mut pattern = pattern.map(Pattern::new);
+
+        move |name| {
+            let (database, key) = match Database::in_name(name, ring_id) {
+                Some(database) => (database, &name[PREFIX_BYTES..]),
+                None => (Database::ZERO, name),
+            };
+            self.database.is_none_or(|wanted| wanted == database)
+                && Family::in_name(name, ring_id).is_none()
+                && pattern.as_mut().is_none_or(|pattern| pattern.matches(key))
+        }
+    }
+}
+
 /// A key of database 0.
 impl From<Bytes> for Key {
     fn from(bytes: Bytes) -> Key {
@@ -132,10 +158,13 @@ fn number_in(name: &[u8], ring_id: u64) -> Option<u8> {
 }
 
 record!(Key { database, bytes });
+record!(Filter { database, pattern });
 
 pub(crate) const NAME_BYTES_MAX: usize = PREFIX_BYTES + KEY_BYTES_MAX;
 const PREFIX_BYTES: usize = 13;
 const PIECE: u8 = 0xFF;
+/// Owners leave a longer pattern to the caller, which can pause between two keys.
+const PATTERN_BYTES_MAX: usize = 127;
 
 /// For each slot, the highest two bytes that have it and close no brace. They are on the disks.
 static TAGS: LazyLock<Vec<[u8; 2]>> = LazyLock::new(|| {

@@ -7,6 +7,7 @@
 //! | module | contains |
 //! |---|---|
 //! | [`limits`], `config` | what is fixed, and what is chosen |
+//! | [`glob`] | the patterns that select keys |
 //! | [`slot`] | where a key belongs |
 //! | [`key`] | the databases, and the names that keep their keys apart |
 //! | [`access`] | the logins of clients, and their rights |
@@ -30,6 +31,7 @@ mod ballot;
 mod config;
 #[cfg(feature = "disk")]
 pub mod disk;
+pub mod glob;
 pub mod io;
 pub mod key;
 #[cfg(feature = "_trials")]

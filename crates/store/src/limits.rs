@@ -7,6 +7,9 @@ pub const DATABASES: usize = 16;
 /// A longer value or edit is refused. So is an addition that makes a set or a hash longer, if that
 /// cannot be split.
 pub const VALUE_BYTES_MAX: usize = tidings_proto::limits::VALUE_BYTES_MAX;
+/// The same for a string under a linearizable ring.
+pub const STRING_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX;
+
 /// The same for a set or a hash that is split into pieces.
 pub const COLLECTION_BYTES_MAX: usize = 32 << 20;
 /// Unordered additions to a split value are refused while so much waits to be moved into its pieces.

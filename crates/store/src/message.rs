@@ -9,8 +9,8 @@ use tidings_proto::wire::record::{record, variants};
 
 use crate::ballot::{Ballot, Motion, Order, Ordered, Pending, Pledge, Progress, Rank, Vote};
 use crate::io::{Copies, Delegated, Done, Error, Level, Page, Refusal, Report};
-use crate::key::Database;
-use crate::record::{Edit, Encoded, Intent, Shadow, Stamp};
+use crate::key::{Database, Filter};
+use crate::record::{Edit, Encoded, Intent, Shadow, Stamp, Value};
 use crate::ring::{Ring, StoreId};
 use crate::slot::{Partition, Position};
 use crate::transaction::Transacted;
@@ -110,6 +110,7 @@ pub(crate) enum Question {
         only: Option<Vec<u64>>,
         skips_pieces: Appended<bool>,
         is_weak: Appended<bool>,
+        wanted: Appended<Wanted>,
     },
     /// The names of pieces, each with the digest of a copy that the caller has.
     Pieces {
@@ -159,6 +160,34 @@ pub(crate) enum Question {
     Pending,
     Ping,
     Confirm(Arc<Vec<Claim>>),
+}
+
+/// Narrows a scan.
+#[derive(Clone, Debug)]
+pub(crate) enum Wanted {
+    Records(Filter),
+    Outlines(Filter),
+}
+
+/// A record without its value.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Outline {
+    pub(crate) name: Bytes,
+    pub(crate) digest: u128,
+    /// An empty value, or `None` for a tombstone.
+    pub(crate) kind: Option<Value>,
+    pub(crate) deadline_ms: Option<u64>,
+}
+
+impl Outline {
+    pub(crate) fn of(name: Bytes, record: &Encoded) -> Outline {
+        Outline {
+            digest: record.digest(&name),
+            name,
+            kind: record.kind(),
+            deadline_ms: record.deadline_ms(),
+        }
+    }
 }
 
 /// What the caller has under a key, and its fence for that partition.
@@ -227,6 +256,14 @@ pub(crate) enum Answer {
         vouched_ms: Appended<u64>,
         progress: Appended<Progress>,
     },
+    /// The same for [`Wanted::Outlines`].
+    Outlines {
+        outlines: Vec<Outline>,
+        end: Position,
+        trust: Trust,
+        wall_ms: u64,
+        progress: Appended<Progress>,
+    },
     /// For the first of the names, `record` and `is_known` as above.
     Pieces {
         found: Vec<(Option<Encoded>, bool)>,
@@ -289,6 +326,7 @@ impl Answer {
         match self {
             Answer::Record { progress, .. }
             | Answer::Page { progress, .. }
+            | Answer::Outlines { progress, .. }
             | Answer::Pieces { progress, .. } => progress.0,
             _ => None,
         }
@@ -331,6 +369,8 @@ record!(Call { id, to, epoch, scope, question, deadline_ms });
 record!(Claim { key, digest, fence, rank });
 record!(Fence { promised, settled });
 record!(Mark { epoch, time });
+record!(Outline { name, digest, kind, deadline_ms });
+variants!(Wanted { 1 Records(filter), 2 Outlines(filter) });
 record!(PartitionSum { sum, fence, trust, vouched, is_damaged, pledge });
 variants!(Message {
     1 Call(call), 2 Reply { id, epoch, fence, result, wall_ms }, 3 Ring(ring),
@@ -341,7 +381,7 @@ variants!(Question {
     1 Read { key, known, wants_shadow, is_weak },
     2 Write { key, record, is_repair, intent },
     3 Edit { key, edit, level },
-    4 Scan { span, limit, only, skips_pieces, is_weak },
+    4 Scan { span, limit, only, skips_pieces, is_weak, wanted },
     5 Total { with },
     6 Partitions(all),
     7 Slots,
@@ -378,4 +418,5 @@ variants!(Answer {
     16 Transacted(done), 17 Ordered(answer), 18 Voted(vote), 19 Outbid(ballot), 20 Pending(batch),
     21 Confirmed { agreed, wall_ms },
     22 Pieces { found, trust, progress },
+    23 Outlines { outlines, end, trust, wall_ms, progress },
 });

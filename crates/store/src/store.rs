@@ -217,7 +217,10 @@ async fn reply(task: Task, id: u64, command: Command, began: Time, is_busy: bool
             request::run(&task, key, operation, level, began).await.map(Reply::Done)
         }
         Command::Scan { from, limit, level } => {
-            request::scan(&task, from, limit, level).await.map(Reply::Page)
+            request::scan(&task, from, limit, level, None).await.map(Reply::Page)
+        }
+        Command::Names { from, limit, level, filter } => {
+            Box::pin(request::names(&task, from, limit, level, &filter)).await.map(Reply::Page)
         }
         Command::Transact(it) => {
             Box::pin(request::transact(&task, it, Time::NEVER)).await.map(Reply::Transacted)

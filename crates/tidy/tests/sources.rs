@@ -39,11 +39,13 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/redis/src",
-        "budget counts errors glob inline key_count permission replies turns \
+        "budget counts errors inline key_count permission replies turns \
          < arguments ports requests \
-         < reading < shape < refusals < keys users < logins < identity rechecking claims texts < hub \
+         < reading < ranking < shape < refusals < keys users < logins sorted \
+         < identity rechecking texts < hub \
          < session < group pubsub < acl cluster info table window < sets < scan several \
-         < drafts flush < moves < scripts < jobs < slots < pipeline < connection < service",
+         < excerpts flush < drafts < combining < moves < scripts < jobs < committing < queues \
+         < slots < pipeline < connection < service",
     ),
     (
         "crates/cli/src",

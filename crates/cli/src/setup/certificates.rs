@@ -51,6 +51,8 @@ pub(super) fn for_tls(
         by.issue(&host.name, &Vec::from_iter(names.chain(LOOPBACK)), inventory.lifetime(host));
     let pair = pair.map_err(|why| Failure::Failed(format!("{}: {why}", host.name)))?;
 
+    // After an interruption, a stale copy would make the new certificate look like an edit.
+    files.forget("tls.pem")?;
     write(&files.path("tls.key"), &pair.key, SECRET)?;
     files.changed.push("tls.key");
     files.put("tls.pem", &pair.certificate, &pair.certificate, PUBLIC)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use tidings_server::api::members::Member;
 use tidings_server::api::security::KeyStatus;
 use tidings_server::api::signatures::Signatures;
@@ -10,6 +11,7 @@ use tidings_server::config::fingerprints;
 use tidings_server::failure::Failure;
 
 use super::asking::{STATUS, client, get};
+use super::files::Files;
 use super::folder::{Folder, OPERATOR_TOKEN};
 use super::inventory::{Host, Inventory, Rotation, Secret};
 use crate::client::Client;
@@ -96,6 +98,41 @@ pub(super) async fn dependents(
         found.extend(documents.map(|old| format!("{} has not signed its data again", old.author)));
     }
     Ok(found.into_iter().take(OBSTACLES_MAX).collect())
+}
+
+/// A sentence for each line that an operator has given a secret, or its hash. The last step would miss it.
+pub(super) fn copies_of(
+    folder: &Folder,
+    inventory: &Inventory,
+    secret_file: &str,
+) -> Result<Vec<String>, Failure> {
+    let secret = folder.secret(secret_file)?;
+    let hash = String::from_iter(
+        digest(&SHA256, secret.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")),
+    );
+    let start = |line: &str| Vec::from_iter(line.split_whitespace().take(2)).join(" ");
+
+    let mut found = Vec::new();
+    for (host, name) in
+        inventory.members().flat_map(|host| [(host, "tokens"), (host, "redis-users")])
+    {
+        let files = Files::open(&folder.of_host(host))?;
+        let written = files.written(name)?.unwrap_or_default();
+        let is_derived = |line: &str| {
+            written.lines().any(|own| own.contains(&secret) && start(own) == start(line))
+        };
+
+        let present = files.present(name)?.unwrap_or_default();
+        for (line, number) in present.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')) {
+            if line.contains(&hash) || line.contains(&secret) && !is_derived(line) {
+                found.push(format!(
+                    "line {number} of {:?} has the old {secret_file}",
+                    files.path(name)
+                ));
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// The live members that the folder has no files for.

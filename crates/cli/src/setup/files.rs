@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use tidings_server::failure::Failure;
 
-use super::folder::{SECRET, create_folder, quoted, read_if_present, write};
+use super::folder::{SECRET, create_folder, failed, quoted, read_if_present, write};
 use super::merging;
 use crate::warn;
 
@@ -34,6 +34,11 @@ impl Files {
     /// `None` in a folder of release 0.4.
     pub(super) fn written(&self, name: &str) -> Result<Option<String>, Failure> {
         read_if_present(&self.path(WRITTEN).join(name))
+    }
+
+    pub(super) fn forget(&self, name: &str) -> Result<(), Failure> {
+        let path = self.path(WRITTEN).join(name);
+        tidings_files::if_present(std::fs::remove_file(&path)).map(drop).map_err(failed(&path))
     }
 
     pub(super) fn is_edited(&self, name: &str) -> Result<bool, Failure> {
@@ -83,7 +88,7 @@ impl Files {
     ) -> Result<Vec<String>, Failure> {
         let present = self.present(name)?.unwrap_or_else(|| wanted.to_owned());
         let present = Vec::from_iter(present.lines());
-        let wanted = Vec::from_iter(wanted.lines());
+        let mut wanted = Vec::from_iter(wanted.lines());
 
         let written = self.written(name)?;
         let first_of = |kind: &&str| present.iter().copied().find(|line| line.starts_with(kind));
@@ -96,6 +101,18 @@ impl Files {
                 name,
                 "had lines that differ from the rest of the folder, and are replaced",
             )?;
+        }
+
+        // A deleted line must not return with the next secret.
+        for kind in kinds {
+            let has = |lines: &[&str]| {
+                lines.iter().any(|line| {
+                    line.split_whitespace().collect::<String>().starts_with(&kind.replace(' ', ""))
+                })
+            };
+            if has(&own) && !has(&present) {
+                wanted.retain(|line| !line.starts_with(kind));
+            }
         }
 
         let merged = merging::items(&own, &present, &wanted);

@@ -40,7 +40,7 @@ pub(super) fn run(path: &Path, timeout: Duration) -> Result<(), Failure> {
             }
             step("founding the log", found_log(agent, &inventory, has_log)).await?;
             if !has_ring {
-                step("making the ring", make_ring(agent)).await?;
+                step("making the ring", make_ring(agent, &inventory)).await?;
             }
             inventory.founded = true;
             folder.save(&inventory)?;
@@ -136,8 +136,14 @@ async fn found_log(agent: &Client, inventory: &Inventory, exists: bool) -> Resul
     Ok(())
 }
 
-async fn make_ring(agent: &Client) -> Result<(), Failure> {
-    let plan: ring::Plan = read_json(&agent.patient().put(&format!("{RING}/commit"), "").await?)?;
+async fn make_ring(agent: &Client, inventory: &Inventory) -> Result<(), Failure> {
+    // Otherwise the verdict would ask for more owners than the operator has chosen.
+    let owners = inventory.members().filter(|host| host.store).count();
+    let is_deliberate = owners < 3 && inventory.hosts.len() > 1;
+    let copies = if is_deliberate { format!("?copies={owners}") } else { String::new() };
+
+    let plan: ring::Plan =
+        read_json(&agent.patient().put(&format!("{RING}/commit{copies}"), "").await?)?;
     plan.warnings.iter().for_each(|it| warn(&plain(it)));
     Ok(())
 }

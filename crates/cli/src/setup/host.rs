@@ -12,7 +12,7 @@ use super::folder::{
     CLIENT_CERT, DNS_TOKEN, ENV, Folder, HOSTS, KEYRING, LIST, METRICS_TOKEN, PUBLIC,
     RECOVERY_TOKEN, REDIS_PASSWORD, SECRET, TLS_CA, failed, quoted,
 };
-use super::inventory::{Host, Inventory};
+use super::inventory::{Host, Inventory, explain};
 use super::merging::{self, Merged};
 use super::pool::Pool;
 use super::settings;
@@ -92,7 +92,8 @@ impl Sources<'_> {
 
     fn update_settings(self, host: &Host, files: &mut Files) -> Result<(), Failure> {
         let parse = |text: &str| {
-            text.parse::<Table>().map_err(|error| failed(&files.path(SETTINGS))(error.message()))
+            text.parse::<Table>()
+                .map_err(|error| failed(&files.path(SETTINGS))(explain(text, &error)))
         };
         let present = files.present(SETTINGS)?;
         let written = files.written(SETTINGS)?;
@@ -106,7 +107,7 @@ impl Sources<'_> {
 
         let written = if written.is_some() { earlier } else { guess_written(&earlier, &wanted) };
         let Merged { text: merged, conflicts } = merging::settings(&written, &present, &wanted)
-            .map_err(|error| failed(&files.path(SETTINGS))(error.message()))?;
+            .map_err(|error| failed(&files.path(SETTINGS))(explain(&present, &error)))?;
         for setting in conflicts {
             files.warn(
                 SETTINGS,

@@ -43,6 +43,9 @@ pub(super) struct Rotation {
     pub(super) step: Step,
     /// Whether the folder has all files of this step. An interrupted step is repeated.
     pub(super) is_written: bool,
+    /// The hosts that were removed since it began.
+    #[serde(default)]
+    pub(super) removed: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -220,12 +223,19 @@ impl Host {
 }
 
 pub(super) fn parse_versioned<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    let explain = |error: toml::de::Error| error.message().to_owned();
+    let explain = |error: toml::de::Error| explain(text, &error);
     let table: toml::Table = toml::from_str(text).map_err(explain)?;
     if table.get("version").and_then(toml::Value::as_integer) != Some(VERSION) {
         return Err(format!("expected version = {VERSION}; a higher one needs a later release"));
     }
     table.try_into().map_err(explain)
+}
+
+pub(super) fn explain(text: &str, error: &toml::de::Error) -> String {
+    match error.span().and_then(|span| text.get(..span.start)) {
+        Some(before) => format!("line {}: {}", before.matches('\n').count() + 1, error.message()),
+        None => error.message().to_owned(),
+    }
 }
 
 pub(super) fn name(typed: &str) -> Result<String, String> {

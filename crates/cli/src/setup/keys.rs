@@ -10,6 +10,7 @@ use tidings_server::config::is_key;
 use tidings_server::failure::Failure;
 use tidings_server::tls::issuing;
 
+use super::files::Files;
 use super::folder::{
     AUTHORITY, Folder, KEY, KEYRING, LIST, PUBLIC, TLS_CA, TLS_KEY, create_folder, failed, next,
     read_if_present, refused, write,
@@ -130,7 +131,7 @@ impl Folder {
     }
 
     /// It takes the next authority that the operator has put there, or else makes one.
-    pub(super) fn rotate_tls(&self, step: Step) -> Result<(), Failure> {
+    pub(super) fn rotate_tls(&self, step: Step, inventory: &Inventory) -> Result<(), Failure> {
         match step {
             Step::Add => {
                 if !self.has(NEXT_TLS_CA) && !self.has(NEXT_TLS_KEY) {
@@ -146,10 +147,36 @@ impl Folder {
             Step::Drop => {
                 let file = self.path(NEXT_TLS_CA);
                 let Some(new) = read_if_present(&file)? else { return Ok(()) };
-                write(&self.path(TLS_CA), &new, PUBLIC)?;
+                write(&self.path(TLS_CA), &self.with_foreign_roots(new, inventory)?, PUBLIC)?;
                 fs::remove_file(&file).map_err(failed(&file))
             }
         }
+    }
+
+    /// Adds the authorities of the hosts that have a certificate of their own.
+    fn with_foreign_roots(
+        &self,
+        mut trusted: String,
+        inventory: &Inventory,
+    ) -> Result<String, Failure> {
+        for host in inventory.members() {
+            let files = Files::open(&self.of_host(host))?;
+            if !files.is_edited("tls.pem")? {
+                continue;
+            }
+
+            let needed = issuing::needed_by(
+                &files.present("tls.pem")?.unwrap_or_default(),
+                &self.read(TLS_CA)?,
+            );
+            for root in needed.map_err(failed(&files.path("tls.pem")))? {
+                if !trusted.contains(&root) {
+                    files.warn("tls.pem", "is your own, so its authority stays in tls-ca.pem");
+                    trusted = format!("{}\n{root}", trusted.trim_end());
+                }
+            }
+        }
+        Ok(trusted)
     }
 
     /// If the file of authorities is lost, the longest copy for a host has all revocations.

@@ -8,6 +8,7 @@ mod merging;
 mod folder;
 
 mod files;
+
 mod keys;
 mod settings;
 

@@ -6,7 +6,7 @@ use tidings_server::failure::Failure;
 
 use super::Remove;
 use super::asking::{first_ready, get, voters};
-use super::folder::{Folder, HOSTS, create_folder, quoted, refused};
+use super::folder::{ENV, Folder, HOSTS, create_folder, quoted, refused};
 use super::host::Sources;
 use super::inventory::{Host, Inventory};
 use super::pool::Pool;
@@ -45,9 +45,20 @@ pub(super) fn run(Remove { folder, names, force }: &Remove) -> Result<(), Failur
     let changes = sources.update_all(|_, _| Ok(()))?;
     pool.map_or(Ok(()), Pool::save)?;
     put_away(&folder, &removed)?;
+    inventory.rotation.iter_mut().for_each(|rotation| rotation.removed.extend(names.clone()));
     folder.save(&inventory)?;
 
     changes.print(&folder)?;
+    if removed.iter().any(|host| host.voter) {
+        print_line(&format!("then: run `. {}` in each open shell", quoted(&folder.path(ENV))))?;
+    }
+    if removed.iter().any(|host| host.gateway) {
+        print_line("then: change the keyring of the pool (docs/operating/rotating.md)")?;
+    }
+    if inventory.rotation.is_some() {
+        print_line("then: finish the rotation that is under way")?;
+    }
+
     print_line(&format!(
         "then: unless their disks are wiped, run `tidings setup rotate {} {}`",
         quoted(folder.root()),

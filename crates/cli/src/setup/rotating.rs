@@ -8,7 +8,7 @@ use tidings_server::failure::Failure;
 use super::Rotate;
 use super::asking::{first_ready, voters};
 use super::certificates::{for_gossip, for_operator, for_tls};
-use super::checking::{concerns_hosts, dependents, outdated_hosts, strangers};
+use super::checking::{concerns_hosts, copies_of, dependents, outdated_hosts, strangers};
 use super::folder::{
     DNS_TOKEN, ENV, Folder, METRICS_TOKEN, NEXT, OPERATOR_TOKEN, RECOVERY_TOKEN, REDIS_PASSWORD,
     TLS_CA, create_folder, next, quoted,
@@ -49,6 +49,15 @@ pub(super) fn run(flags: &Rotate) -> Result<(), Failure> {
     let Some(step) = step else {
         inventory.rotation = None;
         folder.save(&inventory)?;
+        if !rotation.removed.is_empty() {
+            let names = rotation.removed.join(", ");
+            return print_line(&format!(
+                "This rotation has ended, but removed hosts may have the new secrets too: {names}\n\
+                 next: run `tidings setup rotate {} all`",
+                quoted(folder.root())
+            ));
+        }
+
         let hosts = if flags.force {
             "The hosts were not checked."
         } else {
@@ -84,7 +93,14 @@ fn under_way(inventory: &Inventory, what: &[Secret]) -> Result<Rotation, Failure
         None if what.is_empty() => {
             "no rotation is under way: expected WHAT, such as keyring or all"
         }
-        None => return Ok(Rotation { what: what.to_vec(), step: Step::Add, is_written: false }),
+        None => {
+            return Ok(Rotation {
+                what: what.to_vec(),
+                step: Step::Add,
+                is_written: false,
+                removed: Vec::new(),
+            });
+        }
     };
     Err(Failure::Misuse(refusal.to_owned()))
 }
@@ -102,11 +118,21 @@ async fn check(
         )))
     };
 
+    for (_, file) in
+        WORDS.iter().filter(|(secret, _)| next == Some(Step::Drop) && rotation.has(*secret))
+    {
+        let copies = copies_of(folder, inventory, file)?;
+        if !copies.is_empty() {
+            return refuse(copies, "Put the secret from the folder `next` there and deploy");
+        }
+    }
+
     let outdated = outdated_hosts(folder, inventory, rotation).await;
     if !outdated.is_empty() {
         return refuse(
             outdated,
-            "Bring any edits from those hosts into this folder, copy the files and reload",
+            "Bring any edits from those hosts into this folder, copy the files and reload. If one \
+             is gone for good, run `tidings setup remove`",
         );
     }
 
@@ -151,7 +177,7 @@ fn write_step(
         folder.rotate_authority(step, inventory)?;
     }
     if rotation.has(Secret::TlsAuthority) {
-        folder.rotate_tls(step)?;
+        folder.rotate_tls(step, inventory)?;
     }
 
     let reissues = |secret| step == Step::Reissue && rotation.has(secret);

@@ -90,6 +90,7 @@ fn described(item: &Item) -> String {
         Value::Bytes(_) => "bytes",
         Value::Set(_) => "set",
         Value::Hash(_) => "hash",
+        Value::Sorted(_) => "sorted_set",
     };
     json!({ name: key, "kind": kind, "deadline_ms": item.deadline_ms }).to_string()
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use tidings::relay::{Answer, Kind, Request};
 use tidings_store::Bytes;
+use tidings_store::glob;
 
 use super::inbox::{Inbox, Message};
-use crate::errors::Outcome;
-use crate::glob;
+use crate::errors::{Outcome, over_limit};
 
 /// A longer channel or pattern is refused.
 pub(crate) const NAME_BYTES_MAX: usize = 1024;
@@ -42,12 +42,12 @@ impl Channels {
         let weight = self.weight + patterns.map(|it| weight(it)).sum::<usize>();
         let count = self.subscriptions + names.len();
         if weight > WEIGHT_MAX {
-            return Err("ERR this agent has too many patterns: use fewer, or channels".to_owned());
+            return Err(over_limit("this agent has too many patterns: use fewer, or channels"));
         }
         if count > SUBSCRIPTIONS_MAX {
-            return Err(format!(
-                "ERR {count} subscriptions at this agent: expected at most {SUBSCRIPTIONS_MAX}"
-            ));
+            return Err(over_limit(format!(
+                "{count} subscriptions at this agent: expected at most {SUBSCRIPTIONS_MAX}"
+            )));
         }
         (self.weight, self.subscriptions) = (weight, count);
         for &name in names {

@@ -13,13 +13,12 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tidings::Node;
-use tidings::relay::{Answer, Kind, Relay, Request, Setup};
+use tidings::relay::{Answer, Answers, Kind, Relay, Request, Setup};
 
 use self::channels::Channels;
 pub(super) use self::channels::NAME_BYTES_MAX;
 pub(super) use self::subscriber::Subscriber;
 use crate::budget::Budget;
-use crate::claims::Claims;
 use crate::counts::Counter;
 use crate::errors::Outcome;
 use crate::texts::Texts;
@@ -27,7 +26,6 @@ use crate::texts::Texts;
 /// What all connections share.
 pub(super) struct Hub {
     relay: Relay,
-    pub(super) claims: Arc<Claims>,
     channels: Arc<Mutex<Channels>>,
     /// Inboxes have their own, so that slow subscribers take nothing from other clients.
     budget: Budget,
@@ -37,22 +35,19 @@ pub(super) struct Hub {
 impl Hub {
     pub(super) async fn open(node: &Node, scripts: Arc<Texts>) -> io::Result<Arc<Hub>> {
         let (store, channels) = (node.store(), Arc::<Mutex<Channels>>::default());
-        let claims = Arc::<Claims>::default();
-        let (served, noted) = (Arc::clone(&channels), Arc::clone(&claims));
+
+        let served = Arc::clone(&channels);
         let setup = Setup {
             runtime: store.runtime(),
             // Messages often repeat values of the store, which rechecks keep from other members.
             needs_role: store.sends_logins() || store.resolvers().is_some(),
             answer: Box::new(move |request| {
-                if let Request::Claim { slot, id, is_held } = *request {
-                    noted.note(slot, id, is_held);
-                }
                 locked(&served).answer(request).unwrap_or_else(|| scripts.answer(request))
             }),
         };
         let relay = node.open_relay(setup).await?;
         let (budget, disconnected) = Default::default();
-        Ok(Arc::new(Hub { relay, claims, channels, budget, disconnected }))
+        Ok(Arc::new(Hub { relay, channels, budget, disconnected }))
     }
 
     #[cfg(feature = "scripts")]
@@ -63,13 +58,7 @@ impl Hub {
     /// The answers of the other agents that this one knows so far.
     #[cfg(feature = "scripts")]
     pub(super) async fn ask_others(&self, request: Request) -> Vec<Answer> {
-        if self.relay.lacks_role() { Vec::new() } else { self.relay.send(request).await }
-    }
-
-    pub(super) fn tell_others(&self, request: Request) {
-        if !self.relay.lacks_role() {
-            drop(self.relay.send(request)); // it is queued without being awaited
-        }
+        if self.relay.lacks_role() { Vec::new() } else { self.relay.send(request).await.given }
     }
 
     /// The lines for `INFO`.
@@ -103,7 +92,13 @@ impl Hub {
     pub(super) async fn ask(&self, request: Request) -> Outcome<Vec<Answer>> {
         self.ready().await?;
         let own = locked(&self.channels).answer(&request);
-        let mut answers = self.relay.send(request).await;
+        let needs_all = !matches!(request, Request::Publish { .. });
+        let Answers { given: mut answers, missing } = self.relay.send(request).await;
+
+        // A subscription can be a lock, so a count that is too low would give it a second holder.
+        if needs_all && missing > 0 {
+            return Err(format!("TRYAGAIN {missing} of the live agents did not answer"));
+        }
         answers.extend(own);
         // A long pipeline must not fill the inboxes before their connections get a turn.
         tokio::task::yield_now().await;

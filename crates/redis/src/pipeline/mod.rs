@@ -1,21 +1,24 @@
 //! Runs the commands of a connection, and keeps their replies in order.
 //!
-//! Commands on one key each run side by side, as far as the `window` allows. Any other command
-//! waits for all before it, and runs alone.
+//! Commands on one key, and scripts and transactions on one slot, run side by side as far as the
+//! `window` allows. Any other command waits for all before it, and runs alone.
 
+mod deferred;
 mod multi;
 
 use tidings_server::config::redis::RedisMode;
 use tidings_store::Bytes;
+use tidings_store::io::Error;
 use tidings_store::key::Database;
-use tidings_store::transaction::If;
+use tidings_store::transaction::{If, Yield};
 
+use self::deferred::Deferred;
 use self::multi::{Multi, State};
 use super::arguments::{integer, keyword};
 use super::errors::{self, Outcome};
 use super::group::is_plain;
-use super::jobs::Queues;
 use super::keys::{self, Call};
+use super::queues::Queues;
 use super::refusals::Refusal;
 use super::replies::Replies;
 use super::session::Session;
@@ -27,51 +30,87 @@ use super::{acl, cluster, flush, info, key_count, pubsub, refusals, scan, severa
 pub(super) struct Pipeline {
     pub(super) session: Session,
     pub(super) replies: Replies,
-    window: Window<Shape>,
+    /// Each with the name of its command.
+    window: Window<(&'static str, Awaited)>,
+    /// Replies that follow all those of the window.
+    held: Replies,
     multi: Multi,
     queues: Queues,
+}
+
+enum Awaited {
+    Operation(Shape),
+    Job(Box<Deferred>),
 }
 
 impl Pipeline {
     pub(super) fn new(session: Session, queues: Queues) -> Pipeline {
         let (replies, window) = (Replies::default(), Window::new());
-        Pipeline { session, replies, window, multi: Multi::default(), queues }
+        Pipeline {
+            session,
+            replies,
+            window,
+            held: Replies::default(),
+            multi: Multi::default(),
+            queues,
+        }
     }
 
     /// The reply may be written only by [`Pipeline::finish`].
     pub(super) async fn run(&mut self, words: &[Bytes]) {
         if let Err(text) = self.dispatch(&words[0], &words[1..]).await {
-            self.refuse(&text).await;
+            self.refuse_as(table::find(&words[0]).map_or("request", |spec| spec.name), &text).await;
         }
     }
 
     pub(super) async fn refuse(&mut self, text: &str) {
+        self.refuse_as("request", text).await;
+    }
+
+    async fn refuse_as(&mut self, name: &'static str, text: &str) {
         self.finish().await;
-        self.session.server.counts.errors.add(1);
         self.multi.note_error();
+        self.write_error(name, text);
+    }
+
+    fn write_error(&mut self, name: &'static str, text: &str) {
+        if let Some(command) = refusals::of_limit(name, text) {
+            self.session.note_refusal(command);
+        }
+        self.session.server.counts.errors.add(1);
         self.replies.error(text);
     }
 
     /// Waits until all commands have their replies.
     pub(super) async fn finish(&mut self) {
         while self.finish_oldest().await {}
+        self.replies.extend(&std::mem::take(&mut self.held));
     }
 
     async fn finish_oldest(&mut self) -> bool {
-        let Some((shape, result)) = self.window.next(&mut self.session).await else { return false };
+        let Some(((name, awaited), result)) = self.window.next(&mut self.session).await else {
+            return false;
+        };
+        let written = match awaited {
+            Awaited::Operation(shape) => self.write_result(shape, result).await,
+            Awaited::Job(deferred) => Box::pin(self.write_deferred(name, *deferred)).await,
+        };
+
+        if let Err(text) = written {
+            self.write_error(name, &text);
+        }
+        true
+    }
+
+    async fn write_result(&mut self, shape: Shape, result: Result<Yield, Error>) -> Outcome {
         let budget = &self.session.server.budget;
-        let written = match result {
+        match result {
             Ok(done) if turns::are_many(turns::parts_of(&done)) => {
                 Box::pin(several::Answer::One(shape, done).reply(budget, &mut self.replies)).await
             }
             Ok(done) => shape.write(&done, budget, &mut self.replies),
             Err(error) => Err(shape.error(error)),
-        };
-        if let Err(text) = written {
-            self.session.server.counts.errors.add(1);
-            self.replies.error(&text);
         }
-        true
     }
 
     async fn dispatch(&mut self, name: &[u8], arguments: &[Bytes]) -> Outcome {
@@ -98,10 +137,15 @@ impl Pipeline {
         if let Run::Control(control) = spec.run
             && (control != Control::Unwatch || state == State::Outside)
         {
-            self.finish().await;
+            if !matches!(control, Control::Multi | Control::Exec) {
+                self.finish().await;
+            }
             return Box::pin(self.control(control, arguments, allowed)).await;
         }
         allowed?;
+        if spec.is_for_sorted_sets() {
+            self.session.require_linearizable(spec.name)?;
+        }
         if !cfg!(feature = "scripts") && matches!(spec.run, Run::Eval { .. } | Run::Script) {
             let why = "this agent was built without the feature `scripts`";
             return Err(self.session.noted(Refusal::lacking(spec.name, None, why)));
@@ -109,19 +153,29 @@ impl Pipeline {
             return Err("ERR not run, because MULTI was refused: send DISCARD".into());
         } else if state == State::Open {
             self.multi.queue(&self.session, spec, arguments)?;
-            self.replies.status("QUEUED");
+            self.held.status("QUEUED");
             return Ok(());
         }
-        let Some(mut call) = single(spec.run, arguments).transpose()? else {
+        self.start(spec, arguments).await
+    }
+
+    async fn start(&mut self, spec: &'static Spec, arguments: &[Bytes]) -> Outcome {
+        if matches!(spec.run, Run::Eval { .. } | Run::Move(_)) && self.may_defer(spec, arguments) {
+            return Box::pin(self.defer_script(spec, arguments)).await;
+        }
+
+        let Some((action, shape)) = single(spec.run, arguments).transpose()? else {
             self.finish().await;
             return self.run_alone(spec, arguments).await;
         };
-        if !is_plain(&call.0) {
+        if !is_plain(&action) {
             let mut options = arguments.iter().skip(2).filter(|_| spec.takes(arguments.len() + 2));
             let option =
                 options.find_map(|it| keyword(it, &["nx", "xx", "gt", "lt", "get", "ifeq"]));
             self.session.require_order(spec.name, option)?;
         }
+
+        let mut call = (action, (spec.name, Awaited::Operation(shape)));
         while let Some(refused) = self.window.start(&self.session, &arguments[0], call) {
             call = refused;
             self.finish_oldest().await;

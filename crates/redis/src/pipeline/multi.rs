@@ -9,14 +9,14 @@ use tidings_store::transaction::{Action, Revision};
 
 use super::Pipeline;
 use crate::budget::{FREE_BYTES, Share};
-use crate::errors::{self, Outcome};
-use crate::jobs::Queues;
+use crate::errors::{self, Outcome, over_limit};
 use crate::pubsub::{self, Verb};
 use crate::refusals::Refusal;
 use crate::session::Session;
 use crate::several;
 use crate::slots::{self, Slots, Ticket};
 use crate::table::{Control, Run, Spec};
+use crate::window::Kind;
 
 /// A transaction with more is discarded.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
@@ -66,6 +66,7 @@ impl Multi {
         }
         if let Run::Pubsub(Verb::Publish(_)) = spec.run {
             pubsub::check_publish(session, &arguments[0])?;
+            pubsub::check_payload(&arguments[1])?;
         } else if !spec.run.has_steps() {
             slots::common(session, spec.name, spec.keys(arguments))?;
         }
@@ -79,8 +80,12 @@ impl Multi {
         let most = if budget.is_spent() { FREE_BYTES } else { QUEUED_BYTES_MAX };
         self.bytes += WORD_BYTES + words.iter().map(|it| it.len() + WORD_BYTES).sum::<usize>();
         if self.bytes > most {
-            let kind = if self.bytes > QUEUED_BYTES_MAX { "ERR" } else { "OOM" };
-            return Err(format!("{kind} the transaction has more than {most} bytes: divide it"));
+            let what = format!("the transaction has more than {most} bytes: divide it");
+            return Err(if self.bytes > QUEUED_BYTES_MAX {
+                over_limit(what)
+            } else {
+                format!("OOM {what}")
+            });
         }
         self.share.get_or_insert_with(|| budget.share()).hold(self.bytes);
         Ok(())
@@ -95,7 +100,9 @@ impl Multi {
             if self.watched.iter().any(|(known, _)| *known == key) {
                 continue;
             } else if self.watched.len() == WATCHED_MAX {
-                return Err(format!("ERR too many watched keys: expected at most {WATCHED_MAX}"));
+                return Err(over_limit(format!(
+                    "too many watched keys: expected at most {WATCHED_MAX}"
+                )));
             }
             self.hold(session, std::slice::from_ref(bytes))?;
             let seen =
@@ -105,14 +112,13 @@ impl Multi {
         Ok(())
     }
 
-    /// Returns a ticket for each command with keys, or `None` if a watched key has changed.
-    async fn commit(
+    /// Returns a ticket for each command with keys.
+    async fn plan(
         &self,
-        session: &mut Session,
-        queues: &Queues,
+        session: &Session,
         slots: &mut Slots,
         is_resp3: bool,
-    ) -> Outcome<Option<Vec<Outcome<Ticket>>>> {
+    ) -> Outcome<Vec<Outcome<Ticket>>> {
         let (mut identity, mut tickets) = (session.identity.clone(), Vec::new());
         self.watched.iter().for_each(|(key, revision)| slots.guard(key.clone(), *revision));
         for (spec, arguments) in &self.queued {
@@ -133,7 +139,7 @@ impl Multi {
             }
             SPLIT_TRANSACTIONS.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(slots.run(session, queues).await?.then_some(tickets))
+        Ok(tickets)
     }
 }
 
@@ -153,6 +159,8 @@ impl Pipeline {
                 let allowed = allowed.and_then(|()| session.require_order("multi", None));
                 allowed.map_err(|why| format!("{why}. No command runs until EXEC or DISCARD"))?;
                 multi.state = State::Open;
+                self.held.ok();
+                return Ok(());
             }
             (Control::Watch, State::Outside) => {
                 let was_spoilt = std::mem::replace(&mut multi.is_spoilt, true);
@@ -184,11 +192,43 @@ impl Pipeline {
         Ok(())
     }
 
+    pub(super) fn check_reply_size(&self) -> Outcome {
+        if self.replies.unsent().len() <= REPLY_BYTES_MAX {
+            return Ok(());
+        }
+        Err(errors::partial(
+            "the replies are too long",
+            &over_limit(format!("expected at most {REPLY_BYTES_MAX} bytes")),
+        ))
+    }
+
     /// Commands without keys run after all slots, so a `PUBLISH` announces only what is written.
     async fn exec(&mut self, multi: Multi) -> Outcome {
+        let may_defer = multi.watched.is_empty()
+            && multi.bytes <= FREE_BYTES
+            && multi.queued.iter().all(|(spec, arguments)| self.may_defer(spec, arguments));
+        if !may_defer {
+            self.finish().await;
+        }
+
         let mut slots = Slots::default();
-        let tickets =
-            multi.commit(&mut self.session, &self.queues, &mut slots, self.replies.is_resp3).await;
+        let mut planned = multi.plan(&self.session, &mut slots, self.replies.is_resp3).await;
+        if may_defer {
+            let Some(tickets) = self.defer("exec", Kind::Transaction, &mut slots, planned?).await
+            else {
+                return Ok(());
+            };
+            planned = Ok(tickets);
+            self.finish().await;
+        }
+
+        let tickets = match planned {
+            Ok(tickets) => slots
+                .run(&mut self.session, &self.queues)
+                .await
+                .map(|holds| holds.then_some(tickets)),
+            Err(why) => Err(why),
+        };
         if tickets.is_err() {
             for (spec, arguments) in &multi.queued {
                 self.note_refused_select(spec.name.as_bytes(), arguments);
@@ -201,9 +241,9 @@ impl Pipeline {
         self.replies.array(multi.queued.len());
         for (spec, arguments) in &multi.queued {
             crate::turns::yield_if_due().await;
-            let outcome = if self.replies.unsent().len() > REPLY_BYTES_MAX {
+            let outcome = if let Err(why) = self.check_reply_size() {
                 self.note_refused_select(spec.name.as_bytes(), arguments);
-                Err(format!("UNCERTAIN the replies have more than {REPLY_BYTES_MAX} bytes"))
+                Err(why)
             } else if spec.run.names_key() {
                 let ticket = tickets.next().expect("each has a ticket");
                 ticket.and_then(|ticket| slots.write(ticket, &self.session, &mut self.replies))
@@ -214,7 +254,7 @@ impl Pipeline {
                 self.run_alone(spec, arguments).await
             };
             if let Err(text) = outcome {
-                self.refuse(&text).await;
+                self.write_error(spec.name, &text);
             }
             tokio::task::coop::consume_budget().await;
         }

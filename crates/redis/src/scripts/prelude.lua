@@ -111,14 +111,17 @@ function string.rep(text, count)
 end
 
 -- The generator of C is shared by all threads, and gives the same numbers at every agent.
-local seed
-function math.randomseed(number) seed = floor(number) % 2147483646 + 1 end
+-- This one is `lrand48`, as in Redis, so a seed gives the same numbers.
+local state
+function math.randomseed(number) state = floor(number) % 2 ^ 32 * 2 ^ 16 + 0x330E end
+
 function math.random(low, high)
-  seed = (seed or native.random() % 2147483646 + 1) * 48271 % 2147483647
-  if not low then return seed / 2147483647 end
+  state = native.random(state)
+  local fraction = floor(state / 2 ^ 17) % 2147483647 / 2147483647
+  if not low then return fraction end
   if not high then low, high = 1, low end
   if high - low < 0 then error("bad argument to 'random' (interval is empty)", 2) end
-  return floor(low) + floor(seed / 2147483647 * (floor(high) - floor(low) + 1))
+  return floor(low) + floor(fraction * (floor(high) - floor(low) + 1))
 end
 
 -- Errors. A script cannot catch a limit, because `check` raises it again.

@@ -13,7 +13,7 @@ use mlua::{
 use tidings_store::Bytes;
 
 use super::{patterns, values};
-use crate::errors::{Outcome, shown};
+use crate::errors::{Outcome, over_limit, shown};
 use crate::texts;
 
 /// A script that reaches one of these three ends, and has no effect.
@@ -122,7 +122,9 @@ impl Sandbox {
 
     pub(super) fn failure(&self, error: &Error) -> String {
         match self.fuel.limit.get().or(is_memory(error).then_some(MEMORY)) {
-            Some(limit) => format!("ERR the script exceeds {limit}, and nothing was changed"),
+            Some(limit) => {
+                over_limit(format!("the script exceeds {limit}, and nothing was changed"))
+            }
             None => format!("ERR the script has failed, and nothing was changed: {error}"),
         }
     }
@@ -156,10 +158,16 @@ impl Sandbox {
             ("log", lua.create_function(log)?),
             ("sha1", lua.create_function(|_, it: LuaString| Ok(texts::hash(&it.as_bytes())))?),
             ("decode", lua.create_function(values::decode_json)?),
-            ("random", lua.create_function(|_, ()| Ok(fastrand::u32(..)))?),
+            ("random", lua.create_function(|_, state| Ok(next_random(state)))?),
         ])?;
         natives.raw_set("null", Value::NULL).map(|()| natives)
     }
+}
+
+/// One step of `lrand48`, whose product does not fit into a number of Lua.
+fn next_random(state: Option<u64>) -> u64 {
+    state.unwrap_or_else(|| fastrand::u64(..)).wrapping_mul(0x5_DEEC_E66D).wrapping_add(11)
+        % (1 << 48)
 }
 
 fn is_memory(error: &Error) -> bool {

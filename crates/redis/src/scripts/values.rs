@@ -5,10 +5,11 @@ use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::OwnedFrame as Frame;
 use serde_json::Value as Json;
 use tidings_store::Bytes;
-use tidings_store::limits::{TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX};
+use tidings_store::limits::{STRING_BYTES_MAX, TRANSACTION_BYTES_MAX};
+use tidings_store::record::Score;
 
 use super::sandbox::Fuel;
-use crate::errors::Outcome;
+use crate::errors::{Outcome, over_limit};
 use crate::replies::Replies;
 
 /// A script with a deeper or longer reply has no effect.
@@ -26,8 +27,8 @@ pub(super) fn words(given: &Table, count: usize) -> Outcome<Vec<Bytes>> {
             _ => return Err("ERR Command arguments must be strings or integers".to_owned()),
         };
         bytes += word.len();
-        if word.len() > VALUE_BYTES_MAX || bytes > TRANSACTION_BYTES_MAX {
-            return Err("ERR too long arguments: expected 512 KiB each and 2 MiB in all".to_owned());
+        if word.len() > STRING_BYTES_MAX || bytes > TRANSACTION_BYTES_MAX {
+            return Err(over_limit("too long arguments: expected 1.5 MiB each and 2 MiB in all"));
         }
         Ok(word)
     };
@@ -47,18 +48,7 @@ pub(super) fn write(value: &Value, depth: usize, fuel: &Fuel, replies: &mut Repl
         Value::Number(number) => replies.integer(*number as i64),
         Value::Boolean(true) => replies.integer(1),
         Value::Table(_) if depth == DEPTH_MAX => return Err(fuel.end("100 levels in its reply")),
-        Value::Table(table) => match (table.raw_get("err")?, table.raw_get("ok")?) {
-            (Value::String(text), _) => replies.error(&text.to_string_lossy()),
-            (_, Value::String(text)) => {
-                replies.status(&text.to_string_lossy().replace(['\r', '\n'], " "));
-            }
-            _ => {
-                replies.array(table.sequence_values::<Value>().count());
-                for item in table.sequence_values() {
-                    write(&item?, depth + 1, fuel, replies)?;
-                }
-            }
-        },
+        Value::Table(table) => write_table(table, depth + 1, fuel, replies)?,
         _ => replies.optional(None::<Bytes>),
     }
     match replies.unsent().len() {
@@ -67,10 +57,45 @@ pub(super) fn write(value: &Value, depth: usize, fuel: &Fuel, replies: &mut Repl
     }
 }
 
+/// The first of these fields that a table has decides about its kind. Without any, it is an array.
+fn write_table(table: &Table, depth: usize, fuel: &Fuel, replies: &mut Replies) -> Result<()> {
+    for field in ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"] {
+        match (field, table.raw_get(field)?) {
+            ("err", Value::String(text)) => replies.error(&text.to_string_lossy()),
+            ("ok", Value::String(text)) => {
+                replies.status(&text.to_string_lossy().replace(['\r', '\n'], " "))
+            }
+            ("double", Value::Integer(_) | Value::Number(_)) => {
+                let text = Score::new(table.raw_get(field)?).map(|score| score.to_string());
+                replies.number(b',', text.as_deref().unwrap_or("nan").as_bytes());
+            }
+            ("big_number", Value::String(text)) => replies.number(b'(', &text.as_bytes()),
+            ("verbatim_string", Value::Table(text)) => {
+                replies.text(&text.raw_get::<String>("string")?)
+            }
+            ("map", Value::Table(map)) => {
+                replies.map(map.pairs::<Value, Value>().count());
+                map.for_each(|key, value| {
+                    [key, value].iter().try_for_each(|item| write(item, depth, fuel, replies))
+                })?;
+            }
+            ("set", Value::Table(set)) => {
+                replies.set(set.pairs::<Value, Value>().count());
+                set.for_each(|key, _: Value| write(&key, depth, fuel, replies))?;
+            }
+            _ => continue,
+        }
+        return Ok(());
+    }
+
+    replies.array(table.sequence_values::<Value>().count());
+    table.sequence_values().try_for_each(|item| write(&item?, depth, fuel, replies))
+}
+
 /// The parsed text is outside the memory of Lua, so it has a limit of its own.
 pub(super) fn decode_json(lua: &Lua, text: LuaString) -> Result<Value> {
-    if text.as_bytes().len() > VALUE_BYTES_MAX {
-        return Err(Error::runtime("the JSON is too long: expected at most 512 KiB"));
+    if text.as_bytes().len() > STRING_BYTES_MAX {
+        return Err(Error::runtime(over_limit("the JSON is too long: expected at most 1.5 MiB")));
     }
     of_json(lua, serde_json::from_slice(&text.as_bytes()).map_err(Error::runtime)?)
 }

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
 use tidings::relay::Kind;
+use tidings_store::glob;
 use tidings_store::key::Database;
 
-use super::glob;
 use super::permission::{BOTH, KeyRights, Permission, Permissions};
 
 /// The user of a client that names none.

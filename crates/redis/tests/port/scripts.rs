@@ -6,7 +6,7 @@ use crate::support::{Agent, Client, cluster, lone_store, path, private_file};
 
 /// Each line has a script on the key `k`, ` -> ` and its reply.
 #[track_caller]
-fn eval(client: &mut Client, lines: &str) {
+pub(crate) fn eval(client: &mut Client, lines: &str) {
     for (script, reply) in lines.lines().map(|line| line.trim().split_once(" -> ").unwrap()) {
         client.expect(&[(&format!("EVAL \"{script}\" 1 k"), reply)]);
     }
@@ -28,7 +28,11 @@ fn a_script_reaches_only_its_keys_with_the_rights_of_its_user() {
         return redis.sha1hex('') -> da39a3ee5e6b4b0d3255bfef95601890afd80709
         return redis.status_reply('a\\r\\n+b') -> +a  +b
         redis.call('set', 'k', 7) redis.call('sadd', 'k', 1) -> -WRONGTYPE
-        return redis.call('get', 'k2') -> -ERR EVAL ON UNDECLARED KEYS
+        return redis.call('get', 'k2') -> -CROSSSLOT
+        return redis.call('get', 'k{k}') -> $-1
+        return redis.call('get', '{k}') -> -ERR ACL failure
+        return {map = {left = 4}} -> *[left :4]
+        math.randomseed(1) return math.random(100) -> :5
         return redis.call('del', 'k') -> -ERR ACL failure
         return redis.call('publish', 'd', 'm') -> -ERR ACL failure
         return redis.call('publish', 'c', 'm') -> :1

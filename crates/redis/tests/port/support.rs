@@ -18,8 +18,8 @@ use tidings_server::audit::Audit;
 use tidings_server::tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
+pub(crate) use self::world::{Instant, eventually, private_file, sleep};
 use self::world::{World, block_on, load, within_patience};
-pub(crate) use self::world::{eventually, private_file, sleep};
 
 pub(crate) type Client = crate::client::Client<Connection>;
 

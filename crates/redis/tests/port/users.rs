@@ -18,6 +18,11 @@ const FORMS: &str = "get K,set K 1,setex K 99 1,psetex K 99000 1,getex K,del K K
     getset K 1,getdel K,delifeq K 1,append K 1,incrbyfloat K 1,setrange K 0 1,hsetnx K f 1,\
     hincrby K f 1,hincrbyfloat K f 1,spop K,rename K K,renamenx K K,copy K K2,smove K K a,\
     msetnx K 1 K 1,sunionstore K K K,sinterstore K K K,sdiffstore K K K,watch K K,unwatch,\
+    zadd K 1 a,zincrby K 1 a,zrem K a,zcard K,zscore K a,zmscore K a,zcount K 0 1,zlexcount K - +,\
+    zrange K 0 1,zrevrange K 0 1,zrangebyscore K 0 1,zrangebylex K - +,zrank K a,zpopmin K,\
+    zrevrangebyscore K 1 0,zrevrangebylex K + -,zrevrank K a,zpopmax K,zremrangebyrank K 0 1,\
+    zremrangebyscore K 0 1,zremrangebylex K - +,zscan K 0,zrandmember K,zunionstore K 2 K K,\
+    zinterstore K 2 K K,zdiffstore K 2 K K,\
     eval return 2 K K,eval_ro return 2 K K,evalsha 63143b6f8007b98c53ca2149822777b3566f9241 1 K,\
     evalsha_ro 63143b6f8007b98c53ca2149822777b3566f9241 1 K,script flush,flushdb,flushall,multi";
 /// These need no login, or have tests of their own.

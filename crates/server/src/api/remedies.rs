@@ -147,8 +147,9 @@ fn store_remedy(alarm: &str) -> &'static str {
             "start those members, or run the command that `tidings status` names"
         }
         "redis_refused" => {
-            "if the command needs ordering, run `tidings ring commit --ordering`. Otherwise set up \
-             the client to do without that command, or give it a Redis server"
+            "after CROSSSLOT, give the library a key prefix in braces. Over a limit, store or \
+             ask for less at once. For sorted sets or ordering, run `tidings ring commit \
+             --linearizable`. Otherwise do without that command, or use a Redis server"
         }
         "pubsub_lost" => {
             "check that agent and its network. If it is gone for good, run \

@@ -44,11 +44,7 @@ impl Authority {
         let key = KeyPair::from_pem(key)
             .map_err(|_| "expected a private key in PEM format, without a passphrase")?;
 
-        let mut all = Vec::new();
-        for der in CertificateDer::pem_slice_iter(certificates.as_bytes()) {
-            let der = der.map_err(|_| "expected a certificate in PEM format")?;
-            all.push((Certificate::parse(&der)?, pem(&der)));
-        }
+        let mut all = parse_all(certificates)?;
         let place = all.iter().position(|(parsed, _)| parsed.public_key() == key.public_key_raw());
         let place = place.ok_or("expected the key of the authority's certificate")?;
 
@@ -106,6 +102,31 @@ fn params(name: &str, hosts: &[&str], lifetime: Duration) -> Result<CertificateP
 
 fn new_key() -> Result<KeyPair, String> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)
+}
+
+/// Those of the `trusted` certificates that a server's `chain` leads to. All are in PEM format.
+pub fn needed_by(chain: &str, trusted: &str) -> Result<Vec<String>, String> {
+    let mut others = parse_all(trusted)?;
+    let mut children = parse_all(chain)?;
+    let mut needed = Vec::new();
+
+    while let Some((child, _)) = children.pop() {
+        for parent in others.extract_if(.., |(other, _)| child.is_issued_by(other)) {
+            needed.push(parent.1.clone());
+            children.push(parent);
+        }
+    }
+    Ok(needed)
+}
+
+/// Each with its own text.
+fn parse_all(certificates: &str) -> Result<Vec<(Certificate, String)>, String> {
+    let mut all = Vec::new();
+    for der in CertificateDer::pem_slice_iter(certificates.as_bytes()) {
+        let der = der.map_err(|_| "expected a certificate in PEM format")?;
+        all.push((Certificate::parse(&der)?, pem(&der)));
+    }
+    Ok(all)
 }
 
 fn pem(der: &[u8]) -> String {

@@ -45,6 +45,10 @@ pub(super) fn judge(facts: &Facts, own: &Verdict, reports: &[Report]) -> Verdict
     {
         outage.next = sentence(&remedy);
     }
+    if problems.iter().any(|found| found.name == "uncertified" && found.what.contains("is revoked"))
+    {
+        merge(&mut problems, &["revoked", "uncertified"]);
+    }
     for cause in CAUSES {
         merge(&mut problems, cause);
     }
@@ -170,7 +174,7 @@ fn way_out(Facts { failed, quorums, .. }: &Facts) -> Option<String> {
     let down = Vec::from_iter(down);
     Some(format!(
         "start {} or repair the network; `tidings why {}` has the evidence. If that is \
-         impossible, {successor}run `{}`",
+         impossible, {successor}run `{}`. With a folder of `setup`, also run `tidings setup remove`",
         listed(&down),
         down.first()?,
         commands.join(" && ")

@@ -104,6 +104,8 @@ fn a_leader_does_not_make_a_log_healthy() {
 fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
     let why = Some("the cause".to_owned());
     let access = Access {
+        is_tls_nameless: true,
+        lost_lines: vec!["dns", "default", "agent"],
         tls_left: Some(Duration::from_secs(600)),
         tls_refused: why.clone(),
         is_tls_early: false,
@@ -120,7 +122,7 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
     let mut facts = Facts { access, ..Facts::default() };
     let (problems, page) =
         (judge(&facts).problems, include_str!("../../../../docs/reference/alarms.md"));
-    assert_eq!(problems.len(), 14);
+    assert_eq!(problems.len(), 18);
     assert_eq!(problems.iter().filter(|it| it.what.ends_with("the cause.")).count(), 4);
     for problem in problems {
         let row = format!("| `{}` | {} |", problem.name, problem.level.as_str());

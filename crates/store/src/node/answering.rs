@@ -11,8 +11,8 @@ use super::standing::Stored;
 use super::{Node, Scope};
 use crate::config::Fault;
 use crate::io::{Condition, Refusal, Report};
-use crate::key::{Family, NAME_BYTES_MAX};
-use crate::message::{Answer, Mark, Outcome, PartitionSum, Question, Trust};
+use crate::key::{Filter, NAME_BYTES_MAX};
+use crate::message::{Answer, Mark, Outcome, PartitionSum, Question, Trust, Wanted};
 use crate::record::{Encoded, Intent, Shadow};
 use crate::ring::StoreId;
 use crate::shelf::{Note, Shelf, Size};
@@ -25,10 +25,10 @@ const WALK: Size = Size { records: 2048, bytes: 4 << 20 };
 const WALK_ANSWER_BYTES: usize = 64 << 10;
 
 /// What a read has found, and how far the caller may rely on it.
-struct Shown<T> {
-    content: T,
-    trust: Trust,
-    vouched: Mark,
+pub(super) struct Shown<T> {
+    pub(super) content: T,
+    pub(super) trust: Trust,
+    pub(super) vouched: Mark,
 }
 
 impl Node {
@@ -169,7 +169,7 @@ impl Node {
 
     /// Reads for another node. While commits fail, it shows what the disk has, so that one write
     /// which cannot be committed stops neither reads nor backups.
-    fn show<T>(
+    pub(super) fn show<T>(
         &mut self,
         partition: Partition,
         reads: impl FnOnce(&mut Shelf) -> io::Result<T>,
@@ -207,28 +207,16 @@ impl Node {
             fits.then_some(span).ok_or(Refusal::Invalid)
         };
         match question {
-            Question::Scan { span, limit, only, skips_pieces, .. } => {
-                let (span, records) = (within(span)?, limit.clamp(1, PAGE_RECORDS_MAX));
-                let (skips, ring_id) = (skips_pieces.0 == Some(true), self.shelf.sums.ring_id);
-                let wanted = |(at, name): (Position, &[u8])| {
-                    !(skips && Family::in_name(name, ring_id).is_some())
-                        && only
-                            .as_ref()
-                            .is_none_or(|only| only.binary_search(&at.key_hash().into()).is_ok())
+            Question::Scan { span, limit, only, skips_pieces, wanted, .. } => {
+                let size = Size { records: limit.clamp(1, PAGE_RECORDS_MAX), bytes: PAGE_BYTES };
+                let filter = match wanted.0 {
+                    Some(Wanted::Outlines(filter)) => {
+                        return self.list_outlines(within(span)?, size, &filter);
+                    }
+                    Some(Wanted::Records(filter)) => Some(filter),
+                    None => (skips_pieces.0 == Some(true)).then(Filter::default),
                 };
-                let size = Size { records, bytes: PAGE_BYTES };
-                let Shown { content: page, trust, vouched } =
-                    self.show(partition, |shelf| shelf.page(span, size, wanted))?;
-                let records = page.records.into_iter().map(|it| (it.key, it.record)).collect();
-                Ok(Answer::Page {
-                    records,
-                    end: page.end,
-                    trust,
-                    wall_ms: self.now.wall_ms,
-                    vouched: vouched.into(),
-                    vouched_ms: self.standing(partition).stored.vouched_ms.into(),
-                    progress: self.progress(partition),
-                })
+                self.list_records(within(span)?, size, filter.as_ref(), only.as_deref())
             }
             Question::Slots => {
                 self.require_sums()?;

@@ -245,6 +245,7 @@ impl Node {
         match answer {
             _ if self.is_fenced(scope) || self.is_member() => false,
             Answer::Record { trust: Trust::Whole, .. }
+            | Answer::Outlines { trust: Trust::Whole, .. }
             | Answer::Page { trust: Trust::Whole, .. } => {
                 self.forget_fence(scope.partition);
                 true

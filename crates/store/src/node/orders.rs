@@ -7,6 +7,7 @@ use std::time::Duration;
 use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
+use super::reservations::Reservations;
 use super::{ByPartition, Caller, Node, TaskId};
 use crate::ballot::{Ballot, Order, Rank};
 use crate::config::Fault;
@@ -34,6 +35,7 @@ pub(crate) struct Leading {
     pub(crate) queue: Vec<Ticket>,
     /// Large keys that stay out of batches until that time.
     pub(crate) resting: BTreeMap<Bytes, Time>,
+    pub(crate) reservations: Reservations,
     pub(crate) term: Option<Term>,
     /// The numbers of this node's own commands that have not ended.
     pub(crate) open: BTreeSet<u64>,
@@ -67,6 +69,8 @@ pub(crate) struct Ticket {
     pub(crate) names: Vec<Bytes>,
     pub(crate) epoch: u64,
     pub(crate) overdue: Time,
+    /// From then on it passes reservations, so that they make no command fail.
+    pub(crate) impatient: Time,
     /// Whether a batch had no room for it.
     pub(crate) was_put_back: bool,
 }
@@ -132,7 +136,8 @@ impl Node {
     pub(crate) fn enqueue(&mut self, caller: Caller, order: Arc<Order>) -> bool {
         let (ring_id, partition) = (self.shelf.sums.ring_id, order.partition);
         let names = order.transaction.keys().map(|key| key.name(ring_id)).collect();
-        let overdue = self.now.mono + order.time_left.min(self.config.timeout) * 3 / 4;
+        let order_time = order.time_left.min(self.config.timeout);
+        let overdue = self.now.mono + order_time * 3 / 4;
         self.orders.push(Ticket {
             caller,
             order,
@@ -140,9 +145,11 @@ impl Node {
             epoch: self.epoch(),
             overdue,
             was_put_back: false,
+            impatient: self.now.mono + order_time / 3,
         });
         let state = self.orders.of(partition);
-        state.task.filter(|_| !state.resting.is_empty()).inspect(|&task| self.tasks.wake(task));
+        let may_sleep = !state.resting.is_empty() || !state.reservations.is_empty();
+        state.task.filter(|_| may_sleep).inspect(|&task| self.tasks.wake(task));
         state.task.is_none()
     }
 

@@ -19,7 +19,7 @@ pub(super) struct Chosen {
     pub(super) tickets: Vec<Ticket>,
     /// The names of their keys, with the sizes of this node's copies.
     pub(super) keys: BTreeMap<Bytes, Weight>,
-    /// When a command that was left for a resting key can run.
+    /// When a command that was left for a resting or reserved key can run.
     pub(super) rests_until: Option<Time>,
     bytes: usize,
     /// Whether a busy key has held commands back. Otherwise a fault has delayed the last batch.
@@ -42,10 +42,16 @@ pub(super) fn choose(node: &mut Node, ring: &Ring, partition: Partition) -> Chos
     let resting = &mut node.orders.of(partition).resting;
     let mut chosen = Chosen { is_crowded: !resting.is_empty(), ..Chosen::default() };
     resting.retain(|_, until| *until > now);
+    node.orders.of(partition).reservations.begin_pass(now);
 
     for ticket in node.orders.take_queue(partition) {
         match chosen.consider(node, ring, &ticket) {
-            Ok(Choice::Taken) => chosen.tickets.push(ticket),
+            Ok(Choice::Taken) => {
+                let longest = node.config.timeout / 3;
+                let reservations = &mut node.orders.of(partition).reservations;
+                reservations.follow(&ticket.order.transaction, &ticket.names, now, longest);
+                chosen.tickets.push(ticket);
+            }
             Ok(Choice::Waits) => node.orders.push(ticket),
             Ok(Choice::Answered(answer)) => node.reply(ticket.caller, Ok(Answer::Ordered(answer))),
             Err(refusal) => node.reply(ticket.caller, Err(refusal)),
@@ -94,8 +100,7 @@ impl Chosen {
         }
         node.admit_leading(partition)?;
 
-        let resting = &node.orders.of(partition).resting;
-        if let Some(&until) = ticket.names.iter().filter_map(|name| resting.get(name)).max() {
+        if let Some(until) = delay_of(node, ticket) {
             self.rests_until = Some(until.min(self.rests_until.unwrap_or(until)));
             return Ok(Choice::Waits);
         }
@@ -129,4 +134,17 @@ impl Chosen {
         self.keys.extend(added);
         Ok(Choice::Taken)
     }
+}
+
+/// When to look at a command again, if one of its keys is reserved or rests.
+fn delay_of(node: &mut Node, ticket: &Ticket) -> Option<Time> {
+    let now = node.now.mono;
+    let state = node.orders.of(ticket.order.partition);
+    if now < ticket.impatient
+        && let Some(until) = state.reservations.delay(&ticket.order.transaction, &ticket.names, now)
+    {
+        return Some(until.min(ticket.impatient));
+    }
+
+    ticket.names.iter().filter_map(|name| state.resting.get(name)).max().copied()
 }

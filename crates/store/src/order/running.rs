@@ -64,6 +64,9 @@ impl<'a> Run<'a> {
 
         let drafts = chosen.keys.keys().zip(&reading.keys).map(|(name, merged)| {
             let mut draft = Draft::new(merged.record.clone(), moment);
+            if node.is_linearizable() {
+                draft.allow_long_strings();
+            }
             if let Some(pieces) = reading.pieces.get(name) {
                 draft.open(pieces.clone());
             }
@@ -182,7 +185,8 @@ impl<'a> Run<'a> {
         let largest = drafts.clone().map(|(_, draft)| draft.bytes()).max().unwrap_or(0);
         let wide = transaction.steps.iter().filter(|(_, action)| is_wide(action)).count();
         let most = (wide + transaction.guards.len()).saturating_mul(largest + transaction.bytes());
-        if self.no_room.is_none() && most <= TRANSACTION_BYTES_MAX / 2 {
+        // A result can be longer than its value: the text of a score has up to three times its bytes.
+        if self.no_room.is_none() && most <= TRANSACTION_BYTES_MAX / 4 {
             return self.steps(ticket);
         }
 
@@ -308,6 +312,8 @@ fn is_wide(action: &Action) -> bool {
         | Action::Watch
         | Action::Append(_)
         | Action::SetRange { .. }
+        | Action::Score(_)
+        | Action::Pick(_)
         | Action::Pop { .. } => true,
         _ => false,
     }

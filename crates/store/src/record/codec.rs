@@ -4,10 +4,10 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use tidings_proto::wire::record::record;
-use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire};
+use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire, nested, put_nested};
 
 use super::merging::Merging;
-use super::{Lease, Plain, Record, Split, Stamp};
+use super::{Lease, Plain, Record, SortedSet, Split, Stamp};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::slot::hash;
 
@@ -140,7 +140,8 @@ impl Wire for Stamp {
 /// Unlike messages, a record has no room for later fields: a node that skipped them would lose them.
 impl Wire for Record {
     fn put(&self, out: &mut Vec<u8>) {
-        out.push(if self.is_split() { VERSION_OF_HEADS } else { VERSION });
+        let version = if self.is_split() { VERSION_OF_HEADS } else { VERSION };
+        out.push(if self.is_sorted() { version + SORTED } else { version });
         self.generation.put(out);
         self.plain.put(out);
         self.lease.put(out);
@@ -150,13 +151,15 @@ impl Wire for Record {
     }
 
     fn read(from: &mut Reader<'_>) -> Decoded<Record> {
-        let version = from.u8("a record")?;
+        let first = from.u8("a record")?;
+        let is_sorted = first > VERSION_OF_HEADS;
+        let version = if is_sorted { first - SORTED } else { first };
         if ![VERSION, VERSION_OF_HEADS].contains(&version) {
             return Err(DecodeError::Invalid("the version of a record"));
         }
         Ok(Record {
             generation: Wire::read(from)?,
-            plain: Wire::read(from)?,
+            plain: if is_sorted { Some(read_sorted(from)?) } else { Wire::read(from)? },
             lease: Wire::read(from)?,
             merging: Option::<Merging>::read(from)?.map(Box::new),
             split: (version == VERSION_OF_HEADS)
@@ -167,9 +170,29 @@ impl Wire for Record {
     }
 }
 
+impl Wire for Plain {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_nested(out, |out| {
+            self.bytes.put(out);
+            self.deadline_ms.put(out);
+        });
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Plain> {
+        let (bytes, deadline_ms) = Wire::read(&mut nested(from, "Plain")?)?;
+        Ok(Plain { bytes, deadline_ms, is_sorted: false })
+    }
+}
+
+fn read_sorted(from: &mut Reader<'_>) -> Decoded<Plain> {
+    let plain = Option::<Plain>::read(from)?.ok_or(DecodeError::Invalid("a sorted set"))?;
+    Ok(Plain { bytes: SortedSet::checked(plain.bytes)?.0, is_sorted: true, ..plain })
+}
+
 const VERSION: u8 = 1;
 const VERSION_OF_HEADS: u8 = 2;
+/// It is added to either version, or release 0.4 would take a sorted set for a string.
+const SORTED: u8 = 2;
 const LARGE_BYTES: usize = 2 << 10;
 
-record!(Plain { bytes, deadline_ms });
 record!(Lease { stamp, deadline_ms });

@@ -65,7 +65,7 @@ impl Merging {
             done.expect("the value is within its limit, and has no counter");
         };
         match collection {
-            Value::Bytes(_) => {}
+            Value::Bytes(_) | Value::Sorted(_) => {}
             Value::Set(all) => all.iter().for_each(|it| write(Kind::Set, insertion(it))),
             Value::Hash(all) => all.iter().for_each(|it| write(Kind::Map, assignment(it))),
         }

@@ -10,6 +10,7 @@
 mod codec;
 mod merging;
 mod shadow;
+mod sorted;
 mod split;
 mod value;
 
@@ -19,6 +20,7 @@ pub use self::codec::Encoded;
 use self::merging::Merging;
 pub(crate) use self::merging::Writer;
 pub(crate) use self::shadow::{Intent, Shadow};
+pub use self::sorted::{Score, SortedSet};
 pub(crate) use self::split::Pieces;
 use self::split::Split;
 pub use self::split::{Excerpt, PIECES, Selection, piece_of};
@@ -49,6 +51,8 @@ pub struct Record {
 struct Plain {
     bytes: Bytes,
     deadline_ms: Option<u64>,
+    /// Whether the bytes are those of a [`SortedSet`]. The version of the record encodes this.
+    is_sorted: bool,
 }
 
 /// The last change of the deadline. It never stamps the value, so it revives no older one.
@@ -78,7 +82,10 @@ impl Record {
     ) -> Record {
         let mut record = Record::tombstone(generation);
         match value {
-            Value::Bytes(bytes) => record.plain = Some(Plain { bytes: bytes.clone(), deadline_ms }),
+            Value::Bytes(bytes) | Value::Sorted(SortedSet(bytes)) => {
+                let is_sorted = matches!(value, Value::Sorted(_));
+                record.plain = Some(Plain { bytes: bytes.clone(), deadline_ms, is_sorted });
+            }
             collection => {
                 let birth = birth();
                 record.merging = Some(Box::new(Merging::holding(birth, collection)));
@@ -101,6 +108,10 @@ impl Record {
             self.merging.get_or_insert_default().join(theirs);
         }
         self.forget_upto(self.generation);
+    }
+
+    pub(crate) fn is_sorted(&self) -> bool {
+        self.plain.as_ref().is_some_and(|plain| plain.is_sorted)
     }
 
     pub(crate) fn generation(&self) -> Stamp {

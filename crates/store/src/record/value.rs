@@ -9,7 +9,7 @@ use tidings_proto::wire::record::Bytes;
 use tidings_proto::wire::record::variants;
 
 use super::merging::{assignment, insertion};
-use super::{Pieces, Record, Selection, Writer};
+use super::{Pieces, Record, Selection, SortedSet, Writer};
 use crate::limits::COLLECTION_BYTES_MAX;
 
 /// Sets and hashes are sorted, and empty only in an excerpt. A counter is its number as text.
@@ -18,6 +18,7 @@ pub enum Value {
     Bytes(Bytes),
     Set(Vec<Bytes>),
     Hash(Vec<(Bytes, Bytes)>),
+    Sorted(SortedSet),
 }
 
 /// An operation that merges with concurrent ones. It yields a number.
@@ -46,7 +47,9 @@ pub enum EditError {
     )]
     TooLarge,
     /// Only transactions fail with these four, so no earlier release has to read them.
-    #[error("the value would be larger than 512 KiB")]
+    #[error(
+        "the value would be larger than its limit: 512 KiB, or 1.5 MiB for a linearizable string"
+    )]
     TooLong,
     #[error("the value is not a number")]
     NotFloat,
@@ -82,6 +85,7 @@ pub(crate) enum Shown<'a> {
     Bytes(Bytes),
     Set(&'a Merged),
     Hash(&'a Merged),
+    Sorted(SortedSet),
 }
 
 impl Record {
@@ -91,11 +95,22 @@ impl Record {
     pub fn value(&self) -> Option<Value> {
         Some(match self.shown()? {
             Shown::Bytes(bytes) => Value::Bytes(bytes),
+            Shown::Sorted(set) => Value::Sorted(set),
             Shown::Set(set) => Value::Set(set.elements().cloned().collect()),
             // Of concurrent values of one field, every node shows the same.
             Shown::Hash(hash) => {
                 Value::Hash(hash.registers().map(|(name, it)| (name.into(), it.clone())).collect())
             }
+        })
+    }
+
+    /// An empty value of its kind.
+    pub(crate) fn kind(&self) -> Option<Value> {
+        Some(match self.shown()? {
+            Shown::Bytes(_) => Value::Bytes(Bytes::default()),
+            Shown::Set(_) => Value::Set(Vec::new()),
+            Shown::Hash(_) => Value::Hash(Vec::new()),
+            Shown::Sorted(_) => Value::Sorted(SortedSet::default()),
         })
     }
 
@@ -205,6 +220,10 @@ impl Record {
 
     pub(crate) fn shown(&self) -> Option<Shown<'_>> {
         let plain = self.plain.as_ref().map(|plain| &plain.bytes);
+        if self.is_sorted() {
+            return plain.cloned().map(SortedSet).map(Shown::Sorted);
+        }
+
         let Some(merging) = &self.merging else { return plain.cloned().map(Shown::Bytes) };
         let start = plain.map_or(Some(0), |bytes| integer(bytes));
         if let Some((start, added)) = start.zip(merging.get(Kind::Counter).number())
@@ -295,15 +314,16 @@ impl Value {
     pub fn bytes(&self) -> usize {
         match self {
             Value::Bytes(bytes) => bytes.len(),
+            Value::Sorted(set) => set.bytes(),
             Value::Set(elements) => names_bytes(elements),
             Value::Hash(fields) => fields_bytes(fields),
         }
     }
 
-    /// How many elements or fields it has.
+    /// How many elements or fields it has, if it can be divided.
     pub fn parts(&self) -> usize {
         match self {
-            Value::Bytes(_) => 0,
+            Value::Bytes(_) | Value::Sorted(_) => 0,
             Value::Set(elements) => elements.len(),
             Value::Hash(fields) => fields.len(),
         }
@@ -312,7 +332,7 @@ impl Value {
     /// Divides a set or a hash, in its order. Only a chunk with one element has more bytes.
     pub fn chunks(&self, bytes: usize) -> Box<dyn Iterator<Item = Value> + Send + '_> {
         match self {
-            Value::Bytes(_) => Box::new(std::iter::once(self.clone())),
+            Value::Bytes(_) | Value::Sorted(_) => Box::new(std::iter::once(self.clone())),
             Value::Set(all) => Box::new(chunks(all, bytes, names_bytes).map(Value::Set)),
             Value::Hash(all) => Box::new(chunks(all, bytes, fields_bytes).map(Value::Hash)),
         }
@@ -330,7 +350,7 @@ impl Value {
 
     pub(super) fn retain(&mut self, keeps: impl Fn(&[u8]) -> bool) {
         match self {
-            Value::Bytes(_) => {}
+            Value::Bytes(_) | Value::Sorted(_) => {}
             Value::Set(elements) => elements.retain(|name| keeps(name)),
             Value::Hash(fields) => fields.retain(|(name, _)| keeps(name)),
         }
@@ -411,7 +431,7 @@ fn fields_bytes(fields: &[(Bytes, Bytes)]) -> usize {
     fields.iter().map(|(name, value)| name.len() + value.len() + ELEMENT_BYTES).sum()
 }
 
-variants!(Value { 1 Bytes(bytes), 2 Set(elements), 3 Hash(fields) });
+variants!(Value { 1 Bytes(bytes), 2 Set(elements), 3 Hash(fields), 4 Sorted(set) });
 variants!(Edit { 1 Add(step), 2 Insert(all), 3 Remove(all), 4 SetFields(all), 5 RemoveFields(all) });
 variants!(EditError {
     1 WrongKind, 2 NotInteger, 3 Overflow, 4 TooLarge, 5 TooLong, 6 NotFloat, 7 NotFinite,

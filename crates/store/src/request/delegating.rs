@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tidings_proto::Time;
 
 use super::ordered::{partition_of, transact};
-use super::{Request, check, scan, silence_of};
+use super::{Request, check, names, scan, silence_of};
 use crate::access::{Grant, Login};
 use crate::io::{Delegated, Error, Operation, Refusal, Reply, Work};
 use crate::key::Key;
@@ -27,8 +27,8 @@ pub(crate) async fn delegate(task: &Task, request: Arc<Delegated>) -> Result<Rep
             check(&key.bytes, operation, task.node().now.wall_ms)?;
             (Partition::of(&key.bytes), *level, operation.writes())
         }
-        Work::Scan { from, limit, level } if *from >= Position::END => {
-            return scan(task, *from, *limit, *level).await.map(Reply::Page);
+        Work::Scan { from, limit, level, .. } if *from >= Position::END => {
+            return scan(task, *from, *limit, *level, None).await.map(Reply::Page);
         }
         Work::Scan { from, level, .. } => (from.partition(), *level, false),
     };
@@ -156,7 +156,10 @@ pub(super) fn allows_transaction(grant: &dyn Grant, transaction: &Transaction) -
         (!action.reads() || grant.may_read(&key.bytes))
             && (!action.writes() || grant.may_write(&key.bytes))
     };
+    let may_reserve = || transaction.keys().any(|key| grant.may_write(&key.bytes));
+
     transaction.keys().all(|key| grant.may_enter(key.database))
+        && (transaction.reservation.0.is_none() || may_reserve())
         && transaction.guards.iter().all(|(key, _)| grant.may_read(&key.bytes))
         && transaction.steps.iter().all(may_run)
 }
@@ -202,8 +205,11 @@ async fn perform(
             done.entry = done.entry.filter(|_| shows(key));
             Ok(Answer::Ran(done))
         }
-        Work::Scan { from, limit, level } => {
-            let mut page = scan(task, *from, *limit, *level).await?;
+        Work::Scan { from, limit, level, names: filter } => {
+            let mut page = match &filter.0 {
+                None => scan(task, *from, *limit, *level, None).await?,
+                Some(filter) => names(task, *from, *limit, *level, filter).await?,
+            };
             let hidden = page.entries.extract_if(.., |(key, _)| !shows(key)).map(|(key, _)| key);
             let hidden = hidden.chain(page.doubtful.extract_if(.., |key| !shows(key)));
             page.withheld.extend(BTreeSet::from_iter(hidden.map(|key| key.database)));

@@ -4,6 +4,7 @@ mod bundles;
 mod delegating;
 mod edit;
 mod expiry;
+mod names;
 mod ordered;
 mod pieces;
 mod plain;
@@ -23,16 +24,17 @@ pub(crate) use self::bundles::Bundles;
 pub(crate) use self::delegating::{delegate, serve_delegated};
 pub(crate) use self::edit::serve_edit;
 pub(crate) use self::expiry::majority_time;
+pub(crate) use self::names::names;
 pub(crate) use self::ordered::{barrier, refusal_of, tidy, transact};
 pub(crate) use self::pieces::open;
 pub(crate) use self::scan::scan;
 use crate::config::Fault;
 use crate::io::{Done, Error, Level, Lifetime, Operation, Refusal, Silent};
 use crate::key::Key;
-use crate::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX, VALUE_BYTES_MAX};
+use crate::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::node::{Scope, Task};
 use crate::record::{Selection, Value};
-use crate::ring::{Member, Ring};
+use crate::ring::{LINEARIZABLE_OFF, Member, Ring};
 use crate::slot::Partition;
 
 struct Request<'a> {
@@ -92,6 +94,9 @@ impl<'a> Request<'a> {
     }
 
     async fn unordered(&mut self, name: &Bytes, operation: &Operation) -> Result<Done, Error> {
+        if let Operation::Set { value, .. } = operation {
+            self.admit_unordered(value)?;
+        }
         if operation.writes() {
             self.require_live_owners()?;
         }
@@ -101,6 +106,14 @@ impl<'a> Request<'a> {
             Operation::Edit(_) => self.edit(name, operation).await,
             _ => self.in_turn(name, operation, false).await,
         }
+    }
+
+    fn admit_unordered(&self, value: &Value) -> Result<(), Error> {
+        let is_sorted = matches!(value, Value::Sorted(_));
+        if (is_sorted || value.bytes() > VALUE_BYTES_MAX) && !self.ring().is_linearizable() {
+            return Err(Error::Invalid(LINEARIZABLE_OFF.to_owned()));
+        }
+        if is_sorted { Err(Error::WeakLevel) } else { Ok(()) }
     }
 
     /// A write that cannot reach its quorum would stay on some disk, and undo later ordered ones.
@@ -176,12 +189,13 @@ fn check(key: &[u8], operation: &Operation, wall_ms: u64) -> Result<(), Error> {
         Operation::Edit(edit) => (edit.bytes(), Lifetime::Unlimited),
     };
     let value = if let Operation::Set { value, .. } = operation { Some(value) } else { None };
-    check_sizes(key, bytes, value, lifetime, wall_ms)
+    let most = if let Some(Value::Bytes(_)) = value { STRING_BYTES_MAX } else { VALUE_BYTES_MAX };
+    check_sizes(key, (bytes, most), value, lifetime, wall_ms)
 }
 
 fn check_sizes(
     key: &[u8],
-    bytes: usize,
+    (bytes, most): (usize, usize),
     value: Option<&Value>,
     lifetime: Lifetime,
     wall_ms: u64,
@@ -194,8 +208,8 @@ fn check_sizes(
     let is_empty = |value: &Value| value.bytes() == 0 && !matches!(value, Value::Bytes(_));
     let text = if key.len() > KEY_BYTES_MAX {
         format!("a key of {} bytes: expected at most {KEY_BYTES_MAX}", key.len())
-    } else if bytes > VALUE_BYTES_MAX {
-        format!("a value of {bytes} bytes: expected at most {VALUE_BYTES_MAX}")
+    } else if bytes > most {
+        format!("a value of {bytes} bytes: expected at most {most}")
     } else if ms > LIFETIME_MS_MAX {
         format!("a lifetime of {ms} ms: expected at most 1,000 years")
     } else if value.is_some_and(is_empty) {

@@ -185,7 +185,11 @@ impl Request<'_> {
     ) -> Result<Transacted, Error> {
         self.require_ordering()?;
         let first = transaction.keys().next().expect("it was checked").name(self.ring().id);
-        let lane = LaneId::new(&first, self.level, true);
+
+        // The writers that wait for a reservation could fill the lane, and keep it from ending.
+        let own =
+            transaction.reservation.0.map(|reservation| reservation.id().to_le_bytes().into());
+        let lane = LaneId::new(&own.unwrap_or(first), self.level, true);
         let turn = self.turn(&lane, &Operation::Get).await;
         let turn = turn.map_err(|ended| ended.expect_err("what is passed on shares no turn"))?;
         if login.is_none() {
@@ -281,7 +285,13 @@ fn check(transaction: &Transaction, wall_ms: u64) -> Result<(), Error> {
                 Action::Expire { lifetime, .. } => (None, *lifetime),
                 _ => (None, Lifetime::Unlimited),
             };
-            check_sizes(&key.bytes, action.sizes()[0], value, lifetime, wall_ms)
+            check_sizes(
+                &key.bytes,
+                (action.sizes()[0], action.bytes_max()),
+                value,
+                lifetime,
+                wall_ms,
+            )
         },
     )
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use tidings_proto::wire::record::Bytes;
+use tidings_proto::wire::record::{Appended, Bytes};
 
 use super::Request;
 use super::quorum::Round;
 use crate::io::{Entry, Error, Level, Page};
-use crate::key::Key;
-use crate::message::{Answer, Question, Trust};
+use crate::key::{Filter, Key};
+use crate::message::{Answer, Question, Trust, Wanted};
 use crate::node::Task;
 use crate::record::Encoded;
 use crate::ring::Member;
@@ -22,6 +22,7 @@ struct Listing {
     /// Each with the number of answers that have agreed with those before them.
     records: BTreeMap<(Position, Bytes), (Encoded, usize)>,
     answers: usize,
+    filter: Option<Filter>,
     wall_ms: u64,
 }
 
@@ -30,6 +31,7 @@ pub(crate) async fn scan(
     from: Position,
     limit: usize,
     level: Level,
+    filter: Option<&Filter>,
 ) -> Result<Page, Error> {
     if from >= Position::END {
         return Ok(Page { next: Position::END, ..Page::default() });
@@ -37,8 +39,14 @@ pub(crate) async fn scan(
     let mut request = Request::new(task, from.partition(), level)?;
     loop {
         let span = from..from.partition().positions().end;
-        let mut listing =
-            Listing { span, limit, records: BTreeMap::new(), answers: 0, wall_ms: u64::MAX };
+        let mut listing = Listing {
+            span,
+            limit,
+            records: BTreeMap::new(),
+            answers: 0,
+            filter: filter.cloned(),
+            wall_ms: u64::MAX,
+        };
         let attempt = request.gather(&mut listing).await;
         if let Some(gathered) = request.conclude(attempt)? {
             listing.wall_ms = request.time_of_read(listing.wall_ms, gathered.copies);
@@ -72,6 +80,7 @@ impl Round for Listing {
             only: None,
             skips_pieces: true.into(),
             is_weak: request.reads_weakly().into(),
+            wanted: Appended(self.filter.clone().map(Wanted::Records)),
         }
     }
 

@@ -15,6 +15,10 @@ use crate::slot::Partition;
 pub const DATABASES_OFF: &str =
     "this store has other databases and flushing only after `tidings ring commit --databases`";
 
+/// Why a store refuses sorted sets and long strings.
+pub const LINEARIZABLE_OFF: &str = "this store has sorted sets, and strings above 512 KiB, only \
+    after `tidings ring commit --linearizable`";
+
 /// One state of the ring. The Raft log decides each, so an epoch has only one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ring {

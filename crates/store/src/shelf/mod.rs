@@ -73,6 +73,8 @@ pub(crate) enum Note {
     /// Release 0.3 would drop heads as damaged. It takes this for a standing that it cannot read,
     /// and so leaves the files alone.
     HasHeads,
+    /// The same for release 0.4 and sorted sets.
+    HasSortedSets,
 }
 
 impl Shelf {
@@ -103,6 +105,11 @@ impl Shelf {
             && !old.as_ref().is_some_and(|it| it.is_split())
         {
             self.set_text(Note::HasHeads, Some(""));
+        }
+        if record.as_ref().is_some_and(|new| new.is_sorted())
+            && !old.as_ref().is_some_and(|old| old.is_sorted())
+        {
+            self.set_text(Note::HasSortedSets, Some(""));
         }
         self.sums.replace(position, key, [old.as_ref(), record.as_ref()]);
         self.journal.put(name, record.map(|record| record.bytes().clone()));
@@ -143,7 +150,7 @@ impl Shelf {
         &mut self,
         span: Range<Position>,
         size: Size,
-        wanted: impl Fn((Position, &[u8])) -> bool,
+        mut wanted: impl FnMut((Position, &[u8])) -> bool,
     ) -> io::Result<Page> {
         let mut page = Page { records: Vec::new(), end: span.end };
         let (mut bytes, mut seen, mut last) = (0, 0, None);
@@ -216,7 +223,7 @@ impl Shelf {
     ) -> io::Result<Vec<(Partition, T)>> {
         let mut found = Vec::new();
         let [_, letter, ..] = kind(Partition::of_slot(0)).name();
-        self.journal.scan(&[NOTES, letter], &[NOTES, letter, 0xFF], |name, value| {
+        self.journal.scan(&[NOTES, letter], &[NOTES, letter, 0xFE], |name, value| {
             let slot = name[2..].try_into().map_or(0, u16::from_be_bytes);
             found.push(N::decode(value).map(|note| (Partition::of_slot(slot), keep(note))));
             true
@@ -316,6 +323,7 @@ impl Note {
             Note::Spacer => [NOTES, b'v', 0xFF, 0xFF],
             Note::Pending(partition) => of(notes::PENDING[1], partition),
             Note::HasHeads => [NOTES, b'p', 0xFF, 0xFF],
+            Note::HasSortedSets => [NOTES, b'p', 0xFE, 0],
             Note::DamageFound => notes::DAMAGE_FOUND,
             Note::DamageUnderRepair => notes::DAMAGE_UNDER_REPAIR,
         }

@@ -122,6 +122,23 @@ impl Sums {
         all
     }
 
+    /// The slots that may have a record of this database. Tombstones are not counted by database.
+    pub(crate) fn slots_with(&self, partition: Partition, database: Database) -> Vec<u16> {
+        let may_have = |(slot, summary): &(u16, Summary)| {
+            let keys = match database {
+                Database::ZERO => summary.keys,
+                _ => self.others.get(slot).map_or(0, |census| census.keys[database.index()]),
+            };
+            keys + summary.tombstones > 0
+        };
+        partition
+            .slots()
+            .zip(self.slots(partition))
+            .filter(may_have)
+            .map(|(slot, _)| slot)
+            .collect()
+    }
+
     /// The split values of which this node has a record.
     pub(crate) fn families(&self) -> impl Iterator<Item = Family> {
         self.others.values().flat_map(|it| it.families.keys().copied())

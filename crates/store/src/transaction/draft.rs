@@ -10,10 +10,10 @@ use tidings_proto::wire::record::Bytes;
 
 use super::{Action, If, IfDeadline, Revision, Yield};
 use crate::io::{Entry, Lifetime};
-use crate::limits::{COLLECTION_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{COLLECTION_BYTES_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::record::{
-    Edit, EditError, Encoded, Intent, Pieces, Record, Selection, Shown, Stamp, Value, Writer,
-    integer,
+    Edit, EditError, Encoded, Intent, Pieces, Record, Selection, Shown, SortedSet, Stamp, Value,
+    Writer, integer,
 };
 
 /// A key while actions run on it. The same actions on the same entry give the same results.
@@ -31,6 +31,7 @@ pub struct Draft {
     /// How many actions have changed something.
     writes: usize,
     moment: Moment,
+    string_bytes_max: usize,
     /// The next results are stamped above this time too.
     pub(crate) least_time: u64,
     /// The same, only for the tombstone of a delete.
@@ -74,13 +75,18 @@ impl Draft {
         Draft::new(record.map(Encoded::new), moment)
     }
 
+    /// As a linearizable ring does.
+    pub fn allow_long_strings(&mut self) {
+        self.string_bytes_max = STRING_BYTES_MAX;
+    }
+
     pub fn entry(&self) -> Option<Entry> {
         Entry::of(self.record(), self.moment.wall_ms)
     }
 
     /// Lifetimes count from `wall_ms`. After an error, nothing has changed.
     pub fn apply(&mut self, action: &Action, wall_ms: u64) -> Result<Yield, EditError> {
-        if action.sizes()[0] > VALUE_BYTES_MAX {
+        if action.sizes()[0] > action.bytes_max().min(self.string_bytes_max) {
             return Err(EditError::TooLong);
         }
         let mut done = Yield::default();
@@ -97,6 +103,8 @@ impl Draft {
                     Entry::selected(self.record(), selection, &self.read, self.moment.wall_ms);
                 return Ok(Yield { entry, ..self.look(false) });
             }
+            Action::Score(scoring) => return self.keep_sorted(scoring.apply(&self.sorted()?)?),
+            Action::Pick(picking) => return self.keep_sorted(picking.apply(&self.sorted()?)),
             Action::Tidy { recounts } => self.tidy(*recounts)?.into(),
             Action::Set { only, .. } | Action::Delete { only, .. } if !self.holds(only)? => 0,
             Action::Set { value, lifetime, .. } => {
@@ -157,6 +165,7 @@ impl Draft {
             moment,
             least_time,
             delete_time,
+            string_bytes_max: VALUE_BYTES_MAX,
         }
     }
 
@@ -290,6 +299,27 @@ impl Draft {
         }
     }
 
+    fn sorted(&self) -> Result<SortedSet, EditError> {
+        match self.record().shown() {
+            None => Ok(SortedSet::default()),
+            Some(Shown::Sorted(set)) => Ok(set),
+            Some(_) => Err(EditError::WrongKind),
+        }
+    }
+
+    fn keep_sorted(
+        &mut self,
+        (done, changed): (Yield, Option<SortedSet>),
+    ) -> Result<Yield, EditError> {
+        match changed {
+            None => {}
+            Some(set) if set.bytes() > VALUE_BYTES_MAX => return Err(EditError::TooLong),
+            Some(set) if set.bytes() == 0 => self.replace(None, None),
+            Some(set) => self.replace(Some(&Value::Sorted(set)), self.deadline_ms()),
+        }
+        Ok(done)
+    }
+
     fn holds(&self, condition: &If) -> Result<bool, EditError> {
         Ok(match condition {
             If::Always => true,
@@ -367,7 +397,7 @@ impl Draft {
         if offset.is_none() || !bytes.is_empty() {
             let start = offset.unwrap_or(text.len());
             let end = start.saturating_add(bytes.len());
-            if end > VALUE_BYTES_MAX {
+            if end > self.string_bytes_max {
                 return Err(EditError::TooLong);
             }
             text.resize(end.max(text.len()), 0);

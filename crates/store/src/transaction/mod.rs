@@ -1,14 +1,19 @@
 //! Commands that read before they write, and that the owners of their keys put into one order.
 
 mod draft;
+pub mod sorted;
 
-use tidings_proto::wire::record::{Bytes, Decoded, Reader, Wire, record, variants};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings_proto::wire::record::{Appended, Bytes, Decoded, Reader, Wire, record, variants};
 
 pub(crate) use self::draft::Moment;
 pub use self::draft::{Draft, float};
+use self::sorted::{Mode, Picking, Scoring, Then};
 use crate::io::{Copies, Entry, Level, Lifetime, Operation};
 use crate::key::Key;
-use crate::limits::VALUE_BYTES_MAX;
+use crate::limits::{STRING_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::record::{Edit, EditError, Selection, Value};
 
 /// If all guards hold, the steps run in their order and at one moment. All keys have one slot.
@@ -17,6 +22,21 @@ pub struct Transaction {
     pub guards: Vec<(Key, Revision)>,
     pub steps: Vec<(Key, Action)>,
     pub level: Level,
+    pub reservation: Appended<Reservation>,
+}
+
+/// Keeps other writers waiting between a read and the write that it guards. Only progress depends on it,
+/// so a leader may ignore it. The caller chooses the id at random.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Reservation {
+    /// Reserves the keys of this transaction, for at most a third of `Config::timeout`.
+    Begin {
+        id: u64,
+        time: Duration,
+    },
+    End {
+        id: u64,
+    },
 }
 
 /// The state of a key, which every write and its expiry change. That of a key without a value also
@@ -84,6 +104,9 @@ pub enum Action {
     Tidy {
         recounts: bool,
     },
+    /// These two are for sorted sets.
+    Score(Scoring),
+    Pick(Arc<Picking>),
 }
 
 /// A condition on the value of a key.
@@ -138,7 +161,11 @@ impl Transaction {
     }
 
     pub fn of(key: Key, action: Action, level: Level) -> Transaction {
-        Transaction { guards: Vec::new(), steps: vec![(key, action)], level }
+        Transaction { steps: vec![(key, action)], level, ..Transaction::default() }
+    }
+
+    pub(crate) fn needs_linearizable(&self) -> bool {
+        self.steps.iter().any(|(_, action)| action.needs_linearizable())
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
@@ -158,7 +185,33 @@ impl Transaction {
 
 impl Action {
     pub fn writes(&self) -> bool {
-        !matches!(self, Action::Get | Action::Select(_) | Action::Watch)
+        match self {
+            Action::Get | Action::Select(_) | Action::Watch => false,
+            Action::Pick(picking) => picking.removes(),
+            _ => true,
+        }
+    }
+
+    /// Whether release 0.4 lacks it. Under a linearizable ring, no member runs that release.
+    pub fn needs_linearizable(&self) -> bool {
+        self.is_for_sorted_set() || self.sizes()[0] > VALUE_BYTES_MAX
+    }
+
+    pub(crate) fn is_for_sorted_set(&self) -> bool {
+        matches!(
+            self,
+            Action::Score(_) | Action::Pick(_) | Action::Set { value: Value::Sorted(_), .. }
+        )
+    }
+
+    /// The most that it may write.
+    pub(crate) fn bytes_max(&self) -> usize {
+        match self {
+            Action::Set { value: Value::Bytes(_), .. }
+            | Action::Append(_)
+            | Action::SetRange { .. } => STRING_BYTES_MAX,
+            _ => VALUE_BYTES_MAX,
+        }
     }
 
     /// Whether its result tells something about the content of the value.
@@ -168,6 +221,8 @@ impl Action {
                 *gets || matches!(only, If::Equal(_))
             }
             Action::Expire { gets, .. } => *gets,
+            Action::Score(scoring) => scoring.mode == Mode::Increment,
+            Action::Pick(picking) => picking.then != Then::Remove,
             Action::Edit(edit) => matches!(edit, Edit::Add(_)),
             Action::Append(_)
             | Action::SetRange { .. }
@@ -178,7 +233,7 @@ impl Action {
     }
 
     /// What it needs of a split value.
-    pub(crate) fn selection(&self) -> Selection {
+    pub fn selection(&self) -> Selection {
         match self {
             Action::Select(selection) => selection.clone(),
             Action::Edit(edit) => Selection::Names(edit.names()),
@@ -200,7 +255,9 @@ impl Action {
             Action::Delete { only, .. } => [0, of(only)],
             Action::Expire { only, .. } => [0, 2 * only.len()],
             Action::Edit(edit) => [edit.bytes(), 0],
-            Action::SetRange { offset, bytes } => [bytes.len(), VALUE_BYTES_MAX.min(*offset)],
+            Action::Score(scoring) => [scoring.bytes(), 0],
+            Action::Pick(picking) => [0, picking.among.bytes()],
+            Action::SetRange { offset, bytes } => [bytes.len(), STRING_BYTES_MAX.min(*offset)],
             Action::Append(bytes)
             | Action::AddFloat(bytes)
             | Action::AddToField { name: bytes, .. } => [bytes.len(), 0],
@@ -208,6 +265,13 @@ impl Action {
                 [name.len() + value.len(), 0]
             }
         }
+    }
+}
+
+impl Reservation {
+    pub(crate) fn id(self) -> u64 {
+        let (Reservation::Begin { id, .. } | Reservation::End { id }) = self;
+        id
     }
 }
 
@@ -255,7 +319,8 @@ impl Wire for Revision {
 /// About what a step or a guard takes besides its key and its values.
 const STEP_BYTES: usize = 32;
 
-record!(Transaction { guards, steps, level });
+record!(Transaction { guards, steps, level, reservation });
+variants!(Reservation { 1 Begin { id, time }, 2 End { id } });
 record!(Transacted { verdict, copies });
 record!(Yield { number, entry, items, revision });
 variants!(Verdict { 1 Ran(results), 2 Changed(entries) });
@@ -267,4 +332,6 @@ variants!(Action {
     9 AddFloat(step), 10 SetNewField { name, value }, 11 AddToField { name, step },
     12 AddFloatToField { name, step }, 13 Pop { count, seed }, 14 Select(selection),
     15 Tidy { recounts },
+    16 Score(scoring),
+    17 Pick(picking),
 });

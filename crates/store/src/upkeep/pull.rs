@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use tidings_proto::anti_entropy::merkle::{self, HashRange, TreeWalk};
+use tidings_proto::wire::record::Appended;
 use tidings_proto::wire::record::Reader;
 
 use super::BREATH;
@@ -177,6 +178,7 @@ impl Source<'_> {
         let mut outcome = Ok(());
         while !span.is_empty() && only.as_ref().is_none_or(|only| !only.is_empty()) {
             let question = Question::Scan {
+                wanted: Appended(None),
                 span: span.clone(),
                 limit: SPAN.records,
                 only: only.clone(),

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use tidings_proto::Time;
+use tidings_proto::wire::record::Appended;
 use tidings_proto::wire::record::Bytes;
 
 use super::pull::Source;
@@ -173,6 +174,7 @@ async fn gather(
     let mut only: Vec<u64> = own.iter().map(|it| it.position.key_hash().into()).collect();
     only.sort_unstable();
     let question = Question::Scan {
+        wanted: Appended(None),
         span: span.clone(),
         limit: PAGE.records,
         only: Some(only),

@@ -113,6 +113,7 @@ async fn require_gone(
         barrier(task, scope.partition, Vec::new()).await.map_err(|_| Refusal::Unready)?;
     }
     let scan = Question::Scan {
+        wanted: Appended(None),
         span: family.span(),
         limit: 1,
         only: None,

@@ -75,7 +75,7 @@ impl History {
                 let steps = [Action::Select(Selection::Whole), operation.clone().into()]
                     .map(|it| (key.clone().into(), it));
                 Command::Transact(
-                    Transaction { guards: Vec::new(), steps: steps.into(), level }.into(),
+                    Transaction { steps: steps.into(), level, ..Transaction::default() }.into(),
                 )
             }
             Operation::Get if world.rng.chance(0.2) => {

@@ -3,19 +3,24 @@
 //! So no lock has two holders, no number repeats, and transactions are whole. The histories of the
 //! whole system use this file too.
 
+use std::time::Duration;
+
 use porcupine_rs::{Model, check_operations};
 use tidings_proto::base::rng::Rng;
+use tidings_proto::wire::record::Appended;
 use tidings_store::Bytes;
 use tidings_store::io::{Command, Done, Error, Level, Lifetime, Operation, Reply};
 use tidings_store::key::Key;
 use tidings_store::record::{Edit, Selection, Value, integer};
-use tidings_store::transaction::{Action, If, Revision, Transaction, Verdict, Yield};
+use tidings_store::transaction::{Action, If, Reservation, Revision, Transaction, Verdict, Yield};
 
 #[derive(Default)]
 pub(crate) struct Ledger {
     events: Vec<Event>,
     /// Whether plain reads and writes are among the calls, as a linearizable ring allows.
     pub(crate) has_plain_calls: bool,
+    /// Whether reads reserve their keys for a guarded write, as scripts do after a conflict.
+    pub(crate) has_scripts: bool,
     /// Each group has keys of its own. Only the last one is written.
     pub(crate) group: usize,
     /// The holder that was last seen in that group, and the revision of the lock then.
@@ -207,7 +212,20 @@ impl Ledger {
                 [lock, count, hash].map(|key| (key, Action::Select(Selection::Whole))).into()
             }
         };
-        Command::Transact(Transaction { guards, steps, level }.into())
+        let reservation = Appended(self.reservation(call));
+        Command::Transact(Transaction { guards, steps, level, reservation }.into())
+    }
+
+    /// A write belongs to the last read. Most reads have none, as if their agent had died.
+    fn reservation(&self, call: Call) -> Option<Reservation> {
+        let id =
+            self.events.iter().rposition(|event| self.has_scripts && event.call == Call::Look)?
+                as u64;
+        match call {
+            Call::Look => Some(Reservation::Begin { id, time: Duration::from_millis(100) }),
+            Call::Swap { .. } => Some(Reservation::End { id }),
+            _ => None,
+        }
     }
 }
 

@@ -25,7 +25,7 @@ pub enum Request {
     FindScript { hash: Bytes },
     /// `SCRIPT FLUSH`.
     ForgetScripts,
-    /// Asks to begin no script in a slot for a moment, or ends that.
+    /// Only release 0.4 sends this, to pause the scripts of a slot. It is ignored.
     Claim { slot: u64, id: u64, is_held: bool },
 }
 

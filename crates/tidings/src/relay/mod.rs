@@ -53,6 +53,15 @@ pub struct Relay {
     has_met: watch::Receiver<bool>,
 }
 
+/// What has come back for a request.
+#[derive(Default)]
+pub struct Answers {
+    /// Those that have come in time.
+    pub given: Vec<Answer>,
+    /// How many members have given none, although they count as alive.
+    pub missing: usize,
+}
+
 #[derive(Default)]
 struct Outgoing {
     last_number: u64,
@@ -104,7 +113,7 @@ impl Relay {
 
     /// Queues a request of at most 2 MiB at once. Each member gets it at most once, and in the order
     /// of the calls. The future has the answers that come in time.
-    pub fn send(&self, request: Request) -> impl Future<Output = Vec<Answer>> + use<> {
+    pub fn send(&self, request: Request) -> impl Future<Output = Answers> + use<> {
         let Network { setup, mirror, .. } = &*self.network;
         let is_message = matches!(request, Request::Publish { .. });
         let mut outgoing = locked(&self.outgoing);
@@ -122,14 +131,17 @@ impl Relay {
             let link = link.or_insert_with(|| Link::new(&self.network, name));
             // A failed member gets it too, because a link returns before gossip says so.
             let answer = link.push(number, Arc::clone(&bytes), is_message);
-            awaited.extend(answer.filter(|_| member.status != Status::Failed));
+            let is_live = matches!(member.status, Status::Alive | Status::Suspect);
+            awaited.push((answer.filter(|_| member.status != Status::Failed), is_live));
         }
         let deadline = Instant::now() + PATIENCE;
         async move {
-            let mut answers = Vec::new();
-            for answer in awaited {
-                if let Ok(Ok(answer)) = timeout_at(deadline, answer).await {
-                    answers.push(answer);
+            let mut answers = Answers::default();
+            for (pending, is_live) in awaited {
+                let answer = async { timeout_at(deadline, pending?).await.ok()?.ok() };
+                match answer.await {
+                    None | Some(Answer::Repeated) => answers.missing += usize::from(is_live),
+                    Some(answer) => answers.given.push(answer),
                 }
             }
             answers

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidings_proto::base::policy::{REMOVALS, SERVICES};
+use tidings_proto::base::policy::{ACL, EXTERNALS, REMOVALS, SERVICES};
 use tidings_proto::io::Status;
 use tidings_proto::signed::SignedDocument;
 use tidings_proto::trust::Flaw;
@@ -28,7 +28,22 @@ pub(super) fn all(view: &View<'_>) -> Vec<Document> {
 /// Those that `verifier` would drop, unless it has revoked them.
 pub(super) fn dropped_by(view: &View<'_>, verifier: &Verifier, wall_ms: u64) -> Vec<Document> {
     let is_foreign = |it: &&SignedDocument| it.root.screen(verifier, wall_ms) == Err(Flaw::Foreign);
-    needed(view).filter(is_foreign).map(Document::of).collect()
+    let is_lost = |dropped: &&SignedDocument| {
+        let mut kept =
+            view.documents().filter(|other| other.root.screen(verifier, wall_ms).is_ok());
+        !kept.any(|other| has_countersigned(other, dropped))
+    };
+    needed(view).filter(is_foreign).filter(is_lost).map(Document::of).collect()
+}
+
+fn has_countersigned(kept: &SignedDocument, dropped: &SignedDocument) -> bool {
+    let keyspace = dropped.root.keyspace();
+    let mut items = dropped.content.items.iter();
+    [ACL, EXTERNALS].contains(&&**keyspace)
+        && kept.root.keyspace() == keyspace
+        && items.all(|(key, item)| {
+            kept.content.items.get(key).map_or(item.value.is_none(), |own| own >= item)
+        })
 }
 
 /// A live member signs its services again by itself, and nobody lists those of one that has left.

@@ -92,13 +92,6 @@ impl Inbox {
     }
 }
 
-impl Pending {
-    /// Whether the result has arrived.
-    pub fn is_ready(&self) -> bool {
-        !self.0.is_empty()
-    }
-}
-
 impl Future for Pending {
     type Output = Result<Reply, Error>;
 

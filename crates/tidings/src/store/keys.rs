@@ -21,7 +21,8 @@ use crate::signatures::Role;
 
 /// The keys of the store: a handle that is cheap to clone, and keeps its node running.
 ///
-/// A key has at most 4 KiB, and a value or a change at most 512 KiB. With
+/// A key has at most 4 KiB, and a value or a change at most 512 KiB. Plain bytes may have 1.5 MiB in
+/// [linearizable](super::Change::linearizable) slots. With
 /// [ordering](super::Change::ordering), a set or a hash can grow to 32 MiB. A request ends within
 /// 3 s, unless it needs much of such a value. Beyond 512 KiB, a read of it does not show one moment.
 #[derive(Clone)]

@@ -120,7 +120,7 @@ impl Store {
         match &mut value {
             Value::Set(all) => all.sort_by_cached_key(|name| piece_of(name, ring_id)),
             Value::Hash(all) => all.sort_by_cached_key(|(name, _)| piece_of(name, ring_id)),
-            Value::Bytes(_) => {}
+            Value::Bytes(_) | Value::Sorted(_) => {}
         }
         for (place, chunk) in value.chunks(CHUNK_BYTES).enumerate() {
             let write = match chunk {
@@ -160,7 +160,7 @@ fn joined(pages: Vec<Value>) -> Value {
         match page {
             Value::Set(some) => elements.extend(some),
             Value::Hash(some) => fields.extend(some),
-            Value::Bytes(_) => {}
+            Value::Bytes(_) | Value::Sorted(_) => {}
         }
     }
 

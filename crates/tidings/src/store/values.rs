@@ -15,6 +15,8 @@ pub enum Value {
     Set(BTreeSet<Vec<u8>>),
     /// A hash: fields with their values. It is never empty.
     Hash(BTreeMap<Vec<u8>, Vec<u8>>),
+    /// A sorted set of the Redis port: each member with its score as text, the lowest first.
+    SortedSet(Vec<(Vec<u8>, String)>),
 }
 
 /// A value of any kind, with its lifetime.
@@ -52,6 +54,9 @@ impl Entry {
         let value = match entry.value {
             record::Value::Bytes(bytes) => Value::Bytes(bytes.to_vec()),
             record::Value::Set(all) => Value::Set(all.iter().map(|it| it.to_vec()).collect()),
+            record::Value::Sorted(set) => Value::SortedSet(
+                set.members().map(|(score, name)| (name.to_vec(), score.to_string())).collect(),
+            ),
             record::Value::Hash(all) => {
                 Value::Hash(all.iter().map(|(name, it)| (name.to_vec(), it.to_vec())).collect())
             }

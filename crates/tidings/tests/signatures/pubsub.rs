@@ -43,7 +43,11 @@ impl Agent {
     /// Returns how many have answered.
     async fn publish(&self, number: usize, bytes: usize) -> usize {
         let (channel, payload) = (number.to_string().as_bytes().into(), vec![0; bytes].into());
-        self.relay.send(Request::Publish { kind: Kind::Channel, channel, payload }).await.len()
+        self.relay
+            .send(Request::Publish { kind: Kind::Channel, channel, payload })
+            .await
+            .given
+            .len()
     }
 
     fn heard(&self) -> Vec<usize> {

@@ -45,7 +45,7 @@ fn an_owner_checks_the_users_of_another_agent() {
         ("HSET mine:h f v", ":1"),
         ("HGET mine:h f", "v"),
         ("GET shown", "2"),
-        ("SCAN 0 MATCH s*", "*[0 *[shown]]"),
+        ("KEYS s*", "*[shown]"),
         ("GET secret", "-NOPERM Permission denied"),
         ("SET shown 3", "-NOPERM Permission denied"),
         ("FLUSHDB", "-NOPERM the owners"),

@@ -105,3 +105,29 @@ fn a_new_authority_takes_the_terms_from_the_list_of_the_old_one() {
     desk.run(&format!("authority delegate pods --names pod-* --force --out x/pods.issuer {new}"));
     assert_eq!(desk.path("x/pods.issuer").metadata().unwrap().permissions().mode() & 0o777, 0o640);
 }
+
+#[test]
+fn a_rotation_does_not_claim_success_while_an_old_or_leaked_secret_works() {
+    let desk = Desk::with_cluster();
+    desk.edit("x/hosts/b/tokens", |text| text.replace("metrics ", "read "));
+    desk.run("setup rotate x metrics-token --force");
+    assert!(!desk.read("x/hosts/b/tokens").contains("metrics "));
+    desk.refuses("setup rotate x", 1, "has the old metrics.token");
+
+    desk.run("setup remove x b");
+    desk.run("setup rotate x --force");
+    assert!(desk.run("setup rotate x --force").contains("may have the new secrets too: b"));
+}
+
+#[test]
+fn the_authority_of_a_foreign_tls_certificate_outlasts_a_rotation() {
+    let desk = Desk::with_cluster();
+    desk.run("setup init company b=127.0.0.2");
+    let [old, foreign] = ["x/tls-ca.pem", "company/tls-ca.pem"].map(|name| desk.read(name));
+    desk.edit("x/tls-ca.pem", |text| text + &foreign);
+    desk.edit("x/hosts/b/tls.pem", |_| desk.read("company/hosts/b/tls.pem"));
+
+    desk.rotate("tls-authority", 3);
+    let trusted = desk.read("x/tls-ca.pem");
+    assert!(trusted.contains(&foreign) && !trusted.contains(&old));
+}

@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 use tidings_server::failure::Failure;
 use tidings_server::outbound::resp::{Reply, put_command, read_reply};
 use tidings_server::outbound::{ClientTls, Stream};
-use tidings_store::limits::VALUE_BYTES_MAX;
+use tidings_store::limits::STRING_BYTES_MAX;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
@@ -105,7 +105,7 @@ impl Source {
         commands: impl Iterator<Item = (&'static str, &'a [u8])>,
     ) -> Result<Vec<Reply>, Failure> {
         let commands = Vec::from_iter(commands.map(|(name, key)| [name.as_bytes(), key]));
-        self.exchange(&Vec::from_iter(commands.iter().map(|it| &it[..])), VALUE_BYTES_MAX)
+        self.exchange(&Vec::from_iter(commands.iter().map(|it| &it[..])), STRING_BYTES_MAX)
     }
 
     pub(super) fn failed(&self, why: &str) -> Failure {

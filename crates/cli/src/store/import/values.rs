@@ -8,15 +8,24 @@ use tidings_server::failure::Failure;
 use tidings_server::outbound::resp::Reply;
 use tidings_store::Bytes;
 use tidings_store::key::Key;
-use tidings_store::limits::{COLLECTION_BYTES_MAX, VALUE_BYTES_MAX};
-use tidings_store::record::{ELEMENT_BYTES, Value, integer};
+use tidings_store::limits::{COLLECTION_BYTES_MAX, STRING_BYTES_MAX};
+use tidings_store::record::{ELEMENT_BYTES, Score, SortedSet, Value, integer};
 
 use super::source::Source;
 
 /// The name of a type, the commands for its size and its value, and how that value is read.
 type Kind = (&'static str, &'static str, &'static str, fn(Vec<Bytes>) -> Value);
 
-const KINDS: [Kind; 3] = [
+const KINDS: [Kind; 4] = [
+    ("zset", "ZCARD", "ZSCAN", |words| {
+        let member = |[name, score]: &[Bytes; 2]| Some((Score::parse(score)?, name.clone()));
+        let members = words.as_chunks().0.iter().map(member).collect::<Option<Vec<_>>>();
+
+        // The store refuses an empty set, and names its key.
+        Value::Sorted(SortedSet::of(
+            members.iter().flatten().map(|(score, name)| (*score, &name[..])),
+        ))
+    }),
     ("string", "STRLEN", "GET", |words| Value::Bytes(words[0].clone())),
     ("set", "SCARD", "SMEMBERS", |words| Value::Set(sorted(words))),
     ("hash", "HLEN", "HGETALL", |words| {
@@ -51,12 +60,12 @@ impl Reader<'_> {
         })?;
         // Fetching a huge value would stall the other clients of the server.
         let sized = self.step(typed, |key, kind, reply| match number(reply)? {
-            size if size > PAGE_ELEMENTS && kind.0 != "string" => {
+            size if size > PAGE_ELEMENTS && kind.0 != "string" || kind.0 == "zset" => {
                 large.push(Large(key, kind));
                 Ok(None)
             }
-            size if size <= VALUE_BYTES_MAX as i64 => Ok(Some((key, kind.2, kind))),
-            _ => Err(format!("it has more than {VALUE_BYTES_MAX} bytes")),
+            size if size <= STRING_BYTES_MAX as i64 => Ok(Some((key, kind.2, kind))),
+            _ => Err(format!("it has more than {STRING_BYTES_MAX} bytes")),
         })?;
         let valued = self.step(sized, |key, kind, reply| {
             // Few fields can be long. Any other error comes again in the scan.
@@ -72,9 +81,15 @@ impl Reader<'_> {
 
     /// Returns no item if the key has gone, or is refused.
     pub(super) fn scan(&mut self, Large(key, kind): Large) -> Result<Vec<Item>, Failure> {
-        let (command, width) = if kind.0 == "set" { (b"SSCAN", 1) } else { (b"HSCAN", 2) };
+        let (command, width) = match kind.0 {
+            "set" => (b"SSCAN", 1),
+            "zset" => (b"ZSCAN", 2),
+            _ => (b"HSCAN", 2),
+        };
         let (mut all, mut bytes, mut cursor) = (BTreeMap::new(), 0, b"0".to_vec());
         let count = PAGE_ELEMENTS.to_string();
+        // The text of a score is longer than what the store keeps, so that makes the exact check.
+        let most = if kind.0 == "zset" { STRING_BYTES_MAX } else { COLLECTION_BYTES_MAX };
         let why = loop {
             let page = match self.source.ask_one(&[
                 command,
@@ -94,15 +109,14 @@ impl Reader<'_> {
                 }
             }
             cursor.clone_from(&page[0]);
-            if bytes + all.len() * ELEMENT_BYTES > COLLECTION_BYTES_MAX {
-                break format!("it has more than {COLLECTION_BYTES_MAX} bytes");
+            if bytes + all.len() * ELEMENT_BYTES > most {
+                break format!("it has more than {most} bytes");
             } else if cursor == b"0" {
+                let exists = !all.is_empty();
                 let value = kind.3(
                     all.into_iter().flat_map(|(name, it)| [Some(name), it]).flatten().collect(),
                 );
-                return self.with_lifetimes(Vec::from_iter(
-                    (value.parts() > 0).then_some((key, "PTTL", value)),
-                ));
+                return self.with_lifetimes(Vec::from_iter(exists.then_some((key, "PTTL", value))));
             }
         };
         self.refused.push(format!("{key}: {why}"));

@@ -52,7 +52,12 @@ impl Condition {
             _ => return Err(ApiError::bad(EXPECTED)),
         }
         let steps = vec![(key.clone(), action), (key, Action::Watch)];
-        let reply = store.send(Command::Transact(Arc::new(Transaction { guards, steps, level })));
+        let reply = store.send(Command::Transact(Arc::new(Transaction {
+            guards,
+            steps,
+            level,
+            ..Transaction::default()
+        })));
         let Reply::Transacted(Transacted { verdict, copies }) = reply.await.map_err(refusal)?
         else {
             unreachable!("a transaction has its own reply")

@@ -111,6 +111,7 @@ fn shown_version(version: &Version, other: &Version) -> api::Version {
         Some(Value::Bytes(bytes)) => (Some("bytes"), bytes.len()),
         Some(Value::Set(elements)) => (Some("set"), elements.len()),
         Some(Value::Hash(fields)) => (Some("hash"), fields.len()),
+        Some(Value::Sorted(set)) => (Some("sorted_set"), set.members().count()),
     };
     let own = value.map(|value| distinction(value, other)).unwrap_or_default();
     api::Version {
@@ -129,6 +130,10 @@ fn distinction(value: &Value, other: Option<&Value>) -> Vec<u8> {
         Some(Value::Hash(all)) => {
             all.iter().map(|(name, it)| [name, &b"="[..], it].concat()).collect()
         }
+        Some(Value::Sorted(set)) => set
+            .members()
+            .map(|(score, name)| [name, format!("={score}").as_bytes()].concat())
+            .collect(),
         _ => BTreeSet::new(),
     };
     match value {

@@ -25,7 +25,7 @@ use tidings_settings::duration;
 use tidings_store::Bytes;
 use tidings_store::io::{self, Command, Done, Entry, Lifetime, Operation, Reply};
 use tidings_store::key::{Database, Key};
-use tidings_store::limits::{DATABASES, VALUE_BYTES_MAX};
+use tidings_store::limits::{DATABASES, STRING_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_store::record::{Selection, Value};
 use tidings_store::ring::{DATABASES_OFF, Ring};
 use tidings_store::slot::Position;
@@ -144,7 +144,7 @@ async fn write(
     given: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let value = Value::Bytes(body_within(body, VALUE_BYTES_MAX, "value").await?[..].into());
+    let value = Value::Bytes(body_within(body, STRING_BYTES_MAX, "value").await?[..].into());
     let lifetime = query.text("ttl").map_or(Ok(Lifetime::Unlimited), |it| lifetime("ttl", &it))?;
     let set = Operation::Set { value, lifetime };
     let (_, headers) =
@@ -243,6 +243,11 @@ fn shown(
         Value::Bytes(bytes) => ("bytes", bytes.to_vec().into_response()),
         Value::Set(elements) => {
             ("set", json(&elements.iter().map(text).collect::<Result<Vec<_>, _>>()?, pretty)?)
+        }
+        Value::Sorted(set) => {
+            let members =
+                set.members().map(|(score, name)| Ok([text(&name.into())?, score.to_string()]));
+            ("sorted_set", json(&members.collect::<Result<Vec<_>, ApiError>>()?, pretty)?)
         }
         Value::Hash(fields) => {
             let fields = fields.iter().map(|(name, value)| Ok((text(name)?, text(value)?.into())));

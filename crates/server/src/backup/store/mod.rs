@@ -242,6 +242,7 @@ impl Wire for Chunk {
             Value::Bytes(bytes) => put_value(flags | 1, bytes, out),
             Value::Set(elements) => put_value(flags | 2, elements, out),
             Value::Hash(fields) => put_value(flags | 3, fields, out),
+            Value::Sorted(set) => put_value(flags | 4, set, out),
         }
     }
 
@@ -253,6 +254,7 @@ impl Wire for Chunk {
             1 => Value::Bytes(Wire::read(from)?),
             2 => Value::Set(Wire::read(from)?),
             3 => Value::Hash(Wire::read(from)?),
+            4 => Value::Sorted(Wire::read(from)?),
             _ => return Err(DecodeError::Invalid("a kind")),
         };
         let item = Item { key: Key { database, bytes }, value, deadline_ms };

@@ -2,6 +2,7 @@
 
 use tidings_proto::base::rng::Rng;
 use tidings_store::Bytes;
+use tidings_store::record::{Score, SortedSet};
 
 use super::*;
 
@@ -24,8 +25,9 @@ fn bytes(rng: &mut Rng) -> Bytes {
 }
 
 fn item(rng: &mut Rng) -> Item {
-    let value = match rng.below(3) {
+    let value = match rng.below(4) {
         0 => Value::Bytes(bytes(rng)),
+        2 => Value::Sorted(SortedSet::of([(Score::ZERO, &bytes(rng)[..])])),
         1 => Value::Set((0..=rng.below(4)).map(|_| bytes(rng)).collect()),
         _ => Value::Hash((0..=rng.below(4)).map(|_| (bytes(rng), bytes(rng))).collect()),
     };

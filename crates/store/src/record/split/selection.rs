@@ -106,6 +106,7 @@ impl Record {
     ) -> Option<(Value, Option<Excerpt>)> {
         let all = match self.shown()? {
             Shown::Bytes(bytes) => return Some((Value::Bytes(bytes), None)),
+            Shown::Sorted(set) => return Some((Value::Sorted(set), None)),
             Shown::Set(all) | Shown::Hash(all) => all,
         };
         let split = self.shown_split().and(closed.split.as_ref());

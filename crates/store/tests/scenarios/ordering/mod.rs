@@ -4,6 +4,7 @@ mod commands;
 mod leaders;
 mod linearizable;
 mod races;
+mod reservations;
 mod time;
 
 use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Reply};

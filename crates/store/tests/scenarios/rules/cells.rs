@@ -99,6 +99,7 @@ fn cells_of(key: &[u8], value: &Value) -> Cells {
         Value::Bytes(count) if key.starts_with(b"count") => digits(integer(count).unwrap()),
         Value::Bytes(all) => [(bytes("value"), Some(all.clone()))].into(),
         Value::Set(all) => all.iter().map(|it| (it.clone(), Some(it.clone()))).collect(),
+        Value::Sorted(_) => unreachable!("these clients write no sorted sets"),
         Value::Hash(all) => all.iter().map(|(name, it)| (name.clone(), Some(it.clone()))).collect(),
     }
 }

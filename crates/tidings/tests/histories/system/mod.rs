@@ -89,6 +89,13 @@ fn the_whole_system_keeps_its_promises() {
     assert_happened(&total, EXPECTED, RARE);
 }
 
+#[test]
+fn scripts_that_reserve_their_keys_break_no_promise() {
+    let count = if std::env::var_os("SOAK").is_some() { 5000 } else { 3 };
+    let seeds = world::FIRST_WITH_SCRIPTS..world::FIRST_WITH_SCRIPTS + count;
+    sweep(seeds, "whole_system", |seed| run(seed, Plot::default()));
+}
+
 /// A record under an expired certificate outlasts a rollback; a clock is corrected, or known only from
 /// a slow answer; and rollbacks leave a write only in pending batches.
 #[test]

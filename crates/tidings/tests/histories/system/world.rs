@@ -109,6 +109,7 @@ impl World {
 
         let mut record = Record { assumes_restores, ..Record::default() };
         record.ledger.has_plain_calls = is_linearizable;
+        record.ledger.has_scripts = seed >= FIRST_WITH_SCRIPTS;
         Arc::new(World {
             stage: Stage::new(&cluster),
             cluster,
@@ -153,3 +154,6 @@ pub(super) fn names(machines: &[usize]) -> Vec<String> {
 pub(super) const FIRST_WALL_MS: i64 = 1_893_456_000_000;
 /// Short, so that tombstones are collected between the faults.
 const UPKEEP: Duration = Duration::from_millis(1200);
+
+/// Scripts change the timing, and lower seeds have to keep the rare faults that they have found.
+pub(super) const FIRST_WITH_SCRIPTS: u64 = 10_000;

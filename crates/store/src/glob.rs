@@ -2,7 +2,7 @@
 
 /// A pattern for many or long texts. It follows all ways to match at once, with one bit for each
 /// element, so a byte of text costs one step for every 64 elements.
-pub(super) struct Pattern {
+pub struct Pattern {
     words: Vec<Word>,
     /// The bit after the last element, in the last word.
     end: u64,
@@ -18,7 +18,7 @@ struct Word {
 }
 
 impl Pattern {
-    pub(super) fn new(mut pattern: &[u8]) -> Pattern {
+    pub fn new(mut pattern: &[u8]) -> Pattern {
         let mut words = vec![Word::EMPTY];
         let mut bit: u64 = 1;
         while let [first, after @ ..] = pattern {
@@ -38,7 +38,7 @@ impl Pattern {
         Pattern { reached: vec![0; words.len()], words, end: bit }
     }
 
-    pub(super) fn matches(&mut self, text: &[u8]) -> bool {
+    pub fn matches(&mut self, text: &[u8]) -> bool {
         self.reached.fill(0);
         self.reached[0] = 1;
 
@@ -82,7 +82,7 @@ impl Word {
 }
 
 /// For one short text. It needs no memory, but takes up to the product of both lengths in steps.
-pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
+pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     // Where to go on if the last star has to take one byte more.
     let mut retry: Option<(&[u8], &[u8])> = None;
     loop {
@@ -166,9 +166,9 @@ mod tests {
 
     #[test]
     fn going_back_only_to_the_last_star_loses_no_match() {
-        let mut rng = fastrand::Rng::with_seed(1);
+        let mut rng = tidings_proto::base::rng::Rng::from_u64(1);
         let mut draw = |from: &[u8]| -> Vec<u8> {
-            (0..rng.usize(..7)).map(|_| *rng.choice(from).unwrap()).collect()
+            (0..rng.index(7)).map(|_| from[rng.index(from.len())]).collect()
         };
         for _ in 0..20_000 {
             let (pattern, text) = (draw(b"aab***?[]^-\\"), draw(b"aab*"));

@@ -1,0 +1,167 @@
+//! Starts jobs. The owners run plain steps themselves, and anything else runs at this agent.
+//!
+//! Such jobs queue if they have a key in common, and commit together. So only agents compete for a key,
+//! and not their clients.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use tidings_store::io::Error;
+use tidings_store::transaction::{Transacted, Verdict};
+use tokio::sync::oneshot;
+
+use super::committing::{Caller, Queued, commit};
+use super::drafts::{Name, Reach};
+use super::errors;
+use super::jobs::{Ended, Job, Part, Ran};
+use super::session::{Server, Session};
+
+/// Further jobs wait for the next commit.
+const BATCH_MAX: usize = 64;
+/// In a slot with so many queues, a job joins the latest. That keeps the competition small if all
+/// scripts write one key that they do not declare.
+const QUEUES_MAX: usize = 16;
+
+/// Those of all connections of one port. A queue is here while a task serves it.
+#[derive(Clone, Default)]
+pub(super) struct Queues(Arc<Mutex<BTreeMap<QueueId, Queue>>>);
+
+/// The slot, and a number.
+type QueueId = (u16, u64);
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Waiting>,
+    /// The keys and the connections of the jobs that run or wait.
+    names: BTreeSet<Name>,
+    connections: BTreeSet<i64>,
+}
+
+struct Waiting {
+    queued: Arc<Queued>,
+    connection: i64,
+    ended: oneshot::Sender<Ended>,
+}
+
+/// What it takes to start a job for a connection.
+pub(super) struct Starter {
+    server: Arc<Server>,
+    queues: Queues,
+    caller: Caller,
+    connection: i64,
+}
+
+impl Starter {
+    pub(super) fn new(session: &Session, queues: &Queues) -> Starter {
+        let caller = Caller { login: session.login.clone(), level: session.level };
+        Starter {
+            server: Arc::clone(&session.server),
+            queues: queues.clone(),
+            caller,
+            connection: session.id,
+        }
+    }
+
+    /// The job begins at once. One without a slot begins when it is awaited.
+    pub(super) fn start(
+        self,
+        reach: Reach,
+        job: Job,
+    ) -> Pin<Box<dyn Future<Output = Ended> + Send>> {
+        let Starter { server, queues, caller, connection } = self;
+        if let Some(steps) = job.parts.iter().map(Part::step).collect::<Option<Vec<_>>>() {
+            let writes = steps.iter().any(|(_, action)| action.writes());
+            let reply = caller.send(&server, job.guards, steps, None);
+
+            return Box::pin(async move {
+                let Transacted { verdict, copies } = reply.await?;
+                let Verdict::Ran(results) = verdict else { return Ok(None) };
+                let mut ran = Ran { copies: writes.then_some(copies), ..Ran::default() };
+                results.into_iter().for_each(|result| ran.push(result.map_err(Error::Edit)));
+                Ok(Some(ran))
+            });
+        }
+
+        let queued = Arc::new(Queued { job, caller, reach, since: Instant::now() });
+        let Reach::Slot(slot) = reach else {
+            return Box::pin(async move { commit_alone(&server, queued).await });
+        };
+
+        let (ended, result) = oneshot::channel();
+        if let Some(new) = queues.push(slot, Waiting { queued, connection, ended }) {
+            tokio::spawn(serve(server, queues, new));
+        }
+        Box::pin(async { result.await.map_err(|_| errors::STOPPED)? })
+    }
+}
+
+impl Queues {
+    /// Returns the queue if it is new.
+    fn push(&self, slot: u16, job: Waiting) -> Option<QueueId> {
+        let names = job.queued.job.names();
+        let mut all = self.locked();
+        let of_slot = || all.range((slot, 0)..(slot + 1, 0));
+
+        // The jobs of a connection keep their order within a slot, so they need the same queue.
+        let own = of_slot().find(|(_, queue)| queue.connections.contains(&job.connection));
+        let shared =
+            || of_slot().find(|(_, queue)| names.iter().any(|name| queue.names.contains(name)));
+        let joined =
+            own.or_else(shared).or_else(|| of_slot().nth(QUEUES_MAX - 1)).map(|(id, _)| *id);
+        let new = (slot, of_slot().next_back().map_or(0, |((_, number), _)| number + 1));
+
+        let queue = all.entry(joined.unwrap_or(new)).or_default();
+        queue.names.extend(names);
+        queue.connections.insert(job.connection);
+        queue.waiting.push_back(job);
+        joined.is_none().then_some(new)
+    }
+
+    /// Guards are compared with what was read, so only the first job of a batch may have any.
+    fn next_batch(&self, id: QueueId) -> Option<Vec<Waiting>> {
+        let mut all = self.locked();
+        let mut waiting = all.remove(&id)?.waiting;
+        let first = &waiting.front()?.queued;
+
+        let fits = |next: &&Waiting| {
+            next.queued.caller == first.caller && next.queued.job.guards.is_empty()
+        };
+        let others = waiting.iter().take(BATCH_MAX).skip(1).take_while(fits).count();
+        let names = waiting.iter().take(BATCH_MAX).flat_map(|job| job.queued.job.names()).collect();
+        let connections = waiting.iter().map(|job| job.connection).collect();
+
+        let batch = waiting.drain(..=others).collect();
+        all.insert(id, Queue { waiting, names, connections });
+        Some(batch)
+    }
+
+    fn locked(&self) -> MutexGuard<'_, BTreeMap<QueueId, Queue>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A send fails only if the client has left.
+async fn serve(server: Arc<Server>, queues: Queues, id: QueueId) {
+    while let Some(jobs) = queues.next_batch(id) {
+        let batch = Vec::from_iter(jobs.iter().map(|job| Arc::clone(&job.queued)));
+        match commit(&server, &batch).await {
+            Ok(all) => jobs.into_iter().zip(all).for_each(|(job, ran)| _ = job.ended.send(Ok(ran))),
+            // One job, or the size of all, must not fail the others.
+            Err(why)
+                if jobs.len() > 1
+                    && ["ERR", "NOPERM", "OOM"].iter().any(|kind| why.starts_with(kind)) =>
+            {
+                for job in jobs {
+                    _ = job.ended.send(commit_alone(&server, job.queued).await);
+                }
+            }
+            Err(why) => jobs.into_iter().for_each(|job| _ = job.ended.send(Err(why.clone()))),
+        }
+    }
+}
+
+async fn commit_alone(server: &Arc<Server>, queued: Arc<Queued>) -> Ended {
+    Ok(commit(server, &[queued]).await?.remove(0))
+}

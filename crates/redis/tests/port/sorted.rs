@@ -1,0 +1,62 @@
+//! Sorted sets and long strings. `tests/redis/comparison.py` compares all replies with Valkey.
+
+use tidings::store::Change;
+use tidings_server::refused;
+
+use crate::support::{cluster, lone_store};
+
+#[test]
+fn a_sorted_set_keeps_its_order_and_lifetime_and_outlasts_an_owner() {
+    let agents = cluster();
+    let client = &mut agents[3].connect();
+    client.check(
+        "ZADD k 2 b -inf a 2 ab 1.5e30 c -> :4
+        EXPIRE k 1000 -> :1
+        ZINCRBY k inf a -> -ERR resulting score
+        ZREMRANGEBYSCORE k -inf (2 -> :1
+        INCR k -> -WRONGTYPE
+        RENAME k {k}2 -> +OK",
+    );
+
+    agents[0].network().crash("a");
+    client.wait_for("ZRANGE {k}2 0 -1 WITHSCORES", "*[ab 2 b 2 c 1.5e+30]");
+    client.check(
+        "PERSIST {k}2 -> :1
+        TYPE {k}2 -> +zset
+        ZREM {k}2 ab b c -> :3
+        EXISTS {k}2 -> :0
+        QUORUM SLOPPY -> +OK
+        ZADD k 1 a -> -ERR ZADD is not supported",
+    );
+}
+
+#[test]
+fn a_refusal_for_a_limit_is_counted_and_changes_nothing() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    let [half, longest] = [256 << 10, 1536 << 10].map(|bytes| "x".repeat(bytes));
+    client.wait_for(&format!("SET page {longest}"), "+OK");
+    assert_eq!(client.ask(&format!("ZADD k 1 {half}")), ":1");
+
+    for (command, label) in [
+        (format!("SET page {longest}x"), "REQUEST"),
+        ("APPEND page x".to_owned(), "APPEND"),
+        (format!("ZADD k 2 {half}y"), "ZADD"),
+        (format!("HSET h f {longest}"), "HSET"),
+        ("EVAL return(redis.pcall('append','page','x')) 0".to_owned(), "REDIS.CALL"),
+    ] {
+        assert!(client.ask(&command).starts_with("-ERR"), "{label}");
+        let label = format!("\"{label} OVER A LIMIT");
+        assert!(
+            refused::REDIS.counters().iter().any(|(name, ..)| name.contains(&label)),
+            "{label}"
+        );
+    }
+    client.check("STRLEN page -> :1572864\nZCARD k -> :1");
+
+    agent.commit(Change::new().linearizable(false));
+    for command in [&format!("SET page {longest}"), "ZADD k 1 a", "COPY k {k}2"] {
+        assert!(client.ask(command).contains("--linearizable"));
+    }
+    assert!(client.ask("GET page") == longest);
+}
