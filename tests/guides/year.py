@@ -140,9 +140,12 @@ class Year:
         self.me.type("ssh f systemctl stop")
         for _ in range(3):
             printed = self.me.type("tidings setup rotate cluster authority --force; deploy || true")
-            require(printed.endswith("not up to date: f"), printed)
+            require(not re.search("drop .*(policies|external)", printed), printed)
             time.sleep(2)  # --force does not wait for gossip
 
+        for name in ["d", "e", "web-2"]:
+            self.me.type(f"tidings --http-addr https://{ADDRESSES[name]}:8501 reload --force")
+        eventually(lambda: self.ledger.check(self.hosts["web-2"]))
         self.me.type("ssh f systemctl start; tidings setup rotate cluster")
         self.check("the authority is changed while a voter is down")
 

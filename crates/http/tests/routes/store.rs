@@ -130,7 +130,7 @@ fn bad_requests_change_nothing() {
             answer.text()
         );
     }
-    assert_eq!(cluster.key("PUT", "visits", &vec![0; (512 << 10) + 1]).status, 413);
+    assert_eq!(cluster.key("PUT", "visits", &vec![0; (1536 << 10) + 1]).status, 413);
     assert_eq!(cluster.key("GET", "visits", b"").text(), "-2");
     assert_eq!(cluster.agent().put("/v1/tidings/ring/commit?remov=x", b"").status, 400);
 }

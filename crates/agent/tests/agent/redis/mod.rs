@@ -133,7 +133,9 @@ fn bad_requests_get_an_error_and_run_nothing() {
     let mut client = Client::of(&agent);
     client.expect(&[("GET k", "-NOREPLICAS the store has no layout yet"), ("ECHO 'a b'", "a b")]);
     client.send("*2\r\n$4\r\nECHO\r\n$600000\r\n");
-    assert_eq!(client.reply(), "-ERR an argument of 600000 bytes: expected at most 524288");
+    assert!(
+        client.reply().starts_with("-ERR an argument of 600000 bytes: expected at most 524288;")
+    );
     client.send("QUIT\r\n".repeat(100_000) + "\r\n");
     client.expect(&[("PING", "+PONG"), ("QUIT", "+OK")]);
     assert!(client.has_ended());

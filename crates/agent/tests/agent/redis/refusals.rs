@@ -35,7 +35,7 @@ fn refused_commands_are_counted_and_the_alarm_names_those_that_programs_need() {
     assert_eq!(counted(&agent, false), "CONFIG SET 1, EVAL 2, MULTI 1, SET NX 1, UNKNOWN 2");
     eventually("the alarm", || {
         let alarms = agent.get("/v1/tidings/status").json()["alarms"].to_string();
-        alarms.contains("CONFIG SET, EVAL, MULTI, SET NX, UNKNOWN").then_some(())
+        alarms.contains("CONFIG SET, EVAL, MULTI, SET NX, which").then_some(())
     });
     let log = agent.log();
     assert_eq!(log.matches("refused the command EVAL from 127.0.0.1").count(), 1, "{log}");
