@@ -180,8 +180,8 @@ class Year:
         self.me.type(f"for host in {' '.join(NAMES)}; do ssh $host '{wipe}' & done; wait")
 
     def restore(self, voters: dict[str, str]) -> None:
-        members = ". cluster/env; TIDINGS_TOKEN=$(cat cluster/recovery.token) tidings members"
-        wait("all join", lambda: self.me.attempt(members)[1].count(" alive") == len(self.members()))
+        hosts = [self.hosts[name] for name in self.members()]
+        wait("all join", lambda: all(host.ask(AGENT, "GET", "/readyz")[0] == 200 for host in hosts))
         self.type(PRODUCTION[-3:], voters)
 
     def restore_twice(self) -> None:

@@ -193,7 +193,7 @@ impl Drafted {
             }
             // The owners would answer for the value as it was before the writes.
             Selection::Page { .. } | Selection::Sample { .. } if self.is_written => {
-                miss(Selection::Whole)
+                miss(Selection::Whole);
             }
             wanted => match partial.part(&wanted) {
                 Some(part) => return self.apply_to_part(action, part),

@@ -42,7 +42,7 @@ impl Want {
             Selection::Kind | Selection::Count => {}
             Selection::Names(names) => self.names.extend(names),
             Selection::Page { .. } | Selection::Sample { .. } if self.parts.len() < PARTS_MAX => {
-                self.parts.push(selection)
+                self.parts.push(selection);
             }
             _ => self.is_whole = true,
         }

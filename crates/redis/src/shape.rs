@@ -144,7 +144,7 @@ impl Shape {
                 sample.write(&checked(sample.draw(parts(*of, value)?), budget)?, replies);
             }
             Shape::Sorted(ranking) => {
-                ranking.write(checked(ranking.parts(done), budget)?, done.number, replies)?
+                ranking.write(checked(ranking.parts(done), budget)?, done.number, replies)?;
             }
             Shape::AllFields => {
                 let fields = fields(value)?;

@@ -220,7 +220,7 @@ impl<T> Window<T> {
             match self.started[place].state {
                 State::Unsent(_) => self.send_from(place, session),
                 State::Unstarted(_) => {
-                    self.begin_tasks(place, if kind == Kind::Script { WIDTH } else { 1 }, cx)
+                    self.begin_tasks(place, if kind == Kind::Script { WIDTH } else { 1 }, cx);
                 }
                 _ => {}
             }

@@ -58,7 +58,7 @@ impl Client {
         static WARNED: Once = Once::new();
         if is_filtered(headers) && self.if_hidden != IfHidden::GoOn {
             WARNED.call_once(|| {
-                print_error(&format!("warning: ACLs may hide results; {}", self.advice()))
+                print_error(&format!("warning: ACLs may hide results; {}", self.advice()));
             });
         }
     }

@@ -128,7 +128,7 @@ pub(super) fn renew(path: &Path, names: &[String]) -> Result<(), Failure> {
             }
             // A later certificate would let it in again.
             _ if names.is_empty() && (host.revoked || is_shut_out) => {
-                warn(&format!("{name} is revoked, and is left out"))
+                warn(&format!("{name} is revoked, and is left out"));
             }
             _ if is_shut_out => {
                 let text = format!("{name} is revoked in the pool, so nothing was renewed");

@@ -57,7 +57,7 @@ fn problem(problem: &Problem) -> Vec<Line> {
         ([] | [_], _) => {}
         (all, []) => lines.push(("  reported by", all.join(" "))),
         (first, rest) => {
-            lines.push(("  reported by", format!("{} and {} more", first.join(" "), rest.len())))
+            lines.push(("  reported by", format!("{} and {} more", first.join(" "), rest.len())));
         }
     }
     lines.extend([("  cost", problem.cost.clone()), ("  what to do", problem.next.clone())]);

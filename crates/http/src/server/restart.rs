@@ -58,7 +58,7 @@ impl Restart {
 
     async fn failure(&self) -> Option<String> {
         let check = Arc::clone(self.check.get()?).lock_owned().await;
-        match spawn_blocking(move || check()).await {
+        match spawn_blocking(move || check.as_ref()()).await {
             Ok(checked) => checked.err().map(|failure| failure.to_string()),
             Err(error) => Some(error.to_string()),
         }

@@ -63,7 +63,7 @@ fn write_table(table: &Table, depth: usize, fuel: &Fuel, replies: &mut Replies) 
         match (field, table.raw_get(field)?) {
             ("err", Value::String(text)) => replies.error(&text.to_string_lossy()),
             ("ok", Value::String(text)) => {
-                replies.status(&text.to_string_lossy().replace(['\r', '\n'], " "))
+                replies.status(&text.to_string_lossy().replace(['\r', '\n'], " "));
             }
             ("double", Value::Integer(_) | Value::Number(_)) => {
                 let text = Score::new(table.raw_get(field)?).map(|score| score.to_string());
@@ -71,7 +71,7 @@ fn write_table(table: &Table, depth: usize, fuel: &Fuel, replies: &mut Replies) 
             }
             ("big_number", Value::String(text)) => replies.number(b'(', &text.as_bytes()),
             ("verbatim_string", Value::Table(text)) => {
-                replies.text(&text.raw_get::<String>("string")?)
+                replies.text(&text.raw_get::<String>("string")?);
             }
             ("map", Value::Table(map)) => {
                 replies.map(map.pairs::<Value, Value>().count());

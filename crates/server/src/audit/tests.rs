@@ -61,7 +61,7 @@ fn each_refusal_of_a_stranger_is_written_or_counted() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let (audit, sent) = (audit_at(file.path()), 200 * u64::from(STRANGERS_MAX));
     (0..sent).for_each(|_| {
-        audit.http(&client(None), "GET", "/", 403, Kind::Refusal, &Effects::default())
+        audit.http(&client(None), "GET", "/", 403, Kind::Refusal, &Effects::default());
     });
     let stands_for = |line: &Value| line["omitted"].as_u64().unwrap_or(1);
     lines(&audit, file.path(), |lines| lines.iter().map(stands_for).sum::<u64>() == sent);
