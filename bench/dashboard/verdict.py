@@ -1,6 +1,6 @@
 """Times `tidings status` among many real agents, and how soon it names another member's problem.
 
-Run it in the checkout: `PYTHONPATH=. TIDINGS_BIN=PROGRAM python3 bench/dashboard/verdict.py`.
+Run it in the checkout: `PYTHONPATH=$PWD TIDINGS_BIN=PROGRAM python3 bench/dashboard/verdict.py`.
 """
 
 import sys
