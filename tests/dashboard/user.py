@@ -5,7 +5,7 @@ import subprocess
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from tests.harness import TIDINGS, Agent
 
@@ -50,16 +50,23 @@ def follow(tab: Tab, name: str) -> None:
 
 
 def shows_the_verdict(tab: Tab, agent: Agent) -> None:
-    """The overview says what the agent says, word for word."""
+    """The overview has the agent's verdict on the whole cluster, word for word."""
+
+    def row(problem: dict[str, Any]) -> str:
+        members = problem["members"]
+        reporters = f" Reported by {', '.join(members)}." if len(members) > 1 else ""
+        text = "{name} {level} {what} {cost}{reporters} What to do: ".format(
+            **problem, reporters=reporters
+        )
+        return text + str(problem["next"]).replace("`", "")
 
     def agrees() -> bool:
-        verdict = agent.ask("GET", "/v1/tidings/verdict")
-        row = "{name} {level} {what} {cost} What to do: {next}"
-        rows = [row.format(**it).replace("`", "") for it in verdict["problems"]]
+        verdict = agent.ask("GET", "/v1/tidings/verdict")["cluster"]
+        rows = [row(problem) for problem in verdict["problems"]]
         shown = [tab.text("#verdict .level").lower(), tab.text("h1"), tab.texts("#problems li")]
         return shown == [verdict["level"], verdict["summary"], rows]
 
-    tab.until("the page shows the agent's verdict", agrees)
+    tab.until("the page shows the cluster's verdict", agrees)
 
 
 def fit(tab: Tab, width: int) -> None:
