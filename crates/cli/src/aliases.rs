@@ -1,9 +1,61 @@
-//! Other names of commands. Each applies wherever its command exists, so a user can guess it.
+//! Other names of commands, which work but are never shown. Each applies wherever its command
+//! exists, so a user can guess it.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
 
 use clap::Command;
+use clap::error::{ContextKind, ContextValue};
 
 pub(crate) fn add(program: Command) -> Command {
-    program.mut_subcommands(|command| with_verbs(named(command, &NOUNS)))
+    hide_ring_in_store(program).mut_subcommands(|command| with_verbs(named(command, &NOUNS)))
+}
+
+/// The subcommands that the help lists.
+pub(crate) fn shown(parent: &Command) -> impl Iterator<Item = &Command> {
+    parent.get_subcommands().filter(|command| !command.is_hide_set())
+}
+
+/// For a misspelt command, clap suggests aliases and hidden commands too.
+pub(crate) fn suggest_shown(
+    mut error: clap::Error,
+    program: &Command,
+    words: &[OsString],
+) -> clap::Error {
+    let Some(ContextValue::Strings(similar)) = error.remove(ContextKind::SuggestedSubcommand)
+    else {
+        return error;
+    };
+
+    let misspelt = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
+    let before = words.iter().take_while(|word| word.to_str() != misspelt.as_deref());
+    let parent =
+        before.fold(program, |parent, word| parent.find_subcommand(word).unwrap_or(parent));
+    let names: BTreeSet<String> = similar
+        .into_iter()
+        .filter_map(|name| match parent.find_subcommand(&name) {
+            Some(command) if command.is_hide_set() => None,
+            Some(command) => Some(command.get_name().to_owned()),
+            None => Some(name),
+        })
+        .collect();
+
+    if !names.is_empty() {
+        let names = ContextValue::Strings(Vec::from_iter(names));
+        error.insert(ContextKind::SuggestedSubcommand, names);
+    }
+    error
+}
+
+/// `store` also takes the commands of `ring`.
+fn hide_ring_in_store(program: Command) -> Command {
+    let ring = program.find_subcommand("ring").expect("every build knows this name").clone();
+    let hide = |command: Command| match ring.find_subcommand(command.get_name()) {
+        Some(_) => command.hide(true),
+        None => command,
+    };
+
+    program.mut_subcommand("store", |store| store.mut_subcommands(hide))
 }
 
 fn with_verbs(command: Command) -> Command {
@@ -27,7 +79,7 @@ const NOUNS: [(&str, &[&str]); 10] = [
     ("flag", &["flags"]),
     ("keyspace", &["keyspaces"]),
     ("tags", &["tag"]),
-    ("token", &["tokens"]),
+    ("token-file", &["token", "tokens"]),
 ];
 
 const VERBS: [(&str, &[&str]); 9] = [

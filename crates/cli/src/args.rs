@@ -14,17 +14,17 @@ use super::flags::Json;
 #[cfg(feature = "lab")]
 use super::lab::{advise, plan, sim::Sim};
 use super::{
-    aggregate, backup, config, demo, event, flag, force_leave, join, keygen, keyspace, kv, manual,
-    members, monitor, receipt, reload, rtt, services, sites, status, tags, validate, why,
+    aggregate, aliases, backup, config, demo, event, flag, force_leave, join, keygen, keyspace, kv,
+    manual, members, monitor, receipt, reload, rtt, services, sites, status, tags, validate, why,
 };
 
 pub(crate) const HTTP_ADDR_DEFAULT: &str = "http://127.0.0.1:8500";
 
-/// Membership, discovery and shared keys by gossip; locks and compare-and-set by Raft.
+/// Members, services and keys by gossip, locks by Raft, and a partitioned store.
 #[derive(Parser, Debug)]
 #[command(name = "tidings", version, max_term_width = 100)]
 pub struct Args {
-    /// Address of the agent [default: TIDINGS_HTTP_ADDR, or http://127.0.0.1:8500].
+    /// Agent [default: TIDINGS_HTTP_ADDR, or 127.0.0.1:8500].
     #[arg(long, global = true, env = "TIDINGS_HTTP_ADDR", default_value = HTTP_ADDR_DEFAULT)]
     #[arg(value_name = "URL", hide_env = true, hide_default_value = true)]
     pub(crate) http_addr: String,
@@ -87,15 +87,17 @@ pub(crate) enum Command {
     /// Manage policies, roles and tokens, and import those of Consul.
     #[command(subcommand)]
     Acl(super::acl::Acl),
-    /// Make tokens for the HTTP and Redis ports. This needs no agent.
+    /// Add fixed tokens to an agent's file. For tokens with policies, see `acl token`.
     #[command(subcommand)]
-    Token(super::token::Token),
+    TokenFile(super::token::Token),
     /// Make and list the keys that encrypt the traffic between agents.
     #[command(subcommand)]
     Keyring(super::keyring::Keyring),
     /// Add a new random key to a keyring file. The same as `keyring add`.
+    #[command(hide = true)]
     Keygen(keygen::Flags),
     /// List the encryption keys, and who lacks them. The same as `keyring list`.
+    #[command(hide = true)]
     Keys(Json),
     /// Issue and revoke the certificates with which members sign. This needs no agent.
     #[command(subcommand)]
@@ -115,10 +117,10 @@ pub(crate) enum Command {
     /// The processes that `lock` starts for itself.
     #[command(subcommand, hide = true)]
     LockTether(super::lock::tether::Tether),
-    /// Back up keys and flags to a file, and restore them.
-    #[command(subcommand)]
+    /// The same as `kv backup` and `kv restore`.
+    #[command(subcommand, hide = true)]
     Snapshot(backup::Snapshot),
-    /// Save the Raft log, the store and all other keys to a folder.
+    /// Back up the cluster to a folder: the Raft log, the store, ACLs and all other keys.
     Backup(super::everything::Backup),
     /// Bring back a folder of `backup`, in a new cluster or in one that is in use.
     Restore(super::everything::Restore),
@@ -133,7 +135,7 @@ pub(crate) enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         _flags: Vec<OsString>,
     },
-    /// Use and operate the partitioned store: its keys, its members and its backups.
+    /// Read and write the keys of the partitioned store. `ring` manages its members.
     #[cfg(feature = "store")]
     #[command(subcommand)]
     Store(super::store::Store),
@@ -200,7 +202,7 @@ pub(crate) enum Command {
 
 /// The definition of the command line, with its aliases and examples.
 pub(crate) fn definition() -> clap::Command {
-    super::examples::add(super::aliases::add(Args::command()))
+    super::examples::add(aliases::add(Args::command()))
 }
 
 /// Reads the command line. Prints help and the version itself; reports misuse in one line, exit 2.
@@ -224,8 +226,15 @@ pub fn parse() -> Result<Args, ExitCode> {
 
 fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
     let words = output_as_json(line);
+    // The `help` of clap takes no flags.
+    if words.iter().skip(1).eq(["help", "--all"]) {
+        let program = definition().override_help(super::help::all(&definition()));
+        return Err(program.try_get_matches_from(["tidings", "--help"]).expect_err("the help"));
+    }
+
     let matches = matches(words.clone()).or_else(|error| match error.kind() {
         ErrorKind::UnknownArgument => matches(with_two_dashes(words)).map_err(explained),
+        ErrorKind::InvalidSubcommand => Err(aliases::suggest_shown(error, &definition(), &words)),
         _ => Err(error),
     })?;
     let mut args = Args::from_arg_matches(&matches)?;
@@ -390,8 +399,7 @@ mod tests {
 
     #[test]
     fn each_example_is_understood_and_fits_one_line() {
-        let of_groups = crate::help::GROUPS.map(|(_, example, _)| example);
-        for line in crate::examples::ALL.lines().filter(|it| !it.is_empty()).chain(of_groups) {
+        for line in crate::examples::ALL.lines().filter(|it| !it.is_empty()) {
             parsed(line).unwrap_or_else(|error| panic!("{line}: {error}"));
             assert!(line.starts_with("tidings ") && line.len() <= 96, "{line}");
         }
@@ -410,9 +418,56 @@ mod tests {
             ("store del a", "store delete a"),
             ("snapshot backup f", "snapshot save f"),
             ("consensus prefix ls", "consensus prefix list"),
+            ("kv save f", "kv backup f"),
+            ("token add f --access read", "token-file add f --access read"),
+            ("tokens add f --access read", "token-file add f --access read"),
+            ("authority issue a --lifetime 9d", "authority issue a --ttl 9d"),
+            (
+                "authority delegate a --names b --lifetime 9d",
+                "authority delegate a --names b --ttl 9d",
+            ),
+            ("keyspace set a --lifetime 9s", "keyspace set a --ttl 9s"),
         ] {
             assert_eq!(meaning(alias), meaning(name));
         }
+    }
+
+    #[test]
+    fn a_hidden_command_has_the_arguments_of_the_shown_one() {
+        let program = definition();
+        let shown: Vec<String> =
+            visible("tidings", &program).into_iter().map(|(path, _)| path).collect();
+        let arguments = |path: &str| {
+            let command = path.split(' ').try_fold(&program, clap::Command::find_subcommand);
+            Vec::from_iter(command.expect(path).get_arguments().map(clap::Arg::get_id))
+        };
+
+        for (hidden, name) in [
+            ("keygen", "keyring add"),
+            ("keys", "keyring list"),
+            ("service list", "services"),
+            ("sim plan", "plan"),
+            ("snapshot save", "kv backup"),
+            ("snapshot restore", "kv restore"),
+            ("store status", "ring status"),
+            ("store plan", "ring plan"),
+            ("store commit", "ring commit"),
+            ("store owners", "ring owners"),
+        ] {
+            assert_eq!(arguments(hidden), arguments(name), "{hidden}");
+            assert!(shown.contains(&format!("tidings {name}")), "{name}");
+            assert!(!shown.contains(&format!("tidings {hidden}")), "{hidden}");
+        }
+    }
+
+    #[test]
+    fn a_misspelt_command_is_corrected_only_to_shown_names() {
+        let error = |line| parsed(line).unwrap_err().to_string();
+
+        assert!(error("tidings nodez").contains("'members'"));
+        assert!(error("tidings ring comit").contains("'commit'"));
+        assert!(!error("tidings store comit").contains("'commit'"));
+        assert!(!error("tidings keygem").contains("'keygen'"));
     }
 
     #[test]

@@ -86,7 +86,7 @@ pub(crate) struct Issue {
     #[arg(long, value_name = "ROLE", value_delimiter = ',', value_parser = role())]
     role: Vec<Role>,
     /// The time after which the certificate expires [default: as before, or 365d].
-    #[arg(long, value_name = "TIME", value_parser = lifetime)]
+    #[arg(long = "ttl", alias = "lifetime", value_name = "TIME", value_parser = lifetime)]
     lifetime: Option<Duration>,
     /// Keep nothing of the earlier certificate, as with --service or --role.
     #[arg(long)]
@@ -272,7 +272,7 @@ fn revoke(name: &str, force: bool, files: &Files) -> Result<(), Failure> {
          next: copy {file} to any other member and run `tidings reload` there; gossip does \
          the rest\n\
          then: see in `tidings members` that {name:?} has left, and change the keyring with \
-         `tidings keygen`, because that host still has it"
+         `tidings keyring add`, because that host still has it"
     ))?;
     authority.others().map_err(refused)?.iter().try_for_each(|other| {
         print_line(&format!(

@@ -1,71 +1,29 @@
-//! `tidings --help`: the commands in groups, each with an example.
+//! `tidings --help` and `tidings help --all`: the commands, grouped by task.
 
 use clap::Command;
 use tidings_server::failure::Failure;
 
-/// A title, an example, and the commands of the group.
-pub(crate) const GROUPS: [(&str, &str, &[&str]); 6] = [
-    (
-        "Run",
-        "tidings agent --join 10.0.0.1",
-        &[
-            "agent",
-            "demo",
-            "setup",
-            "reload",
-            "can-stop",
-            "leave",
-            "config",
-            "validate",
-            "completions",
-        ],
-    ),
-    (
-        "Cluster",
-        "tidings members --status failed",
-        &[
-            "members",
-            "status",
-            "why",
-            "anomalies",
-            "rtt",
-            "sites",
-            "monitor",
-            "query",
-            "join",
-            "force-leave",
-            "tags",
-            "consensus",
-            "ring",
-            "kubernetes-reporter",
-        ],
-    ),
-    ("Services", "tidings services web", &["services", "service", "maintenance"]),
-    (
-        "Data",
-        "tidings kv put greeting hello",
-        &[
-            "kv",
-            "store",
-            "lock",
-            "keyspace",
-            "publish",
-            "flag",
-            "backup",
-            "restore",
-            "snapshot",
-            "event",
-            "aggregate",
-            "trace",
-        ],
-    ),
-    (
-        "Security",
-        "tidings keyring add /etc/tidings/keyring",
-        &["keyring", "keygen", "keys", "acl", "token", "authority", "certificates"],
-    ),
-    ("Study", "tidings plan --nodes 1000 --profile lan", &["plan", "advise", "sim"]),
+use crate::aliases::shown;
+
+/// Each task with its commands.
+const GROUPS: [(&str, &[&str]); 12] = [
+    ("Try and plan", &["demo", "advise", "plan", "sim"]),
+    ("Set up and run", &["setup", "agent", "config", "validate", "reload", "completions"]),
+    ("Manage members", &["members", "join", "tags", "can-stop", "leave", "force-leave"]),
+    ("Find what is wrong", &["status", "why", "monitor", "anomalies", "trace", "rtt"]),
+    ("Discover services", &["services", "service", "maintenance"]),
+    ("Share keys", &["kv", "keyspace", "flag", "publish"]),
+    ("Tell or ask everyone", &["event", "query", "aggregate"]),
+    ("Use locks and Raft", &["lock", "consensus"]),
+    ("Use the store", &["store", "ring"]),
+    ("Back up", &["backup", "restore"]),
+    ("Secure the cluster", &["acl", "token-file", "keyring", "authority", "certificates"]),
+    ("Reach other systems", &["sites", "kubernetes-reporter"]),
 ];
+
+const FURTHER_HELP: &str = "\
+    `tidings help COMMAND` explains a command, and `tidings help --all` lists all.\n\
+    The manual is in docs/, which the package puts under /usr/share/doc/tidings.";
 
 /// The commands that ask no agent, or find their own.
 const WITHOUT_AGENT: [&str; 11] = [
@@ -75,7 +33,7 @@ const WITHOUT_AGENT: [&str; 11] = [
     "config",
     "validate",
     "keygen",
-    "token",
+    "token-file",
     "authority",
     "completions",
     "advise",
@@ -86,27 +44,48 @@ pub(crate) fn version() -> Result<(), Failure> {
     super::print_line(concat!("tidings ", env!("CARGO_PKG_VERSION")))
 }
 
-/// Adds the groups to the help of the whole program.
-pub(crate) fn grouped(command: Command) -> Command {
-    let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
-    for (title, example, names) in GROUPS {
-        let found = names.iter().filter_map(|name| command.find_subcommand(name));
-        let line = |found: &Command| {
-            let about = found.get_about().map(ToString::to_string).unwrap_or_default();
-            match found.get_name() {
-                name if name.len() > 12 => format!("  {name}\n  {:<12} {about}\n", ""),
-                name => format!("  {name:<12} {about}\n"),
-            }
-        };
-        let lines: String = found.filter(|found| !found.is_hide_set()).map(line).collect();
-        if !lines.is_empty() {
-            text += &format!("\n{title}, such as `{example}`:\n{lines}");
-        }
+/// Gives the whole program a help that fits one screen.
+pub(crate) fn grouped(program: Command) -> Command {
+    let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
+    for (task, commands) in groups(&program) {
+        let names: Vec<&str> = commands.into_iter().map(Command::get_name).collect();
+        text += &format!("  {task:<22} {}\n", names.join(", "));
     }
-    text += "\nOptions:\n{options}\n\n`tidings help COMMAND` explains a command. Read commands also accept -o json.";
-    text +=
-        "\nThe manual is in docs/: in the source, and under /usr/share/doc/tidings in the package.";
-    hide_unused_address(command).help_template(text)
+    text += "\n{options}\n\n";
+    text += FURTHER_HELP;
+
+    hide_unused_address(program).help_template(text)
+}
+
+/// Lists every command and subcommand with its summary.
+pub(crate) fn all(program: &Command) -> String {
+    let mut lines = Vec::new();
+    for (task, commands) in groups(program) {
+        lines.push(format!("{task}:"));
+        lines.extend(commands.into_iter().flat_map(|command| summaries("", command)));
+        lines.push(String::new());
+    }
+
+    lines.push("`tidings help COMMAND` shows the flags of a command, with examples.".to_owned());
+    lines.join("\n")
+}
+
+/// The tasks with those of their commands that this build has.
+fn groups(program: &Command) -> impl Iterator<Item = (&'static str, Vec<&Command>)> {
+    let find = |name: &&str| shown(program).find(|command| command.get_name() == *name);
+    let groups = GROUPS.map(|(task, names)| (task, Vec::from_iter(names.iter().filter_map(find))));
+    groups.into_iter().filter(|(_, commands)| !commands.is_empty())
+}
+
+/// A line for a command, and one for each command below it.
+fn summaries(parents: &str, command: &Command) -> Vec<String> {
+    let path = format!("{parents}{} ", command.get_name());
+    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let first_sentence = about.split_once(". ").map_or(&*about, |(first, _)| first);
+
+    let mut lines = vec![format!("  {path:<24} {first_sentence}")];
+    lines.extend(shown(command).flat_map(|below| summaries(&path, below)));
+    lines
 }
 
 /// Leaves `--http-addr` out of the help of commands on which it has no effect.
@@ -124,7 +103,7 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
-    use crate::args::Args;
+    use crate::args::{Args, definition};
 
     #[test]
     fn each_command_is_in_one_group() {
@@ -136,5 +115,14 @@ mod tests {
         visible.sort_unstable();
         listed.sort_unstable();
         assert_eq!(visible, listed);
+    }
+
+    #[test]
+    fn the_help_and_the_next_prompt_fit_a_screen_of_24_lines_and_80_columns() {
+        let shown = grouped(definition()).try_get_matches_from(["tidings", "--help"]);
+        let help = shown.unwrap_err().to_string();
+
+        assert!(help.lines().count() < 24, "{help}");
+        assert!(help.lines().all(|line| line.len() <= 80), "{help}");
     }
 }

@@ -16,7 +16,9 @@ pub(crate) struct Flags {
 
 pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     if flags.file.to_str().is_some_and(is_key) {
-        return Err(Failure::Misuse("keygen: expected the path of a file, not a key".to_owned()));
+        return Err(Failure::Misuse(
+            "keyring add: expected the path of a file, not a key".to_owned(),
+        ));
     }
     let today = jiff::Zoned::now().date().to_string();
     let path = flags.file.display();

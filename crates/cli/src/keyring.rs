@@ -1,4 +1,4 @@
-//! `tidings keyring`: `keygen` and `keys` under a name that nobody takes for the keys of `kv`.
+//! `tidings keyring`: the keys that encrypt the traffic between agents.
 
 use tidings_server::failure::Failure;
 

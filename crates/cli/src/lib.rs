@@ -124,7 +124,7 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         #[cfg(not(all(feature = "store", feature = "encryption", feature = "tls")))]
         Command::WithoutSetup { .. } => Err(not_built("`setup` is")),
         Command::Acl(command) => acl::run(&agent?, command),
-        Command::Token(command) => token::run(&command),
+        Command::TokenFile(command) => token::run(&command),
         Command::Keyring(command) => keyring::run(agent, &command),
         Command::Keygen(flags) => keygen::run(&flags),
         Command::Keys(flags) => keys::run(&agent?, &flags),

@@ -19,13 +19,33 @@ pub(crate) struct Pages {
     dir: PathBuf,
 }
 
-pub(crate) fn completions(
-    flags: &Completions,
-    mut definition: clap::Command,
-) -> Result<(), Failure> {
+pub(crate) fn completions(flags: &Completions, definition: clap::Command) -> Result<(), Failure> {
+    // The copy borrows its names, which clap wants to be static.
+    let program = Box::leak(Box::new(definition));
+
     let mut script = Vec::new();
-    clap_complete::generate(flags.shell, &mut definition, "tidings", &mut script);
+    clap_complete::generate(flags.shell, &mut without_hidden(program), "tidings", &mut script);
     super::print(&script)
+}
+
+/// Copies what the help shows, because `clap_complete` would offer hidden commands and flags too.
+fn without_hidden(command: &'static clap::Command) -> clap::Command {
+    let arguments = || command.get_arguments().filter(|argument| !argument.is_hide_set());
+    let is_shown = |id: &&clap::Id| arguments().any(|argument| argument.get_id() == *id);
+    let groups = command.get_groups().map(|group| {
+        clap::ArgGroup::new(group.get_id()).multiple(true).args(group.get_args().filter(is_shown))
+    });
+
+    // A shown flag may conflict with a hidden one, whose id must therefore still exist.
+    let hidden = command.get_arguments().filter(|argument| argument.is_hide_set());
+    let placeholders = hidden.map(|argument| clap::ArgGroup::new(argument.get_id()));
+
+    clap::Command::new(command.get_name())
+        .version(command.get_version())
+        .about(command.get_about().cloned().unwrap_or_default())
+        .args(arguments())
+        .groups(groups.chain(placeholders))
+        .subcommands(crate::aliases::shown(command).map(without_hidden))
 }
 
 /// Writes `tidings.1`, and a page such as `tidings-kv-get.1` for each command.

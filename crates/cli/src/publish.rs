@@ -28,7 +28,7 @@ pub(crate) struct Flags {
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     keyspace: String,
     /// A folder, in which each file that is not hidden is a key; or a file from `kv export` or
-    /// `snapshot save`; "-" reads standard input.
+    /// `kv backup`; "-" reads standard input.
     source: PathBuf,
     /// Publish a version without keys, which removes all.
     #[arg(long)]
@@ -67,7 +67,7 @@ fn read_file(keyspace: &str, file: &Path) -> Result<Version, String> {
     match start.trim_ascii_start() {
         [b'[', ..] => return Version::of_export(keyspace, source),
         start if start.starts_with(br#"{"format""#) => {}
-        _ => return Err("expected a folder, or a file from `kv export` or `snapshot save`".into()),
+        _ => return Err("expected a folder, or a file from `kv export` or `kv backup`".into()),
     }
     let mut version = Version::new(keyspace);
     for record in Reader::new(source)? {

@@ -26,7 +26,8 @@ pub(crate) enum Service {
         #[arg(value_parser = NonEmpty::new())]
         id: String,
     },
-    /// List the services of the cluster, or the instances of one with their health.
+    /// The same as `services`.
+    #[command(hide = true)]
     List(services::Flags),
 }
 

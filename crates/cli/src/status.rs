@@ -165,7 +165,7 @@ fn protocol(protocol: Option<&Protocol>) -> String {
 fn consensus(consensus: &Consensus) -> String {
     let Consensus { log, role, voters, absent, .. } = consensus;
     if log.is_none() {
-        return "no log yet: `tidings consensus init` founds it".to_owned();
+        return "no Raft log yet: `tidings consensus init` creates it".to_owned();
     }
     let mut line = format!("{role}  voters {}", list(voters));
     if !absent.is_empty() {

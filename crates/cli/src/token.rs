@@ -1,4 +1,4 @@
-//! `tidings token`: makes the tokens that guard the ports for HTTP and Redis.
+//! `tidings token-file`: makes the tokens that guard the ports for HTTP and Redis.
 
 use std::io::{self, Read, Write};
 use std::os::unix::fs::PermissionsExt;

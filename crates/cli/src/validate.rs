@@ -153,7 +153,8 @@ impl Report {
             }
         }
         let keyring = consul::KEYRING;
-        self.notes.push(format!("run `tidings keygen {keyring}` once, and copy it to every host"));
+        self.notes
+            .push(format!("run `tidings keyring add {keyring}` once, and copy it to every host"));
         self.notes.extend(limits_of_move(&settings));
         (self.consul, self.settings) = (verdicts, Some(settings));
     }

@@ -42,7 +42,8 @@ pub fn start(level: LevelFilter) -> Log {
     let (queue, lines) = sync_channel(LINES_WAITING_MAX);
     let writer = std::thread::Builder::new().name("log".to_owned()).stack_size(64 * 1024);
     if writer.spawn(move || write_lines(&lines)).is_err() {
-        let _ = writeln!(std::io::stderr(), "tidings: cannot start the log thread: logging is off");
+        let _ =
+            writeln!(std::io::stderr(), "tidings: cannot start the logging thread: logging is off");
     }
     let (filter, handle) = reload::Layer::new(level);
     let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();

@@ -2,6 +2,7 @@
 
 mod failures;
 mod manual;
+mod names;
 mod readme;
 mod sources;
 mod tutorial;

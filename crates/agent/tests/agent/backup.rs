@@ -43,9 +43,9 @@ fn a_snapshot_of_version_1_restores_every_kind_of_record_in_a_new_cluster() {
     let mut flags = new.agent.watch("?types=flag");
     flags.line();
     fs::copy(VERSION_1, new.dir.path().join("file")).unwrap();
-    new.ok("snapshot restore file");
+    new.ok("kv restore file");
     old.ok("flag rollback theme"); // what becomes of a stopped stage
-    for read in ["snapshot save -", "kv export", "keyspace list", "flag get theme"] {
+    for read in ["kv backup -", "kv export", "keyspace list", "flag get theme"] {
         assert_eq!(new.ok(read), old.ok(read));
     }
     assert_eq!(new.ok("kv get owner"), r#"["ann","bob"]"#);
@@ -59,8 +59,8 @@ fn a_restore_undoes_changes_and_deletes_at_all_members_and_can_be_repeated() {
     let a = Site::filled();
     let b = Site::start("b", &["--join", &a.agent.gossip]);
     a.ok("flag rollback theme");
-    let saved = a.ok("snapshot save -");
-    a.ok("snapshot save file");
+    let saved = a.ok("kv backup -");
+    a.ok("kv backup file");
     let changes = [
         "kv update hits add 100",
         "kv update most raise 9",
@@ -71,12 +71,12 @@ fn a_restore_undoes_changes_and_deletes_at_all_members_and_can_be_repeated() {
         "flag promote limit",
         "flag delete theme",
     ];
-    let same = || (a.ok("snapshot save -") == b.ok("snapshot save -")).then_some(());
+    let same = || (a.ok("kv backup -") == b.ok("kv backup -")).then_some(());
     for damage in [&changes[..], &[], &["kv delete --recurse "]] {
         damage.iter().for_each(|line| drop(b.ok(line)));
         eventually("the damage spreads", same);
-        a.ok("snapshot restore file");
-        assert_eq!(a.ok("snapshot save -"), saved);
+        a.ok("kv restore file");
+        assert_eq!(a.ok("kv backup -"), saved);
         eventually("the restore spreads", same);
     }
 }
@@ -84,17 +84,17 @@ fn a_restore_undoes_changes_and_deletes_at_all_members_and_can_be_repeated() {
 #[test]
 fn a_prefix_is_restored_alone() {
     let site = Site::filled();
-    for line in ["snapshot save file", "kv delete --recurse ", "kv put app/new 1"] {
+    for line in ["kv backup file", "kv delete --recurse ", "kv put app/new 1"] {
         site.ok(line);
     }
-    let planned = site.ok("snapshot restore file --prefix app/ --dry-run");
+    let planned = site.ok("kv restore file --prefix app/ --dry-run");
     assert_eq!(planned, "key \"app/color\" in \"kv\"\n");
-    assert!(site.fails("snapshot restore file --prefix typo", 2).contains("typo"));
-    assert!(site.fails("snapshot restore file --prefix ", 2).contains("empty"));
+    assert!(site.fails("kv restore file --prefix typo", 2).contains("typo"));
+    assert!(site.fails("kv restore file --prefix ", 2).contains("empty"));
     assert_eq!(site.ok("kv list"), "app/new\n");
-    site.ok("snapshot restore file --prefix app/");
+    site.ok("kv restore file --prefix app/");
     assert_eq!(site.ok("kv list"), "app/color\napp/new\n");
-    let would_expire = site.run("snapshot restore file --keyspace cache --prefix old");
+    let would_expire = site.run("kv restore file --keyspace cache --prefix old");
     assert_eq!(would_expire.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&would_expire.stderr).contains("does not fit the policy"));
 }
@@ -102,18 +102,18 @@ fn a_prefix_is_restored_alone() {
 #[test]
 fn keys_expire_when_they_would_have() {
     let site = Site::start("a", &[]);
-    for line in ["kv put long v --ttl 1h", "kv put short v --ttl 2s", "snapshot save file"] {
+    for line in ["kv put long v --ttl 1h", "kv put short v --ttl 2s", "kv backup file"] {
         site.ok(line);
     }
     let expiry = || {
-        let saved = site.ok("snapshot save - --prefix long");
+        let saved = site.ok("kv backup - --prefix long");
         let record: Value = serde_json::from_str(saved.lines().nth(1).unwrap()).unwrap();
         record["plain"]["expires_ms"].as_u64().unwrap()
     };
     let before = expiry();
     eventually("one expires", || (site.ok("kv list") == "long\n").then_some(()));
     site.ok("kv delete long");
-    site.ok("snapshot restore file");
+    site.ok("kv restore file");
     assert_eq!(site.ok("kv list"), "long\n");
     assert!(expiry().abs_diff(before) < 60_000);
 }
@@ -121,8 +121,8 @@ fn keys_expire_when_they_would_have() {
 #[test]
 fn a_stopped_directory_gives_the_same_snapshot_and_is_not_changed() {
     let mut site = Site::filled();
-    let (saved, exported) = (site.ok("snapshot save -"), site.ok("kv export"));
-    assert!(site.fails("snapshot save file --data-dir data", 1).contains("in use"));
+    let (saved, exported) = (site.ok("kv backup -"), site.ok("kv export"));
+    assert!(site.fails("kv backup file --data-dir data", 1).contains("in use"));
     site.agent.kill();
     let files = || {
         let paths =
@@ -130,11 +130,11 @@ fn a_stopped_directory_gives_the_same_snapshot_and_is_not_changed() {
         paths.map(|path| (fs::read(&path).unwrap(), path)).collect::<Vec<_>>()
     };
     let before = files();
-    site.ok("snapshot save file --data-dir data");
+    site.ok("kv backup file --data-dir data");
     assert_eq!(site.ok("kv export --data-dir data"), exported);
-    assert!(site.fails("snapshot save file --data-dir data --cluster typo", 1).contains("typo"));
-    site.fails("snapshot save file --data-dir missing", 1);
-    site.fails("snapshot save data/tidings.redb --data-dir data", 2);
+    assert!(site.fails("kv backup file --data-dir data --cluster typo", 1).contains("typo"));
+    site.fails("kv backup file --data-dir missing", 1);
+    site.fails("kv backup data/tidings.redb --data-dir data", 2);
     assert_eq!(fs::read_to_string(site.dir.path().join("file")).unwrap(), saved);
     assert!(files() == before);
     assert_eq!(fs::read_dir(&site.dir).unwrap().count(), 2, "nothing is left behind");
@@ -143,11 +143,11 @@ fn a_stopped_directory_gives_the_same_snapshot_and_is_not_changed() {
 #[test]
 fn a_directory_without_any_write_replaces_no_snapshot() {
     let site = Site::filled();
-    site.ok("snapshot save file");
+    site.ok("kv backup file");
     let (file, blank) = (site.dir.path().join("file"), site.dir.path().join("blank"));
     let saved = fs::read(&file).unwrap();
     Agent::start("b", &["--data-dir", blank.to_str().unwrap()]).kill();
-    assert!(site.fails("snapshot save file --data-dir blank", 1).contains("never received"));
+    assert!(site.fails("kv backup file --data-dir blank", 1).contains("never received"));
     assert_eq!(fs::read(&file).unwrap(), saved);
 }
 
@@ -157,7 +157,7 @@ fn damaged_input_is_refused_before_anything_is_written() {
     let (whole, export) = (fs::read_to_string(VERSION_1).unwrap(), many_keys(3000));
     for damaged in [&whole[..whole.rfind('{').unwrap()], &whole.replace("green", "greed"), ""] {
         site.write(damaged);
-        assert!(site.fails("snapshot restore file", 2).contains("nothing was written"));
+        assert!(site.fails("kv restore file", 2).contains("nothing was written"));
         assert_eq!(site.agent.put("/v1/tidings/snapshot", damaged.as_bytes()).status, 400);
     }
     for end in ["", r#",{"key":"k","value":"?"}]"#, r#",{"key":"k","valeu":""}]"#] {
@@ -186,8 +186,8 @@ fn saving_needs_a_read_token_and_restoring_a_write_token() {
             site.command(line).env("TIDINGS_TOKEN", token).output().unwrap().status.success()
         })
     };
-    assert_eq!(allowed("snapshot save file"), [false, true, true]);
-    assert_eq!(allowed("snapshot restore file"), [false, false, true]);
+    assert_eq!(allowed("kv backup file"), [false, true, true]);
+    assert_eq!(allowed("kv restore file"), [false, false, true]);
 }
 
 #[test]

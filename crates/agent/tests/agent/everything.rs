@@ -76,7 +76,7 @@ fn each_restore_names_the_command_for_the_files_of_the_others() {
     let site = Site::saved(dir.path());
     let kinds = [
         ("restore", "monday"),
-        ("snapshot restore", "monday/keys.snapshot"),
+        ("kv restore", "monday/keys.snapshot"),
         ("store restore", "monday/store.backup"),
         ("consensus recover --from", "monday/consensus.backup"),
     ];
@@ -86,7 +86,7 @@ fn each_restore_names_the_command_for_the_files_of_the_others() {
             site.fails(&line, 2, &format!("`tidings {right} F"));
         }
     }
-    site.fails("kv import monday/keys.snapshot", 2, "`tidings snapshot restore");
+    site.fails("kv import monday/keys.snapshot", 2, "`tidings kv restore");
 }
 
 #[test]

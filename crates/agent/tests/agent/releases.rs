@@ -102,7 +102,8 @@ fn every_released_command_and_flag_is_understood() {
         let text = helps.entry(command.to_vec()).or_insert_with(|| printed(help(command)));
         // A hidden flag is not listed, but it is no error either, with or without a value.
         let accepted = |value: &[&str]| help(&[&words, value].concat()).status.success();
-        text.split([' ', ',', '\n']).any(|word| word == *flag) || accepted(&[]) || accepted(&["1"])
+        let is_listed = text.split([' ', ',', '\n']).any(|word| word == *flag);
+        is_listed || accepted(&[]) || accepted(&["1"]) || accepted(&["1s"])
     });
 }
 

@@ -27,7 +27,8 @@ pub(crate) struct Delegate {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     service: Vec<String>,
     /// The time after which each of its certificates expires.
-    #[arg(long, value_name = "TIME", value_parser = lifetime, default_value = "7d")]
+    #[arg(long = "ttl", alias = "lifetime", value_name = "TIME", value_parser = lifetime)]
+    #[arg(default_value = "7d")]
     lifetime: Duration,
     /// Go on although the list beside the key may lack hosts with roles.
     #[arg(long)]

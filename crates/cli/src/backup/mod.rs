@@ -1,4 +1,4 @@
-//! `tidings snapshot`, `kv export` and `kv import`: their flags, and where their data comes from.
+//! `kv backup`, `restore`, `export` and `import`: their flags, and where their data comes from.
 
 mod restore;
 mod save;
@@ -26,25 +26,31 @@ const ROUTE: &str = "/v1/tidings/snapshot";
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Snapshot {
-    /// Save keys, flags and the policies of keyspaces to a file, without the partitioned store.
-    Save {
-        /// The file, which is replaced only by a complete snapshot; "-" is standard output.
-        file: PathBuf,
-        #[command(flatten)]
-        part: Part,
-        #[command(flatten)]
-        source: Source,
-    },
-    /// Write the content of a snapshot to the running cluster. Other keys stay as they are.
-    Restore {
-        /// The file; "-" reads standard input.
-        file: PathBuf,
-        #[command(flatten)]
-        part: Part,
-        /// Check the file and list what would be restored. This needs no agent.
-        #[arg(long)]
-        dry_run: bool,
-    },
+    /// The same as `kv backup`.
+    Save(SaveSnapshot),
+    /// The same as `kv restore`.
+    Restore(RestoreSnapshot),
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct SaveSnapshot {
+    /// The file, which is replaced only by a complete snapshot; "-" is standard output.
+    file: PathBuf,
+    #[command(flatten)]
+    part: Part,
+    #[command(flatten)]
+    source: Source,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct RestoreSnapshot {
+    /// A file of `kv backup`, or a .snapshot file of `tidings backup`; "-" reads standard input.
+    file: PathBuf,
+    #[command(flatten)]
+    part: Part,
+    /// Check the file and list what would be restored. This needs no agent.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(clap::Args, Debug)]
@@ -97,14 +103,14 @@ pub(crate) struct Source {
 
 pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
     match command {
-        Snapshot::Save { file, part, source } => {
+        Snapshot::Save(SaveSnapshot { file, part, source }) => {
             save::save(agent, &file, &part.selection()?, &source, None)?;
             if source.has_store(agent) {
                 print_error("the snapshot leaves out the store: `tidings backup` saves everything");
             }
             Ok(())
         }
-        Snapshot::Restore { file, part, dry_run } => {
+        Snapshot::Restore(RestoreSnapshot { file, part, dry_run }) => {
             restore::restore(agent, &file, &part.selection()?, dry_run)
         }
     }

@@ -1,4 +1,4 @@
-//! `tidings snapshot restore` and `tidings kv import`. Both check all of their input before they send
+//! `tidings kv restore` and `tidings kv import`. Both check all of their input before they send
 //! any of it.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! `tidings snapshot save` and `tidings kv export`.
+//! `tidings kv backup` and `tidings kv export`.
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::os::unix::ffi::OsStringExt;
@@ -63,7 +63,7 @@ pub(crate) fn export(agent: &Client, flags: Export) -> Result<(), Failure> {
     progress.erase();
     if simplified > 0 {
         print_error(&format!(
-            "the export lacks the expiry or the kind of {}: `tidings snapshot save` keeps both",
+            "the export lacks the expiry or the kind of {}: `tidings kv backup` keeps both",
             counted(simplified, "key")
         ));
     }

@@ -20,17 +20,17 @@ const ROUTE: &str = "/v1/tidings/consensus";
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Consensus {
-    /// Found the log, once in the life of a cluster. Keep this out of start scripts.
+    /// Create the Raft log, once in the life of a cluster. Keep this out of start scripts.
     Init {
         #[command(flatten)]
         voters: Names,
-        /// Move the keys that gossip has under the configured prefixes into the log.
+        /// Move the keys that gossip has under the configured prefixes into the Raft log.
         #[arg(long)]
         import: bool,
         #[command(flatten)]
         output: Json,
     },
-    /// Show the leader, the voters and the prefixes. Exits with 1 if the log needs help.
+    /// Show the leader, the voters and the prefixes. Exits with 1 if the Raft log needs help.
     Status(Json),
     /// List the sessions, and the keys that they hold.
     Locks {
@@ -40,7 +40,7 @@ pub(crate) enum Consensus {
         #[command(flatten)]
         output: Json,
     },
-    /// List and add the prefixes whose keys are in the log.
+    /// List and add the prefixes whose keys are in the Raft log.
     #[command(subcommand)]
     Prefix(Prefix),
     /// List the voters and spares, or choose other voters.
@@ -51,12 +51,12 @@ pub(crate) enum Consensus {
         #[command(flatten)]
         output: Json,
     },
-    /// Save the content of the log to a file for `recover`.
+    /// Save only the Raft log, for `recover`. `tidings backup` saves everything.
     Backup {
         /// The file, which is replaced only by a complete backup; "-" is standard output.
         file: PathBuf,
     },
-    /// Replace a log that has lost its quorum for good. This can lose writes.
+    /// Replace a Raft log that has lost its quorum for good. This can lose writes.
     Recover(recovery::Flags),
     /// End the wait after a recovery, once all former holders of locks have stopped.
     AllowLocks {
@@ -73,7 +73,7 @@ pub(crate) enum Prefix {
         /// Such as locks/, or / for all keys.
         #[arg(value_parser = prefix)]
         prefix: String,
-        /// Move the keys that gossip has under it into the log.
+        /// Move the keys that gossip has under it into the Raft log.
         #[arg(long)]
         import: bool,
         #[command(flatten)]
@@ -113,7 +113,7 @@ pub(crate) fn run(agent: &Client, command: Consensus) -> Result<(), Failure> {
     match command {
         Consensus::Init { voters, import, output } => {
             let body = to_json(&api::Init { voters: voters.names.clone(), import })?;
-            let status = operate(agent, "founding the log", Method::PUT, "init", body)?;
+            let status = operate(agent, "creating the Raft log", Method::PUT, "init", body)?;
             voters.warn_of_number();
             show(&status, &output)
         }

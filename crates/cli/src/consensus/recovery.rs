@@ -27,10 +27,10 @@ pub(crate) struct Flags {
     /// A backup; "-" reads standard input [default: the most advanced voter that answers].
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
-    /// Found a log without keys, because no voter has a copy and there is no backup.
+    /// Create a Raft log without keys, because no voter has a copy and there is no backup.
     #[arg(long, conflicts_with = "from")]
     empty: bool,
-    /// Replace the log even though it has a quorum; with --empty, even though a voter is away.
+    /// Replace the Raft log even if it has a quorum; with --empty, even if a voter is away.
     #[arg(long)]
     force: bool,
     /// Do not ask for confirmation.
@@ -84,7 +84,7 @@ pub(crate) fn restore(agent: &Client, path: &Path, voters: &[String]) -> Result<
 
 pub(super) fn allow_locks(agent: &Client, yes: bool) -> Result<(), Failure> {
     if !yes {
-        ask("A program that still works under a lock of the old log would get a second holder.")?;
+        ask("A program that still holds a lock of the old Raft log would share it with another.")?;
     }
     operate(agent, "ending the wait", Method::PUT, "allow-locks", Vec::new())?;
     confirm("locks are granted again")
@@ -98,7 +98,7 @@ fn found(
 ) -> Result<Bytes, Failure> {
     let voters = voters.iter().map(|name| format!("&voter={}", segment(name)));
     let path = format!("recover?{query}{}", voters.collect::<String>());
-    operate(agent, "founding the new log", Method::PUT, &path, backup)
+    operate(agent, "creating the new Raft log", Method::PUT, &path, backup)
 }
 
 /// Spares the user a question and a file. The agent checks this again when it counts.
@@ -111,8 +111,8 @@ fn refuse_with_quorum(agent: &Client) -> Result<(), Failure> {
         && prefixes.iter().any(|prefix| prefix.open)
     {
         return Err(Failure::Failed(format!(
-            "the log has a quorum and the leader {leader:?}, so nothing was changed: `tidings \
-             consensus voters set` changes its voters, and --force replaces it"
+            "the Raft log has a quorum and the leader {leader:?}, so nothing was changed: \
+             `tidings consensus voters set` changes its voters, and --force replaces it"
         )));
     }
     Ok(())
@@ -124,7 +124,9 @@ fn effect(flags: &Flags) -> String {
         None if flags.empty => "an empty one".to_owned(),
         None => "the copy of the most advanced voter that answers".to_owned(),
     };
-    format!("This replaces the log with {source}. Later writes are lost, and all sessions end.")
+    format!(
+        "This replaces the Raft log with {source}. Later writes are lost, and all sessions end."
+    )
 }
 
 fn ask(effect: &str) -> Result<(), Failure> {
@@ -155,8 +157,10 @@ fn salvage(agent: &Client) -> Result<Vec<u8>, Failure> {
 fn report(recovered: &Recovered) -> String {
     let Recovered { status, kept_until, sessions_ended, .. } = recovered;
     let lost = match kept_until {
-        0 => "All strong keys of the old log are lost.".to_owned(),
-        _ => format!("Writes after index {kept_until} of the old log are lost, if there were any."),
+        0 => "All strong keys of the old Raft log are lost.".to_owned(),
+        _ => format!(
+            "Writes after index {kept_until} of the old Raft log are lost, if there were any."
+        ),
     };
     format!(
         "{}\n\n{lost}\nThe recovery has ended {}.\n{}",

@@ -25,7 +25,8 @@ pub(super) fn status(status: &Status) -> String {
         lines.push(("replaces", status.predecessors.join("  ")));
     }
     if status.withholds_locks {
-        let why = "withheld, because the log was recovered recently: see `consensus allow-locks`";
+        let why =
+            "withheld, because the Raft log was recovered recently: see `consensus allow-locks`";
         lines.push(("locks", why.to_owned()));
     }
     let line = |(label, text): (&str, String)| format!("{label:<10}{}\n", plain(&text));

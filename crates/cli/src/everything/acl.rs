@@ -41,9 +41,7 @@ pub(super) fn plan<'a>(
     }
     let path = folder.join(ACL_FILE);
     if !is_empty(agent)? {
-        warn(&format!(
-            "the ACLs stay as they are: `tidings snapshot restore {path:?}` restores them"
-        ));
+        warn(&format!("the ACLs stay as they are: `tidings kv restore {path:?}` restores them"));
         return Ok(Vec::new());
     }
     Ok(vec![Step::new("write the ACLs", move || backup::restore_all(agent, &path))])

@@ -185,6 +185,11 @@ pub(crate) enum Kv {
         #[command(flatten)]
         from: SiteToRead,
     },
+    /// Save only keys, flags and the policies of keyspaces, as a snapshot. `tidings backup` also
+    /// saves ACLs and the store.
+    Backup(backup::SaveSnapshot),
+    /// Write the content of a snapshot to the running cluster. Other keys stay as they are.
+    Restore(backup::RestoreSnapshot),
     /// Print the keys that start with a prefix in the format of `consul kv export`.
     Export(backup::Export),
     /// Write the keys of an export from Tidings or Consul.
@@ -237,6 +242,8 @@ pub(crate) fn run(agent: &Client, command: Kv) -> Result<(), Failure> {
         | Kv::List { .. }
         | Kv::Watch { .. }
         | Kv::Conflicts { .. }
+        | Kv::Backup(_)
+        | Kv::Restore(_)
         | Kv::Export(_)
         | Kv::Import(_) => {}
     }
@@ -361,6 +368,8 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
             let (lifetime, space) = (lifetime(&ttl)?, space(&keyspace, Side::default())?);
             block_on(hold(agent, &gossip_path(&space, &key)?, value.into_vec(), lifetime))
         }
+        Kv::Backup(flags) => backup::run(agent, backup::Snapshot::Save(flags)),
+        Kv::Restore(flags) => backup::run(agent, backup::Snapshot::Restore(flags)),
         Kv::Export(flags) => backup::export(agent, flags),
         Kv::Import(flags) => backup::import(agent, flags),
         Kv::Conflicts { search, json } => lists::conflicts(agent, &search, json.json),

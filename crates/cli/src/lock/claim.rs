@@ -357,5 +357,5 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The longest blocking read of a contender.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-const WITHHELD: &str = "the log was recovered, and grants no lock until the sessions from before \
+const WITHHELD: &str = "the Raft log was recovered, and grants no lock until the earlier sessions \
     must have ended: `tidings consensus allow-locks` ends that wait";

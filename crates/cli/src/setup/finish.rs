@@ -38,7 +38,7 @@ pub(super) fn run(path: &Path, timeout: Duration) -> Result<(), Failure> {
                 let rules = folder.read(WAN_RULES)?;
                 step("admitting other sites", create_policy(agent, WAN_POLICY, &rules)).await?;
             }
-            step("founding the log", found_log(agent, &inventory, has_log)).await?;
+            step("creating the Raft log", found_log(agent, &inventory, has_log)).await?;
             if !has_ring {
                 step("making the ring", make_ring(agent, &inventory)).await?;
             }
@@ -47,7 +47,7 @@ pub(super) fn run(path: &Path, timeout: Duration) -> Result<(), Failure> {
         } else if !has_log {
             // A second log would grant the same locks as the first.
             return Err(agent.failed(
-                &"this cluster was founded before, but the agent knows no log: see \
+                &"this cluster was founded before, but the agent knows no Raft log: see \
                   docs/start/production.md#restore-the-cluster, or begin again with `tidings setup init`",
             ));
         }
@@ -204,7 +204,7 @@ async fn works(agent: &Client) -> Result<([String; 2], Verdict), Failure> {
         return Err(Failure::Failed(plain(&verdict.widest().summary)));
     }
     let Some(leader) = log.leader.filter(|_| crate::ring::waiting::has_started(&store)) else {
-        return Err(Failure::Failed("the log or the store has no quorum".to_owned()));
+        return Err(Failure::Failed("the Raft log or the store has no quorum".to_owned()));
     };
     let strong = Vec::from_iter(log.prefixes.into_iter().map(|it| it.prefix)).join(" ");
     let members = Vec::from_iter(store.members.into_iter().map(|it| it.name)).join(" ");

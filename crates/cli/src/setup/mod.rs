@@ -31,13 +31,13 @@ use std::time::Duration;
 
 use tidings_server::failure::Failure;
 
-use self::inventory::{Access, Host, Secret};
+use self::inventory::{Access, DAY, Host, Secret};
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Setup {
     /// Write a folder for each host of a new cluster: settings, keys, certificates and tokens.
     Init(Init),
-    /// Found the Raft log and the ring once the agents run, and print the verdict.
+    /// Create the Raft log and the ring once the agents run, and print the verdict.
     Finish {
         /// The folder of `setup init`.
         folder: PathBuf,
@@ -105,10 +105,13 @@ pub(crate) struct Init {
     #[arg(long, value_name = "PREFIX", default_values = ["locks/", "service/"])]
     #[arg(value_parser = crate::consensus::prefix)]
     strong: Vec<String>,
-    /// The longest life of a certificate, in days.
-    #[arg(long, value_name = "N", default_value_t = 365)]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=3650))]
-    days: u16,
+    /// The longest life of a certificate, in whole days.
+    #[arg(long = "ttl", value_name = "TIME", default_value = "365d", value_parser = whole_days)]
+    ttl_days: u16,
+    /// The same as --ttl, without a unit.
+    #[arg(long, value_name = "N", hide = true, conflicts_with = "ttl_days")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(DAYS_MAX)))]
+    days: Option<u16>,
     /// Let voters and the store check each token again, so that root on another host needs one.
     #[arg(long)]
     recheck: bool,
@@ -158,3 +161,12 @@ pub(crate) fn run(command: Setup) -> Result<(), Failure> {
         Setup::Rotate(flags) => rotating::run(&flags),
     }
 }
+
+/// The inventory keeps the lifetime of certificates as a number of days.
+fn whole_days(text: &str) -> Result<u16, String> {
+    let lifetime = tidings_settings::duration::parse(text);
+    let days = (1..=DAYS_MAX).find(|days| lifetime == Some(DAY * u32::from(*days)));
+    days.ok_or_else(|| format!("expected whole days from 1d to {DAYS_MAX}d, such as 90d"))
+}
+
+const DAYS_MAX: u16 = 3650;

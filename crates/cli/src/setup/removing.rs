@@ -89,7 +89,7 @@ async fn check_duties(
             names.iter().find(|name| members.iter().any(|member| member.name == **name))
         {
             return Err(Failure::Failed(format!(
-                "{name} still keeps keys of the store: run `tidings store commit --remove {name}`"
+                "{name} still keeps keys of the store: run `tidings ring commit --remove {name}`"
             )));
         }
     }

@@ -23,7 +23,8 @@ use crate::progress::Progress;
 use crate::{counted, print_line, table, warn};
 
 pub(super) fn init(flags: Init) -> Result<(), Failure> {
-    let Init { folder, mut new, cluster, datacenter, voters, strong, days, recheck } = flags;
+    let Init { folder, mut new, cluster, datacenter, voters, strong, ttl_days, days, recheck } =
+        flags;
     let (path, count) = (text::path(folder), new.hosts.len());
     if path.to_str().is_some_and(|it| Host::parse(it).is_ok()) {
         return Err(Failure::Misuse(format!("{path:?}: expected a folder before the hosts")));
@@ -39,7 +40,7 @@ pub(super) fn init(flags: Init) -> Result<(), Failure> {
         cluster,
         datacenter,
         strong,
-        days,
+        days: days.unwrap_or(ttl_days),
         recheck,
         founded: false,
         has_rotated: false,
@@ -97,7 +98,7 @@ pub(super) fn add(Add { folder, mut new, voter, store }: Add) -> Result<(), Fail
         print_line(&format!("then: run `tidings acl policy create wan-access --rules {rules}`"))?;
     }
     if inventory.founded && store {
-        print_line("then: run `tidings store commit`, which moves keys to the new members")?;
+        print_line("then: run `tidings ring commit`, which moves keys to the new members")?;
     }
     if inventory.founded && voter {
         print_line("note: a new voter is a spare, until `tidings consensus voters set` names it")?;

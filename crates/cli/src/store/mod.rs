@@ -66,7 +66,7 @@ pub(crate) enum Store {
     Conflicts(conflicts::Flags),
     #[command(flatten)]
     Ring(super::ring::Ring),
-    /// Save all keys with their kinds and deadlines.
+    /// Save only the keys of the store. `tidings backup` saves everything.
     Backup {
         /// The file, which is replaced only by a complete backup; "-" is standard output.
         file: PathBuf,

@@ -49,6 +49,6 @@ impl Acl {
     }
 }
 
-pub(super) const NO_LOG: &str = "a bootstrap needs the Raft log: without one, run `tidings token \
-    add FILE --access management` for the file http_tokens, and reload";
+pub(super) const NO_LOG: &str = "a bootstrap needs the Raft log: without one, run `tidings \
+    token-file add FILE --access management` for the file http_tokens, and reload";
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

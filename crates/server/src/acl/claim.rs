@@ -57,7 +57,7 @@ impl Acl {
         if stored.await < majority || log.renew_session(session.id).await.is_err() {
             return Err(unavailable(
                 "the voters have not confirmed the bootstrap, and it cannot be repeated: run \
-                 `tidings token add FILE --access management` for the file http_tokens",
+                 `tidings token-file add FILE --access management` for the file http_tokens",
             ));
         }
         Ok(())

@@ -16,8 +16,8 @@ pub fn remedy(alarm: &str) -> &'static str {
         "paused" => "look for swapping, suspended machines, or a lack of CPU",
         "state_fault" => "report it: it is a bug or damaged data",
         "disk_failed" | "disk_recovered" => {
-            "free space on the disk. If the log says that the directory was deleted or replaced, \
-             restart the agent"
+            "free space on the disk. If the agent's log says that the directory was deleted or \
+             replaced, restart the agent"
         }
         "full" => "delete what you do not need; `tidings status` shows the numbers",
         "two_values" => "look for a copied data directory, or a defective or foreign program",
@@ -106,7 +106,7 @@ fn of_consensus(alarm: &str) -> &'static str {
              `consensus.redb` of a restored voter only while a majority was not restored"
         }
         "consensus_foreign_log" => {
-            "compare `tidings consensus status` on the agents, choose one log, and start the \
+            "compare `tidings consensus status` on the agents, choose one Raft log, and start the \
              agents of the other with empty data directories"
         }
         "consensus_storage" => {
@@ -126,8 +126,8 @@ fn of_consensus(alarm: &str) -> &'static str {
 fn store_remedy(alarm: &str) -> &'static str {
     match alarm {
         "store_disk" => {
-            "free space or repair the disk; the agent tries again every second. If its log says \
-             that `store/` was deleted or replaced, put it back or restart that agent"
+            "free space or repair the disk; the agent tries again every second. If the agent's \
+             log says that `store/` was deleted or replaced, put it back or restart that agent"
         }
         "store_damaged" => {
             "nothing unless `tidings ring status` names a command; replace the disk if it happens \
@@ -156,7 +156,7 @@ fn store_remedy(alarm: &str) -> &'static str {
              `tidings force-leave NAME`"
         }
         "pubsub_slow_subscriber" => {
-            "let the client that the log names read faster, or publish less"
+            "let the client that the agent's log names read faster, or publish less"
         }
         "store_clock" => "set that clock, and run NTP on the host",
         "store_outdated" => {

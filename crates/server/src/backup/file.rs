@@ -73,7 +73,7 @@ impl<R: BufRead> Reader<R> {
         match header.filter(|header| header.format == FORMAT).map(|header| header.version) {
             Some(VERSION) => Ok(reader),
             Some(other) => Err(format!("snapshot of version {other}: this release reads version {VERSION}")),
-            None => Err("not a snapshot: expected a file from `tidings snapshot save`; `tidings kv import` reads exported keys".to_owned()),
+            None => Err("not a snapshot: expected a file from `tidings kv backup`; `tidings kv import` reads exported keys".to_owned()),
         }
     }
 

@@ -34,7 +34,7 @@ impl Kind {
 
     pub fn advice(self) -> &'static str {
         match self {
-            Kind::Snapshot => "this is a snapshot: `tidings snapshot restore FILE` reads it",
+            Kind::Snapshot => "this is a snapshot: `tidings kv restore FILE` reads it",
             Kind::Store => "this is a backup of the store: `tidings store restore FILE` reads it",
             Kind::Consensus => {
                 "this is a backup of the Raft log: `tidings consensus recover --from FILE` reads it"

@@ -70,7 +70,9 @@ impl Registrar {
 fn listed(mut all: impl Iterator<Item = String>) -> Vec<String> {
     let mut listed: Vec<String> = all.by_ref().take(WARNINGS_MAX).collect();
     let more = Some(all.count()).filter(|count| *count > 0);
-    listed.extend(more.map(|count| format!("{count} more warnings about services are in the log")));
+    listed.extend(
+        more.map(|count| format!("{count} more warnings about services are in the agent's log")),
+    );
     listed
 }
 

@@ -98,7 +98,8 @@ pub struct Agent {
     /// off, error, warn, info, debug or trace [default: info].
     #[arg(long, value_name = "LEVEL")]
     pub log_level: Option<String>,
-    /// Encrypt with the keys of this file, the same for all nodes. `tidings keygen FILE` makes it.
+    /// Encrypt with the keys of this file, the same for all nodes. `tidings keyring add FILE` makes
+    /// it.
     #[arg(long, value_name = "FILE")]
     pub keyring: Option<String>,
     /// off, warn or require: whether members must prove with a certificate who they are [default: off].

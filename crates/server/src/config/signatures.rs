@@ -97,7 +97,7 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
         SignatureSettings { authorities: None, .. } => {
             "--authorities FILE as well, which `tidings authority init` makes"
         }
-        _ if keyring.is_none() => "--keyring FILE as well, which `tidings keygen FILE` makes",
+        _ if keyring.is_none() => "--keyring FILE as well, which `tidings keyring add FILE` makes",
         _ if signatures.enrolment.issuers.is_empty() => return Ok(()),
         _ if loaded.settings.tls.ca_file.is_none() => {
             "tls_ca_file as well, with which `enrol` verifies the issuers"

@@ -224,5 +224,5 @@ const ADVERTISE_EXPECTED: &str = "IP:PORT or an IP that other sites can reach";
 const JOIN_EXPECTED: &str = "HOST:PORT such as 10.1.0.7:7947";
 const KEEP_EXPECTED: &str =
     "at most 256 times SITE:PREFIX such as west:config/, without empty or dotted parts";
-const KEYS_EXPECTED: &str = "a loopback address, or --wan-keyring FILE to encrypt (`tidings keygen \
-    FILE` makes it), or --plaintext";
+const KEYS_EXPECTED: &str = "a loopback address, or --wan-keyring FILE to encrypt (`tidings \
+    keyring add FILE` makes it), or --plaintext";

@@ -49,7 +49,7 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
         }
     }
     if *voter && data_dir.is_none() {
-        return refuse_voter("--data-dir DIR as well, where a voter keeps its log");
+        return refuse_voter("--data-dir DIR as well, where a voter keeps the Raft log");
     }
     #[cfg(feature = "consensus")]
     if strong.len() > tidings_consensus::limits::PREFIXES_MAX {

@@ -211,10 +211,11 @@ pub(super) const REDIS_EXPECTED: &str = match cfg!(feature = "store") {
 const DATACENTER_EXPECTED: &str = "1 to 64 letters, digits, dashes and underscores";
 const JOIN_EXPECTED: &str = "HOST:PORT such as 10.0.0.7:7946";
 const LEVEL_EXPECTED: &str = "off, error, warn, info, debug or trace";
-pub(super) const KEYRING_EXPECTED: &str = "the path of a file that `tidings keygen FILE` makes";
+pub(super) const KEYRING_EXPECTED: &str =
+    "the path of a file that `tidings keyring add FILE` makes";
 pub(super) const BOOLEAN_EXPECTED: &str = "true or false";
 pub(super) const KEYS_EXPECTED: &str = "a loopback address, or --keyring FILE to encrypt (`tidings \
-                             keygen FILE` makes it), or --plaintext";
+                             keyring add FILE` makes it), or --plaintext";
 
 fn read_name(settings: &mut Settings, text: &str) -> Option<()> {
     let fits = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);

@@ -76,7 +76,7 @@ pub(super) fn not_ready(facts @ Facts { own, alarms, .. }: &Facts) -> Option<Pro
     let next = match own.certificate_left {
         Some(Duration::ZERO) if facts.access.renewal_fault.is_some() => RENEWAL_REMEDY,
         Some(Duration::ZERO) if own.requires_signatures => remedy("certificate_expires"),
-        _ => cause.map_or("wait; if this lasts, read the log of this agent", remedy),
+        _ => cause.map_or("wait; if this lasts, read this agent's log", remedy),
     };
     Some(problem("not_ready", Critical, &what, cost, next))
 }

@@ -71,7 +71,10 @@ fn an_empty_log_replaces_one_that_is_lost_and_everything_works_again() {
     has(&one_line_failure(&shell.run("consensus status"), 1), "it is missing");
     shell.refuses("consensus init a", 1, "--empty");
     shell.refuses("consensus recover a --yes", 1, "--empty");
-    has(&shell.ok("consensus recover a --empty --yes"), "All strong keys of the old log are lost");
+    has(
+        &shell.ok("consensus recover a --empty --yes"),
+        "All strong keys of the old Raft log are lost",
+    );
 
     assert_eq!(with_quorum(shell.agent, "GET", "/v1/kv/?keys", b"").text().trim(), "[]");
     shell.ok("snapshot restore saved");

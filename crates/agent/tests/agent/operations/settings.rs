@@ -73,7 +73,7 @@ fn an_agent_shows_consensus_only_after_a_restart_that_opts_in() {
     let agent = Agent::start("a", &flags);
     agent.wait_until_ready();
     let shell = Shell { agent: &agent, folder: dir.path() };
-    has(&shell.ok("status"), "consensus     no log yet");
+    has(&shell.ok("status"), "consensus     no Raft log yet");
     has(&agent.get("/metrics").text(), "tidings_consensus_requests_total");
     shell.refuses("consensus status", 1, "tidings consensus init");
     // Until the import, gossip has the only copy.

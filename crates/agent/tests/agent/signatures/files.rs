@@ -68,7 +68,7 @@ fn each_wrong_file_or_setting_stops_the_start_with_one_line() {
         (format!("{AGENT} --gossip-allow 10.0.0.0/33"), ["--gossip-allow", "10.0.0.0/8"]),
         (mode.clone(), ["--certificate FILE", "authority issue"]),
         (format!("{mode} --certificate a.cert"), ["--authorities FILE", "authority init"]),
-        (format!("{mode} --certificate a.cert --authorities x"), ["--keyring FILE", "keygen"]),
+        (format!("{mode} --certificate a.cert --authorities x"), ["--keyring FILE", "keyring add"]),
         (with("nowhere"), ["nowhere", "authority issue"]),
         (with("authority.key"), ["authority.key", "authority issue"]),
         (with("b.cert"), ["b.cert", "issue one for this name"]),

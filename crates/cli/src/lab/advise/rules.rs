@@ -259,7 +259,7 @@ const RULES: [Rule; 18] = {
         Rule {
             need: OrderedLog,
             fits: Consensus,
-            why: "all nodes must agree on each position of the log; Tidings keeps only the latest \
+            why: "all nodes must agree on the order of the entries; Tidings keeps only the latest \
                   value of a strong key, so use a system such as Kafka or NATS JetStream",
             see: GUIDE,
         },

@@ -26,11 +26,12 @@ use crate::client::Client;
 pub(crate) enum Sim {
     /// Run a scenario file on a virtual network.
     Run(run::Flags),
-    /// Calculate how long an update takes to reach all nodes, and what it costs.
+    /// The same as `plan`.
+    #[command(hide = true)]
     Plan(super::plan::Flags),
     /// Simulate how one update spreads by push, pull or push-pull.
     Epidemic(epidemic::Flags),
-    /// Simulate rumor mongering, where nodes stop sending an update (Demers et al. 1987).
+    /// Simulate rumor mongering, where nodes stop sending an update (Demers and others, 1987).
     Rumor(rumor::Flags),
     /// Run a scenario for many combinations of values on all cores. Continues a stopped run.
     Sweep(sweep::Flags),
