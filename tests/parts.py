@@ -48,6 +48,7 @@ PARTS = [
     Part("guides/prometheus", "guides.reader prometheus", 5, LIGHT, PROXIES, root=True),
     Part("guides/haproxy", "guides.reader haproxy", 10, LIGHT, PROXIES, root=True),
     Part("guides/instances", "guides.haproxy", 70, LIGHT, "haproxy"),
+    Part("guides/course", "guides.course", 80, LIGHT, "valkey dig", root=True),
     Part("guides/production", "guides.production", 85, ORDINARY, "valkey dig", root=True),
     Part("guides/year", "guides.year", 480, ORDINARY, "valkey dig libfaketime", root=True,
          on_request=True),
