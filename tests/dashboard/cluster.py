@@ -108,7 +108,7 @@ class Cluster:
         add_switches()
         call(["ip", "link", "add", "office", "up", "type", "bridge"])
         call(["ip", "address", "add", "10.1.0.254/24", "dev", "office"])
-        call(["tidings", "keygen", "keyring"], capture_output=True)
+        call(["tidings", "keyring", "add", "keyring"], capture_output=True)
         write_tokens(Path("tokens"))
         self.members = [Member(name, number) for number, name in enumerate(ZONES, 1)]
         self.ant, self.bee, self.cat, self.dog, self.elk = self.members

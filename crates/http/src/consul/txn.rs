@@ -55,7 +55,7 @@ async fn transact(
         return Ok((Extension(Denial), rolled_back(denied, query.pretty())?).into_response());
     }
     let consensus = app.node.consensus();
-    // The log would take the strong part of a wider tree, and the client would take it for all.
+    // The Raft log has only the strong part of a wider tree, which the client would take for all.
     let mut scopes = operations.iter().map(scope);
     if let Some((key, _)) = scopes.find(|&(key, tree)| consensus.place(key, tree) != Place::Strong)
     {

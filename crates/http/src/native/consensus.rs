@@ -87,9 +87,10 @@ async fn add_prefix(State(app): State<Arc<App>>, query: Query) -> Result<Respons
 
 async fn cancel_prefix(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let (prefix, bytes) = prefix_of(&query)?;
-    // The log accepts any prefix, but a typing error must not look like success.
+    // The Raft log accepts any prefix, but a typing error must not look like success.
     if app.node.consensus().status().await?.prefixes.iter().all(|known| known.bytes != bytes) {
-        let text = format!("the log has no prefix {prefix:?}: see `tidings consensus prefix list`");
+        let text =
+            format!("the Raft log has no prefix {prefix:?}: see `tidings consensus prefix list`");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
     detached(&app, "prefix cancel", |log| async move { log.cancel_prefix(bytes).await }).await?;
@@ -205,7 +206,7 @@ pub(super) fn switch(query: &Query, name: &str) -> Result<bool, ApiError> {
     }
 }
 
-/// The prefix as people write it, and as the log has it.
+/// The prefix as people write it, and as the Raft log has it.
 fn prefix_of(query: &Query) -> Result<(String, Bytes), ApiError> {
     let typed = query.bytes("prefix").unwrap_or_default();
     let prefix = std::str::from_utf8(typed).ok().and_then(strong::prefix).ok_or_else(|| {

@@ -106,7 +106,7 @@ pub(super) async fn restore(
 #[cfg(feature = "consensus")]
 fn without_strong_keys(error: tidings_consensus::Error) -> ApiError {
     let text = format!(
-        "cannot read the strong keys: {error}; `snapshot save` and `kv export` leave them out \
+        "cannot read the strong keys: {error}; `kv backup` and `kv export` leave them out \
          with --gossip-only"
     );
     ApiError { text, ..error.into() }

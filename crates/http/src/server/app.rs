@@ -210,7 +210,7 @@ impl App {
         matches!(joined, Poll::Ready(Ok(())))
     }
 
-    /// Whether this agent knows a log, is a voter, or has strong prefixes.
+    /// Whether this agent knows a Raft log, is a voter, or has strong prefixes.
     pub(crate) fn uses_consensus(&self) -> bool {
         #[cfg(feature = "consensus")]
         return self.node.consensus().is_used();

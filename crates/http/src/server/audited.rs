@@ -90,7 +90,7 @@ impl Drop for Audited<'_> {
             path if path.starts_with(STORE) => Kind::StoreWrite,
             _ => Kind::Write,
         };
-        // The log limits the lines without a name, which anybody can cause.
+        // The audit log limits the lines without a name, which anybody can cause.
         let has_acted = self.caller.has_token() || self.status < 300;
         let who = self.caller.known().filter(|_| has_acted).map(|it| &*it.accessor);
         let client = Client { from: self.from, who, subject: self.subject.as_deref() };

@@ -45,7 +45,7 @@ pub(crate) fn consistency(query: &Query, default: Consistency) -> Consistency {
     }
 }
 
-/// The headers of an answer from the log.
+/// The headers of an answer from the Raft log.
 pub(crate) fn headers(index: u64, consistency: Consistency, age: Option<Age>) -> HeaderMap {
     const EFFECTIVE: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
     let mut headers = blocking::headers(index);

@@ -102,9 +102,9 @@ fn what_is_not_implemented_names_its_replacement() {
     for (path, instead) in [
         ("agent/metrics", "/metrics has"),
         ("agent/token/default", "--http-tokens"),
-        ("operator/keyring", "tidings keys"),
+        ("operator/keyring", "tidings keyring list"),
         ("operator/raft/configuration", "tidings status"),
-        ("snapshot", "tidings snapshot"),
+        ("snapshot", "tidings backup"),
     ] {
         let answer = agent.get(&format!("/v1/{path}"));
         assert!(answer.status == 501 && answer.text().contains(instead), "{answer:?}");

@@ -25,7 +25,7 @@ struct Logged<'a> {
     began: Instant,
 }
 
-/// What the log has, and a warning if that is outdated or missing.
+/// What the Raft log has, and a warning if that is outdated or missing.
 pub(super) async fn list(
     app: &App,
     narrow: Option<&Caller>,

@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_secs(3);
 struct Announcement {
     tag: &'static str,
     shown: String,
-    /// The last value that was refused, so that the log says that only once.
+    /// The last value that was refused, so that the agent's log says that only once.
     refused: Option<String>,
 }
 
