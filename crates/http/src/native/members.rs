@@ -12,6 +12,7 @@ use tidings_proto::View;
 use tidings_proto::node::{Contact, Evidence, PastSuspicion, SuspicionLevel};
 use tidings_server::acl::Resource;
 use tidings_server::api::members as api;
+use tidings_server::checks::is_maintenance;
 
 use crate::server::page::Page;
 use crate::server::query::Query;
@@ -44,8 +45,8 @@ pub(super) async fn members(
     }
     found.sort_by_cached_key(|member| {
         let place = STATUSES.iter().position(|status| *status == member.status);
-        let failing = failing_check(&app, &caller, member.id);
-        (place, Reverse(failing.filter(|_| member.status == Status::Alive)))
+        let condition = worst_condition(&app, &caller, member.id);
+        (place, Reverse(condition.filter(|_| member.status == Status::Alive)))
     });
     let (listed, headers) = page.cut(found);
     let ids: Vec<NodeId> = listed.iter().map(|member| member.id).collect();
@@ -62,7 +63,7 @@ pub(super) async fn members(
 }
 
 fn duties(app: &App, caller: &Caller, id: NodeId, name: &str) -> api::Duties {
-    let health = failing_check(app, caller, id).map(|health| health.as_str().to_owned());
+    let health = worst_condition(app, caller, id).map(|worst| worst.as_str().to_owned());
     api::Duties { roles: roles(app, name), health }
 }
 
@@ -81,16 +82,41 @@ fn roles(app: &App, name: &str) -> Vec<String> {
     roles.iter().filter(|(_, has)| *has).map(|(role, _)| (*role).to_owned()).collect()
 }
 
-/// The worst result among the checks of a member and of its services, unless all of them pass.
-fn failing_check(app: &App, caller: &Caller, id: NodeId) -> Option<Health> {
-    let of_services = app
-        .catalog
-        .packed_on_node(id)
-        .into_iter()
-        .filter(|it| caller.sees_instance(it))
-        .map(|it| it.health);
-    let own = app.catalog.node_checks(id).into_iter().map(|check| check.health);
-    of_services.chain(own).max().filter(|worst| *worst != Health::Passing)
+/// Why a member or one of its services is not passing, from the mildest reason to the worst.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Condition {
+    Maintenance,
+    Failing(Health),
+}
+
+impl Condition {
+    fn as_str(&self) -> &'static str {
+        match self {
+            Condition::Maintenance => "maintenance",
+            Condition::Failing(health) => health.as_str(),
+        }
+    }
+}
+
+/// `None` if all checks pass. As in the verdict, those of what is in maintenance do not count.
+fn worst_condition(app: &App, caller: &Caller, id: NodeId) -> Option<Condition> {
+    let own = app.catalog.node_checks(id);
+    if own.iter().any(|check| is_maintenance(&check.id)) {
+        return Some(Condition::Maintenance);
+    }
+
+    let failing = |health| (health != Health::Passing).then_some(Condition::Failing(health));
+    let instances = app.catalog.packed_on_node(id);
+    let ailing = instances
+        .iter()
+        .filter(|instance| caller.sees_instance(instance) && instance.health != Health::Passing);
+    let of_services = ailing.map(|instance| {
+        match instance.service.results().any(|(check, _)| is_maintenance(check)) {
+            true => Condition::Maintenance,
+            false => Condition::Failing(instance.health),
+        }
+    });
+    of_services.chain(own.iter().filter_map(|check| failing(check.health))).max()
 }
 
 fn wanted_status(query: &Query) -> Result<Option<Status>, ApiError> {

@@ -105,3 +105,23 @@ fn services_are_searched_and_show_the_last_results_of_their_checks() {
     let silent = get(&a, "services/web?search=web-23&history");
     assert_eq!(silent[0]["error"], "b has not answered within 500ms");
 }
+
+#[test]
+fn maintenance_is_no_failing_check_and_hides_none_of_another_service() {
+    let a = Agent::start("a", &[]);
+    let becomes = |health: &str| {
+        eventually(health, || (get(&a, "members?limit=1")[0]["health"] == health).then_some(()));
+    };
+
+    register(&a, "web", "web", "v1", "critical");
+    becomes("critical");
+
+    assert_eq!(a.put("/v1/agent/service/maintenance/web?enable=true", b"").status, 200);
+    becomes("maintenance");
+
+    register(&a, "api", "api", "v1", "warning");
+    becomes("warning");
+
+    assert_eq!(a.put("/v1/agent/maintenance?enable=true", b"").status, 200);
+    becomes("maintenance");
+}
