@@ -1,11 +1,12 @@
 """The page of a new agent says what to try, follows the cluster, and notices a lost agent."""
 
+import re
 import signal
 
 from tests.harness import Agent
 
 from .tab import Tab
-from .user import ROW, User, go_to, shows_the_verdict
+from .user import ROW, User, follow, go_to, shows_the_verdict
 
 EMPTY = {
     "Services": "No service is registered.",
@@ -20,6 +21,7 @@ def test(user: User) -> None:
     tab = user.visit(first.http)
     tab.sees("One member is alive.", within="h1")
     user.look(tab, "new")
+    omits_what_is_off(tab)
     for view, text in EMPTY.items():
         go_to(tab, view)
         tab.sees(text)
@@ -29,6 +31,7 @@ def test(user: User) -> None:
     try_step(user, tab, "Register a service:")
     tab.sees("1 of 1 service has no healthy instance: web.", within="h1")
     try_step(user, tab, "See why web is not healthy:")
+    maintain(user, tab, first)
     first.put("/v1/agent/service/deregister/web")
     second = user.agent("n2", join=first)
     tab.sees("All 2 members are alive.", within="h1")
@@ -39,6 +42,28 @@ def test(user: User) -> None:
     try_step(user, tab, "See why n2 is considered failed:")
     tab.finish()
     lose_the_agent(user, first)
+
+
+def omits_what_is_off(tab: Tab) -> None:
+    tab.require(tab.texts(".top nav a")[-1] == "Locks", "there is a tab for what is off")
+    tab.require(not tab.texts("#tiles, #sites"), "there is a tile or a menu for what is off")
+
+    urls = " ".join(sent["url"] for sent in tab.requests())
+    needless = re.findall("/v1/(?:acl|catalog|tidings/(?:consensus|ring|sites))", urls)
+    tab.require(not needless, f"the page asks for {needless}")
+
+
+def maintain(user: User, tab: Tab, agent: Agent) -> None:
+    agent.put("/v1/agent/service/maintenance/web?enable=true")
+    go_to(tab, "Members")
+    tab.sees("alive, maintenance", within=".state.calm")
+    follow(tab, agent.name)
+    tab.sees("web maintenance", within="main", without="critical")
+    user.look(tab, "maintenance")
+
+    follow(tab, "web")
+    tab.sees("It is out for maintenance.")
+    go_to(tab, "Overview")
 
 
 def try_step(user: User, tab: Tab, text: str) -> None:

@@ -8,16 +8,30 @@ from pathlib import Path
 from tests.harness import CHECKOUT, require
 from tests.harness.isolation import PLACE
 
-from . import access, browser, editing, first_steps, names, outage, policies, ring, sites
+from . import (
+    access,
+    acls,
+    browser,
+    editing,
+    first_steps,
+    lookup,
+    names,
+    outage,
+    policies,
+    ring,
+    sites,
+)
 from .user import User
 
 ON_LOOPBACK: dict[str, Callable[[User], None]] = {
     "first-steps": first_steps.test,
     "access": access.test,
     "policies": policies.test,
+    "acls": acls.test,
     "editing": editing.test,
     "names": names.test,
     "ring": ring.test,
+    "lookup": lookup.test,
     "sites": sites.test,
 }
 TESTS = {**ON_LOOPBACK, "outage": outage.test}

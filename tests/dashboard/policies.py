@@ -70,6 +70,8 @@ def test(user: User) -> None:
     look("flags")
     go_to(tab, "Locks")
     look("locks", "Permission denied", "Sessions…your token may not read")
+    tab.open("/#/store?key=cart")
+    tab.sees("Permission denied", within="#found .notice")
     for key, result in [
         ("shop/price", "Saved."),
         ("shop/locked/owner", "Saved."),

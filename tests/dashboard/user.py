@@ -14,6 +14,7 @@ from .tab import Tab
 
 READ_TOKEN, WRITE_TOKEN = "r-3f9c0b7a51e2", "w-81d6e4c09b3a"
 PHONE, TABLET, DESKTOP = 360, 800, 1280
+MARKUP = "<img src=x onerror=broken=1>"
 ROW = "main li.row"
 # The commands of the visible cards, each with the names of the rows above it.
 COMMANDS = """[...document.querySelectorAll("main section > footer .command")].map((line) => [
@@ -21,6 +22,8 @@ COMMANDS = """[...document.querySelectorAll("main section > footer .command")].m
   [...line.closest("section").querySelectorAll(".row > .name")].map((it) => it.textContent),
 ])"""
 ROWS_OF_TABS = "new Set([...document.querySelectorAll('.top nav a')].map(it => it.offsetTop)).size"
+HEADER_WRAPS = """[...document.querySelectorAll(".top > * + *")].some((part) =>
+  part.getBoundingClientRect().left < part.previousElementSibling.getBoundingClientRect().right)"""
 # Cards hide what overflows them, so a page that does not scroll can still cut off its content.
 TOO_WIDE = """[...document.querySelectorAll("#page *:not(.clipped *, .chart *)")]
   .filter((it) => it.getBoundingClientRect().right > (it.parentElement.closest("section")
@@ -159,6 +162,7 @@ class User:
         for width in [PHONE, TABLET, DESKTOP]:
             fit(tab, width)
             tab.require(tab.ask(ROWS_OF_TABS) == 1, f"the tabs wrap at {width} px")
+            tab.require(width < DESKTOP or not tab.ask(HEADER_WRAPS), "the header wraps")
             if self.pictures and width != TABLET:
                 self.pictures.mkdir(parents=True, exist_ok=True)
                 for theme in ["dark", "light"]:

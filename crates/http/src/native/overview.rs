@@ -73,6 +73,10 @@ async fn limited(app: &App, caller: &Caller) -> Result<serde_json::Value, ApiErr
         consensus: super::consensus::summary(app),
         #[cfg(feature = "consensus")]
         strong_prefixes: super::consensus::open_prefixes(app),
+        #[cfg(feature = "store")]
+        ring: app.node.ring().current().is_some(),
+        #[cfg(feature = "sites")]
+        sites: app.node.sites().has_gateways(),
         ..app.node.query(|view, _| of_node(view)).await?
     };
     Ok(json!({
@@ -85,6 +89,8 @@ async fn limited(app: &App, caller: &Caller) -> Result<serde_json::Value, ApiErr
         "keyspaces": Vec::from_iter(known.keyspaces.iter().filter(|it| caller.sees_keyspace(it))),
         "strong_prefixes": known.strong_prefixes,
         "consensus": known.consensus.map(|it| json!({ "log": it.log })),
+        "ring": known.ring,
+        "sites": known.sites,
     }))
 }
 

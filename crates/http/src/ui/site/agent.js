@@ -4,8 +4,11 @@ import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { hex } from "./text.js";
 
 export const POLL_MS = 2000;
+export const SLOW_POLL_MS = 10000; // for long lists, and for answers that involve many members
 const REFUSED_POLL_MS = 60000; // each refusal is a line in the audit log
 const PATIENCE_MS = 5000;
+// The agent may wait for a silent gateway of its own site, and then for a silent site.
+export const SITE_PATIENCE_MS = 10000;
 
 let token = sessionStorage.getItem("token");
 export const hasToken = () => token !== null;
@@ -35,13 +38,14 @@ export function path(route, parameters = {}) {
 }
 
 // An error has a `status` only if the agent has answered. `also` is a status that is no error.
-export async function request(url, { method, body, also, patience = PATIENCE_MS } = {}) {
+// With `rawBytesMax`, `data` is the text of the answer, or null if that is longer.
+export async function request(url, { method, body, also, rawBytesMax, patience = PATIENCE_MS } = {}) {
   const headers = hasToken() ? { Authorization: `Bearer ${token}` } : {};
   const signal = AbortSignal.timeout(patience);
   let answer, text;
   try {
     answer = await fetch(url, { method, body, headers, signal, cache: "no-store" });
-    text = await answer.text();
+    text = await (rawBytesMax && answer.ok ? textWithin(answer, rawBytesMax) : answer.text());
   } catch (cause) {
     throw new Error("The agent does not answer.", { cause });
   }
@@ -50,8 +54,22 @@ export async function request(url, { method, body, also, patience = PATIENCE_MS 
     throw Object.assign(new Error(message), { status: answer.status });
   }
   const total = Number(answer.headers.get("x-tidings-total"));
-  const isFiltered = answer.headers.has("x-consul-results-filtered-by-acls");
-  return { data: text ? JSON.parse(text, keepDigits) : null, total, isFiltered };
+  const isFiltered = ["x-consul-results-filtered-by-acls", "x-tidings-needs-token"].some((name) => answer.headers.has(name));
+  const data = rawBytesMax ? text : JSON.parse(text || "null", keepDigits);
+  return { data, total, isFiltered, warning: answer.headers.get("x-tidings-warning"), headers: answer.headers };
+}
+
+async function textWithin(answer, bytesMax) {
+  const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+  let text = "";
+  while (text.length <= bytesMax) {
+    const { done, value } = await reader.read();
+    if (done) return text;
+    text += value;
+  }
+
+  await reader.cancel();
+  return null;
 }
 
 // JavaScript would round integers of 64 bits. `JSON.stringify` writes these as they came.
@@ -63,7 +81,7 @@ function keepDigits(_, value, context) {
 // Asks for `url` at once, and then again and again while the page is visible; `once` asks only
 // when `url`, `version` or the token changes. After an error, the last `data` stays, with its time `at`.
 // Without a `url`, it asks nothing.
-export function usePoll(url, { once, version, ...options } = {}) {
+export function usePoll(url, { once, version, every = POLL_MS, ...options } = {}) {
   const [state, setState] = useState({});
   const again = useRef(null);
   useEffect(() => {
@@ -77,7 +95,7 @@ export function usePoll(url, { once, version, ...options } = {}) {
       if (mine !== turn) return;
       const fresh = answer.error ? answer : { ...answer, url, at: Date.now(), error: null };
       setState((old) => ({ ...(old.url === url && old), ...fresh }));
-      if (!once) timer = setTimeout(askIfSeen, answer.error?.status === 403 ? REFUSED_POLL_MS : POLL_MS);
+      if (!once) timer = setTimeout(askIfSeen, answer.error?.status === 403 ? REFUSED_POLL_MS : every);
     }
     const askIfSeen = () => document.hidden || ask();
     again.current = ask;

@@ -4,10 +4,12 @@ import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { render } from "./vendor/preact.js";
 import { POLL_MS, hasToken, isDots, path, setToken, usePoll } from "./agent.js";
 import { Command, command } from "./command.js";
+import { SiteMenu, useSites } from "./menu.js";
 import { Card, Empty, Notice, Tabs, Text, html } from "./parts.js";
 import { link, useRoute } from "./route.js";
 import { clock, visible } from "./text.js";
 import { Headline } from "./verdict.js";
+import { Acls } from "./views/acls.js";
 import { Conflicts } from "./views/conflicts.js";
 import { Flags } from "./views/flags.js";
 import { Key } from "./views/key.js";
@@ -16,15 +18,16 @@ import { Locks } from "./views/locks.js";
 import { Member } from "./views/member.js";
 import { Members } from "./views/members.js";
 import { Overview } from "./views/overview.js";
-import { Ring } from "./views/ring.js";
+import { OnlyAtHome, REMOTE_VIEWS } from "./views/remote.js";
 import { Service } from "./views/service.js";
 import { Services } from "./views/services.js";
 import { Sites } from "./views/sites.js";
+import { Store } from "./views/store.js";
 
 const TABS = [["Overview", ""], ["Services", "services"], ["Members", "members"], ["KV", "keys"],
-  ["Flags", "flags"], ["Locks", "locks"], ["Ring", "ring"], ["Sites", "sites"]];
-// These tabs appear only if the overview has a true field of their name.
-const OPTIONAL = ["ring", "sites"];
+  ["Flags", "flags"], ["Locks", "locks"], ["Store", "store"], ["ACLs", "tokens"]];
+// These tabs appear only if that field of the overview is true.
+const OPTIONAL = { store: "ring", tokens: "acl" };
 // By the first part of the URL: the view, the view of one item, and the tab if it is another one.
 const VIEWS = new Map(Object.entries({
   "": { all: Overview },
@@ -36,13 +39,18 @@ const VIEWS = new Map(Object.entries({
   conflicts: { all: Conflicts, tab: "keys" },
   flags: { all: Flags },
   locks: { all: Locks },
-  ring: { all: Ring },
+  store: { all: Store },
+  ring: { all: Store, tab: "store" }, // for old links
+  tokens: { all: Acls },
+  roles: { all: Acls, tab: "tokens" },
+  policies: { all: Acls, tab: "tokens" },
   sites: { all: Sites },
 }));
 const Unknown = () => html`<${Empty}>There is no such view. <a href="#/">Go to the overview.</a><//>`;
-const Unnameable = ({ view, name, parameters: { keyspace } }) => html`<${Card} title=${name ?? keyspace} wide>
+const Unnameable = ({ view, name, site, parameters: { keyspace } }) => html`<${Card} title=${name ?? keyspace} wide>
   <${Empty}>Browsers cannot ask for this name. The command shows it.<//>
-  <${Command} line=${name ? command("why", [name], { service: view === "services" || null }) : command("kv list", [], { keyspace })} />
+  <${Command} line=${site ? command("services", [name], { dc: site })
+    : name ? command("why", [name], { service: view === "services" || null }) : command("kv list", [], { keyspace })} />
 <//>`;
 
 function Page() {
@@ -52,12 +60,16 @@ function Page() {
   const cluster = poll.data;
   const isLocked = poll.error?.status === 403;
   const isOld = useIsOld(poll.at) || Boolean(poll.error);
-  const verdict = verdictOf(poll, isOld);
+  const sites = useSites(cluster, route.parameters.site);
+  const site = sites.other;
+  const verdict = verdictOf(poll, isOld, site);
   const tab = VIEWS.get(route.view)?.tab ?? route.view;
-  const tabs = TABS.filter(([, view]) => !OPTIONAL.includes(view) || cluster?.[view]);
+  const isOffered = ([, view]) => (site ? REMOTE_VIEWS.has(view) : !OPTIONAL[view] || cluster?.[OPTIONAL[view]]);
+  const tabs = TABS.filter(isOffered);
   useEffect(() => {
     const place = route.name ?? route.parameters.key ?? TABS.find(([, it]) => it && it === tab)?.[0];
-    document.title = [cluster?.cluster, place, verdict.summary, "Tidings"].filter(Boolean).map(visible).join(" · ");
+    const where = site ? [site] : [cluster?.cluster, sites.own];
+    document.title = [...where, place, verdict.summary, "Tidings"].filter(Boolean).map(visible).join(" · ");
   });
   function enter(token) {
     setToken(token);
@@ -65,13 +77,14 @@ function Page() {
   }
   return html`
     <header class="top">
-      <span>${cluster
-        ? html`Cluster <strong><${Text} of=${cluster.cluster} /></strong>, agent <${Text} of=${cluster.name} />`
-        : html`<strong>Tidings</strong>`}</span>
-      <${Tabs} label="Views" of=${tabs.map(([name, view]) => [name, link(view), view === tab])} />
+      <div id="where">
+        ${cluster && (cluster.sites || site) && html`<${SiteMenu} sites=${sites} view=${REMOTE_VIEWS.has(tab) ? tab : "services"} />`}
+        <${Source} cluster=${cluster} sites=${sites} />
+      </div>
+      <${Tabs} label="Views" of=${tabs.map(([name, view]) => [name, link(view, null, { site }), view === tab])} />
       <span id="live">
-        ${cluster && !isLocked && (isOld ? "not live" : html`live<span class="version"> · version ${cluster.version}</span>`)}
-        ${(hasToken() || cluster?.acl) && !isLocked && html` · <button class="plain" aria-expanded=${changesToken}
+        <span>${cluster && !isLocked && (isOld ? "not live" : html`live${!site && html`<span class="version"> · version ${cluster.version}</span>`}`)}</span>
+        ${(hasToken() || cluster?.acl) && !isLocked && html` <button class="plain" aria-expanded=${changesToken}
           onClick=${() => setChangesToken(!changesToken)}>Change token</button>`}
       </span>
     </header>
@@ -82,15 +95,22 @@ function Page() {
       ${cluster && `What you see is from ${clock(poll.at)} and may be wrong by now. `}
       The page keeps trying.
     <//>`}
-    ${cluster && html`<${View} key="view" route=${route} cluster=${cluster} isOld=${isOld} hidden=${isLocked} />`}`;
+    ${cluster && html`<${View} key="view" route=${route} cluster=${cluster} site=${site} isOld=${isOld} hidden=${isLocked} />`}`;
 }
 
-// The agent's verdict, or why the page has none.
-function verdictOf({ data, error }, isOld) {
+function Source({ cluster, sites: { own, other } }) {
+  if (!cluster) return html`<strong>Tidings</strong>`;
+  if (other) return html`through agent <${Text} of=${cluster.name} />${own && html` of <${Text} of=${own} />`}`;
+  return html`Cluster <strong><${Text} of=${cluster.cluster} /></strong>, agent <${Text} of=${cluster.name} />`;
+}
+
+// The cluster's verdict, or why the page has none.
+function verdictOf({ data, error }, isOld, site) {
   if (error?.status === 403) return { summary: "This agent needs a token." };
   if (error) return { summary: "This page has lost its agent." };
   if (!data) return { summary: "Loading…" };
   if (isOld) return { summary: "Waiting for the agent…" };
+  if (site) return { summary: `You are reading the site ${site}. For its verdict and for changes, open one of its own agents.` };
   return data.limited ? { summary: "This token may not read the verdict." } : data.verdict.cluster ?? data.verdict;
 }
 
@@ -104,11 +124,17 @@ function useIsOld(at) {
   return at !== undefined && expired === at;
 }
 
-function View({ route: { view, name, parameters }, cluster, isOld, hidden }) {
-  const { keyspace, prefix, key, key64 } = parameters;
-  const Known = VIEWS.get(view)?.[name === null ? "all" : "one"] ?? Unknown;
-  const Shown = isDots(name) || isDots(keyspace) ? Unnameable : Known;
-  const place = JSON.stringify([view, name, keyspace, prefix, key, key64]);
+function componentOf({ view, name, parameters: { keyspace = "kv" } }, site) {
+  const known = (site ? REMOTE_VIEWS : VIEWS).get(view)?.[name === null ? "all" : "one"];
+  if (site && (!known || keyspace !== "kv")) return OnlyAtHome;
+  return isDots(name) || isDots(keyspace) ? Unnameable : known ?? Unknown;
+}
+
+function View({ route, cluster, site, isOld, hidden }) {
+  const { view, name, parameters } = route;
+  const { keyspace, prefix, key, key64, db } = parameters;
+  const Shown = componentOf(route, site);
+  const place = JSON.stringify([site, view, name, keyspace, prefix, key, key64, db]);
   const [main, before] = [useRef(), useRef(place)];
   useEffect(() => {
     if (before.current === place) return;
@@ -118,7 +144,7 @@ function View({ route: { view, name, parameters }, cluster, isOld, hidden }) {
     if (document.activeElement === document.body) main.current.focus({ preventScroll: true });
   }, [place]);
   return html`<main ref=${main} tabindex="-1" class=${isOld ? "old" : null} hidden=${hidden}>
-    <${Shown} key=${place} cluster=${cluster} view=${view} name=${name} parameters=${parameters}
+    <${Shown} key=${place} cluster=${cluster} site=${site} view=${view} name=${name} parameters=${parameters}
       search=${parameters.search ?? ""} />
   </main>`;
 }

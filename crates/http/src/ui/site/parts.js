@@ -1,8 +1,9 @@
 // What all views are made of. Preact makes every string a text node, so markup in it has no effect.
 
-import { useEffect, useLayoutEffect, useRef } from "./vendor/hooks.js";
+import { useContext, useEffect, useLayoutEffect, useRef } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
-import { h } from "./vendor/preact.js";
+import { createContext, h } from "./vendor/preact.js";
+import { hasToken } from "./agent.js";
 import { changed, link } from "./route.js";
 import { clock, count, visible, visibleLines } from "./text.js";
 
@@ -10,9 +11,10 @@ export const html = htm.bind(h);
 export const PAGE = 50;
 
 const TONES = new Map(Object.entries({
-  alive: "good", passing: "good", warning: "warn", suspect: "warn", leaving: "warn", left: "calm",
+  alive: "good", passing: "good", warning: "warn", suspect: "warn", leaving: "warn", left: "calm", maintenance: "calm",
 }));
 export const toneOf = (status) => TONES.get(status) ?? "bad";
+export const isMaintenance = (checkId) => /^(_node_maintenance$|_service_maintenance:)/.test(checkId);
 
 export const Text = ({ of }) => html`<bdi>${visible(of)}</bdi>`;
 export const Output = ({ of }) => html`<pre tabindex="0">${visibleLines(of)}</pre>`;
@@ -50,22 +52,41 @@ export function Facts({ of }) {
   return html`<dl>${known.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>`;
 }
 
+// Whether rights may have shortened an answer. A list must then not claim that nothing exists.
+const IsFiltered = createContext(false);
+
 // Shows the answer of `usePoll` through the function `show`, or why there is none.
 export function Answer({ of, show }) {
   if (of.error?.status) return html`<${Notice}><${Text} of=${of.error.message} /><//>`;
   if (!of.at) return of.error ? html`<${Notice}>${of.error.message}<//>` : html`<${Empty}>Loading…<//>`;
   return html`
     ${of.error && html`<p class="notice lag">No answer from the agent. This is from ${clock(of.at)}.</p>`}
-    ${of.isFiltered && html`<${Empty}>This leaves out what your token may not read.<//>`}
-    <div key="answer" class=${of.error ? "old" : null}>${show(of.data)}</div>`;
+    ${of.isFiltered && html`<${Empty}>
+      This leaves out what ${hasToken() ? "your token may not read" : "you may not read without a token"}
+      ${of.isRemote && ", and what that site does not share"}.
+    <//>`}
+    <div key="answer" class=${of.error ? "old" : null}>
+      <${IsFiltered.Provider} value=${of.isFiltered}>${show(of.data)}<//>
+    </div>`;
 }
 
 export function List({ of, row, none, search }) {
+  const isFiltered = useContext(IsFiltered);
   if (of.length) return html`<ul>${of.map(row)}</ul>`;
+  if (isFiltered && !search) return null;
   return html`<${Empty}>${search ? html`Nothing matches “<${Text} of=${search} />”.` : none}<//>`;
 }
 
 export const offsetOf = (parameters) => Math.max(0, Number.parseInt(parameters.offset) || 0);
+
+// For a list that the agent sends whole.
+export function PagedList({ of, parameters, ...list }) {
+  // The last page may have lost its last row.
+  const offset = offsetOf(parameters) < of.length ? offsetOf(parameters) : 0;
+  return html`
+    <${List} of=${of.slice(offset, offset + PAGE)} search=${parameters.search} ...${list} />
+    <${Pages} offset=${offset} total=${of.length} />`;
+}
 
 export function Pages({ offset, total, step = PAGE }) {
   if (!offset && !(total > step)) return null;
@@ -78,8 +99,10 @@ export function Pages({ offset, total, step = PAGE }) {
   </nav>`;
 }
 
-// What is typed goes into the URL without a new entry in the history.
-export function Search({ label, value }) {
+// This adds no entry to the history.
+const keepInUrl = (search) => location.replace(changed({ search: search || null, offset: null, after: null }));
+
+export function Search({ label, value, keep = keepInUrl }) {
   const [field, timer] = [useRef(), useRef()];
   useLayoutEffect(() => {
     if (!timer.current) field.current.value = value;
@@ -88,7 +111,7 @@ export function Search({ label, value }) {
   function apply() {
     clearTimeout(timer.current);
     timer.current = null;
-    location.replace(changed({ search: field.current.value || null, offset: null, after: null }));
+    keep(field.current.value);
   }
   function typed() {
     clearTimeout(timer.current);

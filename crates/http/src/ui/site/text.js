@@ -3,6 +3,13 @@
 export const count = (number) => number.toLocaleString("en");
 export const many = (number, thing) => `${count(number)} ${thing}${number === 1 ? "" : "s"}`;
 
+const NAMES_SHOWN = 10;
+
+export function some(names) {
+  const rest = names.length - NAMES_SHOWN;
+  return names.slice(0, NAMES_SHOWN).join(", ") + (rest > 0 ? ` and ${rest} more` : "");
+}
+
 const rounded = (number) => count(Number(number.toPrecision(number < 100 ? 2 : 3)));
 
 export function duration(ms) {

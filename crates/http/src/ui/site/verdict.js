@@ -1,10 +1,9 @@
-// The agent's verdict: its summary above every view, its problems, and the alarms behind them.
+// The cluster's verdict: its summary above every view, its problems, and the alarms behind them.
 
 import { Command, command } from "./command.js";
 import { Card, List, Row, State, Text, html } from "./parts.js";
-import { ago, clock, many } from "./text.js";
+import { ago, clock, many, some } from "./text.js";
 
-const NAMES_SHOWN = 10;
 const LEVELS = new Map(Object.entries({
   ok: ["good", "OK"], warning: ["warn", "Warning"], critical: ["bad", "Critical"],
 }));
@@ -31,18 +30,13 @@ export function Problems({ of }) {
   <//>`;
 }
 
-function some(names) {
-  const rest = names.length - NAMES_SHOWN;
-  return names.slice(0, NAMES_SHOWN).join(", ") + (rest > 0 ? ` and ${rest} more` : "");
-}
-
 export function Alarms({ cluster: { alarms, warnings, now_ms } }) {
   const all = [...alarms, ...warnings.map((text) => ({ alarm: "warning", text }))];
   const [open, ended] = [all.filter((it) => !it.ended_ms), all.filter((it) => it.ended_ms)];
   const when = ({ began_ms, ended_ms }) => ended_ms
     ? html`<span class="when">${clock(began_ms)} to ${clock(ended_ms)} · ended ${ago(ended_ms, now_ms)}</span>`
     : html`<${State} of=${began_ms ? `open, began ${ago(began_ms, now_ms)}` : "open"} tone="warn" />`;
-  // Some alarms end with the beginning of their remedy, because the log has nothing else.
+  // Some alarms end with the beginning of their remedy, because the agent's log has nothing else.
   const cause = ({ text, remedy }) => text.replace(/: ([^:]+)$/, (end, advice) => (remedy?.startsWith(advice) ? "" : end));
   const row = (it) => html`<${Row} name=${it.alarm} state=${when(it)}>
     <span class="line"><${Text} of=${cause(it)} /></span>

@@ -7,7 +7,7 @@ import {
 } from "../parts.js";
 import { link } from "../route.js";
 import { ago, asText, fromBase64, size } from "../text.js";
-import { shown } from "./editor.js";
+import { excerpt } from "../value.js";
 import { keyLink } from "./keys.js";
 
 export function Conflicts({ cluster, parameters, search }) {
@@ -43,6 +43,6 @@ function row({ keyspace, key, KeyB64, kept, discarded, value, value_bytes }, now
       A ${lost ? "write" : "delete"} by ${by(discarded)} lost against ${kept ? html`a write by ${by(kept)}` : "a delete"}.
       ${lost && ` The lost value had ${size(value_bytes)}${lost.length < value_bytes ? ", and began with" : ""}:`}
     </span>
-    ${lost && html`<${Output} of=${shown(lost)} />`}
+    ${lost && html`<${Output} of=${excerpt(lost).text} />`}
   <//>`;
 }

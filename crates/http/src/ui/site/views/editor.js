@@ -1,23 +1,12 @@
 // Edits and deletes the value of a key. What the user has typed stays until it is saved or discarded.
 
-import { useEffect, useRef, useState } from "../vendor/hooks.js";
-import { Notice, Output, Text, html } from "../parts.js";
-import { asText, fromBase64, hex, utf8 } from "../text.js";
+import { useState } from "../vendor/hooks.js";
+import { Confirmation, attempt } from "../changes.js";
+import { Notice, Text, html } from "../parts.js";
+import { asText, fromBase64, utf8 } from "../text.js";
+import { Value } from "../value.js";
 
 export const versionOf = (entry) => entry && JSON.stringify(entry.Dot ? [entry.Dot.writer, entry.Dot.seq] : entry.ModifyIndex);
-
-// Runs a change, and reports it as {isBusy}, and then as {done} or {error}.
-export async function attempt(report, change) {
-  report({ isBusy: true });
-  try {
-    report({ done: await change() });
-  } catch (error) {
-    const isUnknown = error.cause || (error.status >= 500 && !error.message.includes("nothing happened"));
-    const advice = error.status === 403 ? " Enter another one with “Change token”." : "";
-    const verdict = isUnknown ? "The change may or may not have been made" : "Nothing was changed";
-    report({ error: `${verdict}: ${error.message.replace(/\.?$/, ".")}${advice}` });
-  }
-}
 
 export function Editor({ entry, cluster, change }) {
   const [draft, setDraft] = useState(null); // {text, began}: the entry that the edit began with
@@ -56,7 +45,7 @@ export function Editor({ entry, cluster, change }) {
       ${canEdit
         ? html`<textarea id="value" aria-label="Value" spellcheck=${false} onInput=${edit} value=${draft?.text ?? text}
             rows=${Math.min(20, 2 + (draft?.text ?? text).split("\n").length)} />`
-        : html`<${Output} of=${shown(bytes)} /><p class="hint">${obstacle}</p>`}
+        : html`<${Value} of=${bytes} /><p class="hint">${obstacle}</p>`}
       ${isOutdated && html`<p class="warn" role="alert">
         ${entry ? "Somebody has changed this key" : "This key has expired or was deleted"} since you began to edit it.
       </p>`}
@@ -67,8 +56,10 @@ export function Editor({ entry, cluster, change }) {
         <span role="status">${outcome.done}</span>
       </div>
     </form>
-    ${doomed && html`<${Confirmation} cluster=${cluster} isLocked=${doomed.Session}
-      confirm=${remove} cancel=${() => setDoomed(null)} />`}
+    ${doomed && html`<${Confirmation} confirm=${remove} cancel=${() => setDoomed(null)}>
+      Delete this key on all members of the cluster <strong><${Text} of=${cluster} /></strong>?
+      ${doomed.Session && " Its holder loses the lock."}
+    <//>`}
     ${outcome.error && html`<${Notice}><${Text} of=${outcome.error} /><//>`}`;
 }
 
@@ -86,21 +77,4 @@ function editable(entry, bytes) {
     : typeof entry?.Flags === "number" && !Number.isSafeInteger(entry.Flags) ? "This browser cannot keep the flags of the key."
     : null;
   return { text, lineEnd, obstacle };
-}
-
-export const shown = (bytes) =>
-  asText(bytes) ?? [...bytes.slice(0, 512)].map(hex).join(" ") + (bytes.length > 512 ? " …" : "");
-
-function Confirmation({ cluster, isLocked, confirm, cancel }) {
-  const dialog = useRef();
-  useEffect(() => dialog.current.showModal(), []);
-  const close = () => dialog.current.close();
-  return html`<dialog ref=${dialog} aria-labelledby="question"
-      onClose=${() => (dialog.current.returnValue ? confirm() : cancel())}>
-    <p id="question">Delete this key on all members of the cluster <strong><${Text} of=${cluster} /></strong>?${isLocked && " Its holder loses the lock."}</p>
-    <div class="buttons">
-      <button class="quiet" onClick=${close}>Keep it</button>
-      <button class="danger" onClick=${() => dialog.current.close("yes")}>Delete it</button>
-    </div>
-  </dialog>`;
 }

@@ -2,17 +2,15 @@
 
 import { useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { encoded, isDots, path, request, usePoll } from "../agent.js";
+import { WRITE_PATIENCE_MS, attempt } from "../changes.js";
 import { Command, command } from "../command.js";
 import { Answer, Card, Empty, Facts, MemberLink, Notice, Search, Text, Toolbar, html } from "../parts.js";
 import { link } from "../route.js";
 import { ago, clock, duration, fromBase64, size, utf8 } from "../text.js";
 import { ConflictList } from "./conflicts.js";
-import { Editor, attempt, versionOf } from "./editor.js";
+import { Editor, versionOf } from "./editor.js";
 import { Folders, keyLink, keyspaceFlag } from "./keys.js";
 import { Spread } from "./spread.js";
-
-// A strong write may wait for an election.
-const WRITE_PATIENCE_MS = 15000;
 
 export function Key({ cluster, parameters: { keyspace = "kv", key, key64, prefix = "" }, search }) {
   if (!key) return html`<${NewKey} cluster=${cluster} keyspace=${keyspace} prefix=${prefix} />`;

@@ -9,7 +9,7 @@ import { changed, link } from "../route.js";
 import { size } from "../text.js";
 
 export const keyLink = (keyspace, key, key64) => link("key", null, { keyspace, key, key64 });
-export const folderLink = (keyspace, prefix) => link("keys", null, { keyspace, prefix: prefix || null });
+export const folderLink = (keyspace, prefix, site) => link("keys", null, { keyspace, prefix: prefix || null, site });
 export const keyspaceFlag = (keyspace) => ({ keyspace: keyspace === "kv" ? null : keyspace });
 
 export function Keys({ cluster, parameters: { keyspace = "kv", prefix = "", after }, search }) {
@@ -31,13 +31,13 @@ export function Keys({ cluster, parameters: { keyspace = "kv", prefix = "", afte
 }
 
 // A key or a prefix as the title, with a link to each folder.
-export function Folders({ keyspace, name }) {
+export function Folders({ keyspace, name, site }) {
   const parts = name.match(/[^/]*\/|[^/]+/g) ?? [];
   const part = (text, place) => text.endsWith("/")
-    ? html`<a href=${folderLink(keyspace, parts.slice(0, place + 1).join(""))}><${Text} of=${text} /></a>`
+    ? html`<a href=${folderLink(keyspace, parts.slice(0, place + 1).join(""), site)}><${Text} of=${text} /></a>`
     : html`<${Text} of=${text} />`;
   return html`<${Title}>
-    <a href=${folderLink(keyspace)}><${Text} of=${keyspace} /></a>${name && ": "}${parts.map(part)}
+    <a href=${folderLink(keyspace, "", site)}><${Text} of=${keyspace} /></a>${name && ": "}${parts.map(part)}
   <//>`;
 }
 

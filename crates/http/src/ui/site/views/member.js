@@ -5,7 +5,8 @@ import { Chart } from "../chart.js";
 import { Command, command } from "../command.js";
 import { Lanes } from "../lanes.js";
 import {
-  Answer, Card, Empty, Facts, List, MemberLink, Row, Search, State, Text, Title, Toolbar, html, joined, tagsOf,
+  Answer, Card, Empty, Facts, List, MemberLink, Row, Search, State, Text, Title, Toolbar, html, isMaintenance,
+  joined, tagsOf,
 } from "../parts.js";
 import { link } from "../route.js";
 import { ago, clock, contains, duration } from "../text.js";
@@ -41,7 +42,7 @@ export function Member({ cluster, name, search }) {
       <${Card} title="Round trips from this agent">${card((member) => roundTrips(member, cluster))}<//>
       <${Card} title="Time line" wide>${card((member) => timeLine(member, search, now))}<//>
       <${Card} title="Services" total=${found.data.services.length} wide>
-        ${card((member) => services(member, search))}
+        ${card((member) => html`<${Services} member=${member} search=${search} />`)}
       <//>`}`;
 }
 
@@ -110,9 +111,14 @@ function steps(suspicion) {
   </ol>`;
 }
 
-function services(member, search) {
+function Services({ member, search }) {
+  // An instance in maintenance is critical too. Only its checks tell the two apart.
+  const hasCritical = member.status === "alive" && member.services.some(({ status }) => status === "critical");
+  const checks = usePoll(hasCritical && path(`health/node/${encoded(member.name)}`)).data ?? [];
+  const isResting = (id) => hasCritical && checks.some((check) => isMaintenance(check.CheckID) && ["", id].includes(check.ServiceID));
+
   const row = ({ name, id, status }) => html`<${Row} key=${id} name=${name}
-    href=${link("services", name, { search: member.name })} state=${html`<${State} of=${status} />`}
+    href=${link("services", name, { search: member.name })} state=${html`<${State} of=${isResting(id) ? "maintenance" : status} />`}
     more=${id !== name && html`<${Text} of=${id} />`} />`;
   return html`<${List} of=${member.services.filter((it) => contains(search, it.name, it.id))} row=${row}
     search=${search} none="This member offers no service." />`;

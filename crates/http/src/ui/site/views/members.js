@@ -49,7 +49,7 @@ export function useRoles(cluster) {
 // A member that is alive is green only if its checks pass.
 export function MemberState({ of: { status, health } }) {
   if (status !== "alive" || !health) return html`<${State} of=${status} />`;
-  return html`<${State} of=${`alive, ${health} check`} tone=${toneOf(health)} />`;
+  return html`<${State} of=${health === "maintenance" ? "alive, maintenance" : `alive, ${health} check`} tone=${toneOf(health)} />`;
 }
 
 function row(member, roles) {

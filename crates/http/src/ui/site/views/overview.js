@@ -1,4 +1,4 @@
-// The overview: problems, members by zone, alarms, traffic, spread time, and a search of everything.
+// The overview: problems, tiles, members by zone, alarms, traffic, spread time, and a search of everything.
 
 import { path, usePoll } from "../agent.js";
 import { Chart } from "../chart.js";
@@ -11,6 +11,7 @@ import { KeyList } from "./keys.js";
 import { MemberList } from "./members.js";
 import { Next } from "./next.js";
 import { ServiceList } from "./services.js";
+import { Tiles } from "./tiles.js";
 
 const STATES = ["alive", "suspect", "failed", "left"];
 const SHOWN = 6;
@@ -23,6 +24,7 @@ export function Overview({ cluster, search }) {
     <${KeyList} keyspace="kv" prefix="" search=${search} limit=${SHOWN} action=${all("keys")} wide />`;
   const summary = () => html`
     <${Problems} of=${(cluster.verdict.cluster ?? cluster.verdict).problems} />
+    <${Tiles} cluster=${cluster} />
     <${Zones} cluster=${cluster} action=${all("members")} />
     <${ServiceList} search="" limit=${SHOWN} action=${all("services")} />
     <${Alarms} cluster=${cluster} />

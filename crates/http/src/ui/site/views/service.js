@@ -3,8 +3,8 @@
 import { encoded, path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import {
-  Answer, Card, List, Output, Pages, Row, Search, State, Text, Title, Toolbar, html, joined, offsetOf,
-  toneOf,
+  Answer, Card, List, Output, Pages, Row, Search, State, Text, Title, Toolbar, html, isMaintenance, joined,
+  offsetOf, toneOf,
 } from "../parts.js";
 import { link } from "../route.js";
 import { ago, clock, visible } from "../text.js";
@@ -32,12 +32,13 @@ export function Service({ cluster, name, parameters, search }) {
 }
 
 function Instance({ of: instance, now }) {
-  const { node, id, address, tags, meta, status, checks, error, alive } = instance;
+  const { node, id, address, tags, meta, checks, error, alive } = instance;
+  const status = alive && checks.some((check) => isMaintenance(check.id)) ? "maintenance" : instance.status;
   const more = joined([address, id, ...tags].map((it) => html`<${Text} of=${it} />`));
   const pairs = Object.entries(meta ?? {}).map((it) => html`<${Text} of=${it.join("=")} />`);
   return html`<${Row} name=${node} href=${link("members", node)} state=${html`<${State} of=${status} />`} more=${more}>
     ${pairs.length > 0 && html`<span class="more">Meta: ${joined(pairs)}</span>`}
-    ${status !== "passing" && html`<span class="line"><${Text} of=${reason(instance)} /></span>`}
+    ${status !== "passing" && html`<span class="line"><${Text} of=${reason({ alive, status, checks })} /></span>`}
     ${error && html`<span class="more">Its results are missing: <${Text} of=${error} /></span>`}
     ${alive && html`<ul class="inside">${checks.map((it) => html`<${Check} key=${it.id} of=${it} now=${now} />`)}</ul>`}
   <//>`;
@@ -45,6 +46,7 @@ function Instance({ of: instance, now }) {
 
 function reason({ alive, status, checks }) {
   if (!alive) return "It is out because its agent has failed.";
+  if (status === "maintenance") return "It is out for maintenance.";
   const names = checks.filter((it) => it.status === status).map((it) => `“${it.name}”`);
   const which = names.length === 1 ? `the check ${names[0]}` : `the checks ${names.join(", ")}`;
   return status === "warning"
@@ -52,7 +54,7 @@ function reason({ alive, status, checks }) {
     : `It is out because of ${which}.`;
 }
 
-function Check({ of: { name, status, output, history = [] }, now }) {
+function Check({ of: { id, name, status, output, history = [] }, now }) {
   const changes = history.filter((it, place) => place > 0 && it.status !== history[place - 1].status);
   const square = (it) => html`<span class=${toneOf(it.status)}
     title=${visible(joined([clock(it.at_ms), it.status, it.output]).join(""))} />`;
@@ -60,7 +62,7 @@ function Check({ of: { name, status, output, history = [] }, now }) {
   const change = (it) => html`<li key=${it.at_ms}>
     ${clock(it.at_ms)} <${State} of=${it.status} /> <${Text} of=${it.output ?? ""} />
   </li>`;
-  return html`<${Row} name=${name} state=${html`<${State} of=${status} />`}>
+  return html`<${Row} name=${name} state=${html`<${State} of=${isMaintenance(id) ? "maintenance" : status} />`}>
     ${history.length > 0 && html`<span class="more">
       <span class="squares" aria-hidden="true">${history.map(square)}</span>
       ${history.length > 1 ? `${passed} of the last ${history.length} passed · latest` : "one result,"}${" "}

@@ -1,15 +1,13 @@
-// All sites with their gateways. Each poll asks every site, so only this view polls.
+// All sites with their gateways. Each poll asks every site.
 
-import { path, usePoll } from "../agent.js";
+import { SITE_PATIENCE_MS, path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import { Answer, Card, List, Row, Search, State, Text, Toolbar, html, joined } from "../parts.js";
+import { link } from "../route.js";
 import { contains, count, duration, many } from "../text.js";
 
-// The agent may wait for a silent gateway of its own site, and then for a silent site.
-const PATIENCE_MS = 10000;
-
 export function Sites({ search }) {
-  const found = usePoll(path("tidings/sites"), { patience: PATIENCE_MS });
+  const found = usePoll(path("tidings/sites"), { patience: SITE_PATIENCE_MS });
   const matches = (site) => contains(search, site.name, ...site.gateways.flatMap((it) => [it.name, it.addr]));
   const troubleFirst = (a, b) => Boolean(b.fault) - Boolean(a.fault);
   const show = (sites) => html`
@@ -42,7 +40,8 @@ function row({ name, gateways, round_trip_ms, alive, failed, fault }, isOwn) {
     !fault && round_trip_ms != null && `round trip ${duration(round_trip_ms)}`,
     many(shown.filter((it) => !it.is_namesake).length, "gateway"),
   ]);
-  return html`<${Row} key=${name} name=${name} state=${html`<${State} of=${text} tone=${tone} />`} more=${more}>
+  const href = link("services", null, { site: isOwn ? null : name });
+  return html`<${Row} key=${name} name=${name} href=${href} state=${html`<${State} of=${text} tone=${tone} />`} more=${more}>
     ${shown.map(gateway)}
     ${fault && html`<span class="line"><strong>Why:</strong> <${Text} of=${fault} /></span>`}
   <//>`;

@@ -1,10 +1,11 @@
-// The members of the store, their shares, and how far a change of the layout has come.
+// The store: a lookup, its members, their shares, and how far a change of the layout has come.
 
 import { path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import { Answer, Card, List, Notice, Row, Search, State, Text, Toolbar, html, joined } from "../parts.js";
 import { link } from "../route.js";
 import { contains, count, many, size } from "../text.js";
+import { Lookup } from "./lookup.js";
 
 const STEPS = new Map(Object.entries({
   copying: "The new owners are copying their partitions",
@@ -12,7 +13,7 @@ const STEPS = new Map(Object.entries({
   releasing: "The members that leave are handing over their records",
 }));
 
-export function Ring({ search }) {
+export function Store({ parameters, search }) {
   const found = usePoll(path("tidings/ring"));
   const matches = (it) => contains(search, it.name, it.zone);
   const show = (ring) => html`
@@ -21,6 +22,7 @@ export function Ring({ search }) {
     <${List} of=${ring.members.filter(matches)} row=${member} search=${search} />`;
   const offers = found.data?.offers ?? [];
   return html`
+    <${Lookup} parameters=${parameters} mayHaveDatabases=${found.data?.databases || found.error?.status === 403} />
     <${Toolbar}><${Search} label="Search members and zones" value=${search} /><//>
     <${Card} title="Ring" total=${found.data?.members.length} wide>
       <${Answer} of=${found} show=${show} />
