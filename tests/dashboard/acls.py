@@ -23,6 +23,7 @@ def test(user: User) -> None:
     secret = create_token(user, tab)
     as_a_reader(user, tab, secret)
     delete_all(user, tab, agent, secret)
+    as_a_stranger(user, tab, agent)
 
     urls = [tab.call("Page.getNavigationHistory"), [sent["url"] for sent in tab.requests()]]
     tab.require(secret not in json.dumps(urls), "a URL has the secret")
@@ -123,6 +124,19 @@ def delete_all(user: User, tab: Tab, agent: Agent, secret: str) -> None:
     # A single host always warns, and offers the command that repeats the delete.
     tab.require(*user.shell(tab.text(".notice .command")))
     tab.require(status() == 403, "the deleted token still works")
+
+
+def as_a_stranger(user: User, tab: Tab, agent: Agent) -> None:
+    rules = 'agent_prefix "" { policy = "read" } key "motto" { policy = "read" }'
+    user.variables = {"TIDINGS_HTTP_ADDR": agent.http}
+    tab.require(*user.shell(f"echo '{rules}' | tidings acl policy create public --rules -"))
+    tab.require(*user.shell("tidings acl token update anonymous --policy public"))
+
+    tab.click("button", "Change token")
+    tab.click("button", "Forget token")
+    for view in ["Services", "Members", "Keys", "Conflicts"]:
+        tab.open(f"/#/{view.lower()}")
+        tab.sees(f"{view} …you may not read without a token. tidings", within="section")
 
 
 def change_token(tab: Tab, token: str) -> None:

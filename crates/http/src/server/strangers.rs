@@ -25,6 +25,15 @@ pub(super) fn may_miss_items(caller: &Caller, uri: &Uri) -> bool {
         }
         ("tidings", "keyspace") => !caller.sees_all(Resource::Keyspace),
         ("tidings", "events") => !caller.sees_all(Resource::Event),
+        ("tidings", "browse") if path == "tidings/browse/kv" => {
+            !caller.rights().may_read_tree(Resource::Key, query.bytes("prefix").unwrap_or_default())
+        }
+        ("tidings", "conflicts") => {
+            !caller.sees_all(Resource::Key) || !caller.sees_all(Resource::Keyspace)
+        }
+        ("tidings", "consensus") if path == "tidings/consensus/locks" => {
+            !caller.sees_all(Resource::Key) || !caller.sees_all(Resource::Session)
+        }
         ("tidings", _) => caller.rights().is_empty(),
         _ => false,
     }

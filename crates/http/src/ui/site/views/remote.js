@@ -38,7 +38,7 @@ function Services({ site, parameters, search }) {
   const row = ([name, tags]) =>
     html`<${Row} key=${name} name=${name} href=${link("services", name, { site })} more=${details(tags.slice(0, 20))} />`;
   const show = (services) => html`<${PagedList} of=${Object.entries(services).filter(matches)} row=${row}
-    parameters=${parameters} none="No service is registered." />`;
+    parameters=${parameters} none="That site has no service, or shares none." />`;
 
   return html`
     <${Toolbar}><${Search} label="Search names and tags" value=${search} /><//>
@@ -57,7 +57,7 @@ function Service({ site, name, parameters, search }) {
     return { name: node.Node, texts: [address, service.ID, ...service.Tags ?? []], failing };
   }
   const show = (entries) => html`<${Checked} of=${entries.map(instanceOf)} parameters=${parameters}
-    none="This service has no instance there." />`;
+    none="That site has no instance of this service, or shares none." />`;
 
   return html`
     <${Toolbar}>
@@ -79,7 +79,7 @@ function Members({ site, parameters, search }) {
   const memberOf = ({ Node: name, Address: address }) =>
     ({ name, texts: [address], failing: checks.data.filter((check) => check.Node === name) });
   const show = () => checks.at && html`<${Checked} of=${nodes.data.map(memberOf)} parameters=${parameters}
-    none="That site lists no member." />`;
+    none="That site shares none of its members." />`;
 
   return html`
     <${Toolbar}><${Search} label="Search names and addresses" value=${search} /><//>
@@ -120,7 +120,7 @@ function Keys({ site, parameters, search }) {
     return html`<${Row} key=${key} name=${key} href=${href} state=${html`<span class="when">${isFolder && "folder"}</span>`} />`;
   }
   const show = (keys) => html`<${PagedList} of=${(keys ?? []).filter((key) => contains(search, key))} row=${row}
-    parameters=${parameters} none="That site shares no keys here." />`;
+    parameters=${parameters} none="That site has no keys here, or shares none." />`;
 
   return html`
     <${Toolbar}>
@@ -136,7 +136,7 @@ function Keys({ site, parameters, search }) {
 function Key({ site, parameters: { key = "" } }) {
   const found = useSite(site, "kv/", { key }, { also: 404 });
   function show(entries) {
-    if (!entries) return html`<${Empty}>That site shares no such key.<//>`;
+    if (!entries) return html`<${Empty}>That site has no such key, or does not share it.<//>`;
 
     const bytes = fromBase64(entries[0].Value ?? "");
     return html`
