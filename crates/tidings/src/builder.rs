@@ -3,6 +3,7 @@
 mod advertised;
 #[cfg(feature = "consensus")]
 mod consensus;
+mod network;
 mod signing;
 #[cfg(feature = "sites")]
 mod sites;
@@ -21,11 +22,13 @@ use tidings_proto::base::policy::{Policy, Values};
 
 use crate::errors::StartError;
 use crate::host::Host;
+use crate::host::any_transport::AnyTransport;
 #[cfg(feature = "testing")]
 use crate::host::memory::Network;
 use crate::kv::Hook;
 use crate::node::Node;
 use crate::signatures::Signing;
+use crate::transport::secure::keys::{KeySource, Keys};
 
 /// The configuration of a node, made by [`Node::builder`].
 ///
@@ -50,6 +53,8 @@ use crate::signatures::Signing;
 pub struct Builder {
     name: String,
     bind: String,
+    /// `None`: that of the machine, at `bind`.
+    transport: Option<AnyTransport>,
     advertise: Option<String>,
     seeds: Vec<String>,
     lacks_seeds: bool,
@@ -61,7 +66,7 @@ pub struct Builder {
     watch_buffer: usize,
     keyspaces: Vec<(String, Policy)>,
     merges: BTreeMap<String, (Hook, Vec<Vec<u8>>)>,
-    keyring: Option<PathBuf>,
+    keyring: Option<KeySource>,
     plaintext: bool,
     allowed: Vec<String>,
     /// `None` if signatures are off.
@@ -90,6 +95,7 @@ impl Builder {
         Builder {
             name,
             bind: "127.0.0.1:0".to_owned(),
+            transport: None,
             advertise: None,
             seeds: Vec::new(),
             lacks_seeds: false,
@@ -123,7 +129,7 @@ impl Builder {
     }
 
     /// Where to listen, UDP and TCP, as `IP:PORT`; port 0 picks a free one. Default: loopback.
-    /// Anything else requires [`Builder::keyring`] or [`Builder::plaintext`].
+    /// Anything else requires [`Builder::keyring`], [`Builder::keys`] or [`Builder::plaintext`].
     pub fn bind(mut self, addr: impl ToString) -> Builder {
         self.bind = addr.to_string();
         self
@@ -156,7 +162,14 @@ impl Builder {
     /// Encrypts all packets with the keys of this file, and accepts no others. All members need the
     /// same file; `tidings keygen FILE` or [`add_key`](crate::keyring::add_key) creates it.
     pub fn keyring(mut self, file: impl Into<PathBuf>) -> Builder {
-        self.keyring = Some(file.into());
+        self.keyring = Some(KeySource::File(file.into()));
+        self
+    }
+
+    /// As [`Builder::keyring`], with keys that need no file. The later of the two calls counts.
+    /// [`Node::set_keys`] rotates them.
+    pub fn keys(mut self, keys: Keys) -> Builder {
+        self.keyring = Some(KeySource::Memory(keys));
         self
     }
 

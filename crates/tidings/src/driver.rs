@@ -33,7 +33,7 @@ mod streams;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use tidings_proto::io::{Event, Input, Outbox, Output};
+use tidings_proto::io::{Alarm, Event, Input, Outbox, Output};
 use tidings_proto::node::renewal::Renewal;
 use tidings_proto::{Identity, Now, Tuner};
 use tokio::sync::watch;
@@ -52,11 +52,11 @@ pub(crate) use self::start::{Launch, Parts};
 use self::storage::Storage;
 use self::streams::Exchanges;
 pub(crate) use self::weak::WeakHandle;
+use crate::host::Host;
 use crate::host::clock::Clock;
 use crate::host::timer::Timer;
-use crate::host::{Datagrams, Host};
-use crate::transport::Losses;
 use crate::transport::secure::Security;
+use crate::transport::{Datagrams, Losses};
 
 struct Driver {
     host: Host,
@@ -72,7 +72,9 @@ struct Driver {
     /// `None` if signatures are off.
     senders: Option<Box<Senders>>,
     key_watch: KeyWatch,
-    datagrams: Datagrams,
+    datagrams: Box<dyn Datagrams>,
+    /// The transport has no datagrams, so they travel on streams.
+    is_tunnelled: bool,
     buffer: Vec<u8>,
     exchanges: Exchanges,
     losses: Arc<Losses>,
@@ -227,6 +229,8 @@ impl Driver {
             }
             Output::Persist(persist) => self.persist(persist),
             Output::Reply { command, result } => self.reply(command, result),
+            // Its stream is being replaced, and there is no firewall for UDP to check.
+            Output::Event(Event::Alarm(Alarm::DatagramsBlocked { .. })) if self.is_tunnelled => {}
             Output::Event(event) => self.publish(event, now),
         }
     }

@@ -108,6 +108,24 @@ pub enum StartError {
     /// The node should keep a part of the store, and has no data directory for it.
     #[error("the store keeps its keys on disk: expected a data directory (--data-dir DIR)")]
     StoreWithoutDataDir,
+    /// The keys that the program has passed cannot be used.
+    #[error("keyring in memory: {fault}")]
+    Keys {
+        /// What is wrong with them.
+        fault: KeyringFault,
+    },
+    /// The program's own transport cannot listen.
+    #[error("the transport cannot listen: {source}")]
+    Transport {
+        /// The error of the transport.
+        source: io::Error,
+    },
+    /// The program has its own transport, and has chosen neither keys nor plaintext.
+    #[error(
+        "the node has its own transport and no keys: expected `Builder::keys` or \
+         `Builder::keyring`, or `Builder::plaintext` if the transport admits only members"
+    )]
+    TransportWithoutKeys,
 }
 
 impl StartError {
@@ -119,6 +137,8 @@ impl StartError {
             StartError::VoterWithoutDataDir | StartError::StoreWithoutDataDir => true,
             StartError::Keyring { .. } | StartError::Encrypted { .. } => true,
             StartError::Signing(_) => true,
+            StartError::Keys { .. } | StartError::TransportWithoutKeys => true,
+            StartError::Transport { .. } => false,
             StartError::Config(_) | StartError::Address { .. } | StartError::Refused(_) => true,
             StartError::Bind { .. } | StartError::DataDir { .. } | StartError::System { .. } => {
                 false
@@ -320,6 +340,30 @@ pub enum JoinError {
     Stopped,
 }
 
+/// Why [`Node::set_keys`](crate::Node::set_keys) has changed nothing.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SetKeysError {
+    /// The node was started without keys.
+    #[error("this node runs without keys: expected a restart with them")]
+    NotEncrypting,
+    /// The keys cannot be used.
+    #[error("keyring in memory: {0}")]
+    Keys(#[from] KeyringFault),
+    /// The keys accept plaintext, but this node signs.
+    #[error("signatures need encryption: expected keys without the line `plain`")]
+    Plain,
+    /// A live member has none of these keys.
+    #[error("{member:?} has none of these keys: give it one first, or set `force` to cut it off")]
+    CutsOff {
+        /// The name of that member.
+        member: String,
+    },
+    /// The node has ended.
+    #[error("{0}")]
+    Stopped(#[from] Stopped),
+}
+
 /// Why a node keeps its previous keyring.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -327,6 +371,9 @@ pub enum RekeyError {
     /// The node was started without a keyring.
     #[error("this node runs without a keyring: expected a restart with one")]
     NoKeyring,
+    /// The node got its keys from memory.
+    #[error("this node has no keyring file: expected new keys through `Node::set_keys`")]
+    NoFile,
     /// The file cannot be used.
     #[error(
         "keyring {}: {fault}; this node keeps its keys, but cannot restart until you fix the file",

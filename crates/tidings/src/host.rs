@@ -1,63 +1,42 @@
 //! The machine on which a node runs: its network, clock, random numbers, host names and disk.
 //!
 //! A node gets everything from outside through the types of this module. Each stands for the real
-//! thing or, in tests, for a part of [`testing::Network`](crate::testing::Network).
+//! thing or, in tests, for a part of [`testing::Network`](crate::testing::Network). The network
+//! is behind the traits of `network`, which programs can implement too.
 
+pub(crate) mod any_transport;
 pub(crate) mod clock;
 pub(crate) mod disk;
 #[cfg(feature = "sites")]
 mod files;
 #[cfg(feature = "testing")]
 pub(crate) mod memory;
+pub(crate) mod network;
 #[cfg(target_os = "linux")]
 mod refusals;
 pub(crate) mod route;
 pub(crate) mod sockets;
+pub(crate) mod stream;
 pub(crate) mod timer;
 pub(crate) mod udp;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use tidings_proto::NodeId;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+use self::any_transport::AnyTransport;
 use self::disk::{Disk, Recovered};
 #[cfg(feature = "testing")]
-use self::memory::machine::{self, Machine};
+use self::memory::machine::Machine;
+use self::network::Listening;
 use self::timer::Timer;
 use crate::errors::StartError;
-
-/// A connection to another node. There are few, so they may cost an allocation.
-pub(crate) type Connection = Box<dyn ByteStream>;
-
-pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {
-    /// Prepares the connection to stay open.
-    fn make_lasting(&self) -> io::Result<()> {
-        Ok(())
-    }
-
-    /// Lets the runtime of the caller wait for this connection from now on.
-    #[cfg(feature = "store")]
-    fn move_here(self: Box<Self>) -> io::Result<Connection>;
-}
-
-impl ByteStream for TcpStream {
-    fn make_lasting(&self) -> io::Result<()> {
-        sockets::make_lasting(self)
-    }
-
-    #[cfg(feature = "store")]
-    fn move_here(self: Box<Self>) -> io::Result<Connection> {
-        Ok(Box::new(TcpStream::from_std(self.into_std()?)?))
-    }
-}
 
 #[derive(Clone, Debug)]
 pub(crate) enum Host {
@@ -71,15 +50,14 @@ pub(crate) enum Host {
 
 /// What a node has bound.
 pub(crate) struct Bound {
-    pub(crate) addr: SocketAddr,
-    pub(crate) datagrams: Datagrams,
-    pub(crate) listener: Listener,
+    pub(crate) transport: AnyTransport,
+    pub(crate) listening: Listening,
     pub(crate) timer: Timer,
 }
 
 impl Host {
-    /// The machine on which the program runs. Connections leave from the address that the node
-    /// binds. Tokio's clock must run, because sockets do not follow a paused one.
+    /// The machine on which the program runs. Tokio's clock must run, because sockets do not
+    /// follow a paused one.
     pub(crate) fn real(bind: IpAddr) -> Result<Host, StartError> {
         let (before, began) = (Instant::now(), std::time::Instant::now());
         while began.elapsed() < Duration::from_micros(1) {}
@@ -93,27 +71,16 @@ impl Host {
         matches!(self, Host::Real { .. })
     }
 
-    pub(crate) fn bind(&self, addr: SocketAddr) -> Result<Bound, StartError> {
-        match self {
-            Host::Real { .. } => bind_sockets(addr),
-            #[cfg(feature = "testing")]
-            Host::Virtual(machine) => {
-                let (addr, datagrams, listener) = machine.bind(addr)?;
-                let (datagrams, listener) =
-                    (Datagrams::Virtual(datagrams), Listener::Virtual(listener));
-                Ok(Bound { addr, datagrams, listener, timer: Timer::on_tokio_clock() })
-            }
-        }
+    /// Takes the address that the transport has chosen.
+    pub(crate) fn bound_to(self, bind: IpAddr) -> Host {
+        if self.is_real() { Host::Real { bind } } else { self }
     }
 
-    pub(crate) async fn connect(&self, to: SocketAddr) -> io::Result<Connection> {
+    pub(crate) fn timer(&self) -> io::Result<Timer> {
         match self {
-            Host::Real { bind } => {
-                let leave_from = Some(*bind).filter(|ip| !ip.is_unspecified());
-                Ok(Box::new(sockets::connect(to, leave_from).await?))
-            }
+            Host::Real { .. } => Timer::new(),
             #[cfg(feature = "testing")]
-            Host::Virtual(machine) => Ok(Box::new(machine.connect(to).await?)),
+            Host::Virtual(_) => Ok(Timer::on_tokio_clock()),
         }
     }
 
@@ -247,85 +214,4 @@ impl Host {
 /// Whether a socket at `bind` can send to the family of `to`.
 fn reaches(bind: IpAddr, to: IpAddr) -> bool {
     bind.is_ipv4() == to.is_ipv4() || bind.is_ipv6() && bind.is_unspecified()
-}
-
-fn bind_sockets(addr: SocketAddr) -> Result<Bound, StartError> {
-    let (listener, socket) =
-        sockets::bind(addr).map_err(|source| StartError::Bind { addr, source })?;
-    let register = |source| StartError::System { what: "a socket", source };
-    let addr = listener.local_addr().map_err(register)?;
-    let listener = Listener::Tcp(TcpListener::from_std(listener).map_err(register)?);
-    let datagrams = Datagrams::Socket(udp::Datagrams::new(socket).map_err(register)?);
-    let timer = Timer::new().map_err(|source| StartError::System { what: "a timer", source })?;
-    Ok(Bound { addr, datagrams, listener, timer })
-}
-
-#[derive(Debug)]
-pub(crate) enum Datagrams {
-    Socket(udp::Datagrams),
-    #[cfg(feature = "testing")]
-    Virtual(machine::Datagrams),
-}
-
-impl Datagrams {
-    /// Reads one datagram into `buffer`. An error here is about an earlier datagram that was sent
-    /// (ICMP), not about the socket.
-    pub(crate) fn poll_receive(
-        &mut self,
-        cx: &mut Context<'_>,
-        buffer: &mut [u8],
-    ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        match self {
-            Datagrams::Socket(socket) => socket.poll_receive(cx, buffer),
-            #[cfg(feature = "testing")]
-            Datagrams::Virtual(datagrams) => datagrams.poll_receive(cx, buffer).map(Ok),
-        }
-    }
-
-    /// Takes one ICMP error. Returns the destination of its datagram if the port was closed.
-    pub(crate) fn poll_refused(&mut self, cx: &mut Context<'_>) -> Poll<Option<SocketAddr>> {
-        match self {
-            Datagrams::Socket(socket) => socket.poll_refused(cx),
-            #[cfg(feature = "testing")]
-            Datagrams::Virtual(_) => Poll::Pending,
-        }
-    }
-
-    /// Sends a datagram or returns the error, without waiting.
-    pub(crate) fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
-        match self {
-            Datagrams::Socket(socket) => socket.send(bytes, to),
-            #[cfg(feature = "testing")]
-            Datagrams::Virtual(datagrams) => {
-                datagrams.send(bytes, to);
-                Ok(())
-            }
-        }
-    }
-}
-
-#[derive(Debug)]
-pub(crate) enum Listener {
-    Tcp(TcpListener),
-    #[cfg(feature = "testing")]
-    Virtual(machine::Listener),
-}
-
-impl Listener {
-    pub(crate) fn poll_accept(
-        &self,
-        cx: &mut Context<'_>,
-    ) -> Poll<io::Result<(Connection, SocketAddr)>> {
-        match self {
-            Listener::Tcp(listener) => {
-                let (stream, from) = ready!(listener.poll_accept(cx))?;
-                Poll::Ready(Ok((Box::new(stream), from)))
-            }
-            #[cfg(feature = "testing")]
-            Listener::Virtual(listener) => {
-                let (stream, from) = ready!(listener.poll_accept(cx));
-                Poll::Ready(Ok((Box::new(stream), from)))
-            }
-        }
-    }
 }

@@ -34,6 +34,8 @@
 //! | more data than one node holds, such as sessions and carts | the module `store` |
 //! | the services of another cluster | the module `sites` |
 //!
+//! A node uses UDP and TCP, unless you give it a [`transport`] of your own.
+//!
 //! # Tests
 //!
 //! With the feature `testing`, the tests of a program run its nodes on a network in memory, without
@@ -57,7 +59,7 @@
 //! |---|---|---|
 //! | `consensus` | no | the module `strong`: a Raft log on three or five of the nodes |
 //! | `disk` | yes | [`Builder::data_dir`] |
-//! | `encryption` | yes | [`Builder::keyring`]; needs a C compiler |
+//! | `encryption` | yes | [`Builder::keyring`] and [`Builder::keys`]; needs a C compiler |
 //! | `serde` | no | `Keyspace::typed`, and `Serialize` for [`Members`] and [`stats::Stats`] |
 //! | `sites` | no | the module `sites`: gateways to other clusters, and copies of their services |
 //! | `store` | no | the module `store`: keys that are partitioned over the nodes; implies `consensus` |
@@ -80,7 +82,7 @@
 //! | plain types | `mutex`, [`members`], [`merge`] | what needs no node |
 //! | | [`errors`], [`watch`] | what all layers report |
 //! | host | `host` | the clock, sockets, timer and disk, real or in memory |
-//! | transport | `transport` | encryption, certificates, requests and lasting streams |
+//! | transport | [`transport`] | encryption, certificates, requests and lasting streams |
 //! | driver | `driver` | the loop that runs the core, the trait `Attachment`, and `Handle` |
 //! | subsystems | [`aggregate`], [`questions`], [`receipt`] | those that need only a handle |
 //! | | `acl`, [`kv`] | replicated keys |
@@ -123,6 +125,7 @@ pub mod store;
 pub mod strong;
 #[cfg(feature = "testing")]
 pub mod testing;
+pub mod transport;
 pub mod watch;
 
 mod builder;
@@ -135,7 +138,6 @@ mod node;
 #[cfg(all(feature = "encryption", feature = "_trials"))]
 #[doc(hidden)]
 mod targets;
-mod transport;
 
 #[cfg(feature = "encryption")]
 #[doc(hidden)]
@@ -181,10 +183,11 @@ pub mod config {
     };
 }
 
-/// The keys that encrypt a cluster; see [`Builder::keyring`] and [`Node::reload_keyring`].
+/// The keys that encrypt a cluster; see [`Builder::keyring`] and [`Builder::keys`].
 pub mod keyring {
     pub use crate::errors::keyring::KeyringFault;
     pub use crate::transport::secure::keyring::{add_key, count_keys};
+    pub use crate::transport::secure::keys::Keys;
     pub use crate::transport::secure::{KeyStatus, Rekeyed};
 }
 

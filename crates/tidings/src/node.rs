@@ -49,8 +49,19 @@ pub struct Node {
 /// What the methods of a node need from its builder.
 pub(crate) struct Options {
     pub(crate) watch_buffer: usize,
-    /// The file of the keyring and the name of the cluster, from which the keys are derived.
-    pub(crate) keyring: Option<(PathBuf, String)>,
+    /// The keys are derived from this name too.
+    pub(crate) cluster: String,
+    pub(crate) keys: KeysFrom,
+    /// The time that a program's transport gets to send the last datagrams after a leave. Sockets
+    /// need none, because the system has them at once.
+    pub(crate) linger: Option<Duration>,
+}
+
+/// Where the keys came from at the start. It keeps no secret, which would outlive a rotation.
+pub(crate) enum KeysFrom {
+    Nowhere,
+    File(PathBuf),
+    Memory,
 }
 
 /// Packets that this node's sockets have lost since the start.

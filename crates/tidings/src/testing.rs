@@ -24,7 +24,12 @@
 //!
 //! Sockets and files do not follow a paused clock. So call the routes of a web service directly, as
 //! the example `greeter` does.
+//!
+//! [`check_transport`] tests a [transport](crate::transport) of your own.
 
+mod conformance;
+
+pub use self::conformance::{Abilities, BrokenRule, check_transport};
 use crate::builder::Builder;
 pub use crate::host::memory::Network;
 #[cfg(all(feature = "_trials", feature = "store"))]

@@ -7,6 +7,7 @@ use crate::errors::StartError;
 use crate::node::Node;
 use crate::sites::{Gateway, POOL_CLUSTER, POOL_FOLDER, State, is_site_name};
 use crate::transport::lasting::{Handler, Protocol};
+use crate::transport::secure::keys::KeySource;
 
 #[derive(Clone, Default)]
 pub(super) struct Options {
@@ -68,7 +69,8 @@ impl Builder {
             .bind(&gateway.bind)
             .join(&gateway.seeds)
             .allow_networks(&gateway.allowed);
-        (builder.advertise, builder.keyring) = (gateway.advertise.clone(), gateway.keyring.clone());
+        builder.advertise.clone_from(&gateway.advertise);
+        builder.keyring = gateway.keyring.clone().map(KeySource::File);
         builder.plaintext = self.plaintext;
         builder = gateway.signing.iter().cloned().fold(builder, Builder::signatures);
         builder.sites.in_pool = Some(state.served_in_pool());

@@ -18,11 +18,12 @@ use crate::driver::{Launch, Parts};
 use crate::errors::StartError;
 use crate::host::disk::{Disk, LastKey, Recovered};
 use crate::host::{Bound, Host};
-use crate::node::{Node, Options, check_tag_name};
+use crate::node::{KeysFrom, Node, Options, check_tag_name};
 use crate::transport::allowed::AllowList;
 use crate::transport::secure;
 use crate::transport::secure::curve::ExchangeKey;
 use crate::transport::secure::keyring::Keyring;
+use crate::transport::secure::keys::KeySource;
 
 impl Builder {
     /// Starts the node on the current tokio runtime, which needs time and I/O enabled. The node
@@ -77,9 +78,23 @@ impl Builder {
         let publisher = self.attach_subsystems(&mut launch, &seed);
         launch.join(self.keyspaces.clone());
         publisher.start(&mut launch, before);
-        let keyring = self.keyring.clone().map(|file| (file, self.cluster_name().to_owned()));
-        launch.keep(Options { watch_buffer: self.watch_buffer, keyring });
+        launch.keep(self.options());
         Ok((Node { handle: launch.spawn() }, starting, known))
+    }
+
+    fn options(&self) -> Options {
+        let keys = match &self.keyring {
+            None => KeysFrom::Nowhere,
+            Some(KeySource::File(path)) => KeysFrom::File(path.clone()),
+            Some(KeySource::Memory(_)) => KeysFrom::Memory,
+        };
+        let linger = self.transport.is_some().then_some(self.config.probe_timeout);
+        Options {
+            watch_buffer: self.watch_buffer,
+            cluster: self.cluster_name().to_owned(),
+            keys,
+            linger,
+        }
     }
 
     /// Waits until the disk has the first reserved numbers, and starts what needs them.
@@ -101,8 +116,10 @@ impl Builder {
         let allowed = AllowList::parse(&self.allowed)?;
         let (keyring, host) = (self.read_keyring(bind, &config.cluster)?, self.host(bind)?);
         let trust = self.read_trust(&host, &keyring, &config)?;
-        let (bound, seeds) = (host.bind(bind)?, self.find_seeds(&host).await);
-        let address = advertised(&host, advertise, bound.addr, &seeds);
+        let bound = self.listen(&host, bind).await?;
+        let host = host.bound_to(bound.listening.addr.ip());
+        let seeds = self.find_seeds(&host).await;
+        let address = advertised(&host, advertise, bound.listening.addr, &seeds);
         allowed.check_own(address.get())?;
         Ok((host, Prepared { config, keyring, allowed, trust, bound, seeds, address }))
     }
@@ -152,9 +169,14 @@ impl Builder {
     /// Without a keyring, other hosts may reach this node only if `plaintext` is set.
     fn read_keyring(&self, bind: SocketAddr, cluster: &str) -> Result<Keyring, StartError> {
         match &self.keyring {
-            Some(path) => Keyring::read(path, cluster)
+            Some(KeySource::File(path)) => Keyring::read(path, cluster)
                 .map_err(|fault| StartError::Keyring { path: path.clone(), fault }),
-            None if self.plaintext || bind.ip().to_canonical().is_loopback() => Ok(Keyring::none()),
+            Some(KeySource::Memory(keys)) => {
+                keys.derive(cluster).map_err(|fault| StartError::Keys { fault })
+            }
+            None if self.plaintext => Ok(Keyring::none()),
+            None if self.transport.is_some() => Err(StartError::TransportWithoutKeys),
+            None if bind.ip().to_canonical().is_loopback() => Ok(Keyring::none()),
             None => Err(StartError::Exposed { addr: bind }),
         }
     }
@@ -186,13 +208,13 @@ impl Builder {
         if self.keyring.is_none() && !self.plaintext {
             return Err(StartError::Encrypted { path: dir.clone() });
         }
-        if let Some((last, file)) = last.zip(self.keyring.as_ref())
+        if let Some((last, source)) = last.zip(self.keyring.as_ref())
             && ring.find(last).is_none()
         {
             tracing::warn!(
                 "keyring {}: it lacks the key {last}, which this node used last: if no member can be \
                  reached, copy the keyring of a member",
-                file.display()
+                source
             );
         }
         Ok(())

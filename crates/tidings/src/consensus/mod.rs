@@ -48,5 +48,5 @@ pub(crate) async fn stop(node: &Handle) {
         consensus.stop().await;
     }
     // A stream that is refused shows its sender that nothing happened. One that ends does not.
-    node.shared().streams.close();
+    node.shared().streams.close_subsystems();
 }

@@ -30,11 +30,9 @@ impl Driver {
     pub(super) fn poll_refused(&mut self, cx: &mut Context<'_>) -> bool {
         let mut busy = false;
         for _ in 0..DATAGRAMS_PER_TURN {
-            let Poll::Ready(refused) = self.datagrams.poll_refused(cx) else { break };
+            let Poll::Ready(to) = self.datagrams.poll_refused(cx) else { break };
             busy = true;
-            if let Some(to) = refused {
-                self.feed(Input::Unreachable { to });
-            }
+            self.feed(Input::Unreachable { to });
         }
         busy
     }
@@ -43,7 +41,7 @@ impl Driver {
         if self.callers.left.is_some() || !self.admits_address(to) {
             return;
         }
-        let send = |packet: &[u8]| {
+        let mut send = |packet: &[u8]| {
             let Err(e) = self.datagrams.send(packet, to) else { return };
             let full = e.kind() == std::io::ErrorKind::WouldBlock;
             let counter = if full { &self.losses.sends_full } else { &self.losses.sends_failed };

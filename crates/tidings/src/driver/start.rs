@@ -25,11 +25,13 @@ use crate::host::clock::Clock;
 use crate::host::disk::LastKey;
 use crate::host::udp::DATAGRAM_BYTES_MAX;
 use crate::host::{Bound, Host};
+use crate::transport::Listening;
 use crate::transport::allowed::AllowList;
 use crate::transport::lasting::Streams;
 use crate::transport::secure::Security;
 use crate::transport::secure::curve::ExchangeKey;
 use crate::transport::secure::keyring::Keyring;
+use crate::transport::tunnel::Tunnels;
 use crate::watch::Registry;
 
 /// Everything that the loop needs to run.
@@ -128,7 +130,16 @@ impl Driver {
         let senders = exchange.and_then(|exchange| Senders::new(exchange, &view));
         security.streams.gate = senders.as_ref().map(|senders| senders.gate.clone());
         security.streams.allowed = parts.allowed;
-        let lasting = Streams::new(host.clone(), &me.name, cluster, security.streams.clone());
+
+        let keys = security.streams.clone();
+        let lasting =
+            Arc::new(Streams::new(host.clone(), bound.transport, &me.name, cluster, keys));
+        let Listening { listener, datagrams, .. } = bound.listening;
+        let is_tunnelled = datagrams.is_none();
+        let datagrams = datagrams.unwrap_or_else(|| {
+            Box::new(Tunnels::new(lasting.clone(), parts.address.shown.subscribe()))
+        });
+
         Ok(Driver {
             host,
             core,
@@ -141,9 +152,10 @@ impl Driver {
             security,
             senders,
             key_watch: KeyWatch::new(last_key),
-            datagrams: bound.datagrams,
+            datagrams,
+            is_tunnelled,
             buffer: vec![0; DATAGRAM_BYTES_MAX],
-            exchanges: Exchanges::new(bound.listener, Arc::new(lasting)),
+            exchanges: Exchanges::new(listener, lasting),
             losses: Arc::default(),
             storage: parts.storage,
             callers,

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::Driver;
 use super::connections::Connections;
-use crate::host::Listener;
+use crate::transport::Listener;
 use crate::transport::certified::Distrust;
 use crate::transport::lasting::Streams;
 use crate::transport::secure::gate::Notice;
@@ -33,7 +33,7 @@ impl Drop for Lasting {
 
 /// The connections of a node, and the requests on them.
 pub(super) struct Exchanges {
-    listener: Listener,
+    listener: Box<dyn Listener>,
     pub(super) accept_after: Option<Instant>,
     connections: Connections,
     pub(super) lasting: Lasting,
@@ -49,7 +49,7 @@ pub(super) struct Exchanges {
 }
 
 impl Exchanges {
-    pub(super) fn new(listener: Listener, lasting: Arc<Streams>) -> Exchanges {
+    pub(super) fn new(listener: Box<dyn Listener>, lasting: Arc<Streams>) -> Exchanges {
         let (incoming_tx, incoming) = mpsc::channel(INCOMING_WAITING_MAX);
         Exchanges {
             listener,
@@ -88,10 +88,11 @@ impl Driver {
         if !self.admits_address(to) || self.address.would_mislead(to) {
             return self.exchanges.withheld.push((id, to));
         }
-        let (message, host) = (bytes[range].to_vec(), self.host.clone());
+        let message = bytes[range].to_vec();
+        let streams = self.exchanges.lasting.0.clone();
         let keys = self.security.streams.clone();
         self.exchanges.requests.spawn(async move {
-            (id, stream::exchange(&host, (None, to), message, keys, timeout).await)
+            (id, stream::exchange(&streams, (None, to), message, keys, timeout).await)
         });
     }
 
@@ -188,10 +189,11 @@ impl Driver {
         reply: oneshot::Sender<Vec<u8>>,
     ) {
         while self.exchanges.asking.try_join_next().is_some() {}
-        let (host, keys) = (self.host.clone(), self.security.streams.clone());
+        let streams = self.exchanges.lasting.0.clone();
+        let keys = self.security.streams.clone();
         self.exchanges.asking.spawn(async move {
             let to = (Some(&*name), to);
-            if let Ok(answer) = stream::exchange(&host, to, message, keys, limit).await {
+            if let Ok(answer) = stream::exchange(&streams, to, message, keys, limit).await {
                 let _ = reply.send(answer.bytes); // the caller gave up
             }
         });

@@ -14,6 +14,9 @@ use nix::sys::socket::ControlMessageOwned::{Ipv4RecvErr, Ipv6RecvErr};
 use nix::sys::socket::{MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
 use tokio::io::{Interest, unix::AsyncFd};
 
+/// After so many other errors, the loop does its remaining work first.
+const SKIPPED_MAX: usize = 64;
+
 type Socket = Arc<AsyncFd<UdpSocket>>;
 
 /// The error queue of a socket. It must be read, because it shares the receive buffer.
@@ -36,8 +39,19 @@ impl Refusals {
         Refusals { next: Box::pin(next_error(socket.clone())), socket }
     }
 
+    /// The next destination whose port was closed. Other errors are skipped.
+    pub(super) fn poll_refused(&mut self, cx: &mut Context<'_>) -> Poll<SocketAddr> {
+        for _ in 0..SKIPPED_MAX {
+            if let Some(to) = ready!(self.poll_next(cx)) {
+                return Poll::Ready(to);
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
     /// Takes one error. Returns the destination of its datagram if the port was closed.
-    pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<SocketAddr>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<SocketAddr>> {
         let read = ready!(self.next.as_mut().poll(cx));
         self.next = Box::pin(next_error(self.socket.clone()));
         match read {

@@ -2,14 +2,54 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpSocket, TcpStream};
 
+use super::network::{Listener, Listening, Transport};
+use super::stream::Stream;
+use super::udp::Udp;
+
+/// The default transport: TCP for streams and UDP for datagrams, on one port.
+///
+/// You need this type only to wrap it in a transport of your own.
+#[derive(Clone, Debug)]
+pub struct Sockets {
+    addr: SocketAddr,
+}
+
+impl Sockets {
+    /// Listens at this address, and connects from its IP address. Port 0 picks a free one.
+    pub fn new(addr: SocketAddr) -> Sockets {
+        Sockets { addr }
+    }
+}
+
+impl Transport for Sockets {
+    async fn listen(&self) -> io::Result<Listening> {
+        let (listener, socket) = bind(self.addr)?;
+        let listener = tokio::net::TcpListener::from_std(listener)?;
+        Ok(Listening::new(listener.local_addr()?, listener).with_datagrams(Udp::new(socket)?))
+    }
+
+    async fn connect(&self, to: SocketAddr) -> io::Result<Stream> {
+        let from = Some(self.addr.ip()).filter(|ip| !ip.is_unspecified());
+        connect(to, from).await.map(Stream::new)
+    }
+}
+
+impl Listener for tokio::net::TcpListener {
+    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
+        let accepted = tokio::net::TcpListener::poll_accept(self, cx);
+        accepted.map_ok(|(stream, from)| (Stream::new(stream), from))
+    }
+}
+
 /// Binds TCP first, then UDP to the same port. With port 0, the system chooses a port; if it is
 /// taken for UDP, another one is tried.
-pub(super) fn bind(addr: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
+fn bind(addr: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
     let tries = if addr.port() == 0 { PORT_TRIES } else { 1 };
     let mut last = io::Error::from(io::ErrorKind::AddrInUse);
     for _ in 0..tries {

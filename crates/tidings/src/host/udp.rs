@@ -9,13 +9,14 @@ use std::task::{Context, Poll, ready};
 #[cfg(unix)]
 use tokio::io::{Interest, unix::AsyncFd};
 
+use super::network::Datagrams;
 #[cfg(target_os = "linux")]
 use super::refusals::Refusals;
 
 /// The socket of a node. On Unix it is registered only for reading, because a registration for
 /// writing would wake the process again after every datagram that it sends.
 #[derive(Debug)]
-pub(crate) struct Datagrams {
+pub(crate) struct Udp {
     #[cfg(unix)]
     socket: Arc<AsyncFd<UdpSocket>>,
     #[cfg(not(unix))]
@@ -25,9 +26,9 @@ pub(crate) struct Datagrams {
     ipv6: bool,
 }
 
-impl Datagrams {
+impl Udp {
     /// `socket` must be non-blocking.
-    pub(crate) fn new(socket: UdpSocket) -> io::Result<Datagrams> {
+    pub(crate) fn new(socket: UdpSocket) -> io::Result<Udp> {
         let ipv6 = socket.local_addr()?.is_ipv6();
         // The newer function is `unsafe` because the socket must keep its descriptor, as std's
         // does.
@@ -37,41 +38,12 @@ impl Datagrams {
             Arc::new(AsyncFd::with_interest(socket, Interest::READABLE | Interest::ERROR)?);
         #[cfg(not(unix))]
         let socket = tokio::net::UdpSocket::from_std(socket)?;
-        Ok(Datagrams {
+        Ok(Udp {
             #[cfg(target_os = "linux")]
             refusals: Refusals::new(socket.clone(), ipv6),
             socket,
             ipv6,
         })
-    }
-
-    /// Takes one ICMP error. Returns the destination of its datagram if the port was closed.
-    pub(crate) fn poll_refused(&mut self, _cx: &mut Context<'_>) -> Poll<Option<SocketAddr>> {
-        #[cfg(target_os = "linux")]
-        return self.refusals.poll_next(_cx);
-        #[cfg(not(target_os = "linux"))]
-        return Poll::Pending;
-    }
-
-    /// Reads one datagram into `buffer`. An error here is about an earlier datagram that was sent
-    /// (ICMP), not about the socket.
-    pub(crate) fn poll_receive(
-        &self,
-        cx: &mut Context<'_>,
-        buffer: &mut [u8],
-    ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        loop {
-            let received = ready!(self.poll_once(cx, buffer));
-            match received {
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) => return Poll::Ready(Err(e)),
-                Ok((len, from)) => {
-                    let from = SocketAddr::new(from.ip().to_canonical(), from.port());
-                    return Poll::Ready(Ok((len, from)));
-                }
-            }
-        }
     }
 
     #[cfg(unix)]
@@ -95,19 +67,6 @@ impl Datagrams {
         Poll::Ready(self.socket.try_recv_from(buffer))
     }
 
-    /// Sends a datagram or returns the error, without waiting.
-    pub(crate) fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
-        let to = self.in_family(to);
-        // After an ICMP error, the next call on the socket fails with it, whatever its destination.
-        for _ in 1..SEND_TRIES {
-            match self.send_once(bytes, to) {
-                Err(e) if e.kind() != io::ErrorKind::WouldBlock => {}
-                result => return result,
-            }
-        }
-        self.send_once(bytes, to)
-    }
-
     fn send_once(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
         #[cfg(unix)]
         let sent = self.socket.get_ref().send_to(bytes, to);
@@ -122,6 +81,45 @@ impl Datagrams {
             IpAddr::V4(v4) if self.ipv6 => SocketAddr::new(v4.to_ipv6_mapped().into(), to.port()),
             _ => to,
         }
+    }
+}
+
+impl Datagrams for Udp {
+    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
+        let to = self.in_family(to);
+        // After an ICMP error, the next call on the socket fails with it, whatever its destination.
+        for _ in 1..SEND_TRIES {
+            match self.send_once(bytes, to) {
+                Err(e) if e.kind() != io::ErrorKind::WouldBlock => {}
+                result => return result,
+            }
+        }
+        self.send_once(bytes, to)
+    }
+
+    /// An error here is about an earlier datagram that was sent (ICMP), not about the socket.
+    fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<(usize, SocketAddr)>> {
+        loop {
+            let received = ready!(self.poll_once(cx, buffer));
+            match received {
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+                Err(e) => return Poll::Ready(Err(e)),
+                Ok((len, from)) => {
+                    let from = SocketAddr::new(from.ip().to_canonical(), from.port());
+                    return Poll::Ready(Ok((len, from)));
+                }
+            }
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn poll_refused(&mut self, cx: &mut Context<'_>) -> Poll<SocketAddr> {
+        self.refusals.poll_refused(cx)
     }
 }
 
@@ -148,7 +146,7 @@ mod tests {
         }
         for (own, other) in cases {
             let socket = crate::host::sockets::datagrams(own.parse().unwrap()).unwrap();
-            let mut socket = Datagrams::new(socket).unwrap();
+            let mut socket = Udp::new(socket).unwrap();
             let (open, closed) = (UdpSocket::bind(other).unwrap(), UdpSocket::bind(other).unwrap());
             open.set_read_timeout(Some(patience)).unwrap();
             // A connected socket keeps its port, but refuses all other senders.
@@ -158,7 +156,7 @@ mod tests {
                 socket.send(b"arrives", open.local_addr().unwrap()).unwrap();
                 assert_eq!(open.recv(&mut [0; 16]).unwrap(), 7);
                 let refused = timeout(patience, poll_fn(|cx| socket.poll_refused(cx))).await;
-                assert_eq!(refused, Ok(closed.local_addr().ok()), "{own}");
+                assert_eq!(refused, Ok(closed.local_addr().unwrap()), "{own}");
                 assert!(poll_fn(|cx| Poll::Ready(socket.poll_refused(cx))).await.is_pending());
             }
         }

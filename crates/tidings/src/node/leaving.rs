@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidings_proto::io::{Command, CommandError};
 use tokio::sync::oneshot;
 
-use super::Node;
+use super::{Node, Options};
 #[cfg(feature = "consensus")]
 use crate::consensus;
 use crate::driver::DriverRequest;
@@ -31,7 +31,11 @@ impl Node {
         }
         // It also leaves if no seed answers: then it is the last node of its cluster.
         let _ = tokio::time::timeout(SUCCESSOR_WAIT, self.find_successor()).await;
-        self.handle.command(Command::Leave).await.map(|_| ())
+        self.handle.command(Command::Leave).await?;
+        if let Some(linger) = self.shared().state::<Options>().linger {
+            tokio::time::sleep(linger).await;
+        }
+        Ok(())
     }
 
     /// As [`Node::leave`], for a node that will not come back. If it is a voter and there is a spare,

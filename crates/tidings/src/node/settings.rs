@@ -7,13 +7,14 @@ use tidings_proto::io::{Command, CommandError};
 use tidings_proto::limits::SEEDS_MAX;
 use tokio::sync::oneshot;
 
-use super::{Node, Options};
+use super::{KeysFrom, Node, Options};
 use crate::driver::DriverRequest;
 use crate::driver::keys::KeyRequest;
 use crate::driver::seeds::Seeds;
-use crate::errors::{AllowListError, Error, RekeyError, Stopped};
+use crate::errors::{AllowListError, Error, RekeyError, SetKeysError, Stopped};
 use crate::transport::allowed::AllowList;
 use crate::transport::secure::keyring::Keyring;
+use crate::transport::secure::keys::Keys;
 use crate::transport::secure::{KeyStatus, Rekeyed};
 
 impl Node {
@@ -27,21 +28,54 @@ impl Node {
     /// Reads the keyring file again and announces its keys to the other members. Refuses a file that
     /// has no key in common with a live member, unless `force` is set.
     pub async fn reload_keyring(&self, force: bool) -> Result<Rekeyed, RekeyError> {
-        let (path, cluster) =
-            self.shared().state::<Options>().keyring.clone().ok_or(RekeyError::NoKeyring)?;
-        let keyring = match Keyring::read(&path, &cluster) {
+        let options = self.shared().state::<Options>();
+        let path = match &options.keys {
+            KeysFrom::File(path) => path.clone(),
+            KeysFrom::Memory => return Err(RekeyError::NoFile),
+            KeysFrom::Nowhere => return Err(RekeyError::NoKeyring),
+        };
+        let keyring = match Keyring::read(&path, &options.cluster) {
             Ok(keyring) => keyring,
             Err(fault) => return Err(RekeyError::Keyring { path, fault }),
         };
         if keyring.plain && self.query(|view, _| view.trust().is_some()).await? {
             return Err(RekeyError::Plain { path });
         }
+        let replaced = self.replace_keyring(keyring, force).await?;
+        replaced.map_err(|member| RekeyError::CutsOff { path, member })
+    }
+
+    /// Replaces the keys of a node that encrypts, and announces them to the other members. To rotate
+    /// a key, give every member the old one and the new one, and then only the new one.
+    ///
+    /// It refuses keys of which a live member has none, unless `force` is set. The keys are not
+    /// stored, so pass them to the next start too.
+    pub async fn set_keys(&self, keys: Keys, force: bool) -> Result<Rekeyed, SetKeysError> {
+        let options = self.shared().state::<Options>();
+        if matches!(options.keys, KeysFrom::Nowhere) {
+            return Err(SetKeysError::NotEncrypting);
+        }
+
+        let keyring = keys.derive(&options.cluster)?;
+        if keyring.plain && self.query(|view, _| view.trust().is_some()).await? {
+            return Err(SetKeysError::Plain);
+        }
+
+        let replaced = self.replace_keyring(keyring, force).await?;
+        replaced.map_err(|member| SetKeysError::CutsOff { member })
+    }
+
+    /// The inner error names a member that would be cut off.
+    async fn replace_keyring(
+        &self,
+        keyring: Keyring,
+        force: bool,
+    ) -> Result<Result<Rekeyed, String>, Stopped> {
         let (reply, replied) = oneshot::channel();
         self.handle
             .send_request(DriverRequest::Keys(KeyRequest::Replace { keyring, force, reply }))
             .await?;
-        let replaced = replied.await.map_err(|_| Stopped)?;
-        replaced.map_err(|member| RekeyError::CutsOff { path, member })
+        replied.await.map_err(|_| Stopped)
     }
 
     /// The keys of this node, the newest first. If it can reach no member because it has none of

@@ -1,24 +1,108 @@
-//! Carries messages between nodes, and drops those of strangers before the core sees them.
+//! Runs a node over your own connections: QUIC, a service mesh, or a port that you already serve.
 //!
-//! | module | contains |
-//! |---|---|
-//! | `allowed` | the allow list of networks |
-//! | `secure` | keys, encryption, and the proof of a sender |
-//! | `certified` | the exchange of certificates on a connection |
-//! | `stream` | a connection with one request and its response |
-//! | `lasting` | connections that stay open, for the protocols of subsystems |
+//! Implement the two methods of [`Transport`], and give it to
+//! [`Builder::transport`](crate::Builder::transport). A transport only moves bytes. Timeouts,
+//! retries, encryption, signatures, locks and the store work on top of it as they do on [`Sockets`].
+//!
+//! # Example
+//!
+//! This transport connects the nodes of one process through pipes:
+//!
+//! ```
+//! use std::collections::HashMap;
+//! use std::io::{self, ErrorKind::ConnectionRefused};
+//! use std::net::SocketAddr;
+//! use std::sync::{Arc, Mutex};
+//!
+//! use tidings::Node;
+//! use tidings::transport::{Listening, Stream, Transport};
+//! use tokio::sync::mpsc;
+//!
+//! struct Pipes {
+//!     addr: SocketAddr,
+//!     nodes: Arc<Mutex<HashMap<SocketAddr, mpsc::Sender<(Stream, SocketAddr)>>>>,
+//! }
+//!
+//! impl Transport for Pipes {
+//!     async fn listen(&self) -> io::Result<Listening> {
+//!         let (sender, receiver) = mpsc::channel(64);
+//!         self.nodes.lock().unwrap().insert(self.addr, sender);
+//!         Ok(Listening::new(self.addr, receiver))
+//!     }
+//!
+//!     async fn connect(&self, to: SocketAddr) -> io::Result<Stream> {
+//!         let peer = self.nodes.lock().unwrap().get(&to).cloned().ok_or(ConnectionRefused)?;
+//!         let (near, far) = tokio::io::duplex(64 * 1024);
+//!         // A node that has stopped has dropped its receiver.
+//!         peer.send((Stream::new(far), self.addr)).await.map_err(|_| ConnectionRefused)?;
+//!         Ok(Stream::new(near))
+//!     }
+//! }
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let nodes = Arc::default();
+//! let pipes = |host| Pipes { addr: ([10, 0, 0, host], 1).into(), nodes: Arc::clone(&nodes) };
+//!
+//! let a = Node::builder("a").transport(pipes(1)).plaintext().start().await?;
+//! let b = Node::builder("b").transport(pipes(2)).plaintext().join([a.addr()]).start().await?;
+//! b.joined().await?;
+//! assert_eq!(b.members().healthy().count(), 2);
+//!
+//! // Put this into a test. It needs the feature `testing`.
+//! tidings::testing::check_transport(pipes(3), pipes(4)).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! # Addresses
+//!
+//! Members know each other by a [`SocketAddr`](std::net::SocketAddr), which only the transport
+//! interprets. If your peers have paths or public keys instead, give each node a made-up address,
+//! and map it in [`Transport::connect`]. Give each its own IP address, because some limits count by
+//! it. Host names in [`Builder::join`](crate::Builder::join) are resolved by the system.
+//!
+//! # With or without datagrams
+//!
+//! A node opens a [`Stream`] for each join or sync, and keeps some open for locks and the store.
+//! Probes and gossip are datagrams. If your network has those, implement [`Datagrams`] too.
+//!
+//! Otherwise there is nothing to do. The node then keeps a stream open to each member that it has
+//! sent to in the last five minutes, and replaces one that stalls. So expect two streams for each
+//! other member, one in each direction. Every member must be able to connect to every other one.
+//!
+//! # Security
+//!
+//! With [`Builder::keys`](crate::Builder::keys), the node encrypts what it gives to the transport,
+//! and refuses strangers. If the transport does both already, as mutual TLS does, say so with
+//! [`Builder::plaintext`](crate::Builder::plaintext). [Signatures](crate::signatures) need keys.
+
+// The private modules run on top of any transport, and drop the messages of strangers before the
+// core sees them.
+//
+// | module | contains |
+// |---|---|
+// | `allowed` | the allow list of networks |
+// | `secure` | keys, encryption, and the proof of a sender |
+// | `certified` | the exchange of certificates on a connection |
+// | `stream` | a connection with one request and its response |
+// | `lasting` | connections that stay open, for the protocols of subsystems |
+// | `tunnel` | datagrams over those connections |
 
 pub(crate) mod allowed;
 pub(crate) mod certified;
 pub(crate) mod lasting;
 pub(crate) mod secure;
 pub(crate) mod stream;
+pub(crate) mod tunnel;
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidings_proto::io::Stats;
 
+pub use crate::host::network::{Datagrams, Listener, Listening, Transport};
+pub use crate::host::sockets::Sockets;
+pub use crate::host::stream::Stream;
 use crate::transport::secure::packet::Dropped;
 
 /// Counters of packets that the sockets lost.

@@ -1,4 +1,4 @@
-//! Requests and responses over TCP: one exchange per connection, unless it opens a lasting stream.
+//! Requests and responses on streams: one exchange for each, unless it opens a lasting stream.
 //! Each message starts with its length (4 bytes, little-endian), and its size and time are limited.
 
 use std::io;
@@ -18,7 +18,8 @@ use super::Losses;
 use super::certified::{self, Distrust};
 use super::lasting::Streams;
 use super::lasting::opening::Verdict;
-use crate::host::{Connection, Host};
+use crate::host::Host;
+use crate::host::stream::Stream;
 use crate::transport::secure::StreamKeys;
 use crate::transport::secure::credentials;
 use crate::transport::secure::gate::{Certified, Notice};
@@ -89,31 +90,32 @@ impl From<Fault> for Unanswered {
 /// Sends a request and reads the response within `limit`. Under `require`, the node at the address
 /// must have the name, if there is one.
 pub(crate) async fn exchange(
-    host: &Host,
+    streams: &Streams,
     to: (Option<&str>, SocketAddr),
     message: Vec<u8>,
     keys: StreamKeys,
     limit: Duration,
 ) -> Result<Received, Unanswered> {
-    let asked = timeout(limit, ask(host, to, &message, &keys)).await;
+    let asked = timeout(limit, ask(streams, to, &message, &keys)).await;
     asked.unwrap_or(Err(RequestError::Timeout.into())).map(|(_, response, _)| response)
 }
 
 /// Makes an exchange, and also returns its connection, with its key if it is encrypted.
 pub(super) async fn ask(
-    host: &Host,
+    streams: &Streams,
     (name, to): (Option<&str>, SocketAddr),
     message: &[u8],
     keys: &StreamKeys,
-) -> Result<(Connection, Received, Option<Agreed>), Unanswered> {
+) -> Result<(Stream, Received, Option<Agreed>), Unanswered> {
     if !keys.allowed.allows(to) {
         return Err(RequestError::Broken.into());
     }
-    let mut stream = connect_to(host, to).await?;
+    let mut stream = connect_to(streams, to).await?;
     if !keys.ring.keys.is_empty() {
         let challenge = ask_for_challenge(&mut stream).await.map_err(broken)?;
         if let Some(key) = challenge.shared_key(&keys.ring).cloned() {
             let mut agreed = Agreed { key, challenge, peer: None };
+            let host = &streams.host;
             let mut link =
                 Link { stream: &mut stream, addr: to, host, keys, asked: Instant::now() };
             if let Some(gate) = &keys.gate {
@@ -130,17 +132,17 @@ pub(super) async fn ask(
                 ..RequestError::NoSharedKey.into()
             });
         }
-        stream = connect_to(host, to).await?;
+        stream = connect_to(streams, to).await?;
     }
     let bytes = exchange_plain(&mut stream, message).await?;
     Ok((stream, Received::plain(to, bytes), None))
 }
 
 /// Sends the head of an empty request, so that the peer can report which key it lacks.
-async fn show_newest_key(stream: &mut Connection, keys: &StreamKeys, challenge: &Challenge) {
+async fn show_newest_key(stream: &mut Stream, keys: &StreamKeys, challenge: &Challenge) {
     if let Some(key) = keys.ring.keys.last() {
         let request = handshake::encrypt(key, keys.head(), challenge, Message::Request, &[]);
-        let _ = stream.write_all(&request[..handshake::PROOF_BYTES]).await; // only a hint
+        let _ = stream.send(&request[..handshake::PROOF_BYTES]).await; // only a hint
     }
 }
 
@@ -148,8 +150,8 @@ fn broken<E>(_: E) -> RequestError {
     RequestError::Broken
 }
 
-async fn exchange_plain(stream: &mut Connection, message: &[u8]) -> Result<Vec<u8>, RequestError> {
-    stream.write_all(&framed(message)).await.map_err(broken)?;
+async fn exchange_plain(stream: &mut Stream, message: &[u8]) -> Result<Vec<u8>, RequestError> {
+    stream.send(&framed(message)).await.map_err(broken)?;
     let len = stream.read_u32_le().await.map_err(broken)?;
     if len == 0 {
         return Err(RequestError::NoSharedKey);
@@ -157,8 +159,8 @@ async fn exchange_plain(stream: &mut Connection, message: &[u8]) -> Result<Vec<u
     read_bytes(stream, len as usize).await.map_err(broken)
 }
 
-async fn ask_for_challenge(stream: &mut Connection) -> io::Result<Challenge> {
-    stream.write_all(&[0; LENGTH_BYTES]).await?;
+async fn ask_for_challenge(stream: &mut Stream) -> io::Result<Challenge> {
+    stream.send(&[0; LENGTH_BYTES]).await?;
     let mut first = [0; CHALLENGE_BYTES];
     stream.read_exact(&mut first).await?;
     let mut bytes = first.to_vec();
@@ -210,7 +212,7 @@ enum Opening {
 
 impl Opening {
     /// Reads the rest of the request.
-    async fn read(&self, stream: &mut Connection, from: SocketAddr) -> Result<Received, Fault> {
+    async fn read(&self, stream: &mut Stream, from: SocketAddr) -> Result<Received, Fault> {
         let (agreed, proof) = match self {
             Opening::Plain { len } => {
                 return Ok(Received::plain(from, read_bytes(stream, *len).await?));
@@ -249,7 +251,7 @@ pub(super) struct Proof {
 }
 
 impl Proof {
-    pub(super) async fn read(&self, stream: &mut Connection) -> Result<Vec<u8>, Fault> {
+    pub(super) async fn read(&self, stream: &mut Stream) -> Result<Vec<u8>, Fault> {
         let message = read_bytes(stream, self.proven.bytes).await?;
         self.proven.open(message).ok_or(Fault::Dropped(Dropped::Broken))
     }
@@ -261,7 +263,7 @@ impl Proof {
 
 /// An encrypted connection after its challenge.
 pub(super) struct Link<'a> {
-    pub(super) stream: &'a mut Connection,
+    pub(super) stream: &'a mut Stream,
     /// The address of the peer.
     pub(super) addr: SocketAddr,
     pub(super) host: &'a Host,
@@ -279,7 +281,7 @@ impl Link<'_> {
         message: (Content, Message, &[u8]),
     ) -> Result<u64, Fault> {
         let head = self.keys.head();
-        self.stream.write_all(&handshake::encrypt_content(key, head, challenge, message)).await?;
+        self.stream.send(&handshake::encrypt_content(key, head, challenge, message)).await?;
         Ok(head.number)
     }
 
@@ -317,7 +319,7 @@ pub(crate) struct Progress {
 /// Serves one connection: reads a request, passes it to the loop, and writes the response. Returns
 /// why the peer was refused.
 pub(crate) async fn serve(
-    mut stream: Connection,
+    mut stream: Stream,
     from: SocketAddr,
     lasting: Arc<Streams>,
     keys: StreamKeys,
@@ -339,7 +341,7 @@ pub(crate) async fn serve(
             if matches!(admission, Err(Verdict::LacksRole)) {
                 losses.rejected.fetch_add(1, Ordering::Relaxed);
             }
-            stream.write_all(&opening.wrap(&verdict, &keys)).await?;
+            stream.send(&opening.wrap(&verdict, &keys)).await?;
             let Ok(admission) = admission else { return Ok(stream.shutdown().await?) };
             return Ok(lasting.serve(
                 (stream, from),
@@ -352,7 +354,7 @@ pub(crate) async fn serve(
         let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
         requests.send(Incoming { message, answer }).await.map_err(|_| gone())?;
         let response = answered.await.map_err(|_| gone())?;
-        stream.write_all(&opening.wrap(&response, &keys)).await?;
+        stream.send(&opening.wrap(&response, &keys)).await?;
         Ok(stream.shutdown().await?)
     };
     // A connection that is closed without a byte may be the health check of a load balancer.
@@ -383,7 +385,7 @@ pub(crate) async fn serve(
 
 /// Reads only as much as necessary to decide whether the peer may send more.
 async fn open(
-    (stream, addr): (&mut Connection, SocketAddr),
+    (stream, addr): (&mut Stream, SocketAddr),
     host: &Host,
     keys: &StreamKeys,
     progress: &Progress,
@@ -395,13 +397,13 @@ async fn open(
     }
     if len != 0 {
         // An empty response, so the peer can report that it needs a key.
-        stream.write_all(&[0; LENGTH_BYTES]).await?;
+        stream.send(&[0; LENGTH_BYTES]).await?;
         return Err(Fault::Dropped(Dropped::Plain));
     }
     let challenge = Challenge::new(&keys.ring, keys.plain, host.random()?);
     let challenge = if keys.gate.is_some() { challenge.signing() } else { challenge };
     let mut link = Link { stream, addr, host, keys, asked: Instant::now() };
-    link.stream.write_all(&challenge.bytes).await?;
+    link.stream.send(&challenge.bytes).await?;
     let first = link.read_proof(&challenge, Message::Request, None).await?;
     let mut agreed = Agreed { key: first.proven.key().clone(), challenge, peer: None };
     let proof = match &keys.gate {
@@ -412,8 +414,8 @@ async fn open(
     Ok(Opening::Encrypted { agreed, proof })
 }
 
-async fn connect_to(host: &Host, to: SocketAddr) -> Result<Connection, RequestError> {
-    host.connect(to).await.map_err(|e| match e.kind() {
+async fn connect_to(streams: &Streams, to: SocketAddr) -> Result<Stream, RequestError> {
+    streams.transport.connect(to).await.map_err(|e| match e.kind() {
         io::ErrorKind::ConnectionRefused => RequestError::Refused,
         io::ErrorKind::TimedOut => RequestError::Timeout,
         _ => RequestError::Broken,
@@ -429,7 +431,7 @@ fn framed(message: &[u8]) -> Vec<u8> {
 }
 
 /// Allocates memory as bytes arrive, not for the length that the peer claims.
-async fn read_bytes(stream: &mut Connection, len: usize) -> Result<Vec<u8>, Fault> {
+async fn read_bytes(stream: &mut Stream, len: usize) -> Result<Vec<u8>, Fault> {
     if len > MESSAGE_BYTES_MAX {
         return Err(Fault::Oversized(len));
     }

@@ -18,6 +18,8 @@ use super::pipe::{Pipe, connect};
 use super::{MachineState, Network};
 use crate::errors::StartError;
 use crate::host::disk::Recovered;
+use crate::host::network::{self, Listening, Transport};
+use crate::host::stream::Stream;
 
 use super::disk::MemoryDisk;
 
@@ -63,18 +65,18 @@ impl Machine {
         self.network.lock().machines[self.at].ip
     }
 
-    /// Only the port of the address counts.
-    pub(crate) fn bind(
-        &self,
-        wanted: SocketAddr,
-    ) -> Result<(SocketAddr, Datagrams, Listener), StartError> {
-        let port = if wanted.port() == 0 { DEFAULT_PORT } else { wanted.port() };
+    /// The transport of a node on this machine. 0 stands for the usual port.
+    pub(crate) fn port(&self, number: u16) -> Port {
+        Port { machine: self.clone(), number: if number == 0 { DEFAULT_PORT } else { number } }
+    }
+
+    fn bind(&self, port: u16) -> io::Result<Listening> {
         let addr = SocketAddr::from((self.ip(), port));
         let mut state = self.network.lock();
         let start = state.next_number();
         let (machine, never) = (&mut state.machines[self.at], Instant::now() + NEVER);
         if machine.running.is_some() {
-            return Err(StartError::Bind { addr, source: io::ErrorKind::AddrInUse.into() });
+            return Err(io::ErrorKind::AddrInUse.into());
         }
         machine.running = Some(Running {
             start,
@@ -88,11 +90,12 @@ impl Machine {
             task: None,
         });
         let datagrams = Datagrams { machine: self.clone(), start, port };
-        Ok((addr, datagrams, Listener { machine: self.clone(), start }))
+        let listener = Listener { machine: self.clone(), start };
+        Ok(Listening::new(addr, listener).with_datagrams(datagrams))
     }
 
     /// Opens a connection. Across a partition, it waits until the partition ends.
-    pub(crate) async fn connect(&self, to: SocketAddr) -> io::Result<Pipe> {
+    async fn connect(&self, to: SocketAddr) -> io::Result<Pipe> {
         loop {
             let round_trip = {
                 let mut state = self.network.lock();
@@ -237,56 +240,61 @@ impl Running {
     }
 }
 
+/// A port of a machine.
+pub(crate) struct Port {
+    machine: Machine,
+    number: u16,
+}
+
+impl Transport for Port {
+    async fn listen(&self) -> io::Result<Listening> {
+        self.machine.bind(self.number)
+    }
+
+    async fn connect(&self, to: SocketAddr) -> io::Result<Stream> {
+        self.machine.connect(to).await.map(Stream::new)
+    }
+}
+
 /// The datagrams of one node.
 #[derive(Debug)]
-pub(crate) struct Datagrams {
+struct Datagrams {
     machine: Machine,
     start: u64,
     port: u16,
 }
 
-impl Datagrams {
-    /// The length and the sender of the next datagram that has arrived.
-    pub(crate) fn poll_receive(
-        &self,
+impl network::Datagrams for Datagrams {
+    fn poll_receive(
+        &mut self,
         cx: &mut Context<'_>,
         buffer: &mut [u8],
-    ) -> Poll<(usize, SocketAddr)> {
+    ) -> Poll<io::Result<(usize, SocketAddr)>> {
         let next = self.machine.running(self.start, |running| running.poll_packet(cx));
         let Packet { from, bytes, .. } = ready!(next.unwrap_or(Poll::Pending));
         buffer[..bytes.len()].copy_from_slice(&bytes);
-        Poll::Ready((bytes.len(), from))
+        Poll::Ready(Ok((bytes.len(), from)))
     }
 
-    pub(crate) fn send(&self, bytes: &[u8], to: SocketAddr) {
+    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
         let mut state = self.machine.network.lock();
         let from = SocketAddr::from((state.machines[self.machine.at].ip, self.port));
         let Some(at) = state.at(to).filter(|&at| state.connects(self.machine.at, at)) else {
-            return;
+            return Ok(());
         };
         let (loss, delay) = (state.loss, state.draw_delay());
         if loss > 0.0 && state.rng.chance(loss) {
-            return;
+            return Ok(());
         }
         let number = state.next_number();
         let running = state.machines[at].running.as_mut().filter(|r| r.port == to.port());
-        let Some(running) = running else { return };
+        let Some(running) = running else { return Ok(()) };
         let arrives = Instant::now() + delay;
         if running.inbox.peek().is_none_or(|next| arrives < next.0.arrives) {
             running.arrival.as_mut().reset(arrives);
         }
         running.inbox.push(Reverse(Packet { arrives, number, from, bytes: bytes.to_vec() }));
-    }
-}
-
-impl Drop for Datagrams {
-    /// The node has ended, so the machine is free.
-    fn drop(&mut self) {
-        let mut state = self.machine.network.lock();
-        let running = &mut state.machines[self.machine.at].running;
-        let ended = running.take_if(|running| running.start == self.start);
-        drop(state); // open connections take the lock when they are dropped
-        drop(ended);
+        Ok(())
     }
 }
 
@@ -304,18 +312,30 @@ pub(super) fn poll_at(
 }
 
 #[derive(Debug)]
-pub(crate) struct Listener {
+struct Listener {
     machine: Machine,
     start: u64,
 }
 
-impl Listener {
-    pub(crate) fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<(Pipe, SocketAddr)> {
+impl network::Listener for Listener {
+    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
         let next = self.machine.running(self.start, |running| {
             running.wait(cx);
             running.backlog.pop_front()
         });
-        next.flatten().map_or(Poll::Pending, Poll::Ready)
+        let Some((pipe, from)) = next.flatten() else { return Poll::Pending };
+        Poll::Ready(Ok((Stream::new(pipe), from)))
+    }
+}
+
+impl Drop for Listener {
+    /// The node has ended, so the machine is free.
+    fn drop(&mut self) {
+        let mut state = self.machine.network.lock();
+        let running = &mut state.machines[self.machine.at].running;
+        let ended = running.take_if(|running| running.start == self.start);
+        drop(state); // open connections take the lock when they are dropped
+        drop(ended);
     }
 }
 

@@ -29,6 +29,7 @@ use self::machine::{Machine, Running};
 pub use self::snapshots::Snapshot;
 #[cfg(doc)]
 use crate::Builder;
+use crate::host::network::Transport;
 use crate::mutex::locked;
 
 /// A network in memory. Each node runs on a machine of its own, which is named after it.
@@ -224,6 +225,19 @@ impl Network {
             machine.paused = false;
             machine.running.iter_mut().for_each(Running::resume);
         }
+    }
+
+    /// The transport of this machine, at port 7946. The machine is added if it is new.
+    ///
+    /// To test a transport that wraps another one, wrap this, and give the result to
+    /// [`Builder::transport`] of the node with the same name. The faults of this network then apply
+    /// to it. Nodes on any other transport belong on [`Node::builder`](crate::Node::builder).
+    pub fn transport(&self, machine: &str) -> impl Transport + use<> {
+        self.add_machine(machine);
+        let mut state = self.lock();
+        let at = state.places(machine)[0];
+        let began = *state.began.get_or_insert_with(Instant::now);
+        Machine { network: self.clone(), at, began }.port(0)
     }
 
     /// Adds a machine, unless there is one of this name.

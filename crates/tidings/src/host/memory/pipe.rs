@@ -11,7 +11,6 @@ use tokio::time::{Instant, Sleep};
 
 use super::machine::poll_at;
 use super::{Network, RETRANSMITTED_AFTER};
-use crate::host::ByteStream;
 use crate::mutex::locked;
 
 /// One end of a connection.
@@ -61,13 +60,6 @@ impl Flow {
         if !std::mem::replace(&mut self.ended, true) {
             self.push(Instant::now(), Vec::new());
         }
-    }
-}
-
-impl ByteStream for Pipe {
-    #[cfg(feature = "store")]
-    fn move_here(self: Box<Self>) -> io::Result<crate::host::Connection> {
-        Ok(self)
     }
 }
 

@@ -57,7 +57,7 @@ impl Sender {
                 written => rest = &rest[written..],
             }
         }
-        Ok(())
+        poll_fn(|cx| self.socket.poll_flush(cx)).await
     }
 }
 

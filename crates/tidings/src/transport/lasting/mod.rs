@@ -45,7 +45,10 @@ pub(crate) use self::peer::StreamPeer;
 use self::socket::{Socket, Traffic};
 use super::certified::Distrust;
 use super::stream::{self, Unanswered};
-use crate::host::{Connection, Host};
+use super::tunnel;
+use crate::host::Host;
+use crate::host::any_transport::AnyTransport;
+use crate::host::stream::Stream;
 use crate::mutex::locked;
 use crate::transport::secure::StreamKeys;
 use crate::transport::secure::gate::Certified;
@@ -55,6 +58,7 @@ use crate::transport::secure::keyring::KeyId;
 /// The lasting streams of one node, both those that it has opened and those that it serves.
 pub(crate) struct Streams {
     pub(crate) host: Host,
+    pub(super) transport: AnyTransport,
     name: String,
     cluster: HashKey,
     state: Mutex<State>,
@@ -69,11 +73,13 @@ struct State {
     protocols: BTreeMap<u8, Served>,
     open: Vec<OpenStream>,
     serving: JoinSet<()>,
+    serving_tunnels: JoinSet<()>,
 }
 
 /// What decides whether a stream may stay open.
 struct OpenStream {
     socket: Weak<Socket>,
+    protocol: u8,
     addr: SocketAddr,
     /// `None` for plaintext.
     key: Option<KeyId>,
@@ -82,11 +88,13 @@ struct OpenStream {
     role: Option<certificate::Role>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     /// The protocols are not known yet.
     Starting,
     Running,
+    /// The subsystems have stopped, but the node still gossips that it leaves.
+    OnlyTunnels,
     Closed,
 }
 
@@ -122,12 +130,24 @@ pub(crate) struct Admission {
 }
 
 impl Streams {
-    pub(crate) fn new(host: Host, name: &str, cluster: &str, keys: StreamKeys) -> Streams {
-        let (protocols, open, serving) = (BTreeMap::new(), Vec::new(), JoinSet::new());
-        let state = Mutex::new(State { keys, phase: Phase::Starting, protocols, open, serving });
+    pub(crate) fn new(
+        host: Host,
+        transport: AnyTransport,
+        name: &str,
+        cluster: &str,
+        keys: StreamKeys,
+    ) -> Streams {
+        let state = Mutex::new(State {
+            keys,
+            phase: Phase::Starting,
+            protocols: BTreeMap::new(),
+            open: Vec::new(),
+            serving: JoinSet::new(),
+            serving_tunnels: JoinSet::new(),
+        });
         let (name, cluster) = (name.to_owned(), HashKey::for_cluster(cluster));
         let (expires_ms, traffic) = (AtomicU64::new(u64::MAX), Arc::default());
-        Streams { host, name, cluster, state, expires_ms, traffic }
+        Streams { host, transport, name, cluster, state, expires_ms, traffic }
     }
 
     /// Adds the bytes of these streams, which the core does not see.
@@ -144,9 +164,13 @@ impl Streams {
         }
         state.phase = Phase::Running;
         for (protocol, handler) in protocols {
-            let lanes = protocol.budgets.iter().map(|&it| Arc::new(Semaphore::new(it))).collect();
-            state.protocols.insert(protocol.number, Served { protocol, lanes, handler });
+            state.protocols.insert(protocol.number, Served::new(protocol, handler));
         }
+    }
+
+    /// Accepts streams of this protocol even before [`Streams::start`].
+    pub(super) fn accept_at_once(&self, protocol: Protocol, handler: Handler) {
+        locked(&self.state).protocols.insert(protocol.number, Served::new(protocol, handler));
     }
 
     /// Opens a stream to the node of this name. The error has the kind `Unsupported` if that node
@@ -157,20 +181,39 @@ impl Streams {
         protocol: Protocol,
         lane: u8,
     ) -> io::Result<(Sender, Receiver)> {
+        self.open((Some(name), to), protocol, lane).await
+    }
+
+    /// Opens a stream to whichever node has this address.
+    pub(super) async fn connect_to_any(
+        &self,
+        to: SocketAddr,
+        protocol: Protocol,
+    ) -> io::Result<(Sender, Receiver)> {
+        self.open((None, to), protocol, 0).await
+    }
+
+    async fn open(
+        &self,
+        (name, to): (Option<&str>, SocketAddr),
+        protocol: Protocol,
+        lane: u8,
+    ) -> io::Result<(Sender, Receiver)> {
         let keys = locked(&self.state).keys.clone();
         if !keys.allowed.allows(to) {
             let text = "its address is outside the allowed networks";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
         }
         let random = self.host.random()?;
-        let opening = Opening { protocol: protocol.number, lane, random, name: name.to_owned() };
+        let wanted = name.unwrap_or_default().to_owned();
+        let opening = Opening { protocol: protocol.number, lane, random, name: wanted };
         let request = opening.encode(&self.cluster, keys.me);
-        let asked = stream::ask(&self.host, (Some(name), to), &request, &keys);
+        let asked = stream::ask(self, (name, to), &request, &keys);
         let asked = timeout(OPENING_LIMIT, asked).await;
         let (connection, response, agreed) = asked.map_err(io::Error::from)?.map_err(io_error)?;
         Verdict::read(&response.bytes, &self.cluster)?;
         let codec = Codec::new(agreed.as_ref(), &request, Role::Client, protocol.message_bytes_max);
-        self.adopt((connection, to), agreed, codec, (protocol.role(lane), None))
+        self.adopt((connection, to), agreed, codec, (protocol, lane), None)
     }
 
     /// Decides about a request, and returns the response. `None` if it does not open a stream of
@@ -182,9 +225,10 @@ impl Streams {
     ) -> Option<(Vec<u8>, Result<Admission, Verdict>)> {
         let opening = Opening::decode(request, &self.cluster)?;
         let state = locked(&self.state);
+        let is_for_any = opening.protocol == TUNNEL;
         let admitted = match state.protocols.get(&opening.protocol) {
-            _ if opening.name != self.name => Err(Verdict::OtherNode),
-            _ if state.phase != Phase::Running => Err(Verdict::Busy),
+            _ if opening.name != self.name && !is_for_any => Err(Verdict::OtherNode),
+            None if state.phase != Phase::Running => Err(Verdict::Busy),
             None => Err(Verdict::Unsupported),
             Some(served) if !has_role(&state.keys, peer, served.protocol.role(opening.lane)) => {
                 Err(Verdict::LacksRole)
@@ -198,19 +242,23 @@ impl Streams {
     /// Gives a connection to its protocol, after the response to `request` was sent.
     pub(crate) fn serve(
         &self,
-        connection: (Connection, SocketAddr),
+        connection: (Stream, SocketAddr),
         agreed: Option<Agreed>,
         request: &[u8],
         Admission { protocol, lane, place, handler }: Admission,
     ) -> io::Result<()> {
         let codec = Codec::new(agreed.as_ref(), request, Role::Server, protocol.message_bytes_max);
         let (sender, receiver) =
-            self.adopt(connection, agreed, codec, (protocol.role(lane), Some(place)))?;
+            self.adopt(connection, agreed, codec, (protocol, lane), Some(place))?;
         let served = handler(sender, receiver);
         let mut state = locked(&self.state);
-        while state.serving.try_join_next().is_some() {}
-        if state.phase == Phase::Running {
-            state.serving.spawn(served);
+        if state.phase.allows(protocol.number) {
+            let tasks = match protocol.number {
+                TUNNEL => &mut state.serving_tunnels,
+                _ => &mut state.serving,
+            };
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn(served);
         }
         Ok(())
     }
@@ -257,34 +305,62 @@ impl Streams {
         close_all(outdated);
     }
 
-    /// Closes all streams for good, and returns the tasks that served them.
+    /// Closes all streams for good, and returns the tasks that served those of subsystems.
     pub(crate) fn close(&self) -> JoinSet<()> {
-        let mut state = locked(&self.state);
-        state.phase = Phase::Closed;
-        let (open, serving) = (std::mem::take(&mut state.open), std::mem::take(&mut state.serving));
-        // A handler may hold these streams.
-        let _protocols = std::mem::take(&mut state.protocols);
-        drop(state);
-        close_all(open);
+        let serving = self.close_subsystems();
+        self.enter(Phase::Closed);
+        let _tunnels = std::mem::take(&mut locked(&self.state).serving_tunnels);
         serving
+    }
+
+    /// As [`Streams::close`], but keeps the streams that carry datagrams.
+    pub(crate) fn close_subsystems(&self) -> JoinSet<()> {
+        self.enter(Phase::OnlyTunnels);
+        std::mem::take(&mut locked(&self.state).serving)
+    }
+
+    /// Ends the streams and the protocols that this phase does not allow.
+    fn enter(&self, phase: Phase) {
+        let mut state = locked(&self.state);
+        state.phase = state.phase.max(phase);
+        let ended = state.open.extract_if(.., |open| !phase.allows(open.protocol)).collect();
+        // A handler may hold these streams.
+        let _protocols: Vec<_> =
+            state.protocols.extract_if(.., |&number, _| !phase.allows(number)).collect();
+        drop(state);
+        close_all(ended);
     }
 
     fn adopt(
         &self,
-        (connection, addr): (Connection, SocketAddr),
+        (connection, addr): (Stream, SocketAddr),
         agreed: Option<Agreed>,
         codec: Codec,
-        (role, place): (Option<certificate::Role>, Option<OwnedSemaphorePermit>),
+        (protocol, lane): (Protocol, u8),
+        place: Option<OwnedSemaphorePermit>,
     ) -> io::Result<(Sender, Receiver)> {
         connection.make_lasting()?;
-        let socket = Socket::new(connection, place, self.traffic.clone());
+        // The core has counted its datagrams already.
+        let is_counted = protocol.number == TUNNEL;
+        let traffic = if is_counted { Arc::default() } else { self.traffic.clone() };
+        let socket = Socket::new(connection, place, traffic);
+        let role = protocol.role(lane);
         let key = agreed.as_ref().map(|it| it.key.id);
         let peer = agreed.and_then(|agreed| agreed.peer);
         let certificate = peer.as_ref().map(|peer| peer.certificate.clone());
-        let open = OpenStream { socket: Arc::downgrade(&socket), addr, key, peer, role };
+        let open = OpenStream {
+            socket: Arc::downgrade(&socket),
+            protocol: protocol.number,
+            addr,
+            key,
+            peer,
+            role,
+        };
         let mut state = locked(&self.state);
         // The key may have been removed, or the certificate revoked, during the handshake.
-        if state.phase == Phase::Closed || !open.is_allowed(&state.keys, self.host.wall_ms()) {
+        if !state.phase.allows(protocol.number)
+            || !open.is_allowed(&state.keys, self.host.wall_ms())
+        {
             return Err(socket::closed());
         }
         // Looking only when the list would grow keeps the cost for each stream constant.
@@ -297,6 +373,16 @@ impl Streams {
         state.open.push(open);
         let requires = state.keys.gate.as_ref().map(|gate| gate.requires.clone());
         Ok(halves::split(socket, StreamPeer { requires, certificate }, codec))
+    }
+}
+
+impl Phase {
+    fn allows(self, protocol: u8) -> bool {
+        match self {
+            Phase::Starting | Phase::Running => true,
+            Phase::OnlyTunnels => protocol == TUNNEL,
+            Phase::Closed => false,
+        }
     }
 }
 
@@ -321,6 +407,11 @@ impl Protocol {
 }
 
 impl Served {
+    fn new(protocol: Protocol, handler: Handler) -> Served {
+        let lanes = protocol.budgets.iter().map(|&budget| Arc::new(Semaphore::new(budget)));
+        Served { protocol, lanes: lanes.collect(), handler }
+    }
+
     fn admit(&self, lane: u8) -> Result<Admission, Verdict> {
         let budget = self.lanes.get(usize::from(lane)).ok_or(Verdict::Unsupported)?;
         let place = budget.clone().try_acquire_owned().map_err(|_| Verdict::Busy)?;
@@ -357,5 +448,6 @@ fn io_error(unanswered: Unanswered) -> io::Error {
     }
 }
 
+const TUNNEL: u8 = tunnel::PROTOCOL.number;
 /// Time from the first packet of a stream to its verdict.
 const OPENING_LIMIT: Duration = Duration::from_secs(10);

@@ -18,7 +18,8 @@ pub(crate) struct Opening {
     pub(crate) lane: u8,
     /// Gives the stream keys of its own, even if the challenge was used before.
     pub(crate) random: [u8; 16],
-    /// The node that the client wants to reach. Another one may have its address by now.
+    /// The node that the client wants to reach. Another one may have its address by now. It is
+    /// empty if any node will do.
     pub(crate) name: String,
 }
 

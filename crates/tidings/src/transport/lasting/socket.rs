@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::host::Connection;
+use crate::host::stream::Stream;
 use crate::mutex::locked;
 
 /// `None` once it is closed. Closing does not depend on its users, which may be waiting elsewhere.
@@ -24,7 +24,7 @@ pub(super) struct Traffic {
 
 struct Open {
     traffic: Arc<Traffic>,
-    connection: Connection,
+    connection: Stream,
     reader: Option<Waker>,
     writer: Option<Waker>,
     /// Its place in the budget of its lane, if this node has accepted it.
@@ -33,7 +33,7 @@ struct Open {
 
 impl Socket {
     pub(super) fn new(
-        connection: Connection,
+        connection: Stream,
         place: Option<OwnedSemaphorePermit>,
         traffic: Arc<Traffic>,
     ) -> Arc<Socket> {
@@ -69,6 +69,14 @@ impl Socket {
         }
         open.writer = written.is_pending().then(|| cx.waker().clone());
         written
+    }
+
+    pub(super) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut open = locked(&self.0);
+        let open = open.as_mut().ok_or_else(closed)?;
+        let flushed = Pin::new(&mut open.connection).poll_flush(cx);
+        open.writer = flushed.is_pending().then(|| cx.waker().clone());
+        flushed
     }
 
     /// An error closes the connection.

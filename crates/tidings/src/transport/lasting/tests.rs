@@ -84,8 +84,9 @@ async fn the_system_sends_at_once_and_watches_the_peer() {
     let _client =
         crate::host::sockets::connect(listener.local_addr().unwrap(), None).await.unwrap();
     let (accepted, _) = listener.accept().await.unwrap();
-    crate::host::ByteStream::make_lasting(&accepted).unwrap();
-    let socket = socket2::SockRef::from(&accepted);
+    let accepted = crate::transport::Stream::new(accepted);
+    accepted.make_lasting().unwrap();
+    let socket = socket2::SockRef::from(accepted.as_tcp().unwrap());
     assert!(socket.tcp_nodelay().unwrap() && socket.keepalive().unwrap());
     assert_eq!(socket.tcp_user_timeout().unwrap(), Some(Duration::from_secs(30)));
 }
@@ -156,7 +157,7 @@ async fn a_peer_that_claims_too_much_or_stalls_in_a_message_loses_its_stream() {
     let request = opening.encode(&streams.cluster, a.id());
     for (claim, lasts) in [(ECHO.message_bytes_max + 1, 0), (10, halves::STALL_LIMIT.as_secs())] {
         let (mut connection, ..) =
-            stream::ask(&streams.host, (None, b.addr()), &request, &keys).await.unwrap();
+            stream::ask(streams, (None, b.addr()), &request, &keys).await.unwrap();
         connection.write_u32_le(claim as u32).await.unwrap();
         let began = Instant::now();
         assert_eq!(connection.read(&mut [0]).await.unwrap(), 0);

@@ -3,6 +3,7 @@
 //! | module | contains |
 //! |---|---|
 //! | `keyring` | the keyring file and the keys derived from it |
+//! | `keys` | the same keys in the memory of a program |
 //! | `cipher` | the encryption of bytes |
 //! | `packet` | the layout of encrypted datagrams, and the recognition of replays |
 //! | `handshake` | the choice of a key for a connection, and its encrypted messages |
@@ -27,6 +28,7 @@ pub(crate) mod encoding;
 pub(crate) mod gate;
 pub(crate) mod handshake;
 pub(crate) mod keyring;
+pub(crate) mod keys;
 pub(crate) mod packet;
 pub(crate) mod pairwise;
 pub(crate) mod peers;
