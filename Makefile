@@ -1,6 +1,6 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
 .PHONY: help demo demo-locks demo-store demo-sites build package release test-package test-release test-crates fix
-.PHONY: check test test-changed coverage test-integrations test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
+.PHONY: check test test-changed coverage test-integrations test-quic test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
 .PHONY: soak-year bench bench-readme reconcile predict results results-store
 
@@ -70,11 +70,18 @@ coverage:                   ## which lines the tests reach, in target/coverage/h
 test-integrations:          ## the suites in tests/, with real agents and the programs of others, and the packaging (needs root)
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
 	$(TEST) --workspace --lib -- --ignored disk::tests::room # mounts a tmpfs and a loop device
+	$(MAKE) --no-print-directory test-quic
 	./tests/run
 	./packaging/test-names
 	./packaging/test-build
 
 test-clients: test-integrations
+
+# With the whole workspace, only quinn is added to what `make test` has built.
+WITH_QUIC = --workspace --features tidings-quic/quinn
+
+test-quic:                  ## the example of a transport over QUIC
+	$(TEST) $(WITH_QUIC) --test quic
 
 verify: check-format check-python check-clippy check-docs check-api check-examples check-loads check-dependencies check-workflows ## checks formatting, lints, docs, licences and the API; changes no source
 
@@ -90,6 +97,7 @@ check-clippy:
 	done
 	$(CARGO) clippy -p tidings --all-targets --locked -- -D warnings # with the API as users see it
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
+	$(CARGO) clippy $(WITH_QUIC) --example quic --test quic --locked -- -D warnings
 
 check-docs:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc -p tidings -p tidings-proto --no-deps --locked --features consensus,serde,sites,store,testing

@@ -9,6 +9,7 @@ from pathlib import Path
 CHECKOUT = Path(__file__).resolve().parent.parent
 EXAMPLES = "crates/tidings/examples"
 USED = {"axum", "serde", "serde_json", "tempfile", "tidings", "tidings_proto", "tokio"}
+USED |= {"blake3", "hyper", "hyper_util", "socket2", "tracing"}
 
 
 def libraries() -> list[str]:

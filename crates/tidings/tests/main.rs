@@ -10,6 +10,8 @@ mod corpus;
 mod corrections;
 mod data_dir;
 mod edges;
+#[cfg(feature = "encryption")]
+mod keys;
 mod queries;
 mod reads;
 #[cfg(feature = "encryption")]
@@ -22,3 +24,4 @@ mod spectrum;
 mod strong;
 mod support;
 mod testing;
+mod transports;

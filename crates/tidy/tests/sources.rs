@@ -89,7 +89,7 @@ const PROTO_DEPENDENCIES: [&str; 6] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 15] = [
+const DIRECTION: [(&str, &[&str]); 16] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("files", &["tidings-proto"]),
     ("consensus", &["tidings-proto", "tidings-files", "tidings-consensus"]), // its tests use its features
@@ -100,6 +100,7 @@ const DIRECTION: [(&str, &[&str]); 15] = [
     ), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
     ("tidy", &[]),
+    ("quic", &["tidings"]),
     ("sim", &["tidings-proto", "tidings-settings"]),
     ("lab", &["tidings-proto", "tidings-settings", "tidings-sim"]),
     (

@@ -5,7 +5,7 @@ mod compromised;
 mod expiry;
 #[cfg(unix)]
 mod files;
-mod fixture;
+pub(crate) mod fixture;
 mod issuers;
 mod publishers;
 mod pubsub;

@@ -1,0 +1,7 @@
+//! Nodes on the transports of programs, and the check for such transports.
+
+mod axum_port;
+mod conformance;
+mod cuttable;
+mod five;
+mod streams_only;
