@@ -1,4 +1,4 @@
-//! The code of the tutorial is that of the example `greeter`, which is compiled and tested.
+//! The code of the tutorial is that of the examples `worker` and `greeter`, which are tested.
 
 use std::fs;
 
@@ -12,10 +12,12 @@ fn the_tutorial_shows_the_code_of_the_example() {
         .skip(1)
         .map(|rest| rest.split("```").next().expect("a first part").trim_end())
         .collect();
-    let [service, program, tests] = blocks[..] else { panic!("{} blocks", blocks.len()) };
-    let written = [format!("{service}\n\n{tests}\n"), format!("{program}\n")];
-    for (file, written) in ["service.rs", "main.rs"].into_iter().zip(written) {
-        let tested = read(&format!("crates/tidings/examples/greeter/{file}"));
-        assert!(tested == written, "docs/start/tutorial.md differs from examples/greeter/{file}");
+    let [worker, service, program, tests] = blocks[..] else { panic!("{} blocks", blocks.len()) };
+    let written =
+        [format!("{worker}\n"), format!("{service}\n\n{tests}\n"), format!("{program}\n")];
+    let files = ["worker.rs", "greeter/service.rs", "greeter/main.rs"];
+    for (file, written) in files.into_iter().zip(written) {
+        let tested = read(&format!("crates/tidings/examples/{file}"));
+        assert!(tested == written, "docs/start/tutorial.md differs from examples/{file}");
     }
 }
