@@ -35,7 +35,7 @@ impl<T: Transport> Transport for Cuttable<T> {
                 _ = changes.wait_for(|alone| ends.contains(alone)) => {}
                 _ = copy_bidirectional(&mut stream, &mut far) => return,
             }
-            std::future::pending().await
+            std::future::pending::<()>().await;
         });
         Ok(Stream::new(near))
     }

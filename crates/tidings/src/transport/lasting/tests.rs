@@ -84,7 +84,7 @@ async fn the_system_sends_at_once_and_watches_the_peer() {
     let _client =
         crate::host::sockets::connect(listener.local_addr().unwrap(), None).await.unwrap();
     let (accepted, _) = listener.accept().await.unwrap();
-    let accepted = crate::transport::Stream::new(accepted);
+    let accepted = Stream::new(accepted);
     accepted.make_lasting().unwrap();
     let socket = socket2::SockRef::from(accepted.as_tcp().unwrap());
     assert!(socket.tcp_nodelay().unwrap() && socket.keepalive().unwrap());
