@@ -54,7 +54,10 @@ def commands(agent: Agent, words: str = "") -> Iterator[str]:
     text = agent.run(f"{words} -h")
     for short, long in re.findall(r"^  (?:(-\w), | {4})(--[\w-]+)", text, re.MULTILINE):
         yield from (f"flag{words} {it}" for it in (short, long) if it not in ("", "-h"))
-    for name in re.findall(r"^  ([a-z][a-z-]+)(?: +[A-Z]|$)", text, re.MULTILINE):
+
+    # From 0.5 on, the first screen of the help has several commands in a line.
+    listed = agent.run("help --all") if "help --all" in text else text
+    for name in re.findall(r"^  ([a-z][a-z-]+)(?: +[A-Z]|$)", listed, re.MULTILINE):
         if name != "help":
             yield from commands(agent, f"{words} {name}")
 

@@ -31,7 +31,8 @@ One site has a service with {INSTANCES} instances. {WATCHERS} watchers follow it
 queries at the member of another site. One instance fails or recovers every {PERIOD} s, {changes}
 times, and the systems take turns. A time runs from the start of the write until the last watcher
 has the list. With `cached`, Consul's agent sends one query for all its watchers, so one agent is
-its best case. The bytes of a change are those beyond the traffic of waiting watchers."""
+its best case. The bytes of a change are those beyond the traffic of waiting watchers.
+Consul 1.9 added streaming, which should send far fewer bytes here, but was not measured."""
 
 
 def measure(both: Sequence[Federation], mode: str, changes: int, figures: Figures) -> None:

@@ -47,7 +47,7 @@ class Agents:
     def found_log(self) -> bool:
         """On a slow machine, the command can give up although the log is then made."""
         succeeded, text = self.hosts[0].attempt(f"{TIDINGS} consensus init n1 n2 n3")
-        return succeeded or "the cluster has the log" in text
+        return succeeded or "already, and nothing was changed" in text
 
     def start(self, host: Host, wrapper: Sequence[str] = ()) -> None:
         flags = [f"--name={host.name}", f"--bind={host.address}:7946", "--dns=off", "--store"]

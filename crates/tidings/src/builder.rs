@@ -160,7 +160,7 @@ impl Builder {
     }
 
     /// Encrypts all packets with the keys of this file, and accepts no others. All members need the
-    /// same file; `tidings keygen FILE` or [`add_key`](crate::keyring::add_key) creates it.
+    /// same file; `tidings keyring add FILE` or [`add_key`](crate::keyring::add_key) creates it.
     pub fn keyring(mut self, file: impl Into<PathBuf>) -> Builder {
         self.keyring = Some(KeySource::File(file.into()));
         self

@@ -42,7 +42,7 @@ pub enum StartError {
     /// Other hosts can reach the address, and there is no keyring.
     #[error(
         "bind address \"{addr}\": others can reach it and there is no keyring: expected a keyring \
-         (`tidings keygen FILE` makes one) or plaintext by choice"
+         (`tidings keyring add FILE` makes one) or plaintext by choice"
     )]
     Exposed {
         /// The bind address.
@@ -103,7 +103,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// The node should be a voter, and has no data directory for its log.
-    #[error("a voter keeps its log on disk: expected a data directory (--data-dir DIR)")]
+    #[error("a voter keeps its Raft log on disk: expected a data directory (--data-dir DIR)")]
     VoterWithoutDataDir,
     /// The node should keep a part of the store, and has no data directory for it.
     #[error("the store keeps its keys on disk: expected a data directory (--data-dir DIR)")]

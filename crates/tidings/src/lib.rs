@@ -5,7 +5,7 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = tidings::Node::builder("node-a")
 //!     .bind("0.0.0.0:7946")
-//!     .keyring("tidings.key") // all members have this file: `tidings keygen tidings.key` makes it
+//!     .keyring("tidings.key") // the same file on all members, from `tidings keyring add`
 //!     .join(["seed:7946"])
 //!     .start()
 //!     .await?;

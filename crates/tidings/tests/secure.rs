@@ -578,7 +578,7 @@ async fn a_packet_with_an_unknown_key_is_reported() {
 async fn nobody_is_exposed_by_accident() {
     let refused = node("a").bind("0.0.0.0:0").start().await.unwrap_err();
     assert!(matches!(refused, StartError::Exposed { .. }) && refused.misuse());
-    assert!(refused.to_string().contains("tidings keygen"), "{refused}");
+    assert!(refused.to_string().contains("tidings keyring add"), "{refused}");
     started(node("a").bind("0.0.0.0:0").plaintext()).await.stop().await;
 
     let dir = tempfile::tempdir().unwrap();

@@ -299,7 +299,7 @@ fn a_keyring_that_cannot_be_used_is_named() {
     };
     let key = "5e".repeat(32);
     for (path, expected) in [
-        (dir.path().join("none"), "expected a file that `tidings keygen FILE` makes"),
+        (dir.path().join("none"), "expected a file that `tidings keyring add FILE` makes"),
         (write("open", &key, 0o644), "mode 0644: expected 0600 or 0640"),
         (write("short", "5e5e5e", 0o600), "line 1: expected 64 hexadecimal digits"),
         (write("twice", &format!("{key}\n{key}"), 0o600), "line 2: expected a key that no line"),

@@ -104,7 +104,8 @@ impl Shared {
             false => self.hear_from_voters(&directory).await?,
         };
         if heard == Heard::Foreign {
-            let reason = format!("it belongs to another log, {}", self.directory()?.founding.log);
+            let reason =
+                format!("it belongs to another Raft log, {}", self.directory()?.founding.log);
             return Err(Error::Conflict { reason }.into());
         }
         self.remember().await.map_err(blocked)?;

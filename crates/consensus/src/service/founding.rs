@@ -140,9 +140,9 @@ fn exists(Directory { founding, prefixes, .. }: &Directory, names: &[String]) ->
         false => "",
     };
     let reason = format!(
-        "the cluster has the log {} already, and nothing was changed: {done}see `tidings \
-         consensus status`; if all voters have lost the log, `tidings consensus recover --empty` \
-         founds a new one",
+        "the cluster has the Raft log {} already, and nothing was changed: {done}see `tidings \
+         consensus status`; if all voters have lost the Raft log, `tidings consensus recover \
+         --empty` founds a new one",
         founding.log
     );
     Error::Conflict { reason }

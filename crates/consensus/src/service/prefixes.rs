@@ -111,8 +111,8 @@ impl Shared {
             let entries = self.cluster.gossip_keys(prefix.clone()).await.map_err(conflict)?;
             if let Some(first) = entries.first().filter(|_| !import) {
                 return Err(conflict(format!(
-                    "gossip has keys under {:?}, such as {:?} ({} in all): move them into the log \
-                     with --import, or delete them",
+                    "gossip has keys under {:?}, such as {:?} ({} in all): move them into the Raft \
+                     log with --import, or delete them",
                     shown(prefix),
                     shown(&first.key),
                     entries.len()

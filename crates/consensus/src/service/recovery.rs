@@ -75,7 +75,7 @@ impl Shared {
         };
         // A successor without an open prefix is what an interrupted recovery leaves.
         if !force && self.latest_directory().await.is_ok_and(|latest| is_in_use(&latest)) {
-            let reason = "the log has a quorum, so it needs no recovery: replace voters with \
+            let reason = "the Raft log has a quorum, so it needs no recovery: replace voters with \
                           `tidings consensus voters set`, or pass --force to go back to this backup";
             return Err(Error::Conflict { reason: reason.to_owned() });
         }
@@ -150,8 +150,8 @@ impl Shared {
         for (name, hello) in hellos {
             if !hello.copy.as_ref().is_none_or(is_worthless) {
                 return refuse(format!(
-                    "the voter {name:?} has a copy of the log, so nothing was changed: recover \
-                     without --empty"
+                    "the voter {name:?} has a copy of the Raft log, so nothing was changed: \
+                     recover without --empty"
                 ));
             }
             if !force && hello.copy.is_none() && hello.loss.0 == Some(Loss::Copied) {
@@ -168,8 +168,8 @@ impl Shared {
         };
         match directory.voters.iter().map(|voter| &voter.name).find(may_have_copy) {
             Some(name) if !force => refuse(format!(
-                "the voter {name:?} may have a copy of the log, so nothing was changed: start it \
-                 with its files, or pass --force if they are lost"
+                "the voter {name:?} may have a copy of the Raft log, so nothing was changed: start \
+                 it with its files, or pass --force if they are lost"
             )),
             _ => Ok(directory.founding.clone()),
         }

@@ -51,14 +51,14 @@ pub(super) fn without_leader(directory: &Directory, greeted: &[Greeted]) -> Stri
     };
     if answers().any(|(_, hello)| has_copy(hello)) {
         format!(
-            "too few voters have the log to admit the others: run `tidings consensus recover \
+            "too few voters have the Raft log to admit the others: run `tidings consensus recover \
              {names}`"
         )
     } else if answers().any(|(_, hello)| hello.loss.0 == Some(Loss::Copied)) {
         format!("the voters have set their copied files aside: {TAKE_BACK}")
     } else {
         format!(
-            "no voter that answers has the log: run `tidings consensus recover --from BACKUP \
+            "no voter that answers has the Raft log: run `tidings consensus recover --from BACKUP \
              {names}`, or without a backup `tidings consensus recover --empty {names}`"
         )
     }
@@ -73,11 +73,11 @@ pub(super) fn without_copy(greeted: &[Greeted]) -> String {
         _ => None,
     }));
     if kept.is_empty() {
-        return "no voter with a copy of the log answers: start one, recover --from a backup, or \
-                give up all strong keys with --empty"
+        return "no voter with a copy of the Raft log answers: start one, recover --from a backup, \
+                or give up all strong keys with --empty"
             .to_owned();
     }
-    format!("the copied files of the log were set aside as {}: {TAKE_BACK}", kept.join(", "))
+    format!("the copied files of the Raft log were set aside as {}: {TAKE_BACK}", kept.join(", "))
 }
 
 fn joined<'a>(names: impl Iterator<Item = &'a String>) -> String {

@@ -139,10 +139,10 @@ fn refuse(from: &dyn Party, right: Right, what: &'static str) -> Error {
 }
 
 pub(super) const RAFT: &str = "a message of Raft";
-pub(super) const FOUNDING: &str = "the founding of a log";
-pub(super) const RECOVERY: &str = "a recovery of the log";
+pub(super) const FOUNDING: &str = "the founding of a Raft log";
+pub(super) const RECOVERY: &str = "a recovery of the Raft log";
 pub(super) const PREFIXES: &str = "a change of the strong prefixes";
 pub(super) const VOTERS: &str = "a change of the voters";
-pub(super) const BACKUP: &str = "a backup of the log";
+pub(super) const BACKUP: &str = "a backup of the Raft log";
 pub(super) const RING: &str = "a change of the ring";
 pub(super) const OTHER_NAME: &str = "it speaks under another name than its certificate has";

@@ -197,10 +197,10 @@ impl Keeper {
         match member {
             Some(member) if self.shared.knowledge.is_replaced(member.founding.log) => {
                 let log = member.founding.log;
-                tracing::warn!("the log {log} was recovered elsewhere: leaving it");
+                tracing::warn!("the Raft log {log} was recovered elsewhere: leaving it");
             }
             Some(member) if self.is_removed(member) => {
-                tracing::info!("this voter has been removed from the log: it is a spare now");
+                tracing::info!("this voter has been removed from the Raft log: it is a spare now");
             }
             None if self.has_forgotten_its_log() => {
                 let name = self.shared.cluster.name().to_owned();
@@ -267,7 +267,7 @@ impl Keeper {
         match store.founding().map(|own| own.log).or(known.filter(is_foreign)) {
             Some(log) if log == founding.log => return Ok(()),
             Some(log) => {
-                let reason = format!("it belongs to another log, {log}");
+                let reason = format!("it belongs to another Raft log, {log}");
                 return Err(Error::Conflict { reason }.into());
             }
             None => {}
@@ -283,7 +283,9 @@ impl Keeper {
             let mut seated = locked(&self.shared.seat.member);
             let member = seated.as_ref().filter(|it| it.founding.log == log && it.id == voter);
             if member.ok_or(Refusal::NotVoter)?.has_begun() && !begun {
-                return Err(Error::Conflict { reason: format!("it keeps the log {log}") }.into());
+                return Err(
+                    Error::Conflict { reason: format!("it keeps the Raft log {log}") }.into()
+                );
             }
             seated.take()
         };

@@ -67,7 +67,7 @@ impl State {
             return Err(Error::Conflict { reason: format!("the session {id} exists already") });
         }
         if self.sessions().len() >= SESSIONS_MAX {
-            let reason = format!("the log has {SESSIONS_MAX} sessions, which is the limit");
+            let reason = format!("the Raft log has {SESSIONS_MAX} sessions, which is the limit");
             return Err(Error::Full { reason });
         }
         if !self.has_room(sessions::weight(spec), 0) {

@@ -84,7 +84,7 @@ impl State {
     /// Answers a transaction that only reads and checks. One that writes is `Invalid`.
     pub fn evaluate(&self, operations: &[Operation]) -> Result<Transacted, Error> {
         if operations.iter().any(Operation::writes) {
-            let reason = "a transaction that writes must go through the log".to_owned();
+            let reason = "a transaction that writes must go through the Raft log".to_owned();
             return Err(Error::Invalid { reason });
         }
         check::operations(operations)?;

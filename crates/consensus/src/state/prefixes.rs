@@ -74,7 +74,8 @@ impl Prefixes {
             return Ok(false);
         }
         if self.0.len() >= PREFIXES_MAX {
-            let reason = format!("the log has {PREFIXES_MAX} strong prefixes, which is the limit");
+            let reason =
+                format!("the Raft log has {PREFIXES_MAX} strong prefixes, which is the limit");
             return Err(Error::Full { reason });
         }
         let at = self.0.partition_point(|prefix| prefix.bytes < *bytes);

@@ -263,7 +263,8 @@ impl fmt::Display for JoinFailure {
             }
             JoinFailure::NameTaken => "a live member at another address has this name",
             JoinFailure::Certificate => {
-                "one of the two nodes lacks a certificate that the other accepts: the log names it"
+                "one of the two nodes lacks a certificate that the other accepts: the node's \
+                 log names it"
             }
             JoinFailure::Foreign => "the peer belongs to another cluster",
             JoinFailure::IdentityTaken => "this identity was retired or is in use elsewhere",

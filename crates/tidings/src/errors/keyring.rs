@@ -10,7 +10,7 @@ pub(crate) const KEYS_MAX: usize = 8;
 #[non_exhaustive]
 pub enum KeyringFault {
     /// The file cannot be read.
-    #[error("{0}: expected a file that `tidings keygen FILE` makes")]
+    #[error("{0}: expected a file that `tidings keyring add FILE` makes")]
     Unreadable(#[from] io::Error),
     /// The file cannot be written.
     #[error("{0}: expected a file that can be written, in a directory that exists")]
@@ -22,13 +22,13 @@ pub enum KeyringFault {
         mode: u32,
     },
     /// A line is not a key.
-    #[error("line {number}: expected 64 hexadecimal digits, as `tidings keygen FILE` writes them")]
+    #[error("line {number}: expected 64 hexadecimal digits, as `tidings keyring add` writes them")]
     Line {
         /// The number of the line, from 1.
         number: usize,
     },
     /// A key is not random.
-    #[error("line {number}: expected a random key, as `tidings keygen FILE` writes it")]
+    #[error("line {number}: expected a random key, as `tidings keyring add FILE` writes it")]
     NotRandom {
         /// The number of the line, from 1.
         number: usize,
@@ -40,7 +40,7 @@ pub enum KeyringFault {
         number: usize,
     },
     /// The file holds no key.
-    #[error("it holds no key: add one with `tidings keygen FILE`")]
+    #[error("it holds no key: add one with `tidings keyring add FILE`")]
     Empty,
     /// The library was built without the feature `encryption`.
     #[error("this build cannot encrypt: expected one with the feature `encryption` (`make build`)")]

@@ -59,7 +59,7 @@ impl Decider {
         }
         let decided = decided.ok_or(RingError::Changed)?;
         let decided = Ring::decode(&decided.encoded).map_err(|error| {
-            RingError::Invalid(format!("this node cannot read the ring of the log: {error}"))
+            RingError::Invalid(format!("this node cannot read the ring of the Raft log: {error}"))
         })?;
         let is_ours = decided == ring;
         self.attached.learn(Arc::new(decided));

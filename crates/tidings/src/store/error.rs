@@ -114,7 +114,7 @@ impl From<tidings_consensus::Error> for RingError {
             Forbidden { reason } => return RingError::Forbidden(reason),
             NoQuorum { .. } | OutcomeUnknown { .. } => {
                 "; `tidings consensus status` shows why. If most voters are gone for good, or have \
-                 lost their logs, run `tidings consensus recover` first"
+                 lost their Raft logs, run `tidings consensus recover` first"
             }
             _ => "",
         };

@@ -120,5 +120,5 @@ async fn nodes_keep_their_log_when_they_meet_another() {
     cluster.check_works("x").await;
     assert_eq!(cluster.get("d", "s/kept").await.unwrap().as_deref(), Some("other"));
     let reason = conflict(cluster.on("x").set_voters(names(&["a", "b", "d"])).await);
-    assert!(reason.contains("belongs to another log"), "{reason}");
+    assert!(reason.contains("belongs to another Raft log"), "{reason}");
 }

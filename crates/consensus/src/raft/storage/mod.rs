@@ -128,7 +128,7 @@ impl Store {
 
     /// What Raft runs on, loaded from the last snapshot. The store has a founding.
     pub(crate) async fn parts(&self) -> Result<(Log, StateMachine, Arc<Machine>), String> {
-        let founding = self.founding().ok_or("this voter belongs to no log")?;
+        let founding = self.founding().ok_or("this voter belongs to no Raft log")?;
         let (applied, state) = self.last_snapshot(&founding).await?;
         if applied.last_log_id.next_index() < self.log.purged().next_index() {
             return Err(self.gap());

@@ -220,7 +220,7 @@ impl Alarm {
                 f.write_str("start it, or replace it with `tidings consensus voters set`")
             }
             Alarm::ConsensusVoterReplaced { old, new } if old == new => {
-                write!(f, "the voter {old:?} had lost its log, and was admitted again: ")?;
+                write!(f, "the voter {old:?} had lost its Raft log, and was admitted again: ")?;
                 f.write_str("check that its data directory outlasts a restart")
             }
             Alarm::ConsensusVoterReplaced { old, new } => {
@@ -233,7 +233,9 @@ impl Alarm {
             }
             Alarm::ConsensusForeignLog { log } => {
                 write!(f, "the cluster has a second Raft log, {log}, which this node refuses: ")?;
-                f.write_str("compare `tidings consensus status` on the agents, and keep one log")
+                f.write_str(
+                    "compare `tidings consensus status` on the agents, and keep one Raft log",
+                )
             }
             Alarm::ConsensusStorage { reason } => {
                 write!(f, "a file of the Raft log has failed: {reason}")
@@ -359,7 +361,7 @@ impl Alarm {
             }
             Alarm::Revoked { name } => {
                 write!(f, "the certificate of {name:?} is revoked, but that host still has the ")?;
-                f.write_str("keyring: change the key (`tidings keygen`)")
+                f.write_str("keyring: change the key (`tidings keyring add`)")
             }
             Alarm::Rejected { what, reason, sender, from } => {
                 write!(f, "rejected {what} from {}: {reason}", peer(sender, from))

@@ -118,7 +118,7 @@ impl SignedCx<'_> {
             EXTERNALS => "change external services",
             ACL => "change policies, roles and tokens",
             REMOVALS => "remove a member",
-            LOGS | RINGS => "announce a log or a ring",
+            LOGS | RINGS => "announce a Raft log or a ring",
             _ => "publish",
         };
         let role: Option<Role> = Authorship::of(keyspace).and_then(Authorship::role);
