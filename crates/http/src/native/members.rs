@@ -63,8 +63,11 @@ pub(super) async fn members(
 }
 
 fn duties(app: &App, caller: &Caller, id: NodeId, name: &str) -> api::Duties {
-    let health = worst_condition(app, caller, id).map(|worst| worst.as_str().to_owned());
-    api::Duties { roles: roles(app, name), health }
+    api::Duties {
+        roles: roles(app, name),
+        health: failing_check(app, caller, id).map(|health| health.as_str().to_owned()),
+        condition: worst_condition(app, caller, id).map(|worst| worst.as_str().to_owned()),
+    }
 }
 
 #[cfg_attr(not(feature = "consensus"), expect(unused_variables))]
@@ -80,6 +83,15 @@ fn roles(app: &App, name: &str) -> Vec<String> {
         ("store", ring.is_some_and(|ring| ring.members().any(|it| *it.name == *name))),
     ];
     roles.iter().filter(|(_, has)| *has).map(|(role, _)| (*role).to_owned()).collect()
+}
+
+/// The worst result among the checks of a member and of its services, unless all of them pass.
+fn failing_check(app: &App, caller: &Caller, id: NodeId) -> Option<Health> {
+    let instances = app.catalog.packed_on_node(id);
+    let visible = instances.iter().filter(|instance| caller.sees_instance(instance));
+    let of_services = visible.map(|instance| instance.health);
+    let own = app.catalog.node_checks(id).into_iter().map(|check| check.health);
+    of_services.chain(own).max().filter(|worst| *worst != Health::Passing)
 }
 
 /// Why a member or one of its services is not passing, from the mildest reason to the worst.

@@ -109,8 +109,10 @@ fn services_are_searched_and_show_the_last_results_of_their_checks() {
 #[test]
 fn maintenance_is_no_failing_check_and_hides_none_of_another_service() {
     let a = Agent::start("a", &[]);
-    let becomes = |health: &str| {
-        eventually(health, || (get(&a, "members?limit=1")[0]["health"] == health).then_some(()));
+    let member = || get(&a, "members?limit=1")[0].clone();
+    let becomes = |condition: &str| {
+        eventually(condition, || (member()["condition"] == condition).then_some(()));
+        assert_eq!(member()["health"], "critical", "`health` counts maintenance as a check");
     };
 
     register(&a, "web", "web", "v1", "critical");

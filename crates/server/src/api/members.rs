@@ -55,6 +55,9 @@ pub struct Duties {
     /// The worst result of its checks, unless all of them pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
+    /// As `health`, but `maintenance` where that is the only reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
 }
 
 /// A member with the evidence for its status, and its past.

@@ -47,9 +47,9 @@ export function useRoles(cluster) {
 }
 
 // A member that is alive is green only if its checks pass.
-export function MemberState({ of: { status, health } }) {
-  if (status !== "alive" || !health) return html`<${State} of=${status} />`;
-  return html`<${State} of=${health === "maintenance" ? "alive, maintenance" : `alive, ${health} check`} tone=${toneOf(health)} />`;
+export function MemberState({ of: { status, condition } }) {
+  if (status !== "alive" || !condition) return html`<${State} of=${status} />`;
+  return html`<${State} of=${condition === "maintenance" ? "alive, maintenance" : `alive, ${condition} check`} tone=${toneOf(condition)} />`;
 }
 
 function row(member, roles) {
