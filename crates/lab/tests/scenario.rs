@@ -601,3 +601,11 @@ fn the_examples_pass() {
     }
     assert!(seen >= 10, "{seen} examples");
 }
+
+#[test]
+fn a_node_that_stays_paused_breaks_no_rule() {
+    for action in ["pause", "suspend"] {
+        let summary = twelve(&format!("at = [{{ t = \"2s\", {action} = \"n3\" }}]")).summary;
+        assert!(summary.violations.is_empty(), "{action}: {:?}", summary.violations);
+    }
+}

@@ -280,10 +280,13 @@ impl<'a> Runner<'a> {
         let equal_since = self.sampler.equal_since();
         let equal =
             equal_since.filter(|_| !stopped).map(|at| at.max(actions_end).since(actions_end));
+        // A node that is still paused has had no chance to catch up.
+        let all_run = self.world.up().all(|host| !self.world.is_paused(host));
+        let check = if all_run { World::check_quiet } else { World::check_running };
         if equal.is_some()
             && self.scenario.checks
             && self.world.len() <= COMPARED_IN_FULL_MAX
-            && let Err(broken) = self.world.check_quiet()
+            && let Err(broken) = check(&self.world)
             && !violations.contains(&broken)
         {
             violations.push(broken);
