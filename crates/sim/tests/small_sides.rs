@@ -87,3 +87,17 @@ fn expect_one_owner(world: &mut World, small: &[usize]) {
     assert!(has_taken_over);
     assert!(large.iter().all(|&host| world.view(host).owning() == Ownership::Yes));
 }
+
+#[test]
+fn a_member_that_a_moving_cut_brings_to_the_small_side_is_not_given_up() {
+    for half_seconds in 8..16 {
+        let mut world = World::converged(half_seconds, WorldConfig::default(), 100, &Config::lan());
+        world.split_off([0]);
+        world.run_for(Duration::from_millis(half_seconds * 500));
+
+        world.net.heal();
+        world.split_off([0, 50]);
+        world.run_for(Duration::from_secs(10));
+        assert_eq!(world.no_reachable_member_failed(), Ok(()), "{half_seconds}");
+    }
+}

@@ -83,10 +83,20 @@ impl Sweep {
         self.heard * 3 > self.asked || self.silent.is_empty() && self.unasked.is_empty()
     }
 
-    fn next_batch(&mut self, members: usize, now: Time) -> Vec<NodeId> {
-        // In the end, a few pings are enough to show whether the cut has healed.
-        let most =
-            if self.asked == 0 || self.is_overdue { SAMPLE } else { BATCH_MIN.max(members / 8) };
+    /// `verdict_at` is when the silent members are given up, unless something moves before.
+    fn batch_size(&self, members: usize, verdict_at: Time) -> usize {
+        if self.unasked.is_empty() && self.next >= verdict_at {
+            // A cut that has moved may have brought back a single member, which a sample would miss.
+            self.silent.len()
+        } else if self.asked == 0 || self.is_overdue {
+            // A few pings are enough to show whether there is a cut, or whether it has healed.
+            SAMPLE
+        } else {
+            BATCH_MIN.max(members / 8)
+        }
+    }
+
+    fn next_batch(&mut self, most: usize, now: Time) -> Vec<NodeId> {
         let batch = if self.unasked.is_empty() {
             let again = Vec::from_iter(self.silent.drain(..most.min(self.silent.len())));
             self.repeated += again.len();
@@ -171,13 +181,14 @@ impl SwimCx<'_> {
             return self.give_up_silent(&sweep);
         }
 
+        sweep.next = now + self.env.config.probe_timeout;
         if self.gossip.budget_allows(Traffic::Members) {
-            self.ping_batch(&sweep.next_batch(self.swim.table.size(), now));
+            let size = sweep.batch_size(self.swim.table.size(), sweep.moved + pause_tolerated);
+            self.ping_batch(&sweep.next_batch(size, now));
         } else {
             // The verdict must follow a ping, or it could miss that the cut has healed.
             sweep.moved = now;
         }
-        sweep.next = now + self.env.config.probe_timeout;
         self.swim.sweeper.sweep = Some(sweep);
     }
 
