@@ -61,14 +61,14 @@ async def measure(binary: Path, trial: Trial) -> float:
 
 
 def result_file(binary: Path, trial: str) -> Path:
-    return binary.with_name(f"{binary.name}-{trial}.seconds")
+    return binary.with_name(f"{binary.name}-{trial}.figure")
 
 
 def run_inside(binary: Path, trial: str) -> None:
     network.create()
-    seconds = asyncio.run(measure(binary, TRIALS[trial]))
-    print(f"{binary.name}, {trial}: {seconds:.1f} s", file=sys.stderr)
-    result_file(binary, trial).write_text(str(seconds))
+    figure = asyncio.run(measure(binary, TRIALS[trial]))
+    print(f"{binary.name}, {trial}: {figure:.1f} {TRIALS[trial].unit}", file=sys.stderr)
+    result_file(binary, trial).write_text(str(figure))
 
 
 def prepare(folder: Path) -> None:
@@ -84,16 +84,19 @@ def prepare(folder: Path) -> None:
     (folder / "forgetful.json").write_text('{"reconnect_timeout": "10s"}')
 
 
-def cell(seconds: float) -> str:
-    if math.isnan(seconds):
+def cell(figure: float, unit: str) -> str:
+    if math.isnan(figure):
         return "did not notice the cut"
-    return f"{seconds:.1f}" if seconds < LIMIT_SECONDS else f"over {LIMIT_SECONDS}"
+    if unit == "B":
+        return f"{figure:,.0f} B"
+    return f"{figure:.1f} s" if figure < LIMIT_SECONDS else f"over {LIMIT_SECONDS} s"
 
 
 def row(folder: Path, trial: str) -> str:
     ours, serf = (float(result_file(folder / it, trial).read_text()) for it in SYSTEMS)
     ratio = "" if math.isnan(ours / serf) else f"{ours / serf:.2f}"
-    return f"| {TRIALS[trial].title} | {cell(ours)} | {cell(serf)} | {ratio} |"
+    unit = TRIALS[trial].unit
+    return f"| {TRIALS[trial].title} | {cell(ours, unit)} | {cell(serf, unit)} | {ratio} |"
 
 
 def run_all(trials: list[str]) -> None:
@@ -111,7 +114,7 @@ def run_all(trials: list[str]) -> None:
             if any(list(pool.map(network.call_isolated, commands))):
                 raise SystemExit("a trial has failed")
 
-        print("| seconds | Tidings | Serf | ratio |\n|---|--:|--:|--:|")
+        print("| trial | Tidings | Serf | ratio |\n|---|--:|--:|--:|")
         print("\n".join(row(folder, trial) for trial in trials))
 
 

@@ -1,4 +1,4 @@
-"""The trials. Each gets a way to make agents, and returns the seconds that it has measured."""
+"""The trials. Each gets a way to make agents, and returns the figure that it has measured."""
 
 import asyncio
 import itertools
@@ -23,6 +23,7 @@ class Trial:
     sides: list[network.Side]  # of the agents with which it begins
     run: Callable[[Cluster, NewAgent], Awaitable[float]]
     forgets_soon: bool = False
+    unit: str = "s"
 
 
 async def let_join(cluster: Cluster, agent: Agent) -> None:
@@ -75,6 +76,35 @@ async def crash_again_and_again(cluster: Cluster, _: NewAgent) -> float:
     return max(times)
 
 
+async def traffic_during(action: Awaitable[None]) -> tuple[int, float]:
+    """The bytes of all agents, and the seconds."""
+    before = sum(network.traffic().values())
+    began = monotonic()
+    await action
+    return sum(network.traffic().values()) - before, monotonic() - began
+
+
+async def weigh_crashes(cluster: Cluster, _: NewAgent) -> float:
+    """The bytes beyond those of the idle cluster, for each crash and each member."""
+    victims = cluster.agents[-8:]
+
+    async def crash_and_return() -> None:
+        for victim in victims:
+            await kill_and_wait(cluster, victim)
+            await asyncio.sleep(3)
+            await let_join(cluster, victim)
+            await asyncio.sleep(15)
+
+    await asyncio.sleep(120)  # for so long, a new agent's acks are longer
+    idle_bytes, idle_seconds = await traffic_during(asyncio.sleep(120))
+    busy_bytes, busy_seconds = await traffic_during(crash_and_return())
+    if behind := cluster.behind():
+        print(f"{len(behind)} agents of {type(behind[0]).__name__} have missed a return")
+
+    added = busy_bytes - idle_bytes / idle_seconds * busy_seconds
+    return added / len(victims) / len(cluster.agents)
+
+
 async def cut_off_two(cluster: Cluster, _: NewAgent) -> float:
     small = [agent for agent in cluster.agents if agent.side == SECOND]
     network.partition()
@@ -117,6 +147,12 @@ TRIALS = {
         "one of twelve is killed six times: all know of it, at worst",
         [FIRST] * 12,
         crash_again_and_again,
+    ),
+    "bytes": Trial(
+        "one of 50 is killed and returns: what that costs each member",
+        [FIRST] * 50,
+        weigh_crashes,
+        unit="B",
     ),
     "side": Trial(
         "two of twelve are cut off: they have given up the others",

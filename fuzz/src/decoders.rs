@@ -35,6 +35,7 @@ use tidings_proto::state::garbage::{CUT_MAX, CollectRequest, CollectResponse};
 use tidings_proto::state::store::Store;
 use tidings_proto::state::write_set::WriteSet;
 use tidings_proto::wire::codec::Reader;
+use tidings_proto::wire::compression::{compress, decompress};
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
 use tidings_proto::wire::packet::{self, HEADER_BYTES};
 
@@ -226,6 +227,16 @@ pub fn roll(data: &[u8]) {
         let mut again = Vec::new();
         register.put(&mut again);
         assert_eq!(Register::read(&mut Reader::new(&again)), Ok(register));
+    }
+}
+
+pub fn compressed(data: &[u8]) {
+    const BYTES_MAX: usize = 128 * 1024;
+    let Ok(plain) = decompress(data, BYTES_MAX) else { return };
+    assert!(plain.len() <= BYTES_MAX);
+
+    if let Some(again) = compress(&plain) {
+        assert_eq!(decompress(&again, BYTES_MAX), Ok(plain));
     }
 }
 

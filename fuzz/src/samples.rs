@@ -49,6 +49,7 @@ use tidings_proto::state::garbage::{COMMIT_ROUND, CollectRequest, CollectRespons
 use tidings_proto::state::write_set::WriteSet;
 use tidings_proto::wire::codec;
 use tidings_proto::wire::codec::SEQ_MAX;
+use tidings_proto::wire::compression::compress;
 use tidings_proto::wire::frame::{kind, put_frame};
 use tidings_proto::wire::packet;
 
@@ -357,6 +358,11 @@ pub fn rolls() -> Samples {
     let mut stored = Vec::new();
     register.put(&mut stored);
     [roll_calls(), vec![body(|out| answer.put(out)), stored]].concat()
+}
+
+pub fn compressed_blocks() -> Samples {
+    let messages = [vec![0; 5000], members().concat().repeat(20)];
+    messages.iter().map(|plain| compress(plain).expect("it repeats itself")).collect()
 }
 
 /// A lost delete whose winner is not known, and a lost value with its winner.

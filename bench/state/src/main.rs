@@ -1,5 +1,7 @@
 //! Runs the comparison with chitchat and merkle-search-tree.
 
+mod cluster_state;
+mod joins;
 mod measure;
 mod ours;
 mod rows;

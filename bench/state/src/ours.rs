@@ -42,13 +42,13 @@ fn config(durable: bool) -> Config {
     Config { durable, broadcast: Broadcast::Gossip, ..Config::lan() }
 }
 
-fn node(i: usize, durable: bool, recovered: Snapshot, facts: &FactStore) -> Node {
+fn node(i: usize, config: Config, recovered: Snapshot, facts: &FactStore) -> Node {
     let name = format!("node-{i:05}");
     let fresh = recovered.pairs.is_empty();
     let (id, addr, tags) = (id(i), addr(i), Vec::new());
     let identity = Identity { id, name, addr, tags, boot: 0, replaces: None, fresh };
     let seed = [i as u8; 32];
-    Node::new(config(durable), identity, seed, recovered, facts.clone(), START).expect("it fits")
+    Node::new(config, identity, seed, recovered, facts.clone(), START).expect("it fits")
 }
 
 /// A message that is being delivered.
@@ -100,9 +100,10 @@ impl Link {
     }
 
     /// Two separate nodes. The second one has these keys.
-    pub fn apart(keys: &Pairs) -> Link {
+    pub fn apart(keys: &Pairs, compression: bool) -> Link {
+        let config = Config { compression, ..config(false) };
         let facts = FactStore::default();
-        let nodes = [0, 1].map(|i| node(i, false, Snapshot::default(), &facts));
+        let nodes = [0, 1].map(|i| node(i, config.clone(), Snapshot::default(), &facts));
         let mut link = Link::new(nodes, None);
         link.write(1, keys);
         link
@@ -125,7 +126,7 @@ impl Link {
             // The first incarnation, which the others know.
             pairs.extend([disk::reserved_change(Reserved::default())].map(kept));
             let pairs = pairs.into_iter().collect();
-            node(i, true, Snapshot { pairs, members: Some(Arc::clone(&known)) }, &facts)
+            node(i, config(true), Snapshot { pairs, members: Some(Arc::clone(&known)) }, &facts)
         });
         let key = HashKey::for_cluster(&config(true).cluster);
         let link = Link::new(nodes, Some(key));
@@ -289,7 +290,7 @@ fn kept((at, value): disk::DiskChange) -> (Vec<u8>, Vec<u8>) {
 
 /// The data on the disk of a node that wrote these keys.
 fn written_by(i: usize, keys: &Pairs, facts: &FactStore) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let alone = || node(i, true, Snapshot::default(), facts);
+    let alone = || node(i, config(true), Snapshot::default(), facts);
     let mut link = Link::new([alone(), alone()], None);
     link.write(0, keys);
     std::mem::take(&mut link.disks[0]).into_iter().collect()

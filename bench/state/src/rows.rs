@@ -7,9 +7,10 @@ use tidings_proto::anti_entropy::sketch::{self, Decoder, Prefix};
 use tidings_proto::base::hash::{Fingerprint, HashKey};
 use tidings_proto::base::rng::Rng;
 
+use crate::joins::{self, Joins};
 use crate::measure::repeat;
 use crate::ours::{Link, Pairs, idle};
-use crate::{scuttlebutt, search_tree};
+use crate::{cluster_state, scuttlebutt, search_tree};
 
 struct Scale {
     curve: &'static [usize],
@@ -44,13 +45,15 @@ const PAGE: usize = 2 * 1024 * 1024;
 const SYMBOLS: u64 = 1000;
 
 /// Parts that can be measured separately.
-pub const PARTS: [&str; 6] = ["idle", "taken", "curve", "differences", "symbols", "writes"];
+pub const PARTS: [&str; 7] =
+    ["idle", "taken", "joins", "curve", "differences", "symbols", "writes"];
 
 pub fn measure(part: &str, quick: bool, give: &mut dyn FnMut(Row)) {
     let scale = if quick { &QUICK } else { &FULL };
     match part {
         "idle" => scale.nodes.iter().for_each(|&nodes| at_rest(nodes, scale.repeats, give)),
         "taken" => scale.taken.iter().for_each(|&keys| taken_in(keys, scale.repeats, give)),
+        "joins" => joins::measure(scale.taken[0], scale.repeats * 3, give),
         "curve" => curve(scale, give),
         "differences" => differences(scale, give),
         "symbols" => sketches(scale, give),
@@ -59,12 +62,12 @@ pub fn measure(part: &str, quick: bool, give: &mut dyn FnMut(Row)) {
     }
 }
 
-/// Values of random letters and digits, which compress to three quarters at best.
 fn pairs(rng: &mut Rng, n: usize, of: usize) -> Pairs {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+-";
-    let letter = |rng: &mut Rng| char::from(LETTERS[rng.index(64)]);
-    let value = |rng: &mut Rng| (0..VALUE_BYTES).map(|_| letter(rng)).collect();
-    (0..n).map(|at| (format!("node-{of:05}/key-{at:06}"), value(rng))).collect()
+    (0..n)
+        .map(|at| {
+            (format!("node-{of:05}/key-{at:06}"), cluster_state::random_text(rng, VALUE_BYTES))
+        })
+        .collect()
 }
 
 fn keys_of(i: usize) -> Pairs {
@@ -105,29 +108,8 @@ fn exchanges(
 
 fn taken_in(keys: usize, repeats: usize, give: &mut dyn FnMut(Row)) {
     let written = pairs(&mut Rng::from_u64(7), keys, 1);
-    let (time, link) = repeat(
-        repeats,
-        || Link::apart(&written),
-        |mut link| {
-            link.take_in(keys);
-            link
-        },
-    );
-    let bytes = Sample::count(link.bytes);
-    let set_up =
-        || (scuttlebutt::node(0, Vec::new(), V1), scuttlebutt::node(1, written.clone(), V1));
-    let (peer_time, peer_bytes) = repeat(repeats, set_up, |(mut a, mut b)| {
-        let mut bytes = 0;
-        while scuttlebutt::held(&a, 2).1 < keys {
-            bytes += scuttlebutt::exchange(&mut a, &mut b, V1);
-        }
-        bytes
-    });
-    let name = |what| format!("taking in {keys} keys of {VALUE_BYTES} bytes: {what}");
-    let peer = Some(peer_time);
-    give(Row { name: name("CPU of both"), unit: "ns", ours: time, peer, bar: Bar::Ratio(1.0) });
-    let peer = Some(Sample::count(peer_bytes));
-    give(Row { name: name("bytes"), unit: "B", ours: bytes, peer, bar: Bar::Shown });
+    let name = format!("taking in {keys} keys of {VALUE_BYTES} bytes");
+    Joins::measure(&written, repeats).beside_chitchat(&name, give);
 }
 
 fn element(rng: &mut Rng) -> u128 {

@@ -519,6 +519,9 @@ pub struct Config {
 
     /// Whether different fingerprints on probes start a sync. If off, only gossip spreads changes.
     pub anti_entropy: bool,
+    /// Whether this node compresses the syncs, large values and copies for other sites that it sends.
+    /// Their lengths can then reveal something about their content, despite encryption.
+    pub compression: bool,
     /// Whether gossip carries updates. If off, only syncs spread changes.
     pub gossip: bool,
     /// Concurrent syncs that this node starts.
@@ -637,6 +640,7 @@ impl Config {
         member_retention: Duration::from_secs(72 * 3600),
         gc_interval: Duration::from_secs(60),
         anti_entropy: true,
+        compression: true,
         gossip: true,
         syncs_max: 2,
         reconciliation: Reconciliation::Auto,
@@ -862,7 +866,7 @@ takes_effect! {
     split_policy: Live, split_quorum: Live, zone_crossing: Live, zones: Live, peer_allowance: Live, peer_writes: Live, state_bytes_max: Live, keyspace_bytes_max: Live, member_retention: Live, gc_interval: Live, anti_entropy: Live,
     gossip: Live, syncs_max: Live, reconciliation: Live, scrub_cycle: Live, event_window: Live,
     tombstone_bytes_max: Live, events_per_origin: Live, clock_bound: Live, durable: Restart,
-    probe_order: Live, avoid_suspects: Live,
+    probe_order: Live, avoid_suspects: Live, compression: Restart,
 }
 
 const fn ms(ms: u64) -> Duration {

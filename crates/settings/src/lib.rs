@@ -63,6 +63,7 @@ pub const SETTINGS: &[Setting] = settings! {
     clock_bound: Duration, gc_interval: Duration, peer_choice: PeerChoice, broadcast: Broadcast,
     hot_threshold: u32, hot_window: Duration, hot_bias: f64, hot_shed: usize,
     zone_crossing: f64, zones: Zones, probe_order: ProbeOrder, avoid_suspects: Avoidance,
+    compression: bool,
 };
 
 pub fn find(name: &str) -> Option<&'static Setting> {

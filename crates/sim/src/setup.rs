@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidings_proto::Config;
+use tidings_proto::base::rng::Rng;
 use tidings_proto::config::Broadcast;
 use tidings_proto::io::{Awaited, Command, Contribution, Receipt};
 
@@ -127,4 +128,10 @@ pub fn peak_mib() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find(|l| l.starts_with("VmHWM:"))?;
     line.split_whitespace().nth(1)?.parse::<u64>().ok().map(|kib| kib / 1024)
+}
+
+/// A value that compression does not shorten.
+pub fn noise(bytes: usize) -> Vec<u8> {
+    let mut rng = Rng::from_u64(bytes as u64);
+    (0..bytes).map(|_| rng.u64() as u8).collect()
 }

@@ -287,6 +287,8 @@ fn nodes_with_different_settings_converge() {
             }
             world.run_for(secs(1));
             let config = drawn.next().expect("there are many seeds");
+            // A change of this setting needs a restart.
+            let config = Config { compression: world.view(round).config().compression, ..config };
             world.configure(round, config).expect("what was drawn fits");
         }
         settle(&mut world, secs(1800));

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use tidings_proto::Config;
-use tidings_proto::io::Event;
-use tidings_sim::setup::{joined, settle};
+use tidings_proto::io::{Alarm, Event};
+use tidings_sim::setup::{joined, noise, settle};
 use tidings_sim::{Record, World, WorldConfig};
 
 fn secs(seconds: u64) -> Duration {
@@ -67,7 +67,7 @@ fn a_member_that_gets_no_long_packets_reports_its_difference_until_it_ends() {
     for short_writes in [0, 120] {
         let mut world = cluster(2, 3);
         world.net.set_mtu(2, 1300);
-        world.set(0, "long", [b'v'; 4000]);
+        world.set(0, "long", noise(4000));
         for second in 0..120 {
             if second < short_writes {
                 world.set(1, "short", second.to_string());
@@ -78,9 +78,13 @@ fn a_member_that_gets_no_long_packets_reports_its_difference_until_it_ends() {
 
         world.net.clear_faults();
         settle(&mut world, secs(60));
-        let alarms = world.seen().counts.alarms;
+        let settled = world.now();
         world.run_for(secs(120));
-        assert_eq!(world.seen().counts.alarms, alarms);
+        for (time, event) in world.up().flat_map(|host| world.seen().events(host)) {
+            let Event::Alarm(alarm) = event else { continue };
+            let is_good_news = matches!(alarm, Alarm::StreamsRestored { .. });
+            assert!(*time <= settled || is_good_news, "{alarm}");
+        }
     }
 }
 

@@ -418,6 +418,12 @@ const ROWS: &[Row] = &[
         measure: sessions_after_a_split,
     },
     Row {
+        setting: "compression",
+        low: |_| {},
+        high: |c| c.compression = false,
+        measure: |c| crate::compression::bytes_of_a_join(c, c) as f64,
+    },
+    Row {
         setting: "gossip",
         low: |c| c.gossip = false,
         high: |_| {},

@@ -54,6 +54,7 @@ use self::streams::Exchanges;
 pub(crate) use self::weak::WeakHandle;
 use crate::host::Host;
 use crate::host::clock::Clock;
+use crate::host::rate_limited::RateLimitedLog;
 use crate::host::timer::Timer;
 use crate::transport::secure::Security;
 use crate::transport::{Datagrams, Losses};
@@ -75,6 +76,7 @@ struct Driver {
     datagrams: Box<dyn Datagrams>,
     /// The transport has no datagrams, so they travel on streams.
     is_tunnelled: bool,
+    network_log: RateLimitedLog,
     buffer: Vec<u8>,
     exchanges: Exchanges,
     losses: Arc<Losses>,

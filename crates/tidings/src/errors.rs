@@ -354,7 +354,10 @@ pub enum SetKeysError {
     #[error("signatures need encryption: expected keys without the line `plain`")]
     Plain,
     /// A live member has none of these keys.
-    #[error("{member:?} has none of these keys: give it one first, or set `force` to cut it off")]
+    #[error(
+        "{member:?} has announced none of these keys: give it one and try again in a moment, or \
+         set `force` to cut it off"
+    )]
     CutsOff {
         /// The name of that member.
         member: String,

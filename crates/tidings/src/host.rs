@@ -12,6 +12,7 @@ mod files;
 #[cfg(feature = "testing")]
 pub(crate) mod memory;
 pub(crate) mod network;
+pub(crate) mod rate_limited;
 #[cfg(target_os = "linux")]
 mod refusals;
 pub(crate) mod route;

@@ -190,7 +190,8 @@ async fn apply_settings(
         }
     }
     let cluster = old.gossip.cluster.clone();
-    node.reconfigure(Config { cluster, ..new.gossip.clone() }).await?;
+    let compression = old.gossip.compression;
+    node.reconfigure(Config { cluster, compression, ..new.gossip.clone() }).await?;
     joining.reload(new, node).await
 }
 

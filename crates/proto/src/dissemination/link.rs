@@ -41,6 +41,10 @@ impl Parcel {
     /// The longest frame that fits the smallest datagram.
     pub const FRAME_BYTES_MAX: usize = 1140;
 
+    pub fn is_about_member(&self) -> bool {
+        self.topic < Topic::State
+    }
+
     fn bytes(&self) -> usize {
         self.frame.len() + Provenance::BYTES_MAX
     }
@@ -160,7 +164,13 @@ impl Link {
 
     pub fn push(&mut self, parcel: Parcel) {
         self.waiting_bytes += parcel.bytes();
-        self.waiting.push_back(parcel);
+        if parcel.is_about_member() {
+            // Otherwise a backlog of writes would delay the verdict on a dead member.
+            let place = self.waiting.partition_point(Parcel::is_about_member);
+            self.waiting.insert(place, parcel);
+        } else {
+            self.waiting.push_back(parcel);
+        }
     }
 
     /// When a packet can be sent or has to be repeated.

@@ -54,6 +54,10 @@ pub const TREE_SINCE: u8 = EXTENDED_SINCE;
 pub const STREAMS_SINCE: u8 = EXTENDED_SINCE;
 /// The first version that answers roll calls.
 pub const ROLL_SINCE: u8 = 4;
+/// The first version whose members read compressed messages.
+pub const COMPRESSION_SINCE: u8 = 4;
+/// The first version whose members expect joins and accusations along the broadcast tree.
+pub const CHANGES_IN_TREE_SINCE: u8 = 4;
 /// The bits of [`Facts::place`] that stand for the zone.
 pub const ZONE_OF_PLACE: u64 = !0 << 40;
 

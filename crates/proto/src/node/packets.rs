@@ -1,5 +1,6 @@
 //! Receives datagrams and dispatches their frames.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use super::Node;
@@ -17,6 +18,7 @@ use crate::dissemination::pull::Pull;
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::MemberRange;
 use crate::io::Alarm;
+use crate::limits::STREAM_BYTES_MAX;
 use crate::membership::call::{self, Call};
 use crate::membership::record::{self, Precedence, Record, RecordHead};
 use crate::membership::table::{ME, Slot};
@@ -24,6 +26,7 @@ use crate::state::delta::EntryDelta;
 use crate::state::entry::{Advert, Entry};
 use crate::state::garbage::{CollectRequest, CollectResponse};
 use crate::wire::codec::{DecodeError, Reader};
+use crate::wire::compression::plain_frames;
 use crate::wire::frame::{Frames, kind};
 use crate::wire::packet::{self, Unreadable};
 
@@ -254,6 +257,16 @@ impl Node {
         }
     }
 
+    /// The frames of a stream's message. Returns `None`, and counts why, if they cannot be read.
+    pub(super) fn decompress<'a>(&mut self, body: &'a [u8]) -> Option<Cow<'a, [u8]>> {
+        match plain_frames(body, STREAM_BYTES_MAX - packet::HEADER_BYTES) {
+            Ok(frames) => return Some(frames),
+            Err(DecodeError::TooLong(_)) => self.env.stats.drop_oversized += 1,
+            Err(_) => self.env.stats.drop_malformed += 1,
+        }
+        None
+    }
+
     #[inline(never)] // most frames are duplicates and never get here: keep their loop small
     fn on_frame(
         &mut self,
@@ -346,7 +359,9 @@ impl Node {
         let (key, now) = (self.env.key, self.env.now);
         let handled = match kind {
             kind::MEMBER => Some(self.swim().apply_head(RecordHead::decode(body)?, via)?),
-            kind::ACCUSATION => Some(self.swim().on_accusation(&Accusation::decode(body)?, from)),
+            kind::ACCUSATION => {
+                Some(self.swim().on_accusation(&Accusation::decode(body)?, via, from))
+            }
             kind::VERDICT => Some(self.swim().on_verdict(&Accusation::decode(body)?, via, from)),
             kind::REFUTATION => Some(self.swim().on_refutation(Refutation::decode(body)?, via)),
             kind::ENTRY => Entry::decode(body, &key, now)?

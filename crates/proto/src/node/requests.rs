@@ -46,6 +46,9 @@ impl Node {
         {
             return self.on_request_failed(id, asked, RequestError::Broken);
         }
+        let Some(body) = &self.decompress(body) else {
+            return self.on_request_failed(id, asked, RequestError::Broken);
+        };
         self.swim().on_sign_of_life(sender);
         self.env.guard.iter_mut().for_each(|guard| guard.on_accepted(self.env.now.mono));
         let taken = self.replica().may_accept_state(sync.as_mut(), sender, asked.addr, body);

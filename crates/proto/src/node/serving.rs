@@ -64,6 +64,10 @@ impl Node {
             self.env.out.bytes.truncate(start);
             return;
         }
+        let Some(body) = &self.decompress(body) else {
+            self.env.out.bytes.truncate(start);
+            return;
+        };
         // A join request is no sign that the member is alive: it may come from a process that runs
         // on a copy of the member's data directory.
         let joins = Frames::new(body).flatten().next().is_some_and(|(kind, _)| kind == kind::JOIN);
@@ -101,6 +105,7 @@ impl Node {
             Ok(spent) => {
                 let start = self.env.out.bytes.len();
                 self.env.out.bytes.extend_from_slice(&response);
+                self.gossip().compress_for(sender, start);
                 self.gossip().send_response(spent, id, start);
             }
             Err(_) => self.env.stats.drop_malformed += 1,

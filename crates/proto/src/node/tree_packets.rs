@@ -8,11 +8,12 @@ use super::Node;
 use super::env::{Handled, Source};
 use super::gossip::admission::Usefulness;
 use crate::base::id::NodeId;
+use crate::detection::message::Accusation;
 use crate::dissemination::forwarded::Forwarding;
 use crate::dissemination::link::Parcel;
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
-use crate::dissemination::tree::{Handover, TreeAck};
+use crate::dissemination::tree::{Handover, MemberRange, TreeAck};
 use crate::membership::table::ME;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind, put_frame};
@@ -31,34 +32,28 @@ impl Node {
         // A node that is still joining does not know all members.
         let can_forward = self.swim.is_synced() && self.gossip().can_forward();
         let (now, transit) = (self.env.now.mono, self.swim.one_way_delay(sender));
-        let (mut handover, mut trail, mut frame) = (None, Provenance::NONE, Vec::new());
+        let (mut handover, mut trail) = (None::<Handover>, Provenance::NONE);
         let (mut usefulness, mut declined) = (Usefulness::Nothing, false);
         for next in Frames::new(body) {
             let (kind, body) = next?;
             match kind {
                 kind::HANDOVER => handover = Some(Handover::decode(body)?),
                 kind::TRAIL => trail = Provenance::decode(body, now, transit)?,
-                kind::MEMBER | kind::ENTRY | kind::ENTRY_DELTA | kind::EVENT => {
+                kind::ACCUSATION | kind::MEMBER | kind::ENTRY | kind::ENTRY_DELTA | kind::EVENT => {
                     let trail = std::mem::replace(&mut trail, Provenance::NONE);
                     let handled =
                         self.apply_relayed(kind, body, Source::Tree(sender, trail), from)?;
                     if handled == Handled::Limited {
                         continue; // the others would refuse it too
                     }
-                    frame.clear();
-                    put_frame(&mut frame, kind, |out| out.extend_from_slice(body));
+
+                    // The record may be this node's own, and a member that lacks it would drop
+                    // the packet as a stranger's.
+                    let is_stranger = kind == kind::MEMBER && self.swim.is_newcomer();
+                    let can_forward = can_forward && !is_stranger;
                     let range = handover.and_then(|handover| handover.range);
-                    let forwarding = match handled {
-                        Handled::Refused => Forwarding::Declined,
-                        _ if frame.len() > Parcel::FRAME_BYTES_MAX => Forwarding::Declined,
-                        _ => {
-                            let (topic, mode) = (topic_of(kind), self.replica.mode_of(kind, body));
-                            let (frame, range) =
-                                (Arc::from(&*frame), range.filter(|_| can_forward));
-                            let parcel = Parcel { frame, trail, topic, mode, range, since: now };
-                            self.gossip().forward(parcel, handled == Handled::Fresh)
-                        }
-                    };
+                    let served = range.filter(|_| can_forward);
+                    let forwarding = self.forward_frame((kind, body), trail, handled, served)?;
                     declined |=
                         range.is_some() && (!can_forward || forwarding == Forwarding::Declined);
                     usefulness = match (forwarding, usefulness) {
@@ -88,6 +83,34 @@ impl Node {
         Ok(if was_expected { Usefulness::Acknowledged } else { Usefulness::Repeated })
     }
 
+    fn forward_frame(
+        &mut self,
+        (kind, body): (u8, &[u8]),
+        trail: Provenance,
+        handled: Handled,
+        range: Option<MemberRange>,
+    ) -> Result<Forwarding, DecodeError> {
+        if kind == kind::ACCUSATION {
+            return Ok(self.swim().forward_accusation(&Accusation::decode(body)?, range));
+        }
+
+        let mut frame = Vec::with_capacity(Parcel::FRAME_BYTES_MAX);
+        put_frame(&mut frame, kind, |out| out.extend_from_slice(body));
+        if handled == Handled::Refused || frame.len() > Parcel::FRAME_BYTES_MAX {
+            return Ok(Forwarding::Declined);
+        }
+
+        let parcel = Parcel {
+            frame: Arc::from(frame),
+            trail,
+            topic: topic_of(kind),
+            mode: self.replica.mode_of(kind, body),
+            range,
+            since: self.env.now.mono,
+        };
+        Ok(self.gossip().forward(parcel, handled == Handled::Fresh))
+    }
+
     fn apply_relayed(
         &mut self,
         kind: u8,
@@ -96,7 +119,11 @@ impl Node {
         from: SocketAddr,
     ) -> Result<Handled, DecodeError> {
         let members = self.swim.table().index();
+        let live = self.swim.table().size();
         let handled = self.on_update_frame(kind, body, via, from)?;
+        if self.swim.table().size() > live {
+            self.gossip().on_relayed_join();
+        }
         if handled == Handled::Duplicate {
             self.env.stats.bytes_duplicate += body.len() as u64;
         }

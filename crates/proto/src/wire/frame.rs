@@ -90,6 +90,8 @@ pub mod kind {
     pub const GONE_FOR: u8 = 69;
     /// A write of the receiver that has lost against a concurrent one.
     pub const CONFLICT: u8 = 70;
+    /// On a stream: all frames of the message, compressed.
+    pub const COMPRESSED: u8 = 71;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

@@ -4,6 +4,7 @@
 //! that owns its meaning.
 
 pub mod codec;
+pub mod compression;
 pub mod frame;
 pub mod packet;
 pub mod record;

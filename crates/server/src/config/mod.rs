@@ -348,6 +348,7 @@ impl Loaded {
         self.settings.plaintext = old.settings.plaintext;
         self.settings.signatures = old.settings.signatures; // a reload applies them first
         self.settings.gossip.cluster = old.settings.gossip.cluster;
+        self.settings.gossip.compression = old.settings.gossip.compression;
     }
 }
 

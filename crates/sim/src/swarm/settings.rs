@@ -35,7 +35,7 @@ pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
         "probe_period" => ms(scaled(rng, 100, 10_000)),
         "probe_timeout" => ms(whole(rng, period / 5, period * 9 / 10)),
         "indirect_probes" | "recontacts" => whole(rng, 0, 8).to_string(),
-        "stream_probe" | "anti_entropy" | "gossip" => "false".to_owned(),
+        "stream_probe" | "anti_entropy" | "compression" | "gossip" => "false".to_owned(),
         "pause_tolerated" => ms(whole(rng, 0, period * 10)),
         "suspicion_alpha" => hundredths(rng, 10, 1000),
         "suspicion_beta" => hundredths(rng, 100, 1000),

@@ -7,10 +7,10 @@ use tidings_proto::state::epochs::Epochs;
 use tidings_proto::state::write_set::WriteSet;
 use tidings_proto::wire::codec::{Reader, put_id, put_varint};
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
-use tidings_proto::wire::packet::HEADER_BYTES;
 use tidings_sim::World;
 
 use super::forgery::put_member;
+use super::liar::frames_of;
 use super::liar::{Liar, Lie};
 
 impl Liar {
@@ -22,8 +22,10 @@ impl Liar {
         request: &[u8],
         response: &[u8],
     ) -> Option<Vec<u8>> {
-        let (question, body) = Frames::new(&request[HEADER_BYTES..]).flatten().next()?;
-        let (honest, mut out) = (&response[HEADER_BYTES..], Vec::new());
+        let request = frames_of(request);
+        let (question, body) = Frames::new(&request).flatten().next()?;
+        let honest = &*frames_of(response);
+        let mut out = Vec::new();
         if question != kind::PING && self.uses(Lie::Withholding) && self.rng.chance(0.2) {
             return None;
         }

@@ -13,6 +13,7 @@ use tidings_proto::detection::message::{Fingerprints, Ping, put_answer};
 use tidings_proto::dissemination::tree::{Handover, MemberRange, PacketName};
 use tidings_proto::trust::Trust;
 use tidings_proto::wire::codec::put_u64;
+use tidings_proto::wire::compression::plain_frames;
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
 use tidings_proto::wire::packet::{self, HEADER_BYTES};
 use tidings_proto::{NodeId, Time};
@@ -164,7 +165,7 @@ impl Liar {
 
     fn remember(&mut self, packet: &[u8]) {
         use kind::{ACCUSATION, MEMBER, REVOCATION, SIGNED_ROOT, VERDICT};
-        for (kind, body) in Frames::new(&packet[HEADER_BYTES..]).flatten() {
+        for (kind, body) in Frames::new(&frames_of(packet)).flatten() {
             if matches!(kind, MEMBER | ACCUSATION | VERDICT | SIGNED_ROOT | REVOCATION) {
                 let heard = self.heard.entry(kind).or_default();
                 if !heard.iter().any(|known| known == body) {
@@ -275,4 +276,9 @@ impl Liar {
             }
         }
     }
+}
+
+/// The liar has to read compressed messages too, or it could not falsify them.
+pub(super) fn frames_of(packet: &[u8]) -> Vec<u8> {
+    plain_frames(&packet[HEADER_BYTES..], usize::MAX).expect("an honest packet").into_owned()
 }

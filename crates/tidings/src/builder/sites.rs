@@ -61,8 +61,10 @@ impl Builder {
             return Ok(());
         };
         let state = State::of(home.shared());
+        let mut config = Config::wan();
+        config.compression = home.shared().compresses;
         let mut builder = Builder::new(format!("{}.{site}", self.name))
-            .config(Config::wan())
+            .config(config)
             .cluster(POOL_CLUSTER)
             .tag("zone", site)
             .data_dir(dir.join(POOL_FOLDER))

@@ -13,13 +13,21 @@ use super::Driver;
 impl Driver {
     pub(super) fn poll_datagrams(&mut self, cx: &mut Context<'_>) -> bool {
         let mut buffer = std::mem::take(&mut self.buffer);
+        let mut errors = 0;
         let mut busy = false;
         for _ in 0..DATAGRAMS_PER_TURN {
             match self.datagrams.poll_receive(cx, &mut buffer) {
                 Poll::Pending => break,
                 Poll::Ready(Ok((_, from))) if !self.admits_address(from) => {}
                 Poll::Ready(Ok((len, from))) => self.on_datagram(from, &mut buffer[..len]),
-                Poll::Ready(Err(e)) => tracing::trace!("a datagram came back: {e}"),
+                Poll::Ready(Err(error)) => {
+                    // Single errors are normal: they are how UDP reports a closed port.
+                    tracing::trace!("a datagram came back: {error}");
+                    errors += 1;
+                    if errors == DATAGRAMS_PER_TURN {
+                        self.network_log.warn(format_args!("cannot receive datagrams: {error}"));
+                    }
+                }
             }
             busy = true;
         }

@@ -45,6 +45,9 @@ pub(crate) struct Shared {
     /// Becomes true when the node leaves. Leases wait for this.
     pub(crate) leaving: Departure,
     pub(crate) streams: Arc<Streams>,
+    /// The setting `compression`, which only a restart changes.
+    #[cfg(feature = "sites")]
+    pub(crate) compresses: bool,
     pub(super) states: Vec<Box<dyn Any + Send + Sync>>,
 }
 

@@ -23,6 +23,7 @@ use super::streams::Exchanges;
 use super::{Attachment, Driver, DriverRequest, Ended, Handle, Shared};
 use crate::host::clock::Clock;
 use crate::host::disk::LastKey;
+use crate::host::rate_limited::RateLimitedLog;
 use crate::host::udp::DATAGRAM_BYTES_MAX;
 use crate::host::{Bound, Host};
 use crate::transport::Listening;
@@ -154,6 +155,7 @@ impl Driver {
             key_watch: KeyWatch::new(last_key),
             datagrams,
             is_tunnelled,
+            network_log: RateLimitedLog::default(),
             buffer: vec![0; DATAGRAM_BYTES_MAX],
             exchanges: Exchanges::new(listener, lasting),
             losses: Arc::default(),
@@ -189,6 +191,8 @@ impl Driver {
             losses: self.losses.clone(),
             leaving: Departure::default(),
             streams: self.exchanges.lasting.0.clone(),
+            #[cfg(feature = "sites")]
+            compresses: self.core.view().config().compression,
             states: Vec::new(),
         }
     }

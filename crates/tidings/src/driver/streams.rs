@@ -235,7 +235,7 @@ impl Driver {
                 }
             }
             Poll::Ready(Err(e)) => {
-                tracing::warn!("cannot accept a connection: {e}");
+                self.network_log.warn(format_args!("cannot accept a connection: {e}"));
                 self.exchanges.accept_after = Some(Instant::now() + ACCEPT_PAUSE);
             }
         }

@@ -48,4 +48,10 @@ pub enum KeyringFault {
     /// The file holds too many keys.
     #[error("too many keys: expected at most {KEYS_MAX}")]
     TooMany,
+    /// Keys in memory have lost their line breaks, as after `echo $KEYS` in a shell.
+    #[error("line {number} has several keys: expected a line for each")]
+    SharedLine {
+        /// The number of the line, from 1.
+        number: usize,
+    },
 }

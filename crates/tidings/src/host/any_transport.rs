@@ -9,6 +9,7 @@ use tokio::runtime;
 use tokio::task::JoinSet;
 
 use super::network::{Listening, Transport};
+use super::rate_limited::RateLimitedLog;
 use super::stream::Stream;
 
 #[derive(Clone)]
@@ -16,11 +17,12 @@ pub(crate) struct AnyTransport {
     transport: Arc<dyn BoxedTransport>,
     /// Where it connects; `None` for the task of the caller.
     runtime: Option<runtime::Handle>,
+    log: Arc<RateLimitedLog>,
 }
 
 impl AnyTransport {
     pub(crate) fn new(transport: impl Transport) -> AnyTransport {
-        AnyTransport { transport: Arc::new(transport), runtime: None }
+        AnyTransport { transport: Arc::new(transport), runtime: None, log: Arc::default() }
     }
 
     /// The store connects from a thread of its own. The tasks that a program's transport spawns
@@ -40,7 +42,16 @@ impl AnyTransport {
         let mut task = JoinSet::new();
         let transport = self.transport.clone();
         task.spawn_on(async move { transport.connect_boxed(to).await }, runtime);
-        task.join_next().await.expect("one task was spawned")?
+        let connected = task.join_next().await.expect("one task was spawned")?;
+
+        // The protocol learns only that the stream has failed, so a cause such as an expired
+        // certificate would show nowhere else.
+        if let Err(error) = &connected
+            && !matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::TimedOut)
+        {
+            self.log.warn(format_args!("the transport cannot connect to {to}: {error}"));
+        }
+        connected
     }
 }
 

@@ -24,14 +24,15 @@ pub trait Transport: Send + Sync + 'static {
     /// Opens a new stream to the node at this address.
     ///
     /// Many calls run at once, also for the same address. You need no timeout and no retries: the
-    /// node drops the future when it has waited long enough, and tries again later.
+    /// node drops the future when it has waited long enough, which is about ten seconds for a
+    /// join, and tries again later.
     ///
     /// # Errors
     ///
     /// Return the kind [`ConnectionRefused`](io::ErrorKind::ConnectionRefused) if, and only if, you
     /// know that no node listens at the address. It counts as evidence of a crash, so the member
     /// is declared failed within about two seconds instead of seven. Use any other kind for a
-    /// peer that is unreachable, overloaded or not trusted.
+    /// peer that is unreachable, overloaded or not trusted. The node logs such errors.
     fn connect(&self, to: SocketAddr) -> impl Future<Output = io::Result<Stream>> + Send;
 }
 
@@ -56,7 +57,8 @@ impl Listening {
         Listening { addr, listener: Box::new(listener), datagrams: None }
     }
 
-    /// Adds datagrams. Either all members of a cluster have them, or none.
+    /// Adds datagrams. Either all members of a cluster have them, or none: in a mixed cluster,
+    /// updates are slow, and the nodes raise the alarm about blocked UDP.
     #[must_use]
     pub fn with_datagrams(self, datagrams: impl Datagrams) -> Listening {
         Listening { datagrams: Some(Box::new(datagrams)), ..self }

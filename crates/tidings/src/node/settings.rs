@@ -46,7 +46,9 @@ impl Node {
     }
 
     /// Replaces the keys of a node that encrypts, and announces them to the other members. To rotate
-    /// a key, give every member the old one and the new one, and then only the new one.
+    /// a key, give every member the old one and the new one. Wait until [`Node::keys`] shows that
+    /// no member is missing the new one, and then give them only that. A member that was down
+    /// meanwhile needs the new key to return.
     ///
     /// It refuses keys of which a live member has none, unless `force` is set. The keys are not
     /// stored, so pass them to the next start too.

@@ -4,9 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidings_proto::wire::compression::{compress, decompress};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::{coop, yield_now};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -25,6 +27,7 @@ pub(super) struct Link {
     /// `None` once the link has ended.
     channels: Mutex<Option<Channels>>,
     heard: Mutex<(Instant, Counts)>,
+    peer_decompresses: AtomicBool,
 }
 
 /// Moves the messages of a link. The link ends when this is dropped.
@@ -51,6 +54,8 @@ pub(super) struct End<'a> {
     pub(super) beat_period: Duration,
     /// The link ends if nothing arrives for this long.
     pub(super) silence_max: Duration,
+    /// A link is compressed only if both of its ends say so.
+    pub(super) compresses: bool,
     pub(super) counts: &'a (dyn Fn() -> Counts + Sync),
     /// Gets the channels that the other end opens, and returns those that it refuses.
     pub(super) accept: &'a mut Accept<'a>,
@@ -81,6 +86,7 @@ impl Link {
             rooms,
             channels: Mutex::new(Some(Channels::default())),
             heard: Mutex::new((Instant::now(), counts)),
+            peer_decompresses: AtomicBool::new(false),
         });
         (Arc::clone(&link), Pump { link, outgoing })
     }
@@ -122,6 +128,7 @@ impl Link {
         loop {
             let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "it has fallen silent");
             let message = timeout(silence_max, receiver.receive()).await.map_err(silent)??;
+            let message = decompressed(message)?;
             locked(&self.heard).0 = Instant::now();
             match Frame::decode(&message).map_err(unreadable)? {
                 Some(Frame::Beat(counts)) => locked(&self.heard).1 = counts,
@@ -134,6 +141,8 @@ impl Link {
                         self.queue(Frame::Close { channel }).await.map_err(|_| ended())?;
                     }
                 }
+                Some(Frame::Decompresses) => self.peer_decompresses.store(true, Ordering::Relaxed),
+                Some(Frame::Compressed(_)) => return Err(unreadable("it is compressed twice")),
                 None => {}
             }
             // A peer that floods must leave the thread to the node's loop.
@@ -189,7 +198,7 @@ impl Pump {
         let result = tokio::select! {
             biased;
             result = link.read(&mut receiver, end.silence_max, end.accept) => result,
-            result = self.write(&mut sender, end.beat_period, end.counts) => result,
+            result = self.write(&mut sender, end.beat_period, end.compresses, end.counts) => result,
         };
         result.err().unwrap_or_else(ended)
     }
@@ -198,8 +207,13 @@ impl Pump {
         &mut self,
         sender: &mut Sender,
         beat_period: Duration,
+        compresses: bool,
         counts: &(dyn Fn() -> Counts + Sync),
     ) -> io::Result<()> {
+        if compresses {
+            timeout(WRITE_STALL_MAX, sender.send(&[Frame::Decompresses.encode()])).await??;
+        }
+
         let mut beat_at = Instant::now() + beat_period;
         loop {
             let mut batch = Vec::new();
@@ -211,7 +225,10 @@ impl Pump {
                 }
                 _ = self.outgoing.recv_many(&mut batch, WINDOW) => {}
             }
-            let (frames, _turns): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+            let (mut frames, _turns): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+            if compresses && self.link.peer_decompresses.load(Ordering::Relaxed) {
+                frames = frames.into_iter().map(compressed).collect();
+            }
             timeout(WRITE_STALL_MAX, sender.send(&frames)).await??;
         }
     }
@@ -274,6 +291,19 @@ pub(super) fn unreadable(error: impl std::fmt::Display) -> io::Error {
         io::ErrorKind::InvalidData,
         format!("it has sent an unreadable message: {error}"),
     )
+}
+
+fn compressed(frame: Vec<u8>) -> Vec<u8> {
+    compress(&frame).map_or(frame, |block| Frame::Compressed(&block).encode())
+}
+
+fn decompressed(frame: Vec<u8>) -> io::Result<Vec<u8>> {
+    match Frame::decode(&frame).map_err(unreadable)? {
+        Some(Frame::Compressed(block)) => {
+            decompress(block, PROTOCOL.message_bytes_max).map_err(unreadable)
+        }
+        _ => Ok(frame),
+    }
 }
 
 fn ended() -> io::Error {

@@ -44,6 +44,10 @@ pub(super) enum Frame<'a> {
     Close {
         channel: u64,
     },
+    /// The sender reads compressed frames. Release 0.4 does not, and ignores this one.
+    Decompresses,
+    /// Another frame, compressed.
+    Compressed(&'a [u8]),
 }
 
 /// The first and only message that the opener of a channel sends.
@@ -155,6 +159,11 @@ impl<'a> Frame<'a> {
                 out.push(3);
                 put_varint(&mut out, channel);
             }
+            Frame::Decompresses => out.push(4),
+            Frame::Compressed(block) => {
+                out.push(5);
+                put_bytes(&mut out, block);
+            }
         }
         out
     }
@@ -170,6 +179,8 @@ impl<'a> Frame<'a> {
                 Frame::Piece { channel, opens: flags & 1 != 0, is_last: flags & 2 != 0, bytes }
             }
             3 => Frame::Close { channel: r.varint("channel")? },
+            4 => Frame::Decompresses,
+            5 => Frame::Compressed(r.bytes(PIECE_BYTES_MAX, "compressed frame")?),
             _ => return Ok(None),
         }))
     }

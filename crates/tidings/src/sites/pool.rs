@@ -182,7 +182,13 @@ impl Pool {
             members.iter().filter(may_have_it).map(candidate).collect()
         });
         let (streams, tasks) = (Arc::clone(&shared.streams), Arc::clone(&self.tasks));
-        let route = Route::new(Dialer { streams, tasks, me: shared.name.clone(), candidates });
+        let route = Route::new(Dialer {
+            streams,
+            tasks,
+            compresses: shared.compresses,
+            me: shared.name.clone(),
+            candidates,
+        });
         routes.insert(site.to_owned(), Arc::clone(&route));
         route
     }

@@ -33,6 +33,7 @@ pub(super) struct Route {
 pub(super) struct Dialer {
     pub(super) streams: Arc<Streams>,
     pub(super) tasks: Arc<Tasks>,
+    pub(super) compresses: bool,
     /// The name under which the gateways know this node.
     pub(super) me: String,
     /// The gateways that may answer now.
@@ -118,7 +119,7 @@ impl Route {
 
     /// A route to each of its live gateways by itself, apart from this node.
     pub(super) fn to_each_other(&self) -> Vec<Arc<Route>> {
-        let Dialer { streams, tasks, me, candidates } = &self.dialer;
+        let Dialer { streams, tasks, compresses, me, candidates } = &self.dialer;
         let mut others = candidates();
         others.retain(|(it, status)| it.name != *me && *status == Status::Alive);
         let mut known = locked(&self.singles);
@@ -129,6 +130,7 @@ impl Route {
                 Route::new(Dialer {
                     streams,
                     tasks,
+                    compresses: *compresses,
                     me,
                     candidates: Box::new(move || vec![only.clone()]),
                 })
@@ -184,8 +186,14 @@ impl Route {
         let (link, pump) = Link::new(vec![Arc::new(Semaphore::new(UNREAD_BYTES_MAX))], counts);
         opened(link);
         let (counts, accept) = (&Counts::default, &mut Err);
-        pump.run(stream, End { beat_period: BEAT_PERIOD, silence_max: SILENCE_MAX, counts, accept })
-            .await
+        let end = End {
+            beat_period: BEAT_PERIOD,
+            silence_max: SILENCE_MAX,
+            compresses: self.dialer.compresses,
+            counts,
+            accept,
+        };
+        pump.run(stream, end).await
     }
 }
 

@@ -108,7 +108,13 @@ impl Port {
             Ok(())
         };
         let silence_max = 4 * route::BEAT_PERIOD;
-        let end = End { beat_period: BEAT_PERIOD, silence_max, counts: &counts, accept };
+        let end = End {
+            beat_period: BEAT_PERIOD,
+            silence_max,
+            compresses: state.compresses,
+            counts: &counts,
+            accept,
+        };
         Err(tokio::select! {
             biased;
             reason = pool.standing.wait(|it| self.refusal(&state, &pool, it, &hello)) => {

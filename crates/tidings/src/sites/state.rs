@@ -44,6 +44,7 @@ pub(crate) struct State {
     /// The name that the program has given. Without one, the node takes that of its gateways.
     site: Option<String>,
     pub(super) is_gateway: bool,
+    pub(super) compresses: bool,
     pub(super) tasks: Arc<Tasks>,
     pub(super) roster: Arc<Roster>,
     /// To the gateways of this site.
@@ -104,7 +105,14 @@ impl State {
         State {
             site: site.map(str::to_owned),
             is_gateway: gateway.is_some(),
-            home: Route::new(Dialer { streams, tasks: Arc::clone(&tasks), me, candidates }),
+            compresses: node.compresses,
+            home: Route::new(Dialer {
+                streams,
+                tasks: Arc::clone(&tasks),
+                compresses: node.compresses,
+                me,
+                candidates,
+            }),
             copies: Copies::new(limits, Arc::clone(&tasks)),
             exports: Copies::new(EXPORT_LIMITS, Arc::clone(&tasks)),
             sources: Arc::new(Sources {

@@ -91,7 +91,8 @@ impl End {
     }
 
     async fn accept(&mut self) -> io::Result<Stream> {
-        poll_fn(|cx| self.listening.listener.poll_accept(cx)).await.map(|(stream, _)| stream)
+        let accepted = poll_fn(|cx| self.listening.listener.poll_accept(cx)).await;
+        accepted.map(|(stream, _)| stream).map_err(|error| failure_of("accept", &error))
     }
 }
 
@@ -110,6 +111,16 @@ async fn rule<T>(
     outcome.map_err(|source| BrokenRule { rule, source })
 }
 
+/// Every rule needs streams, so an error says whether it was the opening that has failed.
+async fn connect(client: &AnyTransport, to: SocketAddr) -> io::Result<Stream> {
+    let connected = timeout(STEP_LIMIT / 2, client.connect(to)).await;
+    connected.map_err(io::Error::from).flatten().map_err(|error| failure_of("connect", &error))
+}
+
+fn failure_of(method: &str, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("`{method}` has failed: {error}"))
+}
+
 fn addresses(a: &End, b: &End) -> io::Result<()> {
     let addrs = [a.listening.addr, b.listening.addr];
     let are_specific = addrs.iter().all(|addr| addr.port() != 0 && !addr.ip().is_unspecified());
@@ -121,7 +132,7 @@ fn addresses(a: &End, b: &End) -> io::Result<()> {
 async fn open(client: &AnyTransport, server: &mut End) -> io::Result<(Stream, Stream)> {
     let to = server.listening.addr;
     let connecting = async {
-        let mut stream = client.connect(to).await?;
+        let mut stream = connect(client, to).await?;
         stream.send(b"open").await.map(|()| stream)
     };
     let accepting = async {

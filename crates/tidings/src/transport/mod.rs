@@ -61,6 +61,9 @@
 //! and map it in [`Transport::connect`]. Give each its own IP address, because some limits count by
 //! it. Host names in [`Builder::join`](crate::Builder::join) are resolved by the system.
 //!
+//! A [`Listener`] has to name the peer of each stream. If your connections do not tell you, let
+//! `connect` write its own address first, and read it before you hand the stream to the node.
+//!
 //! # With or without datagrams
 //!
 //! A node opens a [`Stream`] for each join or sync, and keeps some open for locks and the store.

@@ -219,3 +219,32 @@ async fn a_gateway_without_a_program_offers_services_and_refuses_calls() {
     east.stop().await;
     assert_eq!(watch.next().await, None);
 }
+
+/// The bytes between the sites for a first copy, after these gateways have turned compression off.
+async fn bytes_of_a_copy(uncompressed: &[&str]) -> u64 {
+    let world = World::of_two(1, |gateway| gateway).await;
+    let mut config = tidings::Config::lan();
+    config.compression = false;
+    for name in uncompressed {
+        world.reconfigure(name, |builder| builder.config(config.clone()).cluster(&name[..1]));
+        world.restart(name).await;
+        sleep(seconds(30)).await;
+    }
+    for port in 2..=500 {
+        world.offer("w4", port).await;
+    }
+    sleep(seconds(30)).await;
+
+    let before = world.bytes_between().await;
+    assert_eq!(world.ports("e3").await.unwrap().len(), 500);
+    world.bytes_between().await - before
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_is_compressed_unless_one_of_the_two_sites_turns_that_off() {
+    let compressed = bytes_of_a_copy(&[]).await;
+    for gateways in [["e1", "e2"], ["w1", "w2"]] {
+        let plain = bytes_of_a_copy(&gateways).await;
+        assert!(compressed * 3 < plain, "{gateways:?}: {compressed} against {plain}");
+    }
+}

@@ -63,6 +63,13 @@ impl World {
         drop(self.start(name.to_owned(), builder).await);
     }
 
+    /// The next restart applies this change.
+    pub(crate) fn reconfigure(&self, name: &str, change: impl FnOnce(Builder) -> Builder) {
+        let mut nodes = self.nodes.borrow_mut();
+        let (builder, _) = nodes.get_mut(name).unwrap();
+        *builder = change(builder.clone());
+    }
+
     pub(crate) fn node(&self, name: &str) -> Node {
         self.nodes.borrow()[name].1.clone()
     }

@@ -43,6 +43,9 @@ async fn each_fault_is_named() {
         let [a, b] = ["a", "b"].map(|name| faulty(network.transport(name), fault));
         let broken = check_transport(a, b).await.expect_err(rule);
         assert_eq!(broken.rule, rule, "{fault:?}: {broken}");
+
+        let blames_connect = broken.to_string().contains("`connect` has failed: timed out");
+        assert_eq!(blames_connect, fault == Fault::FewStreams, "{broken}");
     }
 }
 

@@ -93,3 +93,19 @@ fn a_voter_that_cannot_open_its_file_says_so_and_stays_ready() {
     let alarms = || agent.get("/v1/tidings/status").json()["alarms"].to_string();
     eventually("the alarm shows", || alarms().contains("consensus_storage").then_some(()));
 }
+
+#[test]
+fn a_change_of_compression_waits_for_a_restart_and_holds_up_no_other_setting() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("a.toml");
+    fs::write(&file, "").unwrap();
+    let agent = Agent::start("a", &["--config", file.to_str().unwrap()]);
+    agent.wait_until_ready();
+
+    for fanout in [4, 5] {
+        fs::write(&file, format!("[gossip]\ncompression = false\nfanout = {fanout}\n")).unwrap();
+        let reloaded = agent.put("/v1/tidings/reload", b"").json();
+        assert_eq!(reloaded["changed"], json!(["gossip.fanout"]));
+        assert_eq!(reloaded["needs_restart"], json!(["gossip.compression"]));
+    }
+}

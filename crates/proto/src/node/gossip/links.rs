@@ -166,9 +166,12 @@ impl GossipCx<'_> {
         let (table, children) = (self.table, &self.gossip.links.children);
         let place = table.facts(slot).place;
         let range = Some(MemberRange { first: place, last: place });
-        let is_silent =
-            children.get(&slot).is_some_and(|it| it.link.health() == LinkHealth::Silent);
-        if !is_silent || table.is_suspect(slot) || parcel.range == range {
+        let is_unreached = children.get(&slot).is_some_and(|child| match child.link.health() {
+            LinkHealth::Answers => false,
+            LinkHealth::Late => parcel.is_about_member(),
+            LinkHealth::Silent => true,
+        });
+        if !is_unreached || table.is_suspect(slot) || parcel.range == range {
             return;
         }
         if let Some(&helper) = table.live().iter().find(|&&other| self.is_reliable(other)) {
@@ -235,6 +238,9 @@ impl GossipCx<'_> {
             self.env.stats.tree_packets_sent += 1;
             self.count_since(BytesFor::Tree, start);
             self.send_bare(start, self.table.addr(slot));
+        }
+        for parcel in left.ranges.iter().filter(|parcel| parcel.is_about_member()) {
+            self.send_around(slot, parcel);
         }
         self.take_back(left);
     }

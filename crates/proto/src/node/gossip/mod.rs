@@ -3,11 +3,13 @@
 //! | file | what it does |
 //! |---|---|
 //! | `relay`, `links` | sends keys, events and tags along the tree |
+//! | `changes` | sends joins and reports of closed ports along it too |
 //! | `epidemic` | gossips the other updates, in rounds and piggybacked on probes |
 //! | `older` | serves the tree for events of earlier releases |
 //! | `admission`, `rates`, `pace` | limits what peers may send; the byte budget |
 
 pub(crate) mod admission;
+mod changes;
 mod epidemic;
 mod links;
 mod older;
@@ -19,6 +21,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::base::clocks::Hlc;
+use crate::base::id::NodeId;
 use crate::base::policy::Mode;
 use crate::base::rng::Rng;
 use crate::base::time::{Now, Time};
@@ -32,7 +35,8 @@ use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::Order;
 use crate::io::{Output, Path, RequestId, Stats};
 use crate::limits::{FORWARDED_MAX, MEMBERS_MAX, RELAY_BYTES_MAX, REQUESTS_MAX};
-use crate::membership::table::{Slot, Table};
+use crate::membership::facts::COMPRESSION_SINCE;
+use crate::membership::table::{ME, Slot, Table};
 use crate::node::env::BytesFor;
 use crate::node::env::Env;
 use crate::node::env::Source;
@@ -45,6 +49,7 @@ use crate::node::gossip::rates::{Limit, RateLimits};
 use crate::node::gossip::relay::Relay;
 use crate::peers::Choice;
 use crate::state::entry::Entry;
+use crate::wire::compression::compress_frames;
 use crate::wire::packet;
 
 /// A flag in the queue key of a member update: only the incarnation changed, so a short refutation
@@ -236,6 +241,9 @@ impl<'a> GossipCx<'a> {
             self.env.out.bytes.truncate(start);
             return None;
         }
+        if let Some(peer) = asked.peer {
+            self.compress_for(peer, start);
+        }
         packet::seal(&mut self.env.out.bytes, start, &self.env.key);
         self.env.next_request += 1;
         let id = RequestId(self.env.next_request);
@@ -247,6 +255,17 @@ impl<'a> GossipCx<'a> {
         let bytes = start..self.env.out.bytes.len();
         self.env.out.items.push(Output::Request { to, id, bytes, timeout });
         Some(id)
+    }
+
+    /// Compresses the message of a stream that starts at `start`, if the peer can read that.
+    pub(crate) fn compress_for(&mut self, peer: NodeId, start: usize) {
+        let supports = |slot: Slot| self.table.facts(slot).protocol >= COMPRESSION_SINCE;
+        if self.env.config.compression
+            && supports(ME)
+            && self.table.find(peer).is_some_and(supports)
+        {
+            compress_frames(&mut self.env.out.bytes, start + packet::HEADER_BYTES);
+        }
     }
 
     pub(crate) fn send_response(&mut self, spent: BytesFor, id: RequestId, start: usize) {

@@ -201,7 +201,7 @@ impl GossipCx<'_> {
         self.gossip.relay.own.shrink_to(BATCH_UPDATES);
     }
 
-    fn send_own(&mut self, update: Update, readers: Vec<Slot>) {
+    pub(super) fn send_own(&mut self, update: Update, readers: Vec<Slot>) {
         let Update { topic, key, trail } = update;
         let (owner, mut frame) = (self.owner_of(topic), Vec::new());
         let bare = Update { trail: Provenance::NONE, ..update };
@@ -226,7 +226,7 @@ impl GossipCx<'_> {
     }
 
     /// Sends a new update straight to these members, to the preferred ones, and to newcomers.
-    fn send_direct_copies(&mut self, parcel: &Parcel, mut to: Vec<Slot>) {
+    pub(super) fn send_direct_copies(&mut self, parcel: &Parcel, mut to: Vec<Slot>) {
         self.env.stats.reader_updates_sent += to.len() as u64;
         self.gossip.choice.add_preferred(self.table, parcel.since, &mut to);
         self.gossip.choice.newcomers.add(self.table, parcel.since, &mut to);

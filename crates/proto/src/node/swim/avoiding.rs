@@ -64,7 +64,7 @@ mod tests {
             accusers.add(node.swim.table.id(slot), Cause::Silence);
         }
         let incarnation = node.swim.table.incarnation(subject);
-        node.swim().suspect(subject, incarnation, &accusers);
+        node.swim().suspect(subject, incarnation, &accusers, crate::node::env::Source::Own);
         node.wait(Duration::from_millis(1));
     }
 

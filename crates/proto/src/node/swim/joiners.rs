@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
+use crate::dissemination::queue::Topic;
+use crate::dissemination::trail::Provenance;
 use crate::io::{Alarm, Output, RequestId};
 use crate::membership::facts::{EXTENDED_SINCE, Facts};
 use crate::membership::record::{Record, Standing, put_record};
@@ -76,8 +78,13 @@ impl SwimCx<'_> {
             return Ok(Some(refusal));
         }
         let is_new = !self.swim.knows(joiner);
+        let live_before = self.swim.table.size();
         self.apply_record(record, Source::stream(joiner));
         if let Some(slot) = self.swim.table.find(joiner) {
+            // The record of a member that has restarted before its verdict is also its refutation.
+            if self.swim.table.size() > live_before && self.swim.synced {
+                self.gossip().prefer_tree(Topic::Member, slot, Provenance::NONE);
+            }
             let known_at = self.env.now.mono + self.swim.spread_time(&self.env.config) * 2;
             self.gossip.on_admitted(slot, known_at);
         }

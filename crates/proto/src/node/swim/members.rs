@@ -332,8 +332,7 @@ impl SwimCx<'_> {
                     let alive = Precedence::new(record.incarnation, Standing::Alive, record.sum);
                     self.install(slot, facts, alive, None);
                 }
-                let fresh = via.is_pushed();
-                self.suspect_as_reported(slot, record, fresh);
+                self.suspect_as_reported(slot, record, via);
                 return Handled::Fresh;
             }
             self.record_failure(slot, record.incarnation, record.accusers.clone(), "reported");

@@ -44,6 +44,7 @@ mod partitions;
 pub(crate) mod past;
 mod probing;
 mod recontact;
+mod relaying;
 mod removing;
 pub(crate) mod report;
 pub(crate) mod roll;
@@ -474,6 +475,11 @@ pub(crate) enum MemberNotice {
 }
 
 impl Swim {
+    /// Whether this node was admitted so recently that some members may not know it.
+    pub(crate) fn is_newcomer(&self) -> bool {
+        self.joining.admitted_by.is_some()
+    }
+
     /// Whether this node broadcasts a new member. It does not if the member that admitted this node
     /// announced it, because nodes that joined there fetch such records themselves.
     pub(crate) fn broadcasts_newcomer(&self, via: Source) -> bool {

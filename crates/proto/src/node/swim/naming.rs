@@ -8,7 +8,7 @@ use crate::detection::probe::Purpose;
 use crate::io::{Alarm, Event};
 use crate::membership::facts::Facts;
 use crate::membership::names::keeps_name_against;
-use crate::membership::record::{Record, Standing};
+use crate::membership::record::{Precedence, Record, Standing};
 use crate::membership::table::{ME, Slot};
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
 
@@ -57,8 +57,13 @@ impl SwimCx<'_> {
         let replaced = replaces.filter(|&old| !self.swim.is_live_elsewhere(old, facts.addr));
         over.extend(replaced.and_then(|old| self.swim.table.find(old)).filter(|&slot| slot != ME));
         for slot in over {
-            if self.swim.table.standing(slot) != Standing::Retired {
+            let old = self.swim.table.precedence(slot);
+            if old.standing.is_live() {
                 self.change_standing(slot, Standing::Retired);
+            } else if old.standing != Standing::Retired {
+                // Every node concludes this from the new record, so it is not broadcast.
+                let retired = Precedence::new(old.incarnation, Standing::Retired, old.sum);
+                self.install(slot, None, retired, None);
             }
         }
     }

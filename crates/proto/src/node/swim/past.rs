@@ -184,6 +184,7 @@ mod tests {
         let subject = node.swim.table.id(subject).short();
         node.swim().on_accusation(
             &Accusation { subject, incarnation, accusers, signatures: Vec::new() },
+            crate::node::env::Source::stream(NodeId::default()),
             addr(2),
         );
     }

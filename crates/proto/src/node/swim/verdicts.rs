@@ -95,11 +95,16 @@ impl SwimCx<'_> {
         self.env.stats.own_suspicions += u64::from(!accused);
         let incarnation = self.swim.table.incarnation(slot);
         let accusers = self.own_accusation(subject, incarnation, cause);
-        self.suspect(slot, incarnation, &accusers);
+        self.suspect(slot, incarnation, &accusers, Source::Own);
     }
 
     /// Handles an accusation by other members.
-    pub(crate) fn on_accusation(&mut self, accusation: &Accusation, from: SocketAddr) -> Handled {
+    pub(crate) fn on_accusation(
+        &mut self,
+        accusation: &Accusation,
+        via: Source,
+        from: SocketAddr,
+    ) -> Handled {
         let (slot, accusers) = match self.resolve_accusation(accusation, from) {
             Ok(resolved) => resolved,
             Err(handled) => return handled,
@@ -107,7 +112,7 @@ impl SwimCx<'_> {
         let can_suspect =
             self.swim.table.is_live(slot) && self.swim.table.standing(slot) == Standing::Alive;
         if can_suspect && !accusers.is_empty() {
-            self.suspect(slot, accusation.incarnation, &accusers);
+            self.suspect(slot, accusation.incarnation, &accusers, via);
         } else if self.swim.table.is_unconfirmed(slot) {
             self.second_unconfirmed(slot, &accusers);
         }
@@ -199,12 +204,15 @@ impl SwimCx<'_> {
 
     /// Opens a suspicion or adds accusers to it, and broadcasts what is new. Some members are
     /// chosen at random to probe the suspect as well.
-    pub(crate) fn suspect(&mut self, slot: Slot, incarnation: u64, accusers: &Accusers) {
-        self.add_accusers(slot, incarnation, accusers, false);
-    }
-
-    /// Hearsay is not broadcast: after a partition, each side would suspect all of its own members.
-    fn add_accusers(&mut self, slot: Slot, incarnation: u64, accusers: &Accusers, hearsay: bool) {
+    pub(crate) fn suspect(
+        &mut self,
+        slot: Slot,
+        incarnation: u64,
+        accusers: &Accusers,
+        via: Source,
+    ) {
+        // Hearsay is not broadcast: after a partition, each side would suspect its own members.
+        let hearsay = !via.is_pushed();
         let opened = self.swim.suspicions.get(slot).is_none();
         if opened && !self.open_suspicion(slot, incarnation, hearsay) {
             return;
@@ -233,7 +241,7 @@ impl SwimCx<'_> {
         if self.swim.is_suppressed_suspicion(reported) {
             self.env.stats.suspicions_withheld += 1;
         } else if !hearsay {
-            self.broadcast_accusers(slot, &accusers, opened, before);
+            self.broadcast_accusers(slot, &accusers, opened, before, via);
         }
         if let Some(case) = self.swim.cases.get_mut(&self.swim.table.id(slot)) {
             case.own |= accusers.contains(self.env.id);
@@ -247,7 +255,14 @@ impl SwimCx<'_> {
 
     /// Broadcasts accusers as long as they help other members: the first one, those that are needed
     /// for a verdict, and those that shorten the suspicion timeout. `before` is their earlier number.
-    fn broadcast_accusers(&mut self, slot: Slot, accusers: &Accusers, opened: bool, before: usize) {
+    fn broadcast_accusers(
+        &mut self,
+        slot: Slot,
+        accusers: &Accusers,
+        opened: bool,
+        before: usize,
+        via: Source,
+    ) {
         let required = self.env.config.accusers_required;
         let refusals = accusers.refusals();
         // In an outage, accusations are collected and sent once per tick.
@@ -259,10 +274,15 @@ impl SwimCx<'_> {
         let key = u64::from(slot);
         if refusals > required {
             // A verdict needs no more accusers than were broadcast already.
+        } else if refusals > 0 && !storm && matches!(via, Source::Tree(..)) {
+            // The tree brings it to all others too.
         } else if refusals > 0 && !storm {
             // This leads to a verdict within a second, and happens once per failure, because a
             // process that is gone does not refute.
             self.gossip().broadcast(Topic::Accusation, key, Provenance::NONE);
+            if via == Source::Own {
+                self.gossip().prefer_tree(Topic::Accusation, slot, Provenance::NONE);
+            }
         } else if opened && storm {
             self.gossip().relay_accusers(slot);
         } else if refusals > 0 || opened || begins_avoidance && !storm {
@@ -473,10 +493,11 @@ impl SwimCx<'_> {
     /// Handles a failure verdict about a member that is live here. The accusers may have lost
     /// contact where this node has not, or lie, so this node probes the member before it believes
     /// them. A verdict found during a sync may be old and only opens a normal suspicion.
-    pub(crate) fn suspect_as_reported(&mut self, slot: Slot, record: &Record<'_>, fresh: bool) {
+    pub(crate) fn suspect_as_reported(&mut self, slot: Slot, record: &Record<'_>, via: Source) {
+        let fresh = via.is_pushed();
         let opened = self.swim.suspicions.get(slot).is_none();
         self.env.stats.verdicts_reopened += u64::from(opened);
-        self.add_accusers(slot, record.incarnation, &record.accusers, !fresh);
+        self.suspect(slot, record.incarnation, &record.accusers, via);
         if opened && !fresh && self.swim.probes.len() < ASKING_MAX {
             // The ping tells the member of the verdict, and its refutation corrects the peer.
             self.search(slot);
@@ -649,14 +670,14 @@ mod tests {
         let mut node = Alone::new(Config::lan());
         let other = node.add_member(2);
         let accused = accusation(&node, ME, other, Cause::Silence);
-        node.swim().on_accusation(&accused, addr(2));
+        node.swim().on_accusation(&accused, Source::stream(NodeId::default()), addr(2));
         assert_eq!(node.swim.incarnation, accused.incarnation + 1);
         assert!(
             node.gossip.is_queued(Topic::Member, u64::from(ME) | REFUTATION_FLAG),
             "the refutation is broadcast"
         );
         // An old accusation changes nothing.
-        node.swim().on_accusation(&accused, addr(2));
+        node.swim().on_accusation(&accused, Source::stream(NodeId::default()), addr(2));
         assert_eq!(node.swim.incarnation, accused.incarnation + 1);
     }
 
@@ -684,7 +705,7 @@ mod tests {
         let (a, b, suspect) = (node.add_member(2), node.add_member(3), node.add_member(4));
         for accuser in [a, b] {
             let accused = accusation(&node, suspect, accuser, Cause::Refused);
-            node.swim().on_accusation(&accused, addr(2));
+            node.swim().on_accusation(&accused, Source::stream(NodeId::default()), addr(2));
         }
         assert!(node.swim.table.is_live(suspect), "an accusation only opens a suspicion");
         let mut asked = false;

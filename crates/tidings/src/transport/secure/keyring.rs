@@ -187,7 +187,7 @@ fn read_file(path: &Path) -> Result<(Zeroizing<String>, Encoding), KeyringFault>
 #[cfg(unix)]
 const FORBIDDEN_MODES: u32 = 0o027;
 
-fn secret(word: &str) -> Option<Zeroizing<[u8; KEY_BYTES]>> {
+pub(super) fn secret(word: &str) -> Option<Zeroizing<[u8; KEY_BYTES]>> {
     let mut secret = Zeroizing::new([0; KEY_BYTES]);
     if word.len() != 2 * KEY_BYTES {
         return None;

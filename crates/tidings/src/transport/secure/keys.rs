@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 use super::encoding::Encoding;
-use super::keyring::{Keyring, KeyringFault};
+use super::keyring::{Keyring, KeyringFault, secret};
 
 /// The keys of a cluster from a secret manager or the environment, instead of a file.
 ///
@@ -45,8 +45,18 @@ impl Keys {
     }
 
     pub(crate) fn derive(&self, cluster: &str) -> Result<Keyring, KeyringFault> {
+        // The further keys would pass for a note, and be dropped without a word.
+        if let Some(index) = self.0.lines().position(has_further_key) {
+            return Err(KeyringFault::SharedLine { number: index + 1 });
+        }
+
         Keyring::parse(&self.0, cluster)
     }
+}
+
+fn has_further_key(line: &str) -> bool {
+    let is_comment = line.trim_start().starts_with('#');
+    !is_comment && line.split_whitespace().skip(1).any(|word| secret(word).is_some())
 }
 
 impl fmt::Debug for Keys {
