@@ -222,7 +222,6 @@ PARTS = {
 def page(old: str, measured: dict[str, str]) -> str:
     """Sections that were not measured again stay as they are."""
     sections = dict(re.findall(r"(?ms)^## (.*?)\n\n(.*?\n)(?=\n## |\Z)", old)) | measured
-    titles = [title for title, _ in PARTS.values() if title in sections]
     return f"""\
 # The store, beside Valkey, Kvrocks and etcd
 
@@ -237,7 +236,7 @@ A fault is an error, a miss, or a value \
 that is damaged, belongs to another
 key, or is older than a write that was acknowledged in the same round. Rates count only correct \
 replies.
-""" + "".join(f"\n## {title}\n\n{sections[title]}" for title in titles)
+""" + "".join(f"\n## {title}\n\n{text}" for title, text in sections.items())
 
 
 def main() -> None:

@@ -1,126 +1,121 @@
-//! The tables of the README are made from the pages in `docs/results`.
+//! The figures of the README are taken from the pages in `docs/results`.
 //! `REWRITE=1 cargo test -p tidings-tidy readme` writes them anew.
 
 use std::fs;
 
 use crate::root;
 
-/// The benchmark records this many seconds for a join that did not complete.
-const JOIN_TIMEOUT: f64 = 20.0;
-
-/// What a row says, the measurement that it shows, and its digits after the point.
-const BESIDE_SERF: [(&str, &str, usize); 9] = [
-    ("CPU per idle agent, ms/s", "idle CPU, ms/s per agent", 2),
-    ("RSS per idle agent, MiB", "idle RSS, MiB", 1),
-    ("traffic per idle agent, B/s", "idle UDP and TCP, B/s per agent", 0),
-    ("all join at once, s", "join at once, all know all, s", 2),
-    ("an event reaches all, ms", "event at all, ms", 0),
-    ("all declare a killed agent failed, s", "kill -9 known to all, s", 1),
-    ("all declare a silent host failed, s", "silent host declared failed by all, s", 1),
-    ("recovery after a partition, s", "60 s split, heal, all know all, s", 1),
-    (
-        "false reports about others while 30 agents freeze",
-        "30 agents freeze, false deaths of agents that never froze",
-        0,
-    ),
-];
-
-/// What a row says, its page, and its measurement there.
-const BESIDE_SERVERS: [(&str, &str, &str); 7] = [
-    ("service lookups per second", "discovery", "lookups of 21 instances"),
-    ("strong writes per second", "consensus", "durable writes per second"),
-    ("RSS per idle voter, MB", "consensus", "RSS per voter when idle, MB"),
-    ("pause after a killed leader, s", "consensus", "leader killed: seconds without writes"),
-    ("pause after a silent leader, s", "consensus", "leader silent: seconds without writes"),
-    ("store: stall after a killed node, ms", "store", "killed: the longest stall, ms"),
-    ("store: stall after a silent node, ms", "store", "silent: the longest stall, ms"),
-];
-
-/// What a row says, and the rows of Tidings and of Valkey on the page of the store.
-const STORE_RATES: [(&str, &str, &str); 4] = [
-    ("store: durable writes per second", "Tidings", "Valkey, `WAITAOF 1 1`"),
-    ("the same with six agents", "Tidings, six nodes", "Valkey, `WAITAOF 1 1`"),
-    ("store: reads per second", "Tidings, R = 2", "Valkey"),
-    ("the same with six agents", "Tidings, six nodes, R = 2", "Valkey"),
-];
-
-/// What a row says, and its measurement on the page of the sites.
-const SITES: [(&str, &str); 4] = [
-    ("cached watchers see a remote change, ms", "`cached`: ms until a change is seen"),
-    ("bytes between the sites for that change", "`cached`: bytes of one change"),
-    ("a query leaves a frozen site, ms", "ms after the site in use freezes"),
-    ("the first query to a site, ms", "ms for a first run that has to fail over"),
-];
-
-fn results(name: &str) -> String {
-    let path = root().join("docs/results").join(name).with_extension("md");
-    fs::read_to_string(path).expect("a page of results")
+struct Figure {
+    says: &'static str,
+    page: &'static str,
+    peer: &'static str,
+    cells: Cells,
 }
 
-/// The cells that follow `start` in the first row that begins with it.
-fn cells<'a>(page: &'a str, start: &str) -> Option<Vec<&'a str>> {
-    let start = format!("| {start} |");
-    let rest = page.lines().find_map(|line| line.strip_prefix(&start))?;
-    Some(rest.split('|').map(str::trim).collect())
+/// Where a page has the value of Tidings, and then that of the peer.
+enum Cells {
+    Columns(&'static str, [usize; 2]),
+    Rows([&'static str; 2]),
 }
 
-fn median(cell: &str) -> &str {
-    cell.split_once(' ').map_or(cell, |(median, _range)| median)
+const FIGURES: &[Figure] = &[
+    Figure {
+        says: "100 agents know that one was killed, s",
+        page: "serf",
+        peer: "Serf",
+        cells: Cells::Columns("100 | kill -9 known to all, s", [1, 0]),
+    },
+    Figure {
+        says: "50 agents know that a host is silent, s",
+        page: "serf",
+        peer: "Serf",
+        cells: Cells::Columns("50 | silent host declared failed by all, s", [1, 0]),
+    },
+    Figure {
+        says: "memory (RSS) of an idle agent, MiB",
+        page: "serf",
+        peer: "Serf",
+        cells: Cells::Columns("100 | idle RSS, MiB", [1, 0]),
+    },
+    Figure {
+        says: "traffic of an agent while 30 of 100 keep freezing, B/s",
+        page: "serf",
+        peer: "Serf",
+        cells: Cells::Columns("100 | 30 agents freeze, UDP and TCP, B/s per agent", [1, 0]),
+    },
+    Figure {
+        says: "service lookups per second",
+        page: "discovery",
+        peer: "Consul",
+        cells: Cells::Columns("lookups of 21 instances", [0, 1]),
+    },
+    Figure {
+        says: "reads of a shared key per second",
+        page: "discovery",
+        peer: "Consul",
+        cells: Cells::Columns("reads of a key with 100 bytes", [0, 1]),
+    },
+    Figure {
+        says: "writes of strong keys per second",
+        page: "consensus",
+        peer: "etcd",
+        cells: Cells::Columns("durable writes per second", [0, 2]),
+    },
+    Figure {
+        says: "memory (RSS) of an idle voter, MB",
+        page: "consensus",
+        peer: "etcd",
+        cells: Cells::Columns("RSS per voter when idle, MB", [0, 2]),
+    },
+    Figure {
+        says: "the store's pause after a host goes silent, ms",
+        page: "store",
+        peer: "Valkey Cluster",
+        cells: Cells::Columns("silent: the longest stall, ms", [0, 1]),
+    },
+    Figure {
+        says: "`SET NX` per second; `SET` and `INCR` are similar",
+        page: "store",
+        peer: "Kvrocks",
+        cells: Cells::Rows(["`SET NX`: Tidings", "`SET NX`: Kvrocks"]),
+    },
+    Figure {
+        says: "`GET` per second, in pipelines of 16",
+        page: "store",
+        peer: "Valkey",
+        cells: Cells::Rows([
+            "`GET` in pipelines of 16: Tidings",
+            "`GET` in pipelines of 16: Valkey",
+        ]),
+    },
+];
+
+impl Figure {
+    fn row(&self) -> String {
+        let Figure { says, page, peer, cells } = self;
+        let path = format!("docs/results/{page}.md");
+        let text = fs::read_to_string(root().join(&path)).expect(&path);
+
+        let [ours, theirs] = match cells {
+            Cells::Columns(row, columns) => columns.map(|column| median(&text, row, column)),
+            Cells::Rows(rows) => rows.map(|row| median(&text, row, 0)),
+        };
+        format!("| {says} | {ours} | {theirs} | [{peer} {}]({path}) |\n", version(&text, peer))
+    }
 }
 
-fn beside_serf() -> String {
-    let page = results("serf");
-    let rows = BESIDE_SERF.map(|(says, what, digits)| {
-        let with = |agents| Some((agents, cells(&page, &format!("{agents} | {what}"))?));
-        let (agents, row) = with(100).or_else(|| with(50)).expect(what);
-        let [serf, ours] = [row[0], row[1]].map(|cell| {
-            let value: f64 = median(cell).parse().expect(what);
-            let over = if what.starts_with("join") && value == JOIN_TIMEOUT { "over " } else { "" };
-            format!("{over}{value:.digits$}")
-        });
-        let samples = row[1].rsplit_once('n').map_or("–", |(_, it)| it.trim_end_matches(')'));
-        format!("| {says} | {agents} | {samples} | {ours} | {serf} |\n")
-    });
-    rows.concat()
+/// The number with which a cell begins. Columns count from the end of the row's label.
+fn median<'a>(page: &'a str, label: &str, column: usize) -> &'a str {
+    let start = format!("| {label} |");
+    let cells = page.lines().find_map(|line| line.strip_prefix(&start)).expect(label);
+    let cell = cells.split('|').nth(column).expect(label);
+    cell.split_whitespace().next().expect(label)
 }
 
-/// A row that names the peer with the version that the page `name` states.
-fn beside(says: &str, name: &str, peer: &str, cells: [&str; 2]) -> String {
-    let page = results(name);
+fn version<'a>(page: &'a str, peer: &str) -> &'a str {
     let mut words = page.split(peer).filter_map(|rest| rest.split_whitespace().next());
-    let version = words.find(|word| word.starts_with(char::is_numeric)).expect("a version");
-    let (version, [ours, theirs]) = (version.trim_end_matches([',', '.']), cells.map(median));
-    format!("| {says} | {ours} | {theirs} | [{peer} {version}](docs/results/{name}.md) |\n")
-}
-
-fn beside_servers() -> String {
-    let rows = BESIDE_SERVERS.map(|(says, name, what)| {
-        let page = results(name);
-        let Some(row) = cells(&page, what) else {
-            assert!(what.contains("silent"), "the page {name} lacks {what:?}");
-            return format!("| {says} | not measured | | |\n");
-        };
-        let (peer, column) = match name {
-            "store" => ("Valkey Cluster", 1),
-            "consensus" if row[3].ends_with("etcd") => ("etcd", 2),
-            _ => ("Consul", 1),
-        };
-        beside(says, name, peer, [row[0], row[column]])
-    });
-    let page = results("store");
-    let rates = STORE_RATES.map(|(says, ours, theirs)| {
-        beside(says, "store", "Valkey", [ours, theirs].map(|it| cells(&page, it).expect(it)[0]))
-    });
-    rows.concat() + &rates.concat()
-}
-
-fn beside_datacenters() -> String {
-    let page = results("sites");
-    let rows = SITES.map(|(says, what)| {
-        let row = cells(&page, what).expect(what);
-        format!("| {says} | {} | {} |\n", median(row[0]), median(row[1]))
-    });
-    rows.concat()
+    let version = words.find(|word| word.starts_with(char::is_numeric)).expect(peer);
+    version.trim_end_matches([',', '.'])
 }
 
 /// Replaces the rows of the table that begins with `head`.
@@ -135,13 +130,11 @@ fn with_rows(readme: &str, head: &str, rows: &str) -> String {
 fn the_comparison_shows_what_was_measured() {
     let path = root().join("README.md");
     let readme = fs::read_to_string(&path).expect("the README");
-    let (serf, servers, sites) = (beside_serf(), beside_servers(), beside_datacenters());
-    let expected = with_rows(&readme, "| gossip, without encryption |", &serf);
-    let expected = with_rows(&expected, "| three nodes |", &servers);
-    let expected = with_rows(&expected, "| three sites,", &sites);
+    let rows: String = FIGURES.iter().map(Figure::row).collect();
+    let expected = with_rows(&readme, "| what is measured |", &rows);
     if std::env::var_os("REWRITE").is_some() {
         fs::write(path, expected).expect("the README can be written");
         return;
     }
-    assert!(readme == expected, "the README differs from the results:\n{serf}\n{servers}\n{sites}");
+    assert!(readme == expected, "the README differs from the results:\n{rows}");
 }
