@@ -169,8 +169,8 @@ fn report_stage(agent: &Client, name: &str) -> Result<(), Failure> {
     let flag = block_on(agent.get(&path(name, ""))).and_then(|json| read_json::<api::Flag>(&json));
     match flag.map(|flag| flag.stage) {
         Ok(Some(stage)) if stage.members == Some(0) => warn(&format!(
-            "staged {}, so nothing has changed: raise --percent, or look up the zones in \
-             `tidings members`",
+            "staged {}, so no member has the new value yet: raise --percent, or if you have named \
+             a zone, look it up in `tidings members`",
             describe_stage(&stage)
         )),
         Ok(Some(stage)) => confirm(&format!("staged {}", describe_stage(&stage)))?,

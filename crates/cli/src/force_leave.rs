@@ -15,7 +15,7 @@ pub(crate) struct Flags {
     /// Remove all failed members. Make sure first that they are gone, and not merely cut off.
     #[arg(long, conflicts_with = "name")]
     failed: bool,
-    /// Also retire its identity forever; writes that only this member had are lost.
+    /// Also drop it from the list, and retire its identity; writes that only it had are lost.
     #[arg(long)]
     prune: bool,
 }

@@ -109,7 +109,7 @@ impl Announcement {
             Ok(()) => self.shown = value,
             Err(_) if self.refused.as_ref() == Some(&value) => {}
             Err(error) => {
-                tracing::warn!("the other members do not learn of {value:?} yet: {error}");
+                tracing::warn!("cannot tell the other members of this agent's state yet: {error}");
                 self.refused = Some(value);
             }
         }
