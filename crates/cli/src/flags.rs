@@ -28,7 +28,7 @@ pub(crate) struct Site {
 pub(crate) struct SiteToRead {
     #[command(flatten)]
     pub(crate) site: Site,
-    /// Accept a copy or a kept prefix, which answers even while that site does not.
+    /// Only with --dc: accept a local copy, which answers even while the other site is down.
     #[arg(long, requires = "dc")]
     pub(crate) stale: bool,
 }

@@ -42,8 +42,8 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     for name in &removed {
         if log.as_ref().is_ok_and(|log| is_voter(log, name)) {
             print_error(&format!(
-                "warning: {} stays one of the voters until a spare takes its place: see `tidings \
-                 consensus status`, and start one with --voter before the next voter stops",
+                "warning: {} stays one of the voters until a spare takes its place: `tidings \
+                 consensus status` says whether to start one with --voter, or to recover",
                 plain(name)
             ));
         }

@@ -77,17 +77,17 @@ async fn only_the_shards_of_a_crashed_worker_move() {
 
     let network = tidings::testing::Network::seeded(1);
     let start = async |name| network.node(name).tag("ready", "yes").start().await.unwrap();
-    let [a, b, _c] = [start("a").await, start("b").await, start("c").await];
+    let [a, _b, c] = [start("a").await, start("b").await, start("c").await];
     sleep(Duration::from_secs(2)).await;
     let before = a.members();
-    assert!((0..SHARDS).any(|shard| owner(&before, shard) == Some("c")));
+    assert!((0..SHARDS).any(|shard| owner(&before, shard) == Some("b")));
 
-    network.crash("c");
+    network.crash("b");
     sleep(Duration::from_secs(10)).await;
     let after = a.members();
     for shard in 0..SHARDS {
         let has_moved = owner(&after, shard) != owner(&before, shard);
-        assert_eq!(has_moved, owner(&before, shard) == Some("c"));
-        assert_eq!(owner(&after, shard), owner(&b.members(), shard));
+        assert_eq!(has_moved, owner(&before, shard) == Some("b"));
+        assert_eq!(owner(&after, shard), owner(&c.members(), shard));
     }
 }

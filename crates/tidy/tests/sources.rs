@@ -85,7 +85,7 @@ const BANNED: [(&str, &str); 8] = [
 const ALLOWED: [(&str, &str); 2] =
     [("crates/sim/src/setup.rs", "std::env"), ("crates/sim/src/script.rs", "std::env")];
 
-const PROTO_DEPENDENCIES: [&str; 6] =
+const PROTO_DEPENDENCIES: [&str; 7] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "lz4_flex", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.

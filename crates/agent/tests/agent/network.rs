@@ -363,6 +363,9 @@ fn a_firewall_that_rejects_datagrams_fails_no_member() {
         let sum = |name| (0..3).map(|index| cluster.metric(index, name)).sum::<u64>();
         eventually("gossip avoids the member, and probes find it over TCP", || {
             cluster.write(&[0, 1, 2], "rejected", 1);
+            // Short values go along the tree. A long one is announced by gossip.
+            assert_eq!(cluster.agents[0].put("/v1/kv/long", &[b'v'; 2000]).text(), "true");
+
             let avoided = sum("tidings_peers_replaced_total") > 0;
             (avoided && sum("tidings_datagrams_blocked_total") >= 6).then_some(())
         });

@@ -5,8 +5,8 @@ pub fn remedy(alarm: &str) -> &'static str {
     match alarm {
         "name_conflict" => "rename one of them",
         "identity_taken" => {
-            "nothing, if the agent moved to another address after a crash; otherwise find the \
-             copy of the data directory"
+            "nothing, if the agent moved to another address after a crash, or was removed with \
+             `force-leave --prune`; otherwise find the copy of the data directory"
         }
         "unreadable" => {
             "check the disk. A lone agent has lost these records: restore them from a backup"

@@ -196,7 +196,7 @@ async fn parallel(client: &AnyTransport, server: &mut End) -> io::Result<()> {
     for number in 0..PARALLEL_STREAMS {
         let transport = client.clone();
         clients.spawn(async move {
-            let mut stream = transport.connect(to).await?;
+            let mut stream = connect(&transport, to).await?;
             stream.send(&[number]).await?;
             expect(&mut stream, &[number]).await
         });
