@@ -95,7 +95,13 @@ pub struct Replicas {
 
 impl Replicas {
     pub fn new(difference: &Difference) -> Replicas {
-        let config = Config { reconciliation: difference.method, gossip: false, ..Config::lan() };
+        // What compression saves on the entries would otherwise be taken off the metadata.
+        let config = Config {
+            reconciliation: difference.method,
+            gossip: false,
+            compression: false,
+            ..Config::lan()
+        };
         let world_config = WorldConfig { checks: false, ..WorldConfig::default() };
         let mut world = World::new(difference.seed, world_config);
         ["one", "other"].iter().for_each(|name| {

@@ -131,7 +131,7 @@ pub fn peak_mib() -> Option<u64> {
 }
 
 /// A value that compression does not shorten.
-pub fn noise(bytes: usize) -> Vec<u8> {
-    let mut rng = Rng::from_u64(bytes as u64);
+pub fn noise(seed: u64, bytes: usize) -> Vec<u8> {
+    let mut rng = Rng::from_u64(seed);
     (0..bytes).map(|_| rng.u64() as u8).collect()
 }

@@ -67,7 +67,7 @@ fn a_member_that_gets_no_long_packets_reports_its_difference_until_it_ends() {
     for short_writes in [0, 120] {
         let mut world = cluster(2, 3);
         world.net.set_mtu(2, 1300);
-        world.set(0, "long", noise(4000));
+        world.set(0, "long", noise(1, 4000));
         for second in 0..120 {
             if second < short_writes {
                 world.set(1, "short", second.to_string());

@@ -293,7 +293,7 @@ fn a_node_over_its_budget_is_not_reported_as_blocked_by_a_firewall() {
     let config = Config { bytes_per_second: 2000, spread_target: secs(2), ..Config::lan() };
     let mut world = rested(1, 2, &config);
     for key in ["a", "b", "c"] {
-        world.set(0, key, noise(500_000));
+        world.set(0, key, noise(1, 500_000));
         world.run_for(secs(2));
         world.set(0, "small", key);
         world.run_for(secs(40));

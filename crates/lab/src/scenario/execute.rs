@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use tidings_proto::Time;
 use tidings_proto::io::{Command, Reply};
 use tidings_sim::firewall::{FirewallRule, Hosts};
+use tidings_sim::setup::noise;
 use tidings_sim::world::World;
 
 use super::action::{ActionKind, Actor, Clock, Fill};
@@ -451,7 +452,10 @@ fn numbered(text: &str, n: u64) -> String {
 fn fill(value: &Fill, n: u64) -> Vec<u8> {
     match value {
         Fill::Text(text) => numbered(text, n).into_bytes(),
-        // Starts with the number, so that no two values are equal.
-        Fill::Bytes(bytes) => n.to_le_bytes().into_iter().cycle().take(*bytes).collect(),
+        // Starts with the number, so that no two values are equal. The rest is noise, or compression
+        // would hide the size that the scenario has asked for.
+        Fill::Bytes(bytes) => {
+            n.to_le_bytes().into_iter().chain(noise(n, *bytes)).take(*bytes).collect()
+        }
     }
 }
