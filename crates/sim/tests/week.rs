@@ -45,6 +45,13 @@ fn a_late_accusation_does_not_fail_a_member_that_has_restarted() {
     assert!(broken.is_empty(), "{broken:?}");
 }
 
+/// In this week, three members are cut apart while their tables hold about a hundred dead ones.
+#[test]
+fn a_cut_heals_soon_among_many_dead_members() {
+    let broken = week::run(136, Text::Off).broken;
+    assert!(broken.is_empty(), "{broken:?}");
+}
+
 fn seeds() -> std::ops::Range<u64> {
     let Ok(range) = std::env::var("SEEDS") else { return 0..if soak() { 5000 } else { 30 } };
     let (from, to) = range.split_once("..").expect("SEEDS is a range, such as 17..18");

@@ -18,6 +18,8 @@ pub(super) struct Recontact {
     forgotten: VecDeque<Forgotten>,
     /// Members that have announced their leave, each with the time of that, the earliest first.
     leavers: VecDeque<(NodeId, Time)>,
+    /// The ways to choose a member take turns. By chance, the only useful one could wait too long.
+    turn: u8,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +30,8 @@ struct Forgotten {
 }
 
 const LATEST_MAX: usize = 256;
+/// On the smaller side of a cut, at least every other member that counts is lost.
+const DRAWS_MAX: usize = 8;
 const LEAVERS_MAX: usize = 4096;
 const LEAVERS_AT_ONCE: usize = 16;
 /// A leave is over after this many probe periods, unless updates spread slowly.
@@ -64,7 +68,8 @@ impl Swim {
     /// Chooses among more lost members than can be contacted. Most of them are dead, so two turns in
     /// three go to those that are likely to be behind a cut: the latest, and those that still count.
     fn likely_to_answer(&mut self) -> Option<Slot> {
-        let slot = match self.rng_probe.index(3) {
+        self.recontact.turn = (self.recontact.turn + 1) % 3;
+        let slot = match self.recontact.turn {
             0 => {
                 // Each doubling of the age in the list gets the same share of the turns.
                 let places = self.recontact.latest.len() as f64 + 1.0;
@@ -73,7 +78,10 @@ impl Swim {
             }
             1 if self.keeper.roll().exists() => {
                 let counted = self.keeper.roll().members();
-                self.table.find_short(counted[self.rng_probe.index(counted.len())])
+                let drawn = (0..DRAWS_MAX).map(|_| counted[self.rng_probe.index(counted.len())]);
+                drawn
+                    .filter_map(|member| self.table.find_short(member))
+                    .find(|&slot| self.table.is_lost(slot))
             }
             _ => None,
         };
