@@ -41,7 +41,7 @@ PARTS = [
     Part("consul/sites", "consul.sites", 25, LIGHT, "upstream-prometheus"),
     Part("consul/import", "consul.acl_import", 10, LIGHT, "consul"),
     Part("consul/migration", "consul.migration", 65, ORDINARY, "consul dig nft", root=True),
-    Part("dashboard/views", "dashboard.main", 90, HEAVY, "chromium", f"[--only TEST] {PICTURES}"),
+    Part("dashboard/views", "dashboard.main", 120, HEAVY, "chromium", f"[--only TEST] {PICTURES}"),
     Part("dashboard/outage", "dashboard.main --only=outage", 145, HEAVY, "chromium", PICTURES,
          root=True),
     Part("guides/traefik", "guides.reader traefik", 10, LIGHT, PROXIES, root=True),
