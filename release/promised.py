@@ -104,8 +104,25 @@ class Crate:
                 yield from self.shape(item, name)
                 for block in self.items(inner.get("impls", [])):
                     yield from self.implemented(block["inner"]["impl"], name)
+            case "trait":
+                yield from self.contract(inner, name)
             case _:
                 raise SystemExit(f"{name}: this check cannot describe a {kind} yet")
+
+    def contract(self, trait: Json, name: str) -> Iterator[str]:
+        """Programs implement a trait, so a further bound or required method would break them."""
+        parts = self.items(trait["items"])
+        required = [
+            part["name"] for part in parts if not part["inner"].get("function", {}).get("has_body")
+        ]
+
+        yield f"{name}: trait({self.text([trait['generics'], *trait['bounds']])})"
+        yield f"{name} requires exactly ({listed(sorted(required))})"
+        if trait["is_dyn_compatible"]:
+            yield f"{name} can be a trait object"
+
+        for part in parts:
+            yield from self.facts(part, f"{name}::{part['name']}")
 
     def shape(self, item: Json, name: str) -> Iterator[str]:
         kind, inner = tagged(item["inner"])
