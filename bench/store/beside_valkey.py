@@ -92,7 +92,7 @@ three nodes had an RSS of {loads.rss_megabytes(three.nodes):,.0f} MB.
 and never rewrite their log.
   `WAITAOF` goes in the same packet as its `SET`. Without it, an acknowledged write is on one disk \
 only.
-- **etcd** promises more than the other two, because its writes are linearizable.
+- **etcd** puts all its writes into one order, where Tidings orders those of each slot.
   It has three members and starts empty. The clients ask its leader over gRPC, each from its \
 own thread.
 """
