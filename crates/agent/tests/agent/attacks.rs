@@ -582,7 +582,10 @@ fn invented_members_direct_little_traffic(fixture: &Fixture, liar: &mut Liar) {
         }
     }
     say(&format!("100 invented members, {sent} bytes: {received} bytes to a third party in 3 s"));
-    assert!(received < 150_000, "{received} bytes");
+
+    // Each agent may send an unheard address 16 packets of the tree and 8 rounds of gossip. If these
+    // are full, as on a busy machine, that makes 34 kB. Rounds of several packets and pings add to it.
+    assert!(received < AGENTS * 50_000, "{received} bytes");
 }
 
 /// Its own packets seem old to the others until it next sends a request.
