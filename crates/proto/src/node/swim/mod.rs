@@ -18,6 +18,7 @@
 //! | `datagrams` | uses streams where datagrams are blocked |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
 //! | `verdicts` | accusations, suspicions, refutations and failure verdicts |
+//! | `relaying` | which accusations a relay of the broadcast tree forwards |
 //! | `unconfirmed` | members that only this node considers failed |
 //! | `avoiding` | names the suspects that lookups leave out |
 //! | `outage` | what changes while many members are suspected at once |
