@@ -42,6 +42,11 @@ impl FromIterator<usize> for Hosts {
 }
 
 impl FirewallRule {
+    /// Lets only streams pass between these hosts.
+    pub fn no_datagrams(hosts: Hosts) -> FirewallRule {
+        FirewallRule::OneWay { from: hosts.clone(), to: hosts, datagrams: true, streams: false }
+    }
+
     pub(crate) fn blocks(&self, sender: usize, receiver: usize, transport: Transport) -> bool {
         match self {
             FirewallRule::Sides(sides) => {

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use tidings_proto::Config;
-use tidings_proto::io::{Command, CommandError, CommandId, MemberChange, Reply};
+use tidings_proto::io::{Command, CommandError, CommandId, MemberChange, Reply, Status};
+use tidings_sim::firewall::{FirewallRule, Hosts};
 use tidings_sim::network::Transport;
 use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
@@ -121,6 +122,24 @@ fn writes_that_wait_for_the_disk_when_the_leave_begins_are_handed_over() {
     assert_eq!(leave(&mut world, 0), Ok(Reply::Done));
     world.run_for(secs(20));
     assert_eq!(world.view(1).entry_counts().0, 1000);
+}
+
+#[test]
+fn without_datagrams_all_hear_of_a_leave_at_once_and_report_no_failure() {
+    let mut world = World::converged(1, WorldConfig::default(), 50, &Config::lan());
+    world.net.add_firewall_rule(FirewallRule::no_datagrams(Hosts::from_iter(0..50)));
+    world.run_for(secs(5));
+
+    let leaver = world.id(7);
+    let all_say = |world: &World, status: Status| {
+        world.members().all(|host| world.view(host).member_by_id(leaver).unwrap().status == status)
+    };
+    assert_eq!(leave(&mut world, 7), Ok(Reply::Done));
+    assert!(all_say(&world, Status::Leaving));
+
+    world.run_for(secs(10));
+    assert!(all_say(&world, Status::Left));
+    assert_eq!(world.seen().counts.of(MemberChange::Failed), 0);
 }
 
 /// In about one run of eight, some node hears of a successor before it hears that the member has left.

@@ -42,6 +42,7 @@ mod reconcile;
 mod recovery;
 mod relays;
 mod returning;
+mod scaling_in;
 mod schedules;
 mod scripts;
 mod sessions;

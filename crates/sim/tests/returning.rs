@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::{Command, Event, Ownership, Status};
+use tidings_sim::firewall::{FirewallRule, Hosts};
 use tidings_sim::setup::joined;
 use tidings_sim::{Record, World, WorldConfig};
 
@@ -85,6 +86,25 @@ fn one_member_goes_on_owning_when_all_others_leave_together() {
 
         assert_eq!(changes_of_ownership(&world, 0, events_before), [], "{members} members");
         assert_eq!((owners(&world), world.view(0).majority().counted), (vec![0], 1));
+    }
+}
+
+/// Each round then takes so long that a second member begins to call before the first has finished.
+#[test]
+fn without_datagrams_the_callers_do_not_outbid_each_other_for_ever() {
+    for seed in 0..40 {
+        let mut world = cluster(seed, 4, Config::lan());
+        world.net.add_firewall_rule(FirewallRule::no_datagrams(Hosts::from_iter(0..5)));
+        world.run_for(secs(5));
+
+        world.command(3, Command::Leave);
+        world.run_for(Duration::from_millis(seed * 25));
+        world.add_node_with("new", world.view(0).config().clone(), &[], &[0]);
+        world.run_for(secs(5));
+        world.crash(3);
+
+        world.run_for(secs(30));
+        assert_eq!(owners(&world), [0, 1, 2, 4], "seed {seed}");
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::Ownership;
+use tidings_sim::firewall::{FirewallRule, Hosts};
 use tidings_sim::setup::{joined, soak};
 use tidings_sim::{World, WorldConfig};
 
@@ -23,7 +24,8 @@ fn a_small_side_knows_within_fifteen_seconds_and_has_given_up_the_others_within_
     let (sizes, seeds) = if soak() { (&[12, 100, 1000][..], 10) } else { (&[12, 100][..], 2) };
     for &members in sizes {
         for side in [1, 2, 4] {
-            let times = Vec::from_iter((0..seeds).map(|seed| learn_of_cut(seed, members, side)));
+            let times =
+                Vec::from_iter((0..seeds).map(|seed| learn_of_cut(cluster(seed, members), side)));
             let knows = times.iter().map(|(knows, _)| knows).max().unwrap();
             let gives_up = times.iter().map(|(_, gives_up)| gives_up).max().unwrap();
             println!("{side} of {members}: knows after {knows:.1?}, gives up after {gives_up:.1?}");
@@ -32,11 +34,28 @@ fn a_small_side_knows_within_fifteen_seconds_and_has_given_up_the_others_within_
     }
 }
 
-/// The times until all of the side know that they are no majority, and list only each other.
-fn learn_of_cut(seed: u64, members: usize, side: usize) -> (Duration, Duration) {
+#[test]
+fn without_datagrams_a_small_side_has_given_up_the_others_within_forty_seconds() {
+    for (members, side) in [(12, 1), (12, 2), (100, 1), (100, 4)] {
+        let mut world = cluster(1, members);
+        world.net.add_firewall_rule(FirewallRule::no_datagrams(Hosts::from_iter(0..members)));
+        world.run_for(secs(5));
+
+        let (_, gives_up) = learn_of_cut(world, side);
+        println!("{side} of {members} without datagrams: gives up after {gives_up:.1?}");
+        assert!(gives_up <= secs(40), "{side} of {members}: {gives_up:?}");
+    }
+}
+
+fn cluster(seed: u64, members: usize) -> World {
     let config = WorldConfig { checks: members <= 100, ..WorldConfig::default() };
     let mut world = World::converged(seed, config, members, &Config::lan());
     world.run_for(secs(3));
+    world
+}
+
+/// The times until all of the side know that they are no majority, and list only each other.
+fn learn_of_cut(mut world: World, side: usize) -> (Duration, Duration) {
     world.split_off(0..side);
     let began = world.now();
 

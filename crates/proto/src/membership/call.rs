@@ -48,6 +48,11 @@ impl Request {
 }
 
 impl Call {
+    /// Whether newcomers that answer are put on the next edition.
+    pub fn seeks_newcomers(&self) -> bool {
+        matches!(self.request, Request::Prepare(_)) || self.edition.number == 0
+    }
+
     pub fn put(&self, out: &mut Vec<u8>) {
         put_frame(out, kind::ROLL_CALL, |out| {
             put_u32(out, self.round);

@@ -114,6 +114,10 @@ impl Node {
                 self.replica().on_response(request, peer, asked.addr, body)
             }
             RequestKind::Handover => self.lifecycle().on_handover_response(Some(body)),
+            RequestKind::Farewell => {
+                self.lifecycle().on_farewell_confirmed();
+                Ok(())
+            }
             RequestKind::Signed { name } => {
                 self.signed().map_or(Ok(()), |mut signed| signed.on_response(name, Some(body)))
             }
@@ -158,6 +162,7 @@ impl Node {
             RequestKind::Handover => {
                 self.lifecycle().on_handover_response(None).expect("nothing to read");
             }
+            RequestKind::Farewell => self.lifecycle().say_farewell(),
             RequestKind::Signed { name } => self.with_signed(|signed| {
                 signed.on_response(name, None).expect("nothing to read");
             }),

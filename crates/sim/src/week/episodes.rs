@@ -157,7 +157,7 @@ impl Week {
             return self.watch(short);
         }
 
-        self.watch(secs(40));
+        self.watch(self.fleet.climate.allowing(secs(40)));
         self.check_small_side(&apart);
 
         // Newcomers must not turn the smaller side into the larger one.
@@ -192,13 +192,17 @@ impl Week {
         for _ in 0..6 {
             let id = self.fleet.world.id(host);
             self.fleet.crash(host);
-            self.await_absence(WeekRule::CrashLoopLeavesLookups, &[id], secs(4));
+            self.await_absence(
+                WeekRule::CrashLoopLeavesLookups,
+                &[id],
+                self.fleet.climate.allowing(secs(4)),
+            );
             self.watch(secs(6));
 
             let seeds = self.some_of(MAIN, 2);
             self.fleet.world.set_join(host, &seeds);
             self.fleet.world.restart(host);
-            self.watch(secs(5));
+            self.watch(self.fleet.climate.allowing(secs(5)));
             self.check_all_alive();
         }
     }
@@ -208,9 +212,7 @@ impl Week {
         self.watch(secs(2));
 
         let all = Hosts::from_iter(0..self.fleet.world.len());
-        let rule =
-            FirewallRule::OneWay { from: all.clone(), to: all, datagrams: true, streams: false };
-        self.fleet.world.net.add_firewall_rule(rule);
+        self.fleet.world.net.add_firewall_rule(FirewallRule::no_datagrams(all));
         self.watch(secs(20));
         self.check_all_alive();
 
@@ -310,7 +312,7 @@ impl Week {
     fn end_and_await(&mut self, hosts: &[usize], end: End) {
         let ids = Vec::from_iter(hosts.iter().map(|&host| self.fleet.world.id(host)));
         self.fleet.end(hosts, end);
-        self.await_absence(WeekRule::DeadLeaveLookups, &ids, secs(40));
+        self.await_absence(WeekRule::DeadLeaveLookups, &ids, self.fleet.climate.allowing(secs(40)));
 
         // Lookups leave a silent member out before its verdict. Until then it counts.
         self.watch(if end == End::Vanishes { secs(8) } else { secs(2) });

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidings_proto::io::Command;
 use tidings_proto::{Config, Time};
 
+use super::Climate;
 use super::rules::LISTED_MAX;
 use crate::trace::Text;
 use crate::world::{World, WorldConfig};
@@ -39,6 +40,7 @@ pub(super) struct Dead {
 pub(super) struct Fleet {
     pub world: World,
     pub config: Config,
+    pub climate: Climate,
     sides: Vec<Side>,
     /// When the sides last changed, while there is a cut.
     pub cut_since: Option<Time>,
@@ -48,10 +50,14 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
-    pub(super) fn new(seed: u64, config: Config, text: Text) -> Fleet {
+    pub(super) fn new(seed: u64, config: Config, climate: Climate, text: Text) -> Fleet {
+        let mut world = World::new(seed, WorldConfig { text, ..WorldConfig::default() });
+        climate.apply_to_network(&mut world);
+
         Fleet {
-            world: World::new(seed, WorldConfig { text, ..WorldConfig::default() }),
+            world,
             config,
+            climate,
             sides: Vec::new(),
             cut_since: None,
             dead: Vec::new(),
@@ -79,7 +85,9 @@ impl Fleet {
         let mut config = self.config.clone();
         config.limits.protocol = protocol;
         let name = format!("n{}", self.world.len());
-        self.world.add_node_with(&name, config, &[], seeds)
+        let host = self.world.add_node_with(&name, config, &[], seeds);
+        self.climate.apply_to_host(&mut self.world, host);
+        host
     }
 
     /// Ends these members at the same moment.
@@ -150,6 +158,7 @@ impl Fleet {
             *side = MAIN;
         }
         self.world.net.clear_faults();
+        self.climate.apply_to_network(&mut self.world);
         self.world.net.split(self.sides.clone());
 
         let Some(cut_since) = self.cut_since.take() else { return };

@@ -7,9 +7,11 @@
 //! | file | what it does |
 //! |---|---|
 //! | `fleet` | starts, stops and separates hosts, and remembers what it has done |
+//! | `climate` | the conditions that last for the whole week |
 //! | `episodes` | the events of a week, and their order |
 //! | `rules` | what must hold during them and afterwards |
 
+mod climate;
 mod episodes;
 mod fleet;
 mod rules;
@@ -21,6 +23,7 @@ use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::config::SplitPolicy;
 
+pub use self::climate::Climate;
 use self::fleet::Fleet;
 pub use self::rules::{Excuse, WeekRule};
 use crate::trace::Text;
@@ -37,7 +40,7 @@ pub struct Report {
 }
 
 /// Runs the week of this seed.
-pub fn run(seed: u64, text: Text) -> Report {
+pub fn run(seed: u64, climate: Climate, text: Text) -> Report {
     let mut rng = Rng::from_u64(seed);
     let split_policy = if rng.chance(0.7) { SplitPolicy::KeepMajority } else { SplitPolicy::None };
     let config = Config {
@@ -48,7 +51,7 @@ pub fn run(seed: u64, text: Text) -> Report {
         ..Config::lan()
     };
 
-    let fleet = Fleet::new(seed, config, text);
+    let fleet = Fleet::new(seed, config, climate, text);
     let founders = 3 + rng.index(3);
     let mut week = Week { fleet, founders, rng, report: Report::default(), episode: String::new() };
     week.live();

@@ -8,7 +8,7 @@ use tidings_proto::io::{Ownership, Status};
 use tidings_proto::limits::PROTOCOL;
 
 use super::fleet::Fleet;
-use super::{RETENTION, Week};
+use super::{Climate, RETENTION, Week};
 use crate::observe::is_in_lookups;
 use crate::trace::seconds;
 
@@ -68,7 +68,8 @@ impl Week {
     }
 
     pub(super) fn await_reunion(&mut self) {
-        self.await_end_of(WeekRule::CutHeals, Duration::from_secs(20), missed_member);
+        let within = self.fleet.climate.allowing(Duration::from_secs(20));
+        self.await_end_of(WeekRule::CutHeals, within, missed_member);
     }
 
     pub(super) fn check_all_alive(&mut self) {
@@ -112,7 +113,9 @@ impl Week {
         let alarms_before = troubles(&self.fleet);
         self.watch(Duration::from_secs(10));
         let alarms = troubles(&self.fleet) - alarms_before;
-        self.note(WeekRule::AlarmsEnd, (alarms > 0).then(|| format!("{alarms} alarms")));
+        // In the other climates, the cause of an alarm about datagrams never ends.
+        let is_needless = alarms > 0 && self.fleet.climate == Climate::Fair;
+        self.note(WeekRule::AlarmsEnd, is_needless.then(|| format!("{alarms} alarms")));
 
         let world = &self.fleet.world;
         let outnumbered = world.members().find(|&host| !world.view(host).majority().is_held);

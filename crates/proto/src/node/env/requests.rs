@@ -55,6 +55,8 @@ pub(crate) enum RequestKind {
     },
     /// This node is leaving: it sends its version vectors, so that the peer fetches what it lacks.
     Handover,
+    /// This node is leaving: it sends its own record.
+    Farewell,
     Fetch {
         dot: Dot,
         /// How the announcement of the entry arrived.
@@ -78,7 +80,7 @@ impl RequestKind {
             RequestKind::Join { .. } | RequestKind::Newcomers { .. } | RequestKind::Occupant => {
                 BytesFor::Join
             }
-            RequestKind::Push => BytesFor::Delta,
+            RequestKind::Push | RequestKind::Farewell => BytesFor::Delta,
             RequestKind::Sync { compares: true } => BytesFor::Sketch,
             RequestKind::Members { .. }
             | RequestKind::Sync { .. }

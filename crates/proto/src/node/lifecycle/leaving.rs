@@ -66,6 +66,7 @@ impl LifecycleCx<'_> {
             successor: None,
             lacking: None,
         });
+        self.prepare_farewell();
     }
 
     pub(crate) fn run_leaving(&mut self) {
@@ -74,9 +75,12 @@ impl LifecycleCx<'_> {
         else {
             return;
         };
-        if leaving.announced_at <= now && self.swim.owes_vote() {
-            leaving.announced_at = now + AGAIN;
-            self.lifecycle.leaving = Some(leaving);
+        if leaving.announced_at <= now {
+            self.say_farewell();
+            if self.is_saying_farewell() || self.swim.owes_vote() {
+                leaving.announced_at = now + AGAIN;
+                self.lifecycle.leaving = Some(leaving);
+            }
         }
 
         let successors = self.successors();

@@ -6,8 +6,10 @@
 //! | `joining` | sends join requests, and handles the responses |
 //! | `arriving` | learns of nodes that have joined at the same time |
 //! | `leaving` | hands data over before the node leaves |
+//! | `farewell` | tells members of the leave over streams, where gossip is not enough |
 
 mod arriving;
+mod farewell;
 mod joining;
 mod leaving;
 mod searching;
@@ -25,6 +27,7 @@ use crate::node::receipts::Receipts;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Joining, Swim, SwimCx};
 use arriving::Arrival;
+use farewell::Farewell;
 use joining::{ATTEMPTS_MAX, Joins};
 use leaving::Leaving;
 use searching::SeedSearch;
@@ -38,6 +41,7 @@ pub(crate) struct Lifecycle {
     /// Since when another live member has held this node's name, and which one.
     name_conflict: Option<(Time, NodeId)>,
     leaving: Option<Leaving>,
+    farewell: Option<Farewell>,
 }
 
 impl Lifecycle {

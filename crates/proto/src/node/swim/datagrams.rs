@@ -6,23 +6,38 @@ use crate::detection::message::put_accusation;
 use crate::io::Alarm;
 use crate::node::swim::{Swim, SwimCx};
 
-#[derive(Debug, Default)]
-pub(super) struct Datagrams {
-    /// When a member last answered over a stream, but no ping. `None` once datagrams pass again.
-    blocked_at: Option<Time>,
+/// What the probes of this node have shown about datagrams.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Datagrams {
+    #[default]
+    Untested,
+    Passing,
+    /// At this time a member answered over a stream but no ping, and no ping was answered since.
+    Blocked {
+        at: Time,
+    },
+    /// The same, but some ping was answered since.
+    Patchy {
+        at: Time,
+    },
 }
 
 /// Datagrams count as blocked for at least this many probe periods.
 const BLOCKED_PERIODS: u32 = 30;
+const TEST_PINGS: usize = 3;
 const ACCUSATIONS_IN_A_STREAM: usize = 32;
 
 impl Datagrams {
-    pub(super) fn are_blocked(&self) -> bool {
-        self.blocked_at.is_some()
+    pub(super) fn are_blocked(self) -> bool {
+        matches!(self, Datagrams::Blocked { .. } | Datagrams::Patchy { .. })
     }
 }
 
 impl Swim {
+    pub(crate) fn datagrams(&self) -> Datagrams {
+        self.datagrams
+    }
+
     /// Adds the open accusations to a probe over a stream, or to its answer. Without gossip, each
     /// node would stay the only accuser of a dead member.
     pub(crate) fn put_accusations_for_stream(&self, out: &mut Vec<u8>) {
@@ -40,12 +55,20 @@ impl Swim {
 }
 
 impl SwimCx<'_> {
+    /// Pings a few members, for a node that cannot wait for its first probe.
+    pub(crate) fn test_datagrams(&mut self) {
+        let peers = Vec::from_iter(self.swim.table.live().iter().copied().take(TEST_PINGS));
+        peers.into_iter().for_each(|slot| self.search(slot));
+    }
+
     /// The member has answered over a stream, but no ping for a whole period.
     pub(super) fn on_datagrams_blocked(&mut self, target: NodeId) {
         let Some(slot) = self.swim.table.find(target) else { return };
         if self.swim.table.is_live(slot) && !self.swim.table.is_suspect(slot) {
-            self.swim.datagrams.blocked_at = Some(self.env.now.mono);
-            self.swim.sweeper.cancel();
+            if !self.swim.datagrams.are_blocked() {
+                self.swim.sweeper.cancel();
+            }
+            self.swim.datagrams = Datagrams::Blocked { at: self.env.now.mono };
 
             self.env.stats.datagrams_blocked += 1;
             let name = self.swim.table.facts(slot).name.to_string();
@@ -59,6 +82,13 @@ impl SwimCx<'_> {
     pub(super) fn on_datagram_answered(&mut self) {
         let now = self.env.now.mono;
         let period = self.env.config.probe_period;
-        self.swim.datagrams.blocked_at.take_if(|at| now.since(*at) > period * BLOCKED_PERIODS);
+        self.swim.datagrams = match self.swim.datagrams {
+            Datagrams::Blocked { at } | Datagrams::Patchy { at }
+                if now.since(at) <= period * BLOCKED_PERIODS =>
+            {
+                Datagrams::Patchy { at }
+            }
+            _ => Datagrams::Passing,
+        };
     }
 }

@@ -91,7 +91,7 @@ use crate::node::env::Env;
 use crate::node::env::Source;
 use crate::node::gossip::rates::Limit;
 use crate::node::gossip::{Gossip, GossipCx, Updates};
-use crate::node::swim::datagrams::Datagrams;
+pub(crate) use crate::node::swim::datagrams::Datagrams;
 use crate::node::swim::detector::HeartbeatState;
 use crate::node::swim::forgetting::Forgetting;
 use crate::node::swim::ownership::Owner;

@@ -16,9 +16,9 @@ use crate::membership::table::{ME, Slot};
 use crate::node::env::BytesFor;
 use crate::node::env::requests::PendingRequest;
 use crate::node::env::requests::RequestKind;
-use crate::node::swim::SwimCx;
 use crate::node::swim::strangers::Belongs;
 use crate::node::swim::streams::BLOCKED_AFTER;
+use crate::node::swim::{Datagrams, SwimCx};
 use crate::peers;
 use crate::trust::is_bound;
 use crate::wire::codec::{Decoded, put_u64};
@@ -350,7 +350,12 @@ impl SwimCx<'_> {
             _ if self.has_moved(&probe) => {}
             Purpose::Round => {
                 self.env.stats.probes_failed += 1;
-                self.swim.health.probe_failed(probe.helpers.len() as u32, probe.nacks);
+
+                // Where no nack can arrive, each dead member would count against this node's health.
+                let helpers = probe.helpers.len() as u32;
+                let is_deaf = matches!(self.swim.datagrams, Datagrams::Blocked { .. });
+                let nacks = if is_deaf { helpers } else { probe.nacks };
+                self.swim.health.probe_failed(helpers, nacks);
                 self.swim.health.found_silent(probe.target);
                 self.on_probe_failed(probe.target);
                 if (probe.nacks as usize) < probe.helpers.len() {

@@ -14,9 +14,12 @@ impl SwimCx<'_> {
     /// Counts consecutive stream requests that a live member does not answer. Only datagrams decide
     /// whether it is alive.
     pub(crate) fn note_stream(&mut self, asked: &PendingRequest, error: Option<RequestError>) {
-        // Probes and roll calls do not count, because they go to members that may be dead.
+        // Probes, roll calls and farewells do not count, because they go to members that may be dead.
         let silent = matches!(error, Some(RequestError::Timeout | RequestError::Refused));
-        let is_probe = matches!(asked.ask, RequestKind::StreamProbe | RequestKind::RollCall);
+        let is_probe = matches!(
+            asked.ask,
+            RequestKind::StreamProbe | RequestKind::RollCall | RequestKind::Farewell
+        );
         if error.is_some() && (!silent || is_probe) {
             return;
         }

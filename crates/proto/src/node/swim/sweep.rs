@@ -13,6 +13,7 @@ use crate::base::time::Time;
 use crate::config::Detector;
 use crate::detection::probe::Purpose;
 use crate::flow::budget::Traffic;
+use crate::limits::REQUESTS_MAX;
 use crate::membership::record::Standing;
 use crate::membership::table::{Slot, Table};
 use crate::node::swim::{Swim, SwimCx};
@@ -47,6 +48,8 @@ const DOUBLINGS_MAX: u32 = 5;
 const SAMPLE: usize = 16;
 /// The pings of one step. A larger cluster gets more, so that eight steps reach every member.
 const BATCH_MIN: usize = 128;
+/// A sweep over streams leaves the remaining requests to probes and roll calls.
+const REQUESTS_SHARED: usize = REQUESTS_MAX * 2 / 3;
 /// The table keeps the time of the last contact only this exactly.
 const CONTACT_PRECISION: Duration = Duration::from_millis(100);
 
@@ -55,7 +58,7 @@ impl Sweeper {
         self.sweep.as_ref().map_or(Time::NEVER, |sweep| sweep.next)
     }
 
-    /// Silence proves nothing if this process was paused, or if only streams get through.
+    /// Silence proves nothing if this process was paused, or if it has sent datagrams in vain.
     pub(super) fn cancel(&mut self) {
         self.sweep = None;
     }
@@ -115,7 +118,7 @@ impl Sweep {
 impl Swim {
     /// The live members for a message to all. Of those that this node has never heard, only one for
     /// each address is taken, or invented members would aim all that traffic at one host.
-    pub(super) fn live_at_distinct_addresses(&self) -> Vec<Slot> {
+    pub(crate) fn live_at_distinct_addresses(&self) -> Vec<Slot> {
         let mut addresses = BTreeSet::new();
         let is_taken = |&slot: &Slot| {
             self.table.last_heard(slot).is_some() || addresses.insert(self.table.addr(slot))
@@ -130,10 +133,7 @@ impl SwimCx<'_> {
         let now = self.env.now.mono;
         let sweeper = &self.swim.sweeper;
         let is_busy = sweeper.sweep.is_some() || now < sweeper.rests_until;
-        if is_busy
-            || self.swim.datagrams.are_blocked()
-            || self.env.config.detector != Detector::Swim
-        {
+        if is_busy || self.env.config.detector != Detector::Swim {
             return;
         }
 
@@ -184,12 +184,22 @@ impl SwimCx<'_> {
         sweep.next = now + self.env.config.probe_timeout;
         if self.gossip.budget_allows(Traffic::Members) {
             let size = sweep.batch_size(self.swim.table.size(), sweep.moved + pause_tolerated);
-            self.ping_batch(&sweep.next_batch(size, now));
+            self.ping_batch(&sweep.next_batch(size.min(self.room_for_pings()), now));
         } else {
             // The verdict must follow a ping, or it could miss that the cut has healed.
             sweep.moved = now;
         }
         self.swim.sweeper.sweep = Some(sweep);
+    }
+
+    /// How many members one step may ask. Over streams, the last step cannot ask all again, so a
+    /// member that has just returned may be given up until it is next heard.
+    fn room_for_pings(&self) -> usize {
+        if self.swim.datagrams.are_blocked() {
+            REQUESTS_SHARED.saturating_sub(self.env.asked.len()).clamp(1, SAMPLE)
+        } else {
+            usize::MAX
+        }
     }
 
     fn ping_batch(&mut self, batch: &[NodeId]) {
@@ -199,7 +209,11 @@ impl SwimCx<'_> {
         // One probe goes on over a stream, which shows if only datagrams are blocked.
         self.probe(first, Purpose::Search, self.env.config.probe_period);
         for &slot in others {
-            self.ping_once(slot);
+            if self.swim.datagrams.are_blocked() {
+                self.search(slot);
+            } else {
+                self.ping_once(slot);
+            }
         }
     }
 

@@ -141,6 +141,14 @@ impl SwimCx<'_> {
             return true;
         }
 
+        if call.seeks_newcomers() && !self.swim.keeper.roll().contains(self.env.id.short()) {
+            // A caller that has missed the leave would put this node back on the roll.
+            if self.swim.table.standing(ME) != Standing::Alive {
+                return false;
+            }
+            self.swim.keeper.is_candidate = true;
+        }
+
         if self.swim.keeper.roll().exists() {
             self.vote(&call.request);
         }

@@ -76,7 +76,7 @@ impl Attendance {
         let members = roll.members();
         let lowest = members.first().copied();
         Attendance {
-            quorum: Quorum { counted: members.len(), lowest },
+            quorum: Quorum::of_all(roll),
             present: Headcount { members: members.len(), lowest },
             rank: members.partition_point(|&member| member < me),
             ..Attendance::default()
@@ -93,6 +93,10 @@ impl Attendance {
 }
 
 impl Quorum {
+    pub(super) fn of_all(roll: &Roll) -> Quorum {
+        Quorum { counted: roll.members().len(), lowest: roll.members().first().copied() }
+    }
+
     /// More than half are enough, and so is the half with the lowest id. If all have left, there is
     /// no other side, and those that have joined since may go on.
     pub(super) fn is_met_by(self, headcount: Headcount) -> bool {
@@ -183,8 +187,7 @@ impl Swim {
 
         // With nobody left to count, `force-leave` of the same member would let both sides go on.
         if attendance.quorum.counted == 0 && self.keeper.is_exact() && !self.outnumbers_absent() {
-            let members = self.keeper.roll().members();
-            attendance.quorum = Quorum { counted: members.len(), lowest: members.first().copied() };
+            attendance.quorum = Quorum::of_all(self.keeper.roll());
         }
 
         // Members on the roll call before those that are not, and lower ids before higher ones.

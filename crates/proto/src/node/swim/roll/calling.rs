@@ -29,6 +29,8 @@ pub(super) struct Calling {
     /// No count or change begins before these times, because one was made lately.
     count_after: Time,
     change_after: Time,
+    /// Until then, another caller is taken to be at work on a change.
+    rival_until: Time,
     /// Attempts to change this edition that have come to nothing.
     failures: u32,
     /// The highest number of a ballot that a member has promised.
@@ -50,6 +52,7 @@ impl Default for Calling {
             change_at: Time::NEVER,
             count_after: Time::ZERO,
             change_after: Time::ZERO,
+            rival_until: Time::ZERO,
             failures: 0,
             outbid_by: 0,
         }
@@ -93,6 +96,10 @@ impl Swim {
 
     /// Whether a call has a chance. The first roll needs most of the members that have not left.
     fn may_call(&self) -> bool {
+        if self.table.standing(ME) != Standing::Alive {
+            return false;
+        }
+
         let attendance = &self.keeper.attendance;
         if self.keeper.roll().exists() {
             return attendance.has_majority() && self.me().protocol >= ROLL_SINCE;
@@ -118,7 +125,9 @@ impl SwimCx<'_> {
         let count_at = |since: Time| calling.count_after.max(since + turn).max(now);
         calling.count_at = doubt.map_or(Time::NEVER, count_at);
         calling.change_at = if may_call && (is_behind || is_undecided) {
-            calling.change_at.min(now + turn).max(calling.change_after).max(now)
+            // The turn is not stored, because it shrinks when earlier members leave.
+            let earliest = calling.change_after.max(calling.rival_until) + turn;
+            calling.change_at.min(now + turn).max(earliest).max(now)
         } else {
             Time::NEVER
         };
@@ -126,7 +135,8 @@ impl SwimCx<'_> {
 
     /// Leaves the work to another caller for a while.
     pub(super) fn yield_to(&mut self, request: &Request) {
-        let later = self.env.now.mono + self.env.config.probe_period + self.own_turn();
+        let next_period = self.env.now.mono + self.env.config.probe_period;
+        let later = next_period + self.own_turn();
 
         // That caller may never get a majority, so this node keeps time for a count of its own.
         let last_chance = self.swim.owner.doubt_since().map(|since| since + self.patience() / 2);
@@ -136,7 +146,7 @@ impl SwimCx<'_> {
                 let after = later.min(last_chance.unwrap_or(Time::NEVER));
                 calling.count_after = calling.count_after.max(after);
             }
-            Request::Prepare(_) | Request::Accept(_) => calling.change_after = later,
+            Request::Prepare(_) | Request::Accept(_) => calling.rival_until = next_period,
             Request::Chosen => {}
         }
         self.plan_calls();
@@ -194,7 +204,7 @@ impl SwimCx<'_> {
     pub(super) fn judge_round(&mut self) {
         self.count_own_answer();
         let Some(round) = &self.swim.keeper.calling.round else { return };
-        match round.outcome(&self.env.config, self.env.now.mono) {
+        match round.outcome(self.swim.keeper.roll(), &self.env.config, self.env.now.mono) {
             RoundOutcome::Open => {}
             RoundOutcome::Failed => self.give_up_round(),
             RoundOutcome::Agreed => {
@@ -251,6 +261,8 @@ impl SwimCx<'_> {
         let keeper = &mut self.swim.keeper;
         keeper.calling.rounds = keeper.calling.rounds.wrapping_add(1).max(1);
         let call = Call { round: keeper.calling.rounds, edition: keeper.roll().edition(), request };
+        keeper.is_candidate |=
+            call.seeks_newcomers() && !keeper.roll().contains(self.env.id.short());
         let mut round = RollRound::new(call, keeper.attendance.quorum, &members, self.env.now.mono);
         round.unheard = unheard;
         keeper.calling.round = Some(round);
@@ -326,6 +338,7 @@ impl SwimCx<'_> {
         }
         if round.is_outbid(&answer.votes) {
             calling.outbid_by = calling.outbid_by.max(answer.votes.promised.number);
+            calling.rival_until = self.env.now.mono + self.env.config.probe_period;
             return self.give_up_round();
         }
         round.on_answer(self.swim.table.id(slot), part, &answer.votes);
@@ -336,8 +349,7 @@ impl SwimCx<'_> {
         assert_eq!(round.call.edition, roll.edition(), "a new edition ends the round");
         match round.call.request.clone() {
             Request::Count if !roll.exists() => self.announce_roll(Roll::first(round.newcomers)),
-            // The proposal may have been chosen, and then another majority is the one that counts.
-            Request::Count if round.pending.is_some() => self.prepare(),
+            Request::Count if !round.has_majority_of_successor(roll) => self.settle_proposal(),
             Request::Count => {
                 self.on_majority_seen(round.began);
                 self.begin_round(Request::Counted(self.env.now.mono.since(round.began)));
@@ -356,9 +368,23 @@ impl SwimCx<'_> {
         }
     }
 
+    /// Decides an open proposal that keeps a count from succeeding. It waits for a rival first, or
+    /// callers with slow rounds would outbid each other for ever.
+    fn settle_proposal(&mut self) {
+        let free_at = self.swim.keeper.calling.rival_until + self.own_turn();
+        if free_at <= self.env.now.mono {
+            return self.prepare();
+        }
+
+        let calling = &mut self.swim.keeper.calling;
+        calling.count_after = calling.count_after.min(free_at);
+        self.plan_calls();
+    }
+
     /// Additions come first, so that no edition is empty. Members that were silent during a leave
     /// go too: without the vote of the leaver, the others might be too few to remove them later.
     fn wanted_change(&self, mut added: Vec<u64>, unheard: &BTreeSet<u64>) -> Change {
+        added.retain(|&member| !self.swim.presence(member).has_departed());
         added.truncate(ROLL_CHANGE_MAX / 2);
         let has_departed = |member: &&u64| {
             self.swim.presence(**member).has_departed() && !unheard.contains(member)
@@ -377,12 +403,11 @@ impl SwimCx<'_> {
     }
 
     fn give_up_round(&mut self) {
-        let turn = self.own_turn();
         let calling = &mut self.swim.keeper.calling;
         let pause = self.env.config.probe_period * (1 << calling.failures.min(DOUBLINGS_MAX));
         calling.round = None;
         calling.failures += 1;
-        calling.change_after = self.env.now.mono + pause + turn;
+        calling.change_after = self.env.now.mono + pause;
         self.plan_calls();
     }
 

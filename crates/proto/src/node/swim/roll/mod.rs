@@ -41,6 +41,8 @@ pub(super) struct RollKeeper {
     review_at: Time,
     calling: Calling,
     owed: Option<Owed>,
+    /// This node is not on the roll, but has answered a call that may put it on the next edition.
+    is_candidate: bool,
 }
 
 /// How closely the roll follows the table.
@@ -77,6 +79,7 @@ impl RollKeeper {
             review_at: Time::NEVER,
             calling: Calling::default(),
             owed: None,
+            is_candidate: false,
         }
     }
 
@@ -169,13 +172,11 @@ impl Swim {
     }
 
     /// Whether a node that is leaving should stay, because those who remain may need its vote to
-    /// take it off the roll.
+    /// take it off the roll. It stays even if it sees no majority: it may not know all who count.
     pub(crate) fn owes_vote(&self) -> bool {
         let remains = |&slot: &Slot| self.table.standing(slot) == Standing::Alive;
-        self.is_counted()
-            && self.has_roll()
-            && self.table.live().iter().any(remains)
-            && self.is_majority()
+        let may_count = self.is_counted() || self.keeper.is_exact() && self.keeper.is_candidate;
+        may_count && !self.keeper.attendance.has_older && self.table.live().iter().any(remains)
     }
 
     /// Whether this node has returned with a vote. It is then no newcomer, even without any keys.
@@ -230,6 +231,7 @@ impl SwimCx<'_> {
         keeper.register = Register { roll, votes: Votes::default() };
         keeper.calling.on_new_edition();
         keeper.owed = None;
+        keeper.is_candidate = false;
 
         self.store_register();
         self.review_roll();

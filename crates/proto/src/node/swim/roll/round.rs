@@ -8,7 +8,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::membership::call::{Call, Request};
-use crate::membership::roll::{Proposal, Votes};
+use crate::membership::roll::{Proposal, Roll, Votes};
 
 pub(super) struct RollRound {
     pub call: Call,
@@ -23,6 +23,8 @@ pub(super) struct RollRound {
     pub pending: Option<Proposal>,
     quorum: Quorum,
     agreed: Headcount,
+    /// All that have agreed, whether they count or not.
+    heard: Vec<u64>,
     silent: BTreeSet<NodeId>,
     /// The newcomers among them. The next edition should have these, so a vote waits for them.
     awaited: BTreeSet<NodeId>,
@@ -69,7 +71,7 @@ impl RollRound {
         members: &[(NodeId, Part)],
         now: Time,
     ) -> RollRound {
-        let may_add = matches!(call.request, Request::Prepare(_)) || call.edition.number == 0;
+        let may_add = call.seeks_newcomers();
         let newcomers = members.iter().filter(|(_, part)| may_add && *part == Part::Newcomer);
         RollRound {
             call,
@@ -80,6 +82,7 @@ impl RollRound {
             pending: None,
             quorum,
             agreed: Headcount::default(),
+            heard: Vec::new(),
             silent: members.iter().map(|&(id, _)| id).collect(),
             awaited: newcomers.map(|&(id, _)| id).collect(),
             unasked: Vec::new(),
@@ -117,6 +120,7 @@ impl RollRound {
             return;
         }
 
+        self.heard.push(member.short());
         self.unheard.remove(&member.short());
         if self.awaited.remove(&member) {
             self.newcomers.push(member.short());
@@ -128,6 +132,19 @@ impl RollRound {
         if ballot_of(&votes.accepted) > ballot_of(&self.pending) {
             self.pending.clone_from(&votes.accepted);
         }
+    }
+
+    /// An open proposal may have been chosen behind a cut. So a count also needs a majority of the
+    /// edition to which it leads.
+    pub(super) fn has_majority_of_successor(&self, roll: &Roll) -> bool {
+        let Some(proposal) = &self.pending else { return true };
+        let successor = roll.changed(&proposal.change);
+
+        let mut headcount = Headcount::default();
+        for &member in self.heard.iter().filter(|&&member| successor.contains(member)) {
+            headcount.add(member);
+        }
+        Quorum::of_all(&successor).is_met_by(headcount)
     }
 
     /// Whether a member has promised a later caller to refuse this one.
@@ -145,7 +162,7 @@ impl RollRound {
         self.passes > 1 || self.passes == 1 && self.unasked.is_empty()
     }
 
-    pub(super) fn outcome(&self, config: &Config, now: Time) -> RoundOutcome {
+    pub(super) fn outcome(&self, roll: &Roll, config: &Config, now: Time) -> RoundOutcome {
         let has_waited = self.passes > PASSES.len() && now >= self.began + config.probe_period;
         let is_over = has_waited || self.silent.is_empty();
         if self.call.request.is_result() {
@@ -154,11 +171,17 @@ impl RollRound {
 
         // A member that was not asked to accept would have to fetch the whole roll.
         let awaits_nobody = self.awaited.is_empty() && self.unheard.is_empty();
-        let is_complete = is_over || self.has_asked_all() && awaits_nobody;
-        match (self.quorum.is_met_by(self.agreed), is_complete, is_over) {
-            (true, true, _) => RoundOutcome::Agreed,
-            (false, _, true) => RoundOutcome::Failed,
-            _ => RoundOutcome::Open,
+        let is_complete = || {
+            self.has_asked_all()
+                && awaits_nobody
+                && (self.call.request != Request::Count || self.has_majority_of_successor(roll))
+        };
+        if self.quorum.is_met_by(self.agreed) && (is_over || is_complete()) {
+            RoundOutcome::Agreed
+        } else if is_over {
+            RoundOutcome::Failed
+        } else {
+            RoundOutcome::Open
         }
     }
 }
@@ -166,4 +189,36 @@ impl RollRound {
 /// How long a pass waits for its answers.
 pub(super) fn pass_time(config: &Config) -> Duration {
     config.probe_timeout / 4
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::roll::{Ballot, Change};
+
+    #[test]
+    fn a_count_during_a_change_needs_a_majority_of_both_editions() {
+        let ids = [1, 2, 3, 4, 5].map(|byte| NodeId([byte; 16]));
+        let roll = Roll::first(ids[..3].iter().map(|id| id.short()));
+        let change = Change { removed: Vec::new(), added: vec![ids[3].short(), ids[4].short()] };
+        let ballot = Ballot { number: 1, caller: ids[2].short() };
+        let votes = Votes { promised: ballot, accepted: Some(Proposal { ballot, change }) };
+        let part_of =
+            |id: NodeId| if roll.contains(id.short()) { Part::Counts } else { Part::Newcomer };
+        let members = ids.map(|id| (id, part_of(id)));
+
+        let outcome_with = |answering: &[usize]| {
+            let call = Call { round: 1, edition: roll.edition(), request: Request::Count };
+            let mut round = RollRound::new(call, Quorum::of_all(&roll), &members, Time::ZERO);
+            round.carrier();
+            round.take_batch(ids.len(), &Config::lan(), Time::ZERO);
+            for (id, part) in answering.iter().map(|&place| members[place]) {
+                round.on_answer(id, part, &votes);
+            }
+            round.outcome(&roll, &Config::lan(), Time::ZERO)
+        };
+        assert_eq!(outcome_with(&[0, 1]), RoundOutcome::Open);
+        assert_eq!(outcome_with(&[0, 3, 4]), RoundOutcome::Open);
+        assert_eq!(outcome_with(&[0, 1, 3]), RoundOutcome::Agreed);
+    }
 }
