@@ -52,6 +52,7 @@ fn more_members_can_leave_at_once_than_one_edition_removes() {
         policy: SplitPolicy::KeepMajority,
         disk_ms: Some(2),
         network: Network::Calm,
+        notice_ms: 0,
         staying: 3,
         leaving,
         jobs: 0,
@@ -67,6 +68,8 @@ struct ScaleIn {
     /// How long a write takes, if the members have data directories.
     disk_ms: Option<u64>,
     network: Network,
+    /// For how long the network has been like that when the span begins.
+    notice_ms: u64,
     staying: usize,
     leaving: usize,
     /// Further members, which join during the span and leave again within a second.
@@ -94,6 +97,7 @@ impl ScaleIn {
             leaving: [1, 4, 15, 40][rng.index(4)],
             jobs: [0, 0, 2, 10][rng.index(4)],
             span_ms: [1, 300, 1000, 3000][rng.index(4)],
+            notice_ms: [0, 20_000][rng.index(2)],
         }
     }
 
@@ -124,6 +128,8 @@ impl ScaleIn {
             (0..members).for_each(|host| world.disk_mut(host).latency = latency);
         }
 
+        world.run_for(Duration::from_secs(3));
+
         match self.network {
             Network::Calm => {}
             Network::Lossy => world.net.conditions.loss = 0.1,
@@ -132,7 +138,7 @@ impl ScaleIn {
                 world.net.add_firewall_rule(FirewallRule::no_datagrams(all));
             }
         }
-        world.run_for(Duration::from_secs(20));
+        world.run_for(Duration::from_millis(self.notice_ms));
         world
     }
 

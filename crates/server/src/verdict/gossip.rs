@@ -85,7 +85,9 @@ pub(super) fn cut_off(Facts { own, members, failed, .. }: &Facts) -> Option<Prob
     let why = match own.outnumbered {
         // Of two equal halves, neither has more reason to think so than the other.
         Some(Outnumbered { counted, missing, .. }) if own.must_not_own || 2 * missing > counted => {
-            format!("has lost {missing} of {counted} members")
+            // Members that have left are in no other number of the verdict, but may still count.
+            let which = if counted == *members { "" } else { " that count for a majority" };
+            format!("has lost {missing} of {counted} members{which}")
         }
         _ if own.must_not_own && !failed.is_empty() => {
             format!("has lost {} of {members} members", failed.len())

@@ -12,6 +12,7 @@ mod liar;
 mod scenario;
 mod scheme;
 mod steps;
+mod streams;
 
 use std::ops::Range;
 use std::panic::catch_unwind;

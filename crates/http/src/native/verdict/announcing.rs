@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings::errors::Stopped;
+use tidings::Error;
+use tidings::errors::{CommandError, Stopped};
 use tidings_server::api::verdict::Problem;
 use tidings_server::verdict::announced;
 use tidings_server::verdict::differences::{self, Shared};
@@ -107,6 +108,8 @@ impl Announcement {
         };
         match result {
             Ok(()) => self.shown = value,
+            // A member that is leaving has nothing more to announce.
+            Err(Error::Refused(CommandError::Left)) => {}
             Err(_) if self.refused.as_ref() == Some(&value) => {}
             Err(error) => {
                 tracing::warn!("cannot tell the other members of this agent's state yet: {error}");

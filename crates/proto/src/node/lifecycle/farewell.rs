@@ -31,8 +31,8 @@ impl LifecycleCx<'_> {
     /// Gives gossip its chance first, unless it is known to have none.
     pub(super) fn prepare_farewell(&mut self) {
         match self.swim.datagrams() {
-            Datagrams::Passing => {}
-            Datagrams::Untested => self.swim().test_datagrams(),
+            // A firewall may have closed since the last probe.
+            Datagrams::Passing | Datagrams::Untested => self.swim().test_datagrams(),
             Datagrams::Blocked { .. } | Datagrams::Patchy { .. } => self.say_farewell(),
         }
     }

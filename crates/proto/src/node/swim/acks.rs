@@ -37,6 +37,8 @@ impl SwimCx<'_> {
 
     /// Ends the probe that this ack answers, and returns it.
     pub(crate) fn on_ack(&mut self, seq: u16, sender: NodeId, from: SocketAddr) -> Option<Probe> {
+        self.on_datagram_answered();
+
         let now = self.env.now.mono;
         let anyone = NodeId::default();
         let expected = self
@@ -52,7 +54,6 @@ impl SwimCx<'_> {
         }
         let probe = self.swim.probes.end(seq).expect("looked up above");
         self.env.stats.probes_acked += 1;
-        self.on_datagram_answered();
         // After a repeated ping it is unclear which of the two was answered (Karn and Partridge
         // 1987).
         if let (Some(slot), false) = (self.swim.table.find(sender), probe.repeated) {

@@ -55,10 +55,11 @@ impl Swim {
 }
 
 impl SwimCx<'_> {
-    /// Pings a few members, for a node that cannot wait for its first probe.
+    /// Pings a few members, for a node that cannot wait for its next probe.
     pub(crate) fn test_datagrams(&mut self) {
+        self.swim.datagrams = Datagrams::Untested;
         let peers = Vec::from_iter(self.swim.table.live().iter().copied().take(TEST_PINGS));
-        peers.into_iter().for_each(|slot| self.search(slot));
+        peers.into_iter().for_each(|slot| self.ping_once(slot));
     }
 
     /// The member has answered over a stream, but no ping for a whole period.

@@ -212,17 +212,22 @@ impl SwimCx<'_> {
         } else {
             ping.put(&mut self.env.out.bytes);
         }
+        self.put_signed_sum(target);
+        // Another node would report a conclusion about a member at another address as a lie.
+        if !self.env.requires_signatures() || self.swim.address_of(target) == Some(addr) {
+            self.swim.put_buddy_or_retired(target, &mut self.env.out.bytes);
+        }
+        self.send_probe(spent, start, (target, addr));
+    }
+
+    /// Lets the receiver of a ping see whether it lacks anything signed.
+    fn put_signed_sum(&mut self, target: NodeId) {
         let signs = |slot| self.swim.table.facts(slot).proof.is_some();
         if let Some(guard) = &self.env.guard
             && self.swim.table.find(target).is_some_and(signs)
         {
             put_frame(&mut self.env.out.bytes, kind::SIGNED_SUM, |out| put_u64(out, guard.sum));
         }
-        // Another node would report a conclusion about a member at another address as a lie.
-        if !self.env.requires_signatures() || self.swim.address_of(target) == Some(addr) {
-            self.swim.put_buddy_or_retired(target, &mut self.env.out.bytes);
-        }
-        self.send_probe(spent, start, (target, addr));
     }
 
     fn repeat_ping(&mut self, seq: u16) {
@@ -338,6 +343,7 @@ impl SwimCx<'_> {
         let asked = PendingRequest { ask: RequestKind::StreamProbe, peer: Some(target), addr };
         let start = self.env.begin();
         ping.put(&mut self.env.out.bytes);
+        self.put_signed_sum(target);
         self.swim.put_buddy(target, &mut self.env.out.bytes);
         self.swim.put_accusations_for_stream(&mut self.env.out.bytes);
         self.gossip().ask(start, asked, timeout)
