@@ -47,6 +47,19 @@ fn without_datagrams_a_small_side_has_given_up_the_others_within_forty_seconds()
     }
 }
 
+/// Such a side is too large for a sweep, and most copies of its accusations go to the other side.
+#[test]
+fn a_side_of_almost_half_has_given_up_the_others_within_forty_seconds() {
+    let seeds = 0..if soak() { 3000 } else { 300 };
+    let mut times = Vec::from_iter(seeds.map(|seed| learn_of_cut(cluster(seed, 9), 4).1));
+    times.sort();
+
+    let median = times[times.len() / 2];
+    let longest = times[times.len() - 1];
+    println!("4 of 9: gives up after {median:.1?} in the median, and {longest:.1?} at most");
+    assert!(longest <= secs(40), "{longest:?}");
+}
+
 fn cluster(seed: u64, members: usize) -> World {
     let config = WorldConfig { checks: members <= 100, ..WorldConfig::default() };
     let mut world = World::converged(seed, config, members, &Config::lan());

@@ -59,6 +59,13 @@ fn a_late_accusation_does_not_fail_a_member_that_has_restarted() {
     assert!(broken.is_empty(), "{broken:?}");
 }
 
+/// In this week, five of nine members vanish, and the first accusations reach few of the others.
+#[test]
+fn a_lost_accusation_is_sent_again() {
+    let broken = week::run(31, Climate::Fair, Text::Off).broken;
+    assert!(broken.is_empty(), "{broken:?}");
+}
+
 /// In this week, three members are cut apart while their tables hold about a hundred dead ones.
 #[test]
 fn a_cut_heals_soon_among_many_dead_members() {

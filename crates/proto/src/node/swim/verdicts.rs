@@ -416,22 +416,37 @@ impl SwimCx<'_> {
             } else if suspicion.ask_at(&terms) <= now {
                 self.ask_suspect(slot, self.swim.last_witnesses(&self.env.config));
             } else if suspicion.solicit_at <= now {
-                suspicion.attempt += 1;
-                suspicion.solicit_at = now + self.env.config.probe_period * 2;
-                // Nobody else may know of a suspicion that has only this accuser.
-                let alone =
-                    suspicion.accusers.len() == 1 && suspicion.accusers.contains(self.env.id);
-                let is_confirmed = suspicion.accusers.len() > terms.confirmations;
-                if alone {
-                    self.probe_as_witness(slot, self.swim.table.size());
-                } else if !is_confirmed || !self.swim.in_outage() {
-                    self.probe_as_witness(slot, self.env.config.witnesses);
-                }
+                self.seek_accusers(slot, &terms);
             }
         }
         // Handle many open suspicions together instead of one by one.
         let soonest = now + self.env.config.probe_period / 50;
         self.swim.suspicions.schedule(&terms, soonest);
+    }
+
+    /// Draws the witnesses of an open suspicion again, and repeats an accusation that few share.
+    fn seek_accusers(&mut self, slot: Slot, terms: &Timeouts) {
+        let Some(suspicion) = self.swim.suspicions.get_mut(slot) else { return };
+        suspicion.attempt += 1;
+        suspicion.solicit_at = self.env.now.mono + self.env.config.probe_period * 2;
+
+        let accusers = suspicion.accusers.clone();
+        let is_accuser = accusers.contains(self.env.id);
+        let is_confirmed = accusers.len() > terms.confirmations;
+
+        // After a large loss, the few copies of the accusation may all have gone to dead members.
+        let is_overdue = self.env.now.mono.since(suspicion.started) >= terms.min;
+        let needs_support = is_accuser && is_overdue && !is_confirmed && !suspicion.is_hearsay;
+        if needs_support && !self.swim.is_suppressed_suspicion(&accusers) {
+            self.gossip().relay_accusers(slot);
+        }
+
+        // Nobody else may know of a suspicion that has only this accuser.
+        if is_accuser && accusers.len() == 1 {
+            self.probe_as_witness(slot, self.swim.table.size());
+        } else if !is_confirmed || !self.swim.in_outage() {
+            self.probe_as_witness(slot, self.env.config.witnesses);
+        }
     }
 
     /// Asks the suspect before a verdict. No node may leave that to others: after a partition it
