@@ -33,6 +33,12 @@ fn random_scenarios_break_no_rule_and_become_equal_within_the_bound() {
     assert!(served > seeds && stale > seeds / 10, "{served} served, {stale} stale");
 }
 
+/// In this scenario, a node that is cut off drops a sender of events whose writes it has yet to get.
+#[test]
+fn a_dropped_sender_returns_with_its_writes() {
+    assert!(run(Workload::Network, 3036, Text::Off).is_ok());
+}
+
 #[test]
 fn processes_start_and_stop_without_harm() {
     let from = asked("FROM").unwrap_or(0);

@@ -456,8 +456,15 @@ impl ReplicaCx<'_> {
         }
         self.replica.store.join_beyond(beyond);
         for &(origin, head) in &vectors.events {
-            if self.replica.store.was_pruned(origin) {
-                continue;
+            if let Some(last) = self.replica.store.pruned(origin) {
+                if self.replica.store.vector().upto(origin) < last.max(1) {
+                    continue;
+                }
+
+                // The sender's writes are back, so the peer keeps it. Without the number of its
+                // last event, the two fingerprints would differ for good.
+                let due = self.replica.events.restore_origin(origin);
+                self.deliver(due);
             }
             let before = self.replica.events.head(origin);
             let due = self.replica.events.skip_to(origin, head);
