@@ -39,6 +39,12 @@ fn a_dropped_sender_returns_with_its_writes() {
     assert!(run(Workload::Network, 3036, Text::Off).is_ok());
 }
 
+/// In this scenario, a verdict crosses a cut as it heals, and the member's answer is delayed.
+#[test]
+fn a_verdict_of_silence_does_not_hurry_a_node_that_has_just_heard_the_member() {
+    assert!(run(Workload::Network, 11_799, Text::Off).is_ok());
+}
+
 #[test]
 fn processes_start_and_stop_without_harm() {
     let from = asked("FROM").unwrap_or(0);

@@ -509,7 +509,12 @@ impl SwimCx<'_> {
     /// contact where this node has not, or lie, so this node probes the member before it believes
     /// them. A verdict found during a sync may be old and only opens a normal suspicion.
     pub(crate) fn suspect_as_reported(&mut self, slot: Slot, record: &Record<'_>, via: Source) {
-        let fresh = via.is_pushed();
+        // If this node has just heard the member, its silence was that of a cut which has healed.
+        let lately = self.env.now.mono - self.env.config.probe_period;
+        let is_disproved = record.accusers.refusals() == 0
+            && self.swim.table.last_heard(slot).is_some_and(|at| at > lately);
+
+        let fresh = via.is_pushed() && !is_disproved;
         let opened = self.swim.suspicions.get(slot).is_none();
         self.env.stats.verdicts_reopened += u64::from(opened);
         self.suspect(slot, record.incarnation, &record.accusers, via);
