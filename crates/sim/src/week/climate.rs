@@ -38,7 +38,7 @@ impl Climate {
         }
     }
 
-    /// The time for news that takes `usual` to reach all members by gossip.
+    /// The time allowed for a change that takes `usual` to reach all members by gossip.
     pub(super) fn allowing(self, usual: Duration) -> Duration {
         match self {
             Climate::Fair | Climate::Rough => usual,

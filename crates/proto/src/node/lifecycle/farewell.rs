@@ -1,4 +1,4 @@
-//! Tells members over streams that this node is leaving, where gossip may not reach them in time.
+//! Announces this node's leave over streams, where gossip may not reach the members in time.
 //!
 //! If none of those that stay hears of a leave, they take it for a failure. Enough such failures at
 //! once cost them their majority.
@@ -22,13 +22,13 @@ pub(super) struct Farewell {
     wanted: usize,
 }
 
-/// This many members are enough where datagrams pass, because they tell the others.
+/// This many members are enough where datagrams pass, because they gossip it to the others.
 const MESSENGERS: usize = 3;
 const STREAMS_AT_ONCE: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 impl LifecycleCx<'_> {
-    /// Gives gossip its chance first, unless it is known to have none.
+    /// Begins the farewell at once if datagrams are blocked, and otherwise tests them.
     pub(super) fn prepare_farewell(&mut self) {
         match self.swim.datagrams() {
             // A firewall may have closed since the last probe.
@@ -37,7 +37,7 @@ impl LifecycleCx<'_> {
         }
     }
 
-    /// Begins the farewell, or tells the next members.
+    /// Begins the farewell, or sends it to the next members.
     pub(crate) fn say_farewell(&mut self) {
         if self.lifecycle.leaving.is_none() {
             return;

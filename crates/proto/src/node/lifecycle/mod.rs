@@ -6,7 +6,7 @@
 //! | `joining` | sends join requests, and handles the responses |
 //! | `arriving` | learns of nodes that have joined at the same time |
 //! | `leaving` | hands data over before the node leaves |
-//! | `farewell` | tells members of the leave over streams, where gossip is not enough |
+//! | `farewell` | announces the leave over streams, where gossip is not enough |
 
 mod arriving;
 mod farewell;

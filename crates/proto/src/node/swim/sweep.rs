@@ -58,7 +58,7 @@ impl Sweeper {
         self.sweep.as_ref().map_or(Time::NEVER, |sweep| sweep.next)
     }
 
-    /// Silence proves nothing if this process was paused, or if it has sent datagrams in vain.
+    /// Silence proves nothing if this process was paused, or if its datagrams were blocked.
     pub(super) fn cancel(&mut self) {
         self.sweep = None;
     }

@@ -369,7 +369,7 @@ impl SwimCx<'_> {
     }
 
     /// Decides an open proposal that keeps a count from succeeding. It waits for a rival first, or
-    /// callers with slow rounds would outbid each other for ever.
+    /// callers with slow rounds would outbid each other forever.
     fn settle_proposal(&mut self) {
         let free_at = self.swim.keeper.calling.rival_until + self.own_turn();
         if free_at <= self.env.now.mono {
