@@ -57,7 +57,7 @@ check:                      ## formatting, layers and links, in seconds and with
 	@if $(CARGO) fmt --version > /dev/null 2>&1 || [ -n "$$CI" ]; then $(MAKE) --no-print-directory check-format; \
 		else echo "skipped: the check of the formatting needs rustfmt"; fi
 
-test: check                 ## the same tests as `cargo test --workspace`, in less time
+test: check                 ## every test, with few seeds and small sizes; THOROUGH=1 for those of CI
 	./.ci/test
 	cd .ci && CARGO_TERM_QUIET=true python3 -m unittest --quiet testing.test_selecting
 

@@ -89,7 +89,7 @@ const PROTO_DEPENDENCIES: [&str; 7] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "lz4_flex", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 16] = [
+const DIRECTION: [(&str, &[&str]); 17] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("files", &["tidings-proto"]),
     ("consensus", &["tidings-proto", "tidings-files", "tidings-consensus"]), // its tests use its features
@@ -100,6 +100,7 @@ const DIRECTION: [(&str, &[&str]); 16] = [
     ), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
     ("tidy", &[]),
+    ("sweep", &[]), // the tests of every crate may use it
     ("quic", &["tidings"]),
     ("sim", &["tidings-proto", "tidings-settings"]),
     ("lab", &["tidings-proto", "tidings-settings", "tidings-sim"]),
@@ -576,7 +577,9 @@ fn crates_depend_one_way() {
         let path = format!("crates/{folder}/Cargo.toml");
         let manifest = fs::read_to_string(root().join(&path)).expect("a manifest");
         for (name, tests_only) in dependencies(&manifest) {
-            if name.starts_with("tidings") && !allowed.contains(&name.as_str()) {
+            let is_allowed =
+                allowed.contains(&name.as_str()) || tests_only && name == "tidings-sweep";
+            if name.starts_with("tidings") && !is_allowed {
                 findings.push(format!("{path}: {name} is above or beside it"));
             }
             if folder == "proto" && !tests_only && !PROTO_DEPENDENCIES.contains(&name.as_str()) {
