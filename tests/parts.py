@@ -49,6 +49,7 @@ PARTS = [
     Part("guides/haproxy", "guides.reader haproxy", 10, LIGHT, PROXIES, root=True),
     Part("guides/instances", "guides.haproxy", 70, LIGHT, "haproxy"),
     Part("guides/course", "guides.course", 80, LIGHT, "valkey dig", root=True),
+    Part("guides/readme", "guides.readme", 10, LIGHT, root=True),
     Part("guides/production", "guides.production", 85, ORDINARY, "valkey dig", root=True),
     Part("guides/year", "guides.year", 480, ORDINARY, "valkey dig libfaketime", root=True,
          on_request=True),

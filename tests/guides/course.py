@@ -17,7 +17,8 @@ DEFINITIONS = re.compile(r"\w+\(\) \{|\. ")
 
 
 class Reader:
-    def __init__(self) -> None:
+    def __init__(self, repeated: re.Pattern[str] = READS) -> None:
+        self.repeated = repeated
         self.terminal = Terminal()
         self.definitions = ""
         self.last_attempt = ""
@@ -32,7 +33,7 @@ class Reader:
         print(f"{page}: {len(commands)} commands print what the page shows")
 
     def type(self, command: str, shown: str) -> None:
-        if READS.match(command):
+        if self.repeated.match(command):
             wait_long(lambda: self.last_attempt, lambda: self.attempt(command, shown))
         else:
             agrees = self.attempt(command, shown)
