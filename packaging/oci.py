@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Writes an OCI image archive with one static program: oci.py PROGRAM NOTICES VERSION ARCHIVE.
 
-`podman load -i ARCHIVE` and `skopeo copy oci-archive:ARCHIVE ...` read it. It needs no daemon and no registry.
+`podman load -i ARCHIVE`, `docker load -i ARCHIVE` and `skopeo copy oci-archive:ARCHIVE ...` read it.
+It needs no daemon and no registry.
 """
 import gzip
 import hashlib
@@ -34,6 +35,19 @@ def layer(program, notices):
     return raw.getvalue()
 
 
+def path_of(described):
+    return "blobs/" + described["digest"].replace(":", "/")
+
+
+def write_archive(archive, described, files):
+    """Adds the files that make the archive an OCI layout with the described image or index."""
+    index = {"schemaVersion": 2, "manifests": [described]}
+    layout = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}', "index.json": json.dumps(index).encode()}
+    with tarfile.open(archive, "w") as tar:
+        for name, data in (layout | files).items():
+            tar.addfile(entry(name, len(data), 0o644), io.BytesIO(data))
+
+
 def main(program, notices, version, archive):
     with open(program, "rb") as file, open(notices, "rb") as text:
         code = file.read()
@@ -42,7 +56,7 @@ def main(program, notices, version, archive):
 
     def add(data, media_type):
         digest = hashlib.sha256(data).hexdigest()
-        blobs[digest] = data
+        blobs[f"blobs/sha256/{digest}"] = data
         return {"mediaType": media_type, "digest": f"sha256:{digest}", "size": len(data)}
 
     config = {
@@ -67,13 +81,14 @@ def main(program, notices, version, archive):
         "layers": [add(gzip.compress(raw, GZIP_LEVEL, mtime=0), kind + "layer.v1.tar+gzip")],
     }
     described = add(json.dumps(manifest).encode(), manifest["mediaType"])
-    described["annotations"] = {"org.opencontainers.image.ref.name": f"tidings:{version}"}
-    index = {"schemaVersion": 2, "manifests": [described]}
-    with tarfile.open(archive, "w") as tar:
-        files = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}', "index.json": json.dumps(index).encode()}
-        files |= {f"blobs/sha256/{digest}": data for digest, data in blobs.items()}
-        for name, data in files.items():
-            tar.addfile(entry(name, len(data), 0o644), io.BytesIO(data))
+    name = f"tidings:{version}"
+    described["annotations"] = {"org.opencontainers.image.ref.name": name}
+    described["platform"] = {"architecture": config["architecture"], "os": config["os"]}
+
+    # Without containerd's image store, Docker reads only manifest.json.
+    layers = [path_of(part) for part in manifest["layers"]]
+    for_docker = [{"Config": path_of(manifest["config"]), "RepoTags": [name], "Layers": layers}]
+    write_archive(archive, described, {"manifest.json": json.dumps(for_docker).encode(), **blobs})
 
 
 if __name__ == "__main__":

@@ -15,7 +15,8 @@ FILES = """\
 |---|---|
 | `tidings-{version}-linux-ARCH.tar.gz` | the static program, for any Linux, and its notices |
 | `tidings_{version}_amd64.deb`, `tidings_{version}_arm64.deb` | Debian and Ubuntu |
-| `tidings-{version}-linux-ARCH.oci.tar` | containers: `podman load -i FILE` |
+| `tidings-{version}-linux-ARCH.oci.tar` | containers: `podman load -i FILE` or `docker load` |
+| `tidings-{version}-linux.oci.tar` | both images under one name, for `skopeo copy --all` |
 
 `ARCH` is what `uname -m` prints: `x86_64` or `aarch64`. To check the files that you have, run
 `sha256sum --check --ignore-missing SHA256SUMS`. The pages that are named below are in the source,

@@ -139,6 +139,7 @@ PEERS = {
     "redis-exporter": Peer(apt, "prometheus-redis-exporter", "usr/bin/prometheus-redis-exporter"),
     "ruby-libraries": Peer(apt, "ruby ruby-rollout ruby-redis-rack ruby-actioncable ruby-moneta"),
     "ruby-programs": Peer(apt, "ruby ruby-activesupport ruby-rack-attack ruby-redis ruby-sidekiq"),
+    "skopeo": Peer(apt, "skopeo", "usr/bin/skopeo"),
     "victoria-metrics": Peer(apt, "victoria-metrics", "usr/bin/victoria-metrics"),
     "wrk": Peer(apt, "wrk", "usr/bin/wrk"),
     "consul": Peer(conda, "consul=1.7.3 --no-deps", "bin/consul"),
