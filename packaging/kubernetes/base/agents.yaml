@@ -19,7 +19,14 @@ spec:
         app.kubernetes.io/name: tidings
         app.kubernetes.io/component: agent
     spec:
-      nodeSelector: {kubernetes.io/os: linux, kubernetes.io/arch: amd64}
+      nodeSelector: {kubernetes.io/os: linux}
+      affinity:
+        # The image exists for these processors.
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions:
+                  - {key: kubernetes.io/arch, operator: In, values: [amd64, arm64]}
       # Workloads on tainted Nodes need their agent too.
       tolerations:
         - operator: Exists

@@ -23,9 +23,15 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: agent
     spec:
-      nodeSelector: {kubernetes.io/os: linux, kubernetes.io/arch: amd64}
-      # Two voters on one Node would make that Node necessary for a quorum.
+      nodeSelector: {kubernetes.io/os: linux}
       affinity:
+        # The image exists for these processors.
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions:
+                  - {key: kubernetes.io/arch, operator: In, values: [amd64, arm64]}
+        # Two voters on one Node would make that Node necessary for a quorum.
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname

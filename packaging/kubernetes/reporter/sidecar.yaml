@@ -13,8 +13,8 @@ spec:
           imagePullPolicy: IfNotPresent
           args:
             - kubernetes-reporter
-            # The same Nodes as the nodeSelector of the DaemonSet.
-            - --selector=kubernetes.io/arch=amd64,kubernetes.io/os=linux
+            # The same Nodes as the nodeSelector and the nodeAffinity of the DaemonSet.
+            - --selector=kubernetes.io/arch in (amd64,arm64),kubernetes.io/os=linux
           env:
             - name: TIDINGS_TOKEN
               valueFrom: {secretKeyRef: {name: tidings, key: read-token}}

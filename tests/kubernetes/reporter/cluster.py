@@ -11,6 +11,7 @@ from tests.harness import CHECKOUT, TIDINGS, Agent, Process, call, request, requ
 
 from .apiserver import HOST, PORT, ApiServer, Object
 
+PROCESSORS = ["amd64", "arm64"]  # those of a release
 VOTERS = [f"tidings-voter-{at}" for at in range(3)]
 TYPE = "TidingsAgentFailed"
 READY = {"type": "Ready", "status": "True", "reason": "KubeletReady"}
@@ -36,8 +37,8 @@ class Cluster:
         call([TIDINGS, "keygen", "keyring"], capture_output=True)
         call(["mount", "--no-mtab", "-t", "tmpfs", "tmpfs", "/var/run"])  # for the token
         self.token = self.project()
-        for node in self.nodes:
-            self.add_node(node, self.daemon["nodeSelector"])
+        for node, processor in zip(self.nodes, itertools.cycle(PROCESSORS)):
+            self.add_node(node, {"kubernetes.io/os": "linux", "kubernetes.io/arch": processor})
         for name in VOTERS + self.nodes:
             self.start(name)
         wait_long("the agents know each other", lambda: all(map(self.sees_all, self.agents)))

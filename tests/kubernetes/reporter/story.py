@@ -46,10 +46,23 @@ def the_pods_are_restricted_and_only_the_sidecars_get_a_token(cluster: Cluster) 
         require(holders == expected, f"{expected} get the token, not {holders}")
         status, text = admit({**spec, "securityContext": {}})
         require(status == 403 and "restricted" in text, f"a pod with root is refused: {text}")
-    labels = ",".join(map("=".join, sorted(cluster.daemon["nodeSelector"].items())))
-    require(f"--selector={labels}" in cluster.sidecar["args"], f"the reporter selects {labels}")
+        selector = selector_of(spec)
+        require(f"--selector={selector}" in cluster.sidecar["args"], f"the reporter has {selector}")
     for at in range(6):  # they have no agents, and must not count against the majority
-        cluster.add_node(f"windows-{at}", {"kubernetes.io/os": "windows"})
+        for system, processor in [("windows", "amd64"), ("linux", "s390x")]:
+            labels = {"kubernetes.io/os": system, "kubernetes.io/arch": processor}
+            cluster.add_node(f"{system}-{processor}-{at}", labels)
+
+
+def selector_of(pod: Object) -> str:
+    """The Nodes on which a pod may run."""
+    required = pod["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+    (term,) = required["nodeSelectorTerms"]
+    rules = [
+        f"{rule['key']} {rule['operator'].lower()} ({','.join(rule['values'])})"
+        for rule in term["matchExpressions"]
+    ]
+    return ",".join([*rules, *map("=".join, pod["nodeSelector"].items())])
 
 
 def the_account_can_change_only_its_condition(cluster: Cluster) -> None:
