@@ -270,7 +270,7 @@ groups:
             or tidings_alarm_age_seconds{alarm=~"consensus_(hidden_key|voter_(replaced|rolled_back))"}
             or tidings_alarm_age_seconds{alarm=~"store_(disk|damaged|outdated|foreign_ring)"}
             or tidings_alarm_age_seconds{alarm=~"store_(waiting|deletes_lost|conflicts|clock)"}
-            or tidings_alarm_age_seconds{alarm=~"revoked"}
+            or tidings_alarm_age_seconds{alarm=~"revoked|value_oversized"}
           ) < 15 * 60)
         labels: {severity: warning, problem: "{{ $labels.alarm }}"}
         annotations:

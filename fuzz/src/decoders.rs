@@ -38,6 +38,7 @@ use tidings_proto::wire::codec::Reader;
 use tidings_proto::wire::compression::{compress, decompress};
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
 use tidings_proto::wire::packet::{self, HEADER_BYTES};
+use tidings_proto::wire::pieces::{Assembled, Assembly, Piece, PieceRequest};
 
 use super::choices::Choices;
 use super::reseal;
@@ -243,6 +244,27 @@ pub fn compressed(data: &[u8]) {
 pub fn conflict(data: &[u8]) {
     let Ok(conflict) = decode_conflict(data) else { return };
     assert_eq!(decode_conflict(&body(|out| put_conflict(out, &conflict))), Ok(conflict));
+}
+
+/// The input has the frames of one transfer.
+pub fn pieces(data: &[u8]) {
+    let mut begun = None;
+    for (_, frame) in Frames::new(data).flatten() {
+        if let Ok(request) = PieceRequest::decode(frame) {
+            assert_eq!(PieceRequest::decode(&body(|out| request.put(out))), Ok(request));
+        }
+
+        let Ok(piece) = Piece::decode(frame) else { return };
+        assert_eq!(Piece::decode(&body(|out| piece.put(out))), Ok(piece));
+
+        let assembly = begun.take().unwrap_or_else(|| Assembly::of(&piece));
+        let total_bytes = assembly.total_bytes();
+        match assembly.add(&piece, 4) {
+            Ok(Assembled::Partial(assembly)) => begun = Some(assembly),
+            Ok(Assembled::Whole(response)) => assert_eq!(response.len() as u64, total_bytes),
+            Err(_) => return,
+        }
+    }
 }
 
 pub fn vectors(data: &[u8]) {

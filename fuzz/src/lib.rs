@@ -23,7 +23,7 @@ const fn target(name: &'static str, run: fn(&[u8]), samples: fn() -> Vec<Vec<u8>
     Target { name, run, samples }
 }
 
-pub const TARGETS: [Target; 30] = [
+pub const TARGETS: [Target; 31] = [
     target("packet", decoders::packet, samples::packets),
     target("frames", decoders::frames, samples::frames),
     target("facts", decoders::facts, samples::facts),
@@ -39,6 +39,7 @@ pub const TARGETS: [Target; 30] = [
     target("roll", decoders::roll, samples::rolls),
     target("conflict", decoders::conflict, samples::conflicts),
     target("compressed", decoders::compressed, samples::compressed_blocks),
+    target("pieces", decoders::pieces, samples::pieces),
     target("vectors", decoders::vectors, samples::vectors),
     target("delta", decoders::delta, samples::deltas),
     target("comparison", decoders::comparison, samples::comparisons),

@@ -52,6 +52,7 @@ use tidings_proto::wire::codec::SEQ_MAX;
 use tidings_proto::wire::compression::compress;
 use tidings_proto::wire::frame::{kind, put_frame};
 use tidings_proto::wire::packet;
+use tidings_proto::wire::pieces::{LongResponses, PieceRequest};
 
 use super::decoders::{body, key};
 use super::machine::{BY_HEARTBEATS, BY_PHI, FRESH_WITH_PEERS, addr, id, op};
@@ -376,6 +377,18 @@ pub fn conflicts() -> Samples {
         [out, vec![1, 1, b'x']].concat()
     };
     vec![sample(0, 1), sample(3, 2)]
+}
+
+/// A response in three pieces.
+pub fn pieces() -> Samples {
+    let mut responses = LongResponses::default();
+    let first = responses.keep(id(0), Vec::from_iter(0..10), Time::ZERO).expect("there is room");
+
+    let mut frames = Vec::new();
+    for offset in [0, 4, 8] {
+        responses.put_piece(id(0), PieceRequest { offset, ..first }, 4, Time::ZERO, &mut frames);
+    }
+    vec![frames]
 }
 
 fn sample_vectors(n: usize) -> Vectors {

@@ -16,6 +16,8 @@ pub struct Limits {
     pub entries: usize,
     /// [`VECTOR_ORIGINS_MAX`].
     pub writers: usize,
+    /// [`VALUE_BYTES_MAX`], for mergeable values. The sizes in which they travel follow it.
+    pub value_bytes: usize,
     /// The version of the protocol that the node announces, [`PROTOCOL`].
     pub protocol: u8,
 }
@@ -26,8 +28,24 @@ impl Limits {
         keyspaces: KEYSPACES_MAX,
         entries: ENTRIES_MAX,
         writers: VECTOR_ORIGINS_MAX,
+        value_bytes: VALUE_BYTES_MAX,
         protocol: PROTOCOL,
     };
+
+    /// [`MERGED_BYTES_MAX`].
+    pub(crate) fn merged_bytes(&self) -> usize {
+        self.value_bytes * (MERGED_BYTES_MAX / VALUE_BYTES_MAX)
+    }
+
+    /// [`STREAM_BYTES_MAX`], for responses with entries. A longer one travels in pieces.
+    pub(crate) fn message_bytes(&self) -> usize {
+        self.value_bytes * (STREAM_BYTES_MAX / VALUE_BYTES_MAX)
+    }
+
+    /// [`PAGE_BYTES`], for each of those pieces.
+    pub(crate) fn piece_bytes(&self) -> usize {
+        self.value_bytes / (VALUE_BYTES_MAX / PAGE_BYTES)
+    }
 }
 
 impl Default for Limits {
@@ -38,13 +56,14 @@ impl Default for Limits {
 
 /// The newest version of the protocol that this release understands. `docs/compatibility.md` says
 /// when to raise it.
-pub const PROTOCOL: u8 = 4;
+pub const PROTOCOL: u8 = 5;
 /// Bytes of a key, which is not empty. A write of a longer one is refused.
 pub const KEY_BYTES_MAX: usize = 512;
-/// Bytes of a value. A write of a longer one is refused.
+/// Bytes of a value. A write of a longer one is refused. Concurrent writes can take a mergeable
+/// value to any size; it then accepts only writes that shrink it.
 pub const VALUE_BYTES_MAX: usize = 512 * 1024;
-/// Bytes of a mergeable value. Concurrent writers can take it beyond [`VALUE_BYTES_MAX`], though
-/// each stays within that. Peers reject a longer one as malformed.
+/// Bytes of a mergeable value that a request carries, and that members before version 5 of the
+/// protocol can read. A longer one travels only in responses to later members.
 pub const MERGED_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX;
 /// Bytes that an entry carries besides its value, including fields of later versions, which are
 /// kept and forwarded. A packet with more is malformed.
@@ -73,6 +92,9 @@ pub const EVENT_PAYLOAD_BYTES_MAX: usize = 700;
 pub const GOSSIP_BYTES_MAX: usize = 1000;
 /// Bytes of one stream message. A longer one closes the connection and is counted.
 pub const STREAM_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Bytes of the responses that a node sends in pieces at one time, and of those that it receives.
+/// A further one is left to a later sync. A single one may be longer.
+pub const LONG_RESPONSES_BYTES_MAX: usize = 64 << 20;
 /// Bytes after which a reply of records or entries is cut and continued in another one.
 pub const PAGE_BYTES: usize = 256 * 1024;
 /// The same for a page whose signatures the receiver checks.

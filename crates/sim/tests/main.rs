@@ -35,6 +35,7 @@ mod modes;
 mod names;
 mod outage;
 mod overload;
+mod oversized;
 mod pairing;
 mod reach;
 mod receipts;

@@ -1,6 +1,7 @@
 //! What a service does for each request: it reads members, flags and typed values, and reports
 //! members that it cannot reach.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidings::flags::{Share, ValueType};
@@ -227,4 +228,37 @@ async fn sessions_and_typed_values_use_the_merge_function() {
     space.with(&mut session).set("k", "3").await.unwrap();
     assert_eq!(space.with(&mut session).get("k").await.unwrap().unwrap(), b"7");
     assert_eq!(space.typed::<u8>().list("").await.unwrap(), [(b"k".to_vec(), 7)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_newcomer_reads_the_merge_of_concurrent_writes_at_any_size() {
+    let all_lines = |a: &[u8], b: &[u8]| {
+        let texts = [a, b].map(|text| std::str::from_utf8(text).unwrap());
+        let lines = BTreeSet::from_iter(texts.into_iter().flat_map(str::lines));
+        Vec::from_iter(lines).join("\n").into_bytes()
+    };
+    let network = Network::seeded(1);
+    let start = |name: &str| network.node(name).merge("notes", all_lines, &["1", "2"]).start();
+    let line_of = |name: &str| name.repeat(400_000);
+
+    let names = ["a", "b", "c", "d", "e", "f"];
+    let mut writers = Vec::new();
+    for name in names {
+        writers.push(start(name).await.unwrap());
+    }
+    sleep(3 * SECOND).await;
+
+    let mut writes = tokio::task::JoinSet::new();
+    for writer in writers.clone() {
+        writes.spawn(
+            async move { writer.keyspace("notes").set("all", line_of(writer.name())).await },
+        );
+    }
+    assert!(writes.join_all().await.iter().all(Result::is_ok));
+    sleep(10 * SECOND).await;
+
+    let newcomer = start("newcomer").await.unwrap();
+    newcomer.joined_within(10 * SECOND).await.unwrap();
+    let read = newcomer.keyspace("notes").get("all").await.unwrap().unwrap();
+    assert!(read == names.map(line_of).join("\n").as_bytes());
 }

@@ -12,7 +12,7 @@ use crate::server::Caller;
 
 const WITHHELD: &str = "The details can name nodes, services or keys that this token may not read.";
 /// The alarms whose text has a key or a keyspace.
-const ABOUT_KEYS: [&str; 8] = [
+const ABOUT_KEYS: [&str; 9] = [
     "acl_delete_lost",
     "bit_rot",
     "bit_rot_mended",
@@ -21,6 +21,7 @@ const ABOUT_KEYS: [&str; 8] = [
     "merge_hook",
     "policy_conflict",
     "two_values",
+    "value_oversized",
 ];
 
 pub(super) fn withhold(text: &mut String) {

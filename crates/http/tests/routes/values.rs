@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::support::Agent;
+use crate::support::{Agent, eventually};
+use crate::verdict::{expect, expect_calm};
 
 fn change(agent: &Agent, key: &str, asked: &Value) -> u16 {
     let path = format!("/v1/tidings/kv/kv/{key}");
@@ -64,4 +65,29 @@ fn invalid_changes_are_refused_with_a_reason() {
 fn a_change_with_a_lifetime_is_refused() {
     let agent = Agent::start("a", &[]);
     assert_eq!(change(&agent, "hits?ttl=2s", &json!({"do": "add", "with": 1})), 400);
+}
+
+#[test]
+fn an_oversized_value_is_a_problem_until_it_shrinks_and_returns_whole_from_a_backup() {
+    let agents = ["a", "b"].map(|name| Agent::start(name, &[]));
+    let [a, b] = &agents;
+    let assignment = |letter: &str| json!({"do": "assign", "with": letter.repeat(300_000)});
+    let siblings = |agent: &Agent| {
+        let mut siblings = agent.get("/v1/kv/doc?raw").json().as_array().unwrap().clone();
+        siblings.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
+        siblings
+    };
+
+    assert_eq!(change(a, "doc", &assignment("a")), 200);
+    assert_eq!(change(b, "doc", &assignment("b")), 200);
+    assert_eq!(b.put(&format!("/v1/agent/join/{}", a.gossip), b"").status, 200);
+    let both = eventually("the merge", || Some(siblings(a)).filter(|all| all.len() == 2));
+    expect(a, "warning", "value_oversized", "doc");
+    let backup = a.get("/v1/tidings/snapshot").body;
+
+    assert_eq!(change(a, "doc", &assignment("c")), 200);
+    agents.iter().for_each(expect_calm);
+
+    assert_eq!(a.put("/v1/tidings/snapshot", &backup).status, 200);
+    eventually("the restore", || (siblings(b) == both).then_some(()));
 }

@@ -97,6 +97,10 @@ pub enum Operation {
     },
     /// Removes everything that this node sees in the value. Concurrent additions stay.
     Clear,
+    /// An operation of a restore. It may exceed the limit of a value, as concurrent writes did
+    /// before the backup.
+    #[doc(hidden)]
+    Restore(Box<Operation>),
 }
 
 /// Why an operation was refused. The value has not changed.

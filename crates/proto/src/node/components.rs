@@ -106,6 +106,7 @@ impl Node {
             self.gossip.keep_house(now);
             self.swim().keep_house();
             self.replica().keep_house();
+            self.transfers.drop_abandoned(now);
             self.lifecycle().remove_unmet();
             self.signed.iter_mut().for_each(|signed| signed.review_soon());
             self.deliver_notices();

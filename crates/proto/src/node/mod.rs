@@ -21,6 +21,7 @@
 //! | `commands`, `settings` | dispatches user commands and new settings |
 //! | `packets`, `probes`, `tree_packets` | dispatches the frames of datagrams |
 //! | `requests`, `serving` | dispatches the responses to requests, and the requests of peers |
+//! | `long_responses` | carries a response in pieces if it is too long for one message |
 //! | `trusting` | takes certificates, and dispatches the commands for signed state |
 //! | `view`, `signed_view` | read-only access for the library, HTTP and tests |
 
@@ -33,6 +34,7 @@ mod components;
 mod env;
 mod gossip;
 mod lifecycle;
+mod long_responses;
 mod packets;
 mod probes;
 mod receipts;
@@ -70,6 +72,7 @@ use env::guard::Guard;
 use env::{Env, Phase};
 use gossip::Gossip;
 use lifecycle::Lifecycle;
+use long_responses::Transfers;
 use receipts::Receipts;
 use replica::Replica;
 use signed::Signed;
@@ -101,6 +104,7 @@ pub struct Node {
     aggregates: Aggregates,
     receipts: Receipts,
     lifecycle: Lifecycle,
+    transfers: Transfers,
     housekeeping: Time,
     deadline: Time,
 }
@@ -172,6 +176,7 @@ impl Node {
             aggregates: Aggregates::new(&seed),
             receipts: Receipts::new(&seed),
             lifecycle: Lifecycle::default(),
+            transfers: Transfers::default(),
             housekeeping: now.mono + housekeeping_interval(config),
             deadline: Time::NEVER,
             env,

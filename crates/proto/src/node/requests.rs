@@ -12,6 +12,7 @@ use crate::io::{JoinFailure, RequestError, RequestId};
 use crate::limits::STREAM_BYTES_MAX;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
+use crate::wire::pieces::{Assembled, Piece};
 
 impl Node {
     pub(super) fn on_response(&mut self, id: RequestId, result: Result<&[u8], RequestError>) {
@@ -19,7 +20,8 @@ impl Node {
             self.env.stats.drop_unknown_response += 1;
             return;
         };
-        let mut sync = self.replica.end_request(id);
+        let sync = self.replica.end_request(id);
+        let earlier_pieces = self.transfers.end_request(id);
         self.swim().note_stream(&asked, result.err());
         let bytes = match result {
             Ok(bytes) if bytes.len() <= STREAM_BYTES_MAX => bytes,
@@ -51,6 +53,33 @@ impl Node {
         };
         self.swim().on_sign_of_life(sender);
         self.env.guard.iter_mut().for_each(|guard| guard.on_accepted(self.env.now.mono));
+
+        let assembled = match Piece::in_message(body) {
+            Ok(None) if earlier_pieces.is_none() => {
+                return self.on_whole_response(id, asked, sync, sender, body);
+            }
+            Ok(None) => None, // the peer has dropped the rest
+            Ok(Some(piece)) if asked.ask.asks_for_entries() => self.take_piece(&piece, earlier_pieces),
+            Ok(Some(_)) | Err(_) => {
+                self.env.stats.drop_malformed += 1;
+                None
+            }
+        };
+        match assembled {
+            Some(Assembled::Whole(body)) => self.on_whole_response(id, asked, sync, sender, &body),
+            Some(Assembled::Partial(assembly)) => self.request_piece(assembly, sender, asked, sync),
+            None => self.on_request_failed(id, asked, RequestError::Broken),
+        }
+    }
+
+    fn on_whole_response(
+        &mut self,
+        id: RequestId,
+        asked: PendingRequest,
+        mut sync: Option<SyncRequest>,
+        sender: NodeId,
+        body: &[u8],
+    ) {
         let taken = self.replica().may_accept_state(sync.as_mut(), sender, asked.addr, body);
         let Ok(Some(body)) = taken else {
             return self.on_request_failed(id, asked, RequestError::Broken);

@@ -1,4 +1,4 @@
-//! Counts what garbage collection has to know about the entries, so that it need not read them all.
+//! Counts what a node has to know about its entries, so that it need not read them all.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +15,8 @@ pub struct Census {
     pub extended: usize,
     /// Values with more writers than [`writers_tolerated`].
     pub crowded: BTreeSet<EntrySlot>,
+    /// Values that concurrent writes have taken beyond the limit of one write.
+    pub oversized: BTreeSet<EntrySlot>,
 }
 
 impl Census {
@@ -25,12 +27,16 @@ impl Census {
         if writers > writers_tolerated(entry, limits) {
             self.crowded.insert(slot);
         }
+        if entry.merged.is_some() && entry.value_bytes() > limits.value_bytes {
+            self.oversized.insert(slot);
+        }
     }
 
     pub(super) fn remove(&mut self, slot: EntrySlot, entry: &Entry) {
         self.tombstone_bytes -= tombstone_bytes(entry);
         self.extended -= usize::from(entry.is_extended());
         self.crowded.remove(&slot);
+        self.oversized.remove(&slot);
     }
 }
 

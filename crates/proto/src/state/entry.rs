@@ -10,8 +10,8 @@ use crate::base::id::NodeId;
 use crate::base::operation::Kind;
 use crate::base::time::{Now, Time};
 use crate::limits::{
-    KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, MERGED_BYTES_MAX, SUPERSEDED_MAX, VALUE_BYTES_MAX,
-    WRITERS_MAX, WRITES_PER_COMMAND_MAX,
+    KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, SUPERSEDED_MAX, VALUE_BYTES_MAX, WRITERS_MAX,
+    WRITES_PER_COMMAND_MAX,
 };
 use crate::wire::codec::{
     DecodeError, Decoded, Reader, below_max, put_bytes, put_dot, put_id, put_u32, put_u64,
@@ -107,7 +107,11 @@ impl Entry {
 
     /// Bytes of the key and the value.
     pub fn bytes(&self) -> usize {
-        self.key.len() + self.value.as_ref().map_or(0, |value| value.len())
+        self.key.len() + self.value_bytes()
+    }
+
+    pub fn value_bytes(&self) -> usize {
+        self.value.as_ref().map_or(0, |value| value.len())
     }
 
     pub fn set_merged(&mut self, merged: Merged) {
@@ -195,7 +199,8 @@ impl Entry {
         } else {
             (dot.seq, 1)
         };
-        let most = if flags & MERGES != 0 { MERGED_BYTES_MAX } else { VALUE_BYTES_MAX };
+        // Each write has a limit, but the merge of concurrent ones has none.
+        let most = if flags & MERGES != 0 { usize::MAX } else { VALUE_BYTES_MAX };
         let value = r.bytes(most, "value")?;
         let merged = if flags & MERGES != 0 { Some(Arc::new(read_merged(value)?)) } else { None };
         let superseded = Superseded::decode(&mut r)?;

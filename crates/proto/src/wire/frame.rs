@@ -92,6 +92,10 @@ pub mod kind {
     pub const CONFLICT: u8 = 70;
     /// On a stream: all frames of the message, compressed.
     pub const COMPRESSED: u8 = 71;
+
+    // Only for version 5 of the protocol: a response that is too long for one message.
+    pub const PIECE: u8 = 72;
+    pub const PIECE_REQUEST: u8 = 73;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

@@ -7,4 +7,5 @@ pub mod codec;
 pub mod compression;
 pub mod frame;
 pub mod packet;
+pub mod pieces;
 pub mod record;

@@ -80,6 +80,10 @@ fn of_network(alarm: &str) -> &'static str {
             "check that long TCP packets pass between the hosts: a tunnel with a wrong MTU drops \
              them. If they pass, look for other alarms here and on that member"
         }
+        "value_oversized" => {
+            "remove parts of that value, assign a shorter one, or delete the key. Then spread such \
+             data over several keys"
+        }
         "flapping" => "check that host and its network",
         "alone" => "if other members are running, check the network",
         _ => of_consensus(alarm),

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tidings::errors::CommandError;
 use tidings::flags::Share;
+use tidings::merge::Operation;
 use tidings::{Error, Keyspace, Node, Stopped};
 #[cfg(feature = "consensus")]
 use tidings_consensus::access;
@@ -207,6 +208,11 @@ async fn write_merging(
         patiently(|| space.delete(&*record.key)).await?;
     }
     for operation in operations {
+        // A value that was oversized in the backup would otherwise come back only in part.
+        let operation = match operation {
+            Operation::Clear => operation,
+            _ => Operation::Restore(operation.into()),
+        };
         patiently(|| space.update(&*record.key, record.value.kind(), operation.clone())).await?;
     }
     Ok(())

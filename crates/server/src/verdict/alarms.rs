@@ -51,6 +51,9 @@ fn cost(alarm: &str) -> &'static str {
         }
         "events_missed" => "handlers and watchers at this agent never get those events",
         "diverged" => "clients of this agent may read old values",
+        "value_oversized" => {
+            "writes that do not shrink it fail, and members before 0.6 may lack it"
+        }
         "paused" => "requests to this agent have waited as long",
         "clock_ahead" => "the writes of that host may be late, or replace newer ones",
         "unreadable" | "state_fault" | "two_values" | "bit_rot" | "merge_hook"

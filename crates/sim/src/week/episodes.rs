@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidings_proto::Time;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::limits::PROTOCOL;
+use tidings_proto::membership::facts::ROLL_SINCE;
 
 use super::fleet::{APART, End, MAIN, Side};
 use super::rules::{Excuse, WeekRule};
@@ -67,7 +68,7 @@ impl Week {
 
     /// In one week of five, the founders run the previous version of the protocol.
     fn found(&mut self) {
-        let protocol = if self.rng.chance(0.2) { PROTOCOL - 1 } else { PROTOCOL };
+        let protocol = if self.rng.chance(0.2) { ROLL_SINCE - 1 } else { PROTOCOL };
         let first = self.fleet.start(&[], protocol);
         for _ in 1..self.founders {
             self.fleet.start(&[first], protocol);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidings_proto::NodeId;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::{Ownership, Status};
-use tidings_proto::limits::PROTOCOL;
+use tidings_proto::membership::facts::ROLL_SINCE;
 
 use super::fleet::Fleet;
 use super::{Climate, RETENTION, Week};
@@ -133,7 +133,7 @@ impl Week {
 
     pub(super) fn has_older_member(&self) -> bool {
         let world = &self.fleet.world;
-        world.members().any(|host| world.view(host).config().limits.protocol < PROTOCOL)
+        world.members().any(|host| world.view(host).config().limits.protocol < ROLL_SINCE)
     }
 
     pub(super) fn excuse(&mut self, excuse: Excuse) {

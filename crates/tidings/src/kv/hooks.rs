@@ -54,7 +54,8 @@ impl Keyspace {
         let Some(first) = siblings.next() else { return Ok(None) };
         let mut value = first.to_vec();
         for sibling in siblings {
-            value = self.merge(hook, key, &value, sibling).await?;
+            // Concurrent writes have no common limit, and all of them must be readable.
+            value = self.merge(hook, key, &value, sibling, usize::MAX).await?;
         }
         Ok(Some(value))
     }
@@ -70,7 +71,7 @@ impl Keyspace {
         let here = self.node.query(move |view, _| view.entry(&name.0, &name.1)).await?;
         let merged = here.and_then(|entry| entry.merged);
         let value = match self.resolved(hook, key, merged.as_deref()).await? {
-            Some(here) => self.merge(hook, key, &here, &value).await?,
+            Some(here) => self.merge(hook, key, &here, &value, VALUE_BYTES_MAX).await?,
             None => value,
         };
         let read = Some(merged.map(|merged| merged.context().clone()).unwrap_or_default());
@@ -84,11 +85,18 @@ impl Keyspace {
     }
 
     /// Calls the merge function. Reports and counts its failures.
-    async fn merge(&self, hook: &Hook, key: &[u8], a: &[u8], b: &[u8]) -> Result<Vec<u8>, Error> {
+    async fn merge(
+        &self,
+        hook: &Hook,
+        key: &[u8],
+        a: &[u8],
+        b: &[u8],
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, Error> {
         let reason = match catch_unwind(AssertUnwindSafe(|| hook(a, b))) {
-            Ok(value) if value.len() <= VALUE_BYTES_MAX => return Ok(value),
+            Ok(value) if value.len() <= bytes_max => return Ok(value),
             Ok(value) => {
-                format!("the merge gave {} bytes: expected at most {VALUE_BYTES_MAX}", value.len())
+                format!("the merge gave {} bytes: expected at most {bytes_max}", value.len())
             }
             Err(panic) => {
                 let said = panic.downcast_ref::<&str>().map(|said| (*said).to_owned());

@@ -7,6 +7,7 @@ use tidings::errors::Stopped;
 use tidings::watch::Alarm;
 use tidings_proto::View;
 use tidings_proto::base::policy::DEFAULT_KEYSPACE;
+use tidings_proto::limits::VALUE_BYTES_MAX;
 use tidings_server::journal::{AlarmRecord, Cause};
 use tidings_server::verdict::facts::{Absent, Quorums};
 
@@ -46,6 +47,10 @@ fn in_gossip(alarm: &Alarm, view: &View<'_>) -> Cause {
         Alarm::CertificateRefused { .. } if view.refusal().is_some() => Cause::Lasts,
         Alarm::ConsensusHiddenKey { key } => {
             Cause::lasts_if(view.entry(DEFAULT_KEYSPACE, key).is_some_and(|it| it.value.is_some()))
+        }
+        Alarm::ValueOversized { keyspace, key, .. } => {
+            let value = view.entry(keyspace, key).and_then(|entry| entry.value);
+            Cause::lasts_if(value.is_some_and(|value| value.len() > VALUE_BYTES_MAX))
         }
         Alarm::Stranger { addr, .. }
             if view.members().any(|it| it.addr == *addr && it.status == Status::Failed) =>

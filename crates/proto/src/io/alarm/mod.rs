@@ -427,11 +427,21 @@ pub enum Alarm {
         /// The name of the last peer that differed.
         peer: String,
     },
+    /// Concurrent writes have made a value that merges larger than one write may. It is kept whole,
+    /// but accepts only writes that shrink it.
+    ValueOversized {
+        /// The keyspace of the value.
+        keyspace: Arc<str>,
+        /// Its key.
+        key: Arc<[u8]>,
+        /// Its size.
+        bytes: usize,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 64;
+    pub const KINDS: usize = 65;
 
     /// An alarm that is not raised again for this long has ended, unless its cause is known to last.
     #[doc(hidden)]
@@ -505,6 +515,7 @@ impl Alarm {
             Alarm::PubsubSlowSubscriber => 61,
             Alarm::EventsMissed { .. } => 62,
             Alarm::Diverged { .. } => 63,
+            Alarm::ValueOversized { .. } => 64,
         }
     }
 }

@@ -8,6 +8,7 @@ use super::Alarm;
 use crate::base::id::NodeId;
 use crate::io::errors::put_attempt;
 use crate::io::one_line;
+use crate::limits::VALUE_BYTES_MAX;
 
 impl Alarm {
     /// Indexed by [`Alarm::kind`].
@@ -77,6 +78,7 @@ impl Alarm {
         "pubsub_slow_subscriber",
         "events_missed",
         "diverged",
+        "value_oversized",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -100,6 +102,7 @@ impl Alarm {
             | Alarm::RedisRefused { .. }
             | Alarm::Diverged { .. }
             | Alarm::ConsensusNearlyFull { .. } => String::new(),
+            Alarm::ValueOversized { keyspace, key, .. } => quoted(keyspace, key),
             Alarm::CertificateExpires { left } => left.is_zero().to_string(),
             _ => self.source().unwrap_or_else(|| self.to_string()),
         }
@@ -324,6 +327,10 @@ impl Alarm {
             }
             Alarm::Diverged { peer } => {
                 write!(f, "the keys of this node keep differing from those of {peer:?} and others")
+            }
+            Alarm::ValueOversized { keyspace, key, bytes } => {
+                write!(f, "concurrent writes have grown {} to {bytes} ", quoted(keyspace, key))?;
+                write!(f, "bytes, beyond the limit of {VALUE_BYTES_MAX}")
             }
             Alarm::JoinCommandFailed { reason } => {
                 write!(f, "the program of join_command has failed: {reason}")

@@ -93,6 +93,10 @@ impl RequestKind {
         }
     }
 
+    pub(crate) fn asks_for_entries(&self) -> bool {
+        matches!(self, RequestKind::Sync { .. } | RequestKind::Fetch { .. } | RequestKind::Repair { .. })
+    }
+
     pub(crate) fn is_sync(&self) -> bool {
         matches!(self, RequestKind::Members { .. } | RequestKind::Sync { .. })
     }

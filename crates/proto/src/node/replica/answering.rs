@@ -56,7 +56,7 @@ impl ReplicaCx<'_> {
                 kind::VECTOR_REQUEST => self.put_vectors(body, sender, response)?,
                 kind::DELTA_REQUEST => {
                     let request = DeltaRequest::decode(body)?;
-                    *examined += self.put_delta_page(&request, in_sync, response);
+                    *examined += self.put_delta_page(&request, sender, in_sync, response);
                     self.note_gap(sender, request.have);
                 }
                 kind::COMPARE | kind::TREE | kind::FILTER => {
@@ -69,7 +69,7 @@ impl ReplicaCx<'_> {
                         None => self.env.stats.entry_checksum += 1,
                     }
                 }
-                kind::FETCH => self.put_fetched(&Advert::decode(body)?, response),
+                kind::FETCH => self.put_fetched(&Advert::decode(body)?, sender, response),
                 kind::EPOCH | kind::RESYNC => {} // `may_send_state` has read them
                 _ => self.env.stats.frame_unknown += 1,
             }
@@ -138,11 +138,7 @@ impl ReplicaCx<'_> {
         }
         if let Some(slot) = self.replica.live.get(ours.entries.wrapping_sub(theirs.entries)) {
             self.env.stats.sync_entries_sent += 1;
-            return self.replica.store.kept(slot).entry.put(
-                response,
-                &self.env.key,
-                self.env.now.mono,
-            );
+            return self.put_entry_for(sender, &self.replica.store.kept(slot).entry, response);
         }
         let estimate = self.replica.estimate_from(&compare.hint);
         let symbols = match (&compare.hint, estimate) {
@@ -191,7 +187,7 @@ impl ReplicaCx<'_> {
             if asked.filter.may_hold(fingerprint, &self.env.key) {
                 examined += 1;
             } else {
-                self.replica.store.kept(slot).entry.put(response, &self.env.key, self.env.now.mono);
+                self.put_entry_for(sender, &self.replica.store.kept(slot).entry, response);
                 self.env.stats.sync_entries_sent += 1;
             }
         }
@@ -219,7 +215,7 @@ impl ReplicaCx<'_> {
     ) -> usize {
         let now = self.env.now;
         self.served(sender);
-        let mut sent = BTreeSet::new();
+        let mut winners = BTreeSet::new();
         let mut groups = BTreeSet::new();
         self.env.stats.sync_entries_received += given.len() as u64;
         for entry in given {
@@ -232,7 +228,7 @@ impl ReplicaCx<'_> {
             let fingerprint = entry.fingerprint(&self.env.key) as u64;
             if let EntryOutcome::Replaced(slot) = self.take_entry(entry, fingerprint, &mut groups).1
             {
-                sent.insert(slot);
+                winners.insert(slot);
             }
         }
         self.update_live_set();
@@ -245,9 +241,17 @@ impl ReplicaCx<'_> {
             }
             Symbols { part: wanted.part, from: wanted.from, symbols }.put(response);
         }
-        for &slot in &sent {
-            self.replica.store.kept(slot).entry.put(response, &self.env.key, now.mono);
+
+        // Many short entries can lose against long ones. The peer asks for those that do not fit.
+        let mut sent = BTreeSet::new();
+        for slot in winners {
+            if response.len() >= PAGE_BYTES {
+                break;
+            }
+            self.put_entry_for(sender, &self.replica.store.kept(slot).entry, response);
+            sent.insert(slot);
         }
+
         let mut served = 0;
         for &want in &exchange.wants {
             if response.len() >= PAGE_BYTES {
@@ -256,7 +260,7 @@ impl ReplicaCx<'_> {
             served += 1;
             for (_, slot) in self.replica.live.with_short(want) {
                 if sent.insert(slot) {
-                    self.replica.store.kept(slot).entry.put(response, &self.env.key, now.mono);
+                    self.put_entry_for(sender, &self.replica.store.kept(slot).entry, response);
                 }
             }
         }
@@ -270,6 +274,7 @@ impl ReplicaCx<'_> {
     fn put_delta_page(
         &mut self,
         request: &DeltaRequest,
+        sender: NodeId,
         in_sync: InSync,
         out: &mut Vec<u8>,
     ) -> usize {
@@ -278,22 +283,29 @@ impl ReplicaCx<'_> {
         let mut cursor = if known { request.cursor.min(self.replica.store.head()) } else { 0 };
         let mut closed = true;
         let (mut scanned, mut sent) = (0, 0);
+
+        // The longest entry does not count. If it keeps changing, it is in every page, and would
+        // keep each of them from reaching the end.
+        let mut longest = 0;
         for kept in self.replica.store.since(cursor) {
-            if out.len() >= PAGE_BYTES || scanned >= SCAN_MAX {
+            let counted = out.len() - longest + kept.entry.bytes().min(longest);
+            if counted >= PAGE_BYTES || scanned >= SCAN_MAX {
                 closed = false;
                 break;
             }
             scanned += 1;
             cursor = kept.applied;
             if request.full || lacks(&request.have.entries, &kept.entry) {
-                kept.entry.put(out, &self.env.key, now);
+                let start = out.len();
+                self.put_entry_for(sender, &kept.entry, out);
+                longest = longest.max(out.len() - start);
                 sent += 1;
             }
         }
         self.env.stats.sync_entries_sent += sent as u64;
         if closed {
             for event in self.replica.events.after(|origin| upto(&request.have.events, origin)) {
-                if out.len() >= PAGE_BYTES {
+                if out.len() - longest >= PAGE_BYTES {
                     closed = false;
                     break;
                 }
@@ -318,9 +330,9 @@ impl ReplicaCx<'_> {
         vectors
     }
 
-    fn put_fetched(&mut self, wanted: &Advert<'_>, out: &mut Vec<u8>) {
+    fn put_fetched(&mut self, wanted: &Advert<'_>, sender: NodeId, out: &mut Vec<u8>) {
         if let Some(kept) = self.replica.store.find(wanted.keyspace, wanted.key) {
-            kept.entry.put(out, &self.env.key, self.env.now.mono);
+            self.put_entry_for(sender, &kept.entry, out);
         }
     }
 }

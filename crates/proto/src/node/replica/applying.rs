@@ -208,6 +208,9 @@ impl ReplicaCx<'_> {
     /// Reports and broadcasts an entry that won. `delta` contains only the change, if it is known.
     pub(crate) fn entry_won(&mut self, slot: EntrySlot, delta: Option<EntryDelta>, via: Source) {
         self.key_event(slot);
+        if self.replica.store.census().oversized.contains(&slot) {
+            self.report_oversized();
+        }
         if *self.replica.store.kept(slot).entry.keyspace == *POLICIES {
             self.read_modes();
         }

@@ -11,14 +11,14 @@ use crate::base::operation::{Kind, Operation, OperationError};
 use crate::base::time::Time;
 use crate::dissemination::queue::Topic;
 use crate::io::{CommandError, CommandId};
-use crate::limits::{DELTAS_KEPT_MAX, VALUE_BYTES_MAX, WRITERS_MAX};
+use crate::limits::{DELTAS_KEPT_MAX, WRITERS_MAX};
 use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
 use crate::node::replica::applying::Applied;
 use crate::state::crdt::Merged;
 use crate::state::delta::EntryDelta;
 use crate::state::entry::Advert;
-use crate::state::store::{EntrySlot, Kept, MergeResult};
+use crate::state::store::{EntrySlot, MergeResult};
 
 /// A missing base is forgotten after this many ticks. The next change may just arrive out of order
 /// again.
@@ -81,14 +81,16 @@ impl Deltas {
     }
 }
 
-/// Checks the size of a merged value. A change that makes a value smaller is always allowed.
-fn may_grow_to(value: &Merged, before: Option<&Kept>) -> Result<(), CommandError> {
-    let bytes = value.size();
-    let before = before.and_then(|kept| kept.entry.value.as_ref()).map_or(0, |value| value.len());
-    if bytes > VALUE_BYTES_MAX && bytes >= before {
-        return Err(CommandError::ValueLength { bytes });
+/// A removal can add more bytes for its writer than it frees. If it were refused for that, a new
+/// process could never shrink a set of short elements.
+fn is_allowed_at_any_size(operation: &Operation) -> bool {
+    match operation {
+        Operation::Field { operation, .. } => is_allowed_at_any_size(operation),
+        Operation::Remove(_) | Operation::RemoveField { .. } => true,
+        Operation::Disable | Operation::Clear | Operation::Restore(_) => true,
+        Operation::Assign { .. } | Operation::Insert(_) | Operation::Enable => false,
+        Operation::Add(_) | Operation::Offer(_) => false,
     }
-    Ok(())
 }
 
 impl ReplicaCx<'_> {
@@ -128,10 +130,7 @@ impl ReplicaCx<'_> {
                 return Err(CommandError::Operation(OperationError::Writers));
             }
             if !value.is_empty() {
-                let before = self.replica.store.find(&keyspace, &writes[0].0);
-                may_grow_to(&value, before)?;
-                let held = before.map_or(0, |kept| kept.entry.bytes());
-                self.replica.fits_quota(&keyspace, value.size().saturating_sub(held))?;
+                self.check_size(&keyspace, &writes[0].0, &operation, value.size())?;
             }
             Ok((value, change))
         });
@@ -145,6 +144,25 @@ impl ReplicaCx<'_> {
         let mut entries = self.number(&keyspace, writes, Some(kind));
         entries[0].set_merged(merged);
         self.make_durable(command, entries, Some(change));
+    }
+
+    /// Beyond its limit, a value accepts only operations that shrink it.
+    fn check_size(
+        &self,
+        keyspace: &str,
+        key: &[u8],
+        operation: &Operation,
+        bytes: usize,
+    ) -> Result<(), CommandError> {
+        if bytes > self.env.config.limits.value_bytes && !is_allowed_at_any_size(operation) {
+            let before = self.replica.latest(keyspace, key).map_or(0, |entry| entry.value_bytes());
+            if bytes >= before {
+                return Err(CommandError::ValueLength { bytes });
+            }
+        }
+
+        let held = self.replica.store.find(keyspace, key).map_or(0, |kept| kept.entry.bytes());
+        self.replica.fits_quota(keyspace, bytes.saturating_sub(held))
     }
 
     /// An update builds on the data of its keyspace. Like any write, the first one creates it.

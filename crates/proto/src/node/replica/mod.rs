@@ -13,7 +13,7 @@
 //! | `retention`, `departed` | how long tombstones are kept; what becomes of departed writers |
 //! | `readers` | reads that wait until this node has caught up with a client session |
 //! | `conflicts`, `divergence` | lists the writes that have lost; notices a difference that lasts |
-//! | `refusals` | handles entries that a limit rejects |
+//! | `refusals`, `oversized` | handles entries that a limit rejects; values that have merged beyond their limit |
 //! | `updates`, `report` | encodes updates for gossip; answers what operators ask |
 
 pub(crate) mod answering;
@@ -27,6 +27,7 @@ mod events;
 mod flags;
 mod interest;
 mod merging;
+mod oversized;
 mod policies;
 mod pulling;
 mod readers;
@@ -296,6 +297,7 @@ impl ReplicaCx<'_> {
         self.replica.events.expire(self.env.now.mono);
         self.find_departed_writers();
         self.tell_writers();
+        self.report_oversized();
     }
 
     /// Stores what an input has changed. `is_urgent` means that something may wait for the disk.

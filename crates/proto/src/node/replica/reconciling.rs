@@ -564,7 +564,10 @@ impl ReplicaCx<'_> {
         {
             // Skip it if a received entry has replaced it, unless it is sent because it won.
             let wanted = fingerprint == 0 || self.replica.live.get(fingerprint) == Some(slot);
-            if let Some(kept) = self.replica.store.get(slot).filter(|_| wanted) {
+            let kept = self.replica.store.get(slot).filter(|_| wanted);
+
+            // Only responses travel in pieces, so the peer gets such a value by a sync of its own.
+            if let Some(kept) = kept.filter(|kept| !self.needs_pieces(&kept.entry)) {
                 kept.entry.put(&mut entries, &self.env.key, self.env.now.mono);
                 given.push((fingerprint, slot));
             }

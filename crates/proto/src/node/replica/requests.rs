@@ -72,6 +72,11 @@ impl Replica {
         self.sync.requests.remove(&id).map(|(_, request)| request)
     }
 
+    /// Lets a sync wait for the next piece of its response.
+    pub(crate) fn continue_request(&mut self, id: RequestId, peer: NodeId, request: SyncRequest) {
+        self.sync.requests.insert(id, (peer, request));
+    }
+
     /// Whether this node is fetching the state of the cluster that it joins.
     pub(crate) fn is_asking_for_state(&self) -> bool {
         self.sync.requests.values().any(|(_, request)| {

@@ -216,7 +216,7 @@ impl ReplicaCx<'_> {
     /// broadcast.
     fn apply_peer_state(
         &mut self,
-        resync: Resync,
+        mut resync: Resync,
         mut theirs: Vectors,
         peer: NodeId,
         in_sync: InSync,
@@ -224,6 +224,7 @@ impl ReplicaCx<'_> {
         let prefix = |&(origin, to): &(NodeId, u64)| Run { origin, from: 1, to };
         let seen: WriteSet =
             theirs.entries.iter().map(prefix).chain(resync.applied.runs()).collect();
+        self.keep_what_peer_cannot_read(peer, &mut resync.held);
         let (deleted, changed) = self.replica.store.follow(resync.held, &seen);
         for entry in deleted.iter().filter(|entry| entry.is_live()) {
             self.env.stats.entries_removed_by_resync += 1;

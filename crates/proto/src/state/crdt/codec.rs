@@ -1,5 +1,5 @@
 //! The encoding of mergeable values: the causal context once, and each surviving write as a
-//! reference into it.
+//! reference into it. Only the input limits the numbers of parts, because merging does not.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(super) fn put_context(out: &mut Vec<u8>, context: &Context) {
 }
 
 pub(super) fn read_context(r: &mut Reader<'_>) -> Decoded<Context> {
-    let count = r.count(VALUE_BYTES_MAX, 9, "context")?;
+    let count = r.count(r.rest().len(), 9, "context")?;
     let pairs = (0..count)
         .map(|_| Ok((r.u64("context writer")?, r.seq("context seq")?)))
         .collect::<Decoded<Vec<_>>>()?;
@@ -71,7 +71,7 @@ pub(super) fn read_survivors(
     match r.u8("value shape")? {
         EVENTS => {
             let mut events = Events::default();
-            for _ in 0..r.count(VALUE_BYTES_MAX, 3, "events")? {
+            for _ in 0..r.count(r.rest().len(), 3, "events")? {
                 let dot = read_dot(r, context)?;
                 if events.last().is_some_and(|last| last >= dot) {
                     return Err(DecodeError::Invalid("events"));
@@ -83,7 +83,7 @@ pub(super) fn read_survivors(
         NAMED => {
             // A tree is built from a sorted list without a search for each name.
             let mut named: Vec<(Arc<[u8]>, Survivors)> = Vec::new();
-            for _ in 0..r.count(VALUE_BYTES_MAX, 3, "elements")? {
+            for _ in 0..r.count(r.rest().len(), 3, "elements")? {
                 let name = r.bytes(VALUE_BYTES_MAX, "element")?;
                 let inner = read_survivors(r, context, depth + 1)?;
                 let ascends = named.last().is_none_or(|(last, _)| **last < *name);

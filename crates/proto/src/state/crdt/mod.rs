@@ -259,6 +259,7 @@ fn place_of(operation: &Operation) -> Option<Vec<u8>> {
         Operation::RemoveField { name, kind } | Operation::Field { name, kind, .. } => {
             Some(field(*kind, name))
         }
+        Operation::Restore(operation) => place_of(operation),
         _ => None,
     }
 }
@@ -273,6 +274,7 @@ fn operate(
 ) -> Result<(), OperationError> {
     use Operation as Op;
     match (kind, operation, &mut *holds) {
+        (_, Op::Restore(operation), _) => operate(holds, kind, event, operation, seen)?,
         (_, Op::Clear, _) => holds.remove_seen(seen),
         (Kind::Register, Op::Assign { value, read }, Survivors::Events(_)) => {
             check(value)?;
@@ -311,8 +313,8 @@ fn operate(
             remove_seen_in(named, &field(*kind, name), seen);
         }
         (Kind::Map, Op::Field { name, kind, operation }, Survivors::Named(named)) => {
-            check(name)?;
             let field = field(*kind, name);
+            check(&field)?;
             if *kind == Kind::Map {
                 return Err(OperationError::Nested);
             }

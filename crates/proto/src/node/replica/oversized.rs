@@ -1,0 +1,98 @@
+//! Handles values that concurrent writes have taken beyond the limit of a single write. They stay
+//! whole, raise an alarm, and are kept from older members that could not read them.
+
+use std::sync::Arc;
+
+use crate::base::clocks::{Hlc, WALL_MS_MAX};
+use crate::base::id::NodeId;
+use crate::io::Alarm;
+use crate::limits::SUPERSEDED_MAX;
+use crate::membership::facts::PIECES_SINCE;
+use crate::node::replica::ReplicaCx;
+use crate::state::entry::{Entry, Range, Superseded};
+use crate::state::fields::Fields;
+use crate::state::garbage::PeerEntries;
+use crate::state::store::{EntrySlot, Store};
+
+impl ReplicaCx<'_> {
+    pub(crate) fn reads_pieces(&self, peer: NodeId) -> bool {
+        self.protocol_of(peer).is_none_or(|protocol| protocol >= PIECES_SINCE)
+    }
+
+    /// Whether an entry may be too long for a message, and is too long for older members.
+    pub(super) fn needs_pieces(&self, entry: &Entry) -> bool {
+        entry.value_bytes() > self.env.config.limits.merged_bytes()
+    }
+
+    /// Appends an entry to a response.
+    pub(super) fn put_entry_for(&self, peer: NodeId, entry: &Entry, response: &mut Vec<u8>) {
+        if !self.needs_pieces(entry) || self.reads_pieces(peer) {
+            return entry.put(response, &self.env.key, self.env.now.mono);
+        }
+
+        for placeholder in placeholders(entry, &self.replica.store) {
+            placeholder.put(response, &self.env.key, self.env.now.mono);
+        }
+    }
+
+    /// An older member skips such a value when it starts, but still counts its writes as applied.
+    /// A resync from it would take that for a delete.
+    pub(super) fn keep_what_peer_cannot_read(&self, peer: NodeId, held: &mut PeerEntries) {
+        if self.protocol_of(peer).is_some_and(|protocol| protocol >= PIECES_SINCE) {
+            return;
+        }
+
+        let store = &self.replica.store;
+        let oversized = store.census().oversized.iter().copied();
+        let unreadable = oversized.filter(|&slot| self.needs_pieces(&store.kept(slot).entry));
+        held.extend(unreadable.map(|slot| (slot, None)));
+    }
+
+    /// Names one oversized value. The next one follows when that has shrunk.
+    pub(super) fn report_oversized(&mut self) {
+        let store = &self.replica.store;
+        let entry_in = |&slot: &EntrySlot| &store.kept(slot).entry;
+        let Some(entry) = store.census().oversized.first().map(entry_in) else { return };
+
+        self.env.alarm(Alarm::ValueOversized {
+            keyspace: Arc::clone(&entry.keyspace),
+            key: Arc::clone(&entry.key),
+            bytes: entry.value_bytes(),
+        });
+    }
+
+    /// `None` for a newcomer whose record is still on its way.
+    fn protocol_of(&self, peer: NodeId) -> Option<u8> {
+        let table = self.swim.table();
+        table.find(peer).map(|slot| table.facts(slot).protocol)
+    }
+}
+
+/// What an older member gets in place of a value: entries that name its writes, and that it refuses
+/// because of their timestamp. Only after a refusal does it end its sync without counting those
+/// writes as applied. If the value were just left out, a resync would delete its part of the value.
+fn placeholders(entry: &Entry, store: &Store) -> Vec<Entry> {
+    let last_writes = entry.merged.iter().flat_map(|merged| merged.context().dots());
+    let writes: Vec<Range> = last_writes
+        .filter_map(|last| Some((store.vector().origin_of(last.writer)?, 1, last.seq)))
+        .chain([(entry.dot.origin, entry.dot.seq, entry.dot.seq)])
+        .collect();
+
+    let naming = |ranges: &[Range]| {
+        let mut superseded = Superseded::default();
+        for &(origin, first, last) in ranges {
+            let dropped = superseded.add_range(origin, first, last);
+            assert!(dropped.is_none(), "a placeholder names all of its writes");
+        }
+
+        Entry {
+            value: Some(Arc::from([])),
+            merged: None,
+            timestamp: Hlc::new(WALL_MS_MAX, 0),
+            superseded,
+            fields: Fields::default(),
+            ..entry.clone()
+        }
+    };
+    writes.chunks(SUPERSEDED_MAX).map(naming).collect()
+}

@@ -1,0 +1,266 @@
+//! Concurrent writes can take a value that merges beyond the limit of a write, and of a message.
+//! It still reaches every member, and outlasts a restart.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use tidings_proto::Config;
+use tidings_proto::base::operation::{Kind, Operation};
+use tidings_proto::base::rng::Rng;
+use tidings_proto::config::Reconciliation;
+use tidings_proto::io::{Alarm, Command, CommandError, CommandId, Event};
+use tidings_proto::limits::{PAGE_BYTES, STREAM_BYTES_MAX, VALUE_BYTES_MAX};
+use tidings_proto::membership::facts::PIECES_SINCE;
+use tidings_proto::state::crdt::Merged;
+use tidings_sim::check::packets_are_accepted;
+use tidings_sim::network::Latency;
+use tidings_sim::setup::{joined, noise, settle};
+use tidings_sim::{Record, World, WorldConfig};
+use tidings_sweep::{seeds, sized};
+
+const KEY: &str = "doc";
+const SETTLED: Duration = Duration::from_secs(120);
+const KINDS: [Kind; 7] =
+    [Kind::Register, Kind::Counter, Kind::Set, Kind::Flag, Kind::Max, Kind::Min, Kind::Map];
+const METHODS: [Reconciliation; 4] =
+    [Reconciliation::Auto, Reconciliation::Digest, Reconciliation::Merkle, Reconciliation::Sketch];
+
+#[test]
+fn up_to_64_concurrent_writers_lose_nothing_with_lowered_limits() {
+    for seed in seeds(sized(7, 21, 1000)) {
+        let mut rng = Rng::from_u64(seed);
+        let kind = KINDS[seed as usize % KINDS.len()];
+        let writers = match seed as usize / KINDS.len() {
+            0 => 5 + rng.index(20),
+            1 => 64,
+            _ => 5 + rng.index(60),
+        };
+        let has_contents = matches!(kind, Kind::Register | Kind::Set | Kind::Map);
+        let limit = if has_contents { 400 + rng.index(2000) } else { 40 };
+        let config = Config { reconciliation: METHODS[rng.index(METHODS.len())], ..limited(limit) };
+        println!("seed {seed}: {writers} writers of a {kind:?} of at most {limit} bytes");
+
+        let mut world = cluster(seed, writers, &config);
+        world.net.conditions.loss = if rng.chance(0.5) { 0.05 } else { 0.0 };
+        assert!(write_join_and_restart(&mut world, kind, &config) > limit);
+    }
+}
+
+#[test]
+fn five_concurrent_writers_lose_nothing_at_full_size() {
+    let config = limited(VALUE_BYTES_MAX);
+    for kind in [Kind::Register, Kind::Set, Kind::Map] {
+        let bytes = write_join_and_restart(&mut cluster(1, 5, &config), kind, &config);
+        assert!(bytes > STREAM_BYTES_MAX, "{bytes}");
+    }
+}
+
+#[test]
+fn an_oversized_value_raises_an_alarm_and_accepts_only_what_shrinks_it() {
+    let mut world = cluster(2, 6, &limited(1000));
+    finished(&mut world, 0, Operation::Insert(vec![1])).unwrap();
+    let elements = write_at_once(&mut world, 0..5, Kind::Set);
+    settle(&mut world, SETTLED);
+    assert!((0..6).all(|host| alarms(&world, host) > 0));
+
+    let refused = finished(&mut world, 5, Operation::Insert(vec![2]));
+    assert!(matches!(refused, Err(CommandError::ValueLength { .. })), "{refused:?}");
+
+    // The first element is shorter than the record of the writer that removes it.
+    for element in [vec![1]].into_iter().chain(elements.into_iter().skip(1)) {
+        finished(&mut world, 5, Operation::Remove(element)).unwrap();
+    }
+    finished(&mut world, 5, Operation::Insert(vec![2])).unwrap();
+    settle(&mut world, SETTLED);
+
+    let raised = alarms(&world, 0);
+    world.run_for(SETTLED);
+    assert_eq!(alarms(&world, 0), raised);
+    assert_eq!(parts_at(&world, 0).len(), 2);
+}
+
+#[test]
+fn a_newcomer_joins_while_an_oversized_value_and_other_keys_keep_changing() {
+    let config = limited(PAGE_BYTES / 3);
+    let mut world = cluster(3, 5, &config);
+    let elements = write_at_once(&mut world, 0..5, Kind::Set);
+    settle(&mut world, SETTLED);
+
+    (1..5).for_each(|host| world.crash(host));
+    world.net.conditions.latency = Latency::Constant(Duration::from_millis(35));
+    let newcomer = world.add_node_with("newcomer", config, &[], &[0]);
+    for round in 0..100 {
+        update(&mut world, 0, Kind::Set, Operation::Remove(vec![round]));
+        world.set(0, "other", [round]);
+        world.run_for(Duration::from_millis(50));
+    }
+
+    assert!(world.view(newcomer).synced());
+    assert!(parts_at(&world, newcomer) == elements);
+}
+
+#[test]
+fn an_older_member_gets_all_other_keys_and_the_value_after_its_upgrade() {
+    for reconciliation in METHODS {
+        let config = Config { reconciliation, ..limited(1000) };
+        let mut world = cluster(4, 20, &config);
+        let elements = write_at_once(&mut world, 0..20, Kind::Set);
+        world.set(0, "other", "value");
+        settle(&mut world, SETTLED);
+
+        let older = world.add_node_with("older", of_older_release(&config), &[], &[0]);
+        world.run_for(SETTLED);
+        assert!(world.view(older).synced());
+        assert!(world.get(older, "other").is_some());
+        assert!(world.entry(older, KEY).is_none());
+        world.check_running().unwrap();
+
+        restart_with(&mut world, older, config);
+        settle(&mut world, SETTLED);
+        assert!(parts_at(&world, older) == elements);
+    }
+}
+
+#[test]
+fn the_resync_of_an_older_member_follows_deletes_and_keeps_its_part_of_the_value() {
+    let retention = Duration::from_secs(5);
+    let config = Config { member_retention: retention, tombstone_bytes_max: 0, ..limited(1000) };
+    let mut world = cluster(5, 5, &config);
+    let older = world.add_node_with("older", of_older_release(&config), &[], &[0]);
+    world.set(0, "deleted", "value");
+    finished(&mut world, 0, Operation::Insert(vec![1])).unwrap();
+    world.run_for(retention);
+
+    world.crash(older);
+    let mut elements = write_at_once(&mut world, 0..5, Kind::Set);
+    elements.insert(vec![1]);
+    world.delete(0, "deleted");
+    world.run_for(3 * SETTLED);
+    assert_eq!(world.view(0).tombstones(), 0);
+
+    world.restart(older);
+    world.run_for(SETTLED);
+    assert!(world.node(older).stats().resyncs > 0);
+    assert!(world.view(older).synced());
+    assert_eq!(world.get(older, "deleted"), None);
+    assert_eq!(parts_at(&world, older), BTreeSet::from([vec![1]]));
+
+    restart_with(&mut world, older, config);
+    settle(&mut world, SETTLED);
+    assert!(world.up().all(|host| parts_at(&world, host) == elements));
+}
+
+/// All members write at once, a newcomer joins, and all restart. Returns the size of the value.
+fn write_join_and_restart(world: &mut World, kind: Kind, config: &Config) -> usize {
+    let writers = world.len();
+    let parts = write_at_once(world, 0..writers, kind);
+    let assert_all_have_every_write = |world: &World| {
+        for host in 0..world.len() {
+            let value = value_at(world, host);
+            assert_eq!(value.context().writers(), writers);
+            match kind {
+                Kind::Counter => assert_eq!(value.number(), Some((0..writers as i128).sum())),
+                Kind::Max => assert_eq!(value.number(), Some(writers as i128 - 1)),
+                Kind::Min => assert_eq!(value.number(), Some(0)),
+                Kind::Flag => assert!(value.is_enabled()),
+                Kind::Register | Kind::Set | Kind::Map => assert!(parts_at(world, host) == parts),
+            }
+        }
+        packets_are_accepted(world).unwrap();
+    };
+    settle(world, SETTLED);
+    assert_all_have_every_write(world);
+
+    let newcomer = world.add_node_with("newcomer", config.clone(), &[], &[0]);
+    let step = Duration::from_millis(100);
+    world.run_while(SETTLED, step, |world| !world.view(newcomer).synced()).expect("it joins");
+    assert_all_have_every_write(world);
+
+    world.run_for(Duration::from_secs(3));
+    (0..world.len()).for_each(|host| world.crash(host));
+    (0..world.len()).for_each(|host| world.restart(host));
+    assert_all_have_every_write(world);
+
+    settle(world, SETTLED);
+    assert_all_have_every_write(world);
+    value_at(world, 0).size()
+}
+
+/// Returns the contents of the writes, each of which is near the limit and is acknowledged.
+fn write_at_once(world: &mut World, writers: Range<usize>, kind: Kind) -> BTreeSet<Vec<u8>> {
+    let bytes = world.view(0).config().limits.value_bytes * 85 / 100;
+    let contents = |host: usize| noise(host as u64, bytes);
+    let assignment = |host| Operation::Assign { value: contents(host), read: None };
+    let operation = |host: usize| match kind {
+        Kind::Register => assignment(host),
+        Kind::Counter => Operation::Add(host as i64),
+        Kind::Set => Operation::Insert(contents(host)),
+        Kind::Flag => Operation::Enable,
+        Kind::Max | Kind::Min => Operation::Offer(host as i64),
+        Kind::Map => Operation::Field {
+            name: vec![host as u8],
+            kind: Kind::Register,
+            operation: assignment(host).into(),
+        },
+    };
+
+    let commands =
+        Vec::from_iter(writers.clone().map(|host| update(world, host, kind, operation(host))));
+    world.run_for(Duration::from_secs(1));
+    for command in commands {
+        assert!(matches!(world.reply_to(command), Some(Ok(_))), "{:?}", world.reply_to(command));
+    }
+    writers.map(contents).collect()
+}
+
+fn limited(value_bytes: usize) -> Config {
+    let mut config = Config { durable: true, ..Config::lan() };
+    config.limits.value_bytes = value_bytes;
+    config
+}
+
+fn of_older_release(config: &Config) -> Config {
+    let mut older = config.clone();
+    older.limits.protocol = PIECES_SINCE - 1;
+    older
+}
+
+fn cluster(seed: u64, members: usize, config: &Config) -> World {
+    joined(seed, WorldConfig { record: Record::Events, ..WorldConfig::default() }, members, config)
+}
+
+fn restart_with(world: &mut World, host: usize, config: Config) {
+    world.crash(host);
+    world.reconfigure(host, config);
+    world.restart(host);
+}
+
+fn update(world: &mut World, host: usize, kind: Kind, operation: Operation) -> CommandId {
+    world.command(host, Command::Update { keyspace: "kv".into(), key: KEY.into(), kind, operation })
+}
+
+/// The result of an operation on the set.
+fn finished(world: &mut World, host: usize, operation: Operation) -> Result<(), CommandError> {
+    let command = update(world, host, Kind::Set, operation);
+    world.run_for(Duration::from_secs(1));
+    world.reply_to(command).expect("it is answered").clone().map(drop)
+}
+
+fn value_at(world: &World, host: usize) -> Merged {
+    let value = world.entry(host, KEY).and_then(|entry| entry.merged);
+    Merged::clone(&value.expect("the member has the value"))
+}
+
+fn parts_at(world: &World, host: usize) -> BTreeSet<Vec<u8>> {
+    let value = value_at(world, host);
+    match value.kind() {
+        Kind::Map => value.registers().map(|(_, part)| part.to_vec()).collect(),
+        _ => value.siblings().chain(value.elements()).map(|part| part.to_vec()).collect(),
+    }
+}
+
+fn alarms(world: &World, host: usize) -> usize {
+    let events = world.seen().events(host).iter();
+    events.filter(|(_, event)| matches!(event, Event::Alarm(Alarm::ValueOversized { .. }))).count()
+}
