@@ -59,7 +59,9 @@ impl Node {
                 return self.on_whole_response(id, asked, sync, sender, body);
             }
             Ok(None) => None, // the peer has dropped the rest
-            Ok(Some(piece)) if asked.ask.asks_for_entries() => self.take_piece(&piece, earlier_pieces),
+            Ok(Some(piece)) if asked.ask.asks_for_entries() => {
+                self.take_piece(&piece, earlier_pieces)
+            }
             Ok(Some(_)) | Err(_) => {
                 self.env.stats.drop_malformed += 1;
                 None
@@ -147,8 +149,8 @@ impl Node {
                 self.lifecycle().on_farewell_confirmed();
                 Ok(())
             }
-            RequestKind::Signed { name } => {
-                self.signed().map_or(Ok(()), |mut signed| signed.on_response(name, Some(body)))
+            RequestKind::Signed { lane } => {
+                self.signed().map_or(Ok(()), |mut signed| signed.on_response(lane, Some(body)))
             }
             RequestKind::Repair { slot } => self.replica().on_repair_answer(slot, body),
             RequestKind::Fetch { trail, .. } => {
@@ -192,8 +194,8 @@ impl Node {
                 self.lifecycle().on_handover_response(None).expect("nothing to read");
             }
             RequestKind::Farewell => self.lifecycle().say_farewell(),
-            RequestKind::Signed { name } => self.with_signed(|signed| {
-                signed.on_response(name, None).expect("nothing to read");
+            RequestKind::Signed { lane } => self.with_signed(|signed| {
+                signed.on_response(lane, None).expect("nothing to read");
             }),
             RequestKind::Members { .. }
             | RequestKind::RollCall

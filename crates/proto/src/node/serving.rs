@@ -127,7 +127,8 @@ impl Node {
             self.replica().serve(sender, body, in_sync, response, examined)?;
             self.split_if_long(sender, response);
         } else if question.is_some_and(is_for_signed) {
-            *examined += self.signed().map_or(Ok(0), |signed| signed.serve(body, response))?;
+            *examined +=
+                self.signed().map_or(Ok(0), |mut signed| signed.serve(sender, body, response))?;
         } else if matches!(Frames::new(body).next(), Some(Ok((kind::CONFLICT, _)))) {
             self.replica().take_conflicts(body)?;
         } else if let Some(Ok((kind::PIECE_REQUEST, request))) = Frames::new(body).next() {

@@ -14,6 +14,7 @@ use crate::trust::certificate::read_time;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_varint};
 
 pub type BlobHash = [u8; 32];
+pub type Blobs = BTreeMap<BlobHash, Arc<[u8]>>;
 pub type Items = BTreeMap<Arc<[u8]>, SignedItem>;
 
 /// The value of one key. A delete has none.
@@ -34,7 +35,7 @@ pub struct Content {
     pub items: Items,
     pub top: Blob,
     /// The top and all leaves.
-    pub blobs: BTreeMap<BlobHash, Arc<[u8]>>,
+    pub blobs: Arc<Blobs>,
 }
 
 impl Blob {
@@ -70,7 +71,7 @@ impl Content {
             }
         };
         let blobs = leaves.into_iter().chain([top.clone()]).map(|it| (it.hash, it.bytes)).collect();
-        Content { items, top, blobs }
+        Content { items, top, blobs: Arc::new(blobs) }
     }
 
     /// Reads the document under a top. `leaf` finds a blob whose hash was checked. `limits` are the
@@ -94,7 +95,7 @@ impl Content {
             read_leaf(&leaf, &mut items, keys_max)?;
             blobs.insert(*hash, leaf);
         }
-        Ok(Content { items: items.into_iter().collect(), top, blobs })
+        Ok(Content { items: items.into_iter().collect(), top, blobs: Arc::new(blobs) })
     }
 
     pub fn bytes(&self) -> usize {

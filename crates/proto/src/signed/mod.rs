@@ -3,6 +3,7 @@
 //! collection, so nothing that is unsigned can cover or remove one.
 
 pub mod content;
+pub mod retained;
 pub mod root;
 
 use std::sync::Arc;

@@ -240,7 +240,7 @@ impl Liar {
         let root = SignedRoot::sign(&trust, verifier, keyspace, self.now(world), &content.top.hash);
         put_root_frame(root.ok()?.bytes(), &content.top.bytes, out);
         if is_large {
-            self.blobs = content.blobs.into_values().collect();
+            self.blobs = content.blobs.values().cloned().collect();
         }
         Some(())
     }

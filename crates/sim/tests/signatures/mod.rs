@@ -5,6 +5,7 @@
 //! `LIES=Replay,NotMe` gives the liar these lies in each of them.
 
 mod answers;
+mod busy;
 mod checks;
 mod forgery;
 mod history;

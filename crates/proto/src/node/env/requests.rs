@@ -66,10 +66,25 @@ pub(crate) enum RequestKind {
     Repair {
         slot: EntrySlot,
     },
-    /// A step of a pull of signed state, from the member whose name has this hash.
+    /// A step of a pull of signed state.
     Signed {
-        name: u64,
+        lane: PullLane,
     },
+}
+
+/// A lane has one pull of signed state at a time. Each peer has two, so that a stream of pushes
+/// cannot keep a node from comparing, nor a long comparison delay what is pushed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PullLane {
+    pub cause: PullCause,
+    /// The hash of the peer's name, so that a member gains nothing by having many identities.
+    pub name: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PullCause {
+    Push,
+    Comparison,
 }
 
 impl RequestKind {
@@ -94,7 +109,10 @@ impl RequestKind {
     }
 
     pub(crate) fn asks_for_entries(&self) -> bool {
-        matches!(self, RequestKind::Sync { .. } | RequestKind::Fetch { .. } | RequestKind::Repair { .. })
+        matches!(
+            self,
+            RequestKind::Sync { .. } | RequestKind::Fetch { .. } | RequestKind::Repair { .. }
+        )
     }
 
     pub(crate) fn is_sync(&self) -> bool {

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use crate::base::id::NodeId;
+use crate::flow::SYNC_TIMEOUT;
 use crate::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES, SIGNED_PAGE_BYTES};
 use crate::membership::table::name_hash;
 use crate::node::signed::SignedCx;
 use crate::node::signed::holding::Statement;
 use crate::signed::content::{Blob, BlobHash};
+use crate::signed::retained::Version;
 use crate::signed::root::{ROOT_BYTES_MAX, SignedRoot};
 use crate::signed::{SignedDocument, Subject};
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_u64, put_varint};
@@ -72,11 +75,16 @@ impl SignedCx<'_> {
     }
 
     /// Answers a request, and returns how many things it has examined.
-    pub(crate) fn serve(&self, body: &[u8], out: &mut Vec<u8>) -> Decoded<usize> {
+    pub(crate) fn serve(
+        &mut self,
+        sender: NodeId,
+        body: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Decoded<usize> {
         for frame in Frames::new(body) {
             match frame? {
                 (kind::SIGNED_DIGEST, body) => self.put_page(body, out)?,
-                (kind::BLOB_REQUEST, body) => return self.put_blobs(body, out).map(|()| 1),
+                (kind::BLOB_REQUEST, body) => return self.put_blobs(sender, body, out).map(|()| 1),
                 _ => {}
             }
         }
@@ -116,31 +124,59 @@ impl SignedCx<'_> {
         Ok(())
     }
 
-    /// If a blob belongs to an earlier version, the answer also has the present root.
-    fn put_blobs(&self, request: &[u8], out: &mut Vec<u8>) -> Decoded<()> {
+    /// Answers from one version, and keeps that version if the peer will ask for more of it. If the
+    /// requested one is gone, the answer has the present root, which the peer then fetches instead.
+    fn put_blobs(&mut self, sender: NodeId, request: &[u8], out: &mut Vec<u8>) -> Decoded<()> {
         let mut r = Reader::new(request);
         let keyspace = r.text(KEYSPACE_BYTES_MAX, "keyspace")?;
         let subject = Subject::of(keyspace, r.text(NAME_BYTES_MAX, "author")?);
-        let hashes = r.rest().as_chunks::<32>().0.iter().take(BLOBS_ASKED_MAX);
+        let hashes = r.rest().as_chunks::<32>().0;
+        let hashes = &hashes[..hashes.len().min(BLOBS_ASKED_MAX)];
 
-        let revoked = self.signed.revoked.documents.get(&subject).filter(|document| {
-            hashes.clone().all(|hash| document.content.blobs.contains_key(hash))
-        });
-        if let Some(document) = revoked.or(self.signed.document(&subject)) {
-            let blobs = hashes.map(|hash| document.content.blobs.get(hash));
-            if blobs.clone().any(|blob| blob.is_none()) {
-                put_root(out, document, INLINE_BYTES_MAX);
-            }
-            for blob in blobs.flatten() {
-                if out.len() >= PAGE_BYTES {
-                    break;
-                }
-                put_frame(out, kind::BLOB, |out| out.extend_from_slice(blob));
+        let slot = self.swim.slot_of(sender);
+        let fetcher = slot.map(|slot| name_hash(&self.swim.table().facts(slot).name));
+        let pinned = self.signed.retained.unpin(fetcher, &subject, hashes);
+
+        let mut version = pinned.or_else(|| self.version_with(&subject, hashes));
+        if version.is_none()
+            && let Some(present) = self.signed.document(&subject)
+        {
+            put_root(out, present, INLINE_BYTES_MAX);
+            version = Some(Version::of(present));
+        }
+
+        if let Some(version) = version {
+            let sent = put_page_of_blobs(out, &version, hashes);
+            let leaves_follow = hashes == [version.top] && version.blobs.len() > 1;
+            if sent < hashes.len() || sent == BLOBS_ASKED_MAX || leaves_follow {
+                // This response and the next request may each take until their timeout.
+                self.signed.retained.pin(fetcher, version, self.env.now.mono + 2 * SYNC_TIMEOUT);
             }
         }
+
         put_frame(out, kind::SIGNED_END, |out| put_varint(out, 0));
         Ok(())
     }
+
+    fn version_with(&self, subject: &Subject, hashes: &[BlobHash]) -> Option<Version> {
+        let held = [self.signed.revoked.documents.get(subject), self.signed.document(subject)];
+        let mut held = held.into_iter().flatten().map(Version::of);
+        let found = held.find(|version| version.has_all(hashes));
+        found.or_else(|| self.signed.retained.find(subject, hashes))
+    }
+}
+
+/// Returns how many of the blobs it has appended.
+fn put_page_of_blobs(out: &mut Vec<u8>, version: &Version, hashes: &[BlobHash]) -> usize {
+    let mut sent = 0;
+    for blob in hashes.iter().filter_map(|hash| version.blobs.get(hash)) {
+        if out.len() >= PAGE_BYTES {
+            break;
+        }
+        put_frame(out, kind::BLOB, |out| out.extend_from_slice(blob));
+        sent += 1;
+    }
+    sent
 }
 
 /// The top that came with a root, if it is the one that was signed.

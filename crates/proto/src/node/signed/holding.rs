@@ -10,6 +10,7 @@ use crate::limits::{DOCUMENTS_MAX, PROTECTED_MAX};
 use crate::node::signed::ahead::is_ahead;
 use crate::node::signed::{Held, Signed, SignedCx};
 use crate::signed::content::Content;
+use crate::signed::retained::Version;
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument, Subject};
 use crate::trust::delegation::Delegation;
@@ -138,6 +139,9 @@ impl SignedCx<'_> {
         self.signed.documents.insert(subject.clone(), held);
         self.env.stats.documents_installed += 1;
         self.store_document(&subject, old.as_ref(), Some(&new));
+        if let Some(old) = &old {
+            self.signed.retained.on_replaced(Version::of(old), now);
+        }
         if let Some(old) = old.as_ref().filter(|_| new.root.authorship == Authorship::Publishers) {
             self.report_if_lost(old, &new);
         }

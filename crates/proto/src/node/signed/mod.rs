@@ -8,6 +8,7 @@
 //! | `shown` | makes one set of keys of the documents, for readers |
 //! | `writing` | signs this node's own documents |
 //! | `spreading` | pushes what is new to random peers |
+//! | `offers` | the pushed roots that wait to be fetched |
 //! | `pulling`, `answering` | compares with a peer, and fetches blobs |
 //! | `storing` | writes to the disk, and reads it at the start |
 //! | `mirroring` | copies between signed and unsigned entries while members are in `warn` |
@@ -20,6 +21,7 @@ mod countersigning;
 mod holding;
 mod lineage;
 mod mirroring;
+mod offers;
 mod pulling;
 mod revoked;
 mod shown;
@@ -37,6 +39,7 @@ use crate::node::env::guard::Guard;
 use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Swim, SwimCx};
+use crate::signed::retained::Retained;
 use crate::signed::{SignedDocument, Subject};
 use ahead::Ahead;
 pub(crate) use answering::is_for_signed;
@@ -57,6 +60,7 @@ pub(crate) struct Signed {
     writes: OwnWrites,
     fresh: Fresh,
     pulls: Pulls,
+    retained: Retained,
     unstored: Unstored,
     countersigning: Countersigning,
     revoked: Revoked,
@@ -107,6 +111,7 @@ impl Signed {
             writes: OwnWrites::default(),
             fresh: Fresh::default(),
             pulls: Pulls::new(now),
+            retained: Retained::default(),
             unstored: Unstored::default(),
             countersigning: Countersigning::default(),
             revoked: Revoked::default(),
@@ -161,6 +166,7 @@ impl SignedCx<'_> {
             self.renew_own_documents();
             self.warn_of_expiry();
         }
+        self.signed.retained.expire(now);
         self.run_pulls();
         self.run_mirror();
         self.run_writes();

@@ -1,5 +1,6 @@
 //! Fetches what this node lacks from a peer: the roots that differ, and then the blobs of each. A
 //! version counts only once it is complete, so nothing that a peer withholds or forges counts as seen.
+//! A pull keeps to the version that it has begun with, and later ones wait as offers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -11,24 +12,28 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
 use crate::limits::SIGNED_PAGE_BYTES;
+use crate::membership::facts::Facts;
 use crate::membership::table::{ME, Slot, name_hash};
-use crate::node::env::requests::{PendingRequest, RequestKind};
+use crate::node::env::requests::{PendingRequest, PullCause, PullLane, RequestKind};
 use crate::node::signed::answering::{
     BLOBS_ASKED_MAX, PAGE_ITEMS_MAX, checked_top, put_blob_request, read_root,
 };
 use crate::node::signed::holding::{ROOT, has_own_keys};
+use crate::node::signed::offers::{Offer, Offers};
 use crate::node::signed::{Signed, SignedCx};
-use crate::signed::SignedDocument;
-use crate::signed::content::{Blob, BlobHash, Content};
+use crate::signed::content::{Blob, BlobHash, Blobs, Content};
 use crate::signed::root::SignedRoot;
+use crate::signed::{SignedDocument, Subject};
 use crate::wire::codec::{DecodeError, Decoded, Reader};
 use crate::wire::frame::{Frames, kind};
 
 pub(super) struct Pulls {
-    /// By the hash of the peer's name, so that a member with many identities has only one.
-    running: BTreeMap<u64, SignedPull>,
-    /// Peers whose last pull brought nothing: until when they are left alone, and for how long.
-    barren: BTreeMap<u64, (Time, Duration)>,
+    running: BTreeMap<PullLane, SignedPull>,
+    offers: Offers,
+    /// When to look for offers that can be fetched.
+    offers_at: Time,
+    /// Lanes whose last pull brought nothing: until when they are left alone, and for how long.
+    barren: BTreeMap<PullLane, (Time, Duration)>,
     /// Roots that were properly signed, but whose content is invalid.
     rejected: VecDeque<u128>,
     mismatch: Mismatch,
@@ -53,6 +58,9 @@ struct SignedPull {
     wanted: VecDeque<Arc<SignedRoot>>,
     /// The blobs that were requested last.
     asked: Vec<BlobHash>,
+    asked_at: Time,
+    /// How often the peer has named a later version in place of the first wanted one.
+    restarts: u32,
     /// Those that have arrived, for any of the wanted roots.
     blobs: BTreeMap<BlobHash, Arc<[u8]>>,
     bytes: usize,
@@ -65,6 +73,8 @@ impl Pulls {
         let (running, barren, rejected, mismatch, sources) = Default::default();
         Pulls {
             running,
+            offers: Offers::default(),
+            offers_at: Time::NEVER,
             barren,
             rejected,
             mismatch,
@@ -76,7 +86,7 @@ impl Pulls {
     }
 
     pub(super) fn next_deadline(&self) -> Time {
-        self.unasked_at
+        self.unasked_at.min(self.offers_at)
     }
 
     pub(super) fn is_synced(&self) -> bool {
@@ -87,12 +97,84 @@ impl Pulls {
         self.rejected.contains(&root.print)
     }
 
-    pub(super) fn is_fetching(&self, root: &SignedRoot) -> bool {
-        self.running.values().flat_map(|pull| &pull.wanted).any(|it| it.print == root.print)
+    /// Whether this root is being fetched, or waits for that.
+    pub(super) fn has_checked(&self, root: &SignedRoot) -> bool {
+        let wanted = self.running.values().flat_map(|pull| &pull.wanted);
+        let mut roots = wanted.chain(self.offers.iter().map(|offer| &offer.root));
+        roots.any(|known| known.print == root.print)
+    }
+
+    fn was_pushed(&self, subject: &Subject) -> bool {
+        self.is_arriving(subject, Time::ZERO)
+            || self.offers.iter().any(|offer| offer.root.subject == *subject)
+    }
+
+    fn running_for(&self, cause: PullCause) -> impl Iterator<Item = &SignedPull> {
+        self.running.iter().filter(move |(lane, _)| lane.cause == cause).map(|(_, pull)| pull)
+    }
+
+    fn has_room_for(&self, cause: PullCause) -> bool {
+        self.running_for(cause).count() < PULLS_MAX
+    }
+
+    fn is_barren(&self, lane: PullLane, now: Time) -> bool {
+        self.barren.get(&lane).is_some_and(|&(until, _)| until > now)
+    }
+
+    fn is_free(&self, lane: PullLane, now: Time) -> bool {
+        !self.running.contains_key(&lane)
+            && !self.is_barren(lane, now)
+            && self.has_room_for(lane.cause)
+    }
+
+    /// Whether a pushed version of this document is on its way. A single pull that has had no answer
+    /// since `late` does not count, or a dead peer would hold up the document until the timeout.
+    fn is_arriving(&self, subject: &Subject, late: Time) -> bool {
+        let is_for_it =
+            |pull: &&SignedPull| pull.wanted.iter().any(|root| root.subject == *subject);
+        let mut pulls = self.running_for(PullCause::Push).filter(is_for_it);
+        pulls.next().is_some_and(|first| first.asked_at > late || pulls.next().is_some())
     }
 }
 
 impl SignedPull {
+    fn new(peer: &Facts, now: Time) -> SignedPull {
+        SignedPull {
+            peer: peer.id,
+            addr: peer.addr,
+            cursor: None,
+            is_whole: false,
+            is_peer_synced: false,
+            wanted: VecDeque::new(),
+            asked: Vec::new(),
+            asked_at: now,
+            restarts: 0,
+            blobs: Blobs::new(),
+            bytes: 0,
+            is_useful: false,
+            deadline: now + PULL_TIME_MAX,
+        }
+    }
+
+    /// The peer no longer has the first wanted version, and keeps this one for us instead.
+    fn restart_with(&mut self, root: Arc<SignedRoot>) {
+        self.is_useful = true; // the peer is not to blame
+        self.restarts += 1;
+
+        // An older release keeps no version, so its busy document would hold up all others.
+        if self.restarts > RESTARTS_MAX {
+            self.next_root();
+        } else {
+            self.wanted.pop_front();
+            self.wanted.push_front(root);
+        }
+    }
+
+    fn next_root(&mut self) {
+        self.wanted.pop_front();
+        self.restarts = 0;
+    }
+
     fn add_blob(&mut self, blob: Blob) {
         self.bytes += blob.bytes.len();
         self.blobs.insert(blob.hash, blob.bytes);
@@ -139,6 +221,10 @@ impl SignedCx<'_> {
 
     pub(super) fn run_pulls(&mut self) {
         let (now, period) = (self.env.now.mono, self.env.config.probe_period);
+        if self.signed.pulls.offers_at <= now {
+            self.fetch_offers();
+        }
+
         let sum = self.guard().sum;
         self.signed.pulls.mismatch.update(sum, now);
         if self.signed.pulls.unasked_at > now {
@@ -183,62 +269,94 @@ impl SignedCx<'_> {
 
     /// Clients can cause this pull, so it must not make the node leave the peer alone afterwards.
     pub(crate) fn pull_on_demand(&mut self, slot: Slot) {
-        self.signed.pulls.barren.remove(&name_hash(&self.swim.table().facts(slot).name));
-        let Some((name, pull)) = self.begin_pull(slot) else { return };
-        self.env.stats.signed_syncs += 1;
-        self.go_on(name, SignedPull { cursor: Some(0), is_useful: true, ..pull });
+        let lane = self.lane_to(slot, PullCause::Comparison);
+        self.signed.pulls.barren.remove(&lane);
+        let Some(pull) = self.begin_comparison(lane, slot) else { return };
+        self.go_on(lane, SignedPull { is_useful: true, ..pull });
     }
 
     fn pull_all(&mut self, slot: Slot) {
-        let Some((name, pull)) = self.begin_pull(slot) else { return };
+        let lane = self.lane_to(slot, PullCause::Comparison);
+        let Some(pull) = self.begin_comparison(lane, slot) else { return };
+        self.go_on(lane, SignedPull { is_whole: true, ..pull });
+    }
+
+    fn begin_comparison(&mut self, lane: PullLane, slot: Slot) -> Option<SignedPull> {
+        let now = self.env.now.mono;
+        if slot == ME || !self.signed.pulls.is_free(lane, now) {
+            return None;
+        }
+
         self.env.stats.signed_syncs += 1;
-        self.go_on(name, SignedPull { cursor: Some(0), is_whole: true, ..pull });
+        Some(SignedPull { cursor: Some(0), ..SignedPull::new(self.swim.table().facts(slot), now) })
     }
 
-    fn begin_pull(&mut self, slot: Slot) -> Option<(u64, SignedPull)> {
-        let (facts, now) = (self.swim.table().facts(slot), self.env.now.mono);
-        let (name, pulls) = (name_hash(&facts.name), &self.signed.pulls);
-        let is_barren = pulls.barren.get(&name).is_some_and(|&(until, _)| until > now);
-        let is_busy = pulls.running.contains_key(&name) || pulls.running.len() >= PULLS_MAX;
-        let (wanted, asked, blobs) = Default::default();
-        let pull = SignedPull {
-            peer: facts.id,
-            addr: facts.addr,
-            cursor: None,
-            is_whole: false,
-            is_peer_synced: false,
-            wanted,
-            asked,
-            blobs,
-            bytes: 0,
-            is_useful: false,
-            deadline: now + PULL_TIME_MAX,
-        };
-        (slot != ME && !is_barren && !is_busy).then_some((name, pull))
+    fn lane_to(&self, slot: Slot, cause: PullCause) -> PullLane {
+        PullLane { cause, name: name_hash(&self.swim.table().facts(slot).name) }
     }
 
-    /// Takes a pushed root, and fetches what is missing from its sender. If that is not possible now,
-    /// a later ping shows the difference.
-    pub(super) fn fetch_pushed(&mut self, from: NodeId, root: Arc<SignedRoot>, top: Option<&[u8]>) {
+    /// Takes a pushed root, whose content is then fetched from its sender or from another.
+    pub(super) fn fetch_pushed(
+        &mut self,
+        sender: NodeId,
+        root: Arc<SignedRoot>,
+        top: Option<&[u8]>,
+    ) {
         let Some(top) = self.top_of(&root, top) else { return };
         if let Some(top) = top.clone().filter(|top| top.children().is_empty()) {
             self.complete(root, top, &BTreeMap::new(), true);
             return;
         }
-        let Some(slot) = self.swim.slot_of(from) else { return };
-        let name = name_hash(&self.swim.table().facts(slot).name);
-        let add = |pull: &mut SignedPull| {
-            if pull.wanted.len() < WANTED_MAX {
-                pull.wanted.push_back(root);
-                top.into_iter().for_each(|top| pull.add_blob(top));
-            }
-        };
-        if let Some(pull) = self.signed.pulls.running.get_mut(&name) {
-            add(pull);
-        } else if let Some((name, mut pull)) = self.begin_pull(slot) {
-            add(&mut pull);
-            self.go_on(name, pull);
+
+        let Some(slot) = self.swim.slot_of(sender).filter(|&slot| slot != ME) else { return };
+        let name = self.lane_to(slot, PullCause::Push).name;
+        self.signed.pulls.offers.add(Offer { sender, name, root, top });
+        self.signed.pulls.offers_at = Time::ZERO;
+    }
+
+    /// Starts a pull for each offered document that need not wait.
+    fn fetch_offers(&mut self) {
+        let now = self.env.now.mono;
+        if self.signed.pulls.has_room_for(PullCause::Push) {
+            let mut offers = std::mem::take(&mut self.signed.pulls.offers);
+            offers.retain(|offer| {
+                self.lacks(&offer.root) && !self.signed.pulls.is_rejected(&offer.root)
+            });
+            self.signed.pulls.offers = offers;
         }
+
+        while let Some(offer) = self.next_offer() {
+            self.signed.pulls.offers.take(&offer);
+            let Some(slot) = self.swim.slot_of(offer.sender) else { continue };
+
+            let mut pull = SignedPull::new(self.swim.table().facts(slot), now);
+            pull.wanted.push_back(offer.root);
+            offer.top.into_iter().for_each(|top| pull.add_blob(top));
+            self.go_on(PullLane { cause: PullCause::Push, name: offer.name }, pull);
+        }
+
+        let pulls = &mut self.signed.pulls;
+        pulls.offers_at = if pulls.offers.is_empty() { Time::NEVER } else { now + OFFERS_INTERVAL };
+    }
+
+    fn next_offer(&self) -> Option<Offer> {
+        let now = self.env.now.mono;
+        let pulls = &self.signed.pulls;
+        if !pulls.has_room_for(PullCause::Push) {
+            return None;
+        }
+
+        let can_begin = |offer: &&Offer| {
+            pulls.is_free(PullLane { cause: PullCause::Push, name: offer.name }, now)
+                && !pulls.is_arriving(&offer.root.subject, now - self.env.config.probe_period)
+                && !self.rests(&offer.root.subject)
+        };
+        pulls.offers.iter().find(can_begin).cloned()
+    }
+
+    /// Whether the last change of a document was so large that the next one has to wait.
+    fn rests(&self, subject: &Subject) -> bool {
+        self.signed.documents.get(subject).is_some_and(|held| held.fetch_at > self.env.now.mono)
     }
 
     /// The top that came with a root, if any. `None` if it does not match.
@@ -251,13 +369,13 @@ impl SignedCx<'_> {
     }
 
     /// Handles the response to the request of a pull. `None` if the request has failed.
-    pub(crate) fn on_response(&mut self, name: u64, body: Option<&[u8]>) -> Decoded<()> {
-        let Some(mut pull) = self.signed.pulls.running.remove(&name) else { return Ok(()) };
+    pub(crate) fn on_response(&mut self, lane: PullLane, body: Option<&[u8]>) -> Decoded<()> {
+        let Some(mut pull) = self.signed.pulls.running.remove(&lane) else { return Ok(()) };
         let read = body.map_or(Ok(false), |body| self.read_response(&mut pull, body));
         if read == Ok(true) {
-            self.go_on(name, pull);
+            self.go_on(lane, pull);
         } else {
-            self.end_pull(name, false);
+            self.end_pull(lane, false);
         }
         read.map(drop)
     }
@@ -265,6 +383,7 @@ impl SignedCx<'_> {
     /// Returns whether the pull can go on.
     fn read_response(&mut self, pull: &mut SignedPull, body: &[u8]) -> Decoded<bool> {
         let (asked, mut has_blobs) = (std::mem::take(&mut pull.asked), false);
+        let mut later_version = None;
         let is_full =
             body.len() >= SIGNED_PAGE_BYTES || Frames::new(body).nth(PAGE_ITEMS_MAX).is_some();
         for frame in Frames::new(body) {
@@ -273,10 +392,18 @@ impl SignedCx<'_> {
                 (kind::REVOCATION, body) => pull.is_useful |= self.on_revocation(body)?,
                 (kind::SIGNED_ROOT, body) => {
                     let (root, top) = read_root(body)?;
-                    if pull.wanted.len() < WANTED_MAX && self.wants(&root) {
+                    let is_expected = match pull.wanted.front().filter(|_| !asked.is_empty()) {
+                        Some(fetched) => root.subject == fetched.subject && root.replaces(fetched),
+                        None => pull.wanted.len() < WANTED_MAX,
+                    };
+                    if is_expected && self.wants(&root) {
                         let Some(top) = self.top_of(&root, top) else { return Ok(false) };
                         top.into_iter().for_each(|top| pull.add_blob(top));
-                        pull.wanted.push_back(root);
+                        if asked.is_empty() {
+                            pull.wanted.push_back(root);
+                        } else {
+                            later_version = Some(root);
+                        }
                     }
                 }
                 (kind::BLOB, body) => {
@@ -296,8 +423,10 @@ impl SignedCx<'_> {
                         return Err(DecodeError::Invalid("page")); // it could go on without end
                     } else if asked.is_empty() {
                         pull.cursor = pull.cursor.filter(|&cursor| next > cursor).map(|_| next);
+                    } else if let Some(root) = later_version {
+                        pull.restart_with(root);
                     } else if !has_blobs {
-                        pull.wanted.pop_front(); // the peer has another version by now
+                        pull.next_root();
                     }
                     return Ok(true);
                 }
@@ -308,15 +437,16 @@ impl SignedCx<'_> {
     }
 
     /// Installs what is complete, and sends the next request.
-    fn go_on(&mut self, name: u64, mut pull: SignedPull) {
+    fn go_on(&mut self, lane: PullLane, mut pull: SignedPull) {
         while let Some(root) = pull.wanted.front().cloned() {
-            let rests = |held: &super::Held| held.fetch_at > self.env.now.mono;
             if self.lacks(&root) {
                 match self.missing(&root, &pull.blobs) {
                     Ok(top) => {
-                        pull.is_useful |= self.complete(root, top, &pull.blobs, !pull.is_whole);
+                        // A comparison can overtake a push, which must not end here for that.
+                        let push = !pull.is_whole || self.signed.pulls.was_pushed(&root.subject);
+                        pull.is_useful |= self.complete(root, top, &pull.blobs, push);
                     }
-                    Err(_) if self.signed.documents.get(&root.subject).is_some_and(rests) => {
+                    Err(_) if self.rests(&root.subject) => {
                         pull.is_useful = true; // the peer is not to blame
                     }
                     Err(missing) => {
@@ -324,32 +454,36 @@ impl SignedCx<'_> {
                         break;
                     }
                 }
+            } else if lane.cause == PullCause::Push {
+                pull.is_useful = true; // another peer was quicker
             }
-            pull.wanted.pop_front();
+            pull.next_root();
         }
         if pull.wanted.is_empty() {
             (pull.blobs, pull.bytes) = (BTreeMap::new(), 0);
         }
         if pull.deadline <= self.env.now.mono || pull.bytes > PULL_BYTES_MAX {
-            return self.end_pull(name, pull.is_useful);
+            return self.end_pull(lane, pull.is_useful);
         }
         if pull.wanted.is_empty() && pull.cursor.is_none() {
             let pulls = &mut self.signed.pulls;
             if pull.is_whole && !pulls.is_synced {
-                let source = pulls.sources.entry(name).or_insert((self.env.now.mono, false));
+                let source = pulls.sources.entry(lane.name).or_insert((self.env.now.mono, false));
                 (source.1, pulls.unasked_at) = (pull.is_peer_synced, Time::ZERO);
             }
-            return self.end_pull(name, pull.is_useful);
+            return self.end_pull(lane, pull.is_useful);
         }
         let start = self.env.begin();
         match pull.wanted.front() {
             Some(root) => put_blob_request(&mut self.env.out.bytes, &root.subject, &pull.asked),
             None => self.put_digest(pull.cursor.unwrap_or_default()),
         }
-        let (ask, peer) = (RequestKind::Signed { name }, Some(pull.peer));
+        let (ask, peer) = (RequestKind::Signed { lane }, Some(pull.peer));
         let asked = PendingRequest { ask, peer, addr: pull.addr };
         if self.gossip().ask(start, asked, SYNC_TIMEOUT).is_some() {
-            self.signed.pulls.running.insert(name, pull);
+            pull.asked_at = self.env.now.mono;
+            let other = self.signed.pulls.running.insert(lane, pull);
+            assert!(other.is_none(), "a lane has one pull at a time");
         }
     }
 
@@ -399,25 +533,29 @@ impl SignedCx<'_> {
     }
 
     /// After each pull that brought nothing, the peer is left alone for twice as long.
-    fn end_pull(&mut self, name: u64, was_useful: bool) {
+    fn end_pull(&mut self, lane: PullLane, was_useful: bool) {
         let (now, period) = (self.env.now.mono, self.env.config.probe_period);
+        self.signed.pulls.offers_at = Time::ZERO;
+
         let barren = &mut self.signed.pulls.barren;
         barren.retain(|_, (until, _)| now.since(*until) < period * BARREN_PERIODS_MAX);
         if was_useful {
-            barren.remove(&name);
+            barren.remove(&lane);
         } else {
-            let before = barren.get(&name).map_or(period / 8, |&(_, pause)| pause);
+            let before = barren.get(&lane).map_or(period / 8, |&(_, pause)| pause);
             let pause = (before * 2).min(period * BARREN_PERIODS_MAX);
-            barren.insert(name, (now + pause, pause));
+            barren.insert(lane, (now + pause, pause));
         }
     }
 }
 
-type Blobs = BTreeMap<BlobHash, Arc<[u8]>>;
-
 const CONTENT: &str = "the content of a signed document";
 const MISMATCH: &str = "it does not match the signed root";
+/// For each cause.
 const PULLS_MAX: usize = 8;
+const RESTARTS_MAX: u32 = 3;
+/// How often waiting offers are looked at, besides at each push and at the end of each pull.
+const OFFERS_INTERVAL: Duration = Duration::from_millis(100);
 /// Further roots are left to a later pull.
 const WANTED_MAX: usize = 1024;
 /// A pull ends at these limits, which allow for the largest document twice.

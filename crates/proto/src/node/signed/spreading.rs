@@ -44,13 +44,16 @@ impl SignedCx<'_> {
     /// Handles a root that a member has pushed.
     pub(crate) fn on_pushed_root(&mut self, body: &[u8], sender: NodeId) -> Decoded<Handled> {
         let (root, top) = read_root(body)?;
-        if !self.lacks(&root) || self.signed.pulls.is_fetching(&root) {
+        if !self.lacks(&root) {
             return Ok(Handled::Duplicate);
         }
-        if self.wants(&root) {
+
+        // A second sender of a root is worth knowing, in case the first one fails.
+        let is_known = self.signed.pulls.has_checked(&root);
+        if is_known || self.wants(&root) {
             self.fetch_pushed(sender, root, top);
         }
-        Ok(Handled::Fresh)
+        Ok(if is_known { Handled::Duplicate } else { Handled::Fresh })
     }
 
     pub(super) fn run_spreading(&mut self) {
