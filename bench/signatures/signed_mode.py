@@ -4,6 +4,7 @@ import sys
 from collections.abc import Callable
 from functools import partial
 
+import changing
 import idling
 import joining
 import migrating
@@ -15,6 +16,7 @@ from isolation import Failed
 PARTS: dict[str, tuple[str, Callable[[bool, Faults], str]]] = {
     "revoke": ("Revoking a member", revoking.section),
     "migrate": ("Turning signatures on", migrating.section),
+    "busy": ("A document that keeps changing", changing.section),
     "idle": ("An idle cluster", idling.section),
     "join": ("Joining at once", joining.section),
 }
@@ -22,8 +24,8 @@ HEAD = """\
 # What signatures cost
 
 `make bench-signatures` writes this page. It runs real agents with
-[signatures](../operating/signatures.md) on one machine, each cluster on the loopback of its own
-network namespace, which has no latency. All agents have a keyring and the profile `lan`.
+[signatures](../operating/signatures.md) on one machine, each cluster in a network of its own,
+which has no latency unless a section says so. All agents have a keyring and the profile `lan`.
 A cell with a range shows the median (minimum–maximum). CPU time is the scheduler's count over all
 threads.
 """

@@ -23,7 +23,8 @@ def address(site: int) -> str:
 class DelayLine:
     """It has a process of its own, so that the clients' threads cannot hold up packets."""
 
-    def __init__(self, networks: Sequence[Sandbox]) -> None:
+    def __init__(self, networks: Sequence[Sandbox], round_trip: float = ROUND_TRIP) -> None:
+        self.round_trip = round_trip
         self.devices = [add_device(it, address(site)) for site, it in enumerate(networks)]
         self.counters = multiprocessing.RawArray("q", len(networks))
         self.process = multiprocessing.get_context("fork").Process(target=self.carry)
@@ -49,7 +50,7 @@ class DelayLine:
                 packet = os.read(device, 2048)
                 if packet[0] >> 4 == 4:  # the kernel also looks for IPv6 routers
                     self.counters[sites[device]] += len(packet)
-                    on_the_way.append((time.monotonic() + ROUND_TRIP / 2, packet))
+                    on_the_way.append((time.monotonic() + self.round_trip / 2, packet))
             while on_the_way and on_the_way[0][0] <= time.monotonic():
                 packet = on_the_way.popleft()[1]
                 os.write(self.devices[packet[SITE_OF_DESTINATION]], packet)
