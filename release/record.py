@@ -4,7 +4,10 @@
 The binary of that commit writes a data directory, which becomes release/data/COMMIT.tar.gz. The
 files and backups of a cluster with consensus, a store and signatures become COMMIT-cluster.tar.gz.
 Those of a site from `tidings setup`, with ACLs and a gateway, become COMMIT-site.tar.gz.
-Its commands, flags, settings, routes, metrics and status fields are added to release/offered.txt.
+Each module in STATES adds an archive with a state that a calm cluster does not leave behind.
+
+The commands, flags, settings, routes, metrics and status fields are added to release/offered.txt.
+This needs root and `nft`, because it drops packets in a network of its own.
 """
 
 import contextlib
@@ -19,13 +22,20 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent))
-from recording import cluster, site  # noqa: E402
+from recording import cluster, linearizable, oversized, roll, rotation, site  # noqa: E402
 from recording.agent import launch  # noqa: E402
 
 from tests.harness import Agent, request  # noqa: E402
+from tests.harness.isolation import isolated  # noqa: E402
 
 CLUSTER_ANSWERS = ["consensus", "consensus/locks", "ring", "ring/plan", "signatures"]
 SITE_ANSWERS = ["can-stop", "sites", "verdict"]
+STATES = {
+    "linearizable": linearizable.record,
+    "oversized": oversized.record,
+    "roll": roll.record,
+    "rotation": rotation.record,
+}
 
 
 def fill(a: Agent, b: Agent) -> None:
@@ -89,8 +99,9 @@ def routes(agent: Agent, commit: str) -> Iterator[str]:
 
 
 def offered(agent: Agent, commit: str) -> Iterator[str]:
-    yield from commands(agent)
+    # The test asks a new agent too. An older one has further fields, such as its traffic.
     yield from fields(json.loads(agent.send("GET", "/v1/tidings/status")), "status ")
+    yield from commands(agent)
     yield from routes(agent, commit)
     for kind, pattern, text in [
         ("metric", r"^# TYPE (\w+ \w+)", agent.send("GET", "/metrics")),
@@ -118,6 +129,11 @@ def with_first_items(value: object) -> object:
     return value
 
 
+def pack(folder: str, commit: str, kind: str) -> None:
+    archive = HERE / "data" / f"{commit[:7]}-{kind}.tar.gz"
+    subprocess.run(["tar", "--sparse", "-czf", archive, "."], cwd=folder, check=True)
+
+
 def main(commit: str, binary: str) -> None:
     listed = HERE / "offered.txt"
     with tempfile.TemporaryDirectory() as name:
@@ -139,20 +155,24 @@ def main(commit: str, binary: str) -> None:
             found = {*offered_by_member(recorded.a, CLUSTER_ANSWERS), *routes(recorded.a, commit)}
             lines |= {f"cluster {line}" for line in found - lines}
             recorded.finish()
-        archive = HERE / "data" / f"{commit[:7]}-cluster.tar.gz"
-        subprocess.run(["tar", "--sparse", "-czf", archive, "."], cwd=name, check=True)
+        pack(name, commit, "cluster")
     with tempfile.TemporaryDirectory() as name:
         with contextlib.closing(site.Site(binary, Path(name))) as east:
             east.fill()
             new = {*offered_by_member(east.a, SITE_ANSWERS)} - lines
             lines |= {f"site {line}" for line in new if f"cluster {line}" not in lines}
             east.finish()
-        archive = HERE / "data" / f"{commit[:7]}-site.tar.gz"
-        subprocess.run(["tar", "--sparse", "-czf", archive, "."], cwd=name, check=True)
+        pack(name, commit, "site")
     listed.write_text("\n".join(sorted(lines)) + "\n")
+
+    for kind, record in STATES.items():
+        with tempfile.TemporaryDirectory() as name:
+            record(binary, Path(name))
+            pack(name, commit, kind)
 
 
 if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit(__doc__)
-    main(sys.argv[1], str(Path(sys.argv[2]).resolve()))
+    sys.argv[2] = str(Path(sys.argv[2]).resolve())  # the isolated run starts in another folder
+    sys.exit(isolated("recording", lambda: main(*sys.argv[1:])))

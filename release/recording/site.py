@@ -6,6 +6,7 @@ a prefix of another site. crates/agent/tests/agent/releases/site.rs expects what
 
 import json
 import subprocess
+import tomllib
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -53,8 +54,8 @@ class Site:
         return self.agents["a"]
 
     def fill(self) -> None:
-        self.found("east", EAST, "--gateway a")
-        self.found("west", WEST, "--gateway w --wan-access read")
+        self.found("east", EAST, "--pool pool --gateway a")
+        self.found("west", WEST, "--pool pool --gateway w --wan-access read")
         self.write_acls()
         self.write_queries()
         self.write_store()
@@ -64,7 +65,7 @@ class Site:
 
     def found(self, site: str, hosts: dict[str, str], flags: str) -> None:
         listed = " ".join(f"{name}={address}" for name, address in hosts.items())
-        self.setup(f"init {site} {listed} --datacenter {site} --days {DAYS} --pool pool {flags}")
+        self.setup(f"init {site} {listed} --datacenter {site} --days {DAYS} {flags}")
         for name, address in hosts.items():
             self.start(site, name, address)
         for name in hosts:
@@ -80,7 +81,7 @@ class Site:
         settings = settings.replace("/etc/tidings", f"{site}/hosts/{name}")
         settings = settings.replace("/var/lib/tidings", name).replace("/var/log/tidings", name)
         settings = settings.replace("0.0.0.0", address)
-        if name == "a":
+        if name == "a" and "wan" in tomllib.loads(settings):
             settings += 'wan_keep = ["west:config/"]\n'
         (self.folder / f"{name}.toml").write_text(settings)
         (self.folder / name).mkdir(mode=0o700)

@@ -1,6 +1,10 @@
 //! What earlier releases stored and offered still works. `release/record.py` records a release.
 
 mod cluster;
+mod linearizable;
+mod oversized;
+mod roll;
+mod rotation;
 mod site;
 
 use std::collections::BTreeMap;
@@ -17,6 +21,7 @@ use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 const COMMITS: &str = include_str!("../../../../release/commits");
 const OFFERED: &str = include_str!("../../../../release/offered.txt");
 const WITHOUT_SERVICES: &str = "e6569ec";
+const RELEASE_0_5: &str = "4ac129c";
 
 #[test]
 fn the_data_directory_of_each_release_opens_whole() {
@@ -39,6 +44,21 @@ fn the_data_directory_of_each_release_opens_whole() {
             ask(&agent, "kv update counter add 1");
         }
     }
+}
+
+/// The fixtures of one kind, from the first release that has it.
+fn fixtures_since(first: &str, kind: &str) -> impl Iterator<Item = TempDir> {
+    let start = COMMITS.find(first).expect("a recorded release");
+    COMMITS[start..].lines().map(move |commit| unpack(&format!("{}-{kind}", &commit[..7])))
+}
+
+/// Starts an agent in the folder of a fixture, with the data directory of its name.
+fn reopen(dir: &Path, name: &str, flags: &str) -> Agent {
+    let mut command = tidings();
+    command.current_dir(dir);
+
+    let flags = format!("--cluster fixture --data-dir {name} {flags}");
+    Agent::start_by(command, name, &Vec::from_iter(flags.split_whitespace()))
 }
 
 fn unpack(name: &str) -> TempDir {

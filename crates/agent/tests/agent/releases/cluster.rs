@@ -7,13 +7,15 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{COMMITS, ask, expect_all, has_route, unpack};
-use crate::support::{Agent, eventually, tidings};
+use super::{COMMITS, ask, expect_all, has_route, reopen, unpack};
+use crate::support::{Agent, eventually};
 
 /// These releases had no consensus, store or signatures.
 const WITHOUT_CLUSTER: [&str; 3] = ["e6569ec", "a6b5372", "bbf1aa3"];
 /// This release had no databases, and its store did not notice that its files were copied.
 const FIRST_CLUSTER: &str = "b62d8c6";
+/// A store of these releases stays without linearizable slots until an operator turns them on.
+const NOT_LINEARIZABLE: [&str; 2] = [FIRST_CLUSTER, "5653cff"];
 const AGES: [&str; 2] = ["early", "late"];
 const CENTURY_MS: u64 = 36_500 * 86_400_000;
 const DAMAGE: [&str; 8] = [
@@ -31,13 +33,15 @@ const DAMAGE: [&str; 8] = [
 fn the_cluster_of_each_release_opens_whole() {
     for (commit, dir) in fixtures() {
         let dir = dir.path();
+        let is_linearizable = !NOT_LINEARIZABLE.contains(&commit);
         for name in ["a", "b", "c"] {
             fs::write(dir.join(name).join("consensus.moved"), "").unwrap();
         }
         if commit == FIRST_CLUSTER {
             open_two_at_a_time(dir);
         } else {
-            open_together(dir);
+            // Two keys were deleted. A linearizable store has also buried the expired one.
+            open_together(dir, if is_linearizable { 3 } else { 2 });
         }
 
         // This start reads what this version has made of the files. Only the fences of a and b
@@ -53,7 +57,7 @@ fn the_cluster_of_each_release_opens_whole() {
         expect_data(&c, dir);
         expect_offers(&a);
         assert_eq!(read(&a, "/v1/tidings/ring/plan")["databases"], commit != FIRST_CLUSTER);
-        assert_eq!(read(&a, "/v1/tidings/ring/plan")["linearizable"], false);
+        assert_eq!(read(&a, "/v1/tidings/ring/plan")["linearizable"], is_linearizable);
         expect_no_damage(&[&a, &b, &c]);
     }
 }
@@ -74,12 +78,12 @@ fn open_two_at_a_time(dir: &Path) {
 }
 
 /// Unpacked files are copies, which may be old. So the owners serve only once all have compared them.
-fn open_together(dir: &Path) {
+fn open_together(dir: &Path, tombstones: u64) {
     let a = member(dir, "a", None);
     let b = member(dir, "b", Some(&a));
     eventually("the tombstones are there", || {
         let members = read(&a, "/v1/tidings/ring")["members"].take();
-        (0..2).all(|at| members[at]["report"]["tombstones"] == 2).then_some(())
+        (0..2).all(|at| members[at]["report"]["tombstones"] == tombstones).then_some(())
     });
 
     // c still has the deleted keys.
@@ -118,16 +122,12 @@ fn fixtures() -> impl Iterator<Item = (&'static str, TempDir)> {
 }
 
 fn member(dir: &Path, name: &str, seed: Option<&Agent>) -> Agent {
+    let join = seed.map(|seed| format!("--join {}", seed.gossip)).unwrap_or_default();
     let flags = format!(
-        "--cluster fixture --data-dir {name} --voter --strong locks/ --store --keyring keyring \
-         --signatures require --certificate {name}.cert --authorities authorities.txt \
-         --protect config"
+        "--voter --strong locks/ --store --keyring keyring --signatures require \
+         --certificate {name}.cert --authorities authorities.txt --protect config {join}"
     );
-    let mut flags: Vec<&str> = flags.split(' ').collect();
-    flags.extend(seed.iter().flat_map(|seed| ["--join", &seed.gossip]));
-    let mut command = tidings();
-    command.current_dir(dir);
-    Agent::start_by(command, name, &flags)
+    reopen(dir, name, &flags)
 }
 
 fn reports(agent: &Agent, field: &str) -> Vec<Value> {
@@ -216,6 +216,6 @@ pub(super) fn expect_no_damage(agents: &[&Agent]) {
 }
 
 /// Waits for a quorum.
-fn read(agent: &Agent, path: &str) -> Value {
+pub(super) fn read(agent: &Agent, path: &str) -> Value {
     eventually(path, || Some(agent.get(path)).filter(|answer| answer.status == 200)).json()
 }

@@ -9,19 +9,19 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::cluster::expect_no_damage;
-use super::{COMMITS, expect_all, printed, unpack};
+use super::{expect_all, fixtures_since, printed};
 use crate::support::{Agent, Answer, eventually, free_address, tidings, try_request_with};
 
-/// These releases had no `setup`, ACLs, ordering or sites.
-const WITHOUT_SITE: [&str; 4] = ["e6569ec", "a6b5372", "bbf1aa3", "b62d8c6"];
+/// Earlier releases had no `setup`, ACLs, ordering or sites.
+const RELEASE_0_4: &str = "5653cff";
 const SHOP_SECRET: &str = "00000000-0000-4000-8000-000000000001";
 const DELETED_SECRET: &str = "00000000-0000-4000-8000-000000000002";
 const ELEMENTS: usize = 3000;
 
 /// An agent, and the token with which the test asks it.
-struct Caller<'a> {
-    agent: &'a Agent,
-    secret: &'a str,
+pub(super) struct Caller<'a> {
+    pub(super) agent: &'a Agent,
+    pub(super) secret: &'a str,
 }
 
 #[test]
@@ -111,9 +111,7 @@ fn the_backup_folder_and_the_export_of_each_release_restore_whole() {
 /// Does what an operator has to do after a move: corrects the path of the pool in `setup.toml`, and
 /// tells the voters that their files are no copies.
 fn fixtures() -> impl Iterator<Item = TempDir> {
-    let commits = COMMITS.lines().map(|line| &line[..7]);
-    commits.filter(|commit| !WITHOUT_SITE.contains(commit)).map(|commit| {
-        let dir = unpack(&format!("{commit}-site"));
+    fixtures_since(RELEASE_0_4, "site").inspect(|dir| {
         let former = fs::read_to_string(dir.path().join("recorded-in")).unwrap();
         let inventory = dir.path().join("east/setup.toml");
         let text = fs::read_to_string(&inventory).unwrap();
@@ -122,16 +120,15 @@ fn fixtures() -> impl Iterator<Item = TempDir> {
             fs::write(dir.path().join(name).join("cluster-production/consensus.moved"), "")
                 .unwrap();
         }
-        dir
     })
 }
 
-fn secret(dir: &Path, name: &str) -> String {
+pub(super) fn secret(dir: &Path, name: &str) -> String {
     fs::read_to_string(dir.join(format!("east/{name}.token"))).unwrap().trim().to_owned()
 }
 
-fn setup(dir: &Path, words: &str) {
-    printed(tidings().arg("setup").args(words.split(' ')).current_dir(dir).output().unwrap());
+pub(super) fn setup(dir: &Path, words: &str) -> String {
+    printed(tidings().arg("setup").args(words.split(' ')).current_dir(dir).output().unwrap())
 }
 
 /// A voter and owner.
@@ -148,7 +145,7 @@ fn start(dir: &Path, name: &str, flags: &[&str]) -> Agent {
 }
 
 impl Caller<'_> {
-    fn expect_keys(&self) {
+    pub(super) fn expect_keys(&self) {
         for key in ["plain", "locks/key"] {
             assert_eq!(self.read(&format!("/v1/kv/{key}?raw")).text(), "value");
         }
@@ -218,12 +215,12 @@ impl Caller<'_> {
         eventually(path, || Some(self.send("GET", path, "")).filter(|answer| answer.status == 200))
     }
 
-    fn send(&self, method: &str, path: &str, body: &str) -> Answer {
+    pub(super) fn send(&self, method: &str, path: &str, body: &str) -> Answer {
         let headers = format!("Host: localhost\r\nX-Consul-Token: {}", self.secret);
         try_request_with(&self.agent.http, method, path, &headers, body.as_bytes()).unwrap()
     }
 
-    fn run(&self, dir: &Path, words: &str) {
+    pub(super) fn run(&self, dir: &Path, words: &str) {
         let mut command = tidings();
         command.args(words.split(' ')).current_dir(dir);
         command.env("TIDINGS_HTTP_ADDR", &self.agent.http).env("TIDINGS_TOKEN", self.secret);
