@@ -184,6 +184,7 @@ async fn a_crash_while_the_directory_is_made_leaves_it_usable() {
 
 /// On a small file system of its own; needs the right to mount one.
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux mounts a tmpfs like this")]
 async fn a_full_disk_is_named_and_the_node_goes_on_when_there_is_room() {
     let dir = tempfile::tempdir().unwrap();
     let Some(_mount) = SmallDisk::mount(dir.path()) else {

@@ -415,6 +415,7 @@ async fn long_way(to: SocketAddr) -> SocketAddr {
 
 /// A proof takes longer to arrive than 128 new connections.
 #[tokio::test]
+#[cfg_attr(target_os = "macos", ignore = "needs 127.0.0.3, and macOS has only 127.0.0.1")]
 async fn a_flood_of_connections_does_not_push_out_a_distant_member() {
     let dir = tempfile::tempdir().unwrap();
     let file = keyring(dir.path(), "k", 1);
