@@ -455,6 +455,8 @@ pub struct Condition {
     pub split_values: Appended<u64>,
     /// The batches from before its epoch that it has accepted, and has not written yet.
     pub unfinished_batches: Appended<u64>,
+    /// Present during [`Trouble::Oversized`].
+    pub has_oversized: Appended<bool>,
 }
 
 /// Counters since the start.
@@ -518,6 +520,10 @@ pub enum Trouble {
     /// So many keys of this node have a [`Conflict`].
     Conflicts {
         keys: u64,
+    },
+    /// The copies of this key are too large to merge, so each node keeps its own.
+    Oversized {
+        key: Key,
     },
     /// This node refuses additions.
     Full(Room),
@@ -592,7 +598,8 @@ record!(Condition {
     is_stranger,
     conflicts,
     split_values,
-    unfinished_batches
+    unfinished_batches,
+    has_oversized
 });
 record!(Room { disk_bytes, free_bytes, is_low });
 variants!(Error {

@@ -210,6 +210,11 @@ impl Question {
         }
     }
 
+    /// Whether it writes copies that a read has merged to more than any owner takes.
+    pub(crate) fn exceeds_limit(&self) -> bool {
+        matches!(self, Question::Write { record, .. } if record.exceeds_limit())
+    }
+
     pub(crate) fn is_weak_read(&self) -> bool {
         match self {
             Question::Read { is_weak, .. }

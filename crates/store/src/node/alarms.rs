@@ -7,6 +7,7 @@ use tidings_proto::Time;
 
 use super::Node;
 use crate::io::{Room, Trouble};
+use crate::key::Key;
 
 /// The kinds of trouble that were reported lately, and when each is due again.
 pub(super) type Raised = Vec<(Discriminant<Trouble>, Time)>;
@@ -44,6 +45,16 @@ impl Node {
         self.raise_alarms();
     }
 
+    /// Each pass of the repair meets the key again, for as long as its copies differ.
+    pub(super) fn note_oversized(&mut self, name: &[u8]) {
+        self.oversized = Some((name.into(), self.now.mono + 3 * self.config.upkeep));
+    }
+
+    pub(super) fn oversized_key(&self) -> Option<Key> {
+        let (name, _) = self.oversized.as_ref().filter(|(_, until)| self.now.mono < *until)?;
+        Some(Key::named(name.clone(), self.shelf.sums.ring_id))
+    }
+
     fn causes(&mut self) -> Vec<Trouble> {
         let causes = [
             self.disk_failure.clone().map(|reason| Trouble::Disk { reason }),
@@ -51,6 +62,7 @@ impl Node {
             self.room.is_low.then_some(Trouble::Full(self.room)),
             self.stuck.clone(),
             self.shadows.trouble(),
+            self.oversized_key().map(|key| Trouble::Oversized { key }),
             self.compare_clocks(),
         ];
         causes.into_iter().flatten().collect()

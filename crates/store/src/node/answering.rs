@@ -336,6 +336,7 @@ impl Node {
             conflicts: self.shadows.conflicts().into(),
             split_values: (self.shelf.sums.families().count() as u64).into(),
             unfinished_batches: self.count_earlier_batches().into(),
+            has_oversized: Appended(self.oversized_key().map(|_| true)),
         };
         report.condition = condition.into();
         for partition in self.shelf.sums.used() {

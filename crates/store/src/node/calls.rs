@@ -133,8 +133,9 @@ impl Node {
         let call = Call { id, to: to.id, epoch, scope, question, deadline_ms };
         if to.name == *self.peers.name() {
             self.serve(None, Rights::ALL, call);
-        } else {
-            self.peers.send(&to.name, &Message::Call(call));
+        } else if call.question.exceeds_limit() || !self.peers.send(&to.name, &Message::Call(call))
+        {
+            self.close(id, &to.name, None, Err(Refusal::Invalid));
         }
     }
 
@@ -368,7 +369,10 @@ impl Node {
         match peer {
             Some(peer) => {
                 let wall_ms = self.now.wall_ms.into();
-                self.peers.send(&peer, &Message::Reply { id, epoch, fence, result, wall_ms });
+                let reply = |result| Message::Reply { id, epoch, fence, result, wall_ms };
+                if !self.peers.send(&peer, &reply(result)) {
+                    self.peers.send(&peer, &reply(Err(Refusal::Invalid)));
+                }
             }
             None => {
                 let own = Arc::clone(self.peers.name());

@@ -114,6 +114,8 @@ pub(crate) struct Node {
     /// Why commits fail, or why the files cannot be opened.
     disk_failure: Option<String>,
     raised: Raised,
+    /// The last key whose copies were too large to merge, and until when that counts.
+    oversized: Option<(Bytes, Time)>,
     /// Since the last alarm about that.
     forgotten_fences: usize,
     clocks: Clocks,
@@ -192,6 +194,7 @@ impl Node {
             damage: None,
             disk_failure: None,
             raised: Raised::new(),
+            oversized: None,
             forgotten_fences: 0,
             clocks: Clocks::default(),
             draining: Draining::default(),

@@ -8,6 +8,7 @@ use tidings_proto::Time;
 use tidings_proto::wire::record::Wire;
 
 use crate::io::Output;
+use crate::limits::PACKET_BYTES_MAX;
 use crate::message::{self, Message};
 
 pub(crate) struct Peers {
@@ -102,13 +103,22 @@ impl Peers {
         self.informed.2.insert(Arc::clone(name))
     }
 
-    pub(super) fn send(&mut self, to: &Arc<str>, message: &Message) {
+    /// Returns false if the message is too long for a packet. It would break the link, and so fail
+    /// the calls of all other keys.
+    pub(super) fn send(&mut self, to: &Arc<str>, message: &Message) -> bool {
         let packet =
             self.packets.entry(Arc::clone(to)).or_insert_with(|| message::begin(&self.name));
+        let before = packet.len();
         message.put(packet);
+        if packet.len() > PACKET_BYTES_MAX {
+            packet.truncate(before);
+            return false;
+        }
+
         if packet.len() >= PACKET_BYTES {
             self.full.extend(self.packets.remove_entry(to).map(sending));
         }
+        true
     }
 
     pub(super) fn drain(&mut self, outputs: &mut Vec<Output>) {

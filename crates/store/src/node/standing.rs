@@ -9,7 +9,7 @@ use super::voting::Hearing;
 use super::{Node, Scope};
 use crate::config::Fault;
 use crate::io::Refusal;
-use crate::limits::{RECORD_BYTES_MAX, UNWRITTEN_BYTES_MAX};
+use crate::limits::UNWRITTEN_BYTES_MAX;
 use crate::message::{Fence, Mark, Trust};
 use crate::record::Encoded;
 use crate::shelf::{Note, Shelf};
@@ -223,7 +223,11 @@ impl Node {
         self.admit_write(scope)?;
         let old = self.with_shelf(|shelf| shelf.get(key))?;
         let new = old.as_ref().map_or_else(|| record.clone(), |old| old.joined(record));
-        if new.bytes().len() > RECORD_BYTES_MAX || Partition::of(key) != scope.partition {
+        if Partition::of(key) != scope.partition {
+            return Err(Refusal::Invalid);
+        }
+        if new.exceeds_limit() {
+            self.note_oversized(key);
             return Err(Refusal::Invalid);
         }
         let has_changed = old.as_ref() != Some(&new);

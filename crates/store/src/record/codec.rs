@@ -40,6 +40,11 @@ impl Encoded {
         &self.0.bytes
     }
 
+    /// Whether owners refuse it. Up to release 0.5, they also drop the rest of its packet.
+    pub(crate) fn exceeds_limit(&self) -> bool {
+        self.bytes().len() > RECORD_BYTES_MAX
+    }
+
     /// Whether it pays to remember what was computed from it.
     pub(crate) fn is_large(&self) -> bool {
         self.bytes().len() >= LARGE_BYTES
@@ -119,8 +124,9 @@ impl Wire for Encoded {
     }
 
     /// Encodes the record anew, because a faulty peer could write the same one in another way.
+    /// It may have any size, because shadows and readers merge copies without a limit.
     fn read(from: &mut Reader<'_>) -> Decoded<Encoded> {
-        let mut record = Record::decode(from.bytes(RECORD_BYTES_MAX, "a record")?)?;
+        let mut record = Record::decode(from.bytes(usize::MAX, "a record")?)?;
         record.forget_upto(record.generation);
         Ok(Encoded::new(record))
     }

@@ -208,3 +208,16 @@ fn a_count_may_cross_the_whole_range() {
     let whole = edited(&half, 1, 3, Edit::Add(i64::MAX));
     assert_eq!(whole.value(), Some(Value::Bytes(bytes(&(i64::MAX - 1).to_string()))));
 }
+
+#[test]
+fn a_shadow_that_has_merged_to_more_than_the_limit_of_a_record_is_read_back() {
+    let of_writer = |writer: u8| {
+        let value = Value::Set(vec![vec![writer; 500_000].into()]);
+        let birth = || Stamp { time: 1, tie: writer.into() };
+        let record = Record::born(Stamp::default(), birth, &value, None);
+        Shadow::of(&Encoded::new(record), &Intent::default())
+    };
+    let shadow = (1..10).map(of_writer).reduce(|all, one| all.joined(&one)).unwrap();
+    assert!(shadow.record.exceeds_limit());
+    assert!(Shadow::decode(&shadow.encode()) == Ok(shadow));
+}

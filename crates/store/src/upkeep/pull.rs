@@ -131,7 +131,7 @@ impl Source<'_> {
                 span.start = own.end;
                 let only = self.differences(scope, part.clone(), own).await?;
                 match self.fetch(scope, part, only).await {
-                    Err(Refusal::Full) => outcome = Err(Refusal::Full),
+                    Err(why @ (Refusal::Full | Refusal::Invalid)) => outcome = Err(why),
                     fetched => fetched?,
                 }
             }
@@ -168,7 +168,8 @@ impl Source<'_> {
         Ok(Some(hashes))
     }
 
-    /// A full node skips additions and goes on, because the deletes among the rest make room.
+    /// A full node skips additions and goes on, because the deletes among the rest make room. Any
+    /// node skips a record that is too large to merge. In both cases, the pull is not complete.
     async fn fetch(
         &self,
         scope: Scope,
@@ -195,7 +196,7 @@ impl Source<'_> {
             for (key, record) in &records {
                 let mut node = self.task.node();
                 match node.hold(scope, key, record) {
-                    Err(Refusal::Full) => outcome = Err(Refusal::Full),
+                    Err(why @ (Refusal::Full | Refusal::Invalid)) => outcome = Err(why),
                     held => node.stats.records_pulled += u64::from(held?.1),
                 }
             }

@@ -3,7 +3,7 @@
 //! They come from sloppy writes, and from partitions that have moved. No target is stored with them:
 //! they go to the owners of the present ring.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidings_proto::Time;
 
@@ -57,10 +57,11 @@ async fn deliver(
 ) -> Result<bool, Refusal> {
     let mut is_complete = owners.len() == ring.owners(partition).count()
         || task.node().config.has(Fault::DropsStrays);
+    let mut has_refused = false;
     let is_late = (!task.node().is_member()).into();
     let mut span = partition.positions();
     while !span.is_empty() {
-        let (scope, page) = {
+        let (scope, mut page) = {
             let mut node = task.node();
             let scope = node.scope(partition);
             node.admit(scope)?;
@@ -73,20 +74,28 @@ async fn deliver(
                 Ask { to, epoch: ring.epoch, scope: Some(scope), question }
             })
         });
-        for outcome in task.ask_all(asks.collect(), Time::NEVER).await {
+        let outcomes = task.ask_all(asks.collect(), Time::NEVER).await;
+
+        let mut refused = BTreeSet::new();
+        for (found, outcome) in page.records.iter().cycle().zip(outcomes) {
             match outcome {
                 Ok(_) => {}
                 Err(_) if task.node().config.has(Fault::DropsStrays) => {}
                 Err(Refusal::Stranger | Refusal::Disk | Refusal::Full) => is_complete = false,
+                // It is too large to merge there, which must not hold up the records after it.
+                Err(Refusal::Invalid) => _ = refused.insert(found.key.clone()),
                 Err(why) => return Err(why),
             }
         }
+
+        has_refused |= !refused.is_empty();
         if is_complete {
+            page.records.retain(|found| !refused.contains(&found.key));
             drop_unchanged(task, ring, page.records)?;
         }
         task.pause(BREATH).await;
     }
-    Ok(is_complete)
+    Ok(is_complete && !has_refused)
 }
 
 fn drop_unchanged(task: &Task, ring: &Ring, records: Vec<Found>) -> Result<(), Refusal> {

@@ -15,6 +15,7 @@ mod history;
 mod hostile;
 mod linear;
 mod ordering;
+mod oversized;
 mod pieces;
 mod plain;
 mod random;

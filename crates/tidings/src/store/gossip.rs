@@ -78,6 +78,9 @@ impl Gossip {
         let alarm = match trouble {
             Trouble::Disk { reason } => Alarm::StoreDisk { reason },
             Trouble::DiskRecovered => return tracing::info!("the store can use its disk again"),
+            Trouble::Oversized { key } => {
+                return tracing::warn!("store: the copies of {key} are too large to merge");
+            }
             Trouble::Rejected { peer, overstep } => {
                 let (what, reason) = in_words(overstep);
                 return self.rejections.report(Some(&peer), what, reason);
