@@ -17,9 +17,9 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tidings_server::failure::Failure;
+use tidings_server::outbound::dial;
 use tidings_server::outbound::{ClientTls, Stream};
 use tidings_server::text;
-use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
 use self::environment::{AGENT, CONSUL, Peer, bearer};
@@ -310,7 +310,7 @@ impl Client {
     }
 
     async fn connect(&self) -> Result<Box<dyn Stream>, Failure> {
-        let stream = tokio::time::timeout(CONNECT_WAIT, TcpStream::connect(&self.authority))
+        let stream = tokio::time::timeout(CONNECT_WAIT, dial(&self.authority))
             .await
             .map_err(|_| self.failed(&"no connection in time"))?
             .map_err(|error| match error.kind() {

@@ -162,8 +162,7 @@ impl Gate {
             return Err("ERR this agent has no file of users: set redis_users".to_owned());
         };
         let file = file.clone();
-        let read = tokio::task::spawn_blocking(move || file.read()).await;
-        let read = read.map_err(|error| format!("ERR {error}"))?;
+        let read = tidings::threads::run(move || file.read()).await;
         let newer = read.map_err(|it| format!("ERR nothing changed: expected {it}"))?;
         // A reload may have read a later version meanwhile.
         let is_applied = self.logins.send_if_modified(|current| {

@@ -69,7 +69,7 @@ impl Server {
         work: impl FnOnce() -> Outcome<T> + Send + 'static,
     ) -> Outcome<T> {
         let _thread = self.threads.acquire().await;
-        tokio::task::spawn_blocking(work).await.map_err(|_| errors::STOPPED)?
+        tidings::threads::run(work).await
     }
 
     /// The mode in the terms of Redis.

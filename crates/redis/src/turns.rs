@@ -1,13 +1,12 @@
 //! Limits how long a connection keeps the thread, which also serves the store and all other clients.
 
 use std::cell::Cell;
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::time::Duration;
 
 use tidings_store::transaction::Yield;
 use tokio::sync::Semaphore;
-use tokio::task::JoinError;
 use tokio::time::Instant;
 
 const TURN: Duration = Duration::from_millis(1);
@@ -49,11 +48,7 @@ pub(super) async fn work_on<T: Send + 'static>(
     }
 
     let _thread = Box::pin(THREADS.acquire()).await;
-    match tokio::task::spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
-        Ok(result) => result,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        Err(Err(_)) => pending().await, // the store has stopped, and drops this connection next
-    }
+    tidings::threads::run(work).await
 }
 
 pub(super) fn are_many(parts: usize) -> bool {

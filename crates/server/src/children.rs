@@ -233,12 +233,13 @@ impl Program {
     /// its own.
     async fn start(mut command: Command) -> io::Result<Program> {
         let (result, received) = oneshot::channel();
-        tokio::task::spawn_blocking(move || {
+        tidings::threads::run(move || {
             let _starting = STARTING.read().unwrap_or_else(PoisonError::into_inner);
             if !result.is_closed() {
                 drop(result.send(Program::spawn(&mut command))); // killed if nobody waits any more
             }
-        });
+        })
+        .await;
         received.await.map_err(io::Error::other)?
     }
 

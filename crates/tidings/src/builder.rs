@@ -1,6 +1,7 @@
 //! What a program says about a node before it starts.
 
 mod advertised;
+mod attempt;
 #[cfg(feature = "consensus")]
 mod consensus;
 mod network;

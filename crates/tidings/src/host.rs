@@ -135,7 +135,7 @@ impl Host {
     pub(crate) async fn resolve(&self, seed: &str) -> io::Result<Vec<SocketAddr>> {
         match self {
             Host::Real { bind } => {
-                let mut addrs: Vec<SocketAddr> = tokio::net::lookup_host(seed).await?.collect();
+                let mut addrs = crate::threads::resolve(seed).await?;
                 // Addresses of the other family would count as seeds that never answer.
                 if addrs.iter().any(|addr| reaches(*bind, addr.ip())) {
                     addrs.retain(|addr| reaches(*bind, addr.ip()));
@@ -153,11 +153,13 @@ impl Host {
         dir: PathBuf,
         cluster: &str,
         fresh_id: NodeId,
+        in_use: impl Send + 'static,
     ) -> Result<(Box<dyn Disk>, Recovered), StartError> {
         match self {
             #[cfg(feature = "disk")]
             Host::Real { .. } => {
-                let (disk, recovered) = disk::files::DataDir::open(dir, cluster, fresh_id).await?;
+                let (disk, recovered) =
+                    disk::files::DataDir::open(dir, cluster, fresh_id, in_use).await?;
                 Ok((disk, recovered))
             }
             #[cfg(not(feature = "disk"))]

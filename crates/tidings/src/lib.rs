@@ -81,6 +81,7 @@
 //! |---|---|---|
 //! | plain types | `mutex`, [`members`], [`merge`] | what needs no node |
 //! | | [`errors`], [`watch`] | what all layers report |
+//! | | `threads` | where blocking work runs |
 //! | host | `host` | the clock, sockets, timer and disk, real or in memory |
 //! | transport | [`transport`] | encryption, certificates, requests and lasting streams |
 //! | driver | `driver` | the loop that runs the core, the trait `Attachment`, and `Handle` |
@@ -125,6 +126,8 @@ pub mod store;
 pub mod strong;
 #[cfg(feature = "testing")]
 pub mod testing;
+#[doc(hidden)]
+pub mod threads;
 pub mod transport;
 pub mod watch;
 

@@ -9,6 +9,7 @@ mod consensus;
 mod corpus;
 mod corrections;
 mod data_dir;
+mod dropped_start;
 mod edges;
 #[cfg(feature = "encryption")]
 mod keys;

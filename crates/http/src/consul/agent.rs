@@ -150,16 +150,9 @@ pub(super) async fn join(
     let contact = if query.has("wan") { sites::contact } else { contact };
     let expected = || ApiError::bad(format!("address {addr:?}: expected HOST:PORT"));
     let target = contact(&addr).ok_or_else(expected)?;
-    let addrs: Vec<_> = match target.parse() {
-        Ok(addr) => vec![addr],
-        Err(_) => match tokio::net::lookup_host(&target).await {
-            Ok(found) => found.collect(),
-            Err(error) => {
-                let text = format!("cannot join {target}: {error}");
-                return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
-            }
-        },
-    };
+    let addrs = tidings::threads::resolve(&target).await.map_err(|error| {
+        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot join {target}: {error}"))
+    })?;
     let has_address = !addrs.is_empty();
     match node.join(addrs).await {
         Ok(_) => Ok(StatusCode::OK.into_response()),

@@ -71,8 +71,8 @@ pub(super) async fn publish(
     }
     let _turn = app.publishing.lock().await;
     let (body, name) = (body_within(body, BODY_BYTES_MAX, "version").await?, keyspace.clone());
-    let read = tokio::task::spawn_blocking(move || Version::of_export(&name, &body[..])).await;
-    let content = read.map_err(ApiError::internal)?.map_err(ApiError::bad)?;
+    let read = tidings::threads::run(move || Version::of_export(&name, &body[..])).await;
+    let content = read.map_err(ApiError::bad)?;
     let keys = content.keys().len();
     if keys == 0 && !query.has("allow-empty") {
         return Err(ApiError::bad("no keys: expected some, or ?allow-empty to remove all"));

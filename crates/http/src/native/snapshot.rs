@@ -75,7 +75,7 @@ pub(super) async fn restore(
     let _turn = app.restoring.lock().await;
     let body = body_within(body, LINE_BYTES_MAX, "snapshot").await?;
     let read = move || Reader::new(&body[..])?.collect::<Result<Vec<Record>, String>>();
-    let read = tokio::task::spawn_blocking(read).await.map_err(ApiError::internal)?;
+    let read = tidings::threads::run(read).await;
     let (mut records, selection) = (read.map_err(ApiError::bad)?, selection(&query));
     records.retain(|record| selection.has(record));
     let unsynced = app.node.query(|view, _| view.why_not_synced()).await?;

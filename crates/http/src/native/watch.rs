@@ -54,8 +54,7 @@ async fn note(journal: &Arc<Journal>, change: &Change) {
         What::Event(Event::User(event)) if EventFilter::fired_name(&event.name) != event.name => {
             let journal = Arc::clone(journal);
             let change = change.clone();
-            let noting = tokio::task::spawn_blocking(move || journal.note(&change));
-            noting.await.expect("matching does not panic");
+            tidings::threads::run(move || journal.note(&change)).await;
         }
         _ => journal.note(change),
     }

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidings::threads;
 use tidings_server::os;
 use tokio::sync::{Mutex, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 const WAIT: Duration = Duration::from_millis(100);
@@ -27,7 +27,7 @@ impl FreeSpace {
     pub(crate) async fn bytes(&self) -> Option<u64> {
         if let Ok(folder) = self.folder.clone()?.try_lock_owned() {
             let last = self.last.clone();
-            let measuring = spawn_blocking(move || last.send_replace(os::free_bytes(&folder)));
+            let measuring = threads::run(move || last.send_replace(os::free_bytes(&folder)));
             let _ = timeout(WAIT, measuring).await; // otherwise the last result serves
         }
         *self.last.borrow()

@@ -4,11 +4,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tidings::threads;
 use tidings_server::config::fingerprints::Fingerprints;
 use tidings_server::failure::Failure;
 use tidings_server::verdict::facts::Settings;
 use tokio::sync::{Mutex, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 type Check = Box<dyn Fn() -> Result<(), Failure> + Send>;
@@ -58,9 +58,6 @@ impl Restart {
 
     async fn failure(&self) -> Option<String> {
         let check = Arc::clone(self.check.get()?).lock_owned().await;
-        match spawn_blocking(move || check.as_ref()()).await {
-            Ok(checked) => checked.err().map(|failure| failure.to_string()),
-            Err(error) => Some(error.to_string()),
-        }
+        threads::run(move || check.as_ref()()).await.err().map(|failure| failure.to_string())
     }
 }

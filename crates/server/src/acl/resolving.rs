@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidings::threads;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::rules::{Level, Rule};
@@ -40,7 +40,7 @@ impl Acl {
         let turn = Box::pin(ONE_AT_A_TIME.lock()).await;
 
         // The result keeps the table in use until the token has it.
-        let _held = spawn_blocking(move || (merged.of(policies), turn)).await;
+        let _held = threads::run(move || (merged.of(policies), turn)).await;
         self.resolve(token)
     }
 

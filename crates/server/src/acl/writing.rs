@@ -239,8 +239,7 @@ fn writes_of(record: &Stored) -> Writes {
 
 /// Long rules must not delay the probes of the node.
 async fn parse(text: String) -> Result<Rules, AclError> {
-    let parsed = tokio::task::spawn_blocking(move || Rules::parse(&text)).await;
-    let parsed = parsed.map_err(|error| AclError::Unavailable(error.to_string()))?;
+    let parsed = tidings::threads::run(move || Rules::parse(&text)).await;
     parsed.or_else(|error| invalid(format!("rules: {error}")))
 }
 

@@ -90,10 +90,10 @@ impl<T: Transport> Enrolled<T> {
             tracing::info!("renewed the certificate");
         }
         let applicant = self.applicant.clone();
-        let saved = tokio::task::spawn_blocking(move || applicant.save()).await;
+        let saved = tidings::threads::run(move || applicant.save()).await;
         asked.map_err(|refusal| refusal.text)?;
         installed.map_err(|error| error.to_string())?;
-        saved.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        saved.map_err(|error| error.to_string())
     }
 }
 

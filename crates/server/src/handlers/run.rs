@@ -89,9 +89,9 @@ async fn kill_at(deadline: Instant, group: Group, program: String) {
 /// Adds the mistake in the handler's script to the reason for a failure, if it has one.
 async fn explained(handler: &Handler, reason: String) -> String {
     let name = handler.run[0].clone();
-    let fault = tokio::task::spawn_blocking(move || program::script_fault(&name));
+    let fault = tidings::threads::run(move || program::script_fault(&name));
     match tokio::time::timeout(handler.timeout, fault).await {
-        Ok(Ok(Some(fault))) => format!("{reason}; {fault}"),
+        Ok(Some(fault)) => format!("{reason}; {fault}"),
         _ => reason,
     }
 }

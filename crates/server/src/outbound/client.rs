@@ -45,7 +45,7 @@ impl ClientTls {
         request: Request<Full<Bytes>>,
         connections: &mut JoinSet<hyper::Result<()>>,
     ) -> io::Result<Response<Incoming>> {
-        let stream = self.start(TcpStream::connect(addr).await?, addr).await?;
+        let stream = self.start(super::dial(addr).await?, addr).await?;
         exchange(stream, request, connections).await
     }
 }

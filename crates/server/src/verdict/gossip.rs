@@ -36,6 +36,24 @@ pub(super) fn space(own: &Own) -> Option<Problem> {
     Some(problem("disk_full", Warning, &what, cost, "free space on that disk, or enlarge it"))
 }
 
+pub(super) fn threads(own: &Own) -> Option<Problem> {
+    own.lacks_threads.then(|| {
+        let what = format!("the system refuses further threads to {}", own.name);
+        let cost = "reloads, scripts, registrations and lookups of host names wait";
+        let next = "raise its limit of processes: TasksMax, pids.max or `ulimit -u`";
+        problem("threads_refused", Warning, &what, cost, next)
+    })
+}
+
+pub(super) fn oversized_record(own: &Own) -> Option<Problem> {
+    own.has_oversized_record.then(|| {
+        let what = format!("a set or hash in the store of {} is too large to merge", own.name);
+        let cost = "its copies differ, and a change of the ring may wait for it";
+        let next = "delete or replace the key that the log of that agent names";
+        problem("store_oversized", Warning, &what, cost, next)
+    })
+}
+
 pub(super) fn certificate(Facts { own, access, .. }: &Facts) -> Option<Problem> {
     let (left, name) = (own.certificate_left?, &own.name);
     let next = match access.renewal_fault {

@@ -33,7 +33,7 @@ pub fn judge(facts: &Facts) -> Verdict {
     let own = &facts.own;
     // Within a level, causes stand before their effects.
     let mut found = vec![gossip::disk(own), gossip::certificate(facts), gossip::not_ready(facts)];
-    found.push(gossip::space(own));
+    found.extend([gossip::space(own), gossip::threads(own), gossip::oversized_record(own)]);
     found.extend(access::problems(&facts.access));
     found.extend(settings::problems(&facts.settings));
     // What an agent outside the cluster knows about it is out of date.

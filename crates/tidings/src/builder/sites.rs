@@ -3,6 +3,7 @@
 use tidings_proto::Config;
 
 use super::Builder;
+use super::attempt::Attempt;
 use crate::errors::StartError;
 use crate::node::Node;
 use crate::sites::{Gateway, POOL_CLUSTER, POOL_FOLDER, State, is_site_name};
@@ -54,7 +55,11 @@ impl Builder {
     }
 
     /// Starts the second node of a gateway, whose first one runs.
-    pub(super) async fn start_gateway(&self, home: &Node) -> Result<(), StartError> {
+    pub(super) async fn start_gateway(
+        &self,
+        home: &Node,
+        attempt: &mut Attempt,
+    ) -> Result<(), StartError> {
         let (Some(gateway), Some(site), Some(dir)) =
             (&self.sites.gateway, &self.sites.name, &self.data_dir)
         else {
@@ -81,7 +86,7 @@ impl Builder {
             builder.network.clone_from(&self.network);
             builder.sites.beside = Some(home.shared().host.clone());
         }
-        let pool = builder.start_node().await?;
+        let pool = builder.start_node(attempt).await?;
         if !gateway.seeds.is_empty() {
             // A node that is one of its own seeds starts a cluster if the others are silent.
             let seeds = gateway.seeds.iter().cloned().chain([pool.addr().to_string()]);

@@ -10,6 +10,7 @@ use tidings_proto::trust::Trust;
 use tidings_proto::{Config, Identity, NodeId};
 
 use super::advertised::{Advertised, advertised};
+use super::attempt::Attempt;
 use super::{Builder, random};
 use crate::driver::addresses::OwnAddress;
 use crate::driver::seeds::{self, Seeds};
@@ -29,18 +30,24 @@ impl Builder {
     /// Starts the node on the current tokio runtime, which needs time and I/O enabled. The node
     /// then looks for its cluster; [`Node::joined`] waits for that.
     pub async fn start(self) -> Result<Node, StartError> {
-        let node = self.start_node().await?;
+        let mut attempt = Attempt::begin(self.data_dir.as_deref()).await;
+        let node = self.start_node(&mut attempt).await?;
         #[cfg(feature = "sites")]
-        if let Err(error) = Box::pin(self.start_gateway(&node)).await {
+        if let Err(error) = Box::pin(self.start_gateway(&node, &mut attempt)).await {
             node.stop().await;
             return Err(error);
         }
+
+        attempt.succeed();
         Ok(node)
     }
 
     /// A gateway starts two nodes.
-    pub(super) async fn start_node(&self) -> Result<Node, StartError> {
-        let (node, starting, known) = self.launch().await?;
+    pub(super) async fn start_node(&self, attempt: &mut Attempt) -> Result<Node, StartError> {
+        let (node, starting, known) = self.launch(attempt).await?;
+        #[cfg(feature = "consensus")]
+        attempt.include(crate::consensus::file_users(&node.handle));
+
         let ready = self.ready(&node, starting, known).await;
         if ready.is_err() {
             node.stop().await;
@@ -49,11 +56,15 @@ impl Builder {
     }
 
     /// Starts the node's task. Also returns what the data directory knows about the Raft log.
-    async fn launch(&self) -> Result<(Node, Starting, Option<Vec<u8>>), StartError> {
+    async fn launch(
+        &self,
+        attempt: &mut Attempt,
+    ) -> Result<(Node, Starting, Option<Vec<u8>>), StartError> {
         let (host, prepared) = self.prepare().await?;
         let Prepared { config, keyring, allowed, trust, bound, seeds, address } = prepared;
         let fresh_id = self.draw_id(&host)?;
-        let (mut disk, mut recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
+        let (mut disk, mut recovered) =
+            self.open_data_dir(&host, &keyring, fresh_id, attempt).await?;
         let before = self.bind_identity(&mut disk, &mut recovered, fresh_id).await?;
         let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
         let Recovered { pairs, last_key, known, .. } = recovered;
@@ -186,9 +197,11 @@ impl Builder {
         host: &Host,
         keyring: &Keyring,
         fresh_id: NodeId,
+        attempt: &mut Attempt,
     ) -> Result<(Option<Box<dyn Disk>>, Recovered), StartError> {
         let cluster = self.cluster_name();
-        let (disk, recovered) = open_disk(host, self.data_dir.clone(), cluster, fresh_id).await?;
+        let (disk, recovered) =
+            open_disk(host, self.data_dir.clone(), cluster, fresh_id, attempt).await?;
         let checked = self.check_last_key(keyring, recovered.last_key);
         match (checked.and_then(|()| self.check_unsigned(&recovered)), disk) {
             (Ok(()), disk) => Ok((disk, recovered)),
@@ -279,10 +292,11 @@ async fn open_disk(
     dir: Option<PathBuf>,
     cluster: &str,
     fresh_id: NodeId,
+    attempt: &mut Attempt,
 ) -> Result<(Option<Box<dyn Disk>>, Recovered), StartError> {
     match dir {
         Some(dir) => host
-            .open_disk(dir, cluster, fresh_id)
+            .open_disk(dir, cluster, fresh_id, attempt.new_user())
             .await
             .map(|(disk, recovered)| (Some(disk), recovered)),
         None => {

@@ -42,6 +42,10 @@ pub(crate) fn of(node: &Handle) -> &Consensus {
     Attached::of(node.shared()).get().expect("the start has set it")
 }
 
+pub(crate) fn file_users(node: &Handle) -> tokio::sync::watch::Sender<()> {
+    Attached::of(node.shared()).tasks().file_users().clone()
+}
+
 /// Hands over the leadership and frees the voter's file.
 pub(crate) async fn stop(node: &Handle) {
     if let Some(consensus) = Attached::of(node.shared()).get() {

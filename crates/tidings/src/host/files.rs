@@ -3,9 +3,8 @@
 use std::io;
 use std::path::Path;
 
-use tokio::task::spawn_blocking;
-
 use super::Host;
+use crate::threads;
 
 impl Host {
     /// `None` if there is no such file.
@@ -13,7 +12,7 @@ impl Host {
         let path = path.to_owned();
         match self {
             Host::Real { .. } => {
-                spawn_blocking(move || tidings_files::if_present(std::fs::read(path))).await?
+                threads::run(move || tidings_files::if_present(std::fs::read(path))).await
             }
             #[cfg(feature = "testing")]
             Host::Virtual(machine) => Ok(machine.read_file(&path)),
@@ -29,7 +28,7 @@ impl Host {
         let path = path.to_owned();
         match self {
             Host::Real { .. } => {
-                spawn_blocking(move || tidings_files::replace(&path, &content())).await?
+                threads::run(move || tidings_files::replace(&path, &content())).await
             }
             #[cfg(feature = "testing")]
             Host::Virtual(machine) => machine.replace_file(path, content()),

@@ -73,7 +73,7 @@ impl Ring {
         }
         Attached::of(shared)
             .node_runtime
-            .spawn_blocking(work)
+            .spawn(crate::threads::run(work))
             .await
             .map_err(|error| unavailable(&error))?
     }

@@ -7,6 +7,8 @@ mod databases;
 mod pubsub;
 mod rechecks;
 mod refusals;
+#[cfg(target_os = "linux")]
+mod threads;
 mod tls;
 mod transactions;
 mod users;

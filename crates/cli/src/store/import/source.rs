@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 use tidings_server::failure::Failure;
+use tidings_server::outbound::dial;
 use tidings_server::outbound::resp::{Reply, put_command, read_reply};
 use tidings_server::outbound::{ClientTls, Stream};
 use tidings_store::limits::STRING_BYTES_MAX;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use url::Url;
 
@@ -66,7 +66,7 @@ impl Source {
         let addr = format!("{}:{}", url.host_str().unwrap_or_default(), url.port().unwrap_or(6379));
         let runtime = client::runtime()?;
         let stream = wait(&runtime, async {
-            let stream = TcpStream::connect(&addr).await?;
+            let stream = dial(&addr).await?;
             stream.set_nodelay(true)?;
             match &tls {
                 Some(tls) => tls.start(stream, &addr).await,

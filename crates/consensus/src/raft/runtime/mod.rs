@@ -14,7 +14,7 @@ use std::task::{Context, Poll, ready};
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::{AbortHandle, JoinHandle};
 
 use crate::machine::locked;
@@ -33,6 +33,7 @@ struct Shared {
     ended: AtomicBool,
     ending: Notify,
     running: Mutex<Running>,
+    file_users: tokio::sync::watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -63,6 +64,7 @@ impl Tasks {
             ended: AtomicBool::new(false),
             ending: Notify::new(),
             running: Mutex::default(),
+            file_users: Default::default(),
         }))
     }
 
@@ -96,10 +98,22 @@ impl Tasks {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, crate::Error> {
-        match self.0.gate {
-            Some(_) => Ok(work()),
-            None => self.0.runtime.spawn_blocking(work).await.map_err(|_| crate::Error::Stopped),
+        if self.0.gate.is_some() {
+            return Ok(work());
         }
+
+        // The pool of tokio would panic if the system refused a thread.
+        let (done, result) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("tidings-backup".to_owned());
+        thread.spawn(move || drop(done.send(work()))).map_err(|error| crate::Error::Blocked {
+            reason: format!("cannot start a thread, so raise the limit of processes: {error}"),
+        })?;
+        result.await.map_err(|_| crate::Error::Stopped)
+    }
+
+    /// Each thread that has the voter's files holds a receiver of this, also after the tasks' end.
+    pub fn file_users(&self) -> &tokio::sync::watch::Sender<()> {
+        &self.0.file_users
     }
 
     /// Ends all tasks at once; none of them is polled again.

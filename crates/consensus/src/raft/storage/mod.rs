@@ -206,7 +206,7 @@ impl Store {
     async fn start(location: &Location, opening: Opening, tasks: &Tasks) -> Result<Store, String> {
         let (disk, opened): (Arc<dyn Disk>, Opened) = match *location {
             #[cfg(feature = "disk")]
-            Location::Directory(ref directory) => file::open(directory, opening).await?,
+            Location::Directory(ref directory) => file::open(directory, opening, tasks).await?,
             #[cfg(feature = "testing")]
             Location::Memory(ref disk) => disk.open(opening, tasks)?,
         };

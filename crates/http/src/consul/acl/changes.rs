@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use tidings::threads;
 use tidings_server::acl::{AclToken, Grants, Policy, Role, Rules};
 use tidings_server::audit::{Action, Change};
-use tokio::task::spawn_blocking;
 
 use crate::server::ApiError;
 
@@ -39,7 +39,7 @@ impl Outline {
             parts.extend(rules.described().map(|rule| ("rule", rule)));
             Outline { kind: "policy", name, parts, doubt: rules.doubt() }
         };
-        spawn_blocking(move || policy.map(outline)).await.map_err(ApiError::internal)
+        Ok(threads::run(move || policy.map(outline)).await)
     }
 }
 

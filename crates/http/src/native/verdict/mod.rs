@@ -99,11 +99,16 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
 async fn own_facts(app: &App) -> Result<Facts, ApiError> {
     let free_bytes = app.free_space.bytes().await;
     let settings = app.restart.facts.borrow().clone();
+    #[cfg(feature = "store")]
+    let store = app.node.store().report().and_then(|report| report.condition.0);
     let own = app.node.query(move |view, _| Own {
         name: view.me().name,
         outside: why_outside(view),
         has_disk_failed: view.writes_refused(),
         free_bytes,
+        lacks_threads: tidings::threads::are_refused(),
+        #[cfg(feature = "store")]
+        has_oversized_record: store.is_some_and(|store| store.has_oversized.0 == Some(true)),
         certificate_left: certificate_left(view),
         requires_signatures: view.trust().is_some_and(|trust| trust.requires),
         ..Own::default()

@@ -3,9 +3,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use tidings::threads::{self, IfRefused};
 use tidings_server::config::tokens::Token;
 use tokio::sync::Semaphore;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 
 use crate::server::in_use::InUse;
 
@@ -17,14 +18,20 @@ pub(crate) struct ClientId {
 
 pub(super) struct Lane {
     width: usize,
+    if_refused: IfRefused,
     threads: Arc<Semaphore>,
     /// A client has only so many jobs running or in the queue for threads. Its others wait here.
     places: InUse<ClientId, Semaphore>,
 }
 
 impl Lane {
-    pub(super) fn new(width: usize) -> Lane {
-        Lane { width, threads: Arc::new(Semaphore::new(width)), places: InUse::default() }
+    pub(super) fn new(width: usize, if_refused: IfRefused) -> Lane {
+        Lane {
+            width,
+            if_refused,
+            threads: Arc::new(Semaphore::new(width)),
+            places: InUse::default(),
+        }
     }
 
     pub(super) fn has_place_for(&self, client: ClientId) -> bool {
@@ -43,12 +50,13 @@ impl Lane {
     ) -> T {
         let places = self.places_of(client);
         let threads = Arc::clone(&self.threads);
+        let if_refused = self.if_refused;
 
         // The caller may itself need a thread to go on. If it held the permits, all could be stuck.
         let mut queued = JoinSet::new();
         queued.spawn(async move {
             let permits = (places.acquire_owned().await, threads.acquire_owned().await);
-            let running = spawn_blocking(move || {
+            let running = threads::run_or(if_refused, move || {
                 let _held = permits;
                 job()
             });
@@ -56,6 +64,6 @@ impl Lane {
         });
 
         let ended = queued.join_next().await.expect("one task was spawned");
-        ended.flatten().expect("a job does not panic")
+        ended.expect("a job does not panic")
     }
 }

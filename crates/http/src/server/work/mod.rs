@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
+use tidings::threads::IfRefused;
 use tidings_server::config::tokens::Token;
 use tokio::sync::Notify;
 
@@ -57,7 +58,9 @@ impl Workers {
     }
 
     fn new(cores: usize) -> Arc<Workers> {
-        Arc::new(Workers { short: Lane::new(cores), long: Lane::new(cores) })
+        // Most reads take the short lane, and so does the status that reports a lack of threads.
+        let short = Lane::new(cores, IfRefused::RunInPlace);
+        Arc::new(Workers { short, long: Lane::new(cores, IfRefused::Wait) })
     }
 
     /// The costly work of this task counts as that of a client.

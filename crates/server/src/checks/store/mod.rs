@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use tidings::Node;
 use tidings::services::PackedService;
+use tidings::threads;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::CheckDefinition;
@@ -74,8 +74,8 @@ impl Saver {
                     let mut wanted = locked(&wanted);
                     (std::mem::take(&mut wanted.changes), wanted.at, wanted.is_closing || is_mixed)
                 };
-                let attempt = spawn_blocking(move || (disk.save(changes, at, whole), disk));
-                let Ok((outcome, returned)) = attempt.await else { return };
+                let attempt = threads::run(move || (disk.save(changes, at, whole), disk));
+                let (outcome, returned) = attempt.await;
                 disk = returned;
                 let (_, before) = outcomes.send_replace((revision, outcome.clone()));
                 let Err(error) = outcome else { continue };

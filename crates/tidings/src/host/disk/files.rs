@@ -46,11 +46,12 @@ pub(crate) struct DataDir {
 
 impl DataDir {
     /// Opens or creates the directory. A new one gets the identity `fresh_id`, which is on disk
-    /// when this returns.
+    /// when this returns. `in_use` is dropped once the directory is free again.
     pub(crate) async fn open(
         dir: PathBuf,
         cluster: &str,
         fresh_id: NodeId,
+        in_use: impl Send + 'static,
     ) -> Result<(Box<DataDir>, Recovered), StartError> {
         let mailbox = Arc::new(Mailbox::default());
         let (events_tx, events) = mpsc::channel(EVENTS_WAITING_MAX);
@@ -73,18 +74,21 @@ impl DataDir {
                 }
             };
             writer.run();
-            drop(end); // the files are closed and the lock is free
+            drop((end, in_use)); // the files are closed and the lock is free
         };
         std::thread::Builder::new()
             .name("tidings-disk".to_owned())
             .spawn(body)
             .map_err(|source| StartError::System { what: "a thread for the disk", source })?;
+
+        // Its `Drop` ends the thread, also if this future is dropped.
+        let data_dir = Box::new(DataDir { mailbox, events, ended });
         let gone = || DataDirFault::Corrupt("the storage engine gave up on it".to_owned());
         let recovered = opening
             .await
             .unwrap_or_else(|_| Err(gone()))
             .map_err(|reason| StartError::DataDir { path: dir, reason })?;
-        Ok((Box::new(DataDir { mailbox, events, ended }), recovered))
+        Ok((data_dir, recovered))
     }
 }
 
@@ -404,11 +408,11 @@ mod tests {
     }
 
     async fn open(dir: &Path) -> (Box<DataDir>, Recovered) {
-        DataDir::open(dir.to_owned(), "c", FIRST).await.expect("opens")
+        DataDir::open(dir.to_owned(), "c", FIRST, ()).await.expect("opens")
     }
 
     async fn fault(dir: &Path) -> DataDirFault {
-        match DataDir::open(dir.to_owned(), "c", FIRST).await {
+        match DataDir::open(dir.to_owned(), "c", FIRST, ()).await {
             Err(StartError::DataDir { reason, .. }) => reason,
             other => panic!("refused with the directory named, not {other:?}"),
         }
@@ -443,7 +447,7 @@ mod tests {
         disk.persist(set(502, "last", b"committed by close"));
         disk.close().await;
 
-        let (disk, old) = DataDir::open(dir.path().into(), "c", NodeId([9; 16])).await.unwrap();
+        let (disk, old) = DataDir::open(dir.path().into(), "c", NodeId([9; 16]), ()).await.unwrap();
         assert_eq!(old.id, FIRST, "not the fresh one");
         assert_eq!(old.pairs.len(), 10);
         assert_eq!(old.pairs[0], (b"k1".to_vec(), 491u64.to_le_bytes().to_vec()));
@@ -515,7 +519,7 @@ mod tests {
         let gone = DiskEvent::Failed { seq: 2, fault: DataDirFault::Gone };
         assert_eq!(format!("{:?}", event(&mut disk).await), format!("{gone:?}"));
         // Another node starts there. Its data must not be touched.
-        let (other, new) = DataDir::open(dir.clone(), "c", NodeId([9; 16])).await.unwrap();
+        let (other, new) = DataDir::open(dir.clone(), "c", NodeId([9; 16]), ()).await.unwrap();
         disk.persist(set(2, "k", b"w"));
         assert_eq!(format!("{:?}", event(&mut disk).await), format!("{gone:?}"));
         assert!(new.pairs.is_empty());

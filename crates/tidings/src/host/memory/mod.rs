@@ -87,6 +87,8 @@ struct MachineState {
 impl Network {
     /// An empty network. The seed determines all random numbers of the network and its nodes.
     pub fn seeded(seed: u64) -> Network {
+        crate::threads::follow_virtual_time();
+
         let seed = Rng::from_u64(seed).bytes32();
         let state = State {
             seed,

@@ -23,6 +23,7 @@ use self::watch::Watched;
 use super::disk::{Batch, CLOSED, Change, Disk, Done, Opened, Opening};
 use crate::cluster::Later;
 use crate::raft::format::Snapshot;
+use crate::raft::runtime::Tasks;
 
 /// The async side of the two threads. Dropping it ends them.
 struct FileDisk {
@@ -45,19 +46,21 @@ enum Job {
 pub(super) async fn open(
     directory: &Path,
     opening: Opening,
+    tasks: &Tasks,
 ) -> Result<(Arc<dyn Disk>, Opened), String> {
     let (jobs, inbox) = mpsc::channel();
     let (long_work, backlog) = mpsc::channel::<Option<Work>>();
     let helper = spawn("tidings-snap", || backlog.into_iter().map_while(|w| w).for_each(|w| w()))?;
     let (done, result) = oneshot::channel();
     let (at, end_helper) = (directory.to_owned(), long_work.clone());
+    let in_use = tasks.file_users().subscribe();
     spawn("tidings-log", move || match directory::open(&at, opening) {
         Err(reason) => drop(done.send(Err(reason))),
         Ok((files, lock, opened)) => {
             let _ = done.send(Ok((opened, files.guard()))); // if nobody waits, no job comes either
             let closed = serve(files, &inbox);
             end(helper, &end_helper, lock);
-            drop((inbox, closed));
+            drop((inbox, closed, in_use));
         }
     })?;
     let gave_up = || named(directory, DATABASE, "the storage engine gave up on it");

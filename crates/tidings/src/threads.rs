@@ -1,0 +1,140 @@
+//! Runs blocking work on other threads, and waits if the system refuses one.
+//!
+//! Tokio panics in that case, which ends the agent. So nothing here may use its `spawn_blocking`, or
+//! give it a host name. This is public for the agent, so any release may change it.
+
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::{Arc, Mutex, mpsc};
+use std::thread::{self, ThreadId};
+use std::time::{Duration, Instant};
+
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, oneshot};
+
+use crate::mutex::locked;
+
+/// What becomes of work for which the system refuses a thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfRefused {
+    /// It waits until a thread is free or can start.
+    Wait,
+    /// It runs on the caller's thread. This is for short work that never blocks.
+    RunInPlace,
+}
+
+/// Runs `work` in the context of the caller's runtime. Once it has a thread, it runs to its end even
+/// if the future is dropped.
+pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_or(IfRefused::Wait, work).await
+}
+
+/// As [`run`], which always waits.
+pub async fn run_or<T: Send + 'static>(
+    if_refused: IfRefused,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    let place = PLACES.with(Arc::clone).acquire_owned().await;
+    let runtime = Handle::current();
+    let (done, result) = oneshot::channel();
+    let job = Box::new(move || {
+        let _held = (place, runtime.enter());
+        drop(done.send(catch_unwind(AssertUnwindSafe(work)))); // the caller may have given up
+    });
+
+    Box::pin(begin(job, if_refused)).await;
+    result.await.expect("a job reports its end").unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+/// The addresses of `HOST:PORT`. Only a name needs a thread.
+pub async fn resolve(target: &str) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(addr) = target.parse() {
+        return Ok(vec![addr]);
+    }
+
+    let target = target.to_owned();
+    run(move || target.to_socket_addrs().map(Vec::from_iter)).await
+}
+
+/// Whether the system has lately refused a thread.
+pub fn are_refused() -> bool {
+    locked(&LAST_REFUSAL).is_some_and(|refused| refused.elapsed() < REFUSAL_MEMORY)
+}
+
+/// Leaves the work of this thread to tokio, because a paused clock waits for no other threads.
+#[cfg(feature = "testing")]
+pub(crate) fn follow_virtual_time() {
+    HAS_VIRTUAL_TIME.set(true);
+}
+
+type Job = Box<dyn FnOnce() + Send>;
+
+async fn begin(job: Job, if_refused: IfRefused) {
+    #[cfg(feature = "testing")]
+    if HAS_VIRTUAL_TIME.get() {
+        return drop(tokio::task::spawn_blocking(job));
+    }
+
+    loop {
+        match free_thread() {
+            Ok(thread) => return thread.send(job).expect("a thread that was taken awaits its job"),
+            Err(error) if !are_refused() => {
+                tracing::warn!("the system refuses another thread: {error}");
+            }
+            Err(_) => {}
+        }
+        *locked(&LAST_REFUSAL) = Some(Instant::now());
+
+        match if_refused {
+            IfRefused::Wait => tokio::time::sleep(RETRY_PAUSE).await,
+            IfRefused::RunInPlace => return job(),
+        }
+    }
+}
+
+fn free_thread() -> io::Result<mpsc::Sender<Job>> {
+    if let Some((_, idle)) = locked(&IDLE).pop() {
+        return Ok(idle);
+    }
+
+    let (sender, jobs) = mpsc::channel();
+    let own = sender.clone();
+    thread::Builder::new().name("tidings-work".to_owned()).spawn(move || serve(&own, &jobs))?;
+    Ok(sender)
+}
+
+fn serve(own: &mpsc::Sender<Job>, jobs: &mpsc::Receiver<Job>) {
+    let id = thread::current().id();
+    loop {
+        if let Ok(job) = jobs.recv_timeout(IDLE_TIME) {
+            job();
+            locked(&IDLE).push((id, own.clone()));
+            continue;
+        }
+
+        // A thread that is not listed has just been taken, and its job is on the way.
+        let mut idle = locked(&IDLE);
+        if let Some(place) = idle.iter().position(|(listed, _)| *listed == id) {
+            idle.remove(place);
+            return;
+        }
+    }
+}
+
+/// The last one gets the next job, so that the others end after a burst.
+static IDLE: Mutex<Vec<(ThreadId, mpsc::Sender<Job>)>> = Mutex::new(Vec::new());
+static LAST_REFUSAL: Mutex<Option<Instant>> = Mutex::new(None);
+
+thread_local! {
+    /// Each caller has its own, so that health checks that hang hold up no port.
+    static PLACES: Arc<Semaphore> = Arc::new(Semaphore::new(JOBS_MAX));
+    #[cfg(feature = "testing")]
+    static HAS_VIRTUAL_TIME: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
+/// Further jobs of one calling thread wait.
+const JOBS_MAX: usize = 512;
+const IDLE_TIME: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const REFUSAL_MEMORY: Duration = Duration::from_secs(30);
