@@ -268,3 +268,41 @@ fn an_imported_lifetime_counts_from_the_clocks_of_the_owners() {
     sleep(Duration::from_secs(6));
     assert_eq!(cluster.key("GET", "k", b"").status, 404);
 }
+
+#[test]
+fn a_restore_with_keep_replaces_nothing_that_clients_write_meanwhile() {
+    let (cluster, members) = Cluster::with(["x", "y", "z"]);
+    let keys = Vec::from_iter((0..40).map(|number| format!("k{number}")));
+    for key in keys.iter().map(String::as_str).chain(["missing"]) {
+        assert_eq!(cluster.key("PUT", key, b"old").status, 200);
+    }
+    let mut backup = Writer::new(Vec::new(), Format::First).unwrap();
+    for key in keys.iter().map(String::as_str).chain(["missing"]) {
+        assert_eq!(cluster.key("DELETE", key, b"").text(), "true");
+        let value = record::Value::Bytes(b"old"[..].into());
+        backup
+            .push(&Item { key: Bytes::from(key.as_bytes()).into(), value, deadline_ms: None })
+            .unwrap();
+    }
+    let backup = backup.finish().unwrap();
+
+    let route = "/v1/tidings/store-backup?keep";
+    let restore = cluster.agent().begin("PUT", route, &backup);
+    let write = |key| members[0].begin("PUT", &format!("/v1/tidings/store/{key}"), b"new");
+    for request in Vec::from_iter(keys.iter().map(write).chain([restore])) {
+        assert_eq!(request.answer().status, 200);
+    }
+    for key in &keys {
+        assert_eq!(cluster.key("GET", key, b"").text(), "new", "{key}");
+    }
+    assert_eq!(cluster.key("GET", "missing", b"").text(), "old");
+
+    let again = cluster.agent().put(route, &backup).json();
+    assert_eq!(again["restored"], 1);
+    assert_eq!(again["refused"].as_array().unwrap().len(), keys.len());
+
+    let unordered = cluster.agent().put("/v1/tidings/ring/commit?ordering=false", b"");
+    assert_eq!(unordered.status, 200, "{}", unordered.text());
+    let refused = cluster.agent().put(route, &backup);
+    assert!(refused.status == 409 && refused.text().contains("--ordering"), "{}", refused.text());
+}

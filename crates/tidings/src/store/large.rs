@@ -14,7 +14,7 @@ use super::{Attached, Pending, Store};
 pub(super) const READS_MAX: usize = 2;
 /// A read gives up if its value is replaced so often meanwhile.
 const RESTARTS_MAX: usize = 3;
-const CHUNK_BYTES: usize = 128 << 10;
+pub(super) const CHUNK_BYTES: usize = 128 << 10;
 
 /// These exist for the agent, so any release may change them.
 #[doc(hidden)]
@@ -55,8 +55,7 @@ impl Store {
             pages.push(value);
             if excerpt.next >= PIECES {
                 // The caller may be on the thread of the store, and sorting can take a second.
-                let joining = tokio::task::spawn_blocking(move || joined(pages));
-                let value = joining.await.map_err(|_| Error::Busy)?;
+                let value = crate::threads::run(move || joined(pages)).await;
                 return Ok((value.parts() > 0).then_some(Entry {
                     value,
                     deadline_ms,
@@ -82,7 +81,7 @@ impl Store {
         value: Value,
         lifetime: Lifetime,
     ) -> impl Future<Output = Result<(), Error>> {
-        let sent = match value.parts() > 1 && value.bytes() > VALUE_BYTES_MAX {
+        let sent = match needs_chunks(&value) {
             true => Err((key, value)),
             false => {
                 let operation = Operation::Set { value, lifetime };
@@ -103,6 +102,20 @@ impl Store {
         mut value: Value,
         lifetime: Lifetime,
     ) -> Result<(), Error> {
+        self.prepare_chunks(key, &mut value).await?;
+        for (place, chunk) in value.chunks(CHUNK_BYTES).enumerate() {
+            let write = match chunk {
+                Value::Set(all) if place > 0 => Operation::Edit(Edit::Insert(all)),
+                Value::Hash(all) if place > 0 => Operation::Edit(Edit::SetFields(all)),
+                value => Operation::Set { value, lifetime },
+            };
+            // The key may have expired since the last chunk.
+            self.run_steps(key, [write.into(), Operation::Expire(lifetime).into()]).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn prepare_chunks(&self, key: &Key, value: &mut Value) -> Result<(), Error> {
         // What would fail halfway has to fail before the old value is gone.
         if value.bytes() > COLLECTION_BYTES_MAX {
             return Err(EditError::TooLarge.into());
@@ -117,19 +130,10 @@ impl Store {
         }
         // In this order, each piece is written once.
         let ring_id = Attached::of(self.node.shared()).ring().ok_or(Error::NoRing)?.id;
-        match &mut value {
+        match value {
             Value::Set(all) => all.sort_by_cached_key(|name| piece_of(name, ring_id)),
             Value::Hash(all) => all.sort_by_cached_key(|(name, _)| piece_of(name, ring_id)),
             Value::Bytes(_) | Value::Sorted(_) => {}
-        }
-        for (place, chunk) in value.chunks(CHUNK_BYTES).enumerate() {
-            let write = match chunk {
-                Value::Set(all) if place > 0 => Operation::Edit(Edit::Insert(all)),
-                Value::Hash(all) if place > 0 => Operation::Edit(Edit::SetFields(all)),
-                value => Operation::Set { value, lifetime },
-            };
-            // The key may have expired since the last chunk.
-            self.run_steps(key, [write.into(), Operation::Expire(lifetime).into()]).await?;
         }
         Ok(())
     }
@@ -150,6 +154,10 @@ impl Store {
             other => unreachable!("steps without guards are not answered by {other:?}"),
         }
     }
+}
+
+pub(super) fn needs_chunks(value: &Value) -> bool {
+    value.parts() > 1 && value.bytes() > VALUE_BYTES_MAX
 }
 
 /// The pages belong to one value, so they are all of a set or all of a hash.

@@ -47,6 +47,7 @@ mod keys;
 mod large;
 mod options;
 mod plan;
+mod restoring;
 mod ring;
 mod status;
 mod values;
@@ -70,6 +71,8 @@ pub use self::inbox::Pending;
 pub use self::keys::{Scan, Store};
 pub(crate) use self::options::Options;
 pub use self::plan::{Change, Fate, Plan, PlannedMember, Warning};
+#[doc(hidden)]
+pub use self::restoring::Restored;
 pub use self::ring::Ring;
 pub use self::status::{Impasse, MemberStatus, Report, Status, Step};
 pub use self::values::{Copies, Entry, Value, Written};

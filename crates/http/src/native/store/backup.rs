@@ -9,13 +9,15 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use tidings::store::Store;
+use tidings::store::Restored;
 use tidings_server::api::snapshot::Outcome;
 use tidings_server::api::store::NEXT;
 use tidings_server::backup::store::{BLOCK_BYTES_MAX, Format, Item, Reader, Writer};
 use tidings_server::os;
-use tidings_store::io::{Command, Done, Entry, Level, Lifetime, Operation, Page, Reply};
+use tidings_store::io::{Command, Entry, Error, Level, Lifetime, Page, Reply};
+use tidings_store::key::Key;
 use tidings_store::limits::COLLECTION_BYTES_MAX;
+use tidings_store::record::Value;
 use tidings_store::slot::Position;
 
 use super::{refusal, require_databases, ring, start_of_part, store, switch};
@@ -30,6 +32,10 @@ const PAGE_KEYS: usize = 1024;
 const UPLOAD_BYTES_MAX: usize = BLOCK_BYTES_MAX + COLLECTION_BYTES_MAX;
 /// Writes that are under way together. This leaves room for the requests of other clients.
 const WRITES_MAX: usize = 256;
+const INTERRUPTED: &str =
+    "it has changed or expired during its restore, and may hold only a part of the saved value";
+const KEEP_NEEDS_ORDERING: &str = "only a store with ordering can keep the values that clients \
+    write meanwhile: run `tidings ring commit --ordering`, or replace existing keys";
 
 pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     query.allow_only(&["from"])?;
@@ -92,36 +98,26 @@ pub(super) async fn restore(
     if needs_databases {
         require_databases(&*ring(&app)?)?;
     }
+    if keeps && !ring(&app)?.has_ordering() {
+        return Err(ApiError::new(StatusCode::CONFLICT, KEEP_NEEDS_ORDERING));
+    }
+
     let mut outcome = Outcome::default();
     while let Some(items) = reader.block().map_err(damaged)? {
         for some in items.chunks(WRITES_MAX) {
-            let some = if keeps { &absent(&store, some, &mut outcome).await? } else { some };
-            write(&store, some, origin, &mut outcome).await?;
+            if keeps {
+                let put = |key, value, lifetime| store.put_if_absent(key, value, lifetime);
+                write(put, some, origin, &mut outcome).await?;
+            } else {
+                let put = |key, value, lifetime| {
+                    let written = store.put(key, value, lifetime);
+                    async { written.await.map(|()| Restored::Written) }
+                };
+                write(put, some, origin, &mut outcome).await?;
+            }
         }
     }
     json(&outcome, query.pretty())
-}
-
-/// The items whose keys the store lacks. One that it has with the same value counts as restored.
-async fn absent(
-    store: &Store,
-    items: &[Item],
-    outcome: &mut Outcome,
-) -> Result<Vec<Item>, ApiError> {
-    let get = |key| Command::Key { key, operation: Operation::Get, level: Level::default() };
-    let reads = Vec::from_iter(items.iter().map(|item| store.send(get(item.key.clone()))));
-    let mut absent = Vec::new();
-    for (item, read) in items.iter().zip(reads) {
-        let Reply::Done(Done { entry, .. }) = read.await.map_err(refusal)? else {
-            unreachable!("an operation on a key has its own reply")
-        };
-        match store.whole(&item.key, entry, Level::default()).await.map_err(refusal)? {
-            None => absent.push(item.clone()),
-            Some(entry) if entry.value == item.value => outcome.restored += 1,
-            Some(_) => outcome.refused.push(format!("{}: the store has another value", item.key)),
-        }
-    }
-    Ok(absent)
 }
 
 /// From when the deadlines of a restore count.
@@ -148,8 +144,8 @@ impl Origin {
     }
 }
 
-async fn write(
-    store: &Store,
+async fn write<F: Future<Output = Result<Restored, Error>>>(
+    put: impl Fn(Key, Value, Lifetime) -> F,
     items: &[Item],
     origin: Origin,
     outcome: &mut Outcome,
@@ -161,16 +157,20 @@ async fn write(
             outcome.expired += 1;
             continue;
         };
-        writes.push((key, store.put(key.clone(), value.clone(), lifetime)));
+        writes.push((key, put(key.clone(), value.clone(), lifetime)));
     }
     for (key, write) in writes {
-        match write.await.map_err(refusal) {
-            Ok(()) => outcome.restored += 1,
-            Err(error) if is_about_the_key(error.status) => {
-                outcome.refused.push(format!("{key}: {}", error.text));
+        let why = match write.await.map_err(refusal) {
+            Ok(Restored::Written | Restored::Present) => {
+                outcome.restored += 1;
+                continue;
             }
+            Ok(Restored::Superseded) => "the store has another value".to_owned(),
+            Ok(Restored::Interrupted) => INTERRUPTED.to_owned(),
+            Err(error) if is_about_the_key(error.status) => error.text,
             Err(error) => return Err(error),
-        }
+        };
+        outcome.refused.push(format!("{key}: {why}"));
     }
     Ok(())
 }
