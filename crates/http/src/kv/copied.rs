@@ -5,6 +5,8 @@ use std::sync::Arc;
 use axum::response::Response;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use serde::{Deserialize, Serialize};
+use tidings::sites::ITEM_BYTES_MAX;
 use tidings_server::api::kv::Entry;
 use tidings_server::api::writers::Writers;
 
@@ -18,6 +20,21 @@ use crate::server::{ApiError, Caller, blocking};
 /// Each entry with its key and its value.
 struct Copied(Vec<(Arc<[u8]>, Option<Arc<[u8]>>, Entry)>);
 
+/// Stands for an entry that is too large for a copy. Earlier releases cannot take it for an empty one.
+#[derive(Serialize, Deserialize)]
+struct Omitted {
+    without_value: Entry,
+}
+
+/// A value that merges can have any size, and must not keep the other keys from being copied.
+pub(crate) fn encode(entry: Entry) -> serde_json::Result<Vec<u8>> {
+    let whole = serde_json::to_vec(&entry)?;
+    if whole.len() <= ITEM_BYTES_MAX {
+        return Ok(whole);
+    }
+    serde_json::to_vec(&Omitted { without_value: Entry { value: None, ..entry } })
+}
+
 /// `below` has the keys that begin with `key`, in order.
 pub(crate) fn read<'a>(
     index: u64,
@@ -30,16 +47,32 @@ pub(crate) fn read<'a>(
         return Err(ApiError::bad("Missing key name"));
     }
     let decode = |(key, json): (&Arc<[u8]>, &Arc<[u8]>)| {
-        let entry =
-            serde_json::from_slice::<Entry>(json).ok().filter(|it| *it.key_bytes() == **key)?;
-        let value =
-            entry.value.as_ref().map(|text| BASE64_STANDARD.decode(text)).transpose().ok()?;
-        Some((Arc::clone(key), value.map(Arc::from), Entry { value: None, ..entry }))
+        let entry = decode(json, query)?;
+        if *entry.key_bytes() != **key {
+            return Err(unreadable());
+        }
+        let value = entry.value.as_ref().map(|text| BASE64_STANDARD.decode(text)).transpose();
+        let value = value.map_err(|_| unreadable())?;
+        Ok((Arc::clone(key), value.map(Arc::from), Entry { value: None, ..entry }))
     };
     let found = below.take_while(|(own, _)| scope.is_prefix || ***own == *key).map(decode);
-    let unreadable = || ApiError::internal("a kept key is unreadable: upgrade this gateway");
-    let found = Copied(found.collect::<Option<_>>().ok_or_else(unreadable)?);
+    let found = Copied(found.collect::<Result<_, _>>()?);
     render(&Caller::trusted(), found, blocking::headers(index), scope, query, None)
+}
+
+fn decode(json: &[u8], query: &Query) -> Result<Entry, ApiError> {
+    serde_json::from_slice(json).or_else(|_| match serde_json::from_slice(json) {
+        Ok(Omitted { without_value }) if query.has("keys") => Ok(without_value),
+        // It names no key, because the rights of the caller are checked only later.
+        Ok(_) => Err(ApiError::internal(
+            "a value is too large to be kept: read it without `stale`, or shrink it in its site",
+        )),
+        Err(_) => Err(unreadable()),
+    })
+}
+
+fn unreadable() -> ApiError {
+    ApiError::internal("a kept key is unreadable: upgrade this gateway")
 }
 
 impl Found for Copied {

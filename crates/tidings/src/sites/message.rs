@@ -459,7 +459,7 @@ pub(super) const CALL_BYTES_MAX: usize = 4 << 20;
 /// In place of a longer answer, the caller gets an error.
 pub const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// A copy with a longer value gets an error.
-pub(super) const ITEM_BYTES_MAX: usize = 1 << 20;
+pub const ITEM_BYTES_MAX: usize = 1 << 20;
 /// Further changes go into the next message.
 pub(super) const CHANGES_MAX: usize = 256;
 /// A longer name is refused. No service or node has one.

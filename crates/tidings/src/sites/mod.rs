@@ -86,7 +86,7 @@ pub use self::{
     copies::{CopyReader, Held},
     health::SiteHealth,
     hosting::{Inquiry, Origin, Visibility},
-    message::{ANSWER_BYTES_MAX, Call, Topic},
+    message::{ANSWER_BYTES_MAX, Call, ITEM_BYTES_MAX, Topic},
 };
 use crate::driver::Handle;
 use crate::members::Status;

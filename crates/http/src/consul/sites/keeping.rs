@@ -98,8 +98,8 @@ async fn next(host: &Host, prefix: &[u8], index: u64) -> Result<(u64, Pairs), Si
 
 fn pairs(listing: &[u8]) -> serde_json::Result<Pairs> {
     let entries: Vec<Entry> = serde_json::from_slice(listing)?;
-    let pair = |entry: &Entry| Ok((entry.key_bytes().into(), serde_json::to_vec(entry)?.into()));
-    entries.iter().map(pair).collect()
+    let pair = |entry: Entry| Ok((entry.key_bytes().into(), kv::copied::encode(entry)?.into()));
+    entries.into_iter().map(pair).collect()
 }
 
 const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/');

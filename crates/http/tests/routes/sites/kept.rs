@@ -74,3 +74,23 @@ fn a_policy_that_withdraws_a_prefix_does_not_empty_its_copy() {
     sleep(Duration::from_secs(5));
     assert_eq!(read().text(), "1");
 }
+
+#[test]
+fn a_value_that_has_merged_beyond_the_limit_holds_up_no_other_kept_key() {
+    let sites = Sites::start(KEEPING, Site { settings: "wan_access = 'read'", ..Site::default() });
+    let writes = [(&sites.west, "a"), (&sites.west_gateway, "b")].map(|(agent, letter)| {
+        let change = json!({"do": "assign", "with": letter.repeat(450_000)}).to_string();
+        agent.begin("PATCH", "/v1/tidings/kv/kv/config/large", change.as_bytes())
+    });
+    assert_eq!(writes.map(|write| write.answer().status), [200; 2]);
+    let merged_bytes = || sites.west_gateway.get("/v1/kv/config/large?raw").body.len();
+    eventually("the writes merge", || (merged_bytes() > 900_000).then_some(()));
+
+    sites.west.put("/v1/kv/config/small", b"1");
+    let read = |path: &str| sites.east.get(&format!("/v1/kv/config/{path}&dc=west&stale"));
+    eventually("the other key arrives", || (read("small?raw").text() == "1").then_some(()));
+    sites.cut();
+    assert_eq!(read("?keys").json(), json!(["config/large", "config/small"]));
+    let large = read("large?raw");
+    assert!(large.status == 500 && large.text().contains("too large"), "{}", large.status);
+}
