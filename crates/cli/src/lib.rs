@@ -37,6 +37,7 @@ mod maintenance;
 mod manual;
 mod members;
 mod monitor;
+mod origin;
 mod progress;
 mod publish;
 mod query;

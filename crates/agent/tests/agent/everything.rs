@@ -127,6 +127,63 @@ fn the_advice_for_a_copied_log_names_its_files_and_protects_fencing_tokens() {
     assert!(said.contains("recover --force") && !said.contains("--empty"), "{said}");
 }
 
+#[test]
+fn each_restore_warns_of_the_backup_of_another_cluster() {
+    let dir = TempDir::new().unwrap();
+    let own = Site::saved(dir.path());
+    let other = Site::start("b", dir.path(), &["--voter", "--store", "--cluster", "production"]);
+    eventually("the store is offered", || other.run("ring plan").status.success().then_some(()));
+
+    let warning = r#"of the cluster "tidings", but this agent belongs to "production""#;
+    for line in [
+        "restore monday --yes --voter NAME",
+        "kv restore monday/keys.snapshot",
+        "store restore monday/store.backup",
+        "consensus recover NAME --yes --force --from monday/consensus.backup",
+    ] {
+        let [at_home, abroad] = [(&own, "a"), (&other, "b")].map(|(site, name)| {
+            let output = site.run(&line.replace("NAME", name));
+            assert!(output.status.success(), "{line}: {output:?}");
+            String::from_utf8(output.stderr).unwrap()
+        });
+        assert!(!at_home.contains("cluster"), "{line}: {at_home}");
+        assert_eq!(abroad.matches(warning).count(), 1, "{line}: {abroad}");
+    }
+}
+
+#[test]
+fn the_policy_in_the_manual_allows_a_backup_and_a_refusal_names_all_of_it() {
+    let dir = TempDir::new().unwrap();
+    drop(Site::saved(dir.path()));
+    let file = dir.path().join("tokens");
+    let file = file.to_str().unwrap();
+    let added = tidings().args(["token", "add", file, "--access", "management"]).output().unwrap();
+    let management = String::from_utf8(added.stdout).unwrap();
+    let flags = ["--voter", "--store", "--acl-default-policy", "deny", "--http-tokens", file];
+    let site = Site::start("a", dir.path(), &flags);
+
+    let run = |secret: &str, line: &str| {
+        site.command(line).env("TIDINGS_TOKEN", secret.trim()).output().unwrap()
+    };
+    let token = |name: &str, rules: &str| {
+        fs::write(dir.path().join("rules"), rules).unwrap();
+        run(&management, &format!("acl policy create {name} --rules rules"));
+        let created = run(&management, &format!("acl token create --policy {name} --json"));
+        let created: serde_json::Value = serde_json::from_slice(&created.stdout).unwrap();
+        created["SecretID"].as_str().unwrap().to_owned()
+    };
+
+    let said = one_line_failure(&run(&token("narrow", "acl = \"write\""), "backup all"), 1);
+    assert!(said.contains("`agent` read and `operator` read"), "{said}");
+
+    let page = include_str!("../../../../docs/operating/backup.md");
+    let secret =
+        token("manual", page.split("```").find_map(|part| part.strip_prefix("hcl")).unwrap());
+    eventually("a backup", || run(&secret, "backup all").status.success().then_some(()));
+    let restored = run(&secret, "restore all --yes");
+    assert!(restored.status.success(), "{restored:?}");
+}
+
 /// A cluster of one agent, and the folder in which its commands run.
 struct Site<'a> {
     agent: Agent,
@@ -172,9 +229,14 @@ impl<'a> Site<'a> {
     }
 
     fn run(&self, line: &str) -> Output {
+        self.command(line).output().unwrap()
+    }
+
+    fn command(&self, line: &str) -> std::process::Command {
         let mut command = tidings();
         command.args(["--http-addr", &self.agent.http]).args(line.split(' '));
-        command.current_dir(self.dir).stdin(Stdio::null()).output().unwrap()
+        command.current_dir(self.dir).stdin(Stdio::null());
+        command
     }
 
     #[track_caller]

@@ -111,6 +111,9 @@ pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
             Ok(())
         }
         Snapshot::Restore(RestoreSnapshot { file, part, dry_run }) => {
+            if !dry_run {
+                crate::origin::check_file(agent, &file);
+            }
             restore::restore(agent, &file, &part.selection()?, dry_run)
         }
     }

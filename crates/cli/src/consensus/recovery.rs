@@ -59,6 +59,9 @@ pub(super) fn recover(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if !flags.force && !flags.empty {
         refuse_with_quorum(agent)?;
     }
+    if let Some(file) = &flags.from {
+        crate::origin::check_file(agent, file);
+    }
     if !flags.yes {
         ask(&effect(flags))?;
     }

@@ -17,9 +17,6 @@ use tidings_server::failure::Failure;
 use crate::client::Client;
 use crate::{block_on, plain, read_json};
 
-pub(crate) use self::restore::restore;
-pub(crate) use self::save::save;
-
 #[derive(clap::Args, Debug)]
 pub(crate) struct Backup {
     /// A new or empty folder.
@@ -39,6 +36,26 @@ pub(crate) struct Restore {
     /// Do not ask before replacing keys in a cluster that is in use.
     #[arg(long, short)]
     yes: bool,
+}
+
+pub(crate) fn save(agent: &Client, flags: &Backup) -> Result<(), Failure> {
+    let rights = "a backup needs `acl` write, `agent` read and `operator` read";
+    save::save(agent, flags).map_err(|failure| with_rights(failure, rights))
+}
+
+pub(crate) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
+    let rights = "a restore needs `acl` write, `agent` read and `operator` write";
+    restore::restore(agent, flags).map_err(|failure| with_rights(failure, rights))
+}
+
+/// The agent names only the right for one request, so each try would reveal one more.
+fn with_rights(failure: Failure, rights: &str) -> Failure {
+    match failure {
+        Failure::Failed(text) if text.contains("Permission denied") => {
+            Failure::Failed(format!("{}; {rights}", text.trim_end()))
+        }
+        other => other,
+    }
 }
 
 /// One part of a restore. All are planned before the first one runs.

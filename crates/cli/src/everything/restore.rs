@@ -7,9 +7,9 @@ use tidings_server::failure::Failure;
 
 use super::{Cluster, Restore, Step, check_build, folder, unfinished};
 use crate::client::Client;
-use crate::{agree, backup, print_line, timestamp, warn};
+use crate::{agree, backup, origin, print_line, timestamp, warn};
 
-pub(crate) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
+pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
     let untouched = |failure: Failure| failure.after("nothing was restored");
     let manifest = folder::check(&flags.folder).map_err(untouched)?;
     let backup = format!(
@@ -22,6 +22,7 @@ pub(crate) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
         return print_line(&format!("The {backup} is complete: {files}."));
     }
     let cluster = Cluster::of(agent).map_err(untouched)?;
+    origin::compare(&manifest, &cluster.name);
     let steps = plan(agent, &cluster, &manifest, flags).map_err(untouched)?;
     if !flags.yes && (cluster.has_log || cluster.has_ring || backup::has_data(agent)?) {
         ask(&cluster, &backup)?;

@@ -10,7 +10,7 @@ use super::{Backup, Cluster, check_build, folder, unfinished};
 use crate::client::Client;
 use crate::{backup, print_line};
 
-pub(crate) fn save(agent: &Client, Backup { folder }: &Backup) -> Result<(), Failure> {
+pub(super) fn save(agent: &Client, Backup { folder }: &Backup) -> Result<(), Failure> {
     let cluster = Cluster::of(agent)?;
     check_build(cluster.has_log, cluster.has_ring)?;
     folder::create(folder)?;

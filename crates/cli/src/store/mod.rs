@@ -132,7 +132,12 @@ pub(crate) fn run(agent: &Client, command: Store) -> Result<(), Failure> {
         Store::Conflicts(flags) => conflicts::run(agent, &flags),
         Store::Ring(command) => super::ring::run(agent, command),
         Store::Backup { file } => backup::save(agent, &file),
-        Store::Restore { file, dry_run } => backup::restore(agent, &file, dry_run),
+        Store::Restore { file, dry_run } => {
+            if !dry_run {
+                crate::origin::check_file(agent, &file);
+            }
+            backup::restore(agent, &file, dry_run)
+        }
     }
 }
 
