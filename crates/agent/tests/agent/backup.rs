@@ -6,6 +6,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tidings_server::backup::file::{LINE_BYTES_MAX, Writer};
 
 use crate::support::{Agent, eventually, free_address, one_line_failure, run, skip, tidings};
 
@@ -52,6 +53,39 @@ fn a_snapshot_of_version_1_restores_every_kind_of_record_in_a_new_cluster() {
     new.ok("flag set last done");
     let mut changes = (0..10).map(|_| flags.line()).take_while(|line| !line.contains("done"));
     assert!(changes.all(|line| !line.contains("broken")), "a stopped stage never runs");
+}
+
+#[test]
+fn a_merging_value_of_any_size_leaves_the_rest_of_its_snapshot_usable() {
+    let mut file = Vec::new();
+    let mut writer = Writer::default();
+    for (key, element) in [("huge", "x".repeat(LINE_BYTES_MAX)), ("small", "y".to_owned())] {
+        let record =
+            json!({"merging": {"keyspace": "kv", "key": key, "value": {"set": [element]}}});
+        writer.record(&serde_json::from_value(record).unwrap(), &mut file).unwrap();
+    }
+    writer.finish(&mut file).unwrap();
+
+    let site = Site::start("a", &[]);
+    site.write(str::from_utf8(&file).unwrap());
+    let output = site.run("kv restore file");
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("huge"), "{output:?}");
+    assert_eq!(site.ok("kv get small"), r#"["y"]"#);
+}
+
+#[test]
+fn an_export_names_the_value_that_an_import_will_refuse() {
+    let site = Site::start("a", &[]);
+    // As text, each of these bytes takes six.
+    for field in ["a", "b"] {
+        site.ok(&format!("kv update wide assign {} --field {field}", "\u{1}".repeat(50_000)));
+    }
+
+    let output = site.run("kv export");
+    assert!(String::from_utf8_lossy(&output.stderr).contains(r#"delete key "wide""#));
+    site.write(str::from_utf8(&output.stdout).unwrap());
+    site.fails("kv import file", 2);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use hyper::{Method, StatusCode};
 use tempfile::SpooledTempFile;
 use tidings::kv::{Policy, Values};
 use tidings_server::api::snapshot::Outcome;
-use tidings_server::backup::file::{Reader, Writer};
+use tidings_server::backup::file::{LINE_BYTES_MAX, Reader, Writer};
 use tidings_server::backup::record::{KeyspaceRecord, Record, Selection};
 use tidings_server::backup::{consul, kind};
 use tidings_server::failure::{Failure, print_error};
@@ -20,10 +20,12 @@ use tidings_server::failure::{Failure, print_error};
 use super::{Import, ROUTE, Records};
 use crate::client::Client;
 use crate::progress::{Bar, Progress};
-use crate::{block_on, confirm, counted, plain, print_line, read_json, warn};
+use crate::{block_on, confirm, counted, plain, print_line, read_json, to_json, warn};
 
 /// A request is sent when it has this size.
 const BATCH_BYTES: usize = 128 * 1024;
+/// A record of this size fits into a request that is almost full.
+const RECORD_BYTES_MAX: usize = LINE_BYTES_MAX - 2 * BATCH_BYTES;
 /// Checked input of more bytes goes to a temporary file.
 const IN_MEMORY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
@@ -151,15 +153,16 @@ async fn send(
     while records.peek().is_some() {
         let bar = Bar(restored as f64 / total as f64);
         let state = format!("{bar}  {done} {restored} of {total} keys");
-        let outcome = progress.during(&state, put(agent, route, batch(&mut records)?)).await;
+        let Batch { body, left_out } = batch(&mut records)?;
+        let outcome = progress.during(&state, put(agent, route, body)).await;
         let stopped = format!("stopped after at least {restored} of {total} keys");
         let outcome = outcome.map_err(|it| if restored == 0 { it } else { it.after(&stopped) })?;
         restored += outcome.restored;
         expired += outcome.expired;
         deleted += outcome.deleted;
         warning = warning.or(outcome.warning);
-        refused += outcome.refused.len();
-        for reason in outcome.refused {
+        refused += left_out.len() + outcome.refused.len();
+        for reason in left_out.into_iter().chain(outcome.refused) {
             if reason != printed {
                 progress.erase();
                 print_error(&plain(&reason));
@@ -181,18 +184,34 @@ async fn send(
     }
 }
 
+struct Batch {
+    body: Vec<u8>,
+    /// Why records are missing from it.
+    left_out: Vec<String>,
+}
+
 /// The next records as a snapshot of their own.
-fn batch(records: impl Iterator<Item = Result<Record, Failure>>) -> Result<Vec<u8>, Failure> {
+fn batch(records: impl Iterator<Item = Result<Record, Failure>>) -> Result<Batch, Failure> {
     let failed = |error: io::Error| Failure::Failed(error.to_string());
     let (mut body, mut writer) = (Vec::new(), Writer::default());
+    let mut left_out = Vec::new();
     for record in records {
-        writer.record(&record?, &mut body).map_err(failed)?;
+        let record = record?;
+        // The agent would refuse the whole request, and so end the restore of all later keys.
+        if matches!(record, Record::Merging(_)) && to_json(&record)?.len() > RECORD_BYTES_MAX {
+            left_out.push(format!(
+                "{record} is not restored: it has more than {RECORD_BYTES_MAX} bytes"
+            ));
+            continue;
+        }
+
+        writer.record(&record, &mut body).map_err(failed)?;
         if body.len() >= BATCH_BYTES {
             break;
         }
     }
     writer.finish(&mut body).map_err(failed)?;
-    Ok(body)
+    Ok(Batch { body, left_out })
 }
 
 async fn put(agent: &Client, route: &str, body: Vec<u8>) -> Result<Outcome, Failure> {

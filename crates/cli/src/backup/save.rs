@@ -16,7 +16,7 @@ use tidings_server::failure::{Failure, print_error};
 use super::{Export, Records, Source};
 use crate::client::Client;
 use crate::progress::Progress;
-use crate::{counted, output_failure, print_line};
+use crate::{counted, output_failure, print_line, warn};
 
 pub(super) fn save(
     agent: &Client,
@@ -55,6 +55,15 @@ pub(crate) fn export(agent: &Client, flags: Export) -> Result<(), Failure> {
         let Some(entry) = Exported::of(&record) else { continue };
         simplified +=
             u64::from(!matches!(record, Record::Plain(PlainRecord { expires_ms: None, .. })));
+        // Exports are also read by other programs, so the value stays in it.
+        if matches!(record, Record::Merging(_))
+            && let Err(why) = entry.record(record.place().0, b"")
+        {
+            progress.erase();
+            warn(&format!(
+                "`kv import` will refuse this export until you delete {record} from it: {why}"
+            ));
+        }
         list.serialize_element(&entry).map_err(failed)?;
         progress.show(format_args!("exported {keys} keys"));
     }

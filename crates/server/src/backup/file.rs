@@ -8,7 +8,7 @@ use super::kind::Kind;
 use super::record::Record;
 use crate::text::Decoder;
 
-/// Enough for the largest value that merges. A longer line is refused.
+/// A longer line is refused, unless it has a value that merges. So is a longer request to restore.
 pub const LINE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 const FORMAT: &str = "tidings-snapshot";
@@ -107,7 +107,15 @@ impl<R: BufRead> Reader<R> {
             if limited.read_until(b'\n', &mut line).map_err(|error| error.to_string())? == 0 {
                 return Ok(None);
             }
-            if limited.limit() == 0 {
+            if limited.limit() == 0 && line.starts_with(b"{\"merging\"") {
+                // Concurrent writers can take it to any size, which must not cost all other keys.
+                if !line.ends_with(b"\n") {
+                    limited
+                        .get_mut()
+                        .read_until(b'\n', &mut line)
+                        .map_err(|error| error.to_string())?;
+                }
+            } else if limited.limit() == 0 {
                 return Err(format!(
                     "line {}: expected less than {LINE_BYTES_MAX} bytes",
                     self.lines

@@ -74,6 +74,10 @@ impl<W: Write> Writer<W> {
         if item.needs_databases() && self.format == Format::First {
             return Err(invalid(format!("{}: {DATABASES_OFF}", item.key)));
         }
+        if item.value.bytes() > ITEM_BYTES_MAX {
+            let expected = format!("expected at most {ITEM_BYTES_MAX} bytes: shrink or delete it");
+            return Err(invalid(format!("{}: {expected}", item.key)));
+        }
         if self.format == Format::First || !item.is_large() {
             return self.push_chunk(&Chunk { item: item.clone(), goes_on: false });
         }

@@ -37,6 +37,18 @@ fn item(rng: &mut Rng) -> Item {
 }
 
 #[test]
+fn a_value_that_no_reader_takes_is_not_written() {
+    let mebibyte = Bytes::from(vec![0; 1 << 20]);
+    let fields = (0..=64).map(|name| (Bytes::from(vec![name]), mebibyte.clone()));
+    let key = Bytes::from(&b"huge"[..]).into();
+    let item = Item { key, value: Value::Hash(fields.collect()), deadline_ms: None };
+
+    let mut writer = Writer::new(io::sink(), Format::Second).unwrap();
+    let error = writer.push(&item).unwrap_err().to_string();
+    assert!(error.contains("huge") && error.contains("shrink"), "{error}");
+}
+
+#[test]
 fn format_1_stays_readable() {
     let of = |text: &[u8]| Bytes::from(text);
     let item = |key: &[u8], value, deadline_ms| Item { key: of(key).into(), value, deadline_ms };
