@@ -138,8 +138,8 @@ class Year:
 
     def rotate_without_voter(self) -> None:
         self.me.type("ssh f systemctl stop")
-        for _ in range(3):
-            printed = self.me.type("tidings setup rotate cluster authority --force; deploy || true")
+        for what in ["authority", "", ""]:
+            printed = self.me.type(f"tidings setup rotate cluster {what} --force; deploy || true")
             require(not re.search("drop .*(policies|external)", printed), printed)
             time.sleep(2)  # --force does not wait for gossip
 
@@ -156,6 +156,8 @@ class Year:
         self.expect("setup rotate FOLDER dns-token")
 
         self.me.type("tidings setup rotate cluster dns-token")
+        repeated = self.me.type("tidings setup rotate cluster dns-token")
+        require("at step 1 of 2" in repeated, repeated)
         self.me.fails("tidings setup rotate cluster", "d has not loaded this folder's tokens")
         self.me.type("deploy; tidings setup rotate cluster; tidings setup rotate cluster")
         self.check("the lost token of DNS is replaced")

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
-use tidings::signatures::succession::latest_certificates;
+use tidings::signatures::succession::{latest_certificates, size_warning};
 use tidings::signatures::{Authority, CertificateStatus, FileError, Role, Terms, read_certificate};
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_server::api::signatures::{Certificate, Issuer, List, Listed};
@@ -123,6 +123,7 @@ fn init(files: &Files) -> Result<(), Failure> {
     let (key, authorities) = (path(&files.key)?, path(&files.authorities)?);
     let is_first = !authorities.exists();
     let id = Authority::create(&key, &authorities).map_err(refused)?.id();
+    files.warn_of_size();
     let (key, authorities, flags) = (key.display(), authorities.display(), files.as_flags());
     print_line(&format!("{key}: the key of the authority {id}; keep it offline, with a backup"))?;
     print_line(&match is_first {
@@ -266,6 +267,7 @@ fn revoke(name: &str, force: bool, files: &Files) -> Result<(), Failure> {
             print_line(&format!("note: {why}, so check the spelling of {name:?}"))?;
         }
     }
+    files.warn_of_size();
     let (id, file) = (authority.id(), files.authorities.display());
     print_line(&format!(
         "{file}: all certificates that the authority {id} has issued for {name:?} are revoked\n\
@@ -313,6 +315,12 @@ impl Issue {
 impl Files {
     fn open(&self) -> Result<Authority, Failure> {
         Authority::open(&path(&self.key)?, &path(&self.authorities)?).map_err(refused)
+    }
+
+    fn warn_of_size(&self) {
+        if let Some(warning) = size_warning(&text::path(&self.authorities)) {
+            warn(&warning);
+        }
     }
 
     /// The flags that differ from their defaults.

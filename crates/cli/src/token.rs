@@ -52,10 +52,11 @@ fn append(path: &Path, line: &str) -> io::Result<()> {
         return Err(expected("a file that others cannot read, with mode 0600 or 0640"));
     }
     let mut before = String::new();
-    (&file).take(FILE_BYTES_MAX).read_to_string(&mut before)?;
+    (&file).take(text::CREDENTIALS_BYTES_MAX).read_to_string(&mut before)?;
     let gap = if before.is_empty() || before.ends_with('\n') { "" } else { "\n" };
     let added = format!("{gap}{line}");
-    let after = text::read_from(before.as_bytes().chain(added.as_bytes()), FILE_BYTES_MAX)?;
+    let after =
+        text::read_from(before.as_bytes().chain(added.as_bytes()), text::CREDENTIALS_BYTES_MAX)?;
     Tokens::parse(&after).map_err(|what| expected(&what))?;
     if let Err(error) = file.write_all(added.as_bytes()).and_then(|()| file.sync_all()) {
         // Half a line would keep the agent from starting.
@@ -64,6 +65,3 @@ fn append(path: &Path, line: &str) -> io::Result<()> {
     }
     tidings_files::sync_name(path)
 }
-
-/// An agent refuses a larger file.
-const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -91,7 +91,7 @@ impl Report {
         self.notes.push(format!("{}: settings of an agent", file.display()));
         let refused = [(daemon.check_http)(&loaded).err(), keyring_fault(&loaded)];
         if let Ok(Some(warning)) = Tls::check(&loaded) {
-            self.warnings.push(warning.to_owned());
+            self.warnings.push(warning);
             self.slips += 1;
         }
 

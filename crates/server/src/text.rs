@@ -6,7 +6,10 @@ use std::io::{self, BufRead, Read};
 use std::path::{Path, PathBuf};
 
 /// The limit for files that people write. It stops a path such as `/dev/zero` or that of a database.
-pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
+pub const FILE_BYTES_MAX: u64 = 64 << 20;
+/// A larger file of tokens, of users or for TLS is refused. A system's bundle of all public
+/// authorities is about a quarter of this.
+pub const CREDENTIALS_BYTES_MAX: u64 = 1 << 20;
 
 /// Returns the text without a byte order mark, with `\n` at the ends of lines. Errors do not name
 /// the path and never quote the file, which may hold secrets.

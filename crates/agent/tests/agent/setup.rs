@@ -1,5 +1,7 @@
 //! The files of `tidings setup`. `tests/guides/production.py` runs a cluster with them.
 
+mod limits;
+mod tls;
 mod upkeep;
 
 use std::collections::BTreeMap;

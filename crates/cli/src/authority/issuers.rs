@@ -57,6 +57,7 @@ pub(super) fn delegate(flags: &Delegate) -> Result<(), Failure> {
     };
     let issuer = Issuer::of(&made.map_err(refused)?);
     prepare_for_host(&file)?;
+    flags.files.warn_of_size();
     if flags.json {
         return print_json(&to_json(&issuer)?);
     }
@@ -71,6 +72,7 @@ pub(super) fn delegate(flags: &Delegate) -> Result<(), Failure> {
 
 pub(super) fn revoke(name: &str, files: &Files) -> Result<(), Failure> {
     files.open()?.revoke_issuer(name).map_err(refused)?;
+    files.warn_of_size();
     let file = files.authorities.display();
     print_line(&format!(
         "{file}: the issuer {name:?} is revoked, with all certificates that it has signed\n\

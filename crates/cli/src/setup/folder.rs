@@ -42,6 +42,9 @@ pub(super) const LIST: &str = "authority/authorities.txt";
 pub(super) const SECRET: u32 = 0o640;
 pub(super) const PUBLIC: u32 = 0o644;
 
+/// Agents before 0.6 miss the keys beyond this size.
+const KEYRING_BYTES_MAX: u64 = 64 * 1024;
+
 /// It is locked, so that two commands do not lose each other's changes.
 pub(super) struct Folder {
     root: PathBuf,
@@ -213,8 +216,28 @@ pub(super) fn read_if_present(path: &Path) -> Result<Option<String>, Failure> {
 }
 
 pub(super) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
+    let most = bytes_max(path);
+    if text.len() as u64 > most {
+        return Err(failed(path)(format!(
+            "it would have {} bytes: expected at most {most}, so shorten it or the file that it is \
+             copied from, and try again",
+            text.len()
+        )));
+    }
+
     tidings_files::replace(path, text.as_bytes()).map_err(failed(path))?;
     set_mode(path, mode)
+}
+
+/// What every agent or command reads of such a file.
+fn bytes_max(path: &Path) -> u64 {
+    match path.file_name().and_then(|name| name.to_str()) {
+        Some(KEYRING | "wan-keyring") => KEYRING_BYTES_MAX,
+        Some(TLS_CA | CLIENT_CERT | "tls.pem" | "tokens" | "redis-users") => {
+            text::CREDENTIALS_BYTES_MAX
+        }
+        _ => text::FILE_BYTES_MAX,
+    }
 }
 
 pub(super) fn set_mode(path: &Path, mode: u32) -> Result<(), Failure> {

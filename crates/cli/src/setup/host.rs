@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use tidings::signatures::succession::size_warning;
 use tidings_server::failure::Failure;
 use toml::{Table, Value};
 
@@ -17,7 +18,7 @@ use super::merging::{self, Merged};
 use super::pool::Pool;
 use super::settings;
 use crate::progress::Progress;
-use crate::{print_line, table};
+use crate::{print_line, table, warn};
 
 /// What the files of the hosts follow from.
 #[derive(Clone, Copy)]
@@ -193,6 +194,9 @@ impl Sources<'_> {
 
 impl Changes {
     pub(super) fn print(&self, folder: &Folder) -> Result<(), Failure> {
+        if let Some(warning) = size_warning(&folder.path(LIST)) {
+            warn(&warning);
+        }
         if self.0.is_empty() {
             return Ok(());
         }

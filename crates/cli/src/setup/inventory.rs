@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tidings_proto::limits::NAME_BYTES_MAX;
+use tidings_server::api::consensus::PREFIXES_MAX;
 use tidings_server::config::is_datacenter;
 use tidings_server::text;
 
@@ -59,7 +60,9 @@ pub(super) enum Step {
     Drop,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, clap::ValueEnum)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum,
+)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Secret {
     Keyring,
@@ -132,6 +135,10 @@ impl Inventory {
                 return Err(format!("{address}: expected only IPv4 or only IPv6 addresses"));
             }
         }
+        let prefixes = BTreeSet::from_iter(&self.strong).len();
+        if prefixes > PREFIXES_MAX {
+            return Err(format!("{prefixes} strong prefixes: expected at most {PREFIXES_MAX}"));
+        }
         if !is_datacenter(self.site()) {
             return Err(format!("datacenter {:?}: expected a name such as east", self.site()));
         }
@@ -184,6 +191,16 @@ impl Inventory {
 impl Rotation {
     pub(super) fn has(&self, secret: Secret) -> bool {
         self.what.contains(&secret) || self.what.contains(&Secret::All)
+    }
+
+    /// Whether these are its secrets, in any order.
+    pub(super) fn replaces_just(&self, what: &[Secret]) -> bool {
+        BTreeSet::from_iter(what) == BTreeSet::from_iter(&self.what)
+    }
+
+    /// That of its step among all, from 0.
+    pub(super) fn place(&self) -> usize {
+        self.steps().iter().position(|step| *step == self.step).unwrap_or(0)
     }
 
     pub(super) fn steps(&self) -> &'static [Step] {

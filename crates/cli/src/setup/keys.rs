@@ -68,22 +68,28 @@ impl Folder {
         ))
     }
 
-    pub(super) fn create_tls(
-        &self,
-        certificate: &str,
-        key: &str,
-    ) -> Result<issuing::Authority, Failure> {
+    pub(super) fn create_tls(&self, certificate: &str, key: &str) -> Result<(), Failure> {
         let id = tidings_server::acl::new_id().map_err(failed(&self.path(key)))?;
         let made = issuing::Authority::new(&format!("Tidings {id}"), 20 * 365 * DAY);
         let made = made.map_err(Failure::Failed)?;
 
         self.write(key, &made.pair().key)?;
-        write(&self.path(certificate), &made.pair().certificate, PUBLIC).map(|()| made)
+        write(&self.path(certificate), &made.pair().certificate, PUBLIC)
     }
 
     pub(super) fn open_tls(&self) -> Result<issuing::Authority, Failure> {
         self.read_tls(TLS_CA, TLS_KEY)
             .map_err(|failure| Failure::Failed(format!("{failure}; {IF_LOST} tls-authority`")))
+    }
+
+    /// The authority that this step would bring in, if its files are there already.
+    pub(super) fn next_tls(&self, step: Step) -> Result<Option<issuing::Authority>, Failure> {
+        let is_waiting = match step {
+            Step::Add => self.has(NEXT_TLS_CA) || self.has(NEXT_TLS_KEY),
+            Step::Reissue => self.has(NEXT_TLS_KEY),
+            Step::Drop => false,
+        };
+        is_waiting.then(|| self.read_tls(NEXT_TLS_CA, NEXT_TLS_KEY)).transpose()
     }
 
     pub(super) fn rotate_keyring(&self, step: Step) -> Result<(), Failure> {
@@ -126,7 +132,12 @@ impl Folder {
                 }
                 self.rename(&new, &own)
             }),
-            Step::Drop => trust_only(&self.open_keys()?).map_err(refused),
+            Step::Drop => {
+                // Without its revocation, the next renewal would let such a host in again.
+                let revoked = inventory.hosts.iter().filter(|host| host.revoked);
+                let names = revoked.map(|host| host.name.as_str()).collect();
+                trust_only(&self.open_keys()?, &names).map_err(refused)
+            }
         }
     }
 
@@ -138,8 +149,6 @@ impl Folder {
                     self.create_tls(NEXT_TLS_CA, NEXT_TLS_KEY)?;
                 }
 
-                let trial = self.read_tls(NEXT_TLS_CA, NEXT_TLS_KEY)?.issue("trial", &[], DAY);
-                trial.map_err(failed(&self.path(NEXT_TLS_CA)))?;
                 write(&self.path(TLS_CA), &self.with_appended(TLS_CA, NEXT_TLS_CA)?, PUBLIC)
             }
             Step::Reissue => self.rename(NEXT_TLS_KEY, TLS_KEY),
@@ -196,8 +205,13 @@ impl Folder {
     }
 
     fn read_tls(&self, certificate: &str, key: &str) -> Result<issuing::Authority, Failure> {
-        issuing::Authority::from_pem(&self.read(certificate)?, &self.read(key)?)
-            .map_err(failed(&self.path(key)))
+        issuing::Authority::from_pem(&self.read(certificate)?, &self.read(key)?).map_err(|why| {
+            Failure::Failed(format!(
+                "{:?} with {:?}: {why}",
+                self.path(certificate),
+                self.path(key)
+            ))
+        })
     }
 
     fn add_key(&self, keyring: &str) -> Result<(), Failure> {

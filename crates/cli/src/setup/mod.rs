@@ -17,6 +17,7 @@ mod pool;
 
 mod certificates;
 mod host;
+mod tls;
 mod tokens;
 
 mod checking;
@@ -58,7 +59,7 @@ pub(crate) enum Setup {
     },
     /// Revoke hosts, and take them out of the files of all others.
     Remove(Remove),
-    /// Replace secrets or authorities, one step with each call, while the cluster goes on serving.
+    /// Replace secrets or authorities, step by step, while the cluster goes on serving.
     Rotate(Rotate),
 }
 
@@ -78,7 +79,7 @@ pub(crate) struct Remove {
 pub(crate) struct Rotate {
     /// The folder of `setup init`.
     folder: PathBuf,
-    /// What to replace. Leave it out to take the next step.
+    /// What to replace. Repeating it changes nothing; leave it out to take the next step.
     #[arg(value_name = "WHAT", value_delimiter = ',')]
     what: Vec<Secret>,
     /// Go on although some hosts lack the files of the last step, and will be shut out.

@@ -1,20 +1,22 @@
-//! `setup rotate`: replaces secrets and authorities. Each call checks that the hosts have taken the last
-//! step, and writes the files of the next one.
+//! `setup rotate`: replaces secrets and authorities. A call with WHAT takes the first step. A call without
+//! it checks that the hosts have taken the last step, and writes the files of the next one.
 
 use std::time::Duration;
 
+use clap::ValueEnum;
 use tidings_server::failure::Failure;
 
 use super::Rotate;
 use super::asking::{first_ready, voters};
-use super::certificates::{for_gossip, for_operator, for_tls};
+use super::certificates::for_gossip;
 use super::checking::{concerns_hosts, copies_of, dependents, outdated_hosts, strangers};
 use super::folder::{
-    DNS_TOKEN, ENV, Folder, METRICS_TOKEN, NEXT, OPERATOR_TOKEN, RECOVERY_TOKEN, REDIS_PASSWORD,
-    TLS_CA, create_folder, next, quoted,
+    DNS_TOKEN, ENV, Folder, HOSTS, METRICS_TOKEN, NEXT, OPERATOR_TOKEN, RECOVERY_TOKEN,
+    REDIS_PASSWORD, TLS_CA, create_folder, next, quoted,
 };
 use super::host::{Changes, Sources};
 use super::inventory::{Inventory, Rotation, Secret, Step};
+use super::tls::TlsCertificates;
 use super::tokens::{DNS, OPERATOR};
 use crate::{block_on, counted, plain, print_line, warn};
 
@@ -34,12 +36,23 @@ const PAUSE: Duration = Duration::from_millis(250);
 pub(super) fn run(flags: &Rotate) -> Result<(), Failure> {
     let (folder, mut inventory) = Folder::open(&flags.folder)?;
     let mut rotation = under_way(&inventory, &flags.what)?;
-    let place = rotation.steps().iter().position(|step| *step == rotation.step).unwrap_or(0);
-    let place = place + usize::from(rotation.is_written);
+    // A retried job may finish the first step, which it has begun itself, but must take no other.
+    if !flags.what.is_empty() && (rotation.is_written || rotation.step != Step::Add) {
+        return report_repetition(&folder, &rotation);
+    }
+
+    let place = rotation.place() + usize::from(rotation.is_written);
     let step = rotation.steps().get(place).copied();
 
     if step.is_some() && rotation.steps().contains(&Step::Reissue) {
         folder.check_online()?;
+    }
+    if let Some(step) = step.filter(|_| rotation.has(Secret::TlsAuthority))
+        && let Some(next) = folder.next_tls(step)?
+    {
+        // A rotation cannot be taken back, so it must not begin with an authority that is of no use.
+        TlsCertificates::issue(next, &folder, &inventory, inventory.members())?
+            .warn(&folder, &inventory);
     }
     // An interrupted step has passed its check, and has changed the files since.
     if !flags.force && (rotation.is_written || inventory.rotation.is_none()) {
@@ -79,7 +92,39 @@ pub(super) fn run(flags: &Rotate) -> Result<(), Failure> {
 
     print_line(&format!("Step {} of {}: {}", place + 1, rotation.steps().len(), title(step)))?;
     changes.print(&folder)?;
-    for task in tasks(&folder, &rotation) {
+    print_tasks(&folder, &rotation)
+}
+
+fn report_repetition(folder: &Folder, rotation: &Rotation) -> Result<(), Failure> {
+    // After a success, a script would deploy the files of half a step.
+    if !rotation.is_written {
+        return Err(Failure::Failed(format!(
+            "nothing was changed: this rotation was interrupted ({}); `tidings setup rotate {}` \
+             resumes there",
+            progress(rotation),
+            quoted(folder.root())
+        )));
+    }
+
+    print_line(&format!(
+        "Nothing was changed, because this rotation is under way ({}): {}\n\
+         next: unless you have done so, copy the files from {}/HOST to each host, and reload",
+        progress(rotation),
+        title(rotation.step),
+        quoted(&folder.path(HOSTS))
+    ))?;
+    print_tasks(folder, rotation)
+}
+
+/// Such as `keyring dns-token, at step 1 of 2`.
+fn progress(rotation: &Rotation) -> String {
+    let values = rotation.what.iter().filter_map(Secret::to_possible_value);
+    let names = Vec::from_iter(values.map(|value| value.get_name().to_owned()));
+    format!("{}, at step {} of {}", names.join(" "), rotation.place() + 1, rotation.steps().len())
+}
+
+fn print_tasks(folder: &Folder, rotation: &Rotation) -> Result<(), Failure> {
+    for task in tasks(folder, rotation) {
         print_line(&format!("then: {task}"))?;
     }
     print_line(&format!("then: run `tidings setup rotate {}`", quoted(folder.root())))
@@ -88,8 +133,13 @@ pub(super) fn run(flags: &Rotate) -> Result<(), Failure> {
 /// The rotation that this call continues or begins.
 fn under_way(inventory: &Inventory, what: &[Secret]) -> Result<Rotation, Failure> {
     let refusal = match &inventory.rotation {
-        Some(rotation) if what.is_empty() || rotation.what == what => return Ok(rotation.clone()),
-        Some(_) => "another rotation is under way: leave out WHAT to continue that one first",
+        Some(rotation) if what.is_empty() || rotation.replaces_just(what) => {
+            return Ok(rotation.clone());
+        }
+        Some(rotation) => &format!(
+            "another rotation is under way ({}): leave out WHAT to continue that one first",
+            progress(rotation)
+        ),
         None if what.is_empty() => {
             "no rotation is under way: expected WHAT, such as keyring or all"
         }
@@ -181,13 +231,15 @@ fn write_step(
     }
 
     let reissues = |secret| step == Step::Reissue && rotation.has(secret);
-    let tls = reissues(Secret::TlsAuthority).then(|| folder.open_tls()).transpose()?;
+    let issue =
+        || TlsCertificates::issue(folder.open_tls()?, folder, inventory, inventory.members());
+    let tls = reissues(Secret::TlsAuthority).then(issue).transpose()?;
     let nodes = reissues(Secret::Authority).then(|| folder.open_keys()).transpose()?;
     let latest = nodes.as_ref().map(|_| folder.latest_certificates(inventory)).transpose()?;
-    tls.iter().try_for_each(|tls| for_operator(tls, folder, inventory))?;
+    tls.iter().try_for_each(|tls| tls.write_for_operator(folder))?;
 
     Sources { folder, inventory, pool: None }.update_all(|host, files| {
-        tls.iter().try_for_each(|tls| for_tls(tls, (inventory, host), files))?;
+        tls.iter().try_for_each(|tls| tls.write_for(host, files))?;
         let Some((nodes, latest)) = nodes.as_ref().zip(latest.as_ref()) else { return Ok(()) };
 
         let unknown =

@@ -3,24 +3,24 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use tidings::signatures::{Authority, Role};
+use tidings::signatures::{Authority, Role, read_certificate};
 use tidings_server::failure::Failure;
 use tidings_server::text;
-use tidings_server::tls::issuing;
 
-use super::certificates::{for_gossip, for_operator, for_tls};
+use super::certificates::for_gossip;
 use super::files::Files;
 use super::folder::{
     AUTHORITY, DNS_TOKEN, Draft, Folder, HOSTS, INVENTORY, METRICS_TOKEN, OPERATOR_TOKEN,
-    RECOVERY_TOKEN, REDIS_PASSWORD, TLS_CA, TLS_KEY, WAN_RULES, failed, quoted,
+    RECOVERY_TOKEN, REDIS_PASSWORD, TLS_CA, TLS_KEY, WAN_RULES, failed, quoted, refused,
 };
 use super::host::Sources;
 use super::inventory::{Host, Inventory, VERSION, Wan};
 use super::pool::Pool;
+use super::tls::TlsCertificates;
 use super::{Add, Init, NewHosts, settings};
 use crate::flags::weakness;
 use crate::progress::Progress;
-use crate::{counted, print_line, table, warn};
+use crate::{counted, print_line, table, timestamp, warn};
 
 pub(super) fn init(flags: Init) -> Result<(), Failure> {
     let Init { folder, mut new, cluster, datacenter, voters, strong, ttl_days, days, recheck } =
@@ -57,10 +57,10 @@ pub(super) fn init(flags: Init) -> Result<(), Failure> {
         folder.create_secret(name)?;
     }
     folder.create_keys()?;
-    for_operator(&folder.create_tls(TLS_CA, TLS_KEY)?, &folder, &inventory)?;
+    folder.create_tls(TLS_CA, TLS_KEY)?;
 
     let sources = Sources { folder: &folder, inventory: &inventory, pool: pool.as_ref() };
-    write_hosts(sources, &new)?;
+    write_hosts(sources, &new)?.write_for_operator(&folder)?;
     sources.update_env(draft.target())?;
     save(&folder, &inventory, &new, pool)?;
     draft.finish()?;
@@ -145,7 +145,11 @@ pub(super) fn renew(path: &Path, names: &[String]) -> Result<(), Failure> {
         }
     }
 
-    for_operator(&tls, &folder, &inventory)?;
+    let renewed = || inventory.members().filter(|host| due.contains_key(&host.name));
+    let tls = TlsCertificates::issue(tls, &folder, &inventory, renewed())?;
+    tls.warn(&folder, &inventory);
+    tls.write_for_operator(&folder)?;
+
     let sources = Sources { folder: &folder, inventory: &inventory, pool: pool.as_ref() };
     let changes = sources.update_all(|host, files| match due.get(&host.name) {
         Some(earlier) => {
@@ -155,22 +159,34 @@ pub(super) fn renew(path: &Path, names: &[String]) -> Result<(), Failure> {
     })?;
     folder.save(&inventory)?;
 
-    let rows = inventory.members().filter(|host| due.contains_key(&host.name)).map(|host| {
-        let end = jiff::Timestamp::now() + inventory.lifetime(host);
-        vec![host.name.clone(), format!("{end:.0}"), quoted(&folder.of_host(host))]
+    let rows = renewed().map(|host| {
+        // The files are written, so a damaged certificate of the operator's must not hide them.
+        let end = expiry(&folder.of_host(host), &tls).unwrap_or_else(|failure| {
+            warn(&failure.to_string());
+            "unknown".to_owned()
+        });
+        vec![host.name.clone(), end, quoted(&folder.of_host(host))]
     });
     print_line(&table(&["HOST", "EXPIRES", "FOLDER"], rows.collect()))?;
     changes.print(&folder)
 }
 
+/// The earlier end of the two certificates in a host's folder.
+fn expiry(place: &Path, tls: &TlsCertificates) -> Result<String, Failure> {
+    let files = Files::open(place)?;
+    let node = read_certificate(&files.path("node.cert")).map_err(refused)?;
+    let node = jiff::Timestamp::try_from(node.expires).map_err(failed(place))?;
+    Ok(format!("{:.0}", node.min(timestamp(tls.expires_ms(&files)?))))
+}
+
 fn certify(
     Sources { inventory, pool, .. }: Sources<'_>,
-    (nodes, tls): (&Authority, &issuing::Authority),
+    (nodes, tls): (&Authority, &TlsCertificates),
     host: &Host,
     terms: (&[Role], &[String]),
     files: &mut Files,
 ) -> Result<(), Failure> {
-    for_tls(tls, (inventory, host), files)?;
+    tls.write_for(host, files)?;
     for_gossip(nodes, (inventory, host), terms, files)?;
     pool.filter(|_| host.gateway).map_or(Ok(()), |pool| pool.certify(inventory, host, files))
 }
@@ -221,9 +237,11 @@ fn save(
 }
 
 /// No folder appears before all are complete.
-fn write_hosts(sources: Sources<'_>, new: &NewHosts) -> Result<(), Failure> {
+fn write_hosts(sources: Sources<'_>, new: &NewHosts) -> Result<TlsCertificates, Failure> {
     let nodes = sources.folder.open_keys()?;
     let tls = sources.folder.open_tls()?;
+    let tls = TlsCertificates::issue(tls, sources.folder, sources.inventory, &new.hosts)?;
+    tls.warn(sources.folder, sources.inventory);
 
     let drafts = new.hosts.iter().map(|host| Draft::begin(&sources.folder.of_host(host)));
     let (drafts, mut progress) = (drafts.collect::<Result<Vec<_>, _>>()?, Progress::new());
@@ -233,7 +251,8 @@ fn write_hosts(sources: Sources<'_>, new: &NewHosts) -> Result<(), Failure> {
         sources.update(host, &mut files)?;
         certify(sources, (&nodes, &tls), host, (&[], &new.services), &mut files)?;
     }
-    drafts.into_iter().try_for_each(Draft::finish)
+    drafts.into_iter().try_for_each(Draft::finish)?;
+    Ok(tls)
 }
 
 fn print_hosts(parent: &Path, hosts: &[Host]) -> Result<(), Failure> {

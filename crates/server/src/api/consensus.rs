@@ -1,6 +1,7 @@
 //! The requests and answers of `/v1/tidings/consensus`.
 
 use serde::{Deserialize, Serialize};
+pub use tidings_consensus::limits::PREFIXES_MAX;
 
 /// Names the voter whose copy a salvaged backup is, percent-encoded.
 pub const SALVAGED_FROM: &str = "x-tidings-voter";

@@ -14,7 +14,6 @@ use super::{Loaded, Settings, existing_path};
 use crate::failure::Failure;
 
 const TOKEN_BYTES_MIN: usize = 12;
-const FILE_BYTES_MAX: u64 = 1 << 20;
 const LINE: &str = "\"read TOKEN\" or \"write TOKEN\"";
 
 /// What a token allows. Each includes those before it.
@@ -176,5 +175,5 @@ pub fn read_private(path: &Path, what: &str) -> Result<String, String> {
              and not 0{mode:03o}"
         ));
     }
-    crate::text::read_from(file, FILE_BYTES_MAX).map_err(unreadable)
+    crate::text::read_from(file, crate::text::CREDENTIALS_BYTES_MAX).map_err(unreadable)
 }

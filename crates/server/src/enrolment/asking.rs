@@ -142,7 +142,7 @@ pub(super) fn read_token(file: Option<&Path>) -> Result<HeaderValue, String> {
 }
 
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
-/// As much as a file of authorities may have.
+/// An issuer leaves out the revocations that would make its answer longer.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// The characters of an issuer's reason that are reported.
 const REASON_MAX: usize = 400;

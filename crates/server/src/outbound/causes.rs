@@ -12,6 +12,11 @@ pub(crate) fn explain(error: io::Error) -> io::Error {
     }
 }
 
+/// The likely cause of a refusal, or else the error itself.
+pub(crate) fn in_words(error: &Error) -> String {
+    likely_cause(error).map_or_else(|| error.to_string(), str::to_owned)
+}
+
 /// A fault of a certificate for which rustls has no name of its own.
 pub(crate) fn of_certificate(error: &Error) -> Option<&webpki::Error> {
     let Error::InvalidCertificate(CertificateError::Other(cause)) = error else { return None };
@@ -31,7 +36,8 @@ fn likely_cause(error: &Error) -> Option<&'static str> {
             "a signature is from another key, or from an RSA key of fewer than 2,048 bits"
         }
         Error::InvalidCertificate(CertificateError::InvalidPurpose) => {
-            "the certificate is for another purpose: expected clientAuth for a client"
+            "the certificate or its authority is for another purpose: expected clientAuth for a \
+             client, and serverAuth for a server"
         }
         Error::InvalidCertificate(CertificateError::UnhandledCriticalExtension) => CRITICAL,
         _ => match of_certificate(error)? {
@@ -47,6 +53,13 @@ fn likely_cause(error: &Error) -> Option<&'static str> {
             webpki::Error::CaUsedAsEndEntity => {
                 "the certificate is marked as an authority: expected that tls_ca_file has this \
                  very certificate"
+            }
+            webpki::Error::EndEntityUsedAsCa => {
+                "a certificate is signed by one that is no authority: expected a signer with \
+                 CA:TRUE and keyCertSign"
+            }
+            webpki::Error::PathLenConstraintViolated => {
+                "the chain is longer than an authority allows: expected one within its pathlen"
             }
             _ => return None,
         },

@@ -1,6 +1,8 @@
 //! Connections to the servers of others, with or without TLS, and one HTTP request on each.
 
 #[cfg(feature = "tls")]
+pub(crate) mod anchors;
+#[cfg(feature = "tls")]
 pub(crate) mod causes;
 mod client;
 #[cfg(feature = "tls")]
@@ -9,6 +11,8 @@ pub(crate) mod pem;
 pub mod resp;
 #[cfg_attr(not(feature = "tls"), path = "without_tls.rs")]
 mod tls;
+#[cfg(feature = "tls")]
+pub(crate) mod x509;
 
 use std::io;
 
@@ -52,6 +56,11 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
+/// Opens a plain connection to `HOST:PORT`.
+pub async fn dial(addr: &str) -> io::Result<TcpStream> {
+    TcpStream::connect(&tidings::threads::resolve(addr).await?[..]).await
+}
+
 /// Connects to `HOST:PORT`. With TLS, it offers these application protocols.
 pub(crate) async fn connect(
     addr: &str,
@@ -59,7 +68,7 @@ pub(crate) async fn connect(
     protocols: &[&str],
 ) -> io::Result<Box<dyn Stream>> {
     let named = |error: io::Error| io::Error::new(error.kind(), format!("{addr}: {error}"));
-    let stream = TcpStream::connect(addr).await.map_err(named)?;
+    let stream = dial(addr).await.map_err(named)?;
     let Some(tls) = tls else { return Ok(Box::new(stream)) };
     Ok(Box::new(handshake(stream, addr, tls, protocols).await.map_err(named)?))
 }

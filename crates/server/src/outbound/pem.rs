@@ -34,11 +34,7 @@ impl PemFile<'_> {
     /// This chain of certificates, with the key of the first one.
     pub(crate) fn with_key(self, key: PemFile<'_>) -> Result<CertifiedKey, String> {
         let chain = self.certificates()?;
-        let signer = any_supported_type(&key.key()?).map_err(|_| {
-            key.fault(
-                "expected a key for RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519",
-            )
-        })?;
+        let signer = any_supported_type(&key.key()?).map_err(|_| key.fault(KEY_EXPECTED))?;
         let pair = CertifiedKey::new(chain, signer);
         match pair.keys_match() {
             Ok(()) => Ok(pair),
@@ -57,19 +53,11 @@ impl PemFile<'_> {
     }
 
     fn certificates(self) -> Result<Vec<CertificateDer<'static>>, String> {
-        let read: Result<Vec<_>, _> =
-            CertificateDer::pem_slice_iter(self.text()?.as_bytes()).collect();
-        let found = read.ok().filter(|certificates| !certificates.is_empty());
-        found.ok_or_else(|| self.fault("expected whole certificates in PEM format"))
+        certificates(&self.text()?).map_err(|why| self.fault(why))
     }
 
     fn key(self) -> Result<PrivateKeyDer<'static>, String> {
-        let text = self.text()?;
-        if text.contains("BEGIN ENCRYPTED") || text.contains(",ENCRYPTED") {
-            return Err(self.fault("expected a key without a password: `openssl pkey` removes it"));
-        }
-        PrivateKeyDer::from_pem_slice(text.as_bytes())
-            .map_err(|_| self.fault("expected a whole private key in PEM format"))
+        key(&self.text()?).map_err(|why| self.fault(why))
     }
 
     fn text(self) -> Result<String, String> {
@@ -79,12 +67,31 @@ impl PemFile<'_> {
             return Err(self.fault("expected a regular file"));
         }
         let file = File::open(self.path).map_err(unreadable)?;
-        let text = text::read_from(file, FILE_BYTES_MAX).map_err(unreadable)?;
-        // The parser would skip a section that is indented, or that `cat` has put behind another.
-        let text = text.replace("----------", "-----\n-----");
-        Ok(text.lines().flat_map(|line| [text::trim(line), "\n"]).collect())
+        text::read_from(file, text::CREDENTIALS_BYTES_MAX).map_err(unreadable)
     }
 }
 
-/// A system's bundle of all public authorities is about a quarter of this.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+/// At least one. Sections of other kinds are skipped.
+pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, &'static str> {
+    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(tidied(text).as_bytes()).collect();
+    let found = read.ok().filter(|certificates| !certificates.is_empty());
+    found.ok_or("expected whole certificates in PEM format")
+}
+
+/// The first one. Sections of other kinds, such as `EC PARAMETERS`, are skipped.
+pub(crate) fn key(text: &str) -> Result<PrivateKeyDer<'static>, &'static str> {
+    if text.contains("BEGIN ENCRYPTED") || text.contains(",ENCRYPTED") {
+        return Err("expected a key without a password: `openssl pkey` removes it");
+    }
+    PrivateKeyDer::from_pem_slice(tidied(text).as_bytes())
+        .map_err(|_| "expected a whole private key in PEM format")
+}
+
+/// The parser would skip a section that is indented, or that `cat` has put behind another.
+fn tidied(text: &str) -> String {
+    let text = text.replace("----------", "-----\n-----");
+    text.lines().flat_map(|line| [text::trim(line), "\n"]).collect()
+}
+
+pub(crate) const KEY_EXPECTED: &str =
+    "expected a key for RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519";

@@ -11,18 +11,17 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
-use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
+use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
-use tokio_rustls::rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme, crypto};
 
+use super::anchors::Anchors;
 use super::causes::{explain, of_certificate};
-use super::pem::PemFile;
+use super::pem::{self, PemFile};
+use super::x509::Purpose;
 use super::{Trust, Verification};
 
 /// Starts TLS on a connection to `addr`, and offers these application protocols (ALPN). No session
@@ -108,7 +107,7 @@ pub fn check_authorities(pem: &str) -> io::Result<()> {
 }
 
 fn authorities(pem: &str) -> io::Result<Trusted> {
-    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>();
+    let certificates = pem::certificates(pem);
     let trusted = certificates.ok().and_then(|certificates| Trusted::new(certificates).ok());
     trusted.ok_or_else(|| io::Error::other("expected certificates in PEM format"))
 }
@@ -123,51 +122,42 @@ async fn trusted() -> io::Result<Arc<Trusted>> {
     ROOTS.get_or_try_init(read).await.cloned()
 }
 
-/// Accepts a server whose certificate is signed by a trusted one, or is itself trusted.
+/// Accepts a server whose certificate is from a trusted authority, or is itself trusted.
 #[derive(Debug)]
 struct Trusted {
-    chains: Arc<WebPkiServerVerifier>,
-    certificates: Vec<CertificateDer<'static>>,
+    anchors: Anchors,
 }
 
 impl Trusted {
     fn new(certificates: Vec<CertificateDer<'static>>) -> io::Result<Trusted> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates.iter().cloned());
-        if roots.is_empty() {
+        let anchors = Anchors::new(certificates);
+        if anchors.store.is_empty() {
             let expected = "the package ca-certificates, SSL_CERT_FILE or TLSSkipVerify";
             return Err(io::Error::other(format!("no root certificates: expected {expected}")));
         }
-        let provider = Arc::new(default_provider());
-        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
-        let chains = chains.build().map_err(io::Error::other)?;
-        Ok(Trusted { chains, certificates })
+        Ok(Trusted { anchors })
     }
 }
 
 impl ServerCertVerifier for Trusted {
-    /// OpenSSL marks a self-signed certificate as an authority, which rustls refuses for a server.
-    /// It has checked the dates by then, so the name is what is left to check.
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
+        _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.chains.verify_server_cert(own, intermediates, name, ocsp, now) {
-            Err(error) if of_certificate(&error) == Some(&webpki::Error::CaUsedAsEndEntity) => {
-                if !self.certificates.iter().any(|trusted| **trusted == **own) {
-                    let expected = "it in SSL_CERT_FILE or among those of the system";
-                    let text = format!("the certificate is its own authority: expected {expected}");
-                    return Err(Error::General(text));
-                }
-                verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
-                Ok(ServerCertVerified::assertion())
+        self.anchors.verify(own, intermediates, Purpose::Server, now).map_err(|error| {
+            if of_certificate(&error) != Some(&webpki::Error::CaUsedAsEndEntity) {
+                return error;
             }
-            result => result,
-        }
+            let expected = "it in SSL_CERT_FILE or among those of the system";
+            Error::General(format!("the certificate is its own authority: expected {expected}"))
+        })?;
+
+        verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -176,7 +166,7 @@ impl ServerCertVerifier for Trusted {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls12_signature(message, certificate, signature)
+        crypto::verify_tls12_signature(message, certificate, signature, &self.anchors.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -185,11 +175,11 @@ impl ServerCertVerifier for Trusted {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls13_signature(message, certificate, signature)
+        crypto::verify_tls13_signature(message, certificate, signature, &self.anchors.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chains.supported_verify_schemes()
+        self.anchors.algorithms.supported_schemes()
     }
 }
 
@@ -236,6 +226,8 @@ impl ServerCertVerifier for AnyServer {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use tokio_rustls::rustls::pki_types::pem::PemObject;
 
     use super::*;
 

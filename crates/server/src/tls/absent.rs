@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::net::TcpStream;
 
-use super::Stream;
+use super::{Expiry, Stream};
 use crate::config::access::{BUILD_EXPECTED, TlsSettings};
 
 pub(super) struct Credentials {
@@ -14,6 +14,8 @@ pub(super) struct Credentials {
     pub(super) begins_ms: u64,
     pub(super) expires_ms: u64,
     pub(super) has_names: bool,
+    pub(super) chain_expiry: Expiry,
+    pub(super) objection: Option<String>,
 }
 
 impl Credentials {

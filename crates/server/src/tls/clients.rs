@@ -1,48 +1,42 @@
 //! Decides which certificates of clients are accepted.
 
-use std::sync::Arc;
-
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use tokio_rustls::rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+    DigitallySignedStruct, DistinguishedName, Error, SignatureScheme, crypto,
 };
 
-use super::x509::Certificate;
-use crate::outbound::causes::of_certificate;
+use crate::outbound::anchors::Anchors;
+use crate::outbound::x509::Purpose;
 
-/// Accepts a client whose certificate is signed by a trusted one, or is itself trusted.
+/// Accepts a client whose certificate is from a trusted authority, or is itself trusted.
 #[derive(Debug)]
 pub(super) struct TrustedClients {
-    pub(super) chains: Arc<dyn ClientCertVerifier>,
-    pub(super) certificates: Vec<CertificateDer<'static>>,
+    anchors: Anchors,
+    subjects: Vec<DistinguishedName>,
+}
+
+impl TrustedClients {
+    pub(super) fn new(certificates: Vec<CertificateDer<'static>>) -> TrustedClients {
+        let anchors = Anchors::new(certificates);
+        TrustedClients { subjects: anchors.store.subjects(), anchors }
+    }
 }
 
 impl ClientCertVerifier for TrustedClients {
-    /// OpenSSL marks a self-signed certificate as an authority, which rustls refuses for a client.
-    /// It has checked the dates by then, so the purpose is what is left to check.
     fn verify_client_cert(
         &self,
         own: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.chains.verify_client_cert(own, intermediates, now).or_else(|error| {
-            let is_authority = of_certificate(&error) == Some(&webpki::Error::CaUsedAsEndEntity);
-            if !is_authority || !self.certificates.iter().any(|trusted| **trusted == **own) {
-                return Err(error);
-            }
-
-            match Certificate::parse(own).map_err(Error::General)?.is_for_clients() {
-                true => Ok(ClientCertVerified::assertion()),
-                false => Err(CertificateError::InvalidPurpose.into()),
-            }
-        })
+        self.anchors.verify(own, intermediates, Purpose::Client, now)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.chains.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_tls12_signature(
@@ -51,7 +45,7 @@ impl ClientCertVerifier for TrustedClients {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls12_signature(message, certificate, signature)
+        crypto::verify_tls12_signature(message, certificate, signature, &self.anchors.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -60,11 +54,11 @@ impl ClientCertVerifier for TrustedClients {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls13_signature(message, certificate, signature)
+        crypto::verify_tls13_signature(message, certificate, signature, &self.anchors.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chains.supported_verify_schemes()
+        self.anchors.algorithms.supported_schemes()
     }
 }
 
@@ -72,9 +66,6 @@ impl ClientCertVerifier for TrustedClients {
 mod tests {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
     use rcgen::{BasicConstraints, CertificateParams, CustomExtension, IsCa, KeyPair};
-    use tokio_rustls::rustls::RootCertStore;
-    use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
-    use tokio_rustls::rustls::server::WebPkiClientVerifier;
 
     use super::*;
     use crate::outbound::causes::explain;
@@ -87,13 +78,7 @@ mod tests {
     }
 
     fn verdict(own: &CertificateDer<'static>, trusted: &CertificateDer<'static>) -> String {
-        let mut roots = RootCertStore::empty();
-        roots.add(trusted.clone()).unwrap();
-        let chains =
-            WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into());
-        let clients =
-            TrustedClients { chains: chains.build().unwrap(), certificates: vec![trusted.clone()] };
-
+        let clients = TrustedClients::new(vec![trusted.clone()]);
         match clients.verify_client_cert(own, &[], UnixTime::now()) {
             Ok(_) => "accepted".to_owned(),
             Err(error) => explain(std::io::Error::other(error)).to_string(),

@@ -4,19 +4,20 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 
+use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::server::{
-    NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier,
-};
+use tokio_rustls::rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
+use super::Expiry;
+use super::chain::Chain;
 use super::clients::TrustedClients;
-use super::x509::Certificate;
 use crate::config::access::TlsSettings;
+use crate::os;
 use crate::outbound::pem::PemFile;
+use crate::outbound::x509::Purpose;
 
 pub(super) struct Credentials {
     pub(super) config: Arc<ServerConfig>,
@@ -25,6 +26,8 @@ pub(super) struct Credentials {
     pub(super) begins_ms: u64,
     pub(super) expires_ms: u64,
     pub(super) has_names: bool,
+    pub(super) chain_expiry: Expiry,
+    pub(super) objection: Option<String>,
     pub(super) authorities: Vec<CertificateDer<'static>>,
 }
 
@@ -33,13 +36,14 @@ impl Credentials {
         let certificates = file("tls_cert_file", settings.cert_file.as_deref())?;
         let pair = certificates.with_key(file("tls_key_file", settings.key_file.as_deref())?)?;
         let chain = pair.cert.clone();
-        let parsed: Result<Vec<_>, _> = chain.iter().map(|der| Certificate::parse(der)).collect();
-        let own = &parsed.map_err(|it| certificates.fault(&it))?[0];
-        let (begins_ms, expires_ms) = own.dates_ms();
         let authorities = match settings.verify_clients || settings.ca_file.is_some() {
             true => file("tls_ca_file", settings.ca_file.as_deref())?.authorities()?,
             false => Vec::new(),
         };
+
+        let whole = Chain::of(&chain, &authorities).map_err(|why| certificates.fault(&why))?;
+        let (begins_ms, expires_ms) = whole.own().dates_ms();
+
         let config = configure(pair, settings.verify_clients.then_some(&authorities[..]));
         let config = Arc::new(config.map_err(|error| format!("tls: {error}"))?);
         Ok(Credentials {
@@ -47,7 +51,9 @@ impl Credentials {
             chain,
             begins_ms,
             expires_ms,
-            has_names: own.has_names(),
+            has_names: whole.own().has_names(),
+            chain_expiry: whole.expiry(),
+            objection: whole.objection(Purpose::Server, os::unix_ms().max(begins_ms)),
             authorities,
         })
     }
@@ -64,16 +70,13 @@ fn configure(
     pair: CertifiedKey,
     authorities_of_clients: Option<&[CertificateDer<'static>]>,
 ) -> Result<ServerConfig, Box<dyn Error>> {
-    let (provider, pair) = (Arc::new(default_provider()), Arc::new(SingleCertAndKey::from(pair)));
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+    let pair = Arc::new(SingleCertAndKey::from(pair));
+    let builder = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()?;
     let Some(authorities) = authorities_of_clients else {
         return Ok(builder.with_no_client_auth().with_cert_resolver(pair));
     };
-    let mut roots = RootCertStore::empty();
-    authorities.iter().try_for_each(|authority| roots.add(authority.clone()))?;
-    let chains = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build()?;
-    let verifier = Arc::new(TrustedClients { chains, certificates: authorities.to_vec() });
+    let verifier = Arc::new(TrustedClients::new(authorities.to_vec()));
     let mut config = builder.with_client_cert_verifier(verifier).with_cert_resolver(pair);
     // A client that resumes a session shows no certificate, so it could outlast the expiry.
     config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -20,9 +20,9 @@ use tokio_rustls::server::TlsStream;
 use tokio_rustls::{FallibleAccept, TlsAcceptor};
 
 use super::credentials::Credentials;
-use super::x509::Certificate;
 use super::{Secured, Stream};
 use crate::outbound;
+use crate::outbound::x509::Certificate;
 
 pub(super) struct Handshakes {
     thread: Handle,

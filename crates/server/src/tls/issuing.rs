@@ -10,10 +10,14 @@ use rcgen::{
     KeyPair, PKCS_ECDSA_P256_SHA256,
 };
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
 
-use super::x509::Certificate;
+use super::chain::{Chain, Link};
+use super::{Expiry, NOTICE_MS_MAX};
 use crate::os;
+use crate::outbound::anchors::{Anchors, unix_time};
+use crate::outbound::causes::in_words;
+use crate::outbound::pem;
+use crate::outbound::x509::Purpose;
 
 /// A certificate and its private key, in PEM format.
 #[derive(Clone)]
@@ -22,10 +26,19 @@ pub struct Pair {
     pub key: String,
 }
 
+/// The certificate of a server, which clients accept.
+pub struct Verified {
+    pub pair: Pair,
+    /// The names that its authority may not certify.
+    pub omitted: Vec<String>,
+}
+
 pub struct Authority {
     pair: Pair,
     issuer: Issuer<'static, KeyPair>,
-    own: Certificate,
+    chain: Chain,
+    /// All certificates of its file.
+    trusted: Vec<CertificateDer<'static>>,
     /// In PEM format. Clients that trust only the root need them.
     intermediates: String,
 }
@@ -41,49 +54,114 @@ impl Authority {
     /// Reads any authority. Beside the certificate of the key, there may be those of others.
     pub fn from_pem(certificates: &str, key: &str) -> Result<Authority, String> {
         let pair = Pair { certificate: certificates.to_owned(), key: key.to_owned() };
-        let key = KeyPair::from_pem(key)
-            .map_err(|_| "expected a private key in PEM format, without a passphrase")?;
-
-        let mut all = parse_all(certificates)?;
-        let place = all.iter().position(|(parsed, _)| parsed.public_key() == key.public_key_raw());
-        let place = place.ok_or("expected the key of the authority's certificate")?;
-
-        let parent = |(child, _): &&(Certificate, _)| {
-            all.iter().find(|(other, _)| child.is_issued_by(other))
-        };
-        let chain = std::iter::successors(all.get(place), parent).take(all.len());
-        let intermediates = chain.take_while(|(parsed, _)| !parsed.is_issued_by(parsed));
-        let intermediates = intermediates.map(|(_, text)| text.as_str()).collect();
-
-        let (own, _) = all.swap_remove(place);
-        if !own.may_issue() {
-            return Err("expected the certificate of an authority, with CA:TRUE".to_owned());
+        let key = KeyPair::try_from(&pem::key(key)?).map_err(|_| pem::KEY_EXPECTED)?;
+        if certificates.contains("PRIVATE KEY-----") {
+            return Err("expected no key among the certificates, which all hosts get".to_owned());
         }
+
+        let trusted = pem::certificates(certificates)?;
+        let mut others = Link::parse_all(&trusted)?;
+        let own = Link::take_best(&mut others, |other| other.public_key() == key.public_key_raw());
+        let chain =
+            Chain::above(own.ok_or("expected the key of the authority's certificate")?, others);
+        if !chain.own().may_issue() {
+            return Err("expected an authority, with CA:TRUE and keyCertSign".to_owned());
+        }
+
+        let intermediates = chain.0.iter().filter(|link| !link.parsed.is_issued_by(&link.parsed));
+        let intermediates = intermediates.map(|link| to_pem(&link.der)).collect();
 
         let mut params = CertificateParams::default();
         params.key_identifier_method =
-            KeyIdMethod::PreSpecified(own.key_identifier().unwrap_or_default());
-        Ok(Authority { pair, issuer: Issuer::new(params, key), own, intermediates })
+            KeyIdMethod::PreSpecified(chain.own().key_identifier().unwrap_or_default());
+        Ok(Authority { pair, issuer: Issuer::new(params, key), chain, trusted, intermediates })
     }
 
     pub fn pair(&self) -> &Pair {
         &self.pair
     }
 
+    /// The earliest end in its chain.
+    pub fn expires_ms(&self) -> u64 {
+        self.chain.expiry().at_ms
+    }
+
+    /// Whether it ends within this time, or within the notice that agents give.
+    pub fn ends_within(&self, lifetime: Duration) -> bool {
+        self.expires_ms() <= os::unix_ms() + (lifetime.as_millis() as u64).max(NOTICE_MS_MAX)
+    }
+
+    /// Makes a certificate for the server at `address`, with those of the `names` that this authority
+    /// may certify. It fails unless clients accept the result.
+    pub fn issue_for_server(
+        &self,
+        name: &str,
+        address: &str,
+        names: &[&str],
+        lifetime: Duration,
+    ) -> Result<Verified, String> {
+        let attempt = |subject: &str, names: &[&str]| {
+            let pair = self.issue(subject, &[names, &[address]].concat(), lifetime)?;
+            self.verify(&pair, Purpose::Server).map(|()| pair)
+        };
+        if let Ok(pair) = attempt(name, names) {
+            return Ok(Verified { pair, omitted: Vec::new() });
+        }
+
+        // Asking the verifier saves a second implementation of name constraints.
+        let (permitted, omitted): (Vec<&str>, Vec<&str>) =
+            names.iter().partition(|other| attempt(name, &[other]).is_ok());
+
+        // OpenSSL also applies the constraints to a common name that looks like a domain.
+        let subject =
+            if omitted.contains(&name) { name.replace('.', " ") } else { name.to_owned() };
+        let pair = attempt(&subject, &permitted)?;
+        Ok(Verified { pair, omitted: omitted.into_iter().map(str::to_owned).collect() })
+    }
+
+    /// Fails if an agent with `tls_verify_clients` would refuse this certificate.
+    pub fn verify_client(&self, pair: &Pair) -> Result<(), String> {
+        self.verify(pair, Purpose::Client)
+    }
+
+    /// The end of a certificate in PEM format, which may be from another authority in the same file.
+    pub fn expiry_of(&self, certificate: &str) -> Result<Expiry, String> {
+        Ok(Chain::of(&pem::certificates(certificate)?, &self.trusted)?.expiry())
+    }
+
     /// Makes a certificate for a client, which is also good for a server at `hosts`: DNS names or
     /// IP addresses. It ends no later than the authority, so that its expiry is the one that counts.
     pub fn issue(&self, name: &str, hosts: &[&str], lifetime: Duration) -> Result<Pair, String> {
-        let left_ms = self.own.dates_ms().1.checked_sub(os::unix_ms());
-        let left = Duration::from_millis(left_ms.ok_or("the authority for TLS has expired")?);
-        let (mut params, key) = (params(name, hosts, lifetime.min(left))?, new_key()?);
+        if self.expires_ms() < os::unix_ms() {
+            return Err("the authority for TLS has expired".to_owned());
+        }
+
+        let end = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(self.expires_ms());
+        let (mut params, key) = (params(name, hosts, lifetime)?, new_key()?);
+        params.not_after = params.not_after.min(end);
         params.is_ca = IsCa::ExplicitNoCa;
-        params.use_authority_key_identifier_extension = self.own.key_identifier().is_some();
+        params.use_authority_key_identifier_extension = self.chain.own().key_identifier().is_some();
         params.key_usages = vec![DigitalSignature];
         params.extended_key_usages = vec![ClientAuth];
         params.extended_key_usages.extend((!hosts.is_empty()).then_some(ServerAuth));
         let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?;
-        let certificate = self.own.adopt(certificate.der(), self.issuer.key()).map_err(failed)?;
-        Ok(Pair { certificate: pem(&certificate) + &self.intermediates, key: key.serialize_pem() })
+        let certificate =
+            self.chain.own().adopt(certificate.der(), self.issuer.key()).map_err(failed)?;
+        Ok(Pair {
+            certificate: to_pem(&certificate) + &self.intermediates,
+            key: key.serialize_pem(),
+        })
+    }
+
+    /// Commands trust all certificates of the file, and other clients only the root.
+    fn verify(&self, pair: &Pair, purpose: Purpose) -> Result<(), String> {
+        let shown = pem::certificates(&pair.certificate)?;
+        let now_ms = os::unix_ms();
+
+        Anchors::new(self.trusted.clone())
+            .verify(&shown[0], &shown[1..], purpose, unix_time(now_ms))
+            .map_err(|error| in_words(&error))?;
+        Chain::of(&shown, &self.trusted)?.objection(purpose, now_ms).map_or(Ok(()), Err)
     }
 }
 
@@ -106,30 +184,20 @@ fn new_key() -> Result<KeyPair, String> {
 
 /// Those of the `trusted` certificates that a server's `chain` leads to. All are in PEM format.
 pub fn needed_by(chain: &str, trusted: &str) -> Result<Vec<String>, String> {
-    let mut others = parse_all(trusted)?;
-    let mut children = parse_all(chain)?;
+    let mut others = Link::parse_all(&pem::certificates(trusted)?)?;
+    let mut children = Link::parse_all(&pem::certificates(chain)?)?;
     let mut needed = Vec::new();
 
-    while let Some((child, _)) = children.pop() {
-        for parent in others.extract_if(.., |(other, _)| child.is_issued_by(other)) {
-            needed.push(parent.1.clone());
+    while let Some(child) = children.pop() {
+        for parent in others.extract_if(.., |other| child.parsed.is_issued_by(&other.parsed)) {
+            needed.push(to_pem(&parent.der));
             children.push(parent);
         }
     }
     Ok(needed)
 }
 
-/// Each with its own text.
-fn parse_all(certificates: &str) -> Result<Vec<(Certificate, String)>, String> {
-    let mut all = Vec::new();
-    for der in CertificateDer::pem_slice_iter(certificates.as_bytes()) {
-        let der = der.map_err(|_| "expected a certificate in PEM format")?;
-        all.push((Certificate::parse(&der)?, pem(&der)));
-    }
-    Ok(all)
-}
-
-fn pem(der: &[u8]) -> String {
+fn to_pem(der: &[u8]) -> String {
     let lines = der.chunks(48).map(|line| BASE64_STANDARD.encode(line) + "\n");
     format!("-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n", String::from_iter(lines))
 }

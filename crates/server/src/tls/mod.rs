@@ -4,11 +4,14 @@
 //! |---|---|
 //! | `listeners` | Accepts connections on a plain port and a TLS port, and gives each as a `stream`. |
 //! | `handshakes` | Runs the handshakes of rustls within limits. |
-//! | `credentials` | Reads the files, with `x509` for dates and subjects. |
+//! | `credentials` | Reads the files. |
+//! | `chain` | Finds when clients will refuse a certificate, and why. |
 //! | `issuing` | Makes an authority and its certificates. |
 
 #[cfg(not(feature = "tls"))]
 mod absent;
+#[cfg(feature = "tls")]
+mod chain;
 #[cfg(feature = "tls")]
 mod clients;
 #[cfg(feature = "tls")]
@@ -19,8 +22,6 @@ mod handshakes;
 pub mod issuing;
 mod listeners;
 mod stream;
-#[cfg(feature = "tls")]
-mod x509;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -47,7 +48,11 @@ pub struct Tls(Option<Arc<Shared>>);
 #[derive(Clone, Debug, PartialEq)]
 pub struct Health {
     pub begins_ms: u64,
+    /// Its own end, or that of an authority if that is earlier.
     pub expires_ms: u64,
+    pub ending: Ending,
+    /// What its own chain forbids, so that clients refuse it.
+    pub objection: Option<String>,
     /// Whether it has a `subjectAltName`.
     pub has_names: bool,
     /// Why the files that were read last are not in use.
@@ -55,10 +60,30 @@ pub struct Health {
     pub failed_handshakes: u64,
 }
 
+/// The earliest end in the chain of a certificate.
+#[derive(Clone, Copy)]
+pub struct Expiry {
+    pub at_ms: u64,
+    pub of: Ending,
+}
+
+/// What has to be replaced before a certificate stops working.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub enum Ending {
+    #[default]
+    Certificate,
+    /// A renewal by the same authority would gain no time.
+    Authority,
+}
+
 impl Health {
-    /// Whether a fifth of its life or less is left, and at most 30 days.
+    /// Whether at most 30 days are left. If a renewal helps, it waits for the last fifth of the life.
     pub fn expires_soon(&self, now_ms: u64) -> bool {
-        self.expires_ms.saturating_sub(now_ms) <= (self.life_ms() / 5).min(NOTICE_MS_MAX)
+        let notice_ms = match self.ending {
+            Ending::Certificate => (self.life_ms() / 5).min(NOTICE_MS_MAX),
+            Ending::Authority => NOTICE_MS_MAX,
+        };
+        self.expires_ms.saturating_sub(now_ms) <= notice_ms
     }
 
     pub fn is_early(&self, now_ms: u64) -> bool {
@@ -86,8 +111,9 @@ impl Tls {
         Ok(Tls(Some(Arc::new(Shared { state: Mutex::new(state), handshakes }))))
     }
 
-    /// Fails if [`Tls::load`] would. Otherwise it returns a warning if clients would refuse the names.
-    pub fn check(loaded: &Loaded) -> Result<Option<&'static str>, Failure> {
+    /// Fails if [`Tls::load`] would. Otherwise it returns a warning if clients would refuse the
+    /// certificate.
+    pub fn check(loaded: &Loaded) -> Result<Option<String>, Failure> {
         if loaded.settings.tls_ports().next().is_none() {
             return Ok(None);
         }
@@ -95,7 +121,9 @@ impl Tls {
         let credentials = Credentials::read(&loaded.settings.tls).map_err(Failure::Misuse)?;
         let warning =
             "tls_cert_file: the certificate has no subjectAltName, so most clients refuse it";
-        Ok((!credentials.has_names).then_some(warning))
+        let objection =
+            credentials.objection.map(|why| format!("tls_cert_file: clients refuse it: {why}"));
+        Ok(objection.or((!credentials.has_names).then(|| warning.to_owned())))
     }
 
     /// Fails if clients refuse the certificate in use for its dates.
@@ -159,7 +187,9 @@ impl Tls {
         let state = self.0.as_ref()?.state();
         Some(Health {
             begins_ms: state.credentials.begins_ms,
-            expires_ms: state.credentials.expires_ms,
+            expires_ms: state.credentials.chain_expiry.at_ms,
+            ending: state.credentials.chain_expiry.of,
+            objection: state.credentials.objection.clone(),
             has_names: state.credentials.has_names,
             refused: state.refused.clone(),
             failed_handshakes: state.failures,

@@ -7,6 +7,7 @@ use super::gaps;
 use super::words::{expiry, listed, problem, renewal};
 use crate::api::verdict::Level::{Critical, Warning};
 use crate::api::verdict::Problem;
+use crate::tls::Ending;
 
 const ACL_PERCENT_WARNED: usize = 80;
 
@@ -16,7 +17,7 @@ pub(super) fn problems(access: &Access) -> impl Iterator<Item = Option<Problem>>
     tls(access).into_iter().chain(acl).chain(enrolment(access)).chain([audit(access)])
 }
 
-fn tls(access: &Access) -> [Option<Problem>; 4] {
+fn tls(access: &Access) -> [Option<Problem>; 5] {
     let refused = access.tls_refused.as_ref().map(|why| {
         let what = format!("this agent has refused its new files for TLS: {why}");
         let cost = "clients still get the old certificate, and a restart may fail";
@@ -28,6 +29,14 @@ fn tls(access: &Access) -> [Option<Problem>; 4] {
             true => ("tls_expired", Critical, "clients cannot connect with TLS"),
             false => ("tls_expiring", Warning, "afterwards, clients cannot connect with TLS"),
         };
+        if access.tls_ending == Ending::Authority {
+            let what = format!("the authority of this agent's TLS certificate {}", expiry(left));
+            let next = "run `tidings setup rotate FOLDER tls-authority`, because a renewal gains no \
+                time. Without a folder of `setup`, replace the authority and its certificates, and \
+                run `tidings reload`";
+            return problem(name, level, &what, cost, next);
+        }
+
         let what = format!("the TLS certificate of this agent {}", expiry(left));
         let next = renewal("replace `tls_cert_file` and `tls_key_file`, and run `tidings reload`");
         problem(name, level, &what, cost, &next)
@@ -46,7 +55,13 @@ fn tls(access: &Access) -> [Option<Problem>; 4] {
             and run `tidings reload`";
         problem("tls_without_names", Warning, what, cost, next)
     });
-    [refused, early, ending, nameless]
+    let invalid = access.tls_objection.as_ref().map(|why| {
+        let what = format!("the TLS certificate of this agent is invalid: {why}");
+        let cost = "clients that verify its whole chain refuse it";
+        let next = renewal("issue it again, and run `tidings reload`");
+        problem("tls_invalid", Warning, &what, cost, &next)
+    });
+    [refused, early, ending, nameless, invalid]
 }
 
 fn lost_line(line: &str) -> Problem {

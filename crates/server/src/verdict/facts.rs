@@ -7,6 +7,7 @@ use tidings::watch::Alarm;
 
 use super::differences::Difference;
 use super::gaps::Gaps;
+use crate::tls::Ending;
 
 #[derive(Default)]
 pub struct Facts {
@@ -34,6 +35,9 @@ pub struct Own {
     pub has_disk_failed: bool,
     /// On the disk of its data directory.
     pub free_bytes: Option<u64>,
+    pub lacks_threads: bool,
+    /// Its store has lately refused to merge the copies of a key.
+    pub has_oversized_record: bool,
     /// It has heard no member for a while. Without witnesses, it is slow to declare them failed.
     pub hears_nobody: bool,
     /// How many of the members that count it misses, if the live ones are no majority.
@@ -76,6 +80,9 @@ pub struct Access {
     pub is_tls_nameless: bool,
     /// The time that its TLS certificate has left, once that is due for renewal.
     pub tls_left: Option<Duration>,
+    pub tls_ending: Ending,
+    /// Why clients refuse that certificate, apart from its dates.
+    pub tls_objection: Option<String>,
     /// Why the files on disk are not in use.
     pub tls_refused: Option<String>,
     /// Unlike the other facts here, these concern all members.

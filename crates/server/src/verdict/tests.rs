@@ -107,6 +107,8 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
         is_tls_nameless: true,
         lost_lines: vec!["dns", "default", "agent"],
         tls_left: Some(Duration::from_secs(600)),
+        tls_ending: crate::tls::Ending::Certificate,
+        tls_objection: why.clone(),
         tls_refused: why.clone(),
         is_tls_early: false,
         gaps: gaps_of(&["a unset", "b allow off", "voter-1 deny require", "voter-2"]),
@@ -122,8 +124,8 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
     let mut facts = Facts { access, ..Facts::default() };
     let (problems, page) =
         (judge(&facts).problems, include_str!("../../../../docs/reference/alarms.md"));
-    assert_eq!(problems.len(), 18);
-    assert_eq!(problems.iter().filter(|it| it.what.ends_with("the cause.")).count(), 4);
+    assert_eq!(problems.len(), 19);
+    assert_eq!(problems.iter().filter(|it| it.what.ends_with("the cause.")).count(), 5);
     for problem in problems {
         let row = format!("| `{}` | {} |", problem.name, problem.level.as_str());
         assert!(page.contains(&row), "{row}");

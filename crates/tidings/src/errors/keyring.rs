@@ -5,6 +5,9 @@ use std::io;
 /// The limit on keys in one file. A rotation needs two.
 pub(crate) const KEYS_MAX: usize = 8;
 
+/// No key is added beyond this size, where releases before 0.6 stop reading.
+pub(crate) const WRITTEN_BYTES_MAX: u64 = 64 * 1024;
+
 /// Why a keyring file cannot be used. It never quotes the file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -54,4 +57,7 @@ pub enum KeyringFault {
         /// The number of the line, from 1.
         number: usize,
     },
+    /// The file is too large, or would be with another key.
+    #[error("too large: expected at most {WRITTEN_BYTES_MAX} bytes with all keys: delete comments")]
+    TooLarge,
 }

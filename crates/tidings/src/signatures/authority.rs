@@ -111,8 +111,10 @@ impl Authority {
                 "a file that does not exist yet: a key is never replaced",
             ));
         }
-        if authorities.try_exists().map_err(unwritable(authorities))? {
-            files::read_authorities(authorities)?;
+        if authorities.try_exists().map_err(unwritable(authorities))?
+            && files::read_authorities(authorities)?.keys.len() == files::AUTHORITIES_MAX
+        {
+            return Err(expected(authorities, files::FEWER_AUTHORITIES));
         }
         let seed = random_seed().map_err(unwritable(key_file))?;
         let key = files::signing_key(key_file, &seed)?;
@@ -122,7 +124,7 @@ impl Authority {
         files::create_secret(key_file, &[&head, &line(files::AUTHORITY_KEY, &*seed, "")])
             .map_err(unwritable(key_file))?;
         let listed = line(files::AUTHORITY, &authority.key.public_key(), &authority.id());
-        let append = |()| files::append(authorities, &listed).map_err(unwritable(authorities));
+        let append = |()| files::append(authorities, &listed);
         if let Err(error) = authority.list.begin().and_then(append) {
             // A key that no file lists is of no use, and would be in the way of the next attempt.
             std::fs::remove_file(key_file).map_err(unwritable(key_file))?;
@@ -259,7 +261,6 @@ impl Authority {
         let revocation = Revocation::issue(&self.key, name, until)
             .map_err(|e| expected(file, format!("a revocation within its limits: {e}")))?;
         files::append(file, &line(files::REVOCATION, revocation.bytes(), name))
-            .map_err(unwritable(file))
     }
 
     /// The time of issue that a certificate gets at `now_ms`, so that no revocation covers it.

@@ -9,7 +9,7 @@
 
 use std::fmt::Write as _;
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use tidings_files::{private, sync_name};
@@ -21,6 +21,7 @@ use zeroize::Zeroizing;
 
 use super::joined::{self, Joined};
 use super::{CertificateStatus, FileError, FileFault};
+use crate::transport::secure::appending::append_within;
 use crate::transport::secure::curve::{self, SigningKey};
 use crate::transport::secure::encoding::Encoding;
 
@@ -133,19 +134,44 @@ fn read_key(path: &Path, kind: &str, what: &'static str) -> Result<SigningKey, F
 pub(super) fn read_authorities(path: &Path) -> Result<Authorities, FileError> {
     const EXPECTED: &str = "the file of authorities that `tidings authority init` makes";
     let mut listed = Authorities::default();
-    let text = read_lines(path, EXPECTED, false, |word, bytes| listed.add_line(word, bytes))?;
+    let text = read_lines(path, EXPECTED, false, |word, bytes| listed.add_line(word, bytes));
+    let text = text.map_err(|error| match &error.fault {
+        FileFault::Unreadable { source, .. } if source.kind() == ErrorKind::FileTooLarge => {
+            full(path)
+        }
+        _ => error,
+    })?;
     listed.add_joined(&text);
     if let Some(mode) = mode_with(path, 0o002) {
         let risk = "lets every user of this host add an authority";
         listed.warnings.push(format!("mode {mode:04o} {risk}: expected 0644"));
     }
+    listed.warnings.extend(size_warning(path));
     listed.keys.sort_unstable();
     listed.keys.dedup();
     match listed.keys.len() {
         0 => Err(expected(path, EXPECTED)),
         1..=AUTHORITIES_MAX => Ok(listed),
-        _ => Err(expected(path, "at most 8 authorities: delete the lines of old ones")),
+        _ => Err(expected(path, FEWER_AUTHORITIES)),
     }
+}
+
+/// For a file of authorities. Whoever reads a missing one reports that.
+pub(super) fn size_warning(path: &Path) -> Option<String> {
+    std::fs::metadata(path).is_ok_and(|file| file.len() > FORMER_BYTES_MAX).then(|| {
+        format!(
+            "it has more than {} MiB of the allowed {}, so copy it to no agent before 0.6, which \
+             gets revocations by gossip: change the authority to shrink it ({MANUAL})",
+            FORMER_BYTES_MAX >> 20,
+            FILE_BYTES_MAX >> 20
+        )
+    })
+}
+
+/// The error for a file of authorities that has reached its limit.
+pub(super) fn full(path: &Path) -> FileError {
+    let remedy = "move the oldest revocations to another file, and try again";
+    expected(path, format!("at most {} MiB: {remedy} ({MANUAL})", FILE_BYTES_MAX >> 20))
 }
 
 pub(super) fn signing_key(path: &Path, seed: &[u8; 32]) -> Result<SigningKey, FileError> {
@@ -206,7 +232,10 @@ pub(super) fn read_text(path: &Path, bytes_max: u64) -> io::Result<(Zeroizing<St
     let size = Some(std::fs::metadata(path)?).filter(|it| it.is_file()).map(|it| it.len());
     let size = size.ok_or_else(|| io::Error::other("not a regular file"))?;
     if size > bytes_max {
-        return Err(io::Error::other(format!("larger than {} MiB", bytes_max >> 20)));
+        return Err(io::Error::new(
+            ErrorKind::FileTooLarge,
+            format!("larger than {} MiB", bytes_max >> 20),
+        ));
     }
     // With room for all of it, no copy of a secret stays behind in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(size as usize + 1));
@@ -250,20 +279,27 @@ pub(super) fn line(word: &str, bytes: &[u8], note: &str) -> Zeroizing<String> {
     line
 }
 
-/// Adds a line to a file that is no secret, in the encoding that the file has.
-pub(super) fn append(path: &Path, line: &str) -> io::Result<()> {
+/// Adds a line to the file of authorities, in the encoding that the file has.
+pub(super) fn append(path: &Path, line: &str) -> Result<(), FileError> {
+    append_encoded(path, line).map_err(|error| match error.kind() {
+        ErrorKind::FileTooLarge => full(path),
+        _ => unwritable(path)(error),
+    })
+}
+
+fn append_encoded(path: &Path, line: &str) -> io::Result<()> {
     let (before, encoding) = match path.try_exists()? {
         true => read_text(path, FILE_BYTES_MAX)?,
         false => (Zeroizing::default(), Encoding::Utf8),
     };
     let start = if before.is_empty() || before.ends_with(['\n', '\r']) { "" } else { "\n" };
-    let mut file = File::options().create(true).append(true).open(path)?;
-    file.write_all(&encoding.encode(&format!("{start}{line}")))?;
-    file.sync_all().and_then(|()| sync_name(path))
+    let file = File::options().create(true).read(true).append(true).open(path)?;
+    append_within(file, &encoding.encode(&format!("{start}{line}")), FILE_BYTES_MAX)?;
+    sync_name(path)
 }
 
 /// Adds lines to a file that only this program writes, and that may be too long to read each time.
-pub(super) fn append_plain(path: &Path, lines: &str) -> io::Result<()> {
+pub(super) fn append_plain(path: &Path, lines: &str, bytes_max: u64) -> io::Result<()> {
     let mut file = File::options().create(true).read(true).append(true).open(path)?;
     let mut last = [b'\n'];
     if file.metadata()?.len() > 0 {
@@ -271,8 +307,8 @@ pub(super) fn append_plain(path: &Path, lines: &str) -> io::Result<()> {
         file.read_exact(&mut last)?;
     }
     let start = if last == [b'\n'] { "" } else { "\n" };
-    file.write_all(format!("{start}{lines}").as_bytes())?;
-    file.sync_all().and_then(|()| sync_name(path))
+    append_within(file, format!("{start}{lines}").as_bytes(), bytes_max)?;
+    sync_name(path)
 }
 
 /// Writes a file that only its owner may read, and that does not exist yet.
@@ -282,6 +318,10 @@ pub(super) fn create_secret(path: &Path, parts: &[&str]) -> io::Result<()> {
     file.sync_all().and_then(|()| sync_name(path))
 }
 
-const AUTHORITIES_MAX: usize = 8;
-/// Enough for 20,000 revocations.
-const FILE_BYTES_MAX: u64 = 8 << 20;
+pub(super) const AUTHORITIES_MAX: usize = 8;
+pub(super) const FEWER_AUTHORITIES: &str = "at most 8 authorities: delete the lines of old ones";
+/// Enough for 300,000 revocations. A larger file is neither read nor written.
+pub(super) const FILE_BYTES_MAX: u64 = 64 << 20;
+/// Releases before 0.6 refuse a larger file, so it gives a warning.
+const FORMER_BYTES_MAX: u64 = 8 << 20;
+const MANUAL: &str = "docs/reference/files.md";

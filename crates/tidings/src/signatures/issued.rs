@@ -36,28 +36,38 @@ impl List {
 
     /// Begins the list of a key that has issued nothing yet.
     pub(super) fn begin(&self) -> Result<(), FileError> {
-        files::append_plain(&self.path, &self.head(true)).map_err(unwritable(&self.path))
+        files::append_plain(&self.path, &self.head(true), LIST_BYTES_MAX)
+            .map_err(|error| self.refusal(error, FileFault::Unwritable))
     }
 
     pub(super) fn add(&self, line: &str) -> Result<(), FileError> {
         let exists = self.path.try_exists().map_err(unwritable(&self.path))?;
         let head = if exists { String::new() } else { self.head(false) };
         let text = head + line;
-        match files::append_plain(&self.path, &text) {
+        match files::append_plain(&self.path, &text, LIST_BYTES_MAX) {
             // A key on a read-only medium stays without a list, and its revocations need none.
             Err(e) if !exists && is_read_only(&e) => Ok(()),
-            written => written.map_err(unwritable(&self.path)),
+            written => written.map_err(|error| self.refusal(error, FileFault::Unwritable)),
         }
     }
 
     pub(super) fn read(&self) -> Result<Entries, FileError> {
-        let unreadable = |source| FileError {
-            path: self.path.clone(),
-            fault: FileFault::Unreadable { source, expected: "the list of issued certificates" },
-        };
+        let unreadable =
+            |source| FileFault::Unreadable { source, expected: "the list of issued certificates" };
         let text = tidings_files::if_present(files::read_text(&self.path, LIST_BYTES_MAX));
-        let text = text.map_err(unreadable)?;
+        let text = text.map_err(|error| self.refusal(error, unreadable))?;
         Ok(text.map(|(text, _)| Entries::parse(&text, self.authority)).unwrap_or_default())
+    }
+
+    fn refusal(&self, error: io::Error, otherwise: fn(io::Error) -> FileFault) -> FileError {
+        let fault = match error.kind() {
+            io::ErrorKind::FileTooLarge => FileFault::Expected(format!(
+                "at most {} MiB: move this list to another folder, and a new one begins",
+                LIST_BYTES_MAX >> 20
+            )),
+            _ => otherwise(error),
+        };
+        FileError { path: self.path.clone(), fault }
     }
 
     fn head(&self, is_complete: bool) -> String {
@@ -112,5 +122,5 @@ fn is_read_only(error: &io::Error) -> bool {
 
 const LIST: &str = "list";
 const VERSION: u8 = 1;
-/// Enough for half a million certificates.
+/// Enough for half a million certificates. A larger list is neither read nor written.
 const LIST_BYTES_MAX: u64 = 256 << 20;

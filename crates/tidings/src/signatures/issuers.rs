@@ -163,7 +163,7 @@ impl Authority {
         files::create_secret(key_file, &[&head, &line(files::ISSUER_KEY, &*seed, "")])
             .map_err(unwritable(key_file))?;
         let listed = line(files::ISSUER, delegation.bytes(), name);
-        let append = |()| files::append(file, &listed).map_err(unwritable(file));
+        let append = |()| files::append(file, &listed);
         if let Err(error) = self.list.add(&listed).and_then(append) {
             std::fs::remove_file(key_file).map_err(unwritable(key_file))?;
             return Err(error);

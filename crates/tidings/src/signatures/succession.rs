@@ -1,7 +1,7 @@
 //! What the commands need while one authority follows another, also if the old key is lost. This exists
 //! for the agent, so any release may change it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use tidings_proto::trust::Signer;
@@ -49,8 +49,14 @@ pub fn latest_certificates(
         .collect())
 }
 
-/// Removes all other authorities from the file. Their revocations stay, and show who was shut out.
-pub fn trust_only(authority: &Authority) -> Result<(), FileError> {
+/// What to tell the operator about a file of authorities that has grown large.
+pub fn size_warning(authorities: &Path) -> Option<String> {
+    files::size_warning(authorities).map(|why| format!("{}: {why}", authorities.display()))
+}
+
+/// Removes all other authorities from the file, and their revocations, which then cover nothing
+/// valid. Those of the `remembered` names stay, and show who was shut out.
+pub fn trust_only(authority: &Authority, remembered: &BTreeSet<&str>) -> Result<(), FileError> {
     let path = &authority.authorities;
     let Authorities { revocations, delegations, .. } = files::read_authorities(path)?;
     let key = authority.key.public_key();
@@ -60,7 +66,12 @@ pub fn trust_only(authority: &Authority) -> Result<(), FileError> {
         text += &line(files::ISSUER, issuer.bytes(), &issuer.scope.issuer);
     }
     for revocation in revocations {
-        text += &line(files::REVOCATION, revocation.bytes(), &revocation.name);
+        if revocation.authority == AuthorityId::of(&key) || remembered.contains(&*revocation.name) {
+            text += &line(files::REVOCATION, revocation.bytes(), &revocation.name);
+        }
+    }
+    if text.len() as u64 > files::FILE_BYTES_MAX {
+        return Err(files::full(path));
     }
 
     let file = tidings_files::Replacement::begin_public(path).map_err(unwritable(path))?;

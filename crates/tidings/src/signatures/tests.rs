@@ -3,7 +3,8 @@
 use tidings_proto::base::rng::Rng;
 use tidings_proto::trust::certificate::AuthorityId;
 
-use super::files::{AUTHORITY, CERTIFICATE, REVOCATION, line};
+use super::enrolment::messages::Answer;
+use super::files::{AUTHORITY, Authorities, CERTIFICATE, REVOCATION, line};
 use super::issued::Entries;
 use super::joined::{Joined, records};
 use super::trials::{certificate, revocation};
@@ -59,4 +60,15 @@ fn a_list_that_is_cut_within_a_certificate_is_not_complete() {
     }
     assert!(!Entries::parse(&format!("list 02{id}01\n"), id).is_complete, "a later format");
     assert!(!Entries::parse(&head, AuthorityId([0; 8])).is_complete, "another authority");
+}
+
+#[test]
+fn the_answer_of_an_issuer_fits_what_a_host_reads_and_keeps_revoked_issuers() {
+    let mut revocations = vec![revocation(&"n".repeat(128)); 21_000];
+    revocations.push(revocation("issuer*stolen"));
+    let listed = Authorities { revocations, ..Authorities::default() };
+
+    let text = Answer { certificate: certificate(), listed }.text();
+    assert!((7 << 20..=8 << 20).contains(&text.len()), "{}", text.len());
+    assert!(text.contains(&*line(REVOCATION, revocation("issuer*stolen").bytes(), "")));
 }

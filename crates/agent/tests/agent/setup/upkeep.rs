@@ -6,14 +6,15 @@ use std::os::unix::fs::PermissionsExt;
 use super::{Desk, files};
 
 impl Desk {
-    fn edit(&self, name: &str, change: impl Fn(String) -> String) {
+    pub(super) fn edit(&self, name: &str, change: impl Fn(String) -> String) {
         fs::write(self.path(name), change(self.read(name))).unwrap();
     }
 
-    fn rotate(&self, what: &str, steps: usize) {
-        let line = format!("setup rotate x {what} --force");
+    pub(super) fn rotate(&self, what: &str, steps: usize) {
+        let mut line = format!("setup rotate x {what} --force");
         for step in 1..=steps {
             assert!(self.run(&line).contains(&format!("Step {step} of {steps}")));
+            line = "setup rotate x --force".to_owned();
         }
         assert!(self.run(&line).contains("complete"));
     }
@@ -92,6 +93,41 @@ fn a_step_that_would_shut_hosts_out_changes_no_file() {
     desk.run("setup rotate x keyring --force");
     desk.refuses("setup rotate x", 1, "a cannot be checked");
     desk.refuses("setup rotate x all", 2, "another rotation");
+}
+
+#[test]
+fn a_repeated_rotation_changes_nothing_and_says_how_to_go_on() {
+    let desk = Desk::with_cluster();
+    desk.run("setup rotate x keyring authority --force");
+
+    for step in 1..=3 {
+        let before = files(desk.0.path());
+        for what in ["keyring authority --force", "authority,keyring"] {
+            let printed = desk.run(&format!("setup rotate x {what}"));
+            assert!(printed.contains(&format!("at step {step} of 3")), "{printed}");
+            assert!(printed.contains("run `tidings setup rotate x`"), "{printed}");
+        }
+        assert!(files(desk.0.path()) == before, "step {step}");
+        desk.run("setup rotate x --force");
+    }
+}
+
+#[test]
+fn a_repeated_rotation_resumes_only_an_interrupted_first_step() {
+    let desk = Desk::with_cluster();
+    let interrupt = |line| {
+        let tokens = desk.read("x/hosts/b/tokens");
+        fs::write(desk.path("x/hosts/b/tokens"), b"no text: \xff").unwrap();
+        assert!(!desk.attempt(line).status.success());
+        fs::write(desk.path("x/hosts/b/tokens"), tokens).unwrap();
+    };
+
+    interrupt("setup rotate x keyring --force");
+    assert!(desk.run("setup rotate x keyring").contains("Step 1 of 2"));
+
+    interrupt("setup rotate x --force");
+    desk.refuses("setup rotate x keyring", 1, "interrupted (keyring, at step 2 of 2)");
+    assert!(desk.run("setup rotate x").contains("Step 2 of 2"));
 }
 
 #[test]

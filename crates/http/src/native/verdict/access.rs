@@ -28,6 +28,8 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
         is_tls_early: tls.as_ref().is_some_and(|it| it.is_early(now_ms)),
         is_tls_nameless: tls.as_ref().is_some_and(|health| !health.has_names),
         tls_left: ending.map(|it| Duration::from_millis(it.expires_ms.saturating_sub(now_ms))),
+        tls_ending: ending.map(|health| health.ending).unwrap_or_default(),
+        tls_objection: tls.as_ref().and_then(|health| health.objection.clone()),
         tls_refused: tls.and_then(|it| it.refused),
         gaps: Gaps::default(),
         lost_lines,

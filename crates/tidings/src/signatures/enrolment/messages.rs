@@ -1,9 +1,12 @@
 //! What a host and an issuer send each other. Both are lines like those of the files, and no secret.
 
+use std::cmp::Reverse;
+
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_proto::trust::certificate::{
     CERTIFICATE_BYTES_MAX, NodeCertificate, read_time, split_signed,
 };
+use tidings_proto::trust::delegation::REVOKED_ISSUER;
 use tidings_proto::trust::{PublicKey, Signer, message};
 use tidings_proto::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_varint};
 
@@ -97,15 +100,30 @@ impl Answer {
             .concat()
     }
 
-    /// The text of a file of authorities.
+    /// The text of a file of authorities. If not all revocations fit, it has those of issuers and
+    /// the latest others. Gossip brings the rest.
     pub(super) fn authorities(&self) -> String {
         let Authorities { keys, delegations, revocations, .. } = &self.listed;
         let keys = keys.iter().map(|key| line(files::AUTHORITY, key, ""));
         let issuers = delegations.iter().map(|it| line(files::ISSUER, it.bytes(), ""));
-        let revoked = revocations.iter().map(|it| line(files::REVOCATION, it.bytes(), ""));
-        keys.chain(issuers).chain(revoked).map(|line| line.to_string()).collect()
+        let mut text: String = keys.chain(issuers).map(|line| line.to_string()).collect();
+
+        let mut revocations = Vec::from_iter(revocations);
+        revocations.sort_by_key(|revocation| {
+            Reverse((revocation.name.starts_with(REVOKED_ISSUER), revocation.until_ms))
+        });
+        for revocation in revocations {
+            let line = line(files::REVOCATION, revocation.bytes(), "");
+            if text.len() + line.len() > LISTED_BYTES_MAX {
+                break;
+            }
+            text += &line;
+        }
+        text
     }
 }
 
+/// A host refuses an answer of more than 8 MiB, of which the certificate takes a little.
+const LISTED_BYTES_MAX: usize = (8 << 20) - 4 * CERTIFICATE_BYTES_MAX;
 const VERSION: u8 = 1;
 const PURPOSE: &str = "application";

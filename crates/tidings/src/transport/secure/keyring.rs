@@ -11,18 +11,21 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::sync::Arc;
 
 use zeroize::Zeroizing;
 
+use super::appending::append_within;
 use super::cipher::{Cipher, KEY_BYTES};
 use super::encoding::Encoding;
+use crate::errors::keyring::WRITTEN_BYTES_MAX;
 pub(crate) use crate::errors::keyring::{KEYS_MAX, KeyringFault};
 pub(crate) use crate::host::disk::{KEY_ID_BYTES, KeyId};
 
-const FILE_BYTES_MAX: u64 = 64 * 1024;
+/// A larger file is refused, because reading a part would miss its newest keys.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Stands for plaintext, in the file and wherever keys are listed.
 pub(crate) const PLAIN: &str = "plain";
 
@@ -118,6 +121,9 @@ impl fmt::Display for Keyring {
 /// keys the file holds then. `note` is written behind the key, for people.
 pub fn add_key(path: &Path, note: &str) -> Result<usize, KeyringFault> {
     write_key(path, note).map_err(|fault| match fault {
+        KeyringFault::Unreadable(e) if e.kind() == ErrorKind::FileTooLarge => {
+            KeyringFault::TooLarge
+        }
         KeyringFault::Unreadable(e) => KeyringFault::Unwritable(e),
         fault => fault,
     })
@@ -154,9 +160,8 @@ fn write_key(path: &Path, note: &str) -> Result<usize, KeyringFault> {
     line.push_str("  ");
     line.extend(note.chars().filter(|c| !c.is_control()).take(64));
     line.push('\n');
-    let mut file = tidings_files::private::options().append(true).open(path)?;
-    file.write_all(&encoding.encode(&line))?;
-    file.sync_all()?;
+    let file = tidings_files::private::options().append(true).open(path)?;
+    append_within(file, &encoding.encode(&line), WRITTEN_BYTES_MAX)?;
     tidings_files::sync_name(path)?;
     Ok(keys + 1)
 }
@@ -176,8 +181,13 @@ fn read_file(path: &Path) -> Result<(Zeroizing<String>, Encoding), KeyringFault>
             return Err(KeyringFault::Mode { mode: mode & 0o777 });
         }
     }
+    let size = file.metadata()?.len();
+    if size > FILE_BYTES_MAX {
+        return Err(KeyringFault::TooLarge);
+    }
+
     // With room for all of it, no copy of the secrets stays behind in freed memory.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(FILE_BYTES_MAX as usize + 1));
+    let mut bytes = Zeroizing::new(Vec::with_capacity(size as usize + 1));
     file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
     let encoding = Encoding::of(&bytes);
     Ok((encoding.decode(&bytes), encoding))

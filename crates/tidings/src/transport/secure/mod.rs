@@ -3,6 +3,7 @@
 //! | module | contains |
 //! |---|---|
 //! | `keyring` | the keyring file and the keys derived from it |
+//! | `appending` | how a line is added to that file, and to those of an authority |
 //! | `keys` | the same keys in the memory of a program |
 //! | `cipher` | the encryption of bytes |
 //! | `packet` | the layout of encrypted datagrams, and the recognition of replays |
@@ -19,6 +20,7 @@
 //! encrypted a packet never sends plaintext again. The data directory remembers this across
 //! restarts; a node without one learns it from its seed.
 
+pub(crate) mod appending;
 pub(crate) mod cipher;
 #[cfg(feature = "encryption")]
 pub(crate) mod cost;
