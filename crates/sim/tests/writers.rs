@@ -8,8 +8,9 @@ use tidings_proto::base::policy::{Consistency, Policy};
 use tidings_proto::base::rng::Rng;
 use tidings_proto::base::session::Session;
 use tidings_proto::io::{Alarm, Command, Event, Stats};
-use tidings_sim::setup::{joined, settle, soak};
+use tidings_sim::setup::{joined, settle};
 use tidings_sim::{Record, World, WorldConfig};
+use tidings_sweep::soak;
 
 #[test]
 fn a_disk_that_is_rolled_back_while_the_witnesses_are_down_loses_nothing() {
@@ -68,6 +69,37 @@ fn restarts_never_exhaust_the_writers() {
         }
         assert_holds(&mut world, 3 * limit);
     }
+}
+
+/// Each side admits three quarters of the limit, and learns of the other's writers from its vector.
+#[test]
+fn the_writers_of_two_sides_of_a_cut_leave_room_for_deletes() {
+    let mut config = Config { gc_interval: secs(120), ..durable() };
+    config.limits.writers = 16;
+    let mut world = cluster(1, 4, config);
+    world.set(1, "token", "secret");
+    world.run_for(secs(1));
+
+    world.split_off([2, 3]);
+    for host in [[1; 10], [3; 10]].concat() {
+        restart(&mut world, host);
+        world.set(host, "started", "yes");
+        world.run_for(secs(1));
+    }
+    assert_eq!([0, 2].map(|host| world.view(host).vector().len()), [11, 11]);
+
+    world.net.heal();
+    world.run_for(secs(60));
+    assert!(world.node(0).stats().entry_limit > 0, "the limit was not reached");
+
+    let delete = world.delete(0, "token");
+    world.run_for(secs(5));
+    assert!(matches!(world.reply_to(delete), Some(Ok(_))), "{:?}", world.reply_to(delete));
+    assert!(world.up().all(|host| world.get(host, "token").is_none()));
+
+    // Collections drop the departed writers, which ends the shortage.
+    world.run_for(secs(3600));
+    settle(&mut world, secs(60));
 }
 
 #[test]

@@ -149,6 +149,11 @@ impl Store {
         delta: &EntryDelta,
         won: &mut dyn FnMut(EntrySlot),
     ) -> Option<MergeResult> {
+        // Only the whole entry shows whether its writer may use the reserve for deletes.
+        if !self.has_room_for_writer(delta.dot.origin) {
+            return None;
+        }
+
         let slot = self.slot(&delta.keyspace, &delta.key)?;
         let standing = &self.kept(slot).entry;
         let mut value = (**standing.merged.as_ref()?).clone();

@@ -299,7 +299,7 @@ impl Store {
     /// sync with it.
     pub fn join_beyond(&mut self, applied: &WriteSet) {
         for Run { origin, from, to } in applied.runs().filter(|run| run.from > 1) {
-            let room = self.vector.len() < self.limits.writers || self.vector.knows(origin);
+            let room = self.has_room_for_writer(origin);
             if room && self.pruned(origin).is_none_or(|last| last < to) {
                 self.void(origin, from, to);
             }
@@ -346,7 +346,7 @@ impl Store {
     /// applied again, so that the member finds out which of them were deleted.
     pub fn remember_writer(&mut self, origin: NodeId) {
         if let Some(last @ 1..) = self.pruned.remove(&origin)
-            && self.vector.len() < self.limits.writers
+            && self.has_room_for_writer(origin)
         {
             self.void(origin, 1, last);
         }

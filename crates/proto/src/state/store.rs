@@ -377,9 +377,7 @@ impl Store {
             }
         }
         for &(origin, upto) in prefixes {
-            if self.vector.len() >= self.limits.writers && !self.vector.knows(origin)
-                || self.is_pruned(origin, upto)
-            {
+            if !self.has_room_for_writer(origin) || self.is_pruned(origin, upto) {
                 continue;
             }
             let before = self.vector.upto(origin);
@@ -571,6 +569,12 @@ impl Store {
         if with_value { most - most / 4 } else { most }
     }
 
+    /// Whether the vector may take a writer that comes without an entry of its own. Each side of a
+    /// cut admits writers up to the limit, so together they would use up the reserve for deletes.
+    pub(super) fn has_room_for_writer(&self, origin: NodeId) -> bool {
+        self.vector.len() < self.writers_max(true) || self.vector.knows(origin)
+    }
+
     pub fn has_room(&self, entry: &Entry) -> bool {
         let kept = self.find(&entry.keyspace, &entry.key);
         // An adoption frees writers, as a delete does.
@@ -660,9 +664,7 @@ impl Store {
 
     pub(super) fn cover_superseded(&mut self, superseded: &Superseded) {
         for (origin, from, to) in superseded.ranges() {
-            if self.vector.len() >= self.limits.writers && !self.vector.knows(origin)
-                || self.is_pruned(origin, to)
-            {
+            if !self.has_room_for_writer(origin) || self.is_pruned(origin, to) {
                 continue;
             }
             let before = self.vector.upto(origin);
