@@ -27,6 +27,7 @@ from tests.store.workload import Workload
 COPIES = 3
 FULL_SECONDS = 900  # a run of this length goes on until every trial has had its turn
 CHANGES_SHARE = 0.3  # of the time, for the changes of the ring
+EXCUSED_SHARE_MAX = 0.3  # of keys or replies; about a tenth is usual, and few trials decide it
 SETTLE_SECONDS = 240  # tombstones go in rounds of 30 s
 
 
@@ -40,6 +41,7 @@ class Run:
         self.registers = Registers(entrances, seed, self.load.now)
         self.trials = Trials(self.agents, self.load, self.chance, self.report)
         self.faults: list[str] = []
+        self.has_had_all_trials = False
 
     def report(self, text: str) -> None:
         print(f"{self.load.now():5.1f} s  {text}", flush=True)
@@ -102,6 +104,7 @@ class Run:
         names = self.chance.sample(TRIALS, len(TRIALS))
         if self.seconds >= FULL_SECONDS:
             self.go_through_trials(names)
+            self.has_had_all_trials = True
         done = 0
         while self.load.now() < self.seconds:
             self.go_through_trials([names[done % len(names)]])
@@ -131,6 +134,11 @@ class Run:
         members = self.agents.status().get("members", [])
         return sum(member["report"]["keys"] for member in members if member["report"])
 
+    def limit_excuses(self, what: str, excused: int, total: int) -> None:
+        """A run with only some trials may consist of those that destroy quorums."""
+        if self.has_had_all_trials:
+            require(excused <= EXCUSED_SHARE_MAX * total, f"{excused} of {total} {what} excused")
+
     def check_history(self, writes: list[Write], reads: list[Read]) -> None:
         found = list(violations(writes, reads))
         for rule, cell, read in found[:5]:
@@ -141,6 +149,7 @@ class Run:
         excused = list(violations(self.load.writes, reads))
         keys = {it.read.key for it in excused}
         self.report(f"excused by destroyed quorums: {len(excused)} results, in {len(keys)} keys")
+        self.limit_excuses("keys", len(keys), len({write.key for write in writes}))
 
     def check_order(self) -> None:
         self.trials.operator.heal()
@@ -151,7 +160,10 @@ class Run:
         self.report(f"ordered commands: {dict(Counter(it.outcome.value for it in calls))}")
         binding = excuse_calls(calls, self.trials.destructions)
         require_order(binding)
-        self.report(f"{sum(it.is_answered for it in binding)} replies are linearizable")
+        replies = sum(call.is_answered for call in calls)
+        checked = sum(call.is_answered for call in binding)
+        self.report(f"{checked} replies are linearizable")
+        self.limit_excuses("replies", replies - checked, replies)
         verbs = Counter(call.verb.split()[0] for call in binding if call.is_answered)
         self.report(f"among them are {verbs['GET']} of plain GET and {verbs['SET']} of plain SET")
         excused = sum(not is_linearizable(it) for it in histories(calls).values())

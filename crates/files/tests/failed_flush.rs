@@ -7,6 +7,7 @@ use std::process::Command;
 
 use redb::{Database, ReadableDatabase, ReadableTableMetadata, TableDefinition};
 use tidings_files::{database, private};
+use tidings_sweep::soak;
 
 const TABLE: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("table");
 const CACHE_BYTES: usize = 64 * 1024;
@@ -50,7 +51,7 @@ fn what_is_committed_after_a_failed_flush_is_on_the_disk() {
         );
         if !is_mounted {
             // Containers have no loop devices, even with root.
-            assert!(std::env::var_os("SOAK").is_none(), "the full tests need a loop device");
+            assert!(!soak(), "the full tests need a loop device");
             return println!("skipped: no right to mount a loop device");
         }
         let path = volume.0.path().join("volume/database");

@@ -9,9 +9,9 @@ use tidings_proto::Config;
 use tidings_proto::config::Broadcast;
 use tidings_proto::convergence::delay::{BOUNDS, HOPS_MAX, bound};
 use tidings_sim::observe::Topic;
-use tidings_sim::setup::soak;
 use tidings_sim::statistics::{Summary, quantile};
 use tidings_sim::{Conditions, Latency, World, WorldConfig};
+use tidings_sweep::{sized, soak};
 
 fn gossiping(profile: Config) -> Config {
     Config { broadcast: Broadcast::Gossip, ..profile }
@@ -54,7 +54,6 @@ fn model(nodes: usize, config: &Config, loss: f64, runs: usize) -> Vec<f64> {
 
 #[test]
 fn means_and_tails_are_those_of_the_packet_simulator() {
-    let repeats = if soak() { 10 } else { 1 };
     let local = gossiping(Config::local());
     let lan = gossiping(Config::lan());
     let cases: [(usize, &Config, f64, usize); 5] = [
@@ -64,9 +63,14 @@ fn means_and_tails_are_those_of_the_packet_simulator() {
         (100, &lan, 0.0, 700),
         (1000, &lan, 0.0, 75),
     ];
-    for (nodes, config, loss, writes) in cases {
-        let packets = packets(nodes, config, loss, writes * repeats);
-        let mut times = model(nodes, config, loss, if nodes < 1000 { 20_000 } else { 1000 });
+    for (nodes, config, loss, writes) in cases.into_iter().take(sized(2, 5, 5)) {
+        let packets = packets(nodes, config, loss, sized(writes / 4, writes, writes * 10));
+        let mut times = model(
+            nodes,
+            config,
+            loss,
+            if nodes < 1000 { sized(4000, 20_000, 20_000) } else { 1000 },
+        );
         let model = Summary::of(&mut times);
         println!("{nodes} nodes, loss {loss}\n  packets {packets:?}\n  model   {model:?}");
         let off = (model.mean - packets.mean).abs();

@@ -4,8 +4,8 @@
 use tidings_lab::epidemic::{
     Engine, Mode, Setting, Spread, baseline, chain, jittered, rounds, sample,
 };
-use tidings_sim::setup::soak;
 use tidings_sim::work::Work;
+use tidings_sweep::{sized, soak};
 
 fn setting(mode: Mode, nodes: u64, fanout: u32, loss: f64) -> Setting {
     Setting { mode, nodes, fanout, loss }
@@ -58,13 +58,15 @@ fn missed(name: &str, work: &Work<'_>) -> Vec<String> {
 /// All cells, longer runs: SOAK=1.
 #[test]
 fn rounds_until_all_know_are_the_published_ones() {
-    let missed = missed("rounds", &Work { quick: !soak(), ..Work::quiet(1) });
+    let missed =
+        missed("rounds", &Work { quick: !soak(), thinning: sized(4, 1, 1), ..Work::quiet(1) });
     assert!(missed.is_empty(), "{missed:#?}");
 }
 
 #[test]
 fn rumor_mongering_residue_matches_the_paper() {
-    let missed = missed("demers", &Work { quick: !soak(), ..Work::quiet(1) });
+    let missed =
+        missed("demers", &Work { quick: !soak(), thinning: sized(8, 1, 1), ..Work::quiet(1) });
     assert!(missed.is_empty(), "{missed:#?}");
 }
 

@@ -1,8 +1,8 @@
 //! The error rate of phi thresholds under loss. SOAK=1 runs the whole table.
 
 use tidings_lab::paper::find;
-use tidings_sim::setup::soak;
 use tidings_sim::work::Work;
+use tidings_sweep::soak;
 
 #[test]
 fn phi_is_calibrated_under_loss_and_the_classic_forms_are_not() {

@@ -10,6 +10,7 @@ use tidings_lab::scenario::sweep::SweepPlan;
 use tidings_lab::scenario::{self, Scenario};
 use tidings_proto::Config;
 use tidings_sim::work::Work;
+use tidings_sweep::sized;
 
 fn no_files(path: &Path) -> Result<Config, String> {
     Err(format!("{} is not there", path.display()))
@@ -592,7 +593,7 @@ fn the_examples_pass() {
         seen += 1;
         assert!(!scenario.expectations.is_empty(), "{file} expects nothing");
         if scenario.node_specs.members.len() <= 100 {
-            for seed in scenario.seed..scenario.seed + 6 {
+            for seed in scenario.seed..scenario.seed + sized(1, 6, 6) {
                 let outcome = scenario::run(&scenario, seed, &Work::quiet(1), &mut |_| {});
                 let s = outcome.summary;
                 assert!(s.passed(), "{file}, {seed}: {:?} {:?}", s.expectations, s.violations);

@@ -1,17 +1,17 @@
 //! Scuttlebutt under overload, and its flow control. SOAK=1 runs the whole table.
 
 use tidings_lab::paper::find;
-use tidings_sim::setup::soak;
 use tidings_sim::work::Work;
+use tidings_sweep::{sized, soak};
 
 #[test]
 fn the_overload_table_and_flow_control_meet_their_bars() {
-    let work = Work { quick: !soak(), ..Work::quiet(1) };
+    let work = Work { quick: !soak(), thinning: sized(2, 1, 1), ..Work::quiet(1) };
     let table = (find("scuttlebutt").expect("is listed").run)(&work);
     for row in &table.rows {
         println!("{:?} {}: {:.2} se {:.2} {:?}", row.pass(), row.what, row.ours, row.se, row.bar);
     }
     let missed: Vec<_> = table.rows.iter().filter(|r| r.pass() == Some(false)).collect();
     assert!(missed.is_empty(), "{missed:?}");
-    assert_eq!(table.rows.len(), 4 * 4 * 3 + 3 + 6);
+    assert_eq!(table.rows.len(), sized(2, 4, 4) * 4 * 3 + 3 + 6);
 }

@@ -3,8 +3,8 @@
 //! With `SOAK=1`, they stand for 100,000 members, and the larger pool for a million.
 
 use tidings_lab::scenario;
-use tidings_sim::setup::soak;
 use tidings_sim::work::Work;
+use tidings_sweep::soak;
 
 /// Nodes are killed at this rate, and return after `down` seconds. 1 % of all packets are lost.
 fn churn(nodes: &str, latency: &str, (rate, down): (f64, u32), seed: u64) {

@@ -4,11 +4,12 @@
 use tidings_lab::paper::find;
 use tidings_lab::report::table::Table;
 use tidings_sim::work::Work;
+use tidings_sweep::sized;
 
 /// Runs a paper in its quick form and prints its rows.
 fn reproduce(name: &str) -> Table {
     let paper = find(name).unwrap_or_else(|| panic!("{name} is listed"));
-    let table = (paper.run)(&Work::quiet(1));
+    let table = (paper.run)(&Work { thinning: sized(8, 1, 1), ..Work::quiet(1) });
     println!("{}", table.title);
     for row in &table.rows {
         let verdict = match row.pass() {

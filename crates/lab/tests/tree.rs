@@ -12,6 +12,7 @@ use tidings_sim::observe::Topic;
 use tidings_sim::statistics::{Summary, mean};
 use tidings_sim::work::Work;
 use tidings_sim::{Conditions, Latency, World, WorldConfig};
+use tidings_sweep::sized;
 
 const MS: Duration = Duration::from_millis(1);
 const NEAR: Latency = Latency::Uniform(Duration::from_micros(250), Duration::from_micros(750));
@@ -67,7 +68,10 @@ fn times_and_bytes_are_those_of_the_packet_simulator() {
         (50, &lan, NEAR, 0.15),
         (50, &wan, FAR, 0.0),
         (50, &wan, FAR, 0.05),
-    ] {
+    ]
+    .into_iter()
+    .step_by(sized(4, 1, 1))
+    {
         let (cluster, writes) = (Cluster { nodes, config, latency, loss }, 600);
         let writers = Vec::from_iter((0..writes).map(|step| step * 7 % nodes as usize));
         let (mut took, busy) = packets(cluster, writes, &writers);

@@ -17,6 +17,7 @@ use crate::meter;
 mod targets;
 
 use targets::{TARGETS, Target};
+use tidings_sweep::sized;
 
 /// Mutations per target. A run of the whole node costs a hundred times as much as a decoder.
 const DECODER_MUTATIONS: u64 = 20_000;
@@ -101,10 +102,9 @@ fn mutations_break_no_node() {
 }
 
 fn mutate_all(target: &Target, rounds: u64) {
-    let soak = if std::env::var_os("SOAK").is_some() { 50 } else { 1 };
     let mut inputs: Vec<Vec<u8>> = committed(target).into_iter().map(|(_, input)| input).collect();
     inputs.extend((target.samples)());
-    for round in 0..rounds * soak {
+    for round in 0..sized(rounds / 5, rounds, rounds * 50) {
         let mut rng = Rng::from_u64(round);
         let mut input = inputs[rng.index(inputs.len())].clone();
         for _ in 0..1 + rng.below(4) {

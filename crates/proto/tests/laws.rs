@@ -17,6 +17,7 @@ use tidings_proto::state::entry::{Entry, Superseded};
 use tidings_proto::state::store::Store;
 use tidings_proto::wire::codec::Reader;
 use tidings_proto::{NodeId, Time};
+use tidings_sweep::soak;
 
 /// Cases taken from one history.
 const PER_HISTORY: usize = 20;
@@ -24,7 +25,7 @@ const STEPS: usize = 24;
 const NAMES: [&[u8]; 3] = [b"a", b"b", b"c"];
 
 fn cases() -> usize {
-    if std::env::var_os("SOAK").is_some() { 1_000_000 } else { 10_000 }
+    if soak() { 1_000_000 } else { 10_000 }
 }
 
 /// Runs `check` for many cases of each kind of value, taken from histories of three replicas.

@@ -118,11 +118,6 @@ pub fn gossiping() -> Config {
     Config { broadcast: Broadcast::Gossip, ..Config::lan() }
 }
 
-/// Whether the long versions of the tests were requested.
-pub fn soak() -> bool {
-    std::env::var_os("SOAK").is_some_and(|v| v == "1")
-}
-
 /// The peak memory of this process in MiB, if the system reports it.
 pub fn peak_mib() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;

@@ -11,6 +11,8 @@ pub struct Work<'a> {
     pub seed: u64,
     /// Fewer runs and looser bounds, for CI.
     pub quick: bool,
+    /// The costliest papers run only one in so many of their cases. Only tests raise it above 1.
+    pub thinning: usize,
     /// Called from any thread when an item finishes, with the number of finished items, the total,
     /// and a label.
     pub progress: &'a (dyn Fn(usize, usize, &str) + Sync),
@@ -24,7 +26,7 @@ impl Work<'static> {
     /// For tests: reports nothing and cannot be stopped.
     pub fn quiet(seed: u64) -> Work<'static> {
         let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-        Work { jobs, seed, quick: true, progress: &|_, _, _| {}, stop: &NEVER }
+        Work { jobs, seed, quick: true, thinning: 1, progress: &|_, _, _| {}, stop: &NEVER }
     }
 }
 

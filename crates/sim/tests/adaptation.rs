@@ -8,9 +8,10 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::config::{Detector, PhiForm};
 use tidings_proto::io::CommandError;
 use tidings_sim::setup::gossiping;
-use tidings_sim::setup::{settle, soak};
+use tidings_sim::setup::settle;
 use tidings_sim::swarm::{Options, Workload};
 use tidings_sim::{Topic, World, WorldConfig};
+use tidings_sweep::{is_quick, sized, soak};
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -124,11 +125,11 @@ const BUDGET: f64 = 60_000.0;
 /// them the cluster exceeds the budget.
 #[test]
 fn one_target_is_met_at_every_size_and_load() {
-    let sizes: &[usize] = if soak() { &[10, 100, 1000, 10_000] } else { &[10, 100, 1000] };
+    let sizes: &[usize] = sized(&[10, 100][..], &[10, 100, 1000], &[10, 100, 1000, 10_000]);
     let most = if soak() { 40 } else { 10 };
     for &n in sizes {
         let span = secs(if n >= 1000 { most } else { 40 });
-        for per_second in [0.1, 2.0, 5.0] {
+        for per_second in [0.1, 2.0, 5.0].into_iter().take(sized(2, 3, 3)) {
             if n >= 1000 && per_second == 2.0 && !soak() {
                 continue;
             }
@@ -138,6 +139,10 @@ fn one_target_is_met_at_every_size_and_load() {
             assert!(found.meets, "the nodes say so too");
         }
     }
+    if is_quick() {
+        return;
+    }
+
     let found = measured(1000, &gossiping(), 5.0, secs(5));
     println!("1000 nodes, 5 hot changes/s, as set: {found:.2?}");
     assert!(found.p99 > 2.0 || found.bytes > BUDGET, "{found:?}");

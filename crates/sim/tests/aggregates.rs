@@ -7,8 +7,9 @@ use tidings_proto::aggregation::tally::{Outcome, Tally, rounds_of_epoch};
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::{Command, CommandError, Contribution};
 use tidings_proto::{Config, NodeId, Time};
-use tidings_sim::setup::{joined, soak};
+use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::soak;
 
 fn put(world: &mut World, host: usize, value: f64, quantiles: bool) {
     let own = Some(Contribution { value, quantiles });

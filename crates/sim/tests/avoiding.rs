@@ -6,9 +6,9 @@ use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::config::{Avoidance, ProbeOrder};
 use tidings_proto::io::MemberChange;
-use tidings_sim::setup::soak;
 use tidings_sim::statistics::percentile;
 use tidings_sim::{Conditions, World, WorldConfig};
+use tidings_sweep::soak;
 
 const STEP: Duration = Duration::from_millis(20);
 

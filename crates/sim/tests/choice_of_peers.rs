@@ -10,6 +10,7 @@ use tidings_sim::setup::gossiping;
 use tidings_sim::setup::spread;
 use tidings_sim::statistics::percentile;
 use tidings_sim::{Topic, World, WorldConfig};
+use tidings_sweep::sized;
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -45,7 +46,7 @@ fn by_rounds(fanout: usize) -> Config {
 /// in `peers/shuffled.rs`.
 #[test]
 fn shuffled_choice_is_as_fast_as_uniform_chance() {
-    let (n, keys) = (500, 30);
+    let (n, keys) = (sized(100, 500, 500), 30);
     let rounds = |peer_choice| {
         let config = Config { peer_choice, ..by_rounds(3) };
         let mut world = World::converged(1, WorldConfig::default(), n, &config);

@@ -5,8 +5,9 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::{Command, Status};
-use tidings_sim::setup::{joined, soak};
+use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::soak;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -163,4 +164,61 @@ fn however_many_have_died_a_cut_heals_within_twenty_seconds() {
     let healed = world.run_while(Duration::from_secs(20), step, |world| !world.all_see_alive(4));
     println!("healed after {healed:?}");
     assert!(healed.is_some());
+}
+
+/// A random choice among the dead could miss the other side for longer than a cut may take to heal.
+#[test]
+fn among_many_dead_members_every_third_search_goes_across_the_cut() {
+    let config = Config { local_health_max: 0, ..Config::lan() };
+    let mut world = World::converged(1, WorldConfig::default(), 3, &config);
+    for number in 0..40 {
+        let job = world.add_node_with(&format!("job{number}"), config.clone(), &[], &[0]);
+        world.run_for(Duration::from_secs(1));
+        world.crash(job);
+        world.run_for(Duration::from_secs(5));
+    }
+
+    // While the other side is paused, all packets to it come from the searching node.
+    let across = [1, 2];
+    world.split_off(across);
+    across.into_iter().for_each(|host| world.pause(host));
+    world.run_for(MINUTE);
+    assert_eq!(world.view(0).counts(), (1, 42, 0));
+
+    for round in 0..30 {
+        across.into_iter().for_each(|host| world.await_send_to(host));
+        world.run_for(config.probe_period * 4);
+        assert!(across.iter().any(|&host| world.first_sent_to(host).is_some()), "round {round}");
+    }
+
+    across.into_iter().for_each(|host| world.resume(host));
+    world.net.heal();
+    world.run_for(Duration::from_secs(20));
+    assert!(world.all_see_alive(3));
+}
+
+#[test]
+fn a_late_departure_does_not_begin_its_retention_again() {
+    let config = Config { member_retention: MINUTE * 10, ..Config::lan() };
+    let mut world = joined(1, WorldConfig::default(), 4, &config);
+
+    // This node starts no sync, so it learns what it has missed only from the push of a peer.
+    let late = world.add_node_with("late", Config { anti_entropy: false, ..config }, &[], &[0]);
+    let status = |world: &World| world.view(late).member("n3").map(|member| member.status);
+    world.run_for(MINUTE);
+    world.crash(3);
+    world.run_for(MINUTE);
+
+    world.split_off([late]);
+    world.force_leave_failed(0);
+    world.run_for(MINUTE * 5);
+    assert_eq!(status(&world), Some(Status::Failed));
+
+    world.net.heal();
+    world.run_for(MINUTE);
+    assert_eq!(status(&world), Some(Status::Left));
+    assert_eq!(world.node(late).stats().member_syncs, 0);
+
+    world.run_for(MINUTE * 5);
+    assert_eq!(status(&world), None);
 }

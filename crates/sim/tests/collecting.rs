@@ -13,8 +13,9 @@ use tidings_proto::limits::TOMBSTONE_OVERHEAD_BYTES;
 use tidings_proto::state::entry::{Entry, Superseded};
 use tidings_proto::wire::packet::{begin, seal};
 use tidings_proto::{Config, NodeId, Time};
-use tidings_sim::setup::{joined, settle, soak};
+use tidings_sim::setup::{joined, settle};
 use tidings_sim::{Conditions, World, WorldConfig};
+use tidings_sweep::soak;
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)

@@ -8,10 +8,11 @@ use tidings_proto::base::clocks::Dot;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::Event;
 use tidings_proto::limits::{CONFLICT_VALUE_BYTES_MAX, CONFLICTS_MAX};
-use tidings_sim::setup::{joined, settle, soak};
+use tidings_sim::setup::{joined, settle};
 use tidings_sim::{Record, World, WorldConfig};
 
 use tidings_proto::Config;
+use tidings_sweep::soak;
 
 fn recorded() -> WorldConfig {
     WorldConfig { record: Record::Events, ..WorldConfig::default() }

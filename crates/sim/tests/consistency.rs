@@ -13,8 +13,9 @@ use tidings_proto::io::{Command, CommandError, CommandId, Reply};
 use tidings_sim::check::consistency::{
     ClientOp, History, OpKind, SeenVersions, Version, causal_order, eventual, sessions_hold,
 };
-use tidings_sim::setup::{joined, settle, soak};
+use tidings_sim::setup::{joined, settle};
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::soak;
 
 const HOSTS: usize = 5;
 const CLIENTS: usize = 4;

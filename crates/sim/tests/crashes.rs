@@ -5,8 +5,9 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::{Stats, Status};
-use tidings_sim::setup::{gossiping, soak};
+use tidings_sim::setup::gossiping;
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::{sized, soak};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -74,7 +75,7 @@ fn bytes_per_second(members: usize, crashes: usize, config: &Config) -> f64 {
 fn the_tree_halves_the_traffic_of_a_cluster_whose_members_crash_and_return() {
     let sizes: &[_] = if soak() { &[(1000, 10), (3000, 30)] } else { &[(200, 10)] };
     for &(members, crashes) in sizes {
-        for durable in [false, true] {
+        for durable in [true, false].into_iter().take(sized(1, 2, 2)) {
             let [tree, gossip] = [Config::lan(), gossiping()]
                 .map(|config| bytes_per_second(members, crashes, &Config { durable, ..config }));
             assert!(tree <= gossip / 2.0, "{tree} against {gossip}");

@@ -9,8 +9,8 @@ use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::{Event, Ownership};
 use tidings_proto::membership::split::{Voter, may_continue};
 use tidings_proto::{Config, NodeId};
-use tidings_sim::setup::soak;
 use tidings_sim::{Record, World, WorldConfig};
+use tidings_sweep::soak;
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)

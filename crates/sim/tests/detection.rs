@@ -8,6 +8,7 @@ use tidings_proto::{Config, NodeId};
 use tidings_sim::setup::{counts, joined, load};
 use tidings_sim::statistics::{mean, percentile};
 use tidings_sim::{Conditions, Record, World, WorldConfig};
+use tidings_sweep::{sized, soak};
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -121,19 +122,20 @@ fn a_silent_member_fails_after_the_tolerated_pause() {
 /// No member is declared failed wrongly in a simulated hour with 200 nodes and 10 % loss.
 #[test]
 fn ten_percent_loss_causes_no_failure_in_an_hour() {
+    let nodes = sized(20, 200, 200);
     let conditions = Conditions { loss: 0.1, ..Conditions::lan() };
     let config = WorldConfig { conditions, ..WorldConfig::default() };
-    let mut world = World::converged(4, config, 200, &Config::lan());
+    let mut world = World::converged(4, config, nodes, &Config::lan());
     world.run_for(secs(3600));
     let seen = &world.seen().counts;
     println!(
-        "an hour at 10 % loss, 200 nodes: {} suspicions, {} failed, {} inputs",
+        "an hour at 10 % loss, {nodes} nodes: {} suspicions, {} failed, {} inputs",
         seen.of(MemberChange::Suspect),
         seen.of(MemberChange::Failed),
         world.inputs()
     );
     assert_eq!(seen.of(MemberChange::Failed), 0);
-    assert!(world.all_see_alive(200));
+    assert!(world.all_see_alive(nodes));
     world.check_quiet().unwrap();
 }
 
@@ -192,7 +194,7 @@ fn a_paused_node_declares_no_healthy_member_failed() {
 #[test]
 fn a_single_bad_link_causes_no_failure() {
     let n = 50;
-    let hours = if tidings_sim::setup::soak() { 24 } else { 1 };
+    let hours = if soak() { 24 } else { 1 };
     for (seed, one_way) in [(7, false), (8, true)] {
         let mut world = World::converged(seed, WorldConfig::default(), n, &Config::lan());
         world.run_for(secs(2));

@@ -6,8 +6,9 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::config::{Detector, PhiForm};
 use tidings_proto::io::MemberChange;
-use tidings_sim::setup::{joined, load, settle, soak};
+use tidings_sim::setup::{joined, load, settle};
 use tidings_sim::{Conditions, Latency, World, WorldConfig};
+use tidings_sweep::sized;
 
 const DETECTORS: [Detector; 3] =
     [Detector::Swim, Detector::Heartbeat, Detector::Phi(PhiForm::LossAware)];
@@ -49,7 +50,7 @@ fn known_to_all(world: &mut World, victim: usize, fail: fn(&mut World, usize)) -
 /// cost O(n) per node.
 #[test]
 fn each_detector_finds_a_failure_at_each_size() {
-    for n in SIZES {
+    for n in SIZES.into_iter().take(sized(2, 3, 3)) {
         for detector in DETECTORS {
             let mut world = World::converged(21, WorldConfig::default(), n, &lan(detector));
             world.run_for(secs(30));
@@ -76,7 +77,7 @@ fn each_detector_finds_a_failure_at_each_size() {
 /// An hour at 10 % loss, or ten minutes in quick tests.
 #[test]
 fn packet_loss_causes_no_failure() {
-    let span = if soak() { 3600 } else { 600 };
+    let span = sized(30, 600, 3600);
     for n in SIZES {
         for detector in DETECTORS {
             let mut world = World::converged(22, lossy(0.1), n, &lan(detector));

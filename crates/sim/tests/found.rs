@@ -96,3 +96,28 @@ fn states_become_equal_when_only_some_have_forgotten_a_sender_of_events() {
     assert!(world.view(2).member("n3").is_some());
     assert_eq!(world.view(0).fingerprints(), world.view(2).fingerprints());
 }
+
+/// A node that is cut off drops a sender of events whose write it has yet to get.
+#[test]
+fn a_dropped_sender_returns_with_its_writes() {
+    let config = Config { event_window: Duration::from_secs(10), ..Config::lan() };
+    let mut world = joined(1, WorldConfig::default(), 4, &config);
+    world.emit(3, "deploy", b"");
+    world.run_for(Duration::from_secs(5));
+
+    world.split_off([2]);
+    world.set(3, "key", "value");
+    world.run_for(Duration::from_secs(5));
+    world.crash(3);
+    world.run_for(Duration::from_secs(60));
+
+    world.force_leave_failed(2);
+    world.run_for(Duration::from_secs(300));
+    assert_eq!(world.node(2).stats().writers_collected, 1);
+    assert_eq!(world.get(2, "key"), None);
+
+    world.net.heal();
+    world.run_for(Duration::from_secs(120));
+    assert_eq!(world.get(2, "key").as_deref(), Some(&b"value"[..]));
+    assert_eq!(world.view(0).fingerprints(), world.view(2).fingerprints());
+}

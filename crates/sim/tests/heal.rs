@@ -5,17 +5,21 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_sim::setup::counts;
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::sized;
 
 #[test]
 fn a_split_of_any_length_heals_within_seconds() {
     let mut slow = Vec::new();
-    for (split, side) in [(60, 50), (60, 10), (120, 50), (120, 10), (600, 50), (600, 10)] {
-        let mut took: Vec<Duration> = (100..109)
+    let splits = [(60, 10), (600, 10), (60, 50), (120, 50), (120, 10), (600, 50)];
+    for (split, side) in splits.into_iter().take(sized(2, 6, 6)) {
+        let mut took: Vec<Duration> = (100..sized(103, 109, 109))
             .map(|seed| heal(seed, split, side).expect("it heals within a minute"))
             .collect();
         took.sort();
         println!("split of {split} s, {side} against {}: healed after {took:?}", 100 - side);
-        if took[4] > Duration::from_millis(1500) || took[8] > Duration::from_secs(6) {
+        if took[took.len() / 2] > Duration::from_millis(1500)
+            || took[took.len() - 1] > Duration::from_secs(6)
+        {
             slow.push((split, side, took));
         }
     }
@@ -59,7 +63,7 @@ fn one_member_wrongly_down_is_back_within_three_rounds() {
 /// packets.
 #[test]
 fn a_large_cluster_split_in_half_heals_as_fast() {
-    let n = if tidings_sim::setup::soak() { 1000 } else { 300 };
+    let n = sized(100, 300, 1000);
     let config = WorldConfig { checks: false, ..WorldConfig::default() };
     let mut world = World::converged(5, config, n, &Config::lan());
     world.run_for(Duration::from_secs(3));
@@ -82,7 +86,7 @@ fn a_large_cluster_split_in_half_heals_as_fast() {
 #[test]
 fn no_member_is_declared_failed_after_a_short_partition_has_healed() {
     let sizes = (10..20).map(|seed| (seed, 80, 9, 16)).chain([(1, 200, 12, 6), (2, 200, 3, 20)]);
-    for (seed, n, side, split) in sizes {
+    for (seed, n, side, split) in sizes.take(sized(2, 12, 12)) {
         let mut world = World::converged(seed, WorldConfig::default(), n, &Config::lan());
         world.run_for(Duration::from_secs(10));
         world.split_off(0..side);

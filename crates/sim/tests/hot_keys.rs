@@ -12,6 +12,7 @@ use tidings_proto::limits::{HOT_KEYS_MAX, HOT_READERS_MAX};
 use tidings_sim::setup::gossiping;
 use tidings_sim::setup::settle;
 use tidings_sim::{Topic, World, WorldConfig};
+use tidings_sweep::sized;
 
 const NODES: usize = 300;
 const WRITER: usize = 7;
@@ -117,7 +118,9 @@ fn stale_reads(delays: &Delays) -> (f64, f64) {
 /// save many requests.
 #[test]
 fn active_readers_get_updates_first_and_no_other_node_later() {
-    for (mode, writes, watched) in [(Mode::Push, 40, ms(900)), (Mode::Pull, 4, ms(9000))] {
+    for (mode, writes, watched) in
+        [(Mode::Push, 40, ms(900)), (Mode::Pull, 4, ms(9000))].into_iter().skip(sized(1, 0, 0))
+    {
         let (uniform, biased) =
             (run(false, mode, writes, watched), run(true, mode, writes, watched));
         let n = biased.active.len();
@@ -143,7 +146,7 @@ fn active_readers_get_updates_first_and_no_other_node_later() {
 /// A busy reader gets no priority, and still gets every update.
 #[test]
 fn a_busy_reader_gets_no_priority() {
-    let mut world = World::converged(2, WorldConfig::default(), 40, &gossiping());
+    let mut world = World::converged(2, WorldConfig::default(), sized(14, 40, 40), &gossiping());
     world.run_for(ms(1000));
     let policy = Policy { hot: true, ..Policy::default() };
     world.command(0, Command::Declare { keyspace: "kv".to_owned(), policy });

@@ -10,6 +10,7 @@ use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::{Alarm, Command, CommandError, Event, JoinFailure, Ownership};
 use tidings_sim::setup::{joined, settle};
 use tidings_sim::{Record, World, WorldConfig};
+use tidings_sweep::sized;
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -148,7 +149,7 @@ fn is_early(world: &World, hosts: &[usize]) -> bool {
 
 #[test]
 fn members_that_start_together_are_ready_with_the_state_of_the_third() {
-    for seed in 0..40 {
+    for seed in 0..sized(5, 40, 40) {
         let mut world = with_state(400 + seed, &Config::lan());
         let apart = ms(seed % 4 * 3);
         world.crash(0);

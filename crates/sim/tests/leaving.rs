@@ -8,6 +8,7 @@ use tidings_sim::firewall::{FirewallRule, Hosts};
 use tidings_sim::network::Transport;
 use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::sized;
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -41,7 +42,7 @@ fn a_member_that_leaves_hands_over_all_that_it_has_acknowledged() {
         (40, 500_000),
     ];
     for (keys, bytes) in writes {
-        for n in [3, 30] {
+        for n in [3, 30].into_iter().take(sized(1, 2, 2)) {
             if n == 30 && keys * bytes > 2_000_000 {
                 continue;
             }
@@ -146,7 +147,7 @@ fn without_datagrams_all_hear_of_a_leave_at_once_and_report_no_failure() {
 #[test]
 fn a_rolling_restart_under_new_identities_reports_no_failure() {
     let (n, step) = (20, Duration::from_millis(1));
-    for seed in 0..60 {
+    for seed in 0..sized(6, 60, 60) {
         let mut world = World::converged(seed, WorldConfig::default(), n, &Config::lan());
         world.run_for(secs(2));
         for host in 0..n {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::CommandError;
-use tidings_sim::setup::{joined, settle, soak};
+use tidings_sim::setup::{joined, settle};
 use tidings_sim::{Conditions, World, WorldConfig};
+use tidings_sweep::soak;
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)

@@ -1,5 +1,6 @@
 //! One program for all tests: it builds and runs in half the time of a program per file.
 
+mod accusations;
 mod adaptation;
 mod aggregates;
 mod avoiding;

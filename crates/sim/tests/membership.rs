@@ -14,6 +14,7 @@ use tidings_proto::wire::packet::{begin, seal};
 use tidings_sim::setup::{counts, joined, settle, spread};
 use tidings_sim::statistics::percentile;
 use tidings_sim::{Record, Topic, World, WorldConfig};
+use tidings_sweep::{sized, soak};
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -215,7 +216,7 @@ fn all_seeds_down_changes_nothing_for_the_others() {
     for seed in 0..3 {
         world.crash(seed);
     }
-    let hour = if tidings_sim::setup::soak() { 3600 } else { 600 };
+    let hour = if soak() { 3600 } else { 600 };
     world.run_for(secs(hour));
     assert!(world.all_see_alive(n - 3));
     assert_eq!(world.seen().counts.false_failed, 0);
@@ -535,7 +536,7 @@ fn state_for(world: &mut World, sender: usize, host: usize, to: usize, incarnati
 #[test]
 fn four_hundred_join_at_once() {
     let n = 400;
-    for seeds in [1, 3] {
+    for seeds in [1, 3].into_iter().take(sized(1, 2, 2)) {
         let mut world = World::new(46, WorldConfig::default());
         for i in 0..n {
             world.add_node(&format!("n{i}"), Config::lan());

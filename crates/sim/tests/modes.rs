@@ -9,6 +9,7 @@ use tidings_proto::io::{Command, Stats};
 use tidings_sim::setup::gossiping;
 use tidings_sim::setup::{settle, spread};
 use tidings_sim::{BytesSent, Topic, World, WorldConfig};
+use tidings_sweep::sized;
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -147,8 +148,8 @@ fn pulling_costs_almost_nothing_when_idle() {
 /// anti-entropy delivers what gossip missed. The test also measures what gossip alone misses.
 #[test]
 fn every_damping_limits_sends_and_one_sync_pass_delivers_the_rest() {
-    let n = 1000;
-    let updates = if tidings_sim::setup::soak() { 200 } else { 12 };
+    let n = sized(300, 1000, 1000);
+    let updates = sized(4, 12, 200);
     let bar = 1.3 * f64::from(n as u32).log2();
     for (damping, damping_threshold, factor) in [
         (Damping::Sends, 1, 1.2),
@@ -190,7 +191,7 @@ fn after_one_pass(config: &Config, damping: Damping) -> usize {
     let mut world = World::converged(6, WorldConfig::default(), n, &config);
     world.run_for(secs(2));
     let mut missed = 0;
-    for i in 0..10 {
+    for i in 0..sized(3, 10, 10) {
         let key = format!("k{i}");
         set(&mut world, i * 31 % n, "kv", &key);
         world.run_for(secs(3));

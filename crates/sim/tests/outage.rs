@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::io::MemberChange;
-use tidings_sim::setup::soak;
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::soak;
 
 const STEP: Duration = Duration::from_millis(100);
 

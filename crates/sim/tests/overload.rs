@@ -7,8 +7,9 @@ use tidings_proto::Config;
 use tidings_proto::flow::Healing;
 use tidings_proto::io::CommandError;
 use tidings_sim::setup::gossiping;
-use tidings_sim::setup::{counts, load, noise, settle, soak, spread};
+use tidings_sim::setup::{counts, load, noise, settle, spread};
 use tidings_sim::{Topic, World, WorldConfig};
+use tidings_sweep::{sized, soak};
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -46,7 +47,7 @@ fn sent(world: &mut World, span: Duration) -> (f64, f64) {
 /// members.
 #[test]
 fn losing_a_third_of_the_members_causes_only_a_short_burst() {
-    let n = if soak() { 1000 } else { 300 };
+    let n = sized(100, 300, 1000);
     let mut world = rested(1, n, &Config::lan());
     let (idle, _) = sent(&mut world, secs(20));
     let dead: Vec<usize> = (0..n).filter(|h| h % 10 < 3).collect();
@@ -70,7 +71,7 @@ fn losing_a_third_of_the_members_causes_only_a_short_burst() {
 /// seconds later.
 #[test]
 fn a_healing_partition_causes_few_syncs() {
-    let n = if soak() { 1000 } else { 300 };
+    let n = sized(100, 300, 1000);
     let mut world = rested(2, n, &Config::lan());
     world.split_off(0..n / 2);
     world.run_for(secs(60));
@@ -121,9 +122,9 @@ fn timers_are_not_synchronized() {
 /// packets from 2.5 to 1.6 times the idle rate, but cause false failures at 30 % loss.
 #[test]
 fn members_without_cpu_cause_no_failure() {
-    let n = 300;
+    let n = sized(150, 300, 300);
     let mut world = rested(5, n, &Config::lan());
-    let starved = [0, 100, 200];
+    let starved = [0, n / 3, 2 * n / 3];
     let (before, rest) = load(&mut world, secs(20));
     starved.iter().for_each(|&host| world.set_service_time(host, ms(250)));
     let (first, _) = load(&mut world, secs(60));

@@ -5,9 +5,10 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::config::ProbeOrder;
-use tidings_sim::setup::{load, soak};
+use tidings_sim::setup::load;
 use tidings_sim::statistics::percentile;
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::sized;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// With random targets, a member misses a period with probability 1/e. The rest allows for chance.
@@ -96,7 +97,7 @@ fn until_all_know(seed: u64, n: usize, config: &Config) -> f64 {
 
 #[test]
 fn all_know_of_a_killed_process_within_two_and_a_half_seconds() {
-    let sizes: &[_] = if soak() { &[(100, 1500), (1000, 300)] } else { &[(100, 200)] };
+    let sizes: &[_] = sized(&[(100, 40)][..], &[(100, 200)], &[(100, 1500), (1000, 300)]);
     for &(n, clusters) in sizes {
         let [paired, random] = [paired(), random()].map(|config| {
             let times: Vec<_> =

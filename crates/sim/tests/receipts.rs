@@ -10,9 +10,10 @@ use tidings_proto::io::{
 use tidings_proto::{Config, NodeId};
 use tidings_sim::observe::Topic;
 use tidings_sim::setup::gossiping;
-use tidings_sim::setup::{joined, settle, soak};
+use tidings_sim::setup::{joined, settle};
 use tidings_sim::statistics::percentile;
 use tidings_sim::{Conditions, World, WorldConfig};
+use tidings_sweep::{sized, soak};
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -79,6 +80,7 @@ fn a_certificate_is_ready_within_twice_the_dissemination_time() {
     let mut by_gossip = 0.0;
     for (n, writes, config) in [(100, 40), (1000, 8)]
         .into_iter()
+        .take(sized(1, 2, 2))
         .flat_map(|(n, writes)| [gossiping(), Config::lan()].map(|it| (n, writes, it)))
     {
         let mut world = World::converged(1, WorldConfig::default(), n, &config);

@@ -13,8 +13,9 @@ use tidings_proto::io::{Command, CommandError};
 use tidings_proto::limits::LIVE_CHANGES_MAX;
 use tidings_proto::state::store::LiveChange;
 use tidings_sim::reconcile::{Cost, Difference, Lacks, Replicas};
-use tidings_sim::setup::{joined, settle, soak};
+use tidings_sim::setup::{joined, settle};
 use tidings_sim::world::{World, WorldConfig};
+use tidings_sweep::{sized, soak};
 
 const KEYS: usize = 20_000;
 
@@ -42,7 +43,10 @@ fn bytes_follow_the_difference() {
         (10, 8, 600, 2.1),
         (100, 16, 2_500, 2.2),
         (1000, 4, 24_000, 2.3),
-    ] {
+    ]
+    .into_iter()
+    .take(sized(3, 6, 6))
+    {
         let costs: Vec<Cost> =
             (1..=seeds).map(|seed| cost(d, Reconciliation::Sketch, seed)).collect();
         let mean = |of: fn(&Cost) -> u64| costs.iter().map(of).sum::<u64>() as f64 / seeds as f64;

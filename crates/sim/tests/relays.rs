@@ -16,6 +16,7 @@ use tidings_sim::network::Transport;
 use tidings_sim::setup::{settle, spread};
 use tidings_sim::wire_version::OLDER_PROTOCOL;
 use tidings_sim::{Topic, World, WorldConfig};
+use tidings_sweep::sized;
 
 fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
@@ -135,7 +136,7 @@ fn a_cluster_gossips_while_a_live_member_runs_an_older_release() {
 
 #[test]
 fn an_honest_burst_is_neither_dropped_nor_reported() {
-    for (nodes, loss) in [(3, 0.0), (3, 0.2), (12, 0.0)] {
+    for (nodes, loss) in [(3, 0.0), (3, 0.2), (12, 0.0)].into_iter().take(sized(1, 3, 3)) {
         let mut world = cluster(nodes, &Config::lan());
         world.net.conditions.loss = loss;
         for n in 0..30_000 {

@@ -8,6 +8,7 @@ use tidings_proto::io::{Command, Event, Ownership, Status};
 use tidings_sim::firewall::{FirewallRule, Hosts};
 use tidings_sim::setup::joined;
 use tidings_sim::{Record, World, WorldConfig};
+use tidings_sweep::sized;
 
 fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -78,7 +79,7 @@ fn after_all_have_left_together_one_that_returns_alone_needs_an_operator() {
 
 #[test]
 fn one_member_goes_on_owning_when_all_others_leave_together() {
-    for members in [2, 3, 12, 250] {
+    for members in [2, 3, 12, sized(50, 250, 250)] {
         let mut world = cluster(2, members, Config::lan());
         let events_before = world.seen().events(0).len();
         leave_together(&mut world, &Vec::from_iter(1..members));

@@ -7,13 +7,13 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::{Command, Ownership};
 use tidings_sim::firewall::{FirewallRule, Hosts};
-use tidings_sim::setup::soak;
 use tidings_sim::work::Work;
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::{sized, soak};
 
 #[test]
 fn those_that_stay_are_the_only_ones_that_count() {
-    let seeds = Vec::from_iter(0..if soak() { 6_000 } else { 200 });
+    let seeds = Vec::from_iter(0..sized(20, 200, 6_000));
     let outcomes = Work::quiet(0).map("clusters", &seeds, |&seed| ScaleIn::random(seed).run());
 
     let outcomes = outcomes.into_iter().map(|outcome| outcome.expect("nothing stops the work"));

@@ -5,16 +5,10 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_sim::choice::Choices;
-use tidings_sim::setup::{joined, soak};
+use tidings_sim::setup::joined;
 use tidings_sim::trace::Text;
 use tidings_sim::{Conditions, Latency, World, WorldConfig};
-
-/// The number of datagrams, from the first write on, whose fates are enumerated: prompt, late or
-/// lost.
-const FATES_CI: usize = 3;
-const FATES_SOAK: usize = 7;
-const SCHEDULES_CI: u64 = 10_000;
-const SCHEDULES_SOAK: u64 = 1_000_000;
+use tidings_sweep::sized;
 
 /// When a process crashes after a write: never, before the write is on disk, after that, or after
 /// the first datagrams were sent.
@@ -22,8 +16,9 @@ const CRASH_AFTER_US: [Option<u64>; 4] = [None, Some(0), Some(2_100), Some(15_00
 
 #[test]
 fn every_schedule_of_three_writes_and_crashes_keeps_what_was_acknowledged() {
-    let (fates, most) =
-        if soak() { (FATES_SOAK, SCHEDULES_SOAK) } else { (FATES_CI, SCHEDULES_CI) };
+    // So many datagrams, from the first write on, have their fates enumerated: prompt, late or lost.
+    let fates = sized(1, 3, 7);
+    let most = sized(1000, 10_000, 1_000_000);
     let mut plan = Choices::new(6);
     let mut run = 0;
     'all: loop {

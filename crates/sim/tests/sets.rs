@@ -10,8 +10,9 @@ use tidings_proto::Config;
 use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::{Command, CommandId};
-use tidings_sim::setup::{joined, soak};
+use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::sized;
 
 const KEYS: [&str; 2] = ["a", "b"];
 
@@ -19,7 +20,7 @@ const KEYS: [&str; 2] = ["a", "b"];
 fn no_element_is_lost_and_no_removed_element_returns() {
     let seeds = match std::env::var("SEED") {
         Ok(seed) => seed.parse().map(|seed| seed..seed + 1).expect("SEED is a number"),
-        Err(_) => 0..if soak() { 10_000 } else { 300 },
+        Err(_) => 0..sized(40, 300, 10_000),
     };
     let print = seeds.end - seeds.start == 1;
     let run = |seed| History::new(seed, print).run().err().map(|why| format!("SEED={seed}: {why}"));

@@ -6,8 +6,9 @@ use tidings_proto::Config;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::Ownership;
 use tidings_sim::firewall::{FirewallRule, Hosts};
-use tidings_sim::setup::{joined, soak};
+use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::{sized, soak};
 
 const STEP: Duration = Duration::from_millis(100);
 
@@ -50,7 +51,7 @@ fn without_datagrams_a_small_side_has_given_up_the_others_within_forty_seconds()
 /// Such a side is too large for a sweep, and most copies of its accusations go to the other side.
 #[test]
 fn a_side_of_almost_half_has_given_up_the_others_within_forty_seconds() {
-    let seeds = 0..if soak() { 3000 } else { 300 };
+    let seeds = 0..sized(30, 300, 3000);
     let mut times = Vec::from_iter(seeds.map(|seed| learn_of_cut(cluster(seed, 9), 4).1));
     times.sort();
 

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use tidings_proto::Config;
 use tidings_proto::io::MemberChange;
-use tidings_sim::setup::{peak_mib, soak, spread};
+use tidings_sim::setup::{peak_mib, spread};
 use tidings_sim::{Topic, World, WorldConfig};
+use tidings_sweep::soak;
 
 fn converged(n: usize) -> World {
     let config = WorldConfig { checks: false, ..WorldConfig::default() };

@@ -9,6 +9,7 @@ use tidings_proto::limits::{EVENT_PAYLOAD_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_sim::setup::{counts, joined, settle, spread};
 use tidings_sim::statistics::percentile;
 use tidings_sim::{Conditions, Latency, Record, Topic, World, WorldConfig};
+use tidings_sweep::{sized, soak};
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -30,7 +31,7 @@ fn lossy(loss: f64) -> WorldConfig {
 #[test]
 fn a_key_reaches_a_thousand_within_p99() {
     let n = 1000;
-    let keys = if tidings_sim::setup::soak() { 1000 } else { 60 };
+    let keys = sized(10, 60, 1000);
     let mut world = World::converged(1, WorldConfig::default(), n, &Config::lan());
     world.run_for(secs(3));
     let mut slowest = Vec::new();
@@ -119,7 +120,7 @@ fn a_delete_survives_a_node_that_was_away() {
 /// Concurrent writes with equal timestamps have the same winner everywhere.
 #[test]
 fn concurrent_ties_converge() {
-    let rounds = if tidings_sim::setup::soak() { 20_000 } else { 300 };
+    let rounds = if soak() { 20_000 } else { 300 };
     let conditions = Conditions { latency: Latency::Constant(ms(1)), ..Conditions::lan() };
     let config = WorldConfig { conditions, ..WorldConfig::default() };
     let mut world = joined(4, config, 5, &Config::lan());
@@ -194,7 +195,7 @@ fn groups_are_seen_whole() {
 /// to the live members.
 #[test]
 fn metadata_stays_bounded_over_churn() {
-    let events = if tidings_sim::setup::soak() { 10_000 } else { 600 };
+    let events = sized(200, 600, 10_000);
     let config = Config { member_retention: secs(60), ..Config::local() };
     let mut world = joined(7, WorldConfig::default(), 12, &config);
     for event in 0..events {
@@ -430,7 +431,7 @@ fn a_failing_disk_refuses_writes_and_keeps_probing() {
 /// Rules 2 and 7: `kill -9` at random times loses no acknowledged write and reuses no dot.
 #[test]
 fn kills_at_random_moments_lose_nothing_acknowledged() {
-    let kills = if tidings_sim::setup::soak() { 1000 } else { 60 };
+    let kills = if soak() { 1000 } else { 60 };
     let config = Config { durable: true, ..Config::local() };
     let mut world = joined(15, lossy(0.05), 5, &config);
     for kill in 0..kills {

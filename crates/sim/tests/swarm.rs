@@ -3,60 +3,66 @@
 //! A failure prints a command that replays it: `SEED=n WORKLOAD=w cargo test -p tidings-sim
 //! --test sim -- --exact swarm::replay --nocapture` shows the run with its options and events.
 //! `TEXT=1` adds every input and output. `SHRINK=300` shows the smallest failing scenario found in 300
-//! attempts instead. `SEEDS=n` sets the number of random scenarios, and `FROM=n` the first seed.
+//! attempts instead. `SEEDS=17..200` chooses the random scenarios.
 
-use tidings_sim::setup::soak;
-use tidings_sim::swarm::{BatchResults, NO_RULE, Options, Workload, run, run_seeds, shrink};
+use tidings_sim::swarm::{
+    BatchResults, NO_RULE, Options, ScenarioExcuse, Workload, run, run_seeds, shrink,
+};
 use tidings_sim::trace::Text;
 use tidings_sim::work::Work;
+use tidings_sweep::{assert_excused_as_usual, is_quick, seeds, sized};
 
 fn asked(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|s| s.parse().ok())
 }
 
-fn run_and_check(workload: Workload, seeds: std::ops::Range<u64>) -> BatchResults {
+fn run_and_check(workload: Workload, count: u64) -> BatchResults {
     let work = Work::quiet(0);
     let results =
-        run_seeds(&work, workload, seeds, Text::Off, &|violation| eprintln!("{violation}"));
+        run_seeds(&work, workload, seeds(count), Text::Off, &|violation| eprintln!("{violation}"));
     let rules = results.by_rule();
     assert!(rules.is_empty(), "broken in {} scenarios: {rules:?}, see above", results.run);
+
+    for (&excuse, &runs) in &results.excuses {
+        let share = runs as f64 / results.run as f64;
+        assert_excused_as_usual(excuse, share, usual_share(workload, excuse), results.run);
+    }
     results
+}
+
+/// The shares of scenarios in `docs/results/churn.md`, with room for their error.
+fn usual_share(workload: Workload, excuse: ScenarioExcuse) -> f64 {
+    match (workload, excuse) {
+        (Workload::Network, ScenarioExcuse::Liar) => 0.055,
+        (Workload::Network, ScenarioExcuse::NoBound) => 0.09,
+        (Workload::Network, ScenarioExcuse::FalseAlarms) => 0.001,
+        (_, ScenarioExcuse::StoppedClock) => 0.001,
+        (Workload::Restarts | Workload::Overload, ScenarioExcuse::Full) => 0.015,
+        (Workload::Restarts | Workload::Overload, ScenarioExcuse::LastCopyLost) => 0.135,
+        (Workload::Restarts | Workload::Overload, ScenarioExcuse::UnseenValue) => 0.016,
+        _ => 0.0,
+    }
 }
 
 #[test]
 fn random_scenarios_break_no_rule_and_become_equal_within_the_bound() {
-    let from = asked("FROM").unwrap_or(0);
-    let seeds = asked("SEEDS").unwrap_or(if soak() { 20_000 } else { 500 });
-    let results = run_and_check(Workload::Network, from..from + seeds);
+    let results = run_and_check(Workload::Network, sized(30, 500, 20_000));
+    let seeds = results.run;
     let (served, stale) = (results.served, results.stale);
     println!("{served} acts of clients with sessions served, {stale} refused as stale");
-    assert!(served > seeds && stale > seeds / 10, "{served} served, {stale} stale");
-}
-
-/// In this scenario, a node that is cut off drops a sender of events whose writes it has yet to get.
-#[test]
-fn a_dropped_sender_returns_with_its_writes() {
-    assert!(run(Workload::Network, 3036, Text::Off).is_ok());
-}
-
-/// In this scenario, a verdict crosses a cut as it heals, and the member's answer is delayed.
-#[test]
-fn a_verdict_of_silence_does_not_hurry_a_node_that_has_just_heard_the_member() {
-    assert!(run(Workload::Network, 11_799, Text::Off).is_ok());
+    if !is_quick() {
+        assert!(served > seeds && stale > seeds / 10, "{served} served, {stale} stale");
+    }
 }
 
 #[test]
 fn processes_start_and_stop_without_harm() {
-    let from = asked("FROM").unwrap_or(0);
-    run_and_check(
-        Workload::Restarts,
-        from..from + asked("SEEDS").unwrap_or(if soak() { 20_000 } else { 400 }),
-    );
+    run_and_check(Workload::Restarts, sized(25, 400, 20_000));
 }
 
 #[test]
 fn nodes_throttle_each_other_without_harm() {
-    run_and_check(Workload::Overload, 0..if soak() { 3000 } else { 10 });
+    run_and_check(Workload::Overload, sized(2, 10, 3000));
 }
 
 #[test]

@@ -10,8 +10,9 @@ use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::{Command, CommandError, Stats};
 use tidings_proto::limits::VALUE_BYTES_MAX;
-use tidings_sim::setup::{joined, settle, soak};
+use tidings_sim::setup::{joined, settle};
 use tidings_sim::{World, WorldConfig};
+use tidings_sweep::soak;
 
 const SETTLED: Duration = Duration::from_secs(30);
 

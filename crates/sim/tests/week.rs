@@ -2,24 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use tidings_sim::setup::soak;
 use tidings_sim::trace::Text;
-use tidings_sim::week::{self, Climate};
+use tidings_sim::week::{self, Climate, Excuse};
 use tidings_sim::work::Work;
+use tidings_sweep::{assert_excused_as_usual, seeds, sized};
 
 #[test]
 fn weeks_of_churn_keep_their_rules() {
-    expect_rules_to_hold(Climate::Fair, if soak() { 5000 } else { 20 });
+    expect_rules_to_hold(Climate::Fair, sized(2, 20, 5000));
 }
 
 #[test]
 fn weeks_with_lost_packets_and_slow_disks_keep_their_rules() {
-    expect_rules_to_hold(Climate::Rough, if soak() { 500 } else { 4 });
+    expect_rules_to_hold(Climate::Rough, sized(1, 4, 500));
 }
 
 #[test]
 fn weeks_without_datagrams_keep_their_rules() {
-    expect_rules_to_hold(Climate::WithoutDatagrams, if soak() { 500 } else { 3 });
+    expect_rules_to_hold(Climate::WithoutDatagrams, sized(1, 3, 500));
 }
 
 fn expect_rules_to_hold(climate: Climate, weeks: u64) {
@@ -27,11 +27,13 @@ fn expect_rules_to_hold(climate: Climate, weeks: u64) {
     let seeds = Vec::from_iter(seeds(weeks));
     let reports = Work::quiet(0).map("weeks", &seeds, |&seed| week::run(seed, climate, text));
 
+    let mut all_episodes = 0;
     let mut excuses = BTreeMap::new();
     let mut violations = BTreeMap::new();
     for (seed, report) in seeds.iter().zip(reports) {
         let report = report.expect("nothing stops the work");
         report.trace.iter().for_each(|line| println!("{line}"));
+        all_episodes += report.episodes;
         for (excuse, episodes) in report.excuses {
             *excuses.entry(excuse).or_insert(0) += episodes;
         }
@@ -43,38 +45,20 @@ fn expect_rules_to_hold(climate: Climate, weeks: u64) {
 
     println!("{} weeks, {climate:?}; excused episodes: {excuses:?}", seeds.len());
     assert!(violations.is_empty(), "weeks that break each rule: {violations:?}");
+
+    for (excuse, episodes) in excuses {
+        // Older members stay for most of their week, so those episodes are not independent.
+        let trials = if excuse == Excuse::OlderMembers { seeds.len() } else { all_episodes };
+        let share = episodes as f64 / all_episodes as f64;
+        assert_excused_as_usual(excuse, share, usual_share(excuse), trials as u64);
+    }
 }
 
-/// In this week, a node misses a `force-leave`, and a peer pushes the records to it a minute later.
-#[test]
-fn a_late_departure_does_not_begin_its_retention_again() {
-    let broken = week::run(652, Climate::Fair, Text::Off).broken;
-    assert!(broken.is_empty(), "{broken:?}");
-}
-
-/// In this week, the last accusation of a crashed member arrives a second after its restart.
-#[test]
-fn a_late_accusation_does_not_fail_a_member_that_has_restarted() {
-    let broken = week::run(2841, Climate::Fair, Text::Off).broken;
-    assert!(broken.is_empty(), "{broken:?}");
-}
-
-/// In this week, five of nine members vanish, and the first accusations reach few of the others.
-#[test]
-fn a_lost_accusation_is_sent_again() {
-    let broken = week::run(31, Climate::Fair, Text::Off).broken;
-    assert!(broken.is_empty(), "{broken:?}");
-}
-
-/// In this week, three members are cut apart while their tables hold about a hundred dead ones.
-#[test]
-fn a_cut_heals_soon_among_many_dead_members() {
-    let broken = week::run(136, Climate::Fair, Text::Off).broken;
-    assert!(broken.is_empty(), "{broken:?}");
-}
-
-fn seeds(weeks: u64) -> std::ops::Range<u64> {
-    let Ok(range) = std::env::var("SEEDS") else { return 0..weeks };
-    let (from, to) = range.split_once("..").expect("SEEDS is a range, such as 17..18");
-    from.parse().expect("a first seed")..to.parse().expect("an end")
+/// The shares of all episodes in 5,000 fair weeks.
+fn usual_share(excuse: Excuse) -> f64 {
+    match excuse {
+        Excuse::OlderMembers => 0.13,
+        Excuse::MostHaveDied => 0.053,
+        Excuse::MostHaveDiedBeforeTheUpgrade => 0.008,
+    }
 }

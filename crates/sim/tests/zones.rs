@@ -13,6 +13,7 @@ use tidings_sim::setup::gossiping;
 use tidings_sim::setup::{settle, spread};
 use tidings_sim::statistics::percentile;
 use tidings_sim::{Topic, World, WorldConfig};
+use tidings_sweep::sized;
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -85,7 +86,8 @@ fn measure(sizes: &[usize], config: &Config, mode: Mode, writes: usize) -> Costs
 fn few_bytes_leave_a_zone_and_updates_are_hardly_later() {
     let (even, uneven) = ([40; 5], [110, 45, 25, 15, 4, 1]);
     let tick = 0.2;
-    for (name, sizes) in [("even", &even[..]), ("uneven", &uneven)] {
+    for (name, sizes) in [("even", &even[..]), ("uneven", &uneven)].into_iter().take(sized(1, 2, 2))
+    {
         for mode in [Mode::Push, Mode::Pull, Mode::PushPull] {
             let round = if mode == Mode::Pull { 1.0 } else { tick };
             // With either order, the share for pulls varies by seed between 0.18 and 0.21.

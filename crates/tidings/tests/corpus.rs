@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tidings::trials::{TARGETS, Target};
 use tidings_proto::base::rng::Rng;
+use tidings_sweep::sized;
 
 const MUTATIONS: u64 = 20_000;
 
@@ -27,7 +28,6 @@ fn no_input_breaks_an_invariant() {
     if std::env::var_os("WRITE_CORPUS").is_some() {
         write_corpus();
     }
-    let soak = if std::env::var_os("SOAK").is_some() { 50 } else { 1 };
     for target in &TARGETS {
         let mut inputs = committed(target);
         assert!(inputs.len() >= 10, "{}: {} files", target.name, inputs.len());
@@ -35,7 +35,7 @@ fn no_input_breaks_an_invariant() {
         inputs.iter().for_each(|input| (target.run)(input));
         // Most mutations of credentials cost the check of a signature.
         let mutations = if target.name == "credentials" { MUTATIONS / 20 } else { MUTATIONS };
-        for round in 0..mutations * soak {
+        for round in 0..sized(mutations / 5, mutations, mutations * 50) {
             let mut rng = Rng::from_u64(round);
             let mut input = inputs[rng.index(inputs.len())].clone();
             (0..1 + rng.below(3)).for_each(|_| mutate(&mut input, &mut rng));

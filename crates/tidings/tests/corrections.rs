@@ -7,6 +7,7 @@ use tidings::services::{Check, Health};
 use tidings::testing::Network;
 use tidings::{Config, Node, Service};
 use tidings_proto::base::rng::Rng;
+use tidings_sweep::sized;
 use tokio::time::sleep;
 
 async fn pass(seconds: u64) {
@@ -208,7 +209,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 
 #[tokio::test(start_paused = true)]
 async fn after_random_faults_no_node_shows_as_passing_what_its_owner_does_not() {
-    let seeds = if std::env::var_os("SOAK").is_some() { 200 } else { 20 };
+    let seeds = sized(3, 20, 200);
     for seed in 0..seeds {
         let (network, mut rng) = (Network::seeded(seed), Rng::from_u64(seed));
         let mut nodes = Vec::new();

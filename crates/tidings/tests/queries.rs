@@ -11,6 +11,7 @@ use tidings::queries::{
 use tidings::testing::Network;
 use tidings::{Node, Service, Status};
 use tidings_proto::base::rng::Rng;
+use tidings_sweep::soak;
 use tokio::time::{Instant, sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -226,7 +227,7 @@ async fn a_handler_learns_that_the_asker_has_gone_and_a_stop_ends_both_sides() {
 #[test]
 fn under_faults_a_query_runs_at_most_once_and_every_reason_is_true() {
     let mut seen = BTreeSet::new();
-    for seed in 0..if std::env::var_os("SOAK").is_some() { 600 } else { 6 } {
+    for seed in 0..if soak() { 600 } else { 6 } {
         println!("seed {seed}");
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();

@@ -10,6 +10,7 @@ use tidings::testing::Network;
 use tidings::watch::What;
 use tidings::{Config, Error, Event, Member, Node, Status};
 use tidings_proto::base::rng::Rng;
+use tidings_sweep::sized;
 use tokio::time::{Instant, sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -84,7 +85,7 @@ async fn assert_copies_match(node: &Node, seed: u64) {
 async fn members_and_flags_match_the_core_under_random_faults() {
     let mut config = Config::local();
     (config.member_retention, config.gc_interval) = (10 * SECOND, 2 * SECOND);
-    for seed in 0..if std::env::var_os("SOAK").is_some() { 300 } else { 10 } {
+    for seed in 0..sized(2, 10, 300) {
         let (network, mut rng) = (Network::seeded(seed), Rng::from_u64(seed));
         let mut nodes = cluster(&network, 4, &config).await;
         for step in 0..60 {

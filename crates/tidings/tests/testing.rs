@@ -8,6 +8,7 @@ use tidings::testing::Network;
 use tidings::watch::What;
 use tidings::{Error, Event, JoinError, Node, Service, StartError, Status, Watch};
 use tidings_proto::base::rng::Rng;
+use tidings_sweep::sized;
 use tokio::time::{Instant, sleep, timeout};
 
 #[allow(dead_code)] // it has a `main` of its own
@@ -198,7 +199,7 @@ async fn a_second_call_of_leave_waits_until_the_writes_are_handed_over() {
 /// The first node has no seeds, so it comes back as a new cluster without data.
 #[tokio::test(start_paused = true)]
 async fn a_rolling_restart_without_disks_keeps_the_data() {
-    for seed in 0..30 {
+    for seed in 0..sized(5, 30, 30) {
         let (network, mut rng) = (Network::seeded(seed), Rng::from_u64(seed));
         let start = async |n: usize| {
             let node = network.node(format!("n{n}")).join(["n0:7946"]).start().await.unwrap();

@@ -20,7 +20,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/tidings/src",
-        "mutex members merge < errors watch < host < transport < driver \
+        "mutex members merge < errors threads watch < host < transport < driver \
          < aggregate questions receipt < acl kv < flags services session signatures \
          < consensus queries sites < relay < store strong < node < builder < targets testing \
          < lib < deprecated",
@@ -49,7 +49,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/cli/src",
-        "lib < aliases client examples flags selector < progress < aggregate anomalies backup \
+        "lib < aliases client examples flags selector < origin progress < aggregate anomalies backup \
          certificates config consensus force_leave help join keygen keys keyspace kubernetes lab \
          leave lock maintenance manual members monitor query receipt reload ring rtt services \
          sites tags token validate why < acl authority event flag keyring kv publish service status \
@@ -81,9 +81,8 @@ const BANNED: [(&str, &str); 8] = [
     ("debug_assert", "it is off in the tests too"),
 ];
 
-/// Exceptions: these files control how tests run, not how the simulated world behaves.
-const ALLOWED: [(&str, &str); 2] =
-    [("crates/sim/src/setup.rs", "std::env"), ("crates/sim/src/script.rs", "std::env")];
+/// An exception: this file controls how tests run, not how the simulated world behaves.
+const ALLOWED: [(&str, &str); 1] = [("crates/sim/src/script.rs", "std::env")];
 
 const PROTO_DEPENDENCIES: [&str; 7] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "lz4_flex", "serde"];
@@ -333,6 +332,32 @@ fn state_machines_and_the_simulated_world_make_no_banned_calls() {
         }
     }
     report("banned calls", findings);
+}
+
+/// These calls panic if the system refuses a thread. So does a host name that tokio has to look up.
+#[test]
+fn the_agent_and_the_library_make_no_call_that_needs_a_thread_to_survive() {
+    let calls =
+        ["spawn_blocking", "lookup_host", "tokio::fs", "thread::spawn", "TcpStream::connect"];
+    let allowed = [
+        ("crates/tidings/src/threads.rs", "spawn_blocking(job)"),
+        ("crates/server/src/outbound/mod.rs", "threads::resolve"),
+        ("crates/dns/src/recursors.rs", "connect(server)"),
+    ];
+    let crates = ["agent", "consensus", "dns", "http", "redis", "server", "store", "tidings"];
+    let all = crates.iter().flat_map(|name| sources(&format!("crates/{name}/src")));
+
+    let mut findings = Vec::new();
+    for source in all.filter(|source| !source.is_test() && !source.path.ends_with("/tests.rs")) {
+        for (n, line) in source.code() {
+            let is_allowed =
+                |(path, text): &(&str, &str)| source.path == *path && line.contains(text);
+            if calls.iter().any(|call| line.contains(call)) && !allowed.iter().any(is_allowed) {
+                findings.push(source.at(n, line.trim()));
+            }
+        }
+    }
+    report("blocking work and host names go through `tidings::threads`", findings);
 }
 
 #[test]

@@ -25,6 +25,7 @@ use tidings_proto::membership::record::{
 use tidings_proto::state::entry::{Entry, Superseded};
 use tidings_proto::wire::packet::{begin, seal};
 use tidings_proto::{NodeId, Time};
+use tidings_sweep::soak;
 
 use crate::support::{
     Agent, Dice, eventually, free_address, run, say, try_request_with, wait_until_read,
@@ -400,7 +401,7 @@ fn no_forged_packet_passes() {
     let keyring = dir.path().join("tidings.key");
     assert!(run(&["keygen", keyring.to_str().unwrap()]).status.success());
     let agent = Agent::start("a", &["--keyring", keyring.to_str().unwrap()]);
-    let count = if std::env::var_os("SOAK").is_some() { 10_000_000 } else { 20_000 };
+    let count = if soak() { 10_000_000 } else { 20_000 };
     let (mut thief, mut stranger) = (Thief::new(&keyring, CLUSTER).unwrap(), Sender::new());
     let mut other = Thief::new(&keyring, "another cluster").unwrap();
     let id = NodeId::from_u128(7);

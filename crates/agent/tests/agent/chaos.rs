@@ -19,6 +19,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use tidings_sweep::{sized, soak};
 
 use crate::history::{Act, Op, State, Token, clock, faults};
 use crate::network::{in_a_network, rules};
@@ -39,7 +40,7 @@ const GC_INTERVAL: &str = "2s";
 #[test]
 fn nothing_acknowledged_is_lost_and_nothing_deleted_returns_whatever_fails() {
     in_a_network(|| {
-        let soak = std::env::var_os("SOAK").is_some();
+        let soak = soak();
         let number = |name: &str| -> Option<u64> {
             let text = std::env::var(name).ok()?;
             Some(text.parse().unwrap_or_else(|_| panic!("{name} is a number below 2^64")))
@@ -48,20 +49,20 @@ fn nothing_acknowledged_is_lost_and_nothing_deleted_returns_whatever_fails() {
         let seed = number("SEED").unwrap_or(if soak { now.as_nanos() as u64 } else { 1 });
         let replay = format!(
             "{}SEED={seed} cargo test -p tidings-agent --test agent chaos -- --nocapture",
-            if soak { "SOAK=1 " } else { "" }
+            sized("", "THOROUGH=1 ", "SOAK=1 ")
         );
         let home = tempfile::Builder::new().prefix("tidings-chaos-").tempdir().unwrap().keep();
         say(&format!("chaos: {replay}; logs and directories: {}", home.display()));
-        let lasts = Duration::from_secs(if soak { 30 * 60 } else { 30 });
+        let lasts = Duration::from_secs(sized(5, 30, 30 * 60));
         let found = std::thread::scope(|scope| {
             let chaos = Chaos::start(scope, &home, soak);
             let mut held = chaos.settle(Instant::now());
             let rounds = number("ROUND").map_or(0..u64::MAX, |round| round..round + 1);
             for round in rounds {
+                held = chaos.round(round, Dice::new(seed ^ (round << 40)), &held);
                 if chaos.began.elapsed() >= lasts {
                     break;
                 }
-                held = chaos.round(round, Dice::new(seed ^ (round << 40)), &held);
             }
             chaos.forgets_all_deletes();
             chaos.seats.iter().for_each(Seat::kill);

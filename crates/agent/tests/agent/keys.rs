@@ -11,6 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
+use tidings_sweep::sized;
+
 use crate::support::{Agent, eventually, one_line_failure, run, tidings, try_request};
 
 /// A cluster that is written to all the time.
@@ -24,13 +26,16 @@ struct Cluster {
     writer: Option<thread::JoinHandle<Vec<String>>>,
 }
 
-const AGENTS: usize = 20;
 const WRITE_EVERY: Duration = Duration::from_millis(10);
+
+fn cluster_size() -> usize {
+    sized(4, 20, 20)
+}
 
 impl Cluster {
     fn start(flags: &[&str]) -> Cluster {
         let mut agents = vec![member(0, None, flags)];
-        for index in 1..AGENTS {
+        for index in 1..cluster_size() {
             let seed = agents[0].gossip.clone();
             agents.push(member(index, Some(&seed), flags));
         }
@@ -47,12 +52,12 @@ impl Cluster {
             eventually("all see all", || {
                 let statuses = agent.statuses();
                 let alive = statuses.iter().filter(|(_, status)| status == "alive").count();
-                (alive == AGENTS && agent.get("/readyz").status == 200).then_some(())
+                (alive == cluster_size() && agent.get("/readyz").status == 200).then_some(())
             });
         }
     }
 
-    /// A hundred writes a second, each to the next agent, until `written`.
+    /// A hundred writes a second, each to the next agent, until `end_writes`.
     fn write(&mut self) {
         let (up, writing, writes) = (self.up.clone(), self.writing.clone(), self.writes.clone());
         writing.store(true, Ordering::Relaxed);
@@ -75,13 +80,15 @@ impl Cluster {
         }));
     }
 
-    /// How many writes there were; none may have failed.
-    fn written(&mut self) -> usize {
+    /// Stops after at least a hundred writes, of which none may have failed.
+    fn end_writes(&mut self) {
+        eventually("a hundred writes", || {
+            (self.writes.load(Ordering::Relaxed) > 100).then_some(())
+        });
         self.writing.store(false, Ordering::Relaxed);
         let failed = self.writer.take().unwrap().join().unwrap();
         let count = self.writes.load(Ordering::Relaxed);
         assert!(failed.is_empty(), "{} of {count}: {}", failed.len(), failed[0]);
-        count
     }
 
     fn take_out(&self, index: usize) {
@@ -171,7 +178,7 @@ fn keys_change_under_load_while_an_agent_is_away() {
     let flags = ["--keyring", file.to_str().unwrap()];
     let mut cluster = Cluster::start(&flags);
     let mut key = key_in_use(&cluster.agents[0]);
-    for away in [None, Some(AGENTS - 1)] {
+    for away in [None, Some(cluster_size() - 1)] {
         if let Some(away) = away {
             cluster.take_out(away);
             cluster.agents[away].kill();
@@ -183,12 +190,12 @@ fn keys_change_under_load_while_an_agent_is_away() {
         drop_oldest(&file);
         cluster.reload(away);
     }
-    let back = AGENTS - 1;
+    let back = cluster_size() - 1;
     cluster.agents[back] = member(back, Some(&cluster.agents[0].gossip), &flags);
     cluster.put_back(back);
     cluster.all_meet();
     assert_eq!(key_in_use(&cluster.agents[back]), key);
-    assert!(cluster.written() > 100);
+    cluster.end_writes();
     let killed = format!("n{back}");
     assert!(cluster.failed().iter().all(|name| *name == killed), "{:?}", cluster.failed());
 }
@@ -201,12 +208,12 @@ fn a_plaintext_cluster_becomes_encrypted_without_a_failed_write() {
     fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
     keygen(&file);
     let mut cluster = Cluster::start(&[]);
-    for index in 0..AGENTS {
+    for index in 0..cluster_size() {
         cluster.take_out(index);
-        assert_eq!(key_in_use(&cluster.agents[(index + 1) % AGENTS]), "plain");
+        assert_eq!(key_in_use(&cluster.agents[(index + 1) % cluster_size()]), "plain");
         cluster.agents[index].signal("TERM");
         assert_eq!(cluster.agents[index].wait(), Some(0));
-        let seed = cluster.agents[(index + 1) % AGENTS].gossip.clone();
+        let seed = cluster.agents[(index + 1) % cluster_size()].gossip.clone();
         let flags = ["--keyring", file.to_str().unwrap()];
         cluster.agents[index] = member(index, Some(&seed), &flags);
         cluster.put_back(index);
@@ -222,7 +229,7 @@ fn a_plaintext_cluster_becomes_encrypted_without_a_failed_write() {
     drop_oldest(&file);
     cluster.reload(None);
     cluster.all_meet();
-    assert!(cluster.written() > 100);
+    cluster.end_writes();
     assert_eq!(cluster.failed(), Vec::<String>::new());
     let keys = cluster.agents[0].get("/v1/tidings/keys").json();
     assert_eq!(keys.as_array().unwrap().len(), 1, "{keys}");

@@ -1,7 +1,7 @@
 //! Tests that `kill -9` at any moment loses no acknowledged write.
 //!
 //! Four agents with data directories accept writes while one after the other is killed
-//! and restarted. `SEED=n` repeats the choices of a run. `SOAK=1` kills 100 agents instead of 10.
+//! and restarted. `SEED=n` repeats the choices of a run. `SOAK=1` kills 100 agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,6 +15,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
 use tidings_proto::NodeId;
 use tidings_proto::base::clocks::Dot;
+use tidings_sweep::sized;
 
 use crate::support::{
     Agent, Dice, PATIENCE, eventually, free_address, random_seed, request, say, tidings,
@@ -174,7 +175,7 @@ fn put(http: &str, key: String, value: Option<Vec<u8>>) -> Written {
 fn nothing_acknowledged_is_lost_when_agents_are_killed_at_random_moments() {
     let seed = std::env::var("SEED")
         .map_or_else(|_| random_seed(), |text| text.parse().expect("SEED is a number below 2^64"));
-    let kills = if std::env::var_os("SOAK").is_some() { 100 } else { 10 };
+    let kills = sized(2, 10, 100);
     say(&format!("kill: {kills} kills, SEED={seed}"));
     let mut dice = Dice::new(seed);
     let home = tempfile::tempdir().unwrap();

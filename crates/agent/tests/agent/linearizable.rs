@@ -15,6 +15,8 @@ mod model;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use tidings_sweep::{sized, soak};
+
 use self::clients::Clients;
 use self::cluster::Cluster;
 use self::faults::{FAULTS, Fault};
@@ -29,7 +31,7 @@ const CHECK_TIME_MAX: Duration = Duration::from_secs(120);
 #[test]
 fn strong_requests_are_linearizable_and_tokens_rise_whatever_fails() {
     in_a_network(|| {
-        let is_soak = std::env::var_os("SOAK").is_some();
+        let is_soak = soak();
         let seed = match std::env::var("SEED") {
             Ok(text) => text.parse().expect("SEED is a number below 2^64"),
             Err(_) if is_soak => random_seed(),
@@ -57,7 +59,7 @@ fn strong_requests_are_linearizable_and_tokens_rise_whatever_fails() {
     });
 }
 
-/// Goes through all faults in a random order, and returns how often each came.
+/// Goes through all faults in a random order, or three in a quick run, and returns how often each came.
 fn disturb(
     cluster: &mut Cluster,
     clients: &Clients,
@@ -67,7 +69,7 @@ fn disturb(
     let (began, mut dice, mut counts) = (Instant::now(), Dice::new(seed), BTreeMap::new());
     loop {
         let mut left = FAULTS.to_vec();
-        while !left.is_empty() {
+        for _ in 0..sized(3, FAULTS.len(), FAULTS.len()) {
             clients.wait_for_writes();
             let fault = left.swap_remove(dice.below(left.len()));
             let lasts = dice.millis(200, if is_soak { 6000 } else { 600 });

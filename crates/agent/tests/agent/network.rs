@@ -19,6 +19,7 @@ use serde_json::Value;
 use tidings_proto::NodeId;
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::wire::packet;
+use tidings_sweep::soak;
 
 use crate::support::{Agent, Dice, PATIENCE, eventually, say, skip, wait_until_read};
 
@@ -290,7 +291,7 @@ fn a_split_removes_no_service_that_can_be_reached() {
         let all_seen = || cluster.agents.iter().all(|agent| seen(agent).len() == 8);
         eventually("all services are everywhere", || all_seen().then_some(()));
         // After 20 s, each half has declared the other one failed.
-        let seconds = if std::env::var_os("SOAK").is_some() { 1..=30 } else { 20..=20 };
+        let seconds = if soak() { 1..=30 } else { 20..=20 };
         for seconds in seconds {
             rules(&[
                 "ip saddr 127.10.0.0/16 ip daddr 127.20.0.0/16 drop",

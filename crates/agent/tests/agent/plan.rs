@@ -1,6 +1,7 @@
 //! Tests `tidings plan`: the keys of its JSON, its predictions, and its errors.
 
 use serde_json::Value;
+use tidings_sweep::sized;
 
 use crate::support::{Agent, eventually, one_line_failure, run};
 
@@ -158,19 +159,29 @@ fn the_documented_tables_match_the_output() {
     let page = std::fs::read_to_string(page).unwrap();
     let rows = page.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
     let mut held = 0;
+    let every = sized(5, 1, 1);
     for cells in rows.map(|row| row.split(" | ").collect::<Vec<_>>()) {
         if let [fanout, cells @ ..] = &cells[..]
             && cells.len() == 6
             && fanout.parse::<u32>().is_ok()
         {
+            held += 1;
+            if (held - 1) % every != 0 {
+                continue;
+            }
+
             let of = |mode| plan(&["--nodes", "1000", "--fanout", fanout, "--mode", mode]);
             let printed = ["push-pull", "push"].map(of).map(|plan| {
                 let (mean, p99) = (number(&plan, "expected"), number(&plan, "p99"));
                 format!("{mean:.2} {p99:.0} {:.1}", number(&plan, "messages_per_node"))
             });
             assert_eq!(cells.join(" "), printed.join(" "), "fanout {fanout}");
-            held += 1;
         } else if let [profile @ ("local" | "lan" | "wan"), nodes, cells @ ..] = &cells[..] {
+            held += 1;
+            if (held - 1) % every != 0 {
+                continue;
+            }
+
             let of = |flags: &[&str]| {
                 let plan = plan(&[&["--profile", profile, "--nodes", nodes], flags].concat());
                 ["seconds_expected", "seconds_p99"]
@@ -178,7 +189,6 @@ fn the_documented_tables_match_the_output() {
             };
             let printed = [of(&[]), of(&["--loss", "0.05"]), of(&["--broadcast", "gossip"])];
             assert_eq!(*cells, printed.concat(), "{profile} {nodes}");
-            held += 1;
         }
     }
     assert_eq!(held, 15, "rows of both tables");

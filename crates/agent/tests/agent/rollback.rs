@@ -14,6 +14,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
 use rustix::process::{Pid, WaitOptions, waitpid};
+use tidings_sweep::{sized, soak};
 
 use self::ledger::{Held, Ledger, State, Write};
 use crate::history::clock;
@@ -21,7 +22,6 @@ use crate::network::{in_a_network, rules};
 use crate::support::{Agent, Dice, PATIENCE, random_seed, run, say, tidings};
 
 const AGENTS: usize = 4;
-const RANDOM_FAULTS: usize = 12;
 const INCREMENTS_PER_COUNTER: usize = 60;
 /// Short, so that deletes are garbage-collected between the faults.
 const GC_INTERVAL: &str = "1s";
@@ -29,7 +29,7 @@ const GC_INTERVAL: &str = "1s";
 #[test]
 fn what_any_disk_holds_after_a_rollback_survives_and_nothing_deleted_returns() {
     in_a_network(|| {
-        let soak = std::env::var_os("SOAK").is_some();
+        let soak = soak();
         let seed = std::env::var("SEED").map(|text| text.parse().expect("SEED is a number"));
         let seed = seed.unwrap_or(if soak { random_seed() } else { 1 });
         let home = tempfile::Builder::new().prefix("tidings-rollback-").tempdir().unwrap().keep();
@@ -39,7 +39,7 @@ fn what_any_disk_holds_after_a_rollback_survives_and_nothing_deleted_returns() {
         loop {
             cluster.roll_back_unnoticed();
             cluster.heal_and_check();
-            (0..RANDOM_FAULTS).for_each(|_| cluster.random_fault());
+            (0..sized(3, 12, 12)).for_each(|_| cluster.random_fault());
             cluster.heal_and_check();
             if !soak || began.elapsed() > Duration::from_secs(15 * 60) {
                 break;

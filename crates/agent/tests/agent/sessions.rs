@@ -1,6 +1,7 @@
 //! Tests client sessions and declared keyspaces over HTTP and on the command line.
 
 use serde_json::json;
+use tidings_sweep::sized;
 
 use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 
@@ -33,7 +34,7 @@ fn a_session_in_a_file_reads_its_writes_at_any_agent() {
     let (a, b) = pair();
     let dir = std::env::temp_dir().join(format!("tidings-session-{}", std::process::id()));
     let file = dir.to_string_lossy().into_owned();
-    for round in 0..20 {
+    for round in 0..sized(5, 20, 20) {
         let (here, there) = if round % 2 == 0 { (&a, &b) } else { (&b, &a) };
         let value = format!("v{round}");
         let put = run_with(here, &["kv", "put", "name", &value, "--session", &file]);

@@ -42,7 +42,7 @@ fn an_unknown_name_is_a_usage_error_that_lists_valid_names() {
 fn a_paper_prints_its_rows_and_result_and_writes_its_charts() {
     let dir = tempfile::tempdir().unwrap();
     let charts = dir.path().join("charts");
-    let args = ["sim", "paper", "swim-load", "--quick", "--json", "--charts"];
+    let args = ["sim", "paper", "median-counter", "--quick", "--json", "--charts"];
     let text = printed(&[&args[..], &[charts.to_str().unwrap()]].concat());
     let lines: Vec<Value> =
         text.lines().map(|l| serde_json::from_str(l).expect("JSON on one line")).collect();

@@ -111,7 +111,7 @@ mod tests {
             files.map(|it| std::fs::read(it.unwrap().path()).unwrap()).collect();
         inputs.sort();
         assert!(inputs.iter().filter(|input| run(input)).count() >= 3);
-        let rounds = if std::env::var_os("SOAK").is_some() { 25_000 } else { 500 };
+        let rounds = if tidings_sweep::soak() { 25_000 } else { 500 };
         let (mut random, mut accepted) = (fastrand::Rng::with_seed(1), 0);
         for _ in 0..rounds {
             let mut bytes = inputs[random.usize(..inputs.len())].clone();

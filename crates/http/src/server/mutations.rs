@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use tidings_proto::base::rng::Rng;
+use tidings_sweep::soak;
 
 /// Files of the corpus with up to two changes each. They are the same in every run.
 pub(crate) fn of(target: &str, rounds: usize) -> impl ExactSizeIterator<Item = Vec<u8>> + use<> {
@@ -10,7 +11,7 @@ pub(crate) fn of(target: &str, rounds: usize) -> impl ExactSizeIterator<Item = V
     let files = std::fs::read_dir(folder).unwrap();
     let mut inputs: Vec<_> = files.map(|it| std::fs::read(it.unwrap().path()).unwrap()).collect();
     inputs.sort();
-    let rounds = if std::env::var_os("SOAK").is_some() { 50 * rounds } else { rounds };
+    let rounds = if soak() { 50 * rounds } else { rounds };
     (0..rounds).map(move |seed| {
         let rng = &mut Rng::from_u64(seed as u64);
         let mut body = inputs[rng.index(inputs.len())].clone();

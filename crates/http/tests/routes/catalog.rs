@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use serde_json::{Value, json};
+use tidings_sweep::sized;
 
 use crate::support::{Agent, Dice, eventually};
 
@@ -220,7 +221,7 @@ fn an_index_rises_exactly_when_its_answer_changes() {
         "health/state/critical?",
         "catalog/services?",
     ];
-    for seed in 0..2 {
+    for seed in 0..sized(1, 2, 2) {
         let (agent, mut dice) = (Agent::start("a", &[]), Dice::new(seed));
         settle(&agent);
         let read = |path: &&str| {

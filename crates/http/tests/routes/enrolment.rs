@@ -4,6 +4,7 @@ mod fleet;
 mod trials;
 
 use tidings::signatures::{Authority, Role, read_certificate};
+use tidings_sweep::sized;
 
 use self::fleet::{
     Fleet, LIFETIME, assert_refused, certificate_of, scope, terms, wait_for_problem,
@@ -11,9 +12,9 @@ use self::fleet::{
 use crate::support::{Agent, Dice, MANAGEMENT, eventually};
 
 #[test]
-fn twenty_hosts_enrol_with_one_token_and_stay_members_through_three_lifetimes() {
+fn hosts_enrol_with_one_token_and_stay_members_through_three_lifetimes() {
     let fleet = Fleet::new();
-    let names: Vec<String> = (1..=20).map(|n| format!("web-{n}")).collect();
+    let names: Vec<String> = (1..=sized(3, 20, 20)).map(|n| format!("web-{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let hosts: Vec<Agent> = names.iter().map(|name| fleet.host(name)).collect();
     for host in &hosts {
@@ -21,18 +22,18 @@ fn twenty_hosts_enrol_with_one_token_and_stay_members_through_three_lifetimes() 
     }
     let instances =
         || fleet.admin.get("/v1/health/service/web?passing").json().as_array().unwrap().len();
-    eventually("all offer their service", || (instances() == 20).then_some(()));
+    eventually("all offer their service", || (instances() == hosts.len()).then_some(()));
     std::fs::remove_file(fleet.path("token")).unwrap();
     let first: Vec<_> = hosts.iter().map(certificate_of).collect();
     for _ in 0..18 {
         fleet.assert_stay(&names, LIFETIME / 6);
-        assert_eq!(instances(), 20);
+        assert_eq!(instances(), hosts.len());
     }
     for (host, first) in hosts.iter().zip(first) {
         let last = certificate_of(host);
         assert!(last.issued > first.issued + 2 * LIFETIME);
         assert_eq!((last.expires, last.services), (last.issued + LIFETIME, first.services));
-        assert_eq!(host.statuses().iter().filter(|it| it.1 == "alive").count(), 21);
+        assert_eq!(host.statuses().iter().filter(|it| it.1 == "alive").count(), hosts.len() + 1);
         assert_eq!(host.app().enrolment.trouble(), None);
     }
     assert_eq!(fleet.admin.get("/v1/tidings/verdict").json()["problems"], serde_json::json!([]));

@@ -36,7 +36,7 @@ const MEASURES: [&str; 4] =
     ["residue s", "traffic m, updates per site", "t_ave, cycles", "t_last, cycles"];
 
 pub(super) fn run(work: &Work<'_>) -> Table {
-    let runs = if work.quick { 2_000 } else { REFERENCE_RUNS as usize };
+    let runs = if work.quick { 2_000 / work.thinning } else { REFERENCE_RUNS as usize };
     let mut table = Table {
         title: "Rumor mongering among 1,000 sites".to_owned(),
         notes: vec![

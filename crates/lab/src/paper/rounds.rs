@@ -221,7 +221,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
 /// Every row, calculated by the chain.
 fn cells(work: &Work<'_>, table: &mut Table) {
     let runs = if work.quick { 10_000 } else { 40_000 };
-    for (nodes, mode, loss, published) in CELLS {
+    for (nodes, mode, loss, published) in CELLS.into_iter().step_by(work.thinning) {
         for (fanout, (mean, p99, messages)) in FANOUTS.into_iter().zip(published) {
             if work.quick && (nodes == 100 || ![1, 3].contains(&fanout)) {
                 continue;
@@ -246,7 +246,7 @@ fn node_level(work: &Work<'_>, table: &mut Table) {
         if work.quick { [(1_000, 400), (10_000, 60)] } else { [(1_000, 2_000), (10_000, 400)] };
     for (nodes, runs) in sizes {
         for mode in Mode::ALL {
-            for (fanout, loss) in grid(work.quick) {
+            for (fanout, loss) in grid(work.quick).into_iter().step_by(work.thinning) {
                 let setting = Setting { mode, nodes, fanout, loss };
                 let (Some(node), Some(counted)) = (
                     whole(rounds::run, &setting, runs, work),

@@ -197,7 +197,7 @@ fn overloads(work: &Work<'_>) -> Vec<Overload> {
             (true, _) => 1,
         };
         let of_rate = |rate| (0..runs).map(move |run| (order, rate, run));
-        cells.extend((0..RATES.len()).flat_map(of_rate));
+        cells.extend((0..RATES.len()).step_by(work.thinning).flat_map(of_rate));
     }
     let run = |&(order, rate, run): &(Order, usize, u64)| overload(order, rate, work.seed + run);
     work.map("scuttlebutt overload", &cells, run).into_iter().flatten().collect()

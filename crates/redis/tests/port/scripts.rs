@@ -1,6 +1,7 @@
 //! Scripts: their environment, their limits, their user's rights, and many of them on one key.
 
 use tidings_proto::base::rng::Rng;
+use tidings_sweep::soak;
 
 use crate::support::{Agent, Client, cluster, lone_store, path, private_file};
 
@@ -106,7 +107,7 @@ fn patterns_match_as_in_lua() {
         parts[..count].concat()
     };
     let items = "a b . .- .* %a+ %D? (.) (a*) () ( ) [^a] [a-c]* []] [ ] %b() %f[%w] %1 ^ $ % - *";
-    for round in 0..if std::env::var_os("SOAK").is_some() { 10_000 } else { 300 } {
+    for round in 0..if soak() { 10_000 } else { 300 } {
         let text = draw("a a a b b 1 ( ) ] ^ - %", round % 11);
         let (pattern, with) = (draw(items, round % 5), draw("x %0 %1 %2 %% %", round % 3));
         tidings_redis::script_trials::check_pattern([text, pattern, with].join("\0").as_bytes());

@@ -100,6 +100,10 @@ impl World {
         Ok(())
     }
 
+    pub(crate) fn has_excused_write(&self) -> bool {
+        self.ledger.claims.iter().any(|claim| claim.excused)
+    }
+
     /// Call this before a fault takes the memory of a running host, or the disk of a stopped one.
     /// `kept` is what the host will have afterwards.
     pub(crate) fn before_loss(&mut self, host: usize, kept: Option<&Store>) {

@@ -61,6 +61,10 @@ impl World {
         Ok(())
     }
 
+    pub(crate) fn has_excused_delete(&self) -> bool {
+        self.grants.0.values().any(|grant| grant.excused)
+    }
+
     /// Call this when a node has dropped tombstones.
     pub(crate) fn after_collection(&mut self, host: usize) {
         let mut grants = std::mem::take(&mut self.grants);

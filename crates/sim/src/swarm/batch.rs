@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::{NO_RULE, Passed, Scenario, Violation, Workload, run_scenario};
+use super::{NO_RULE, Passed, Scenario, ScenarioExcuse, Violation, Workload, run_scenario};
 use crate::check::same_trace;
 use crate::trace::Text;
 use crate::work::Work;
@@ -23,6 +23,8 @@ pub struct BatchResults {
     /// Client operations that succeeded, and those that were refused as stale.
     pub served: u64,
     pub stale: u64,
+    /// How many runs have passed with each excuse.
+    pub excuses: BTreeMap<ScenarioExcuse, u64>,
     /// The share of its time limit that each run needed to converge.
     pub shares: Vec<f64>,
     /// The time in seconds that each run needed to converge.
@@ -70,6 +72,9 @@ pub fn run_seeds(
                 results.stale += passed.stale;
                 results.shares.extend(passed.healed.map(|h| h.share()));
                 results.seconds.extend(passed.healed.map(|h| h.took.as_secs_f64()));
+                for excuse in passed.excuses {
+                    *results.excuses.entry(excuse).or_default() += 1;
+                }
             }
             Err(violation) => results.violations.push(*violation),
         }

@@ -9,6 +9,7 @@ use tidings_proto::base::clocks::Dot;
 use tidings_proto::io::{Command, CommandError, Reply, Status};
 use tidings_proto::limits::PROTOCOL;
 
+use super::excuses::ScenarioExcuse;
 use super::options::OLDER_NODE;
 use super::options::PermanentFault;
 use super::processes::DuplicateProcess;
@@ -65,6 +66,7 @@ impl Run<'_> {
         self.check()?;
         // A member at its limits may not be able to store the keys.
         if self.is_full() {
+            self.excuses.insert(ScenarioExcuse::Full);
             return Ok(());
         }
         self.world.ledger_holds()?;
@@ -288,7 +290,9 @@ impl Run<'_> {
     /// died without a disk.
     fn stays_deleted(&mut self, deleted: &[(Vec<u8>, Dot)]) -> Result<(), String> {
         let (bound, period) = (self.bound_or_minute(), self.period());
-        if !self.is_full() {
+        if self.is_full() {
+            self.excuses.insert(ScenarioExcuse::Full);
+        } else {
             converges(&mut self.world, bound, period / 5, period * 6)?;
         }
         for host in self.world.members() {

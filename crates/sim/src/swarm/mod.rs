@@ -13,6 +13,7 @@
 //! | `clients` | clients with sessions, and their guarantees |
 //! | `processes`, `final_checks` | starts, stops, copies and name conflicts; the final checks |
 //! | `run` | runs the phases of a scenario |
+//! | `excuses` | why a scenario may pass without meeting a rule |
 //! | `shrink` | makes a failing scenario smaller |
 //! | `batch` | runs many seeds and summarizes the results |
 //! | `panics` | turns panics into failures |
@@ -21,6 +22,7 @@ mod action;
 mod batch;
 mod clients;
 mod episodes;
+mod excuses;
 mod execute;
 mod features;
 mod final_checks;
@@ -41,6 +43,7 @@ use crate::world::World;
 
 pub use action::{Action, FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
 pub use batch::{BatchResults, run_seeds};
+pub use excuses::ScenarioExcuse;
 pub use options::{Delay, Disks, HostOptions, NetworkOptions, Options, Profile, Scenario, Step};
 pub use run::Passed;
 pub use shrink::{Shrunk, shrink};

@@ -1,7 +1,7 @@
 //! Runs a scenario: the nodes start, then anything may fail but no rule may be violated, then the
 //! faults end and all nodes must converge within a time limit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::clients::{self, Clients};
 use super::options::OLDER_NODE;
 use super::options::{Options, PermanentFault, Scenario, Step};
 use super::processes::Processes;
-use super::{Rule, Violation, Workload, features, network, restarts};
+use super::{Rule, ScenarioExcuse, Violation, Workload, features, network, restarts};
 use crate::check::{ConvergenceTime, converges, packets_are_accepted, within_limits};
 use crate::network::Conditions;
 use crate::trace::Text;
@@ -25,7 +25,7 @@ use crate::wire_version::WireVersion;
 use crate::world::{World, WorldConfig};
 
 /// The result of a scenario without violations.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Passed {
     /// The hash of the trace.
     pub trace: u128,
@@ -36,6 +36,7 @@ pub struct Passed {
     /// Client operations that succeeded, and those that were refused as stale.
     pub served: u64,
     pub stale: u64,
+    pub excuses: BTreeSet<ScenarioExcuse>,
 }
 
 /// Runs one scenario. A panic is returned as a violation of rule 8.
@@ -78,6 +79,7 @@ pub(super) struct Run<'a> {
     pub(super) values: u64,
     pub(super) clients: Clients,
     pub(super) processes: Processes,
+    pub(super) excuses: BTreeSet<ScenarioExcuse>,
 }
 
 /// How often a command is retried, every 100 ms.
@@ -101,6 +103,7 @@ impl<'a> Run<'a> {
             values: 0,
             clients: Clients::default(),
             processes: Processes::default(),
+            excuses: BTreeSet::new(),
         }
     }
 
@@ -122,7 +125,11 @@ impl<'a> Run<'a> {
         };
         let (trace, inputs) = (self.world.trace_hash(), self.world.inputs());
         let Clients { served, stale, .. } = self.clients;
-        Ok(Passed { trace, healed, inputs, served, stale })
+
+        let mut excuses = std::mem::take(&mut self.excuses);
+        excuses.extend(self.world.has_excused_write().then_some(ScenarioExcuse::LastCopyLost));
+        excuses.extend(self.world.has_excused_delete().then_some(ScenarioExcuse::UnseenValue));
+        Ok(Passed { trace, healed, inputs, served, stale, excuses })
     }
 
     // The start.
@@ -334,6 +341,10 @@ impl<'a> Run<'a> {
         let every = self.period() / 5;
         let bound = self.bound().filter(|_| self.options.liar.is_none());
         let Some(bound) = bound else {
+            self.excuses.insert(match self.options.liar {
+                Some(_) => ScenarioExcuse::Liar,
+                None => ScenarioExcuse::NoBound,
+            });
             for _ in 0..50 {
                 self.world.run_for(every);
                 self.check()?;
@@ -357,11 +368,13 @@ impl<'a> Run<'a> {
             // Members and entries are equal. A node whose clock stood keeps the events of a departed
             // sender that much longer than the others.
             Err(found) if found.ends_with("unequal state fingerprints") && !late.is_zero() => {
+                self.excuses.insert(ScenarioExcuse::StoppedClock);
                 self.world.run_for(late);
                 converges(&mut self.world, bound, every, calm).map(|_| None)
             }
             // Each false alarm raises an incarnation, so the nodes are equal only between two of them.
             Err(found) if found.starts_with("rule 6") && self.expects_false_alarms() => {
+                self.excuses.insert(ScenarioExcuse::FalseAlarms);
                 converges(&mut self.world, calm, every, Duration::ZERO).map(|_| None).or(Err(found))
             }
             healed => healed.map(Some),

@@ -79,6 +79,8 @@ impl Week {
     fn go_through(&mut self, episode: Upheaval) {
         self.episode = format!("{episode:?} with {} members", self.fleet.running().len());
         self.fleet.world.annotate(&self.episode);
+        self.report.episodes += 1;
+
         let was_mixed = self.has_older_member();
         if was_mixed {
             self.excuse(Excuse::OlderMembers);

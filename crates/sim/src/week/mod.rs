@@ -33,6 +33,7 @@ use crate::trace::Text;
 pub struct Report {
     /// The first violation of each rule.
     pub broken: BTreeMap<WeekRule, String>,
+    pub episodes: usize,
     /// How many episodes could not be held to a rule.
     pub excuses: BTreeMap<Excuse, usize>,
     /// The events, if they were asked for.

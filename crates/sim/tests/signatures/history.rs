@@ -45,6 +45,15 @@ pub(super) struct History {
 }
 
 impl History {
+    /// The share of the keys and published versions that the checks do not require to be kept.
+    pub(super) fn excused_share(&self) -> f64 {
+        let versions = self.versions.iter();
+        let unsure_versions = versions.filter(|version| version.may_be_lost || self.lacks_version);
+        let excused = self.unsure.len() + unsure_versions.count();
+
+        excused as f64 / (self.writes.len() + self.versions.len()).max(1) as f64
+    }
+
     /// Excuses the writes of a host for which `is_safe` does not hold, and all its versions.
     pub(super) fn excuse(&mut self, host: usize, is_safe: impl Fn(&Place, &Write) -> bool) {
         for (place, writes) in &self.writes {

@@ -1,7 +1,7 @@
 //! Random scenarios of nodes that sign: honest ones, and ones in which a member with a valid
 //! certificate and no role lies. `SOAK=1` runs thousands.
 //!
-//! `SCENARIOS=a..b` runs these seeds instead, and a single one prints all that happens in it.
+//! `SEEDS=a..b` runs these seeds instead, and a single one prints all that happens in it.
 //! `LIES=Replay,NotMe` gives the liar these lies in each of them.
 
 mod answers;
@@ -15,46 +15,52 @@ mod scheme;
 mod steps;
 mod streams;
 
-use std::ops::Range;
 use std::panic::catch_unwind;
 
-use tidings_sim::setup::soak;
 use tidings_sim::work::Work;
+use tidings_sweep::{assert_excused_as_usual, seeds, sized};
 
 use liar::Lie;
 use scenario::{Cast, Plan, Scenario};
 
 /// Runs the scenarios of one test, and fails with the command that repeats each failure.
-fn sweep(test: &str, cast: Cast, usual: u64) {
-    let chosen = std::env::var("SCENARIOS").ok().map(|text| -> Range<u64> {
-        let (first, end) = text.split_once("..").expect("SCENARIOS=a..b");
-        first.parse().expect("a seed")..end.parse().expect("a seed")
-    });
-    let seeds = Vec::from_iter(chosen.unwrap_or(0..if soak() { 3000 } else { usual }));
-    let failures = Work::quiet(0).map(test, &seeds, |&seed| {
+fn sweep(test: &str, cast: Cast, count: u64) {
+    let seeds = Vec::from_iter(seeds(count));
+    let outcomes = Work::quiet(0).map(test, &seeds, |&seed| {
         let plan = Plan { is_printed: seeds.len() == 1, ..Plan::random(seed, cast) };
-        let outcome = catch_unwind(|| Scenario::run(&plan).map(drop));
-        let failure = outcome.unwrap_or_else(|_| Err("a panic, see above".to_owned())).err()?;
-        let replay = format!("SCENARIOS={seed}..{} cargo test -p tidings-sim {test}", seed + 1);
-        Some(format!("{failure} {:?}\n    replay: {replay} -- --nocapture", plan.lies))
+        let outcome = catch_unwind(|| Ok(Scenario::run(&plan)?.history.excused_share()));
+        outcome.unwrap_or_else(|_| Err("a panic, see above".to_owned())).map_err(|failure| {
+            let replay = format!("SEEDS={seed}..{} cargo test -p tidings-sim {test}", seed + 1);
+            format!("{failure} {:?}\n    replay: {replay} -- --nocapture", plan.lies)
+        })
     });
-    let failures: Vec<String> = failures.into_iter().flatten().flatten().collect();
+
+    let mut excused = 0.0;
+    let mut failures = Vec::new();
+    for outcome in outcomes {
+        match outcome.expect("nothing stops the work") {
+            Ok(share) => excused += share / seeds.len() as f64,
+            Err(failure) => failures.push(failure),
+        }
+    }
     assert!(failures.is_empty(), "{} failed:\n{}", failures.len(), failures.join("\n"));
+
+    assert_excused_as_usual("an author was revoked or lost", excused, 0.22, seeds.len() as u64);
 }
 
 #[test]
 fn honest_members_in_require_agree() {
-    sweep("honest_members_in_require", Cast::Requiring, 100);
+    sweep("honest_members_in_require", Cast::Requiring, sized(10, 100, 3000));
 }
 
 #[test]
 fn honest_members_in_mixed_modes_agree() {
-    sweep("honest_members_in_mixed_modes", Cast::Mixed, 60);
+    sweep("honest_members_in_mixed_modes", Cast::Mixed, sized(6, 60, 3000));
 }
 
 #[test]
 fn a_liar_is_contained() {
-    sweep("a_liar_is_contained", Cast::WithLiar, 120);
+    sweep("a_liar_is_contained", Cast::WithLiar, sized(12, 120, 3000));
 }
 
 #[test]
@@ -63,7 +69,9 @@ fn each_forgery_is_reported_with_the_name_of_the_liar() {
         // Some lies need a node that lacks what they are about.
         let is_reported = |seed| {
             let plan = Plan { lies: vec![lie], steps: 25, ..Plan::random(seed, Cast::WithLiar) };
-            Scenario::run(&plan).unwrap_or_else(|it| panic!("{lie:?}, {seed}: {it}")) > 0
+            let ended =
+                Scenario::run(&plan).unwrap_or_else(|flaw| panic!("{lie:?}, {seed}: {flaw}"));
+            ended.watch.rejections > 0
         };
         assert!((0..20).any(is_reported), "{lie:?} raised no alarm");
     }

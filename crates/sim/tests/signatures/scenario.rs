@@ -46,7 +46,7 @@ pub(super) struct Scenario {
     pub honest: usize,
     pub history: History,
     pub is_split: bool,
-    watch: Watch,
+    pub watch: Watch,
     liar: Option<Liar>,
     is_printed: bool,
 }
@@ -64,13 +64,13 @@ impl Plan {
 }
 
 impl Scenario {
-    /// Returns the number of alarms that name the liar, or the first check that fails.
-    pub(super) fn run(plan: &Plan) -> Result<u64, String> {
+    /// Returns the scenario at its end, or the first check that fails.
+    pub(super) fn run(plan: &Plan) -> Result<Scenario, String> {
         scheme::reset(plan.unchecked);
         let mut scenario = Scenario::new(plan);
         let played = scenario.play(plan.steps);
         played.map_err(|failure| format!("{}: {failure}", seconds(scenario.world.now())))?;
-        Ok(scenario.watch.rejections)
+        Ok(scenario)
     }
 
     fn new(plan: &Plan) -> Scenario {

@@ -7,6 +7,7 @@ use tidings_store::io::{Command, Done, Error, Level, Lifetime, Operation, Reply}
 use tidings_store::limits::{REQUESTS_MAX, VALUE_BYTES_MAX};
 use tidings_store::record::{Edit, EditError, Value};
 use tidings_store::{Bytes, Config};
+use tidings_sweep::sized;
 
 use crate::clients::READ_ONE;
 use crate::world::{Mode, World, ms};
@@ -121,7 +122,7 @@ fn numbers(results: Vec<Result<Done, Error>>) -> Vec<Result<i64, Error>> {
 /// Alone, each change would send the record twice and commit it three times.
 #[test]
 fn changes_of_a_busy_hash_share_their_rounds() {
-    for fields in [100, 1000, 10_000] {
+    for fields in [100, 1000, 10_000].into_iter().take(sized(2, 3, 3)) {
         for nodes in [&[0][..], &[0, 1, 2], &[GUEST]] {
             let (mut world, size) = world_with(hash(fields));
             let cost = crowd(&mut world, nodes, |number| assign(number % CLIENTS, name(number)));

@@ -8,6 +8,7 @@ use tidings_proto::wire::record::put_nested;
 use tidings_store::Wire;
 use tidings_store::io::Input;
 use tidings_store::slot::{Partition, Position};
+use tidings_sweep::soak;
 
 use crate::clients::Clients;
 use crate::history::History;
@@ -15,7 +16,7 @@ use crate::scenario::config;
 use crate::world::{Mode, World, ms, target};
 
 fn rounds(usual: u64) -> u64 {
-    if std::env::var_os("SOAK").is_some() { 50 * usual } else { usual }
+    if soak() { 50 * usual } else { usual }
 }
 
 fn damage(rng: &mut Rng, packet: &mut Vec<u8>) {

@@ -9,6 +9,7 @@ use tidings_store::record::{Edit, EditError, PIECES, Selection, Value};
 use tidings_store::slot::Partition;
 use tidings_store::transaction::{Action, Transaction, Verdict, Yield};
 use tidings_store::{Bytes, Config, Fault};
+use tidings_sweep::sized;
 
 use crate::clients::{READ_ONE, SLOPPY};
 use crate::scenario::config;
@@ -185,7 +186,7 @@ fn a_record_from_before_ordering_is_split_by_its_next_change_and_keeps_its_deadl
 
 #[test]
 fn one_client_gets_the_answers_of_a_plain_map_at_any_level() {
-    for seed in 0..6 {
+    for seed in 0..sized(1, 6, 6) {
         let (mut world, mut model) = (small_world(seed, None, 0).0, Fields::new());
         for step in 0..150 {
             let rng = &mut world.rng;

@@ -1,10 +1,10 @@
 //! Many random scenarios. `SOAK=1` runs 20,000, and `SEEDS=a..b` runs those; a single one is traced.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use tidings_store::io::{Error, Trouble};
+use tidings_sweep::{chosen_seeds, is_quick, sized, soak};
 
 use crate::history::Call;
 use crate::scenario::Scenario;
@@ -33,11 +33,10 @@ fn random_scenarios_with_split_values_break_no_rule() {
     sweep(Scenario::splitting, 24);
 }
 
-/// `expected` is the number of paths that the short run takes.
+/// `expected` is the number of paths that a thorough run takes.
 fn sweep(new: fn(u64) -> Scenario, expected: usize) {
-    let chosen = chosen_seeds();
-    let is_soak = std::env::var_os("SOAK").is_some();
-    let seeds = chosen.clone().unwrap_or(if is_soak { 0..20_000 } else { 0..60 });
+    let is_soak = soak();
+    let seeds = tidings_sweep::seeds(sized(6, 60, 20_000));
     let (mut reached, mut failed) = (BTreeMap::<_, u64>::new(), Vec::new());
     for seed in seeds.clone() {
         let mut scenario = new(seed);
@@ -60,8 +59,8 @@ fn sweep(new: fn(u64) -> Scenario, expected: usize) {
         let replay = "cargo test -p tidings-store --test scenarios random:: -- --nocapture";
         panic!("{failed:?} fail. To replay one: SEEDS={seed}..{} {replay}", seed + 1);
     }
-    if chosen.is_none() {
-        // Few seeds take these paths. The short run has `restores` and `conflicts` for them.
+    if chosen_seeds().is_none() && !is_quick() {
+        // Few seeds take these paths. Shorter runs have `restores` and `conflicts` for them.
         reached.retain(|path, _| is_soak || ![OUTDATED, CONFLICTS].contains(path));
         let taken = reached.values().filter(|&&count| count > 0).count();
         assert_eq!(taken, expected + 2 * usize::from(is_soak), "{reached:#?}");
@@ -77,12 +76,6 @@ fn a_seed_always_gives_the_same_history() {
         (calls, scenario.world.bytes_sent)
     };
     assert_eq!(run(), run());
-}
-
-pub(crate) fn chosen_seeds() -> Option<Range<u64>> {
-    let text = std::env::var("SEEDS").ok()?;
-    let range = text.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
-    Some(range.expect("SEEDS is a range such as 17..18"))
 }
 
 fn paths(

@@ -11,8 +11,8 @@ use tidings_proto::base::rng::Rng;
 use tidings_store::io::{Command, Input, Operation, Reply, Trouble, notes};
 use tidings_store::ring::Step;
 use tidings_store::{Config, Fault};
+use tidings_sweep::sized;
 
-use crate::random::chosen_seeds;
 use crate::scenario::config;
 use crate::world::{Content, World, ms};
 use crate::{bytes, text};
@@ -377,8 +377,7 @@ fn a_repair_waits_for_a_new_owner_that_has_the_last_copy() {
 
 #[test]
 fn random_restores_keep_every_last_copy_and_every_known_delete() {
-    let all = if std::env::var_os("SOAK").is_some() { 0..5000 } else { 0..30 };
-    let seeds = chosen_seeds().unwrap_or(all);
+    let seeds = tidings_sweep::seeds(sized(4, 30, 5000));
     let is_traced = seeds.end - seeds.start == 1;
     let flaws =
         Vec::from_iter(seeds.filter_map(|seed| Some((seed, restore(seed, None, is_traced)?))));

@@ -198,6 +198,8 @@ mod tests {
     use crate::services::Check;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(tidings_sweep::sized(16, 256, 256)))]
+
         #[test]
         fn what_is_read_in_place_is_what_was_packed(
             (name, address, port, passing, warning) in any::<(String, String, u16, u16, u16)>(),

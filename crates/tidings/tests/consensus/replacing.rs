@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidings::strong::Strong;
 use tidings_consensus::service::Remainder;
+use tidings_sweep::soak;
 use tokio::time::{Instant, sleep};
 
 use crate::consensus::cluster::{Cluster, VOTERS, names, pass, until};
@@ -109,7 +110,7 @@ async fn replace_all_twice(way: Way, seed: u64) {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    0..if std::env::var_os("SOAK").is_some() { 30 } else { 1 }
+    0..if soak() { 30 } else { 1 }
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,7 @@ use tidings::strong;
 use tidings_consensus::model::Scope;
 use tidings_consensus::raft::MemoryDisk;
 use tidings_consensus::service::Consistency;
+use tidings_sweep::{is_quick, soak};
 use tokio::time::sleep;
 
 use crate::consensus::cluster::{Cluster, VOTERS, blocked, bytes, conflict, names, pass, until};
@@ -83,7 +84,7 @@ async fn no_empty_log_is_founded_while_a_voter_has_a_copy_or_may_have_one() {
 /// and even its terms, for other entries.
 #[tokio::test(start_paused = true)]
 async fn voters_that_were_rolled_back_to_different_moments_agree_again() {
-    let is_soak = std::env::var_os("SOAK").is_some();
+    let is_soak = soak();
     for seed in if is_soak { Vec::from_iter(0..64) } else { vec![1, 7, 10] } {
         println!("seed {seed}");
         let [has_elected, is_late, has_two_terms, loses_client] =
@@ -188,6 +189,10 @@ async fn voters_with_the_same_entry_ids_and_other_keys_are_found_and_keep_those_
             was_found = true;
         }
         check_agree(&cluster).await;
+
+        if was_found && is_quick() {
+            break;
+        }
     }
     assert!(was_found, "no seed elects the same leader in the same term");
 }

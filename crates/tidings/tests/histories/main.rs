@@ -10,6 +10,7 @@ mod examples;
 mod faults;
 mod history;
 mod model;
+mod restores;
 mod system;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use cluster::Planted;
 use faults::Fault;
 use history::{Failure, History, Tally, take_panic};
 use model::Violation;
+use tidings_sweep::{chosen_seeds, is_quick, sized, soak};
 
 /// Each of these must happen, or the histories prove less than they claim.
 const EXPECTED: [&str; 21] = [
@@ -46,13 +48,9 @@ const EXPECTED: [&str; 21] = [
     "full disks",
 ];
 
-/// `quick` is their number in an ordinary run.
-fn seeds(quick: u64) -> Range<u64> {
-    let Ok(range) = std::env::var("SEEDS") else {
-        return if std::env::var_os("SOAK").is_some() { 0..10_000 } else { 0..quick };
-    };
-    let ends = range.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
-    ends.unwrap_or_else(|| panic!("SEEDS={range}: expected a range such as 17..18"))
+/// A quick run has a fifth of the `thorough` number.
+fn seeds(thorough: u64) -> Range<u64> {
+    tidings_sweep::seeds(sized(thorough.div_ceil(5), thorough, 10_000))
 }
 
 /// Fails unless all seeds pass. `filter` selects the calling test.
@@ -81,10 +79,10 @@ fn sweep(seeds: Range<u64>, filter: &str, run: impl Fn(u64) -> Result<History, F
     total
 }
 
-/// `rare` is expected only of the full count, and nothing of chosen seeds.
+/// `rare` is expected only of the full count, and nothing of a few or of chosen seeds.
 fn assert_happened(total: &Tally, expected: &[&str], rare: &[&str]) {
-    if std::env::var_os("SEEDS").is_none() {
-        let rare = rare.iter().filter(|_| std::env::var_os("SOAK").is_some());
+    if chosen_seeds().is_none() && !is_quick() {
+        let rare = rare.iter().filter(|_| soak());
         let expected = expected.iter().chain(rare);
         let missing: Vec<_> = expected.filter(|what| !total.contains_key(**what)).collect();
         assert!(missing.is_empty(), "no history has any {missing:?}");

@@ -213,6 +213,9 @@ async fn a_member_that_is_rolled_back_returns_above_its_record_with_an_expired_c
         nodes[2] = start(&fixture, "c", "a").await;
     }
     sleep(3 * LIFE).await;
+    let incarnation_at =
+        |node: &Node| node.members().iter().find(|member| member.name == "c").unwrap().incarnation;
+    let expired = incarnation_at(&nodes[1]);
 
     // It meets only a member that has forgotten its later incarnations too.
     fixture.network.pause("b");
@@ -221,7 +224,9 @@ async fn a_member_that_is_rolled_back_returns_above_its_record_with_an_expired_c
     fixture.issue("c", |terms| terms);
     nodes[0] = start(&fixture, "a", "a").await;
     nodes[2] = start(&fixture, "c", "a").await;
+    assert!(incarnation_at(&nodes[2]) < expired);
 
     fixture.network.resume("b");
     meet(&nodes).await;
+    assert!(incarnation_at(&nodes[1]) > expired);
 }

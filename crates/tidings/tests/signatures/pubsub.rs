@@ -9,6 +9,7 @@ use tidings::signatures::{Role, Signatures};
 use tidings::testing::Network;
 use tidings::{Builder, Node, Status};
 use tidings_proto::base::rng::Rng;
+use tidings_sweep::sized;
 use tokio::time::{Instant, sleep};
 
 use crate::signatures::fixture::{Alarms, Fixture};
@@ -62,7 +63,7 @@ async fn three(network: &Network) -> [Agent; 3] {
 
 #[tokio::test(start_paused = true)]
 async fn what_is_published_in_reach_arrives_once_and_in_order_under_faults() {
-    for seed in 0..if std::env::var_os("SOAK").is_some() { 500 } else { 10 } {
+    for seed in 0..sized(2, 10, 500) {
         scenario(seed).await;
     }
 }

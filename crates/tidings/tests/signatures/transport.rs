@@ -8,6 +8,7 @@ use tidings::services::Service;
 use tidings::signatures::Signatures::{Off, Require, Warn};
 use tidings::signatures::{Authority, Flaw, Signing, Terms};
 use tidings::{Config, Node, StartError, Status};
+use tidings_sweep::soak;
 use tokio::time::{Instant, sleep};
 
 use crate::signatures::fixture::{Alarms, Fixture, joined, meet, until};
@@ -83,7 +84,7 @@ async fn nodes_that_require_signatures_share_keys_services_and_answers() {
 async fn many_nodes_join_at_once_without_a_suspicion_or_an_alarm() {
     let fixture = Fixture::new(16);
     let mut nodes = vec![joined(fixture.node("seed", Require)).await];
-    for n in 1..if std::env::var_os("SOAK").is_some() { 100 } else { 12 } {
+    for n in 1..if soak() { 100 } else { 12 } {
         let builder = fixture.node(&format!("n{n}"), Require).join(["seed:7946"]);
         nodes.push(builder.start().await.unwrap());
     }

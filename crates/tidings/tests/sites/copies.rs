@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tidings::sites::{Fault, Gateway, Topic};
+use tidings_sweep::sized;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::sites::world::{World, call, ports, seconds, within};
@@ -87,7 +88,7 @@ async fn a_frozen_site_ends_every_request_within_four_seconds_and_never_looks_em
 
 #[tokio::test(start_paused = true)]
 async fn watchers_get_the_next_change_within_five_seconds_whichever_gateway_is_lost() {
-    for name in ["e1", "e2", "w1", "w2"] {
+    for name in ["e1", "e2", "w1", "w2"].into_iter().step_by(sized(2, 1, 1)) {
         for freezes in [false, true] {
             let world = World::of_two(4, |it| it).await;
             let watch = |name| world.node(name).discover("web").in_site("west").watch();

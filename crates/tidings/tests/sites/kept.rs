@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidings::sites::{Call, Gateway, Inquiry, Visibility};
+use tidings_sweep::sized;
 use tokio::time::sleep;
 
 use crate::sites::world::{World, call, seconds, within};
@@ -16,7 +17,7 @@ async fn set(world: &World, key: &str, value: &str) {
     world.node("w3").keyspace("kv").set(key, value).await.unwrap();
 }
 
-/// The cut lasts twenty minutes, or with `SOAK=1` a week.
+/// The cut lasts some minutes, or with `SOAK=1` a week.
 #[tokio::test(start_paused = true)]
 async fn a_kept_prefix_answers_through_a_long_cut_with_restarts_and_is_equal_soon_after() {
     let world = World::of_two(1, |gateway| gateway.keep("West", "config/")).await;
@@ -30,7 +31,7 @@ async fn a_kept_prefix_answers_through_a_long_cut_with_restarts_and_is_equal_soo
     set(&world, "config/c", "3").await;
     world.node("w3").keyspace("kv").delete("config/a").await.unwrap();
     world.offer("w4", 2).await;
-    let cut = if std::env::var_os("SOAK").is_some() { 7 * 86_400 } else { 1200 };
+    let cut = sized(300, 1200, 7 * 86_400);
     for name in ["e1", "w1", "e2", "w2"] {
         sleep(seconds(cut / 4 - 60)).await;
         world.restart(name).await;

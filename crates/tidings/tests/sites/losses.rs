@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidings::Service;
 use tidings::sites::{Fault, Gateway, SiteError};
+use tidings_sweep::sized;
 use tokio::time::{Instant, sleep};
 
 use crate::sites::world::{World, call, ports, seconds, within};
@@ -40,7 +41,7 @@ async fn last_healthy(world: &World, service: &str) -> Vec<u16> {
 
 #[tokio::test(start_paused = true)]
 async fn gateways_that_lose_their_workers_keep_every_list_and_mark_it_as_old() {
-    for seed in 1..=3 {
+    for seed in 1..=sized(1, 3, 3) {
         let (world, workers) = with_workers(seed, 6).await;
         for second in 0..240 {
             for worker in &workers {
@@ -85,7 +86,7 @@ async fn a_site_whose_workers_have_died_answers_also_after_restarts_of_its_gatew
 /// With `SOAK=1` the larger site has 80 members.
 #[tokio::test(start_paused = true)]
 async fn a_gateway_that_is_cut_off_from_its_site_is_out_of_use_within_five_seconds() {
-    for members in [11, if std::env::var_os("SOAK").is_some() { 80 } else { 20 }] {
+    for members in sized(vec![11], vec![11, 20], vec![11, 80]) {
         let (world, workers) = with_workers(5, members - 3).await;
         let mut slowest = Duration::ZERO;
         for (port, gateway) in (2..).zip(GATEWAYS) {

@@ -3,12 +3,12 @@
 //! `SEEDS=17..18` replays a run, and `SOAK=1` makes 2,000 of them.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidings::sites::{Bug, Fault};
 use tidings_proto::base::rng::Rng;
+use tidings_sweep::sized;
 use tokio::time::sleep;
 
 use crate::sites::world::{World, call, ports, seconds};
@@ -27,7 +27,7 @@ struct History {
 
 #[test]
 fn copies_end_equal_to_their_source_no_write_runs_twice_and_no_namesake_answers() {
-    for seed in seeds() {
+    for seed in tidings_sweep::seeds(sized(1, 6, 2000)) {
         if let Err(broken) = run(seed, None) {
             panic!("{broken}: SEEDS={seed}..{} cargo test --test library sites::seeded", seed + 1);
         }
@@ -47,14 +47,6 @@ fn each_rule_finds_a_planted_bug() {
         let seed = (0..40).find(finds).unwrap_or_else(|| panic!("no run finds {bug:?}"));
         println!("{bug:?}: seed {seed}");
     }
-}
-
-fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var("SEEDS") else {
-        return 0..if std::env::var_os("SOAK").is_some() { 2000 } else { 6 };
-    };
-    let (from, to) = text.split_once("..").expect("SEEDS=FROM..TO");
-    from.parse().unwrap()..to.parse().unwrap()
 }
 
 fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {

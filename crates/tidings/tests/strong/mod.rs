@@ -10,6 +10,7 @@ use std::time::Duration;
 use tidings::strong::Strong;
 use tidings::testing::Network;
 use tidings::{Builder, Node};
+use tidings_sweep::soak;
 use tokio::time::{sleep, timeout};
 
 const VOTERS: [&str; 3] = ["a", "b", "c"];
@@ -76,5 +77,5 @@ async fn waits<T>(limit: u64, work: impl IntoFuture<Output = T>) -> bool {
 
 /// `SOAK=1` gives fifty times as many.
 fn seeds(count: u64) -> std::ops::Range<u64> {
-    0..count * if std::env::var_os("SOAK").is_some() { 50 } else { 1 }
+    0..count * if soak() { 50 } else { 1 }
 }

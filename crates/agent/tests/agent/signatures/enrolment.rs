@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use tidings_server::tls::issuing::Authority;
+use tidings_sweep::soak;
 
 use super::{Site, assert_has, at, register, report};
 use crate::support::{Agent, eventually, free_address, say};
@@ -13,7 +14,7 @@ const TOKEN: &str = "the-token-with-which-hosts-enrol";
 
 #[test]
 fn hosts_enrol_over_https_with_one_token_and_renew_without_it() {
-    let is_soak = std::env::var_os("SOAK").is_some();
+    let is_soak = soak();
     let (count, lifetime_ms) = if is_soak { (20, 30_000) } else { (2, 8000) };
     let site = Site::new();
     let (issuer, enrol) = start_issuer(&site, lifetime_ms);

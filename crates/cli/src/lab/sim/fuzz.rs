@@ -235,7 +235,7 @@ fn replay(flags: &Flags, effort: &Effort, path: &Path) -> Result<(), Failure> {
 }
 
 fn report_passed(flags: &Flags, passed: &Passed) {
-    let Passed { trace, healed, inputs, served, stale } = passed;
+    let Passed { trace, healed, inputs, served, stale, .. } = passed;
     let took = healed.map(|h| h.took.as_secs_f64());
     let bound = healed.map(|h| h.bound.as_secs_f64());
     if flags.json {

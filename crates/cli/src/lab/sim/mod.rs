@@ -89,7 +89,8 @@ impl Effort {
             bar.set_message(what.to_owned());
         };
         let jobs = self.jobs.map_or_else(cores, usize::from);
-        let work = Work { jobs, seed: self.seed, quick, progress: &progress, stop: &stop };
+        let work =
+            Work { jobs, seed: self.seed, quick, thinning: 1, progress: &progress, stop: &stop };
         let result = run(&work);
         bar.finish_and_clear();
         result

@@ -6,13 +6,14 @@ use super::model::Model;
 use super::*;
 use crate::state::trials;
 use tidings_proto::wire::record::Wire;
+use tidings_sweep::soak;
 
 const STEPS: u64 = 120;
 const KEYS: [&str; 7] = ["a", "a/1", "a/2", "a/b/1", "a/b/2", "c/1", "d"];
 const PREFIXES: [&str; 5] = ["", "a", "a/", "a/b/", "c/"];
 
 fn seeds(count: u64) -> std::ops::Range<u64> {
-    0..count * if std::env::var_os("SOAK").is_some() { 50 } else { 1 }
+    0..count * if soak() { 50 } else { 1 }
 }
 
 fn pick(rng: &mut Rng, texts: &[&str]) -> Bytes {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use tidings_proto::base::rng::Rng;
+use tidings_sweep::soak;
 
 use super::trials::{check, request};
 
@@ -31,7 +32,7 @@ fn no_request_bypasses_the_guard() {
     let inputs: Vec<Vec<u8>> = paths.iter().map(|path| std::fs::read(path).unwrap()).collect();
     assert!(inputs.len() >= 8 && inputs.iter().all(|input| request(input).is_some()));
     inputs.iter().for_each(|input| check(input));
-    let soak = if std::env::var_os("SOAK").is_some() { 50 } else { 1 };
+    let soak = if soak() { 50 } else { 1 };
     for round in 0..MUTATIONS * soak {
         let mut rng = Rng::from_u64(round);
         let mut input = inputs[rng.index(inputs.len())].clone();

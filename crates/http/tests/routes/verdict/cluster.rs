@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tidings_server::verdict::facts::Settings;
+use tidings_sweep::sized;
 
 use super::{expect_calm_cluster, expect_in_cluster, verdict};
 use crate::can_stop::{storing, wait_for_yes};
@@ -85,7 +86,7 @@ fn a_dead_host_with_all_roles_is_one_problem() {
 
 #[test]
 fn rolling_restarts_raise_nothing_that_outlasts_a_restart() {
-    let minutes = if std::env::var_os("SOAK").is_some() { 60 } else { 6 };
+    let minutes = sized(1, 6, 60);
     let (mut voters, x) = storing(3);
     let mut diskless = voters.join("diskless", &[]);
     let began = Instant::now();

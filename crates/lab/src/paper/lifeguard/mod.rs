@@ -75,10 +75,13 @@ pub(super) fn run(work: &Work<'_>) -> Table {
         let cells = cells.iter().copied().zip(tallies).filter_map(|(c, t)| Some((c, t?)));
         GridResults::of(label, cells.collect())
     };
+    // The bars hold only for the whole mixture of cells, so thinning leaves out configurations.
+    let modelled = &CONFIGURATIONS[..CONFIGURATIONS.len().div_ceil(work.thinning)];
     let models: Vec<GridResults> =
-        CONFIGURATIONS.iter().map(|s| simulate(s.label, &|c| model::simulate(s, c))).collect();
+        modelled.iter().map(|s| simulate(s.label, &|c| model::simulate(s, c))).collect();
     let ours: Vec<(GridResults, Bars)> = configurations_of_ours(work.quick)
         .into_iter()
+        .step_by(work.thinning)
         .map(|(label, config, bars)| (simulate(label, &|c| ours::simulate(&config, c)), bars))
         .collect();
     let swim = &models[0];

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use tidings_proto::base::rng::Rng;
 use tidings_proto::wire::record::Appended;
+use tidings_sweep::sized;
 
 use super::earlier::Earlier;
 use super::sidecars::{Papers, Sidecar};
@@ -200,16 +201,12 @@ fn judge(original: &Original, path: &Path, case: &str) -> &'static str {
 
 #[test]
 fn damage_leaves_all_data_right_or_is_reported_and_no_value_is_false() {
-    let all = if std::env::var_os("SOAK").is_some() { 0..2080 } else { 0..39 };
-    let seeds = std::env::var("SEEDS").map_or(all, |text| {
-        let (first, end) = text.split_once("..").expect("SEEDS=first..end");
-        first.parse().unwrap()..end.parse().unwrap()
-    });
+    let seeds = tidings_sweep::seeds(sized(13, 39, 2080));
     let stops = [Stop::Clean, Stop::PowerCut, Stop::Upgraded];
     let (originals, foreign) =
         (stops.map(|stop| Original::new(1, stop)), Original::new(2, stops[0]));
     let mut outcomes = BTreeMap::<&str, u64>::new();
-    for seed in seeds {
+    for seed in seeds.map(|seed| seed as usize) {
         let (mut rng, dir) = (Rng::from_u64(seed as u64), tempfile::tempdir().unwrap());
         let (stop, kind, harm) = (seed % 3, KINDS[seed % KINDS.len()], HARMS[seed % HARMS.len()]);
         copy_folder(originals[stop].dir.path(), dir.path());

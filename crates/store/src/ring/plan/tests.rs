@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use tidings_sweep::soak;
 
 use super::*;
 
@@ -147,7 +148,7 @@ fn is_spread(layout: &Layout, partition: Partition) -> bool {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: if std::env::var_os("SOAK").is_some() { 2000 } else { 24 },
+        cases: if soak() { 2000 } else { 24 },
         rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         max_shrink_iters: 50,

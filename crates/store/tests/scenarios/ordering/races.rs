@@ -94,6 +94,10 @@ fn a_write_that_all_snapshots_have_only_as_a_batch_survives_a_later_fence() {
 
         owners.into_iter().for_each(|owner| world.crash(owner));
         snapshots.into_iter().for_each(|(owner, snapshot)| world.roll_back(owner, snapshot));
+        if world.mode == Mode::Linearizable {
+            assert!(owners.iter().all(|&owner| world.has_removed(owner)), "a record was written");
+        }
+
         (0..20).all(|_| {
             let read = world.get(GUEST, KEY);
             world.run(ms(250));

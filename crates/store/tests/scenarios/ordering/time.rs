@@ -83,6 +83,29 @@ fn a_clock_that_was_corrected_shortens_no_lifetime() {
     });
 }
 
+/// The leader's clock is slow, so the earlier of the two others decides when a lifetime begins.
+#[test]
+fn a_clock_that_is_known_only_from_a_slow_answer_shortens_no_lifetime() {
+    let value = Value::Bytes(bytes("value"));
+    let set = Action::Set { value, lifetime: LIFETIME, only: If::Always, gets: false };
+    needs(&[], 3, |world, [leader, _, distant]| {
+        world.machines[leader].clock_error_ms = -4000;
+        world.network.detours.insert((distant, leader), ms(400));
+        world.act(GUEST, set.clone()).unwrap();
+        world.run(ms(50));
+        assert!(world.last_arrival > world.now + ms(200), "no slow answer is on its way");
+        world.run(ms(500));
+
+        let sent = world.now;
+        world.act(GUEST, set.clone()).unwrap();
+        world.network.detours.clear();
+        world.machines[leader].clock_error_ms = 0;
+
+        world.run(ms(2900) - world.now.since(sent));
+        world.get(GUEST, KEY) == Ok(text("value"))
+    });
+}
+
 #[test]
 fn a_key_that_a_read_has_shown_as_expired_stays_so() {
     for reader in [0, GUEST] {

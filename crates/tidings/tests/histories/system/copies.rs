@@ -329,3 +329,35 @@ impl fmt::Display for Copies {
 const MAJORITY: usize = 2;
 const SHADOWS: [u8; 2] = [0xFF, b's'];
 const RING: [u8; 4] = [0xFF, b'r', 0, 0];
+
+#[test]
+fn a_rollback_that_leaves_a_write_only_in_batches_destroys_it_unless_a_majority_has_the_latest() {
+    let write = Stamp { time: 7, tie: 0 };
+    let absent = Stamp::default();
+    let is_destroyed = |latest: &[usize]| {
+        let owners = vec![0, 1, 2];
+        let before = Copies { stamps: vec![write, write, absent], owners, ..Copies::default() };
+        let after = Copies {
+            stamps: vec![absent; 3],
+            pending: before.stamps.clone(),
+            latest: latest.to_vec(),
+            ..before.clone()
+        };
+        let rollback = Blow {
+            at: 0,
+            takes_votes: Vec::new(),
+            finds_order_whole: true,
+            rolled_back: vec![0, 1],
+            takes_ring: false,
+            before: vec![before],
+            after: vec![after],
+        };
+
+        assert!(!rollback.takes_one(0, write), "each disk still has the record");
+        rollback.takes_last(0, write)
+    };
+
+    assert!(!is_destroyed(&[0, 1]));
+    assert!(is_destroyed(&[0]));
+    assert!(is_destroyed(&[2]));
+}

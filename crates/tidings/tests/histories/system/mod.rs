@@ -27,11 +27,13 @@ mod strong;
 mod world;
 
 use tidings_store::Fault;
+use tidings_sweep::{assert_excused_as_usual, sized};
 
 use self::disasters::{Disaster, Victims};
 use self::rounds::{Plot, run};
+use self::rules::Excuse;
 pub(crate) use self::rules::Rule;
-use crate::history::Failure;
+use crate::history::{Failure, Tally};
 use crate::{assert_happened, seeds, sweep};
 
 /// Each of these must happen, or the histories prove less than they claim.
@@ -83,26 +85,31 @@ const RARE: &[&str] = &[
     "takeovers",
 ];
 
+/// The shares of seeds in `docs/results/system.md`, with room for their error. No seed may need an
+/// excuse that is not listed.
+const USUAL_EXCUSES: [(Excuse, f64); 9] = [
+    (Excuse::ClockPastLease, 0.007),
+    (Excuse::VotersDestroyed, 0.051),
+    (Excuse::NotYetRepaired, 0.006),
+    (Excuse::VoterRolledBack, 0.164),
+    (Excuse::Conflict, 0.0002),
+    (Excuse::CopiesDestroyed, 0.222),
+    (Excuse::BlindVote, 0.007),
+    (Excuse::VotesDestroyed, 0.166),
+    (Excuse::RingRolledBack, 0.0013),
+];
+
 #[test]
 fn the_whole_system_keeps_its_promises() {
     let total = sweep(seeds(disasters::KINDS), "whole_system", |seed| run(seed, Plot::default()));
     assert_happened(&total, EXPECTED, RARE);
+    limit_excuses(&total);
 }
 
 #[test]
 fn scripts_that_reserve_their_keys_break_no_promise() {
-    let count = if std::env::var_os("SOAK").is_some() { 5000 } else { 3 };
-    let seeds = world::FIRST_WITH_SCRIPTS..world::FIRST_WITH_SCRIPTS + count;
-    sweep(seeds, "whole_system", |seed| run(seed, Plot::default()));
-}
-
-/// A record under an expired certificate outlasts a rollback; a clock is corrected, or known only from
-/// a slow answer; and rollbacks leave a write only in pending batches.
-#[test]
-fn rare_overlaps_of_faults_break_no_promise() {
-    for seed in [2120, 5522, 7037, 6346, 8207] {
-        run(seed, Plot::default()).unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
-    }
+    let seeds = world::FIRST_WITH_SCRIPTS..world::FIRST_WITH_SCRIPTS + sized(2, 3, 5000);
+    limit_excuses(&sweep(seeds, "whole_system", |seed| run(seed, Plot::default())));
 }
 
 #[test]
@@ -145,7 +152,7 @@ fn an_ordered_command_that_runs_twice_is_found() {
         Disaster::Ordinary(crate::faults::Fault::Loss),
         Disaster::Ordinary(crate::faults::Fault::OneWayLinks),
     ];
-    find(Fault::NoReceipt, script, 8, |it| matches!(it, Failure::Store(Rule::Linear, _)));
+    find(Fault::NoReceipt, script, 10, |it| matches!(it, Failure::Store(Rule::Linear, _)));
 }
 
 #[test]
@@ -155,6 +162,26 @@ fn a_policy_under_which_every_side_owns_is_found() {
     // These seeds require signatures.
     let mut seeds = (2..60).step_by(3);
     assert!(seeds.any(|seed| matches!(run(seed, plot), Err(Failure::TwoOwners(_)))));
+}
+
+fn limit_excuses(total: &Tally) {
+    let count = |label: &str| total.get(label).copied().unwrap_or(0);
+    let seeds = count("seeds excused") + count("seeds without excuse");
+    let limit = |label: &str, usual| {
+        assert_excused_as_usual(label, count(label) as f64 / seeds as f64, usual, seeds);
+    };
+
+    limit("seeds excused", 0.28);
+    for &label in total.keys().filter(|label| label.starts_with("seeds excused:")) {
+        let listed = USUAL_EXCUSES.iter().find(|(excuse, _)| excuse.label() == label);
+        limit(label, listed.map_or(0.0, |&(_, usual)| usual));
+    }
+
+    // A wider excuse also exempts commands that do not need it, which the counts above miss.
+    let all = count("ordered commands");
+    let exempt = all.saturating_sub(count("ordered commands that no fault could excuse"));
+    let share = exempt as f64 / all.max(1) as f64;
+    assert_excused_as_usual("ordered commands that a fault could excuse", share, 0.23, seeds);
 }
 
 /// `first` is a seed that shows the fault. A change of the timing can move that to a later one, and

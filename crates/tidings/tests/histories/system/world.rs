@@ -155,5 +155,5 @@ pub(super) const FIRST_WALL_MS: i64 = 1_893_456_000_000;
 /// Short, so that tombstones are collected between the faults.
 const UPKEEP: Duration = Duration::from_millis(1200);
 
-/// Scripts change the timing, and lower seeds have to keep the rare faults that they have found.
+/// From this seed on, clients also send the commands of scripts.
 pub(super) const FIRST_WITH_SCRIPTS: u64 = 10_000;

@@ -9,6 +9,7 @@ use openraft::storage::RaftLogStorage;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use tempfile::{TempDir, tempdir};
+use tidings_sweep::soak;
 
 use super::*;
 use crate::model::Loss;
@@ -156,7 +157,7 @@ async fn reopen(directory: &TempDir) -> Outcome {
 
 #[tokio::test]
 async fn damage_is_reported_unless_all_data_is_right() {
-    let is_soak = std::env::var_os("SOAK").is_some();
+    let is_soak = soak();
     let mut counts = BTreeMap::new();
     for seed in 0..if is_soak { 1000 } else { 60 } {
         *counts.entry(case(seed).await).or_insert(0) += 1;

@@ -84,7 +84,7 @@ mod tests {
             files.map(|it| std::fs::read(it.unwrap().path()).unwrap()).collect();
         inputs.sort();
         assert!(inputs.iter().filter(|input| run(input)).count() >= 3);
-        let rounds = if std::env::var_os("SOAK").is_some() { 25_000 } else { 500 };
+        let rounds = if tidings_sweep::soak() { 25_000 } else { 500 };
         let mut accepted = 0;
         for seed in 0..rounds {
             let rng = &mut Rng::from_u64(seed);
