@@ -116,7 +116,7 @@ fn authorities(pem: &str) -> io::Result<Trusted> {
 async fn trusted() -> io::Result<Arc<Trusted>> {
     static ROOTS: OnceCell<Arc<Trusted>> = OnceCell::const_new();
     let read = || async {
-        let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?;
+        let found = tidings::threads::run(rustls_native_certs::load_native_certs).await;
         Trusted::new(found.certs).map(Arc::new)
     };
     ROOTS.get_or_try_init(read).await.cloned()

@@ -170,9 +170,7 @@ impl Tls {
             if health.is_early(now_ms) || left_ms <= health.life_ms() / 4 {
                 let settings = shared.state().settings.clone();
                 let tls = self.clone();
-                let reloading = tokio::task::spawn_blocking(move || tls.reload(&settings));
-                let Ok(reloaded) = reloading.await else { return }; // the agent is ending
-                match reloaded {
+                match tidings::threads::run(move || tls.reload(&settings)).await {
                     Ok(changed) if changed.is_empty() => {}
                     Ok(changed) => tracing::info!("tls: took the new {}", changed.join(" and ")),
                     Err(failure) if Some(failure.to_string()) == health.refused => {}
