@@ -90,6 +90,11 @@ impl<W: Write> Writer<W> {
     }
 
     fn push_chunk(&mut self, chunk: &Chunk) -> io::Result<()> {
+        // Format 1 cannot divide a value, and the merged copies of two owners can fill a block.
+        if self.items > 0 && chunk.item.value.bytes() > BLOCK_BYTES_MAX / 2 {
+            self.end_block()?;
+        }
+
         chunk.put(&mut self.block);
         self.items += 1;
         let is_full = self.block.len() >= BLOCK_BYTES || self.items == BLOCK_ITEMS_MAX;

@@ -139,3 +139,14 @@ fn other_files_are_named_as_what_they_are() {
     assert!(read(b"tidings store backup 1\r\n").unwrap_err().contains("line ends"));
     assert!(read(b"").unwrap_err().contains("expected a file of"));
 }
+
+#[test]
+fn format_1_takes_the_merged_copies_of_two_owners_after_other_keys() {
+    let items = [2, 16].map(|count: u8| {
+        let value = Value::Set((0..count).map(|byte| vec![byte; 500_000].into()).collect());
+        Item { key: Bytes::from([count]).into(), value, deadline_ms: None }
+    });
+    let mut writer = Writer::new(Vec::new(), Format::First).unwrap();
+    items.iter().for_each(|item| writer.push(item).unwrap());
+    assert!(read(&writer.finish().unwrap()).unwrap() == items);
+}
