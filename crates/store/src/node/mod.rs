@@ -208,13 +208,19 @@ impl Node {
             read_trouble: None,
             rng,
         };
-        ring.into_iter().for_each(|ring| node.follow(ring));
-        node.load_damage()?;
-        if is_restored {
-            node.mark_restored();
-        }
-        node.raise_alarms();
+        node.resume(ring)?;
         Ok(node)
+    }
+
+    /// Goes on from what the disk holds.
+    fn resume(&mut self, ring: Option<Arc<Ring>>) -> io::Result<()> {
+        ring.into_iter().for_each(|ring| self.follow(ring));
+        self.load_damage()?;
+        if self.is_restored {
+            self.mark_restored();
+        }
+        self.raise_alarms();
+        Ok(())
     }
 
     /// Follows a later ring. No answer under it leaves before it is on the disk.
