@@ -10,9 +10,10 @@ use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::rng::Rng;
 use tidings_proto::config::Reconciliation;
 use tidings_proto::io::{Alarm, Command, CommandError, CommandId, Event};
-use tidings_proto::limits::{PAGE_BYTES, STREAM_BYTES_MAX, VALUE_BYTES_MAX};
+use tidings_proto::limits::{KEY_BYTES_MAX, PAGE_BYTES, STREAM_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_proto::membership::facts::PIECES_SINCE;
 use tidings_proto::state::crdt::Merged;
+use tidings_proto::state::disk;
 use tidings_sim::check::packets_are_accepted;
 use tidings_sim::network::Latency;
 use tidings_sim::setup::{joined, noise, settle};
@@ -124,13 +125,12 @@ fn an_older_member_gets_all_other_keys_and_the_value_after_its_upgrade() {
 
 #[test]
 fn the_resync_of_an_older_member_follows_deletes_and_keeps_its_part_of_the_value() {
-    let retention = Duration::from_secs(5);
-    let config = Config { member_retention: retention, tombstone_bytes_max: 0, ..limited(1000) };
+    let config = collecting_soon();
     let mut world = cluster(5, 5, &config);
     let older = world.add_node_with("older", of_older_release(&config), &[], &[0]);
     world.set(0, "deleted", "value");
     finished(&mut world, 0, Operation::Insert(vec![1])).unwrap();
-    world.run_for(retention);
+    world.run_for(Duration::from_secs(5));
 
     world.crash(older);
     let mut elements = write_at_once(&mut world, 0..5, Kind::Set);
@@ -149,6 +149,64 @@ fn the_resync_of_an_older_member_follows_deletes_and_keeps_its_part_of_the_value
     restart_with(&mut world, older, config);
     settle(&mut world, SETTLED);
     assert!(world.up().all(|host| parts_at(&world, host) == elements));
+}
+
+#[test]
+fn a_resync_from_an_older_member_that_has_skipped_the_value_keeps_it() {
+    let config = collecting_soon();
+    let mut world = cluster(6, 5, &config);
+    let elements = write_at_once(&mut world, 0..5, Kind::Set);
+    world.set(0, "deleted", "value");
+    world.run_for(Duration::from_secs(20));
+
+    world.crash(1);
+    world.delete(0, "deleted");
+    world.run_for(3 * SETTLED);
+    [0, 2, 3, 4].into_iter().for_each(|host| world.crash(host));
+
+    let mut readable = world.disk(0).snapshot();
+    readable.retain(|place, _| !disk::is_entry(place));
+    world.disk_mut(0).roll_back(readable);
+    world.reconfigure(0, of_older_release(&config));
+    world.restart(0);
+    world.restart(1);
+    world.run_for(SETTLED);
+
+    assert_eq!(world.get(1, "deleted"), None);
+    assert!(parts_at(&world, 1) == elements);
+}
+
+#[test]
+fn short_values_that_lose_against_long_ones_do_not_overflow_a_response() {
+    let comparing =
+        Config { gossip: false, reconciliation: Reconciliation::Sketch, ..Config::lan() };
+
+    // The member with the short values has to begin the comparison, so each has them once.
+    for (loser, winner) in [(0, 1), (1, 0)] {
+        let mut world = cluster(7, 2, &of_older_release(&comparing));
+        (0..6).for_each(|key| _ = world.set(loser, [key], "short"));
+        world.run_for(Duration::from_millis(2));
+        (0..6).for_each(|key| _ = world.set(winner, [key], vec![key; 400_000]));
+
+        settle(&mut world, SETTLED);
+        packets_are_accepted(&world).unwrap();
+    }
+}
+
+#[test]
+fn a_long_change_of_a_long_key_does_not_overflow_a_datagram() {
+    let config = Config { anti_entropy: false, ..Config::lan() };
+    let mut world = cluster(8, 3, &config);
+    for element in 0..8 {
+        let key = vec![b'k'; KEY_BYTES_MAX];
+        let operation = Operation::Insert(noise(element, 950));
+        world
+            .command(0, Command::Update { keyspace: "kv".into(), key, kind: Kind::Set, operation });
+        world.run_for(Duration::from_secs(1));
+    }
+
+    assert!(world.largest_datagram(0) <= config.datagram_bytes);
+    settle(&mut world, SETTLED);
 }
 
 /// All members write at once, a newcomer joins, and all restart. Returns the size of the value.
@@ -218,6 +276,11 @@ fn limited(value_bytes: usize) -> Config {
     let mut config = Config { durable: true, ..Config::lan() };
     config.limits.value_bytes = value_bytes;
     config
+}
+
+/// Deletes are collected without the members that are away.
+fn collecting_soon() -> Config {
+    Config { member_retention: Duration::from_secs(5), tombstone_bytes_max: 0, ..limited(1000) }
 }
 
 fn of_older_release(config: &Config) -> Config {

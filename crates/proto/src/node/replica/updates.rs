@@ -23,13 +23,21 @@ impl Updates for Replica {
             return Encoded::Yes;
         }
         let Some(kept) = self.store.get(key as EntrySlot) else { return Encoded::Gone };
-        match self.writes.deltas.of(key as EntrySlot).filter(|it| it.can_replace(&kept.entry)) {
-            Some(delta) => {
-                trail.put(out, now);
-                delta.put(out, &env.key);
+        let delta = self.writes.deltas.of(key as EntrySlot);
+        if let Some(delta) = delta.filter(|delta| delta.can_replace(&kept.entry)) {
+            let start = out.len();
+            trail.put(out, now);
+            let frame_start = out.len();
+            delta.put(out, &env.key);
+
+            // With a long key, it would fit into no packet, and only a sync would bring it.
+            if out.len() - frame_start <= GOSSIP_BYTES_MAX {
+                return Encoded::Yes;
             }
-            None => put_entry(out, &kept.entry, trail, &env.key, now),
+            out.truncate(start);
         }
+
+        put_entry(out, &kept.entry, trail, &env.key, now);
         Encoded::Yes
     }
 
