@@ -14,6 +14,7 @@ use tidings_proto::limits::{KEY_BYTES_MAX, PAGE_BYTES, STREAM_BYTES_MAX, VALUE_B
 use tidings_proto::membership::facts::PIECES_SINCE;
 use tidings_proto::state::crdt::Merged;
 use tidings_proto::state::disk;
+use tidings_proto::state::entry::READABLE;
 use tidings_sim::check::packets_are_accepted;
 use tidings_sim::network::Latency;
 use tidings_sim::setup::{joined, noise, settle};
@@ -64,6 +65,12 @@ fn an_oversized_value_raises_an_alarm_and_accepts_only_what_shrinks_it() {
     let elements = write_at_once(&mut world, 0..5, Kind::Set);
     settle(&mut world, SETTLED);
     assert!((0..6).all(|host| alarms(&world, host) > 0));
+
+    world.run_for(Duration::from_secs(3));
+    let before_restart = alarms(&world, 5);
+    restart_with(&mut world, 5, limited(1000));
+    world.run_for(Duration::from_secs(2));
+    assert!(alarms(&world, 5) > before_restart);
 
     let refused = finished(&mut world, 5, Operation::Insert(vec![2]));
     assert!(matches!(refused, Err(CommandError::ValueLength { .. })), "{refused:?}");
@@ -164,9 +171,7 @@ fn a_resync_from_an_older_member_that_has_skipped_the_value_keeps_it() {
     world.run_for(3 * SETTLED);
     [0, 2, 3, 4].into_iter().for_each(|host| world.crash(host));
 
-    let mut readable = world.disk(0).snapshot();
-    readable.retain(|place, _| !disk::is_entry(place));
-    world.disk_mut(0).roll_back(readable);
+    skip_entries(&mut world, 0);
     world.reconfigure(0, of_older_release(&config));
     world.restart(0);
     world.restart(1);
@@ -174,6 +179,63 @@ fn a_resync_from_an_older_member_that_has_skipped_the_value_keeps_it() {
 
     assert_eq!(world.get(1, "deleted"), None);
     assert!(parts_at(&world, 1) == elements);
+}
+
+#[test]
+fn a_value_that_was_deleted_stays_so_when_its_holder_returns_through_an_older_member() {
+    let config = collecting_soon();
+    let mut world = cluster(9, 5, &config);
+    write_at_once(&mut world, 0..5, Kind::Set);
+    world.run_for(Duration::from_secs(20));
+
+    world.crash(1);
+    finished(&mut world, 4, Operation::Clear).unwrap();
+    world.run_for(3 * SETTLED);
+    for host in [0, 2, 3] {
+        restart_with(&mut world, host, of_older_release(&config));
+        world.run_for(Duration::from_secs(5));
+    }
+
+    world.restart(1);
+    world.run_for(SETTLED);
+    assert!(world.up().all(|host| world.entry(host, KEY).is_none()));
+}
+
+#[test]
+fn the_only_copy_from_an_older_release_spreads_after_a_missed_collection_and_can_be_deleted() {
+    let config = Config { limits: Config::lan().limits, ..collecting_soon() };
+    let mut world = cluster(10, 4, &config);
+    let elements = write_at_once(&mut world, 0..4, Kind::Set);
+    world.set(0, "deleted", "value");
+    world.run_for(Duration::from_secs(20));
+
+    world.crash(1);
+    let mut pairs = world.disk(1).snapshot();
+    let entries = pairs.iter_mut().filter(|(place, _)| disk::is_entry(place));
+    entries.for_each(|(_, entry)| entry[0] &= !READABLE);
+    world.disk_mut(1).roll_back(pairs);
+
+    world.delete(0, "deleted");
+    world.run_for(3 * SETTLED);
+    for host in [0, 2, 3] {
+        world.crash(host);
+        skip_entries(&mut world, host);
+    }
+
+    (0..4).for_each(|host| world.restart(host));
+    world.run_for(Duration::from_secs(30));
+    assert_eq!(world.get(1, "deleted"), None);
+    assert!(world.up().all(|host| parts_at(&world, host) == elements));
+    assert!(world.up().all(|host| world.node(host).stats().state_faults == 0));
+
+    world.crash(1);
+    finished(&mut world, 0, Operation::Clear).unwrap();
+    world.run_for(3 * SETTLED);
+    assert_eq!(world.view(0).tombstones(), 0);
+
+    world.restart(1);
+    world.run_for(SETTLED);
+    assert!(world.up().all(|host| world.entry(host, KEY).is_none()));
 }
 
 #[test]
@@ -291,6 +353,13 @@ fn of_older_release(config: &Config) -> Config {
 
 fn cluster(seed: u64, members: usize, config: &Config) -> World {
     joined(seed, WorldConfig { record: Record::Events, ..WorldConfig::default() }, members, config)
+}
+
+/// Leaves the version vector on the disk, without the entries that it covers.
+fn skip_entries(world: &mut World, host: usize) {
+    let mut pairs = world.disk(host).snapshot();
+    pairs.retain(|place, _| !disk::is_entry(place));
+    world.disk_mut(host).roll_back(pairs);
 }
 
 fn restart_with(world: &mut World, host: usize, config: Config) {

@@ -9,10 +9,10 @@ use crate::base::clocks::VersionVector;
 use crate::base::hash::{HashKey, content_address};
 use crate::base::id::NodeId;
 use crate::base::time::Now;
-use crate::limits::KEYSPACE_BYTES_MAX;
+use crate::limits::{KEYSPACE_BYTES_MAX, MERGED_BYTES_MAX};
 use crate::membership::facts::Facts;
 use crate::membership::roll::Register;
-use crate::state::entry::Entry;
+use crate::state::entry::{Entry, READABLE};
 use crate::state::epochs::Epochs;
 use crate::state::store::Store;
 use crate::wire::codec::{Decoded, Reader, below_max, put_id, put_u32, put_u64, put_varint};
@@ -90,6 +90,9 @@ pub fn entry_at<'a>(store: &'a Store, place: &[u8]) -> Option<&'a Entry> {
 pub fn entry_change(entry: &Entry, key: &HashKey, now: Now) -> DiskChange {
     let mut value = Vec::new();
     entry.put_body(&mut value, key, now.mono, Some(now.wall_ms));
+    if entry.value_bytes() > MERGED_BYTES_MAX {
+        value[0] |= READABLE;
+    }
     (entry_key(entry), Some(value))
 }
 
@@ -211,7 +214,23 @@ pub fn recover(
     if numbers_lost {
         recovered.reserved = None; // the unreadable one may have been the highest
     }
+
+    rescue_skipped(pairs, store);
     recovered
+}
+
+/// This follows all other pairs, because a rescue takes its number from the version vector.
+fn rescue_skipped(pairs: &[(Vec<u8>, Vec<u8>)], store: &mut Store) {
+    for (place, stored) in pairs {
+        if stored.len() > MERGED_BYTES_MAX
+            && stored[0] & READABLE == 0
+            && let Some(entry) = entry_at(store, place)
+            && entry.value_bytes() > MERGED_BYTES_MAX
+            && let Some(slot) = store.slot(&entry.keyspace, &entry.key)
+        {
+            store.rescue(slot);
+        }
+    }
 }
 
 fn read_pair(

@@ -39,6 +39,8 @@ pub struct Entry {
 const TOMBSTONE: u8 = 1;
 const GROUP: u8 = 2;
 const MERGES: u8 = 4;
+/// Only on disk, for a value beyond `MERGED_BYTES_MAX`: the release that stored it could read it.
+pub const READABLE: u8 = 8;
 
 impl Entry {
     /// Whether this entry wins against another one of the same key. The higher (rank, timestamp,

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::crdt::Merged;
 use super::entry::Entry;
+use super::rescue::rescue_of;
 use super::store::{EntrySlot, Store};
 use super::write_set::WriteSet;
 use crate::base::clocks::{Dot, Hlc, INTERVALS_MAX, Run};
@@ -426,6 +427,12 @@ impl Store {
             let last = ShortDot { seq: merged.context().upto(write.writer), ..write };
             !known && (self.has(write, applied) || self.has(last, applied))
         })?;
+
+        // That node may count the earlier writes as applied although it has never held them.
+        if rescue_of(entry).is_some_and(|rescue| !applied(rescue)) {
+            return None;
+        }
+
         let mut entry = entry.clone();
         entry.set_merged(rest);
         Some(entry)

@@ -15,6 +15,7 @@ pub mod fields;
 pub mod flag;
 pub mod garbage;
 pub mod groups;
+mod rescue;
 pub mod store;
 pub mod unsaved;
 pub mod write_set;

@@ -108,6 +108,7 @@ impl LifecycleCx<'_> {
             if let records @ 1.. = self.env.journal.unreadable {
                 self.env.alarm(Alarm::Unreadable { records });
             }
+            self.replica().report_oversized();
         }
     }
 

@@ -35,21 +35,35 @@ impl ReplicaCx<'_> {
         }
     }
 
-    /// An older member skips such a value when it starts, but still counts its writes as applied.
-    /// A resync from it would take that for a delete.
-    pub(super) fn keep_what_peer_cannot_read(&self, peer: NodeId, held: &mut PeerEntries) {
-        if self.protocol_of(peer).is_some_and(|protocol| protocol >= PIECES_SINCE) {
-            return;
+    /// The member to resync from. An older one may have skipped a value at its start, so only a
+    /// later one can show that such a value was deleted.
+    pub(super) fn source_of_resync(&mut self, peer: NodeId) -> NodeId {
+        if self.is_known_to_read_pieces(peer) || self.slots_in_pieces().next().is_none() {
+            return peer;
         }
 
-        let store = &self.replica.store;
-        let oversized = store.census().oversized.iter().copied();
-        let unreadable = oversized.filter(|&slot| self.needs_pieces(&store.kept(slot).entry));
-        held.extend(unreadable.map(|slot| (slot, None)));
+        let table = self.swim.table();
+        let live = table.live().iter().copied();
+        let later = Vec::from_iter(live.filter(|&slot| table.facts(slot).protocol >= PIECES_SINCE));
+
+        // All later members may have missed the same collection, and would ask each other for good.
+        let diverted = &mut self.replica.gc.diverted_resyncs;
+        if later.is_empty() || *diverted >= DIVERTED_RESYNCS_MAX {
+            return peer;
+        }
+        *diverted += 1;
+        table.id(self.gossip.choose(&later))
+    }
+
+    /// Where a skipped value and a deleted one look the same, this may be the last copy.
+    pub(super) fn keep_what_peer_cannot_read(&self, peer: NodeId, held: &mut PeerEntries) {
+        if !self.is_known_to_read_pieces(peer) {
+            held.extend(self.slots_in_pieces().map(|slot| (slot, None)));
+        }
     }
 
     /// Names one oversized value. The next one follows when that has shrunk.
-    pub(super) fn report_oversized(&mut self) {
+    pub(crate) fn report_oversized(&mut self) {
         let store = &self.replica.store;
         let entry_in = |&slot: &EntrySlot| &store.kept(slot).entry;
         let Some(entry) = store.census().oversized.first().map(entry_in) else { return };
@@ -59,6 +73,16 @@ impl ReplicaCx<'_> {
             key: Arc::clone(&entry.key),
             bytes: entry.value_bytes(),
         });
+    }
+
+    fn slots_in_pieces(&self) -> impl Iterator<Item = EntrySlot> {
+        let store = &self.replica.store;
+        let oversized = store.census().oversized.iter().copied();
+        oversized.filter(|&slot| self.needs_pieces(&store.kept(slot).entry))
+    }
+
+    fn is_known_to_read_pieces(&self, peer: NodeId) -> bool {
+        self.protocol_of(peer).is_some_and(|protocol| protocol >= PIECES_SINCE)
     }
 
     /// `None` for a newcomer whose record is still on its way.
@@ -96,3 +120,5 @@ fn placeholders(entry: &Entry, store: &Store) -> Vec<Entry> {
     };
     writes.chunks(SUPERSEDED_MAX).map(naming).collect()
 }
+
+const DIVERTED_RESYNCS_MAX: u32 = 8;

@@ -143,6 +143,7 @@ impl ReplicaCx<'_> {
         let spread = self.state_spread();
         self.replica.gc.next_resync = now + self.replica.sync.pace.wait(spread);
         self.env.stats.resyncs += 1;
+        let peer = self.source_of_resync(peer);
         // The request came over a stream, whose source port accepts no connections.
         let addr = self.swim.address_of(peer).unwrap_or(addr);
         self.request_resync_page(peer, addr, Resync::default());
@@ -224,6 +225,7 @@ impl ReplicaCx<'_> {
         let prefix = |&(origin, to): &(NodeId, u64)| Run { origin, from: 1, to };
         let seen: WriteSet =
             theirs.entries.iter().map(prefix).chain(resync.applied.runs()).collect();
+        self.replica.gc.diverted_resyncs = 0;
         self.keep_what_peer_cannot_read(peer, &mut resync.held);
         let (deleted, changed) = self.replica.store.follow(resync.held, &seen);
         for entry in deleted.iter().filter(|entry| entry.is_live()) {
