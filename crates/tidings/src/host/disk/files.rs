@@ -474,6 +474,7 @@ mod tests {
         assert_eq!((recovered.id, recovered.replaces), (NodeId([2; 16]), Some(FIRST)));
     }
 
+    #[cfg(unix)]
     #[tokio::test]
     async fn only_the_owner_can_read_a_data_directory() {
         use std::os::unix::fs::PermissionsExt;
@@ -605,6 +606,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "only Linux mounts a tmpfs like this")]
     async fn later_writes_fail_until_a_failed_write_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let mount = |args: &[&str]| {
