@@ -303,6 +303,7 @@ fn a_restore_with_keep_replaces_nothing_that_clients_write_meanwhile() {
 
     let unordered = cluster.agent().put("/v1/tidings/ring/commit?ordering=false", b"");
     assert_eq!(unordered.status, 200, "{}", unordered.text());
-    let refused = cluster.agent().put(route, &backup);
-    assert!(refused.status == 409 && refused.text().contains("--ordering"), "{}", refused.text());
+    let warned = cluster.agent().put(route, &backup).json();
+    assert_eq!(warned["refused"], again["refused"]);
+    assert!(warned["warning"].as_str().unwrap().contains("--ordering"), "{warned}");
 }
