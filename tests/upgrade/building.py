@@ -11,7 +11,6 @@ from pathlib import Path
 from tests.harness import CHECKOUT
 
 UNOPTIMISED = ["tidings-proto", "tidings-store"]
-OPTIMISED = ["clap_builder", "tokio"]  # as in Cargo.toml today
 FEATURES = ["consensus", "store", "scripts", "sites", "encryption", "dns", "tls", "hcl"]  # no lab
 
 
@@ -41,15 +40,12 @@ def build(commit: str) -> Path:
     copy_dependencies(commit, source)
     # With these targets and this profile, the dependencies are the same as those of `make test`.
     command = ["cargo", "build", "--target-dir", "target", "--profile", "test"]
-    # This only removes crates from the lock file, and none that the agent uses.
-    command += [f"--config=patch.crates-io.criterion.path='{CHECKOUT}/patches/criterion'"]
     command += ["--workspace", "--bin", "tidings", "--example", "membership"]
     # Only the simulator uses indicatif, but without it other dependencies would lose features.
     features = ["tidings/default", "indicatif/unicode-width"]
     features += [f"tidings-agent/{it}" for it in FEATURES]
     command += ["--no-default-features", "--features", ",".join(features)]
     command += [f"--config=profile.test.package.{it}.opt-level=0" for it in UNOPTIMISED]
-    command += [f"--config=profile.dev.package.{it}.opt-level=1" for it in OPTIMISED]
     subprocess.run(command, cwd=source, check=True)
     (source / "target/debug/tidings").rename(binary)
     shutil.rmtree(source)

@@ -50,6 +50,9 @@ class Ordering:
     def is_linearizable(self) -> bool:
         return bool(self.agent.ask("GET", "/v1/tidings/ring")["linearizable"])
 
+    def expect_linearizable(self) -> None:
+        require(self.is_linearizable(), "the store is no longer linearizable")
+
     def begin_linearizable(self) -> None:
         require(not self.is_linearizable(), "linearizable before the operator has asked for it")
         self.agent.run("ring commit --linearizable")

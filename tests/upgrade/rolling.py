@@ -1,7 +1,8 @@
 """Upgrades a running cluster from the previous release, one agent at a time.
 
 It upgrades all agents but one, downgrades them, upgrades all, and restarts each, while clients compete with ordered commands.
-A second cluster is upgraded, turns ordering off, and then downgrades an agent.
+Its store is linearizable throughout. A second cluster begins without that, like one that has come from 0.4.
+It turns it on in the middle of its upgrade, later turns ordering off, and then downgrades an agent.
 
 The previous release is the commit in release/previous, which is built once into target/previous, or the
 binary in PREVIOUS_BIN. Clients write keys, use the store and take turns with a lock all the time. After each step, every
@@ -220,9 +221,17 @@ def run(name, previous, flags, rounds):
 
 
 def plans(previous):
-    """The rounds of both clusters. PREVIOUS_BIN may name a release without ordering."""
+    """The rounds of both clusters. PREVIOUS_BIN may name a release without ordering or linearizable slots."""
     downgrade = (previous, 1, Ordering.expect_results)
-    if b"--ordering" in subprocess.check_output([previous, "ring", "commit", "--help"]):
+    flags = subprocess.check_output([previous, "ring", "commit", "--help"])
+    if b"--linearizable" in flags:
+        stays = Ordering.expect_linearizable
+        signed = [(previous, 0, Ordering.compete), (TIDINGS, 2, stays), (previous, 2, stays), (TIDINGS, 3, stays), (TIDINGS, 3, stays, Ordering.turn_off)]
+        begin = (previous, 0, Ordering.end_linearizable, Ordering.compete)
+        upgrade = (TIDINGS, 3, stays, Ordering.end_linearizable, Ordering.turn_off)
+        return signed, [begin, (TIDINGS, 1, Ordering.begin_linearizable), upgrade, downgrade]
+
+    if b"--ordering" in flags:
         begin = (previous, 0, Ordering.compete)
         mixed = (TIDINGS, 2, Ordering.expect_no_linearizable)
         upgrade = (TIDINGS, 3, Ordering.begin_linearizable)
