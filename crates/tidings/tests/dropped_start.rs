@@ -15,7 +15,7 @@ async fn the_directory_of_a_plain_node_is_free() {
     let dir = tempfile::tempdir().unwrap();
     let builder = node("a").data_dir(dir.path());
     drop_at_each_wait(&builder, async |node| {
-        node.keyspace("kv").set("k", "v").await.map(drop).unwrap()
+        node.keyspace("kv").set("k", "v").await.unwrap();
     })
     .await;
 }

@@ -23,8 +23,9 @@ fn the_oversized_value_of_each_release_opens_whole_and_reaches_a_newcomer() {
             let flags = ["--cluster", "fixture", "--join", &holder.gossip];
             let newcomer = Agent::start(newcomer, &flags);
             expect_siblings(&newcomer);
-            eventually("the newcomer raises the alarm", || {
-                newcomer.log().contains("alarm: value_oversized").then_some(())
+            eventually("both raise the alarm", || {
+                let logs = [holder.log(), newcomer.log()];
+                logs.iter().all(|log| log.contains("alarm: value_oversized")).then_some(())
             });
         }
     }

@@ -27,7 +27,7 @@ pub struct Application {
 
 /// The new certificate, and all that the issuer knows from authorities.
 pub(in crate::signatures) struct Answer {
-    pub(super) certificate: NodeCertificate,
+    pub(in crate::signatures) certificate: NodeCertificate,
     pub(in crate::signatures) listed: Authorities,
 }
 
