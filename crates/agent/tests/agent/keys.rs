@@ -80,15 +80,13 @@ impl Cluster {
         }));
     }
 
-    /// Stops after at least a hundred writes, of which none may have failed.
+    /// None of the writes may have failed.
     fn end_writes(&mut self) {
-        eventually("a hundred writes", || {
-            (self.writes.load(Ordering::Relaxed) > 100).then_some(())
-        });
         self.writing.store(false, Ordering::Relaxed);
         let failed = self.writer.take().unwrap().join().unwrap();
         let count = self.writes.load(Ordering::Relaxed);
         assert!(failed.is_empty(), "{} of {count}: {}", failed.len(), failed[0]);
+        assert!(count > sized(0, 100, 100), "only {count} writes");
     }
 
     fn take_out(&self, index: usize) {
