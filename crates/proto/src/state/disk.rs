@@ -219,7 +219,7 @@ pub fn recover(
     recovered
 }
 
-/// This follows all other pairs, because a rescue takes its number from the version vector.
+/// Rescues the values that the release which stored them could not read.
 fn rescue_skipped(pairs: &[(Vec<u8>, Vec<u8>)], store: &mut Store) {
     for (place, stored) in pairs {
         if stored.len() > MERGED_BYTES_MAX

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use super::crdt::Merged;
 use super::entry::Entry;
-use super::rescue::rescue_of;
 use super::store::{EntrySlot, Store};
 use super::write_set::WriteSet;
 use crate::base::clocks::{Dot, Hlc, INTERVALS_MAX, Run};
@@ -429,7 +428,7 @@ impl Store {
         })?;
 
         // That node may count the earlier writes as applied although it has never held them.
-        if rescue_of(entry).is_some_and(|rescue| !applied(rescue)) {
+        if !self.rescues_of(entry).into_iter().all(applied) {
             return None;
         }
 
