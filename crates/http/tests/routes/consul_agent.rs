@@ -12,7 +12,7 @@ fn members_have_the_tags_that_consul_prints() {
     let expected = json!({
         "build": format!("1.8.0+tidings.{}:", env!("CARGO_PKG_VERSION")),
         "dc": "dc1", "id": this["Config"]["NodeID"],
-        "rack": "r1", "role": "node", "segment": "", "vsn": "4",
+        "rack": "r1", "role": "node", "segment": "", "vsn": "5",
     });
     assert_eq!(members[0]["Tags"], expected);
     assert_eq!((&this["Member"], &this["Meta"]), (&members[0], &json!({ "rack": "r1" })));
