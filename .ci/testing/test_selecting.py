@@ -32,7 +32,7 @@ class Selecting(unittest.TestCase):
         ports = {"http", "dns", "redis", "cli", "agent"}
         library = {"tidings", "server", *ports}
         everything = {program.crate for program in self.programs}
-        self.assertEqual(self.crates("crates/proto/src/lib.rs"), everything - {"tidy"})
+        self.assertEqual(self.crates("crates/proto/src/lib.rs"), everything - {"sweep", "tidy"})
         self.assertEqual(self.crates("crates/store/src/lib.rs"), {"store", *library})
         self.assertEqual(self.crates("crates/tidings/src/lib.rs"), library)
         self.assertEqual(self.crates("crates/http/src/ui/site/index.html"), {"http", "agent"})
