@@ -102,7 +102,7 @@ impl Watch {
     fn check_item(
         &mut self,
         world: &World,
-        history: &History,
+        history: &mut History,
         host: usize,
         place: Place,
         value: Option<&[u8]>,
@@ -121,6 +121,9 @@ impl Watch {
         }
         let last = self.writes.entry((host, world.life(host), place.clone())).or_default();
         let later = writes.iter().skip(*last).position(|write| write.value.as_deref() == value);
+        if later.is_none() && history.awaiting_author.remove(&(host, place.clone())) {
+            return Ok(());
+        }
         *last += later.ok_or_else(|| format!("loss: {place:?} is gone or has gone back"))?;
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidings_proto::NodeId;
+use tidings_proto::base::policy::EXTERNALS;
 use tidings_proto::io::CommandId;
 use tidings_sim::World;
 
@@ -33,6 +34,8 @@ pub(super) struct History {
     pub writes: BTreeMap<Place, Vec<Write>>,
     /// Keys that may lose a write: its author was revoked, or lost its state before all others had it.
     pub unsure: BTreeSet<Place>,
+    /// Hosts that may show an older state of a key once. They must still end with its last write.
+    pub awaiting_author: BTreeSet<(usize, Place)>,
     pub versions: Vec<Version>,
     /// A publisher was revoked. Nodes do not pass on its version, so they differ until the next one.
     pub lacks_version: bool,
@@ -62,6 +65,20 @@ impl History {
             }
         }
         self.versions.iter_mut().for_each(|it| it.may_be_lost |= it.by == host);
+    }
+
+    /// A host can know a write only from the administrator that has countersigned it. When that one
+    /// is revoked, the host has no valid signature for it until the author's document arrives.
+    pub(super) fn on_administrator_revoked(&mut self, world: &World) {
+        for (place, writes) in self.writes.iter().filter(|(place, _)| place.0 == EXTERNALS) {
+            let Some(last) = writes.last() else { continue };
+            let version_at =
+                |host| world.view(host).document_version(EXTERNALS, world.name(last.by));
+            let newest = world.up().map(version_at).max();
+
+            let behind = world.up().filter(|&host| Some(version_at(host)) < newest);
+            self.awaiting_author.extend(behind.map(|host| (host, place.clone())));
+        }
     }
 }
 

@@ -164,6 +164,9 @@ impl Scenario {
         self.world.reload_trust(at, trust).expect("a running node takes a revocation");
         self.world.set_trusted(host, false);
         self.history.excuse(host, |_, _| false);
+        if ADMINISTRATORS.contains(&host) {
+            self.history.on_administrator_revoked(&self.world);
+        }
         self.history.lacks_version |= PUBLISHERS.contains(&host);
         self.history.revoked.insert(name);
     }
