@@ -71,7 +71,7 @@ async fn deregister(
     let (node, fields) = request(&app, &uri, &body).await?;
     let external = app.node.services().external();
     let ids = removal(&fields)?;
-    let known = External::new(&app, &caller, &node, ids.0.iter().chain(&ids.1));
+    let known = External::new(&app, &caller, &node);
     let verdict = match &ids {
         (Some(id), _) => known.may_change_service(id),
         (None, Some(id)) => known.may_change_check(id),
@@ -118,9 +118,7 @@ fn may_register(app: &App, caller: &Caller, name: &str, fields: &Fields) -> Resu
     let (node, checks) = (node(name, fields).map_err(bad)?, checks(name, fields).map_err(bad)?);
     let keeps_node = fields.flag("SkipNodeUpdate").map_err(bad)?;
 
-    let ids = checks.iter().flat_map(|(owner, check)| owner.iter().chain([&check.id]));
-    let known =
-        External::new(app, caller, name, ids.chain(offered.iter().map(|service| &service.id)));
+    let known = External::new(app, caller, name);
     let before = known.host.as_ref().and_then(|host| host.external.as_ref());
     let stays = before.is_some_and(|before| keeps_node || node == **before);
     if !stays || offered.is_none() && checks.is_empty() {

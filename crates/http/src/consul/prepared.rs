@@ -136,8 +136,8 @@ async fn delete(
 ) -> Result<Response, ApiError> {
     may_look_up(&app, &query).await?;
     let id = id_in(&uri);
-    let table = app.queries.table();
-    let deleted = table.get(&id).map(|query| Change::new(Action::Delete, "query", &query.name));
+    let known = app.queries.table().get(&id).cloned();
+    let deleted = known.map(|query| Change::new(Action::Delete, "query", &query.name));
 
     if pass_on(&app, &caller, (Method::DELETE, &uri), &[]).await?.is_none() {
         app.queries.delete(&id, caller.rights()).await.map_err(|error| refusal(&caller, error))?;

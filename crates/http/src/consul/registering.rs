@@ -1,9 +1,8 @@
 //! Who may change services and checks. A change also needs the right to whatever it replaces.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tidings::services::{Host, PackedInstance};
+use tidings::services::{Catalog, Host, PackedInstance};
 use tidings_server::acl::Resource;
 use tidings_server::checks::CheckDefinition;
 
@@ -14,8 +13,7 @@ pub(super) struct External<'a> {
     caller: &'a Caller,
     name: &'a str,
     pub(super) host: Option<Arc<Host>>,
-    by_id: BTreeMap<&'a str, Arc<PackedInstance>>,
-    by_check: BTreeMap<&'a str, Arc<PackedInstance>>,
+    catalog: &'a Catalog,
 }
 
 /// Lookups ignore the case, so a new spelling would get the clients of the known ones.
@@ -67,25 +65,8 @@ pub(super) fn may_define(
 }
 
 impl<'a> External<'a> {
-    /// It knows only the services and checks with these ids, which it finds in one pass.
-    pub(super) fn new(
-        app: &App,
-        caller: &'a Caller,
-        name: &'a str,
-        ids: impl Iterator<Item = &'a String>,
-    ) -> External<'a> {
-        let host = app.catalog.external_host(name);
-        let ids = BTreeSet::from_iter(ids.map(String::as_str));
-        let mut by_id = BTreeMap::new();
-        let mut by_check = BTreeMap::new();
-
-        for instance in host.iter().flat_map(|host| app.catalog.packed_on_node(host.id)) {
-            by_id.extend(ids.get(instance.id()).map(|&id| (id, Arc::clone(&instance))));
-            for &check in instance.service.results().filter_map(|(check, _)| ids.get(check)) {
-                by_check.entry(check).or_insert_with(|| Arc::clone(&instance));
-            }
-        }
-        External { caller, name, host, by_id, by_check }
+    pub(super) fn new(app: &'a App, caller: &'a Caller, name: &'a str) -> External<'a> {
+        External { caller, name, host: app.catalog.external_host(name), catalog: &app.catalog }
     }
 
     /// The known node may have the name in another case.
@@ -96,14 +77,19 @@ impl<'a> External<'a> {
 
     /// `None` if the node has no such service.
     pub(super) fn may_change_service(&self, id: &str) -> Option<Result<(), ApiError>> {
-        self.by_id.get(id).map(|instance| self.may_change_instance(instance))
+        let instance = self.catalog.packed_instance(self.host.as_ref()?.id, id)?;
+        Some(self.may_change_instance(&instance))
     }
 
     /// `None` if the node has no such check.
     pub(super) fn may_change_check(&self, id: &str) -> Option<Result<(), ApiError>> {
-        let is_own = self.host.iter().flat_map(|it| &it.checks).any(|it| it.id == id);
-        let of_services = self.by_check.get(id).map(|instance| self.may_change_instance(instance));
-        is_own.then(|| self.may_change_node()).or(of_services)
+        let host = self.host.as_ref()?;
+        if host.checks.iter().any(|check| check.id == id) {
+            return Some(self.may_change_node());
+        }
+
+        let instance = self.catalog.packed_with_check(host, id)?;
+        Some(self.may_change_instance(&instance))
     }
 
     fn may_change_instance(&self, instance: &PackedInstance) -> Result<(), ApiError> {

@@ -58,11 +58,7 @@ fn health_in_catalog(app: &App, service: Option<&str>, check: &str) -> Option<He
         return Some(app.catalog.node_checks(node).iter().find(|own| own.id == check)?.health);
     };
 
-    let listing = app.catalog.packed(&app.registrar.service(id)?.name);
-    let instance = listing
-        .instances
-        .iter()
-        .find(|instance| instance.host.id == node && instance.id() == id)?;
+    let instance = app.catalog.packed_instance(node, id)?;
     instance.service.results().find(|(own, _)| *own == check).map(|(_, health)| health)
 }
 

@@ -4,7 +4,7 @@
 //! | files | job |
 //! |---|---|
 //! | `rules`, `table`, `rights` | read rules, and decide by them |
-//! | `records`, `state` | the format of the keyspace, and this agent's copy |
+//! | `records`, `state`, `index` | the format of the keyspace, and this agent's copy |
 //! | `resolving`, `reading` | answer from that copy |
 //! | `changing`, `forwarding`, `validating`, `writing` | the steps of a change |
 //! | `requests` | passes writes to the catalog on in the same way |
@@ -19,6 +19,7 @@ mod changing;
 mod claim;
 mod error;
 mod forwarding;
+mod index;
 mod reading;
 #[cfg(feature = "consensus")]
 mod rechecking;

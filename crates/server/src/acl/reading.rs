@@ -1,7 +1,5 @@
 //! Lists records as users see them: with the names of what they link to, and without expired tokens.
 
-use std::collections::HashSet;
-
 use super::state::State;
 use super::{Acl, AclToken, Kind, Link, Policy, Role};
 
@@ -67,16 +65,11 @@ impl Acl {
 
     pub fn health(&self) -> Health {
         let state = self.state();
-        let repeated = |kind| {
-            let (names, mut seen) = (state.names(kind).into_iter(), HashSet::new());
-            names.filter(|(_, name)| !seen.insert(name.to_ascii_lowercase())).count()
-        };
-        let secrets: usize = state.accessors.values().map(|accessors| accessors.len() - 1).sum();
         Health {
             has_copy: state.has_copy,
             tokens: state.tokens.len(),
             unreadable: state.unreadable.len(),
-            duplicates: repeated(Kind::Policy) + repeated(Kind::Role) + secrets,
+            duplicates: state.duplicates(),
         }
     }
 }

@@ -158,6 +158,7 @@ impl State {
     pub(super) fn caller_of(&self, accessor: &str) -> Option<Caller> {
         let known = self.tokens.get(accessor).filter(|_| self.has_copy)?;
         let caller = known.caller.get_or_init(|| {
+            self.note_resolved(&known.token);
             let rights = self.rights_of(&known.token, &|name| name == self.options.datacenter)?;
             let expires_ms = known.token.expires_ms;
             Some(Caller { rights, accessor: accessor.into(), file: None, expires_ms })

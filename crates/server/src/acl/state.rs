@@ -1,16 +1,17 @@
 //! This agent's copy of all records. It follows the keyspace one key at a time.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use tidings::acl::AclChanges;
 
+use super::index::Index;
 use super::records::{DELETED, Stored};
 use super::rules::{Level, Rule};
 use super::table::{Merged, Tables};
 use super::{
-    ANONYMOUS, AclToken, Caller, Kind, Link, MANAGEMENT_POLICY, Options, Policy, Resource, Role,
-    Rules, Stamp,
+    ANONYMOUS, AclToken, Caller, Kind, Link, MANAGEMENT_POLICY, Options, POISONED, Policy,
+    Resource, Role, Rules, Stamp,
 };
 use crate::config::tokens::{Token, Tokens};
 
@@ -29,6 +30,15 @@ pub(super) struct State {
     pub(super) merged: Arc<Merged>,
     /// Sorted. Only concurrent creations give a secret several, and then the first one counts.
     pub(super) accessors: HashMap<Token, Vec<String>>,
+    /// The number of tokens that have a secret.
+    secrets: usize,
+    /// The policies and roles, by [`name_key`].
+    names: Index,
+    roles_by_policy: Index,
+    /// The tokens whose rights are worked out, by the ids of their policies and roles.
+    resolved: Mutex<Index>,
+    /// The times at which tokens expire, with their accessors.
+    expiries: BTreeSet<(u64, String)>,
     /// The keys of deleted records. They stay here even if the keyspace loses the delete.
     deleted: HashSet<String>,
     pub(super) deleted_secrets: HashSet<Token>,
@@ -72,19 +82,18 @@ impl State {
             }
         }
         values.retain(|key, value| self.values.get(key) != value.as_ref());
-        let (has_changed, mut linked) = (!values.is_empty(), HashSet::new());
+        let has_changed = !values.is_empty();
         for (key, value) in values {
             let name = String::from_utf8_lossy(&key);
-            linked.extend(self.set(&name, value.as_deref()));
+            if let Some(id) = self.set(&name, value.as_deref()) {
+                self.forget_rights(&id);
+            }
             self.bytes -= self.values.remove(&key).map_or(0, |old| key.len() + old.len());
             if let Some(value) = value {
                 self.bytes += key.len() + value.len();
                 self.values.insert(Arc::clone(&key), value);
             }
             self.review_delete(name.strip_prefix(DELETED).unwrap_or(&name));
-        }
-        if !linked.is_empty() {
-            self.forget_rights(linked);
         }
         self.merged.forget_unused();
         has_changed
@@ -103,19 +112,26 @@ impl State {
         }
     }
 
-    /// The ids and names of all policies or all roles.
-    pub(super) fn names(&self, kind: Kind) -> Vec<(&str, &str)> {
-        match kind {
-            Kind::Token => Vec::new(),
-            Kind::Policy => self.policies.values().map(|(it, _)| (&*it.id, &*it.name)).collect(),
-            Kind::Role => self.roles.values().map(|it| (&*it.id, &*it.name)).collect(),
-        }
-    }
-
     /// Only concurrent writes give a name several ids.
     pub(super) fn named(&self, kind: Kind, name: &str) -> Vec<&str> {
-        let names = self.names(kind).into_iter();
-        names.filter(|(_, other)| other.eq_ignore_ascii_case(name)).map(|(id, _)| id).collect()
+        self.names.get(&name_key(kind, name)).collect()
+    }
+
+    /// How many records have the name or the secret of another one.
+    pub(super) fn duplicates(&self) -> usize {
+        self.names.duplicates() + self.secrets - self.accessors.len()
+    }
+
+    /// The accessors of the tokens that have expired by this time.
+    pub(super) fn expired(&self, by_ms: u64) -> impl Iterator<Item = &str> {
+        let expired = self.expiries.iter().take_while(move |(at_ms, _)| *at_ms <= by_ms);
+        expired.map(|(_, accessor)| accessor.as_str())
+    }
+
+    /// Without this, a token would keep its rights when one of its policies or roles changes.
+    pub(super) fn note_resolved(&self, token: &AclToken) {
+        let mut resolved = self.resolved.lock().expect(POISONED);
+        links_of(token).for_each(|link| resolved.add(&link.id, &token.accessor));
     }
 
     /// Returns the id if it is that of a policy or a role.
@@ -156,15 +172,25 @@ impl State {
     fn insert(&mut self, stored: Stored) {
         match stored {
             Stored::Policy { policy, parsed } => {
+                self.names.add(&name_key(Kind::Policy, &policy.name), &policy.id);
                 self.policies.insert(policy.id.clone(), (policy, Arc::new(Tables::of(&parsed.0))));
             }
-            Stored::Role { role } => drop(self.roles.insert(role.id.clone(), role)),
+            Stored::Role { role } => {
+                self.names.add(&name_key(Kind::Role, &role.name), &role.id);
+                for link in &role.grants.policies {
+                    self.roles_by_policy.add(&link.id, &role.id);
+                }
+                self.roles.insert(role.id.clone(), role);
+            }
             Stored::Token { token, hash } => {
                 if let Some(hash) = hash {
                     let accessors = self.accessors.entry(hash).or_default();
                     accessors.push(token.accessor.clone());
                     accessors.sort();
+                    self.secrets += 1;
                 }
+                self.expiries.extend(token.expires_ms.map(|at_ms| (at_ms, token.accessor.clone())));
+
                 let (accessor, caller) = (token.accessor.clone(), OnceLock::new());
                 self.tokens.insert(accessor, KnownToken { token, hash, caller });
             }
@@ -175,34 +201,56 @@ impl State {
     fn remove(&mut self, kind: Kind, id: &str) {
         self.unreadable.remove(&kind.key(id));
         match kind {
-            Kind::Policy => drop(self.policies.remove(id)),
-            Kind::Role => drop(self.roles.remove(id)),
-            Kind::Token => {
-                let Some(hash) = self.tokens.remove(id).and_then(|known| known.hash) else {
-                    return;
-                };
-                let mut accessors = self.accessors.remove(&hash).unwrap_or_default();
-                accessors.retain(|accessor| accessor != id);
-                self.accessors.extend((!accessors.is_empty()).then_some((hash, accessors)));
+            Kind::Policy => {
+                let Some((policy, _)) = self.policies.remove(id) else { return };
+                self.names.remove(&name_key(kind, &policy.name), id);
             }
+            Kind::Role => {
+                let Some(role) = self.roles.remove(id) else { return };
+                self.names.remove(&name_key(kind, &role.name), id);
+                for link in &role.grants.policies {
+                    self.roles_by_policy.remove(&link.id, id);
+                }
+            }
+            Kind::Token => self.remove_token(id),
         }
     }
 
-    /// Only the tokens that depend on these policies and roles work out their rights again.
-    fn forget_rights(&mut self, mut ids: HashSet<String>) {
-        let has =
-            |ids: &HashSet<String>, links: &[Link]| links.iter().any(|it| ids.contains(&it.id));
-        let roles = self.roles.values().filter(|role| has(&ids, &role.grants.policies));
-        let roles: Vec<String> = roles.map(|role| role.id.clone()).collect();
-        ids.extend(roles);
-        for KnownToken { token, caller, .. } in self.tokens.values_mut() {
-            if has(&ids, &token.grants.policies) || has(&ids, &token.roles) {
-                caller.take();
-            }
+    fn remove_token(&mut self, id: &str) {
+        let Some(KnownToken { token, hash, .. }) = self.tokens.remove(id) else { return };
+        let resolved = self.resolved.get_mut().expect(POISONED);
+        links_of(&token).for_each(|link| resolved.remove(&link.id, id));
+        if let Some(at_ms) = token.expires_ms {
+            self.expiries.remove(&(at_ms, token.accessor));
+        }
+
+        let Some(hash) = hash else { return };
+        let mut accessors = self.accessors.remove(&hash).unwrap_or_default();
+        accessors.retain(|accessor| accessor != id);
+        self.accessors.extend((!accessors.is_empty()).then_some((hash, accessors)));
+        self.secrets -= 1;
+    }
+
+    /// Only the tokens that depend on this policy or role work out their rights again.
+    fn forget_rights(&mut self, id: &str) {
+        let resolved = self.resolved.get_mut().expect(POISONED);
+        let changed = self.roles_by_policy.get(id).chain([id]);
+        for accessor in changed.flat_map(|id| resolved.take(id)) {
+            let known = self.tokens.get_mut(&accessor).expect("a removed token leaves the index");
+            known.caller.take();
         }
     }
 }
 
 pub(super) fn is_built_in(kind: Kind, id: &str) -> bool {
     matches!((kind, id), (Kind::Policy, MANAGEMENT_POLICY) | (Kind::Token, ANONYMOUS))
+}
+
+/// Names match in any letter case.
+fn name_key(kind: Kind, name: &str) -> String {
+    kind.key(&name.to_ascii_lowercase())
+}
+
+fn links_of(token: &AclToken) -> impl Iterator<Item = &Link> {
+    token.grants.policies.iter().chain(&token.roles)
 }

@@ -140,9 +140,8 @@ impl Acl {
     /// work if they came back. A second clock has to agree, since that of this agent may be ahead.
     async fn collect(&self) -> Result<(), AclError> {
         let before_ms = self.now_ms().saturating_sub(EXPIRED_KEPT_MS);
-        let removals: Writes = (self.state().tokens.values())
-            .filter(|known| known.token.has_expired(before_ms))
-            .map(|known| (Kind::Token.key(&known.token.accessor).into_bytes(), None))
+        let removals: Writes = (self.state().expired(before_ms))
+            .map(|accessor| (Kind::Token.key(accessor).into_bytes(), None))
             .take(WRITES_PER_COMMAND_MAX)
             .collect();
         if removals.is_empty() {
@@ -203,7 +202,7 @@ impl Acl {
                 )));
             }
         }
-        // Each signed write hashes all records, and takes any number of keys.
+        // Each signed write makes a version of the document, and takes any number of keys.
         for group in writes.chunks(if is_signed { usize::MAX } else { WRITES_PER_COMMAND_MAX }) {
             self.write(group.to_vec()).await?;
         }

@@ -61,7 +61,7 @@ impl Registrar {
             let worst = checks.iter().map(|check| check.health).max();
             return (worst.unwrap_or(Health::Passing), format!("the health of node {name}"));
         };
-        match catalog.packed_on_node(member.id).iter().find(|instance| instance.id() == id) {
+        match catalog.packed_instance(member.id, id) {
             Some(instance) => (instance.health, format!("the health of {id} on {name}")),
             None => (Health::Critical, format!("node {name} has no service {id}")),
         }

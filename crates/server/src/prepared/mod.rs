@@ -75,12 +75,12 @@ impl Queries {
         })
     }
 
-    /// The queries of this site.
+    /// The queries of this site. While a caller holds the table, a change has to copy it.
     pub fn table(&self) -> Arc<Table> {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         let stored = Arc::clone(&self.catalog.queries().borrow());
         if table.index != stored.index {
-            *table = Arc::new(table.next(stored.index, stored.by_id.iter()));
+            Arc::make_mut(&mut table).follow(&stored);
         }
         Arc::clone(&table)
     }
@@ -89,8 +89,8 @@ impl Queries {
         let table = self.table();
         let lost = table.all().filter(|query| self.has_lost_token(query));
         facts::Queries {
-            duplicates: table.duplicates.iter().cloned().collect(),
-            unreadable: table.unreadable.clone(),
+            duplicates: table.duplicates(),
+            unreadable: table.unreadable.iter().cloned().collect(),
             without_token: lost.map(|query| query.name.clone()).collect(),
         }
     }
@@ -118,19 +118,19 @@ impl Queries {
             return Err(QueryError::Invalid("ID: expected none in a new query".to_owned()));
         }
         let value = table.admit(&new).and_then(|()| new.encode()).map_err(QueryError::Invalid)?;
+        drop(table);
         self.put(&new.id, Some(value)).await.map(|()| new.id)
     }
 
     /// This also deletes a query that this agent cannot read.
     pub async fn delete(&self, id: &str, rights: &Rights) -> Result<(), QueryError> {
         let _turn = self.writing.lock().await;
-        let table = self.table();
-        let known = table.get(id);
-        if known.is_none() && !table.unreadable.iter().any(|it| it == id) {
+        let known = self.table().get(id).cloned();
+        if known.is_none() && !self.table().unreadable.contains(id) {
             return Err(QueryError::NotFound);
         }
-        may_write(rights, known.map(|it| &**it))?;
-        self.put(known.map_or(id, |it| &it.id), None).await
+        may_write(rights, known.as_deref())?;
+        self.put(known.as_ref().map_or(id, |query| &query.id), None).await
     }
 
     async fn put(&self, id: &str, value: Option<Vec<u8>>) -> Result<(), QueryError> {

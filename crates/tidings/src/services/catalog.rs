@@ -8,7 +8,7 @@ use tidings_proto::NodeId;
 use tidings_proto::node::EntryView;
 use tokio::sync::watch;
 
-use super::external::{self, StoredQueries};
+use super::external::{self, Externals, QueryChanges, StoredQueries};
 use super::instance::{Host, Instance, Listing, Names};
 use super::outputs::Outputs;
 use super::packed::{PackedInstance, PackedListing, PackedService};
@@ -24,6 +24,8 @@ use crate::mutex::locked;
 #[derive(Debug)]
 pub struct Catalog {
     state: Mutex<State>,
+    /// Whoever needs both locks takes this one first.
+    pub(super) externals: Mutex<Externals>,
     /// Whether entries of external services have changed that readers do not see yet.
     pub(super) is_behind: watch::Sender<bool>,
 }
@@ -68,8 +70,7 @@ pub(super) struct Update<'a> {
     touched: BTreeSet<NodeId>,
     /// Whether a node or its checks have changed. It may have no instance that would show that.
     pub(super) nodes_changed: bool,
-    /// All prepared queries, if one has changed.
-    queries: Option<StoredQueries>,
+    queries: QueryChanges,
 }
 
 impl Default for Catalog {
@@ -83,7 +84,11 @@ impl Default for Catalog {
             outputs: Outputs::default(),
             queries: watch::Sender::default(),
         };
-        Catalog { state: Mutex::new(state), is_behind: watch::Sender::new(false) }
+        Catalog {
+            state: Mutex::new(state),
+            externals: Mutex::default(),
+            is_behind: watch::Sender::new(false),
+        }
     }
 }
 
@@ -156,6 +161,19 @@ impl Catalog {
         let state = locked(&self.state);
         let records = state.owners.get(&id).into_iter().flat_map(|owner| owner.records.values());
         records.filter_map(Record::instance).cloned().collect()
+    }
+
+    /// The instance with this id on a node, as it is kept.
+    #[doc(hidden)]
+    pub fn packed_instance(&self, node: NodeId, id: &str) -> Option<Arc<PackedInstance>> {
+        locked(&self.state).owners.get(&node)?.records.get(&*key(node, id))?.instance().cloned()
+    }
+
+    /// The instance on an external node that has this check.
+    #[doc(hidden)]
+    pub fn packed_with_check(&self, host: &Host, check: &str) -> Option<Arc<PackedInstance>> {
+        let externals = locked(&self.externals);
+        self.packed_instance(host.id, externals.service_of(&host.name, check)?)
     }
 
     /// The checks of a node that belong to no service.
@@ -298,6 +316,10 @@ impl Update<'_> {
         self.state.owners.contains_key(&owner)
     }
 
+    pub(super) fn has_host(&self, owner: NodeId) -> bool {
+        self.state.owners.get(&owner).is_some_and(|owner| owner.host.is_some())
+    }
+
     pub(super) fn owners(&self) -> impl Iterator<Item = (NodeId, Option<&Host>)> {
         self.state.owners.iter().map(|(id, owner)| (*id, owner.host.as_deref()))
     }
@@ -359,23 +381,15 @@ impl Update<'_> {
     }
 
     pub(super) fn put_query(&mut self, id: &[u8], value: Option<Arc<[u8]>>) {
-        let shown = self.state.queries.borrow();
-        if shown.by_id.get(id) == value.as_ref() {
-            return;
+        if self.state.queries.borrow().by_id.get(id) != value.as_ref() {
+            self.queries.push((id.into(), value));
         }
-        let index = self.index.max(shown.index + 1);
-        let new =
-            self.queries.get_or_insert_with(|| StoredQueries { index, by_id: shown.by_id.clone() });
-        match value {
-            Some(value) => new.by_id.insert(id.into(), value),
-            None => new.by_id.remove(id),
-        };
     }
 
     fn publish(self) {
         let Update { state, index, changes, touched, nodes_changed, queries } = self;
-        if let Some(queries) = queries {
-            state.queries.send_replace(Arc::new(queries));
+        if !queries.is_empty() {
+            state.queries.send_modify(|shown| Arc::make_mut(shown).apply(queries, index));
         }
         let is_empty =
             |o: &Owner| o.records.is_empty() && o.checks.is_empty() && o.external().is_none();

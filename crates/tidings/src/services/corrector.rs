@@ -64,7 +64,7 @@ impl Corrector {
 
     async fn run(mut self, published: watch::Sender<Published>) -> Result<(), Stopped> {
         loop {
-            let upto = self.offered.borrow_and_update().revision;
+            let upto = self.offered.borrow_and_update().recent.revision;
             let is_settled = self.is_written(upto).await? && self.announced.is_empty();
             published.send_replace(match is_settled {
                 true => Published { upto, ..Published::default() },
@@ -103,8 +103,8 @@ impl Corrector {
             }
         }
         self.corrected.retain(|&(_, seq), _| self.announced.contains(seq));
-        let error = written.error.filter(|_| written.upto == offers.revision);
-        Ok(Published { upto: offers.revision, missing, error })
+        let error = written.error.filter(|_| written.upto == offers.recent.revision);
+        Ok(Published { upto: offers.recent.revision, missing, error })
     }
 
     /// What this node could announce, the best first. Each announcement takes an incarnation, and

@@ -13,11 +13,13 @@ use tokio::sync::watch;
 
 use super::catalog::Catalog;
 use super::corrections::{Corrections, NODE};
-use super::external::{EXTERNAL_KEYSPACE, Externals};
+use super::external::EXTERNAL_KEYSPACE;
 use super::instance::Host;
+use super::recent::Recent;
 use super::record::Service;
 use crate::driver::Attachment;
 use crate::host;
+use crate::mutex::locked;
 
 /// The driver's side of the catalog: collects the events of one turn and applies them together.
 #[derive(Debug, Default)]
@@ -35,21 +37,23 @@ pub(super) struct Follower {
     avoided: BTreeSet<NodeId>,
     /// Whether a change of a member concerns readers. Suspicions do not.
     members_changed: bool,
-    /// Rises when another process has changed an entry of this node, such as an earlier one whose
-    /// disk was rolled back, or when a member of an older release may be unable to read one.
-    disturbed: watch::Sender<u64>,
-    externals: Externals,
+    /// The entries of this node that another process may have changed, such as an earlier one whose
+    /// disk was rolled back, or that a member of an older release may be unable to read. A signed
+    /// entry does not name its process, so each of its changes is here.
+    disturbed: watch::Sender<Recent>,
 }
 
 impl Follower {
     /// The catalog for readers, and the signal for the publisher.
-    pub(super) fn links(&self) -> (Arc<Catalog>, watch::Receiver<u64>) {
+    pub(super) fn links(&self) -> (Arc<Catalog>, watch::Receiver<Recent>) {
         (self.catalog.clone(), self.disturbed.subscribe())
     }
 
     /// Whether anything has changed since the last call of `refresh`.
     fn is_behind(&self) -> bool {
-        !self.keys.is_empty() || !self.members.is_empty() || self.externals.is_behind()
+        !self.keys.is_empty()
+            || !self.members.is_empty()
+            || locked(&self.catalog.externals).is_behind()
     }
 
     /// Applies what has changed. `now_ms` is the wall clock.
@@ -57,6 +61,7 @@ impl Follower {
         let mut keys = std::mem::take(&mut self.keys);
         let (members, names) = (std::mem::take(&mut self.members), std::mem::take(&mut self.names));
         let members_changed = std::mem::take(&mut self.members_changed);
+        let mut externals = locked(&self.catalog.externals);
         self.catalog.update(index_at(now_ms, self.me), |update| {
             update.nodes_changed = members_changed;
             // The record of a member has the corrections of its entries.
@@ -76,16 +81,18 @@ impl Follower {
                     update.add_outputs(owner, id, record.as_mut());
                 }
                 update.put_record(owner, id, record, entry.as_ref());
-                hosts.extend(id.is_empty().then_some(owner));
+                hosts.extend((id.is_empty() || !update.has_host(owner)).then_some(owner));
             }
             // A member can be unknown when its services arrive.
             let concerned = |(id, host): &(NodeId, Option<&Host>)| {
                 let named = |host: &Host| host.external.is_none() && names.contains(&host.name);
                 members.contains(id) || host.is_none_or(named)
             };
-            hosts.extend(update.owners().filter(concerned).map(|(id, _)| id));
+            if !members.is_empty() {
+                hosts.extend(update.owners().filter(concerned).map(|(id, _)| id));
+            }
             hosts.into_iter().for_each(|id| update.put_host(id, host(view, id, &self.avoided)));
-            self.externals.refresh(view, update);
+            externals.refresh(view, update);
         });
         self.catalog.is_behind.send_if_modified(std::mem::take);
     }
@@ -104,19 +111,24 @@ impl Attachment for Follower {
         match event {
             Event::Key { keyspace, key, dot, .. } if **keyspace == *SERVICES => {
                 self.keys.insert(key.clone());
-                if key.starts_with(&me.0) && Some(dot.origin) != self.writer {
-                    self.disturbed.send_modify(|count| *count += 1);
+                if let Some(id) = key.strip_prefix(&me.0)
+                    && Some(dot.origin) != self.writer
+                {
+                    self.disturbed.send_modify(|disturbed| match std::str::from_utf8(id) {
+                        Ok(id) => disturbed.note(id),
+                        Err(_) => disturbed.note_all(),
+                    });
                 }
             }
             Event::Key { keyspace, key, .. } if **keyspace == *EXTERNAL_KEYSPACE => {
-                self.externals.note(key.clone());
+                locked(&self.catalog.externals).note(key.clone());
                 self.catalog.is_behind.send_replace(true);
             }
             Event::Member { member, change } => {
                 self.members_changed |=
                     !matches!(change, MemberChange::Suspect | MemberChange::Refute);
                 if member.protocol < EXTENDED_SINCE {
-                    self.disturbed.send_modify(|count| *count += 1);
+                    self.disturbed.send_modify(Recent::note_all);
                 }
                 self.members.insert(member.id);
                 self.names.insert(member.name.clone());
@@ -130,12 +142,12 @@ impl Attachment for Follower {
         self.keys.extend(view.entries(SERVICES, b"").map(|entry| entry.key));
         (self.me, self.writer) = (Some(view.me().id), Some(view.writer()));
         self.members_changed = true;
-        self.externals.restart(view, &self.catalog);
+        locked(&self.catalog.externals).restart(view, &self.catalog);
         for member in view.members() {
             self.members.insert(member.id);
             self.names.insert(member.name);
         }
-        self.disturbed.send_modify(|count| *count += 1);
+        self.disturbed.send_modify(Recent::note_all);
     }
 
     fn look(&mut self, view: &View<'_>, host: &host::Host) -> Option<Alarm> {

@@ -31,6 +31,7 @@ mod instance;
 mod outputs;
 mod packed;
 mod publisher;
+mod recent;
 mod record;
 #[cfg(feature = "sites")]
 mod shipped;
@@ -205,7 +206,7 @@ impl Services {
     /// Waits until all changes so far are safe on this node.
     pub async fn stored(&self) -> Result<(), Error> {
         let own = self.own();
-        let revision = own.offers.borrow().revision;
+        let revision = own.offers.borrow().recent.revision;
         let mut written = own.written.clone();
         let done = written.wait_for(|state| state.upto >= revision).await;
         done.map_err(|_| Error::Stopped)?.error.clone().map_or(Ok(()), Err)
@@ -222,7 +223,7 @@ impl Services {
     /// Fails if the change needs a write that was refused. The node keeps trying.
     pub async fn published(&self, id: Option<&str>) -> Result<(), Error> {
         let (own, id) = (self.own(), id.unwrap_or_default());
-        let revision = own.offers.borrow().revision;
+        let revision = own.offers.borrow().recent.revision;
         let mut published = own.published.clone();
         let decided = published.wait_for(|state| {
             state.upto >= revision && (state.error.is_some() || !state.missing.contains(id))

@@ -2,7 +2,7 @@
 //! from what this node offers: after a refusal, under a new identity, or when another node has
 //! changed them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use super::catalog::Catalog;
 use super::corrector::{Corrector, Published};
 use super::follower::Follower;
 use super::packed::PackedService;
+use super::recent::Recent;
 use super::record::Service;
 use crate::driver::departure::DepartureWatch;
 use crate::driver::{Launch, WeakHandle};
@@ -26,9 +27,14 @@ use crate::errors::{Error, Stopped};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Offers {
     pub(super) services: BTreeMap<String, PackedService>,
-    pub(super) revision: u64,
-    /// The ids that the last revisions have changed, the oldest first.
-    recent: VecDeque<String>,
+    pub(super) recent: Recent,
+}
+
+/// How far one turn of the publisher has looked.
+#[derive(Clone, Copy)]
+struct Revisions {
+    offers: u64,
+    disturbed: u64,
 }
 
 /// The offers that one turn of the publisher compares with their entries.
@@ -68,7 +74,7 @@ impl Offers {
         if self.services.get(&service.id) == Some(&packed) {
             return false;
         }
-        self.note(&service.id);
+        self.recent.note(&service.id);
         self.services.insert(service.id.clone(), packed);
         true
     }
@@ -76,26 +82,22 @@ impl Offers {
     pub(super) fn remove(&mut self, id: &str) -> bool {
         let known = self.services.remove(id).is_some();
         if known {
-            self.note(id);
+            self.recent.note(id);
         }
         known
     }
 
-    fn note(&mut self, id: &str) {
-        if self.recent.len() == RECENT_MAX {
-            self.recent.pop_front();
-        }
-        self.recent.push_back(id.to_owned());
-        self.revision += 1;
-    }
-
-    /// What has changed after this revision; everything, if there is none or it is too old.
-    fn since(&self, revision: Option<u64>) -> Scope {
-        let count = revision.and_then(|since| usize::try_from(self.revision - since).ok());
-        let Some(first) = count.and_then(|count| self.recent.len().checked_sub(count)) else {
+    /// What was changed or disturbed after these revisions; everything, if there are none or they
+    /// are too old.
+    fn since(&self, matched: Option<Revisions>, disturbed: &Recent) -> Scope {
+        let changed = matched.and_then(|matched| {
+            Some(self.recent.since(matched.offers)?.chain(disturbed.since(matched.disturbed)?))
+        });
+        let Some(changed) = changed else {
             return Scope { offers: self.services.clone(), ids: None };
         };
-        let ids: BTreeSet<String> = self.recent.range(first..).cloned().collect();
+
+        let ids: BTreeSet<String> = changed.cloned().collect();
         let offer = |id: &String| Some((id.clone(), self.services.get(id)?.clone()));
         Scope { offers: ids.iter().filter_map(offer).collect(), ids: Some(ids) }
     }
@@ -120,7 +122,7 @@ pub(super) struct Own {
 /// What the publisher needs. It does not keep the node running.
 pub(crate) struct Publisher {
     pub(crate) catalog: Arc<Catalog>,
-    disturbed: watch::Receiver<u64>,
+    disturbed: watch::Receiver<Recent>,
     leaving: DepartureWatch,
     link: WeakHandle,
     id: watch::Receiver<NodeId>,
@@ -166,18 +168,21 @@ impl Publisher {
     ) {
         let (mut absent, mut swept) = (BTreeSet::new(), Instant::now());
         let (mut me, mut former) = (*self.id.borrow(), None);
-        // The revision that the entries match, unless they were disturbed or the identity is new.
+        // The revisions that the entries match, unless the identity is new.
         let mut matched = None;
         loop {
-            let conditions = (*self.disturbed.borrow_and_update(), *self.id.borrow());
-            let since = matched.filter(|(_, then)| *then == conditions).map(|(since, _)| since);
-            let (revision, scope) = {
+            let identity = *self.id.borrow();
+            let since = matched.filter(|(_, then)| *then == identity).map(|(since, _)| since);
+            let (revisions, scope) = {
                 let offers = offered.borrow_and_update();
-                (offers.revision, offers.since(since))
+                let disturbed = self.disturbed.borrow_and_update();
+                let revisions =
+                    Revisions { offers: offers.recent.revision, disturbed: disturbed.revision };
+                (revisions, offers.since(since, &disturbed))
             };
             let written = self.write(scope).await;
             if written.is_ok() {
-                matched = Some((revision, conditions));
+                matched = Some((revisions, identity));
             }
             if let Err(Error::Refused(CommandError::Full { .. })) = written {
                 self.make_room().await;
@@ -200,7 +205,7 @@ impl Publisher {
                 Err(Error::Stopped) => return,
                 Err(Error::Refused(refused)) if is_transient(&refused) => {}
                 written => {
-                    let written = Written { upto: revision, error: written.err() };
+                    let written = Written { upto: revisions.offers, error: written.err() };
                     progress.iter().for_each(|to| drop(to.send_replace(written.clone())));
                 }
             }
@@ -347,24 +352,25 @@ const FORMER_WAIT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const WRITES_IN_FLIGHT_MAX: usize = 64;
-/// Changes that are remembered. If the publisher is further behind, it compares all offers.
-const RECENT_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::services::recent::RECENT_MAX;
 
     #[test]
     fn a_turn_compares_only_what_has_changed_unless_it_is_far_behind() {
         let mut offers = Offers::default();
         (0..2000).for_each(|n| assert!(offers.put(&Service::new(format!("s{n}"), 1))));
-        let before = offers.revision;
+        let before = Revisions { offers: offers.recent.revision, disturbed: 0 };
         assert!(offers.put(&Service::new("s1", 2)) && offers.remove("s2"));
-        let scope = offers.since(Some(before));
+        let scope = offers.since(Some(before), &Recent::default());
         assert_eq!(scope.ids, Some(["s1".to_owned(), "s2".to_owned()].into()));
         assert_eq!(scope.offers.keys().collect::<Vec<_>>(), ["s1"]);
-        for since in [None, Some(offers.revision - RECENT_MAX as u64 - 1)] {
-            let scope = offers.since(since);
+        let long_ago =
+            Revisions { offers: offers.recent.revision - RECENT_MAX as u64 - 1, ..before };
+        for since in [None, Some(long_ago)] {
+            let scope = offers.since(since, &Recent::default());
             assert_eq!((scope.ids, scope.offers.len()), (None, 1999));
         }
     }

@@ -30,27 +30,43 @@ impl Tags {
     }
 
     pub(super) fn apply(&mut self, changes: &[Change], index: u64) {
-        let mut changed = BTreeSet::new();
+        let mut changed = BTreeMap::<_, BTreeSet<&str>>::new();
         for (instance, is_new) in changes.iter().flat_map(Change::steps) {
             let step = |count: &mut usize| *count = if is_new { *count + 1 } else { *count - 1 };
             let name = Arc::<str>::from(instance.service.name());
             let (instances, tags) = self.counts.entry(name.clone()).or_default();
             step(instances);
             instance.service.tags().for_each(|tag| step(tags.entry(tag.to_owned()).or_default()));
-            changed.insert(name);
+            changed.entry(name).or_default().extend(instance.service.tags());
         }
         self.names.send_if_modified(|names| {
-            for name in changed {
+            for (name, touched) in changed {
                 let (instances, tags) = self.counts.get_mut(&name).expect("counted above");
-                tags.retain(|_, count| *count > 0);
-                let known = names.tags.get(&name);
+                let is_known = names.tags.contains_key(&name);
                 if *instances == 0 {
                     self.counts.remove(&name);
-                    if known.is_some() {
+                    if is_known {
                         renewed(names, index).remove(&name);
                     }
-                } else if known.is_none_or(|known| !known.iter().eq(tags.keys())) {
-                    renewed(names, index).insert(name, tags.keys().cloned().collect());
+                    continue;
+                }
+                if !is_known {
+                    renewed(names, index).insert(name.clone(), BTreeSet::new());
+                }
+
+                for tag in touched {
+                    let is_used = tags[tag] > 0;
+                    if !is_used {
+                        tags.remove(tag);
+                    }
+                    if is_used != names.tags[&name].contains(tag) {
+                        let shown = renewed(names, index).get_mut(&name).expect("inserted above");
+                        if is_used {
+                            shown.insert(tag.to_owned());
+                        } else {
+                            shown.remove(tag);
+                        }
+                    }
                 }
             }
             names.index == index

@@ -6,6 +6,7 @@ mod queries;
 mod reader;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::View;
@@ -14,13 +15,15 @@ use tidings_proto::limits::WRITES_PER_COMMAND_MAX;
 
 pub use self::format::ExternalNode;
 pub(super) use self::format::identity;
-use self::format::{Part, encode_check, prefix, split_check};
+use self::format::{Part, encode_check, prefix};
+pub(super) use self::queries::QueryChanges;
 pub use self::queries::StoredQueries;
 pub(super) use self::reader::Externals;
 use super::record::{CHECKS_MAX, Check, ID_BYTES_MAX, NAME_BYTES_MAX, RECORD_BYTES_MAX, Service};
 use crate::driver::Handle;
 use crate::errors::Error;
 use crate::kv::Keyspace;
+use crate::mutex::locked;
 
 /// The keyspace that holds external services. It is an ordinary one, so older releases replicate it
 /// and snapshots contain it.
@@ -118,7 +121,7 @@ impl Registration {
     }
 
     /// The deletes of leftovers, and the writes of the registration.
-    fn plan(&self, view: &View<'_>) -> Result<(Writes, Writes), Error> {
+    fn plan(&self, view: &View<'_>, externals: &Externals) -> Result<(Writes, Writes), Error> {
         let name = &self.node.name;
         let known = view.entry(EXTERNAL_KEYSPACE, &Part::Node.key(name));
         let exists = known.as_ref().is_some_and(|entry| entry.value.is_some());
@@ -149,8 +152,8 @@ impl Registration {
             writes.insert(Part::Check(&check.id).key(name), Some(encode_check(service, check)));
         }
         for service in self.checks.iter().map(|(service, _)| service).collect::<BTreeSet<_>>() {
-            let kept =
-                checks_of(view, name, service).into_iter().filter(|key| !writes.contains_key(key));
+            let stored = externals.check_keys(view, name, service);
+            let kept = stored.into_iter().filter(|key| !writes.contains_key(key));
             let new = self.checks.iter().filter(|(own, _)| own == service);
             if exists && kept.count() + new.count() > CHECKS_MAX {
                 return self.refuse("at most 64 checks of the node, and of each service");
@@ -174,7 +177,8 @@ impl ExternalServices {
     pub async fn register(&self, registration: Registration) -> Result<(), Error> {
         registration.check_limits()?;
         self.refuse_member(&registration.node.name)?;
-        let (leftovers, writes) = self.read(move |view| registration.plan(view)).await??;
+        let (leftovers, writes) =
+            self.read(move |view, externals| registration.plan(view, externals)).await??;
         self.write(leftovers).await?;
         self.write(writes).await
     }
@@ -182,7 +186,7 @@ impl ExternalServices {
     /// Removes a node with its services and checks. Like the next two, this succeeds even if there
     /// is nothing to remove, unless the name is that of a member.
     pub async fn deregister_node(&self, node: &str) -> Result<(), Error> {
-        self.delete(node, Part::Node, |view, node| {
+        self.delete(node, Part::Node, |view, _, node| {
             let entries = view.entries(EXTERNAL_KEYSPACE, prefix(node).as_bytes());
             entries.map(|entry| entry.key.to_vec()).collect()
         })
@@ -192,16 +196,18 @@ impl ExternalServices {
     /// Removes a service with its checks.
     pub async fn deregister_service(&self, node: &str, id: &str) -> Result<(), Error> {
         let service = id.to_owned();
-        self.delete(node, Part::Service(id), move |view, node| match service.is_empty() {
-            true => Vec::new(),
-            false => checks_of(view, node, &service),
+        self.delete(node, Part::Service(id), move |view, externals, node| {
+            match service.is_empty() {
+                true => Vec::new(),
+                false => externals.check_keys(view, node, &service),
+            }
         })
         .await
     }
 
     /// Removes a check.
     pub async fn deregister_check(&self, node: &str, id: &str) -> Result<(), Error> {
-        self.delete(node, Part::Check(id), |_, _| Vec::new()).await
+        self.delete(node, Part::Check(id), |_, _, _| Vec::new()).await
     }
 
     /// Stores or deletes a prepared query. This exists for the agent, so any release may change it.
@@ -216,11 +222,11 @@ impl ExternalServices {
         &self,
         node: &str,
         part: Part<'_>,
-        dependent: impl FnOnce(&View<'_>, &str) -> Vec<Vec<u8>> + Send + 'static,
+        dependent: impl FnOnce(&View<'_>, &Externals, &str) -> Vec<Vec<u8>> + Send + 'static,
     ) -> Result<(), Error> {
         self.refuse_member(node)?;
         let (name, first) = (node.to_owned(), part.key(node));
-        let mut keys = self.read(move |view| dependent(view, &name)).await?;
+        let mut keys = self.read(move |view, externals| dependent(view, externals, &name)).await?;
         keys.retain(|key| *key != first);
         self.write([first].into_iter().chain(keys).map(|key| (key, None)).collect()).await
     }
@@ -247,9 +253,10 @@ impl ExternalServices {
     /// Fails before this node has the state of its cluster.
     async fn read<R: Send + 'static>(
         &self,
-        read: impl FnOnce(&View<'_>) -> R + Send + 'static,
+        read: impl FnOnce(&View<'_>, &Externals) -> R + Send + 'static,
     ) -> Result<R, Error> {
-        self.keyspace().read(move |view, _| Ok(read(view))).await
+        let catalog = Arc::clone(super::catalog(self.node.shared()));
+        self.keyspace().read(move |view, _| Ok(read(view, &locked(&catalog.externals)))).await
     }
 
     /// Waits until the catalog shows the writes.
@@ -268,15 +275,6 @@ impl ExternalServices {
         let mut is_behind = super::catalog(self.node.shared()).is_behind.subscribe();
         is_behind.wait_for(|behind| !behind).await.map(drop).map_err(|_| Error::Stopped)
     }
-}
-
-/// The keys of the checks of a service or, with an empty id, of the node.
-fn checks_of(view: &View<'_>, node: &str, service: &str) -> Vec<Vec<u8>> {
-    let entries = view.entries(EXTERNAL_KEYSPACE, &Part::Check("").key(node));
-    let own = entries.filter(|entry| {
-        entry.value.as_deref().and_then(split_check).is_some_and(|(id, _)| id == service)
-    });
-    own.map(|entry| entry.key.to_vec()).collect()
 }
 
 /// Bytes of a node's address: the longest name in DNS. A longer one is refused.

@@ -26,7 +26,8 @@ struct Stored {
     services: BTreeMap<String, PackedService>,
     /// By the id of the service, which is empty for the node, and that of the check.
     /// A tree has room for eleven values even if it holds one, so they are boxed.
-    checks: BTreeMap<(String, String), Box<Check>>,
+    /// An unreadable check is `None`, so that it is still deleted with its service.
+    checks: BTreeMap<(String, String), Option<Box<Check>>>,
     /// The id of the service of each check.
     service_of: BTreeMap<String, String>,
 }
@@ -50,6 +51,30 @@ impl Externals {
 
     pub(in crate::services) fn is_behind(&self) -> bool {
         !self.changed.is_empty()
+    }
+
+    /// The id of the service that has this check, which is empty for the node.
+    pub(in crate::services) fn service_of(&self, node: &str, check: &str) -> Option<&str> {
+        self.nodes.get(&node.to_lowercase())?.service_of.get(check).map(String::as_str)
+    }
+
+    /// The keys of the checks of a service or, with an empty id, of the node.
+    pub(super) fn check_keys(&self, view: &View<'_>, node: &str, service: &str) -> Vec<Vec<u8>> {
+        let stored = self.nodes.get(&node.to_lowercase());
+        let listed = stored.into_iter().flat_map(|stored| stored.listed_checks(service));
+        let mut keys = BTreeSet::from_iter(listed.map(|(id, _)| Part::Check(id).key(node)));
+
+        // The changes of this turn are not listed yet.
+        let prefix = Part::Check("").key(node);
+        keys.extend(
+            self.changed.iter().filter(|key| key.starts_with(&prefix)).map(|key| key.to_vec()),
+        );
+
+        let is_own = |key: &Vec<u8>| {
+            let value = view.entry(EXTERNAL_KEYSPACE, key).and_then(|entry| entry.value);
+            value.as_deref().and_then(split_check).is_some_and(|(id, _)| id == service)
+        };
+        keys.into_iter().filter(is_own).collect()
     }
 
     /// Applies the entries that have changed. One that cannot be read counts as deleted.
@@ -110,8 +135,8 @@ impl Stored {
                     services.insert(service);
                 }
                 let Some((service, check)) = value.and_then(split_check) else { return };
-                let Ok(check) = Check::decode(check) else { return };
-                self.checks.insert((service.to_owned(), id.to_owned()), Box::new(check));
+                let check = Check::decode(check).ok().map(Box::new);
+                self.checks.insert((service.to_owned(), id.to_owned()), check);
                 self.service_of.insert(id.to_owned(), service.to_owned());
                 services.insert(service.to_owned());
             }
@@ -131,7 +156,12 @@ impl Stored {
     }
 
     fn checks_of(&self, id: &str) -> Vec<Check> {
+        self.listed_checks(id).filter_map(|(_, check)| check.cloned()).collect()
+    }
+
+    fn listed_checks(&self, id: &str) -> impl Iterator<Item = (&str, Option<&Check>)> {
         let from = self.checks.range((id.to_owned(), String::new())..);
-        from.take_while(|((service, _), _)| service == id).map(|(_, it)| (**it).clone()).collect()
+        let own = from.take_while(move |((service, _), _)| service == id);
+        own.map(|((_, id), check)| (id.as_str(), check.as_deref()))
     }
 }
