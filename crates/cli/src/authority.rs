@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
-use tidings::signatures::succession::{latest_certificates, size_warning};
+use tidings::signatures::growth::size_warning;
+use tidings::signatures::succession::latest_certificates;
 use tidings::signatures::{Authority, CertificateStatus, FileError, Role, Terms, read_certificate};
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_server::api::signatures::{Certificate, Issuer, List, Listed};
@@ -31,6 +32,9 @@ pub(crate) enum Command {
     /// Make the key of an issuer, with which agents enrol hosts and renew their certificates.
     Delegate(issuers::Delegate),
     /// Revoke all certificates that this authority has issued for a node so far.
+    ///
+    /// A revocation stays until its authority is replaced. A host whose disk is wiped needs none,
+    /// unless it was an administrator.
     Revoke {
         /// Name of the node.
         #[arg(value_parser = name)]
@@ -139,6 +143,7 @@ fn issue(flags: &Issue) -> Result<(), Failure> {
     let earlier = earlier(&authority, flags, &file)?;
     let issued = authority.issue(&flags.terms(earlier.as_ref()), &file).map_err(refused)?;
     prepare_for_host(&file)?;
+    flags.files.warn_of_size();
 
     let roles = earlier.iter().flat_map(|earlier| &earlier.roles);
     for role in roles.filter(|role| !issued.roles.contains(role)) {
@@ -262,6 +267,13 @@ fn revoke(name: &str, force: bool, files: &Files) -> Result<(), Failure> {
             )));
         }
         authority.revoke(name).map_err(refused)?;
+        let mut named = issued.certificates.iter().filter(|(listed, _)| listed.name == name);
+        if is_listed && issued.is_complete && named.all(|(_, is_revoked)| *is_revoked) {
+            print_line(&format!(
+                "note: {name:?} was revoked already; add --force if a copy of the key has issued \
+                 another certificate since"
+            ))?;
+        }
         if !is_listed {
             let why = if may_enrol { "the list has no enrolled hosts" } else { INCOMPLETE };
             print_line(&format!("note: {why}, so check the spelling of {name:?}"))?;
@@ -274,7 +286,8 @@ fn revoke(name: &str, force: bool, files: &Files) -> Result<(), Failure> {
          next: copy {file} to any other member and run `tidings reload` there; gossip does \
          the rest\n\
          then: see in `tidings members` that {name:?} has left, and change the keyring with \
-         `tidings keyring add`, because that host still has it"
+         `tidings keyring add`, because that host still has it\n\
+         note: a host whose disk is wiped needs no revocation, unless it was an administrator"
     ))?;
     authority.others().map_err(refused)?.iter().try_for_each(|other| {
         print_line(&format!(

@@ -1,6 +1,6 @@
 //! `tidings certificates`, and the lines about signatures in `tidings status`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tidings_server::api::signatures::{
@@ -15,6 +15,8 @@ use super::{block_on, counted, plain, print_json, print_line, read_json, table, 
 
 /// Members that one line of the status names.
 const NAMED_MAX: usize = 10;
+/// Further revoked names are only counted, unless a member has one of them.
+const REVOKED_MAX: usize = 100;
 const HOUR_MS: u64 = 3_600_000;
 
 pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
@@ -90,15 +92,24 @@ pub(super) fn listed(items: &[String]) -> String {
 
 /// A revocation covers neither a later certificate nor that of another authority.
 fn revoked(report: &Signatures) -> String {
-    let is_member = |name: &String| {
-        report.members.iter().flatten().any(|member| member.certificate.name == *name)
-            && report.refused.iter().all(|member| member.name != *name)
-    };
-    let noted = report.revoked.iter().map(|name| match is_member(name) {
-        true => format!("{name} (a member with another certificate)"),
-        false => name.clone(),
-    });
-    listed(&noted.collect::<Vec<_>>())
+    let members = report.members.iter().flatten().map(|member| &member.certificate.name);
+    let mut members = BTreeSet::from_iter(members);
+    for refused in &report.refused {
+        members.remove(&refused.name);
+    }
+
+    let mut shown = Vec::new();
+    for name in &report.revoked {
+        if members.contains(name) {
+            shown.push(format!("{name} (a member with another certificate)"));
+        } else if shown.len() < REVOKED_MAX {
+            shown.push(name.clone());
+        }
+    }
+    match report.revoked.len() - shown.len() {
+        0 => listed(&shown),
+        more => format!("{} and {more} more (--json has all)", listed(&shown)),
+    }
 }
 
 /// What needs attention. Members with the same cause share a line, which names at most `most`.

@@ -6,5 +6,6 @@ mod hostile;
 mod laws;
 mod meter;
 mod own_address;
+mod revocations;
 mod steady_state;
 mod steps;

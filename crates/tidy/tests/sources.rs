@@ -84,8 +84,16 @@ const BANNED: [(&str, &str); 8] = [
 /// An exception: this file controls how tests run, not how the simulated world behaves.
 const ALLOWED: [(&str, &str); 1] = [("crates/sim/src/script.rs", "std::env")];
 
-const PROTO_DEPENDENCIES: [&str; 7] =
-    ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "lz4_flex", "serde"];
+const PROTO_DEPENDENCIES: [&str; 8] = [
+    "rand",
+    "siphasher",
+    "xxhash-rust",
+    "blake3",
+    "libm",
+    "lz4_flex",
+    "immutable-chunkmap",
+    "serde",
+];
 
 /// The crates of this repository on which each crate may depend, tests included.
 const DIRECTION: [(&str, &[&str]); 17] = [

@@ -223,7 +223,8 @@ fn note_start(app: &App, flags: &Agent, loaded: &Loaded) {
     app.restart.files.send_replace(config::fingerprints::of_files(settings));
 
     let flags = flags.clone();
-    app.restart.check_with(move || starting::check(&flags));
+    let node = app.node.clone();
+    app.restart.check_with(move || starting::check(&flags, &node));
 }
 
 async fn start(loaded: &mut Loaded) -> Result<(Node, Joining), Failure> {

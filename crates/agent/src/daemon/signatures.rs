@@ -1,11 +1,13 @@
 //! What the start and a reload do for signatures.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use tidings::Node;
-use tidings::signatures::SigningError;
+use tidings::signatures::{SigningError, read_certificate};
 use tidings_http::App;
 use tidings_proto::trust::PublicKey;
+use tidings_proto::trust::verifier::Verifier;
 use tidings_server::checks::check_services;
 use tidings_server::config::signatures::SignatureSettings;
 use tidings_server::failure::Failure;
@@ -67,7 +69,9 @@ async fn apply(wanted: &SignatureSettings, app: &App, force: bool) -> Result<(),
     if !force {
         let mut offered = app.registrar.services();
         offered.retain(|service| app.node.services().may_offer(service).is_ok());
-        signing.check().map_err(failure)?;
+        if let Some(file) = &wanted.certificate {
+            read_certificate(file).map_err(|error| failure(error.into()))?;
+        }
         check_services(wanted, &offered)
             .map_err(|hidden| Failure::Misuse(format!("{hidden}, or force the reload")))?;
     }
@@ -87,21 +91,26 @@ struct InUse {
     settings: SignatureSettings,
     certificate: Vec<u8>,
     authorities: Vec<PublicKey>,
-    revocations: BTreeSet<Vec<u8>>,
+    verifier: Option<Arc<Verifier>>,
     issuers: BTreeSet<PublicKey>,
 }
 
 impl InUse {
     async fn of(node: &Node, settings: &SignatureSettings) -> Result<InUse, Failure> {
-        let trust = node.query(|view, _| view.trust().cloned()).await;
+        let trust = node.query(|view, _| view.trust().cloned().zip(view.verifier().cloned())).await;
         let settings = settings.clone();
-        let Some(trust) = trust.map_err(|stopped| failure(stopped.into()))? else {
+        let Some((trust, verifier)) = trust.map_err(|stopped| failure(stopped.into()))? else {
             return Ok(InUse { settings, ..InUse::default() });
         };
-        let revocations = trust.revocations.iter().map(|it| it.bytes().to_vec()).collect();
+        let verifier = Some(verifier);
         let certificate = trust.certificate.bytes().to_vec();
         let issuers = trust.delegations.iter().map(|it| it.key).collect();
-        Ok(InUse { settings, certificate, authorities: trust.authorities, revocations, issuers })
+        Ok(InUse { settings, certificate, authorities: trust.authorities, verifier, issuers })
+    }
+
+    fn lacks_revocations_of(&self, after: &InUse) -> bool {
+        let both = self.verifier.as_ref().zip(after.verifier.as_ref());
+        both.is_some_and(|(old, new)| new.revocations().any(|revocation| old.lacks(revocation)))
     }
 
     fn differences(&self, after: &InUse) -> Vec<String> {
@@ -116,7 +125,7 @@ impl InUse {
                 "authorities",
                 old.authorities != new.authorities || self.authorities != after.authorities,
             ),
-            ("revocations", !after.revocations.is_subset(&self.revocations)),
+            ("revocations", self.lacks_revocations_of(after)),
             ("issuers", !after.issuers.is_subset(&self.issuers)),
             ("protected_keyspaces", old.protected != new.protected),
         ];

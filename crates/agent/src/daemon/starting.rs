@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use tidings::Node;
 use tidings::signatures::{Role, Signatures, read_certificate};
 use tidings_http::Guard;
 use tidings_server::checks::{self, Defined};
@@ -10,9 +11,10 @@ use tidings_server::config::{self, Loaded, Settings};
 use tidings_server::failure::Failure;
 use tidings_server::tls::Tls;
 use tidings_server::{enrolment, os};
+use tokio::runtime::Handle;
 
 /// Reads all files as a start does, without a change to the running agent.
-pub(super) fn check(flags: &Agent) -> Result<(), Failure> {
+pub(super) fn check(flags: &Agent, node: &Node) -> Result<(), Failure> {
     let loaded = config::load(flags)?;
     let settings = &loaded.settings;
     check_logins(&loaded)?;
@@ -29,7 +31,7 @@ pub(super) fn check(flags: &Agent) -> Result<(), Failure> {
     if will_enrol {
         return Ok(());
     }
-    check_certificate(settings)?;
+    check_certificate(settings, node)?;
     checks::check_services(&settings.signatures, services.services())
 }
 
@@ -49,12 +51,16 @@ pub(super) fn has_gateway_expired(settings: &Settings) -> bool {
     certificate.is_some_and(|certificate| certificate.expires <= SystemTime::now())
 }
 
-fn check_certificate(settings: &Settings) -> Result<(), Failure> {
+fn check_certificate(settings: &Settings, node: &Node) -> Result<(), Failure> {
     let signatures = &settings.signatures;
     let Some((signing, file)) = signatures.signing().zip(signatures.certificate.as_ref()) else {
         return Ok(());
     };
-    signing.check_for(&settings.name, &settings.gossip, os::unix_ms()).map_err(refused)?;
+    let known = Handle::current().block_on(node.query(|view, _| view.verifier().cloned()));
+    let known = known.map_err(refused)?;
+    signing
+        .check_restart(&settings.name, &settings.gossip, os::unix_ms(), known.as_deref())
+        .map_err(refused)?;
 
     let roles = read_certificate(file).map_err(refused)?.roles;
     for (role, is_offered) in [(Role::Voter, settings.voter), (Role::Store, settings.store)] {

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 use tidings::signatures::FileError;
-use tidings::signatures::succession::{Latest, latest_certificates};
+use tidings::signatures::growth::is_within_limit;
+use tidings::signatures::succession::{Latest, compact, latest_certificates};
 use tidings_files::{DirectoryLock, if_present, private};
 use tidings_server::failure::Failure;
 use tidings_server::text;
@@ -66,7 +67,9 @@ impl Folder {
         if folder.has(LIST) {
             let latest = folder.latest_certificates(&inventory)?;
             for host in &mut inventory.hosts {
-                host.revoked = latest.get(&host.name).map_or(host.revoked, |last| last.is_revoked);
+                let Some(last) = latest.get(&host.name) else { continue };
+                // A revocation ends with its authority, but the next renewal must not let the host in.
+                host.revoked = last.is_revoked || host.revoked && last.is_retired;
             }
         }
         Ok((folder, inventory))
@@ -117,6 +120,17 @@ impl Folder {
 
     pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
         text::read(&self.path(name)).map_err(failed(&self.path(name)))
+    }
+
+    /// The file of authorities for the hosts. Release 0.5 may have left one that stops its own agents.
+    pub(super) fn authorities(&self) -> Result<String, Failure> {
+        let text = self.read(LIST)?;
+        if is_within_limit(&text) {
+            return Ok(text);
+        }
+
+        compact(&self.path(LIST)).map_err(refused)?;
+        self.read(LIST)
     }
 
     pub(super) fn secret(&self, name: &str) -> Result<String, Failure> {

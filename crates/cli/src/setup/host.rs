@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use tidings::signatures::succession::size_warning;
+use tidings::signatures::growth::size_warning;
 use tidings_server::failure::Failure;
 use toml::{Table, Value};
 
@@ -68,7 +68,7 @@ impl Sources<'_> {
         files.copy(TLS_CA, &self.folder.read(TLS_CA)?, PUBLIC)?;
         files.copy(KEYRING, &self.folder.read(KEYRING)?, SECRET)?;
         if self.folder.has(LIST) {
-            files.copy("authorities.txt", &self.folder.read(LIST)?, PUBLIC)?;
+            files.copy("authorities.txt", &self.folder.authorities()?, PUBLIC)?;
         }
         self.pool.filter(|_| host.gateway).map_or(Ok(()), |pool| pool.share(files))
     }

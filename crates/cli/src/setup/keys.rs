@@ -132,12 +132,7 @@ impl Folder {
                 }
                 self.rename(&new, &own)
             }),
-            Step::Drop => {
-                // Without its revocation, the next renewal would let such a host in again.
-                let revoked = inventory.hosts.iter().filter(|host| host.revoked);
-                let names = revoked.map(|host| host.name.as_str()).collect();
-                trust_only(&self.open_keys()?, &names).map_err(refused)
-            }
+            Step::Drop => trust_only(&self.open_keys()?).map_err(refused),
         }
     }
 

@@ -70,7 +70,10 @@ pub(crate) struct Remove {
     /// The hosts.
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// Do not ask the cluster whether they still vote or keep keys of the store.
+    /// Their disks are wiped, so they need no revocation. An administrator still gets one.
+    #[arg(long)]
+    wiped: bool,
+    /// Do not ask the cluster whether they still vote, keep keys of the store, or run although wiped.
     #[arg(long)]
     force: bool,
 }

@@ -9,7 +9,7 @@ use tidings::signatures::{Authority, Terms};
 use tidings_server::failure::Failure;
 
 use super::files::Files;
-use super::folder::{Draft, Folder, KEYRING, LIST, PUBLIC, SECRET, failed, refused, set_mode};
+use super::folder::{Draft, Folder, KEYRING, PUBLIC, SECRET, failed, refused, set_mode};
 use super::inventory::{Host, Inventory, VERSION, parse_versioned};
 use super::settings::WAN;
 
@@ -116,7 +116,7 @@ impl Pool {
     /// Writes the files that all gateways share.
     pub(super) fn share(&self, to: &mut Files) -> Result<(), Failure> {
         to.copy("wan-keyring", &self.folder.read(KEYRING)?, SECRET)?;
-        to.copy("wan-authorities.txt", &self.folder.read(LIST)?, PUBLIC)
+        to.copy("wan-authorities.txt", &self.folder.authorities()?, PUBLIC)
     }
 
     pub(super) fn trusted_keys(&self) -> Result<Vec<Authority>, Failure> {

@@ -1,12 +1,14 @@
-//! `setup remove`: revokes hosts, and takes them out of the folder.
+//! `setup remove`: takes hosts out of the folder, and revokes them unless they are wiped.
 
-use tidings::signatures::Authority;
+use tidings::signatures::{Authority, Role, read_certificate};
+use tidings_files::if_present;
 use tidings_server::api::ring;
 use tidings_server::failure::Failure;
 
 use super::Remove;
 use super::asking::{first_ready, get, voters};
-use super::folder::{ENV, Folder, HOSTS, create_folder, quoted, refused};
+use super::checking::strangers;
+use super::folder::{ENV, Folder, HOSTS, create_folder, failed, quoted, refused};
 use super::host::Sources;
 use super::inventory::{Host, Inventory};
 use super::pool::Pool;
@@ -14,8 +16,10 @@ use crate::{block_on, print_line, warn};
 
 /// The folders of removed hosts, which may have an operator's edits.
 const REMOVED: &str = "removed";
+const ADMINISTRATOR: &str =
+    "is revoked all the same, because members would keep what it has signed as an administrator";
 
-pub(super) fn run(Remove { folder, names, force }: &Remove) -> Result<(), Failure> {
+pub(super) fn run(Remove { folder, names, wiped, force }: &Remove) -> Result<(), Failure> {
     let (folder, mut inventory) = Folder::open(folder)?;
     folder.check_names(&inventory, names)?;
     let removed = Vec::from_iter(inventory.hosts.extract_if(.., |host| names.contains(&host.name)));
@@ -28,13 +32,26 @@ pub(super) fn run(Remove { folder, names, force }: &Remove) -> Result<(), Failur
     let keys = folder.trusted_keys()?;
     let wan = inventory.wan.as_ref().filter(|_| removed.iter().any(|host| host.gateway));
     let pool = wan.map(|wan| Pool::open(&wan.pool)?.with_gateways(&inventory)).transpose()?;
-    if inventory.founded && !force && removed.iter().any(|host| host.voter || host.store) {
-        block_on(check_duties(&folder, &inventory, names)).map_err(|failure| {
-            Failure::Failed(format!("nothing was changed: {failure}; --force skips this check"))
-        })?;
+    let has_duties = removed.iter().any(|host| host.voter || host.store);
+    let unchanged = |failure: Failure| {
+        Failure::Failed(format!("nothing was changed: {failure}; --force skips this check"))
+    };
+    if inventory.founded && !force && has_duties {
+        block_on(check_duties(&folder, &inventory, names)).map_err(unchanged)?;
+    }
+    if inventory.founded && !force && *wiped {
+        block_on(check_stopped(&folder, &inventory, names)).map_err(unchanged)?;
     }
 
     for host in &removed {
+        if *wiped && !is_administrator(&folder, host) {
+            delete_keys(&folder, host)?;
+            continue;
+        }
+        if *wiped {
+            print_line(&format!("note: {} {ADMINISTRATOR}", host.name))?;
+        }
+
         revoke(&keys, &host.name)?;
         if let Some(pool) = pool.as_ref().filter(|_| host.gateway) {
             revoke(&pool.trusted_keys()?, &inventory.name_in_pool(host))?;
@@ -45,20 +62,26 @@ pub(super) fn run(Remove { folder, names, force }: &Remove) -> Result<(), Failur
     let changes = sources.update_all(|_, _| Ok(()))?;
     pool.map_or(Ok(()), Pool::save)?;
     put_away(&folder, &removed)?;
-    inventory.rotation.iter_mut().for_each(|rotation| rotation.removed.extend(names.clone()));
+    if let Some(rotation) = inventory.rotation.as_mut().filter(|_| !wiped) {
+        rotation.removed.extend(names.clone());
+    }
     folder.save(&inventory)?;
 
     changes.print(&folder)?;
     if removed.iter().any(|host| host.voter) {
         print_line(&format!("then: run `. {}` in each open shell", quoted(&folder.path(ENV))))?;
     }
-    if removed.iter().any(|host| host.gateway) {
+    if !wiped && removed.iter().any(|host| host.gateway) {
         print_line("then: change the keyring of the pool (docs/operating/rotating.md)")?;
     }
     if inventory.rotation.is_some() {
         print_line("then: finish the rotation that is under way")?;
     }
 
+    if *wiped {
+        return print_line("then: run `tidings force-leave NAME` for any that is listed as failed");
+    }
+    print_line("note: a host whose disk is wiped needs no revocation: remove it with --wiped")?;
     print_line(&format!(
         "then: unless their disks are wiped, run `tidings setup rotate {} {}`",
         quoted(folder.root()),
@@ -92,6 +115,36 @@ async fn check_duties(
                 "{name} still keeps keys of the store: run `tidings ring commit --remove {name}`"
             )));
         }
+    }
+    Ok(())
+}
+
+/// `inventory` lacks these hosts already.
+async fn check_stopped(
+    folder: &Folder,
+    inventory: &Inventory,
+    names: &[String],
+) -> Result<(), Failure> {
+    let voters = voters(folder, inventory)?;
+    let (agent, _) = first_ready(&voters).await?;
+
+    match strangers(agent, inventory).await?.iter().find(|name| names.contains(name)) {
+        Some(name) => Err(Failure::Failed(format!("{name} is still alive, so it is not wiped"))),
+        None => Ok(()),
+    }
+}
+
+/// An interrupted removal may have deleted the certificate.
+fn is_administrator(folder: &Folder, host: &Host) -> bool {
+    let certificate = read_certificate(&folder.of_host(host).join("node.cert"));
+    host.voter || certificate.is_ok_and(|found| found.roles.contains(&Role::Administrator))
+}
+
+/// Without a revocation, these copies would stay valid.
+fn delete_keys(folder: &Folder, host: &Host) -> Result<(), Failure> {
+    for name in ["node.cert", "wan.cert"] {
+        let path = folder.of_host(host).join(name);
+        if_present(std::fs::remove_file(&path)).map_err(failed(&path))?;
     }
     Ok(())
 }

@@ -38,7 +38,7 @@ pub(super) async fn gauges(app: &App) -> Result<Vec<(&'static str, &'static str,
     if !app.about.signs {
         return Ok(Vec::new());
     }
-    let status = app.node.signatures().await?;
+    let status = app.node.signatures_without_revoked().await?;
     let expires_ms = status.certificate.map_or(0, |it| api::Certificate::of(&it).expires_ms);
     Ok(vec![
         (

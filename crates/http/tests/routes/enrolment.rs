@@ -99,6 +99,22 @@ fn an_issuer_stops_if_a_copy_of_the_key_has_given_roles_to_one_of_its_names() {
 }
 
 #[test]
+fn an_answer_has_the_revocations_only_for_a_host_without_a_file_of_authorities() {
+    let fleet = Fleet::new();
+    fleet.authority.revoke("web-9").unwrap();
+    fleet.reload();
+
+    let mut applicant = fleet.applicant("web-1", "web-1");
+    let first = fleet.send("enrol", &fleet.token, &applicant).text();
+    assert!(first.contains("revocation "), "{first}");
+    applicant.accept(&first, fleet.now_ms()).unwrap();
+
+    let renewal = fleet.send("renew", "", &applicant).text();
+    assert!(!renewal.contains("revocation "), "{renewal}");
+    applicant.accept(&renewal, fleet.now_ms()).unwrap();
+}
+
+#[test]
 fn a_live_or_revoked_name_is_refused() {
     let fleet = Fleet::new();
     let host = fleet.host("web-1");

@@ -161,7 +161,8 @@ impl Node {
                 let me = (identity.id, identity.name.as_str());
                 trusting::check_trust(trust, &verifier, me, &env.config, now.wall_ms)?;
             }
-            env.guard = Some(Box::new(Guard::new(trust.clone(), verifier, identity.addr)));
+            let kept = trust.without_revocations();
+            env.guard = Some(Box::new(Guard::new(kept, verifier, identity.addr)));
         }
         let signed =
             swim::vetting::signed_facts(&env, &own, precedence.incarnation, Standing::Alive)?;

@@ -88,7 +88,11 @@ impl Renewal {
         };
         let pairs = next.stored.unwrap_or_else(|| old.encoded_state(now));
         let (config, state) = (old.view().settings().clone(), Snapshot { pairs, members: None });
-        let trust = old.view().trust().cloned();
+        let mut trust = old.view().trust().cloned();
+        if let Some((trust, verifier)) = trust.as_mut().zip(old.view().verifier()) {
+            // The disk may lack the latest ones.
+            trust.revocations.extend(verifier.revocations().cloned());
+        }
         // The certificate may have expired since the start. The node then waits for a renewed one.
         Node::assemble(config, identity, next.seed, state, next.facts, now, trust, false)
     }

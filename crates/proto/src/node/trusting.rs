@@ -15,6 +15,7 @@ use crate::io::{Command, CommandError, CommandId, Input, JoinFailure, Outbox, Re
 use crate::limits::{KEYSPACE_BYTES_MAX, PROTECTED_MAX};
 use crate::signed::Authorship;
 use crate::trust::certificate::Role;
+use crate::trust::revocation::Revocation;
 use crate::trust::verifier::Verifier;
 use crate::trust::{Flaw, Trust, bound_id, is_bound};
 
@@ -31,6 +32,29 @@ impl Node {
         let changed = self.between_inputs(now, out, |node| node.change_trust(trust));
         self.handle(now, Input::Tick, out);
         changed
+    }
+
+    /// Fails for a revocation from a file that no trusted authority has signed.
+    #[doc(hidden)]
+    pub fn check_revocation(
+        verifier: &Verifier,
+        revocation: &Revocation,
+    ) -> Result<(), CommandError> {
+        verifier.check_revocation(revocation).map_err(|flaw| {
+            let why = if flaw == Flaw::Foreign { "of no trusted authority" } else { "damaged" };
+            refused(format!("the revocation of {:?} is {why}: remove its line", revocation.name))
+        })
+    }
+
+    /// Adds revocations that have passed [`Node::check_revocation`], which another thread can run.
+    #[doc(hidden)]
+    pub fn add_revocations(&mut self, now: Now, checked: Vec<Revocation>, out: &mut Outbox) {
+        self.between_inputs(now, out, |node| {
+            if let Some(mut signed) = node.signed() {
+                checked.into_iter().for_each(|revocation| signed.revoke(revocation));
+            }
+        });
+        self.handle(now, Input::Tick, out);
     }
 
     /// Whether a node of this name could start with this trust, as far as that shows without its disk.
@@ -117,7 +141,7 @@ impl Node {
         result
     }
 
-    fn change_trust(&mut self, trust: Trust) -> Result<(), CommandError> {
+    fn change_trust(&mut self, mut trust: Trust) -> Result<(), CommandError> {
         match self.env.phase {
             Phase::Running => {}
             Phase::Starting => return Err(CommandError::NotSynced),
@@ -131,8 +155,8 @@ impl Node {
         let (me, mut verifier) = (self.swim.me(), Verifier::clone(&guard.verifier));
         verifier.set_authorities(&trust.authorities);
         check_trust(&trust, &verifier, (me.id, &me.name), &self.env.config, self.env.now.wall_ms)?;
-        let (revocations, goes_back) =
-            (trust.revocations.clone(), guard.trust.requires && !trust.requires);
+        let revocations = std::mem::take(&mut trust.revocations);
+        let goes_back = guard.trust.requires && !trust.requires;
         let delegations = trust.delegations.clone();
         let is_renewed = guard.trust.certificate != trust.certificate;
         self.swim().change_trust(trust)?;
@@ -224,10 +248,7 @@ pub(super) fn check_trust(
     }
     let new: Vec<_> = trust.revocations.iter().filter(|it| verifier.lacks(it)).collect();
     for revocation in new {
-        verifier.check_revocation(revocation).map_err(|flaw| {
-            let why = if flaw == Flaw::Foreign { "of no trusted authority" } else { "damaged" };
-            refused(format!("the revocation of {:?} is {why}: remove its line", revocation.name))
-        })?;
+        Node::check_revocation(&verifier, revocation)?;
         verifier.revoke(revocation.clone());
     }
     for delegation in &trust.delegations {

@@ -81,6 +81,21 @@ pub enum Flaw {
     Forged,
 }
 
+impl Trust {
+    /// What a running node keeps, because its verifier has the revocations.
+    pub fn without_revocations(&self) -> Trust {
+        Trust {
+            signer: Arc::clone(&self.signer),
+            certificate: Arc::clone(&self.certificate),
+            authorities: self.authorities.clone(),
+            revocations: Vec::new(),
+            delegations: self.delegations.clone(),
+            protected: self.protected.clone(),
+            ..*self
+        }
+    }
+}
+
 impl Signatures {
     /// The name in lower case, as settings have it.
     pub fn as_str(self) -> &'static str {

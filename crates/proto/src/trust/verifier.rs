@@ -1,6 +1,9 @@
 //! Decides whether a certificate counts: it knows the authorities, their issuers and revocations.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use immutable_chunkmap::map::Map;
 
 use super::certificate::{AuthorityId, NodeCertificate};
 use super::delegation::Delegation;
@@ -8,15 +11,23 @@ use super::proof::RecordProof;
 use super::revocation::Revocation;
 use super::{Flaw, PublicKey, Signature, Verify, message};
 
+/// Other threads hold copies, so each change makes one. Copies share their revocations.
 #[derive(Clone, Debug)]
 pub struct Verifier {
     cluster: String,
     verify: Verify,
     authorities: BTreeMap<AuthorityId, PublicKey>,
-    /// The latest of each name. Those of an authority stay when it is no longer trusted.
-    revoked: BTreeMap<AuthorityId, BTreeMap<String, Revocation>>,
-    /// By the id of the issuer. They stay too.
+    /// Those of an authority that is no longer trusted wait for [`Verifier::take_retired`].
+    revoked: BTreeMap<AuthorityId, RevokedNames>,
+    /// By the id of the issuer. They stay when their authority is no longer trusted.
     issuers: BTreeMap<AuthorityId, Delegation>,
+}
+
+/// The revocations of one authority.
+#[derive(Clone, Debug, Default)]
+struct RevokedNames {
+    latest: Map<Arc<str>, Arc<Revocation>, CHUNK_NAMES>,
+    name_bytes: usize,
 }
 
 impl Verifier {
@@ -93,19 +104,49 @@ impl Verifier {
     /// Adds a revocation that was checked.
     pub fn revoke(&mut self, revocation: Revocation) {
         if self.lacks(&revocation) {
-            let of_authority = self.revoked.entry(revocation.authority).or_default();
-            of_authority.insert(revocation.name.clone(), revocation);
+            self.revoked.entry(revocation.authority).or_default().insert(revocation);
         }
     }
 
     /// The revocations of the trusted authorities.
     pub fn revocations(&self) -> impl Iterator<Item = &Revocation> {
-        self.authorities().filter_map(|id| self.revoked.get(&id)).flat_map(BTreeMap::values)
+        self.trusted_names().flat_map(RevokedNames::iter)
     }
 
-    /// Those of all authorities that were ever trusted.
+    pub fn revocation_count(&self) -> usize {
+        self.trusted_names().map(|names| names.latest.len()).sum()
+    }
+
+    /// The length of all names in [`Verifier::revocations`] together.
+    pub fn revoked_name_bytes(&self) -> usize {
+        self.trusted_names().map(|names| names.name_bytes).sum()
+    }
+
+    /// Also those of the authorities that are no longer trusted.
     pub fn all_revocations(&self) -> impl Iterator<Item = &Revocation> {
-        self.revoked.values().flat_map(BTreeMap::values)
+        self.revoked.values().flat_map(RevokedNames::iter)
+    }
+
+    /// The latest revocation of a name by this authority.
+    pub fn revocation(&self, authority: AuthorityId, name: &str) -> Option<&Revocation> {
+        self.revoked.get(&authority)?.latest.get(name).map(Arc::as_ref)
+    }
+
+    /// An authority that is no longer trusted, and whose revocations are still here.
+    pub fn retired(&self) -> Option<AuthorityId> {
+        self.revoked.keys().copied().find(|id| !self.authorities.contains_key(id))
+    }
+
+    /// Removes one revocation of such an authority.
+    pub fn take_retired(&mut self) -> Option<Arc<Revocation>> {
+        let authority = self.retired()?;
+        let names = self.revoked.get_mut(&authority)?;
+
+        let taken = names.pop();
+        if names.latest.len() == 0 {
+            self.revoked.remove(&authority);
+        }
+        taken
     }
 
     pub fn has_delegation(&self, delegation: &Delegation) -> bool {
@@ -151,8 +192,8 @@ impl Verifier {
         if issuer.scope.allows(&certificate.grant) { Ok(&issuer.key) } else { Err(Flaw::Forged) }
     }
 
-    fn revocation(&self, authority: AuthorityId, name: &str) -> Option<&Revocation> {
-        self.revoked.get(&authority)?.get(name)
+    fn trusted_names(&self) -> impl Iterator<Item = &RevokedNames> {
+        self.authorities().filter_map(|id| self.revoked.get(&id))
     }
 
     fn authority_of(
@@ -171,6 +212,29 @@ impl Verifier {
         if wall_ms >= certificate.grant.expires_ms { Err(Flaw::Expired) } else { Ok(authority) }
     }
 }
+
+impl RevokedNames {
+    fn iter(&self) -> impl Iterator<Item = &Revocation> {
+        self.latest.into_iter().map(|(_, revocation)| &**revocation)
+    }
+
+    fn insert(&mut self, revocation: Revocation) {
+        let name = Arc::<str>::from(revocation.name.as_str());
+        let name_bytes = name.len();
+        if self.latest.insert_cow(name, Arc::new(revocation)).is_none() {
+            self.name_bytes += name_bytes;
+        }
+    }
+
+    fn pop(&mut self) -> Option<Arc<Revocation>> {
+        let name = Arc::clone(self.latest.into_iter().next()?.0);
+        self.name_bytes -= name.len();
+        self.latest.remove_cow(&name)
+    }
+}
+
+/// A change copies a chunk of so many names, and the path to it.
+const CHUNK_NAMES: usize = 32;
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,6 @@
 //! The problems of TLS, policies, enrolment and the audit log.
 
+use tidings::signatures::growth::{Fullness, WIPED};
 use tidings_proto::base::shell::word;
 
 use super::facts::Access;
@@ -14,7 +15,8 @@ const ACL_PERCENT_WARNED: usize = 80;
 pub(super) fn problems(access: &Access) -> impl Iterator<Item = Option<Problem>> {
     let acl = gaps::problems(&access.gaps).into_iter().chain(acl(access));
     let acl = acl.chain(access.lost_lines.iter().map(|line| Some(lost_line(line))));
-    tls(access).into_iter().chain(acl).chain(enrolment(access)).chain([audit(access)])
+    let others = [revocations(access.revocations), audit(access)];
+    tls(access).into_iter().chain(acl).chain(enrolment(access)).chain(others)
 }
 
 fn tls(access: &Access) -> [Option<Problem>; 5] {
@@ -136,6 +138,13 @@ fn enrolment(access: &Access) -> [Option<Problem>; 2] {
         problem("issuer_blocked", Warning, &what, cost, "correct that, or remove `issuer_key`")
     });
     [renewal, issuer]
+}
+
+fn revocations(fullness: Fullness) -> Option<Problem> {
+    let what = format!("in a file of authorities, the revocations take {}", fullness.if_high()?);
+    let cost = "at the limit, no further host can be revoked";
+    let next = format!("{}. {WIPED}", fullness.limit.remedy());
+    Some(problem("many_revocations", Warning, &what, cost, &next))
 }
 
 fn audit(access: &Access) -> Option<Problem> {

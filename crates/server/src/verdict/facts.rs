@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use tidings::signatures::growth::Fullness;
 use tidings::watch::Alarm;
 
 use super::differences::Difference;
@@ -97,6 +98,8 @@ pub struct Access {
     pub acl_revived: Vec<String>,
     /// How much of the nearer limit the records take, deletes included.
     pub acl_percent_used: usize,
+    /// That of a file with all revocations that it knows.
+    pub revocations: Fullness,
     pub renewal_fault: Option<String>,
     pub issuer_obstacle: Option<String>,
     pub audit_fault: Option<String>,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidings::signatures::growth::{Fullness, SizeLimit};
 use tidings::watch::Alarm;
 
 use super::facts::{Absent, Access, Log, Need, Outnumbered, Ring, Tombstones};
@@ -114,6 +115,7 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
         gaps: gaps_of(&["a unset", "b allow off", "voter-1 deny require", "voter-2"]),
         acl_revived: vec!["token/1".into()],
         acl_percent_used: 80,
+        revocations: Fullness { bytes: 4 << 20, limit: SizeLimit::Former },
         lacks_acl: true,
         acl_unreadable: 1,
         acl_duplicates: 1,
@@ -124,7 +126,7 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
     let mut facts = Facts { access, ..Facts::default() };
     let (problems, page) =
         (judge(&facts).problems, include_str!("../../../../docs/reference/alarms.md"));
-    assert_eq!(problems.len(), 19);
+    assert_eq!(problems.len(), 20);
     assert_eq!(problems.iter().filter(|it| it.what.ends_with("the cause.")).count(), 5);
     for problem in problems {
         let row = format!("| `{}` | {} |", problem.name, problem.level.as_str());

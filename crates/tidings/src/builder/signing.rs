@@ -52,7 +52,12 @@ impl Builder {
         let exchange = ExchangeKey::new(&random(host)?).filter(|_| !keyring.plain);
         let exchange = exchange.ok_or(SigningError::NoKeyring)?;
         let trust = signing.read(exchange.public())?;
-        tidings_proto::Node::check_trust(&trust, &self.name, config, host.wall_ms())
+
+        // The core checks the older revocations, unless the data directory has them. Checking them
+        // here too would add seconds to each start.
+        let revocations = trust.revocations.iter().rev().take(CHECKED_EARLY).cloned().collect();
+        let recent = Trust { revocations, ..trust.without_revocations() };
+        tidings_proto::Node::check_trust(&recent, &self.name, config, host.wall_ms())
             .map_err(|refused| signing.refused(refused))?;
         #[cfg(feature = "consensus")]
         signing.check_roles(&trust, self.consensus.role())?;
@@ -105,3 +110,6 @@ impl Builder {
         }
     }
 }
+
+/// The last revocations of the file, which are checked before the data directory is opened.
+const CHECKED_EARLY: usize = 1000;

@@ -3,6 +3,7 @@
 use tidings_proto::View;
 use tidings_proto::io::{CommandError, CommandId, Reply};
 use tidings_proto::trust::Trust;
+use tidings_proto::trust::revocation::Revocation;
 use tokio::sync::oneshot;
 
 use super::Driver;
@@ -23,6 +24,10 @@ pub(crate) enum SigningRequest {
         check: TrustCheck,
         reply: oneshot::Sender<Replaced>,
     },
+    Revoke {
+        checked: Vec<Revocation>,
+        reply: oneshot::Sender<Result<(), CommandError>>,
+    },
     Publish {
         keyspace: String,
         keys: Vec<(Vec<u8>, Vec<u8>)>,
@@ -35,6 +40,9 @@ impl Driver {
         match request {
             SigningRequest::Replace { trust, check, reply } => {
                 let _ = reply.send(self.replace_trust(*trust, check)); // nobody waits
+            }
+            SigningRequest::Revoke { checked, reply } => {
+                let _ = reply.send(self.add_revocations(checked)); // nobody waits
             }
             SigningRequest::Publish { reply, .. } if self.renewal.is_storing() => {
                 let _ = reply.send(Err(CommandError::NotSynced)); // nobody waits
@@ -49,6 +57,17 @@ impl Driver {
                 self.dispatch_outbox(now);
             }
         }
+    }
+
+    fn add_revocations(&mut self, checked: Vec<Revocation>) -> Result<(), CommandError> {
+        if self.renewal.is_storing() {
+            return Err(CommandError::NotSynced);
+        }
+
+        let now = self.clock.now();
+        self.core.add_revocations(now, checked, &mut self.outbox);
+        self.dispatch_outbox(now);
+        Ok(())
     }
 
     fn replace_trust(&mut self, trust: Trust, check: TrustCheck) -> Replaced {

@@ -3,7 +3,10 @@
 use super::Node;
 use crate::errors::Stopped;
 use crate::signatures::enrolment::Running;
-use crate::signatures::{SignatureStatus, Signing, SigningError, missed_by_revocations};
+use crate::signatures::growth::{aside_if_large, listed_bytes};
+use crate::signatures::{
+    SignatureStatus, Signing, SigningError, missed_by_revocations, revoked_names,
+};
 
 impl Node {
     /// Reads the certificate and the authorities again, and changes to the mode and the protected
@@ -26,13 +29,23 @@ impl Node {
 
     /// The mode and the certificate of this node, and what it knows about those of others.
     pub async fn signatures(&self) -> Result<SignatureStatus, Stopped> {
-        let host = self.shared().host.clone();
-        self.query(move |view, _| SignatureStatus::of(view, host.wall_ms())).await
+        let mut status = self.signatures_without_revoked().await?;
+        if let Some(verifier) = self.query(|view, _| view.verifier().cloned()).await? {
+            status.revoked =
+                aside_if_large(listed_bytes(&verifier), move || revoked_names(&verifier)).await;
+        }
+        Ok(status)
     }
 }
 
 #[doc(hidden)]
 impl Node {
+    /// As [`Node::signatures`], in a time that does not grow with the revocations.
+    pub async fn signatures_without_revoked(&self) -> Result<SignatureStatus, Stopped> {
+        let host = self.shared().host.clone();
+        self.query(move |view, _| SignatureStatus::of(view, host.wall_ms())).await
+    }
+
     /// This node, as enrolment needs it.
     pub fn for_enrolment(&self) -> Running<'_> {
         Running(&self.handle)

@@ -1,32 +1,36 @@
 //! The authority, which issues and revokes certificates. It works on files alone, so its key never
 //! has to be on a member.
 
-use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
+use std::{fmt, io};
 
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_proto::trust::Signer;
 use tidings_proto::trust::certificate::{
     AuthorityId, BEYOND_CLOCKS, Grant, NodeCertificate, Role, SERVICES_BYTES_MAX,
 };
+use tidings_proto::trust::delegation::REVOKED_ISSUER;
 use tidings_proto::trust::revocation::Revocation;
 use zeroize::Zeroizing;
 
 use super::CertificateStatus;
 use super::FileError;
-use super::files::{self, expected, line, unwritable};
+use super::editing::{Editor, Reserve};
+use super::files::{self, Authorities, expected, line, unwritable};
 use super::issued::List;
+use crate::mutex::locked;
 use crate::transport::secure::curve::SigningKey;
 
 /// The key of an authority, and the file that lists it for the nodes. It keeps a list of what it has
 /// issued beside the key, in a file whose name has `.issued` added.
-#[derive(Debug)]
 pub struct Authority {
     pub(super) key: SigningKey,
     pub(super) authorities: PathBuf,
     pub(super) list: List,
+    /// The text of `authorities` at its last use, and what it lists. One command looks many times.
+    parsed: Box<Mutex<Option<(Zeroizing<String>, Arc<Authorities>)>>>,
 }
 
 /// The result of [`Authority::issued`].
@@ -118,13 +122,12 @@ impl Authority {
         }
         let seed = random_seed().map_err(unwritable(key_file))?;
         let key = files::signing_key(key_file, &seed)?;
-        let list = List::beside(key_file, AuthorityId::of(&key.public_key()));
-        let authority = Authority { key, authorities: authorities.to_owned(), list };
+        let authority = Authority::with_key(key, key_file, authorities);
         let head = format!("# The key of the authority {}. Keep it offline.\n", authority.id());
         files::create_secret(key_file, &[&head, &line(files::AUTHORITY_KEY, &*seed, "")])
             .map_err(unwritable(key_file))?;
         let listed = line(files::AUTHORITY, &authority.key.public_key(), &authority.id());
-        let append = |()| files::append(authorities, &listed);
+        let append = |()| Editor::open(authorities)?.add(&listed, Reserve::Use);
         if let Err(error) = authority.list.begin().and_then(append) {
             // A key that no file lists is of no use, and would be in the way of the next attempt.
             std::fs::remove_file(key_file).map_err(unwritable(key_file))?;
@@ -136,9 +139,8 @@ impl Authority {
     /// Reads the key of an authority that the file of authorities lists.
     pub fn open(key_file: &Path, authorities: &Path) -> Result<Authority, FileError> {
         let key = files::read_authority_key(key_file)?;
-        let list = List::beside(key_file, AuthorityId::of(&key.public_key()));
-        let authority = Authority { key, authorities: authorities.to_owned(), list };
-        if !files::read_authorities(authorities)?.keys.contains(&authority.key.public_key()) {
+        let authority = Authority::with_key(key, key_file, authorities);
+        if !authority.listed()?.keys.contains(&authority.key.public_key()) {
             let (id, key_file) = (authority.id(), key_file.display());
             return Err(expected(
                 authorities,
@@ -155,18 +157,18 @@ impl Authority {
 
     /// The ids of the other authorities in the file. A revocation does not cover their certificates.
     pub fn others(&self) -> Result<Vec<String>, FileError> {
-        let listed = files::read_authorities(&self.authorities)?.keys;
-        let others = listed.iter().filter(|key| **key != self.key.public_key());
+        let listed = self.listed()?;
+        let others = listed.keys.iter().filter(|key| **key != self.key.public_key());
         Ok(others.map(|key| AuthorityId::of(key).to_string()).collect())
     }
 
     /// What its list has.
     pub fn issued(&self) -> Result<Issued, FileError> {
-        let (entries, revoked) = (self.list.read()?, self.revoked()?);
-        let status = |it: &NodeCertificate| {
-            let is_revoked = revoked.get(it.name()).is_some_and(|&ms| it.grant.issued_ms <= ms);
-            (CertificateStatus::of(it), is_revoked)
-        };
+        let entries = self.list.read()?;
+        let listed = self.listed()?;
+        let is_revoked = listed.is_revoked();
+
+        let status = |certificate| (CertificateStatus::of(certificate), is_revoked(certificate));
         let certificates = entries.certificates.iter().map(status).collect();
         Ok(Issued { certificates, is_complete: entries.is_complete })
     }
@@ -210,19 +212,20 @@ impl Authority {
 
     /// Revokes all certificates that this authority has issued for a name, whatever its clock showed,
     /// by a line in the file of authorities. It takes effect in the whole cluster once any member has
-    /// read that file. No issuer can give the name a valid certificate any more.
+    /// read that file. No issuer can give the name a valid certificate any more. If a complete list shows
+    /// that all of them are revoked already, it adds nothing.
     ///
     /// # Errors
     ///
     /// Fails for a name that the list of the authority does not have, if that list is complete and
-    /// no issuer covers the name.
+    /// no issuer covers the name. It also fails if the file of authorities is full.
     pub fn revoke(&self, name: &str) -> Result<(), FileError> {
         let entries = self.list.read()?;
         match entries.latest_ms(name) {
             latest_ms if !entries.is_complete => self.revoke_beyond_clocks(name, latest_ms),
-            Some(latest_ms) => self.write_revocation(name, SystemTime::now(), latest_ms),
+            Some(latest_ms) => self.revoke_once(name, latest_ms),
             None if self.issuers()?.iter().any(|issuer| issuer.covers(name)) => {
-                self.revoke_until(name, SystemTime::now())
+                self.revoke_once(name, 0)
             }
             None => Err(expected(
                 &self.list.path,
@@ -244,6 +247,32 @@ impl Authority {
         self.write_revocation(name, time, 0)
     }
 
+    /// Revokes a name, unless a revocation covers its certificate from `issued_ms` already.
+    pub(super) fn revoke_once(&self, name: &str, issued_ms: u64) -> Result<(), FileError> {
+        if self.revoked_until(name)?.is_some_and(|until_ms| issued_ms <= until_ms) {
+            return Editor::open(&self.authorities)?.compact();
+        }
+        self.write_revocation(name, SystemTime::now(), issued_ms)
+    }
+
+    /// What the file of authorities has now.
+    pub(super) fn listed(&self) -> Result<Arc<Authorities>, FileError> {
+        let text = files::read_authorities_text(&self.authorities)?;
+        let mut parsed = locked(&self.parsed);
+
+        let listed = match parsed.take() {
+            Some((before, listed)) if before == text => listed,
+            _ => Arc::new(files::parse_authorities(&self.authorities, &text)?),
+        };
+        *parsed = Some((text, Arc::clone(&listed)));
+        Ok(listed)
+    }
+
+    fn with_key(key: SigningKey, key_file: &Path, authorities: &Path) -> Authority {
+        let list = List::beside(key_file, AuthorityId::of(&key.public_key()));
+        Authority { key, authorities: authorities.to_owned(), list, parsed: Box::default() }
+    }
+
     fn revoke_beyond_clocks(&self, name: &str, latest_ms: Option<u64>) -> Result<(), FileError> {
         self.write_revocation(name, SystemTime::now(), latest_ms.unwrap_or(0).max(BEYOND_CLOCKS))
     }
@@ -260,25 +289,40 @@ impl Authority {
         let until = self.after_revocation(name, millis(time))?.max(least_ms);
         let revocation = Revocation::issue(&self.key, name, until)
             .map_err(|e| expected(file, format!("a revocation within its limits: {e}")))?;
-        files::append(file, &line(files::REVOCATION, revocation.bytes(), name))
+
+        let reserve = if name.starts_with(REVOKED_ISSUER) { Reserve::Use } else { Reserve::Keep };
+        Editor::open(file)?.add(&line(files::REVOCATION, revocation.bytes(), name), reserve)
     }
 
     /// The time of issue that a certificate gets at `now_ms`, so that no revocation covers it.
     fn after_revocation(&self, name: &str, now_ms: u64) -> Result<u64, FileError> {
-        Ok(match self.revoked()?.get(name) {
+        Ok(match self.revoked_until(name)? {
             None => now_ms,
-            Some(&until) if until < BEYOND_CLOCKS => now_ms.max(until + 1),
-            Some(&until) => (BEYOND_CLOCKS + now_ms).max(until + 1),
+            Some(until) if until < BEYOND_CLOCKS => now_ms.max(until + 1),
+            Some(until) => (BEYOND_CLOCKS + now_ms).max(until + 1),
         })
     }
 
-    /// The names that this authority has revoked, and until when.
-    fn revoked(&self) -> Result<BTreeMap<String, u64>, FileError> {
-        let (mut listed, id) =
-            (files::read_authorities(&self.authorities)?, AuthorityId::of(&self.key.public_key()));
-        listed.revocations.sort_by_key(|revocation| revocation.until_ms);
-        let own = listed.revocations.into_iter().filter(|it| it.authority == id);
-        Ok(own.map(|revocation| (revocation.name, revocation.until_ms)).collect())
+    /// A damaged line does not count, because no agent takes it.
+    fn revoked_until(&self, name: &str) -> Result<Option<u64>, FileError> {
+        let listed = self.listed()?;
+        let id = AuthorityId::of(&self.key.public_key());
+        let is_own =
+            |revocation: &&Revocation| revocation.authority == id && revocation.name == name;
+
+        let mut own = Vec::from_iter(listed.revocations.iter().filter(is_own));
+        own.sort_by_key(|revocation| revocation.until_ms);
+        let latest = own.into_iter().rfind(|revocation| listed.has_signed(revocation));
+        Ok(latest.map(|revocation| revocation.until_ms))
+    }
+}
+
+impl fmt::Debug for Authority {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Authority")
+            .field("authorities", &self.authorities)
+            .field("list", &self.list)
+            .finish_non_exhaustive()
     }
 }
 

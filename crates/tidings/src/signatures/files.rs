@@ -3,11 +3,11 @@
 //! | file | lines | who may read it |
 //! |---|---|---|
 //! | the key of an authority | `authority-key` | its owner |
-//! | the authorities | `authority`, `issuer`, `revocation` | everybody |
+//! | the authorities | `authority`, `issuer`, `revocation`, `version` | everybody |
 //! | the certificate of a node | `node-key`, `certificate`, and `issuer` if it has enrolled | its owner and group |
 //! | the key of an issuer | `issuer-key` | its owner and group |
 
-use std::fmt::Write as _;
+use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::Path;
@@ -19,6 +19,7 @@ use tidings_proto::trust::delegation::Delegation;
 use tidings_proto::trust::revocation::Revocation;
 use zeroize::Zeroizing;
 
+use super::growth::SizeLimit;
 use super::joined::{self, Joined};
 use super::{CertificateStatus, FileError, FileFault};
 use crate::transport::secure::appending::append_within;
@@ -32,6 +33,9 @@ pub(super) const NODE_KEY: &str = "node-key";
 pub(super) const CERTIFICATE: &str = "certificate";
 pub(super) const ISSUER: &str = "issuer";
 pub(super) const ISSUER_KEY: &str = "issuer-key";
+pub(super) const VERSION: &str = "version";
+/// With this version, a file of authorities may be larger than releases before 0.6 allow.
+pub(super) const LARGE: u8 = 2;
 
 /// What the file of a node has.
 pub(super) struct Holder {
@@ -53,9 +57,29 @@ pub(super) struct Authorities {
 
 impl Authorities {
     /// Those of an authority whose line was deleted may stay in the file.
-    pub(super) fn trusted_revocations(&self) -> Vec<Revocation> {
+    pub(super) fn take_trusted_revocations(&mut self) -> Vec<Revocation> {
         let trusted: Vec<AuthorityId> = self.keys.iter().map(AuthorityId::of).collect();
-        self.revocations.iter().filter(|it| trusted.contains(&it.authority)).cloned().collect()
+        self.revocations.retain(|revocation| trusted.contains(&revocation.authority));
+        std::mem::take(&mut self.revocations)
+    }
+
+    pub(super) fn has_signed(&self, revocation: &Revocation) -> bool {
+        let key = self.keys.iter().find(|key| AuthorityId::of(key) == revocation.authority);
+        key.is_some_and(|key| revocation.is_signed_by(key, curve::verify))
+    }
+
+    /// Tells for any number of certificates whether their authority has revoked them.
+    pub(super) fn is_revoked(&self) -> impl Fn(&NodeCertificate) -> bool {
+        let mut latest = HashMap::new();
+        for Revocation { authority, name, until_ms, .. } in &self.revocations {
+            let latest_ms = latest.entry((authority.0, name.as_str())).or_insert(0);
+            *latest_ms = u64::max(*latest_ms, *until_ms);
+        }
+
+        move |certificate| {
+            let until_ms = latest.get(&(certificate.authority.0, certificate.name()));
+            until_ms.is_some_and(|until_ms| certificate.grant.issued_ms <= *until_ms)
+        }
     }
 
     pub(super) fn trusted_delegations(&self) -> Vec<Delegation> {
@@ -69,6 +93,7 @@ impl Authorities {
             AUTHORITY => self.keys.push(bytes.try_into().ok()?),
             REVOCATION => self.revocations.push(Revocation::decode(bytes).ok()?),
             ISSUER => self.delegations.push(Delegation::decode(bytes).ok()?),
+            VERSION if bytes == [LARGE] => {}
             _ => return None,
         }
         Some(())
@@ -103,7 +128,7 @@ pub fn read_certificate(path: &Path) -> Result<CertificateStatus, FileError> {
 pub(super) fn read_holder(path: &Path) -> Result<Holder, FileError> {
     const EXPECTED: &str = "a certificate that `tidings authority issue NAME` makes";
     let (mut key, mut certificate, mut delegation) = (None, None, None);
-    read_lines(path, EXPECTED, true, |word, bytes| match word {
+    read_secret(path, EXPECTED, |word, bytes| match word {
         NODE_KEY => key.replace(read_seed(bytes)?).is_none().then_some(()),
         ISSUER => delegation.replace(Delegation::decode(bytes).ok()?).is_none().then_some(()),
         CERTIFICATE => {
@@ -125,53 +150,47 @@ pub(super) fn read_issuer_key(path: &Path) -> Result<SigningKey, FileError> {
 
 fn read_key(path: &Path, kind: &str, what: &'static str) -> Result<SigningKey, FileError> {
     let mut key = None;
-    read_lines(path, what, true, |word, bytes| {
+    read_secret(path, what, |word, bytes| {
         (word == kind && key.replace(read_seed(bytes)?).is_none()).then_some(())
     })?;
     signing_key(path, &*key.ok_or_else(|| expected(path, what))?)
 }
 
 pub(super) fn read_authorities(path: &Path) -> Result<Authorities, FileError> {
-    const EXPECTED: &str = "the file of authorities that `tidings authority init` makes";
-    let mut listed = Authorities::default();
-    let text = read_lines(path, EXPECTED, false, |word, bytes| listed.add_line(word, bytes));
-    let text = text.map_err(|error| match &error.fault {
-        FileFault::Unreadable { source, .. } if source.kind() == ErrorKind::FileTooLarge => {
-            full(path)
+    parse_authorities(path, &read_authorities_text(path)?)
+}
+
+pub(super) fn read_authorities_text(path: &Path) -> Result<Zeroizing<String>, FileError> {
+    match read_text(path, FILE_BYTES_MAX) {
+        Ok((text, _)) => Ok(text),
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => {
+            Err(SizeLimit::Present.reached(path))
         }
-        _ => error,
+        Err(source) => {
+            let fault = FileFault::Unreadable { source, expected: FILE_OF_AUTHORITIES };
+            Err(FileError { path: path.to_owned(), fault })
+        }
+    }
+}
+
+pub(super) fn parse_authorities(path: &Path, text: &str) -> Result<Authorities, FileError> {
+    let mut listed = Authorities::default();
+    parse_lines(text, &mut |word, bytes| listed.add_line(word, bytes)).map_err(|number| {
+        let fault = FileFault::Line { number, expected: FILE_OF_AUTHORITIES };
+        FileError { path: path.to_owned(), fault }
     })?;
-    listed.add_joined(&text);
+    listed.add_joined(text);
     if let Some(mode) = mode_with(path, 0o002) {
         let risk = "lets every user of this host add an authority";
         listed.warnings.push(format!("mode {mode:04o} {risk}: expected 0644"));
     }
-    listed.warnings.extend(size_warning(path));
     listed.keys.sort_unstable();
     listed.keys.dedup();
     match listed.keys.len() {
-        0 => Err(expected(path, EXPECTED)),
+        0 => Err(expected(path, FILE_OF_AUTHORITIES)),
         1..=AUTHORITIES_MAX => Ok(listed),
         _ => Err(expected(path, FEWER_AUTHORITIES)),
     }
-}
-
-/// For a file of authorities. Whoever reads a missing one reports that.
-pub(super) fn size_warning(path: &Path) -> Option<String> {
-    std::fs::metadata(path).is_ok_and(|file| file.len() > FORMER_BYTES_MAX).then(|| {
-        format!(
-            "it has more than {} MiB of the allowed {}, so copy it to no agent before 0.6, which \
-             gets revocations by gossip: change the authority to shrink it ({MANUAL})",
-            FORMER_BYTES_MAX >> 20,
-            FILE_BYTES_MAX >> 20
-        )
-    })
-}
-
-/// The error for a file of authorities that has reached its limit.
-pub(super) fn full(path: &Path) -> FileError {
-    let remedy = "move the oldest revocations to another file, and try again";
-    expected(path, format!("at most {} MiB: {remedy} ({MANUAL})", FILE_BYTES_MAX >> 20))
 }
 
 pub(super) fn signing_key(path: &Path, seed: &[u8; 32]) -> Result<SigningKey, FileError> {
@@ -191,20 +210,19 @@ fn read_seed(bytes: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
 }
 
 /// Gives the word and the bytes of each line to `take`, which returns `None` to refuse it.
-fn read_lines(
+fn read_secret(
     path: &Path,
     expected: &'static str,
-    is_secret: bool,
     mut take: impl FnMut(&str, &[u8]) -> Option<()>,
-) -> Result<Zeroizing<String>, FileError> {
+) -> Result<(), FileError> {
     let error = |fault| FileError { path: path.to_owned(), fault };
     let (text, _) = read_text(path, FILE_BYTES_MAX)
         .map_err(|source| error(FileFault::Unreadable { source, expected }))?;
     parse_lines(&text, &mut take).map_err(|number| error(FileFault::Line { number, expected }))?;
     // Only its owner may write a secret, and only its group may read it too.
-    match mode_with(path, 0o027).filter(|_| is_secret) {
+    match mode_with(path, 0o027) {
         Some(mode) => Err(error(FileFault::Mode { mode })),
-        None => Ok(text),
+        None => Ok(()),
     }
 }
 
@@ -216,7 +234,9 @@ pub(crate) fn parse_lines(
     for (number, line) in lines(text) {
         let mut words = line.split_whitespace();
         let Some(word) = words.next().filter(|word| !word.starts_with('#')) else { continue };
-        let bytes = words.next().and_then(from_hex).ok_or(number)?;
+        // People type the version, and may leave out its zero.
+        let digits = words.next().map(|digits| if digits == "2" { "02" } else { digits });
+        let bytes = digits.and_then(from_hex).ok_or(number)?;
         take(&word.to_ascii_lowercase(), &bytes).ok_or(number)?;
     }
     Ok(())
@@ -273,29 +293,13 @@ pub(super) fn line(word: &str, bytes: &[u8], note: &str) -> Zeroizing<String> {
         Zeroizing::new(String::with_capacity(word.len() + 2 * bytes.len() + note.len() + 8));
     line.push_str(word);
     line.push(' ');
-    bytes.iter().for_each(|byte| write!(line, "{byte:02x}").expect("a string takes all"));
+    for byte in bytes {
+        line.push(char::from(DIGITS[usize::from(byte >> 4)]));
+        line.push(char::from(DIGITS[usize::from(byte & 15)]));
+    }
     line.extend("  ".chars().chain(note.chars()).filter(|c| !c.is_control() && !note.is_empty()));
     line.push('\n');
     line
-}
-
-/// Adds a line to the file of authorities, in the encoding that the file has.
-pub(super) fn append(path: &Path, line: &str) -> Result<(), FileError> {
-    append_encoded(path, line).map_err(|error| match error.kind() {
-        ErrorKind::FileTooLarge => full(path),
-        _ => unwritable(path)(error),
-    })
-}
-
-fn append_encoded(path: &Path, line: &str) -> io::Result<()> {
-    let (before, encoding) = match path.try_exists()? {
-        true => read_text(path, FILE_BYTES_MAX)?,
-        false => (Zeroizing::default(), Encoding::Utf8),
-    };
-    let start = if before.is_empty() || before.ends_with(['\n', '\r']) { "" } else { "\n" };
-    let file = File::options().create(true).read(true).append(true).open(path)?;
-    append_within(file, &encoding.encode(&format!("{start}{line}")), FILE_BYTES_MAX)?;
-    sync_name(path)
 }
 
 /// Adds lines to a file that only this program writes, and that may be too long to read each time.
@@ -320,8 +324,7 @@ pub(super) fn create_secret(path: &Path, parts: &[&str]) -> io::Result<()> {
 
 pub(super) const AUTHORITIES_MAX: usize = 8;
 pub(super) const FEWER_AUTHORITIES: &str = "at most 8 authorities: delete the lines of old ones";
-/// Enough for 300,000 revocations. A larger file is neither read nor written.
+/// Enough for 200,000 revocations of names of 50 bytes. A larger file is neither read nor written.
 pub(super) const FILE_BYTES_MAX: u64 = 64 << 20;
-/// Releases before 0.6 refuse a larger file, so it gives a warning.
-const FORMER_BYTES_MAX: u64 = 8 << 20;
-const MANUAL: &str = "docs/reference/files.md";
+const FILE_OF_AUTHORITIES: &str = "the file of authorities that `tidings authority init` makes";
+const DIGITS: &[u8; 16] = b"0123456789abcdef";

@@ -2,7 +2,8 @@
 
 use tidings_proto::trust::Signatures;
 use tidings_proto::trust::certificate::NodeCertificate;
-use tidings_proto::trust::revocation::Revocation;
+use tidings_proto::trust::delegation::REVOKED_ISSUER;
+use tidings_proto::trust::verifier::Verifier;
 use tidings_proto::{Config, View};
 
 use super::{Signing, SigningError, files};
@@ -11,10 +12,27 @@ use super::{Signing, SigningError, files};
 impl Signing {
     /// Whether a node of this name could start now, as far as that shows without its data directory.
     pub fn check_for(&self, name: &str, config: &Config, wall_ms: u64) -> Result<(), SigningError> {
+        self.check_restart(name, config, wall_ms, None)
+    }
+
+    /// The same, without checking the signatures of the revocations that a running node knows.
+    pub fn check_restart(
+        &self,
+        name: &str,
+        config: &Config,
+        wall_ms: u64,
+        known: Option<&Verifier>,
+    ) -> Result<(), SigningError> {
         if self.mode == Signatures::Off {
             return Ok(());
         }
-        tidings_proto::Node::check_trust(&self.read([0; 32])?, name, config, wall_ms)
+
+        let mut trust = self.read([0; 32])?;
+        trust.revocations.retain(|listed| {
+            let known = known.and_then(|known| known.revocation(listed.authority, &listed.name));
+            known != Some(listed) || listed.name == name || listed.name.starts_with(REVOKED_ISSUER)
+        });
+        tidings_proto::Node::check_trust(&trust, name, config, wall_ms)
             .map_err(|refused| self.refused(refused))
     }
 
@@ -26,17 +44,15 @@ impl Signing {
 }
 
 pub(crate) fn missed_by_revocations(view: &View<'_>) -> Vec<String> {
-    let is_missed = |revocation: &&Revocation| {
-        let member = view.member(&revocation.name).filter(|it| view.is_live(it.id));
-        let proof = member.and_then(|it| view.facts(it.id)?.proof.clone());
-        proof.is_some_and(|proof| {
-            let NodeCertificate { authority, grant, .. } = &*proof.certificate;
-            // The first one after a revocation can have the next millisecond.
-            *authority == revocation.authority
-                && grant.issued_ms > revocation.until_ms + 1
-                && grant.begins_ms() > view.now().wall_ms
-        })
-    };
-    let revocations = view.verifier().into_iter().flat_map(|it| it.revocations());
-    revocations.filter(is_missed).map(|it| it.name.clone()).collect()
+    let live = view.members().filter(|member| view.is_live(member.id));
+    let missed = live.filter_map(|member| {
+        let facts = view.facts(member.id)?;
+        let NodeCertificate { authority, grant, .. } = &*facts.proof.as_ref()?.certificate;
+        let revocation = view.verifier()?.revocation(*authority, &member.name)?;
+
+        // The first one after a revocation can have the next millisecond.
+        let is_later = grant.issued_ms > revocation.until_ms + 1;
+        (is_later && grant.begins_ms() > view.now().wall_ms).then_some(member.name)
+    });
+    missed.collect()
 }

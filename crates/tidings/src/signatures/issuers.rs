@@ -4,7 +4,7 @@
 //! host cannot take such a name, even after the cluster has forgotten its holder.
 
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tidings_proto::trust::Signer;
 use tidings_proto::trust::delegation::{
@@ -12,9 +12,9 @@ use tidings_proto::trust::delegation::{
 };
 
 use super::authority::random_seed;
+use super::editing::{Editor, Reserve};
 use super::files::{self, expected, line, unwritable};
 use super::{Authority, FileError, Terms};
-use crate::transport::secure::curve;
 
 /// What an issuer may sign. By default its certificates last for seven days, and have no service.
 /// They never have a role.
@@ -163,7 +163,7 @@ impl Authority {
         files::create_secret(key_file, &[&head, &line(files::ISSUER_KEY, &*seed, "")])
             .map_err(unwritable(key_file))?;
         let listed = line(files::ISSUER, delegation.bytes(), name);
-        let append = |()| files::append(file, &listed);
+        let append = |()| Editor::open(file)?.add(&listed, Reserve::Use);
         if let Err(error) = self.list.add(&listed).and_then(append) {
             std::fs::remove_file(key_file).map_err(unwritable(key_file))?;
             return Err(error);
@@ -174,7 +174,7 @@ impl Authority {
     /// The issuers of all authorities in the file. This includes its own whose line was deleted
     /// there, because members still know them.
     pub fn issuers(&self) -> Result<Vec<IssuerStatus>, FileError> {
-        let listed = files::read_authorities(&self.authorities)?;
+        let listed = self.listed()?;
         let mut all = listed.trusted_delegations();
         all.extend(self.list.read()?.delegations);
         all.sort_by(|a, b| (&a.scope.issuer, a.bytes()).cmp(&(&b.scope.issuer, b.bytes())));
@@ -183,7 +183,7 @@ impl Authority {
             listed.revocations.iter().any(|it| {
                 it.authority == issuer.authority
                     && it.name == issuer.revoked_as
-                    && listed.keys.iter().any(|key| it.is_signed_by(key, curve::verify))
+                    && listed.has_signed(it)
             })
         };
         Ok(all.iter().map(|it| IssuerStatus::of(it, is_revoked(it))).collect())
@@ -195,7 +195,7 @@ impl Authority {
             let what = format!("the name of an issuer of this authority, not {name:?}");
             return Err(expected(&self.authorities, what));
         }
-        self.revoke_until(&format!("{REVOKED_ISSUER}{name}"), SystemTime::now())
+        self.revoke_once(&format!("{REVOKED_ISSUER}{name}"), 0)
     }
 
     /// Fails if an issuer could give this name to another host.

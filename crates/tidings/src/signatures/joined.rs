@@ -21,6 +21,10 @@ pub(super) fn records(text: &str) -> Vec<(usize, Joined)> {
     for (number, line) in lines(text) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let is_comment = words.first().is_some_and(|word| word.starts_with('#'));
+        if !is_comment && words.len() < 4 {
+            continue;
+        }
+
         let mut at = 0;
         while let Some(&[word, digits]) = words.get(at..at + 2) {
             let is_first = at == 0 && !is_comment;

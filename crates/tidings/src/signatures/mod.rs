@@ -26,10 +26,13 @@
 
 mod authority;
 mod documents;
+mod editing;
 #[doc(hidden)]
 pub mod enrolment;
 mod files;
 mod for_agent;
+#[doc(hidden)]
+pub mod growth;
 mod issued;
 mod issuers;
 mod joined;
@@ -60,6 +63,7 @@ pub use self::authority::{Authority, Issued, Terms};
 pub use self::files::read_certificate;
 pub(crate) use self::for_agent::missed_by_revocations;
 pub use self::issuers::{IssuerStatus, IssuerTerms};
+pub(crate) use self::status::revoked_names;
 pub use self::status::{CertificateStatus, Published, SignatureStatus};
 use crate::driver::DriverRequest;
 use crate::driver::signing::SigningRequest;
@@ -112,7 +116,7 @@ impl Signing {
             signer: Arc::new(key),
             certificate: Arc::new(certificate),
             exchange,
-            revocations: listed.trusted_revocations(),
+            revocations: listed.take_trusted_revocations(),
             delegations: listed.trusted_delegations(),
             authorities: listed.keys,
             protected: self.protected.clone(),

@@ -8,6 +8,7 @@ use tidings_proto::node::EntryView;
 use tidings_proto::trust::Signatures;
 use tidings_proto::trust::certificate::{NodeCertificate, Role, lists_service};
 use tidings_proto::trust::delegation::REVOKED_ISSUER;
+use tidings_proto::trust::verifier::Verifier;
 
 use super::{Document, IssuerStatus, Refused, documents};
 
@@ -79,6 +80,7 @@ pub struct Published {
 }
 
 impl SignatureStatus {
+    /// It leaves `revoked` empty, because that can take too long for the node's loop.
     pub(crate) fn of(view: &View<'_>, wall_ms: u64) -> SignatureStatus {
         let (Some(trust), Some(verifier)) = (view.trust(), view.verifier()) else {
             return SignatureStatus::default();
@@ -106,14 +108,13 @@ impl SignatureStatus {
             });
             (name.clone(), version)
         };
-        let revoked = verifier.revocations().map(|revocation| revocation.name.clone());
         let issuers =
             verifier.delegations().map(|it| IssuerStatus::of(it, verifier.issuer(it.id).is_err()));
         SignatureStatus {
             mode: mode(trust.requires),
             certificate: Some(CertificateStatus::of(&trust.certificate)),
             authorities: verifier.authorities().map(|id| id.to_string()).collect(),
-            revoked: revoked.filter(|name| !name.starts_with(REVOKED_ISSUER)).collect(),
+            revoked: Vec::new(),
             issuers: issuers.collect(),
             refused,
             lacking_roles: super::offers::lacking_roles(view),
@@ -144,6 +145,11 @@ impl CertificateStatus {
             services: grant.services.clone(),
         }
     }
+}
+
+pub(crate) fn revoked_names(verifier: &Verifier) -> Vec<String> {
+    let names = verifier.revocations().map(|revocation| &revocation.name);
+    names.filter(|name| !name.starts_with(REVOKED_ISSUER)).cloned().collect()
 }
 
 pub(super) fn has_unsigned_externals(view: &View<'_>) -> bool {

@@ -1,13 +1,15 @@
 //! What the commands need while one authority follows another, also if the old key is lost. This exists
 //! for the agent, so any release may change it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use tidings_proto::trust::Signer;
 use tidings_proto::trust::certificate::{AuthorityId, NodeCertificate};
 
+use super::editing::Editor;
 use super::files::{self, Authorities, line, unwritable};
+use super::growth::SizeLimit;
 use super::issued::List;
 use super::{Authority, CertificateStatus, FileError};
 
@@ -18,6 +20,8 @@ pub struct Latest {
     pub certificate: CertificateStatus,
     /// Whether its authority has revoked it.
     pub is_revoked: bool,
+    /// Whether the file lacks its authority, and so may lack its revocation too.
+    pub is_retired: bool,
 }
 
 /// Searches the lists in a folder of keys, and these files of nodes, which need not exist.
@@ -39,9 +43,12 @@ pub fn latest_certificates(
     }
 
     found.sort_by_key(|certificate| certificate.grant.issued_ms);
+    let is_revoked = listed.is_revoked();
+    let trusted = Vec::from_iter(listed.keys.iter().map(AuthorityId::of));
     let latest = |certificate: &NodeCertificate| Latest {
         certificate: CertificateStatus::of(certificate),
-        is_revoked: is_revoked(&listed, certificate),
+        is_revoked: is_revoked(certificate),
+        is_retired: !trusted.contains(&certificate.authority),
     };
     Ok(found
         .iter()
@@ -49,39 +56,29 @@ pub fn latest_certificates(
         .collect())
 }
 
-/// What to tell the operator about a file of authorities that has grown large.
-pub fn size_warning(authorities: &Path) -> Option<String> {
-    files::size_warning(authorities).map(|why| format!("{}: {why}", authorities.display()))
+/// Drops the lines of a file of authorities that have no effect. Fails if it stays beyond its limit.
+pub fn compact(authorities: &Path) -> Result<(), FileError> {
+    Editor::open(authorities)?.compact()
 }
 
-/// Removes all other authorities from the file, and their revocations, which then cover nothing
-/// valid. Those of the `remembered` names stay, and show who was shut out.
-pub fn trust_only(authority: &Authority, remembered: &BTreeSet<&str>) -> Result<(), FileError> {
+/// Removes all other authorities from the file, with their issuers and revocations.
+pub fn trust_only(authority: &Authority) -> Result<(), FileError> {
     let path = &authority.authorities;
-    let Authorities { revocations, delegations, .. } = files::read_authorities(path)?;
-    let key = authority.key.public_key();
+    let editor = Editor::open(path)?;
+    let Authorities { revocations, delegations, .. } =
+        files::parse_authorities(path, &editor.text)?;
 
-    let mut text = line(files::AUTHORITY, &key, &authority.id()).to_string();
-    for issuer in delegations.iter().filter(|issuer| issuer.authority == AuthorityId::of(&key)) {
+    let mut text = line(files::AUTHORITY, &authority.key.public_key(), &authority.id()).to_string();
+    if SizeLimit::of_text(&editor.text) == SizeLimit::Present {
+        text += &line(files::VERSION, &[files::LARGE], "");
+    }
+
+    let id = AuthorityId::of(&authority.key.public_key());
+    for issuer in delegations.iter().filter(|issuer| issuer.authority == id) {
         text += &line(files::ISSUER, issuer.bytes(), &issuer.scope.issuer);
     }
-    for revocation in revocations {
-        if revocation.authority == AuthorityId::of(&key) || remembered.contains(&*revocation.name) {
-            text += &line(files::REVOCATION, revocation.bytes(), &revocation.name);
-        }
+    for revocation in revocations.iter().filter(|revocation| revocation.authority == id) {
+        text += &line(files::REVOCATION, revocation.bytes(), &revocation.name);
     }
-    if text.len() as u64 > files::FILE_BYTES_MAX {
-        return Err(files::full(path));
-    }
-
-    let file = tidings_files::Replacement::begin_public(path).map_err(unwritable(path))?;
-    file.finish_with(text.as_bytes()).map_err(unwritable(path))
-}
-
-fn is_revoked(listed: &Authorities, certificate: &NodeCertificate) -> bool {
-    listed.revocations.iter().any(|revocation| {
-        revocation.authority == certificate.authority
-            && revocation.name == certificate.name()
-            && certificate.grant.issued_ms <= revocation.until_ms
-    })
+    editor.replace(&text)
 }

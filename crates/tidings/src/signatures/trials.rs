@@ -69,7 +69,8 @@ pub(super) fn certificate() -> NodeCertificate {
 fn application() -> String {
     let (cluster, name, key) = ("c".to_owned(), "a".to_owned(), authority().public_key());
     let certificate = certificate().bytes().to_vec();
-    Application { cluster, name, key, wall_ms: 8, certificate }.text(&authority())
+    Application { cluster, name, key, wall_ms: 8, certificate, has_authorities: false }
+        .text(&authority())
 }
 
 fn issuer() -> String {

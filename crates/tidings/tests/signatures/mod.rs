@@ -9,6 +9,7 @@ pub(crate) mod fixture;
 mod issuers;
 mod publishers;
 mod pubsub;
+mod revocations;
 mod roles;
 mod state;
 mod transport;

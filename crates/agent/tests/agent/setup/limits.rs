@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 
-use super::Desk;
+use super::{Desk, files};
 use crate::support::{Agent, one_line_failure, tidings};
 
 const LIST: &str = "x/authority/authorities.txt";
@@ -20,13 +20,25 @@ impl Desk {
 }
 
 #[test]
-fn a_revocation_beyond_8_mib_is_written_with_a_warning_and_is_read() {
+fn the_file_of_authorities_warns_early_and_outgrows_older_agents_only_with_its_version() {
     let desk = Desk::with_cluster();
-    desk.fill(LIST, 8 << 20);
-    let printed = desk.run(&format!("authority revoke web --force {FILES}"));
-    assert!(printed.contains("no agent before 0.6"), "{printed}");
+    let revoke = format!("authority revoke web --force {FILES}");
+    desk.fill(LIST, 4 << 20);
+    let printed = desk.run(&format!("authority revoke gone --force {FILES}"));
+    assert!(printed.contains("50 % of the 8 MiB") && printed.contains("wiped"), "{printed}");
 
-    assert!(desk.run(&format!("authority list {FILES}")).contains("revoked"));
+    desk.fill(LIST, (8 << 20) - 1000);
+    desk.refuses(&revoke, 2, "add the line `version 02`");
+    desk.run(&format!("authority init --key next.key --authorities {LIST}"));
+
+    desk.fill(LIST, (8 << 20) + 1);
+    let error = one_line_failure(&desk.attempt("setup renew x"), 1);
+    assert!(error.contains("agents before 0.6"), "{error}");
+    assert!(desk.read("x/hosts/a/authorities.txt").len() < 1000);
+
+    desk.edit(LIST, |text| format!("{text}Version 2\n"));
+    assert!(!desk.run(&revoke).contains("warning"));
+    assert!(desk.read(LIST).ends_with(" web\n"));
 
     desk.resize(LIST, (64 << 20) + 1);
     let error = one_line_failure(&desk.attempt("setup remove x c"), 1);
@@ -39,9 +51,28 @@ fn a_new_authority_ends_the_old_revocations_and_lets_no_revoked_host_in() {
     desk.run("setup remove x c");
     desk.run(&format!("authority revoke web {FILES}"));
 
+    desk.edit(LIST, |text| format!("{text}version 02\n"));
+
     desk.rotate("authority", 3);
-    assert_eq!(desk.read(LIST).matches("revocation ").count(), 1);
+    let copy = desk.read("x/hosts/a/authorities.txt");
+    assert_eq!(Vec::from_iter(copy.lines().skip(1)), ["version 02"]);
+    assert!(desk.run("setup renew x").contains("web is revoked"));
     desk.refuses("setup renew x web", 1, "web is revoked");
+}
+
+#[test]
+fn a_wiped_host_leaves_no_key_and_is_revoked_only_as_an_administrator() {
+    let desk = Desk::with_cluster();
+    let before = desk.read(LIST);
+    assert!(!desk.run("setup remove x web --wiped").contains("rotate"));
+    assert_eq!(desk.read(LIST), before);
+
+    let left = files(&desk.path("x/removed"));
+    assert!(left.keys().any(|path| path.ends_with("agent.toml")));
+    assert!(left.values().all(|text| !text.contains("node-key")));
+
+    assert!(desk.run("setup remove x c --wiped").contains("c is revoked all the same"));
+    assert!(desk.read(LIST).ends_with(" c\n"));
 }
 
 #[test]

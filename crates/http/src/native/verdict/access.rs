@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidings::acl::{AclReplica, TAG, announced};
 use tidings::errors::Stopped;
+use tidings::signatures::growth::{Fullness, SizeLimit, listed_bytes};
 use tidings_server::acl::KEYSPACE;
 use tidings_server::config::stance::Stance;
 use tidings_server::os;
@@ -38,6 +39,7 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
         lacks_acl: acl.is_some_and(|it| !it.has_copy) && app.about.started.elapsed() > FIRST_SYNC,
         acl_unreadable: acl.map_or(0, |it| it.unreadable),
         acl_duplicates: acl.map_or(0, |it| it.duplicates),
+        revocations: revocations(app).await?,
         renewal_fault: app.enrolment.trouble(),
         issuer_obstacle: app.enrolment.obstacle(&app.node).await,
         audit_fault: app.audit.health().and_then(|it| it.fault),
@@ -71,6 +73,16 @@ pub(crate) async fn announce_ignored_acls(app: Arc<App>) -> Result<(), Stopped> 
     let failed = |error| tracing::warn!("cannot announce that this agent applies no ACLs: {error}");
     app.node.announce(TAG, Stance::Unset.to_string(), failed).await.unwrap_or_else(failed);
     Ok(())
+}
+
+async fn revocations(app: &App) -> Result<Fullness, Stopped> {
+    if !app.about.signs {
+        return Ok(Fullness::default());
+    }
+
+    let verifier = app.node.query(|view, _| view.verifier().cloned()).await?;
+    let limit = SizeLimit::of_protocol(app.node.members().protocol());
+    Ok(Fullness { bytes: verifier.as_deref().map_or(0, listed_bytes), limit })
 }
 
 fn is_unset(app: &App) -> bool {

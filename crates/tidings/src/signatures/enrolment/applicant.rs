@@ -83,7 +83,8 @@ impl Applicant {
         let certificate =
             self.held.as_ref().map_or_else(Vec::new, |it| it.certificate.bytes().to_vec());
         let (cluster, name, key) = (self.cluster.clone(), self.name.clone(), self.key.public_key());
-        Application { cluster, name, key, wall_ms, certificate }.text(&*self.key)
+        let has_authorities = !self.authorities.is_empty();
+        Application { cluster, name, key, wall_ms, certificate, has_authorities }.text(&*self.key)
     }
 
     /// Takes the certificate of an answer if it is valid, and keeps the earlier one otherwise.

@@ -12,10 +12,11 @@ use tidings_proto::trust::verifier::Verifier;
 use tidings_proto::trust::{Flaw, PublicKey, Signer};
 
 use super::Running;
-use super::messages::{Answer, Application};
+use super::messages::{Answer, Application, most_urgent};
 use crate::errors::Stopped;
 use crate::signatures::FileError;
 use crate::signatures::files::{self, Authorities};
+use crate::signatures::growth::{aside_if_large, listed_bytes};
 use crate::transport::secure::curve::SigningKey;
 
 /// The key of an issuer, and what its node knows at this moment.
@@ -122,13 +123,21 @@ impl<'a> Issuer<'a> {
         let certificate = NodeCertificate::issue(&self.key, key, grant).map_err(|error| {
             Denial::Forbidden(format!("{error}: expected a token with fewer rules for services"))
         })?;
-        let listed = Authorities {
+        let mut listed = Authorities {
             keys: self.authorities.clone(),
             delegations: self.verifier.delegations().cloned().collect(),
-            revocations: self.verifier.revocations().cloned().collect(),
-            warnings: Vec::new(),
+            ..Authorities::default()
         };
-        Ok(Answer { certificate, listed }.text())
+        if asked.has_authorities {
+            return Ok(Answer { certificate, listed }.text());
+        }
+
+        let verifier = Arc::clone(&self.verifier);
+        let answer = move || {
+            listed.revocations = most_urgent(verifier.revocations());
+            Answer { certificate, listed }.text()
+        };
+        Ok(aside_if_large(listed_bytes(&self.verifier), answer).await)
     }
 
     fn check_application(&self, asked: &Application, now_ms: u64) -> Result<(), Denial> {

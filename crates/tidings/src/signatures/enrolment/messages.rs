@@ -7,10 +7,12 @@ use tidings_proto::trust::certificate::{
     CERTIFICATE_BYTES_MAX, NodeCertificate, read_time, split_signed,
 };
 use tidings_proto::trust::delegation::REVOKED_ISSUER;
+use tidings_proto::trust::revocation::Revocation;
 use tidings_proto::trust::{PublicKey, Signer, message};
 use tidings_proto::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_varint};
 
 use crate::signatures::files::{self, Authorities, line};
+use crate::signatures::growth::LINE_BYTES;
 use crate::transport::secure::curve;
 
 /// A host asks for a certificate for the key with which it has signed this. Whoever repeats the
@@ -23,6 +25,8 @@ pub struct Application {
     pub(crate) wall_ms: u64,
     /// Empty if the host has none yet.
     pub(crate) certificate: Vec<u8>,
+    /// Such a host ignores the revocations in an answer. Releases before 0.6 do not tell.
+    pub(crate) has_authorities: bool,
 }
 
 /// The new certificate, and all that the issuer knows from authorities.
@@ -59,6 +63,7 @@ impl Application {
         put_bytes(&mut out, self.cluster.as_bytes());
         put_bytes(&mut out, self.name.as_bytes());
         put_bytes(&mut out, &self.certificate);
+        out.extend(self.has_authorities.then_some(HAS_AUTHORITIES));
         let signature = signer.sign(&message(PURPOSE, &[&out]));
         line(PURPOSE, &[&out[..], &signature].concat(), "").to_string()
     }
@@ -75,6 +80,7 @@ impl Application {
             cluster: r.text(Application::BYTES_MAX, "cluster")?.to_owned(),
             name: r.text(NAME_BYTES_MAX, "name")?.to_owned(),
             certificate: r.bytes(CERTIFICATE_BYTES_MAX, "certificate")?.to_vec(),
+            has_authorities: !r.is_empty() && r.u8("flags")? & HAS_AUTHORITIES != 0,
         };
         let is_signed = curve::verify(&read.key, &message(PURPOSE, &[body]), signature);
         if is_signed { Ok(read) } else { Err(DecodeError::Invalid("signature")) }
@@ -108,11 +114,7 @@ impl Answer {
         let issuers = delegations.iter().map(|it| line(files::ISSUER, it.bytes(), ""));
         let mut text: String = keys.chain(issuers).map(|line| line.to_string()).collect();
 
-        let mut revocations = Vec::from_iter(revocations);
-        revocations.sort_by_key(|revocation| {
-            Reverse((revocation.name.starts_with(REVOKED_ISSUER), revocation.until_ms))
-        });
-        for revocation in revocations {
+        for revocation in most_urgent(revocations.iter()) {
             let line = line(files::REVOCATION, revocation.bytes(), "");
             if text.len() + line.len() > LISTED_BYTES_MAX {
                 break;
@@ -123,7 +125,19 @@ impl Answer {
     }
 }
 
+/// No more than an answer could hold: first those of issuers, and then the latest.
+pub(super) fn most_urgent<'a>(
+    revocations: impl Iterator<Item = &'a Revocation>,
+) -> Vec<Revocation> {
+    let mut sorted = Vec::from_iter(revocations);
+    sorted.sort_by_cached_key(|revocation| {
+        Reverse((revocation.name.starts_with(REVOKED_ISSUER), revocation.until_ms))
+    });
+    sorted.into_iter().take(LISTED_BYTES_MAX / LINE_BYTES).cloned().collect()
+}
+
 /// A host refuses an answer of more than 8 MiB, of which the certificate takes a little.
 const LISTED_BYTES_MAX: usize = (8 << 20) - 4 * CERTIFICATE_BYTES_MAX;
 const VERSION: u8 = 1;
+const HAS_AUTHORITIES: u8 = 1;
 const PURPOSE: &str = "application";

@@ -5,9 +5,14 @@ use std::io::{self, ErrorKind, Write};
 
 /// Durably adds all of the bytes or none to a file that is open for appending. The error is of the
 /// kind `FileTooLarge` if they do not fit.
-pub(crate) fn append_within(mut file: File, bytes: &[u8], bytes_max: u64) -> io::Result<()> {
+pub(crate) fn append_within(file: File, bytes: &[u8], bytes_max: u64) -> io::Result<()> {
     // Without the lock, two commands could pass the limit together, or cut off each other's line.
     file.lock()?;
+    append_locked(&file, bytes, bytes_max)
+}
+
+/// The same for a caller that holds the lock.
+pub(crate) fn append_locked(mut file: &File, bytes: &[u8], bytes_max: u64) -> io::Result<()> {
     let before = file.metadata()?.len();
     if before + bytes.len() as u64 > bytes_max {
         return Err(ErrorKind::FileTooLarge.into());

@@ -22,6 +22,14 @@ impl Encoding {
     /// The text without byte order marks, with `\n` at the ends of lines. Invalid bytes become `?`,
     /// which is harmless in a note and refused in a key.
     pub(crate) fn decode(self, bytes: &[u8]) -> Zeroizing<String> {
+        // A file of authorities can have many megabytes, which seldom need a change.
+        if let (Encoding::Utf8, Ok(text)) = (self, str::from_utf8(bytes))
+            && !text.contains('\r')
+            && !text.contains('\u{feff}')
+        {
+            return Zeroizing::new(text.to_owned());
+        }
+
         let (mut text, mut last) = (Zeroizing::new(String::with_capacity(2 * bytes.len())), ' ');
         let mut push = |c: char| match (std::mem::replace(&mut last, c), c) {
             (_, '\u{feff}') | ('\r', '\n') => {}
@@ -48,7 +56,7 @@ impl Encoding {
     pub(crate) fn encode(self, text: &str) -> Zeroizing<Vec<u8>> {
         let mut bytes = Zeroizing::new(Vec::with_capacity(2 * text.len()));
         match self {
-            Encoding::Utf8 => bytes.extend(text.bytes()),
+            Encoding::Utf8 => bytes.extend_from_slice(text.as_bytes()),
             Encoding::Utf16Le => bytes.extend(text.encode_utf16().flat_map(u16::to_le_bytes)),
             Encoding::Utf16Be => bytes.extend(text.encode_utf16().flat_map(u16::to_be_bytes)),
         }
