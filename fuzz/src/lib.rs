@@ -23,7 +23,7 @@ const fn target(name: &'static str, run: fn(&[u8]), samples: fn() -> Vec<Vec<u8>
     Target { name, run, samples }
 }
 
-pub const TARGETS: [Target; 31] = [
+pub const TARGETS: [Target; 33] = [
     target("packet", decoders::packet, samples::packets),
     target("frames", decoders::frames, samples::frames),
     target("facts", decoders::facts, samples::facts),
@@ -54,6 +54,8 @@ pub const TARGETS: [Target; 31] = [
     target("signed_facts", signed::facts, signed::signed_facts),
     target("signed_root", signed::root, signed::roots),
     target("content", signed::content, signed::contents),
+    target("signed_change", signed::change, signed::changes),
+    target("signed_comparison", signed::comparison, signed::comparisons),
     target("node", machine::node, samples::nodes),
 ];
 

@@ -3,24 +3,32 @@
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use tidings_proto::base::clocks::Hlc;
 use tidings_proto::base::policy::{EXTERNALS, SERVICES};
+use tidings_proto::base::time::{Now, Time};
 use tidings_proto::membership::facts::Facts;
-use tidings_proto::signed::content::{Blob, Content, Items, SignedItem, changed_keys};
+use tidings_proto::signed::change::SignedChange;
+use tidings_proto::signed::comparison::{PAGE_ITEMS_MAX, SignedComparison, answer_spans};
+use tidings_proto::signed::content::{Blob, Content, SignedItem};
+use tidings_proto::signed::fingerprint::PeerSums;
+use tidings_proto::signed::inventory::{Extent, Inventory, Statement};
 use tidings_proto::signed::root::SignedRoot;
-use tidings_proto::trust::certificate::{Grant, NodeCertificate, Role};
+use tidings_proto::trust::certificate::{AuthorityId, Grant, NodeCertificate, Role};
 use tidings_proto::trust::pretend::{PretendKey, verify};
 use tidings_proto::trust::revocation::Revocation;
 use tidings_proto::trust::verifier::Verifier;
 use tidings_proto::trust::{Signer, Trust, bound_id};
 use tidings_proto::wire::codec::{Reader, put_bytes};
+use tidings_proto::wire::frame::{Frames, kind};
 
 use super::decoders::CLUSTER;
 use super::machine::{addr, id};
 
 type Samples = Vec<Vec<u8>>;
 
+const AUTHORITY_ID: AuthorityId = AuthorityId([1; 8]);
 const NOW_MS: u64 = 1_700_000_000_000;
 /// The most keys and bytes in a document here, so low that inputs can exceed them.
 const LIMITS: (usize, usize) = (8, 1024);
@@ -158,14 +166,103 @@ pub fn content(data: &[u8]) {
     let blobs: Vec<Blob> = std::iter::from_fn(read).take(16).collect();
     let branch = Vec::from_iter([1].into_iter().chain(blobs.iter().flat_map(|blob| blob.hash)));
     for top in blobs.first().cloned().into_iter().chain([Blob::new(&branch)]) {
-        let find = |hash: &_| Some(blobs.iter().find(|blob| blob.hash == *hash)?.bytes.clone());
-        let Ok(read) = Content::assemble(top, find, LIMITS) else { continue };
-        assert!(read.items.len() <= LIMITS.0);
+        let known = blobs.iter().map(|blob| (blob.hash, blob.bytes.clone())).collect();
+        let Ok(read) = Content::assemble(top, Content::empty(), &known, LIMITS) else { continue };
+        assert!(read.key_count() <= LIMITS.0);
         assert!(read.top.children().is_empty() || read.bytes() <= LIMITS.1);
-        assert_eq!(changed_keys(&Items::new(), &read.items).len(), read.items.len());
-        let built = Content::new(read.items.clone());
-        let find = |hash: &_| built.blobs.get(hash).cloned();
-        let again = Content::assemble(built.top.clone(), find, (LIMITS.0, usize::MAX));
-        assert!(changed_keys(&read.items, &again.expect("accepted items").items).is_empty());
+
+        let edits = read.edits_since(Content::empty());
+        assert_eq!(edits.len(), read.key_count());
+        assert!(read_back(&Content::empty().edited(&edits)).edits_since(&read).is_empty());
+        assert!(read.edited(&edits).iter().eq(read.iter()));
+    }
+}
+
+fn read_back(content: &Content) -> Content {
+    let blobs = content.blobs().map(|blob| (blob.hash, blob.bytes.clone())).collect();
+    let limits = (usize::MAX, usize::MAX);
+    Content::assemble(content.top.clone(), Content::empty(), &blobs, limits)
+        .expect("accepted items")
+}
+
+fn body_of(frame: &[u8]) -> Vec<u8> {
+    Frames::new(frame).flatten().next().expect("a frame").1.to_vec()
+}
+
+/// A document of several leaves, whose keys are single bytes.
+fn document() -> Content {
+    let item = SignedItem { written_ms: NOW_MS, value: Some([7; 40].into()) };
+    Content::new((0..=u8::MAX).map(|key| ([key].into(), item.clone())).collect())
+}
+
+pub fn changes() -> Samples {
+    let root = SignedRoot::decode(&roots()[0]).expect("a root");
+    let write = SignedItem { written_ms: NOW_MS, value: Some([1].into()) };
+    let delete = SignedItem { written_ms: NOW_MS, value: None };
+    let records = [([1].into(), None), ([9, 9].into(), Some(write)), ([200].into(), Some(delete))];
+
+    let change_of = |count: usize| {
+        let edits = records.iter().take(count).cloned().collect();
+        body_of(&SignedChange::frames(&root, &document(), &edits, 1).expect("one part")[0])
+    };
+    (0..=records.len()).map(change_of).collect()
+}
+
+/// Accepted records make a document that peers can read, and that can be changed back.
+pub fn change(data: &[u8]) {
+    static BEFORE: LazyLock<Content> = LazyLock::new(document);
+    let Ok(edits) = SignedChange::decode(data).and_then(|(_, change)| change.edits()) else {
+        return;
+    };
+
+    let after = read_back(&BEFORE.edited(&edits));
+    assert!(edits.iter().all(|(key, edit)| after.get(key) == edit.as_ref()));
+    assert_eq!(after.edited(&BEFORE.edits_since(&after)).top.hash, BEFORE.top.hash);
+}
+
+fn inventory(count: u16) -> Inventory {
+    let mut inventory = Inventory::default();
+    for number in 0..count {
+        let bytes = number.to_le_bytes().into();
+        inventory.add_statement(Statement {
+            kind: kind::REVOCATION,
+            bytes,
+            authority: AUTHORITY_ID,
+            name_hash: 0,
+        });
+    }
+    inventory
+}
+
+/// Requests, and a split.
+pub fn comparisons() -> Samples {
+    let request_of = |count| {
+        let mut frame = Vec::new();
+        SignedComparison::new(Extent::All, &[AUTHORITY_ID])
+            .put_request(&inventory(count), &mut frame);
+        body_of(&frame)
+    };
+    [0, 3, 200].map(request_of).into_iter().chain([vec![0; 8 * 65]]).collect()
+}
+
+/// Reads the input as a request, as a split, and as the sums of a ping.
+pub fn comparison(data: &[u8]) {
+    static OWN: LazyLock<Inventory> = LazyLock::new(|| inventory(300));
+    let mut sent = 0;
+    let page = answer_spans(&OWN, data, &mut Vec::new(), |_, _| sent += 1);
+    assert!(sent <= PAGE_ITEMS_MAX && page.map_or(true, |page| page.examined >= sent));
+
+    let mut asker = SignedComparison::new(Extent::Live, &[AUTHORITY_ID]);
+    asker.put_request(&OWN, &mut Vec::new());
+    let next = data.last_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    if asker.on_split(&OWN, data).and_then(|()| asker.on_end(next, true)).is_ok() {
+        let mut frame = Vec::new();
+        asker.put_request(&OWN, &mut frame);
+        assert!(answer_spans(&OWN, &body_of(&frame), &mut Vec::new(), |_, _| ()).is_ok());
+    }
+
+    let now = Now { mono: Time::ZERO, wall_ms: NOW_MS };
+    if let Ok(sums) = PeerSums::decode(data, now, Duration::from_secs(1)) {
+        assert!(data.starts_with(&sums.present.to_le_bytes()));
     }
 }

@@ -228,6 +228,7 @@ impl Node {
             Input::Command { id, command } => self.on_command(id, command),
         }
         self.deliver_notices();
+        self.with_signed(|signed| signed.follow_members());
         let has_work = self.has_work();
         if has_work {
             self.run_timers();

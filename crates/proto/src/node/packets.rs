@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use super::Node;
 use super::env::{Handled, Phase, Source};
 use super::gossip::admission::{RateLimitKey, Usefulness, is_update};
+use super::signed::Route;
 use super::swim::Replicated;
 use crate::aggregation::message::AverageExchange;
 use crate::base::id::NodeId;
@@ -13,6 +14,7 @@ use crate::config::Damping;
 use crate::convergence::message::{Answer, ReceiptRequest};
 use crate::detection::message::{Accusation, Ack, Ping, PingReq, Refutation, decode_answer};
 use crate::dissemination::events::StoredEvent;
+use crate::dissemination::forwarded::Forwarding;
 use crate::dissemination::interest::Interest;
 use crate::dissemination::pull::Pull;
 use crate::dissemination::trail::Provenance;
@@ -322,7 +324,11 @@ impl Node {
             }
             kind::INTEREST => self.replica().on_interest(&Interest::decode(body)?, sender),
             kind::PULL => self.replica().on_pull(Pull::decode(body)?, from),
-            kind::SIGNED_ROOT | kind::REVOCATION | kind::DELEGATION | kind::SIGNED_SUM => {
+            kind::SIGNED_ROOT
+            | kind::SIGNED_CHANGE
+            | kind::REVOCATION
+            | kind::DELEGATION
+            | kind::SIGNED_SUM => {
                 handled = self.on_signed_frame(kind, body, sender)?;
             }
             kind::NAME_CLAIM => self.swim().on_name_claim(Record::decode(body)?),
@@ -340,7 +346,13 @@ impl Node {
     ) -> Result<Handled, DecodeError> {
         let Some(mut signed) = self.signed() else { return Ok(Handled::Fresh) };
         Ok(match kind {
-            kind::SIGNED_ROOT => signed.on_pushed_root(body, sender)?,
+            kind::SIGNED_ROOT | kind::SIGNED_CHANGE => {
+                match signed.on_pushed((kind, body), sender, Route::Random)? {
+                    Forwarding::Due => Handled::Fresh,
+                    Forwarding::Done => Handled::Duplicate,
+                    Forwarding::Declined => Handled::Ignored,
+                }
+            }
             kind::REVOCATION if signed.on_revocation(body)? => Handled::Fresh,
             kind::DELEGATION if signed.on_delegation(body)? => Handled::Fresh,
             kind::REVOCATION | kind::DELEGATION => Handled::Duplicate,
@@ -403,6 +415,6 @@ fn needs_member(frame: u8) -> bool {
 /// Whether a frame can bring in members or data. From an unknown sender it is dropped: it may be
 /// meant for a member of another cluster that had this address before.
 fn adds_state(frame: u8) -> bool {
-    use kind::{ENTRY, ENTRY_DELTA, EVENT, MEMBER, SIGNED_ROOT};
-    matches!(frame, MEMBER | ENTRY | ENTRY_DELTA | EVENT | SIGNED_ROOT)
+    use kind::{ENTRY, ENTRY_DELTA, EVENT, MEMBER, SIGNED_CHANGE, SIGNED_ROOT};
+    matches!(frame, MEMBER | ENTRY | ENTRY_DELTA | EVENT | SIGNED_ROOT | SIGNED_CHANGE)
 }

@@ -74,7 +74,15 @@ impl<'a> View<'a> {
 
     /// The fingerprint of all documents and revocations.
     pub fn signed_fingerprint(&self) -> u64 {
-        self.node.env.guard.as_ref().map_or(0, |guard| guard.sum)
+        self.node.env.guard.as_ref().map_or(0, |guard| guard.fingerprint.present.all)
+    }
+
+    /// For how long this node has known that it lacks something signed, or has been unable to compare
+    /// with peers that differ. In a cluster that is merely busy, this stays below a few round trips.
+    pub fn signed_lag(&self) -> Option<std::time::Duration> {
+        let has_peers = !self.node.swim.table().live().is_empty();
+        let since = self.node.signed.as_ref()?.lags_since().filter(|_| has_peers)?;
+        Some(self.node.env.now.mono.since(since))
     }
 
     /// An entry of signed state, whether or not readers of its keyspace see it.

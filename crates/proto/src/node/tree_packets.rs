@@ -1,5 +1,5 @@
-//! Dispatches the packets of the broadcast tree: their updates go to `swim` and `replica`, and then
-//! to `gossip`, which forwards them.
+//! Dispatches the packets of the broadcast tree: their updates go to `swim`, `replica` and `signed`,
+//! and then to `gossip`, which forwards them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::Node;
 use super::env::{Handled, Source};
 use super::gossip::admission::Usefulness;
+use super::signed::Route;
 use crate::base::id::NodeId;
 use crate::detection::message::Accusation;
 use crate::dissemination::forwarded::Forwarding;
@@ -56,11 +57,19 @@ impl Node {
                     let forwarding = self.forward_frame((kind, body), trail, handled, served)?;
                     declined |=
                         range.is_some() && (!can_forward || forwarding == Forwarding::Declined);
-                    usefulness = match (forwarding, usefulness) {
-                        (Forwarding::Due, _) => Usefulness::Acknowledged,
-                        (Forwarding::Done, Usefulness::Nothing) => Usefulness::Repeated,
-                        _ => usefulness,
+                    usefulness = with_update(usefulness, forwarding);
+                }
+                kind::SIGNED_CHANGE | kind::SIGNED_ROOT => {
+                    let range = handover.and_then(|handover| handover.range);
+                    let route = Route::Tree(range.filter(|_| can_forward));
+                    let forwarding = match self.signed() {
+                        Some(mut signed) => signed.on_pushed((kind, body), sender, route)?,
+                        None => Forwarding::Declined,
                     };
+
+                    declined |=
+                        range.is_some() && (!can_forward || forwarding == Forwarding::Declined);
+                    usefulness = with_update(usefulness, forwarding);
                 }
                 _ => self.env.stats.frame_unknown += 1,
             }
@@ -132,6 +141,15 @@ impl Node {
         }
         let is_unused = kind == kind::MEMBER && self.swim.table().index() == members;
         Ok(if is_unused && handled == Handled::Fresh { Handled::Ignored } else { handled })
+    }
+}
+
+/// What a packet is worth after one more of its updates.
+fn with_update(usefulness: Usefulness, forwarding: Forwarding) -> Usefulness {
+    match (forwarding, usefulness) {
+        (Forwarding::Due, _) => Usefulness::Acknowledged,
+        (Forwarding::Done, Usefulness::Nothing) => Usefulness::Repeated,
+        _ => usefulness,
     }
 }
 

@@ -2,10 +2,11 @@
 //!
 //! A small document is one leaf. A larger one has a top that lists the hashes of its leaves. The keys
 //! decide where a leaf ends, so a change leaves the other leaves as they are, and only its own leaf is
-//! fetched. Each blob can be checked alone against the hash that names it.
+//! fetched. Each blob can be checked alone against the hash that names it. Versions share their leaves,
+//! so a new one costs only those that have changed, and the top.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -16,6 +17,8 @@ use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_varint};
 pub type BlobHash = [u8; 32];
 pub type Blobs = BTreeMap<BlobHash, Arc<[u8]>>;
 pub type Items = BTreeMap<Arc<[u8]>, SignedItem>;
+/// What makes one version of another. `None` takes a key out, and leaves no delete in its place.
+pub type Edits = BTreeMap<Arc<[u8]>, Option<SignedItem>>;
 
 /// The value of one key. A delete has none.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,10 +35,25 @@ pub struct Blob {
 
 #[derive(Debug)]
 pub struct Content {
-    pub items: Items,
     pub top: Blob,
-    /// The top and all leaves.
-    pub blobs: Arc<Blobs>,
+    /// In the order of their keys. Only the single leaf of an empty document has no items.
+    leaves: Vec<Arc<Leaf>>,
+    keys: usize,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Leaf {
+    blob: Blob,
+    items: Vec<(Arc<[u8]>, SignedItem)>,
+}
+
+/// Cuts items into leaves.
+struct Cutter {
+    leaves: Vec<Arc<Leaf>>,
+    /// The leaf that has not ended yet.
+    items: Vec<(Arc<[u8]>, SignedItem)>,
+    bytes: Vec<u8>,
 }
 
 impl Blob {
@@ -49,99 +67,254 @@ impl Blob {
     }
 }
 
-impl Content {
-    pub fn new(items: Items) -> Content {
-        let (mut leaves, mut leaf) = (Vec::new(), vec![LEAF]);
-        for (key, item) in &items {
-            put_item(&mut leaf, key, item);
-            let is_boundary = leaf.len() >= LEAF_BYTES_MIN && xxh3_64(key).is_multiple_of(32);
-            if is_boundary || leaf.len() >= LEAF_BYTES_FULL {
-                leaves.push(Blob::new(&leaf));
-                leaf.truncate(1);
-            }
-        }
-        if leaf.len() > 1 || leaves.is_empty() {
-            leaves.push(Blob::new(&leaf));
-        }
-        let top = match &leaves[..] {
-            [only] => only.clone(),
-            _ => {
-                let hashes = leaves.iter().flat_map(|leaf| leaf.hash);
-                Blob::new(&Vec::from_iter([BRANCH].into_iter().chain(hashes)))
-            }
-        };
-        let blobs = leaves.into_iter().chain([top.clone()]).map(|it| (it.hash, it.bytes)).collect();
-        Content { items, top, blobs: Arc::new(blobs) }
+impl SignedItem {
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.written_ms);
+        out.push(u8::from(self.value.is_some()));
+        self.value.iter().for_each(|value| put_bytes(out, value));
     }
 
-    /// Reads the document under a top. `leaf` finds a blob whose hash was checked. `limits` are the
-    /// most keys and bytes.
-    pub fn assemble(
-        top: Blob,
-        leaf: impl Fn(&BlobHash) -> Option<Arc<[u8]>>,
-        (keys_max, bytes_max): (usize, usize),
-    ) -> Decoded<Content> {
-        let mut blobs = BTreeMap::from([(top.hash, top.bytes.clone())]);
-        let (mut items, mut bytes) = (Vec::new(), top.bytes.len());
-        if top.children().is_empty() {
-            read_leaf(&top.bytes, &mut items, keys_max)?;
-        }
-        for hash in top.children() {
-            let leaf = leaf(hash).ok_or(DecodeError::Truncated("document"))?;
-            bytes += leaf.len();
-            if bytes > bytes_max {
-                return Err(DecodeError::TooLong("document"));
-            }
-            read_leaf(&leaf, &mut items, keys_max)?;
-            blobs.insert(*hash, leaf);
-        }
-        Ok(Content { items: items.into_iter().collect(), top, blobs: Arc::new(blobs) })
-    }
-
-    pub fn bytes(&self) -> usize {
-        self.blobs.values().map(|blob| blob.len()).sum()
-    }
-}
-
-/// The keys that have different items in two versions.
-pub fn changed_keys(old: &Items, new: &Items) -> BTreeSet<Arc<[u8]>> {
-    let (mut changed, mut before) = (BTreeSet::new(), old.iter().peekable());
-    for (key, item) in new {
-        while let Some((gone, _)) = before.next_if(|(other, _)| *other < key) {
-            changed.insert(gone.clone());
-        }
-        if before.next_if(|(other, _)| *other == key).is_none_or(|(_, was)| was != item) {
-            changed.insert(key.clone());
-        }
-    }
-    changed.extend(before.map(|(gone, _)| gone.clone()));
-    changed
-}
-
-fn put_item(out: &mut Vec<u8>, key: &[u8], item: &SignedItem) {
-    put_bytes(out, key);
-    put_varint(out, item.written_ms);
-    out.push(u8::from(item.value.is_some()));
-    item.value.iter().for_each(|value| put_bytes(out, value));
-}
-
-fn read_leaf(leaf: &[u8], items: &mut Vec<(Arc<[u8]>, SignedItem)>, most: usize) -> Decoded<()> {
-    let mut r = Reader::new(leaf.strip_prefix(&[LEAF]).ok_or(DecodeError::Invalid("leaf"))?);
-    while !r.is_empty() {
-        let (key, written_ms) = (r.bytes(KEY_BYTES_MAX, "key")?, read_time(&mut r)?);
-        if key <= items.last().map_or(&[][..], |(last, _)| last) {
-            return Err(DecodeError::Invalid("order of keys"));
-        }
-        if items.len() == most {
-            return Err(DecodeError::TooLong("document"));
-        }
+    pub(super) fn read(r: &mut Reader<'_>) -> Decoded<SignedItem> {
+        let written_ms = read_time(r)?;
         let value = match r.u8("item flags")? {
             0 => None,
             _ => Some(r.bytes(VALUE_BYTES_MAX, "value")?.into()),
         };
-        items.push((key.into(), SignedItem { written_ms, value }));
+        Ok(SignedItem { written_ms, value })
     }
-    Ok(())
+}
+
+impl Content {
+    pub fn new(items: Items) -> Content {
+        let mut cutter = Cutter::new();
+        items.into_iter().for_each(|(key, item)| cutter.add(key, item));
+        cutter.finish()
+    }
+
+    pub fn empty() -> &'static Content {
+        static EMPTY: LazyLock<Content> = LazyLock::new(|| Content::new(Items::new()));
+        &EMPTY
+    }
+
+    /// Reads the document under a top. It takes each leaf from `before`, or else from `blobs`, whose
+    /// hashes were checked. The limits are the most keys and bytes.
+    pub fn assemble(
+        top: Blob,
+        before: &Content,
+        blobs: &Blobs,
+        (keys_max, bytes_max): (usize, usize),
+    ) -> Decoded<Content> {
+        if top.children().is_empty() {
+            let leaf = Leaf::read(top.clone(), keys_max)?;
+            return Ok(Content::of(top, vec![leaf]));
+        }
+
+        let known = BTreeMap::from_iter(before.leaves.iter().map(|leaf| (leaf.blob.hash, leaf)));
+        let mut leaves = Vec::<Arc<Leaf>>::new();
+        let mut keys = 0;
+        let mut bytes = top.bytes.len();
+        for &hash in top.children() {
+            let leaf = match (known.get(&hash), blobs.get(&hash).cloned()) {
+                (Some(&leaf), _) => Arc::clone(leaf),
+                (None, Some(bytes)) => Leaf::read(Blob { hash, bytes }, keys_max - keys)?,
+                (None, None) => return Err(DecodeError::Truncated("document")),
+            };
+
+            keys += leaf.items.len();
+            bytes += leaf.blob.bytes.len();
+            if keys > keys_max || bytes > bytes_max {
+                return Err(DecodeError::TooLong("document"));
+            }
+
+            let last_key = leaves.last().map_or(&[][..], |leaf| leaf.last_key());
+            if leaf.items.first().is_none_or(|(key, _)| **key <= *last_key) {
+                return Err(DecodeError::Invalid("order of keys"));
+            }
+            leaves.push(leaf);
+        }
+        Ok(Content::of(top, leaves))
+    }
+
+    /// The same tree that [`Content::new`] would make of the edited items.
+    pub fn edited(&self, edits: &Edits) -> Content {
+        let mut cutter = Cutter::new();
+        let placed = edits.iter().map(|(key, edit)| (self.leaf_for(key), key, edit));
+        let mut placed = placed.peekable();
+
+        for (number, leaf) in self.leaves.iter().enumerate() {
+            // A leaf that has lost its last key runs on into the next one.
+            let is_cut_alike = cutter.items.is_empty();
+            if is_cut_alike && placed.peek().is_none_or(|&(next, ..)| next != number) {
+                cutter.leaves.push(Arc::clone(leaf));
+                continue;
+            }
+
+            let mut items = Items::from_iter(leaf.items.iter().cloned());
+            while let Some((_, key, edit)) = placed.next_if(|&(next, ..)| next == number) {
+                match edit {
+                    Some(item) => items.insert(Arc::clone(key), item.clone()),
+                    None => items.remove(key),
+                };
+            }
+            items.into_iter().for_each(|(key, item)| cutter.add(key, item));
+        }
+        cutter.finish()
+    }
+
+    /// Exactly the keys that have different items in the two versions.
+    pub fn edits_since(&self, old: &Content) -> Edits {
+        let mut before = old.leaves_not_in(self).flat_map(|leaf| &leaf.items).peekable();
+        let mut edits = Vec::new();
+        for (key, item) in self.leaves_not_in(old).flat_map(|leaf| &leaf.items) {
+            while let Some((gone, _)) = before.next_if(|(other, _)| other < key) {
+                edits.push((Arc::clone(gone), None));
+            }
+            if before.next_if(|(other, _)| other == key).is_none_or(|(_, was)| was != item) {
+                edits.push((Arc::clone(key), Some(item.clone())));
+            }
+        }
+        edits.extend(before.map(|(gone, _)| (Arc::clone(gone), None)));
+        Edits::from_iter(edits)
+    }
+
+    pub fn get(&self, key: &[u8]) -> Option<&SignedItem> {
+        self.iter_from(key).next().filter(|(found, _)| ***found == *key).map(|(_, item)| item)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&Arc<[u8]>, &SignedItem)> {
+        self.iter_from(&[])
+    }
+
+    /// The items whose key is not below `first`.
+    pub fn iter_from<'a>(
+        &'a self,
+        first: &[u8],
+    ) -> impl Iterator<Item = (&'a Arc<[u8]>, &'a SignedItem)> + use<'a> {
+        let leaves = &self.leaves[self.leaf_for(first)..];
+        let skipped = leaves[0].items.partition_point(|(key, _)| **key < *first);
+        let later = leaves[1..].iter().flat_map(|leaf| &leaf.items);
+        leaves[0].items[skipped..].iter().chain(later).map(|(key, item)| (key, item))
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &Arc<[u8]>> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    pub fn key_count(&self) -> usize {
+        self.keys
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The top, and then the leaves below it.
+    pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
+        let below = self.leaves.iter().take(self.top.children().len());
+        std::iter::once(&self.top).chain(below.map(|leaf| &leaf.blob))
+    }
+
+    pub fn blob(&self, hash: &BlobHash) -> Option<&Blob> {
+        if *hash == self.top.hash {
+            return Some(&self.top);
+        }
+        let number = self.top.children().iter().position(|child| child == hash)?;
+        Some(&self.leaves[number].blob)
+    }
+
+    pub fn blobs_not_in<'a>(&'a self, other: &'a Content) -> impl Iterator<Item = &'a Blob> {
+        let has_own_top = !self.top.children().is_empty() && self.top.hash != other.top.hash;
+        let leaves = self.leaves_not_in(other).map(|leaf| &leaf.blob);
+        leaves.chain(has_own_top.then_some(&self.top))
+    }
+
+    fn leaves_not_in<'a>(&'a self, other: &'a Content) -> impl Iterator<Item = &'a Arc<Leaf>> {
+        let is_shared = |(own, other): &(&Arc<Leaf>, &Arc<Leaf>)| Arc::ptr_eq(own, other);
+        let front = self.leaves.iter().zip(&other.leaves).take_while(is_shared).count();
+        let own = &self.leaves[front..];
+        let others = &other.leaves[front..];
+        let back = own.iter().rev().zip(others.iter().rev()).take_while(is_shared).count();
+
+        let known = BTreeSet::from_iter(others.iter().rev().skip(back).map(|leaf| &leaf.blob.hash));
+        own[..own.len() - back].iter().filter(move |leaf| !known.contains(&leaf.blob.hash))
+    }
+
+    /// The number of the leaf that has this key, or would get it.
+    fn leaf_for(&self, key: &[u8]) -> usize {
+        self.leaves.partition_point(|leaf| leaf.last_key() < key).min(self.leaves.len() - 1)
+    }
+
+    fn of(top: Blob, mut leaves: Vec<Arc<Leaf>>) -> Content {
+        assert_eq!(leaves.len(), top.children().len().max(1), "a top lists its leaves, or is one");
+        leaves.shrink_to_fit();
+
+        let keys = leaves.iter().map(|leaf| leaf.items.len()).sum();
+        let content = Content { top, leaves, keys, bytes: 0 };
+        let bytes = content.blobs().map(|blob| blob.bytes.len()).sum();
+        Content { bytes, ..content }
+    }
+}
+
+impl Leaf {
+    fn read(blob: Blob, keys_max: usize) -> Decoded<Arc<Leaf>> {
+        let body = blob.bytes.strip_prefix(&[LEAF]).ok_or(DecodeError::Invalid("leaf"))?;
+        let mut r = Reader::new(body);
+        let mut leaf = Leaf { blob: blob.clone(), items: Vec::new() };
+        while !r.is_empty() {
+            let key = r.bytes(KEY_BYTES_MAX, "key")?;
+            if key <= leaf.last_key() {
+                return Err(DecodeError::Invalid("order of keys"));
+            }
+            if leaf.items.len() == keys_max {
+                return Err(DecodeError::TooLong("document"));
+            }
+            leaf.items.push((key.into(), SignedItem::read(&mut r)?));
+        }
+
+        leaf.items.shrink_to_fit();
+        Ok(Arc::new(leaf))
+    }
+
+    fn last_key(&self) -> &[u8] {
+        self.items.last().map_or(&[], |(key, _)| key)
+    }
+}
+
+impl Cutter {
+    fn new() -> Cutter {
+        Cutter { leaves: Vec::new(), items: Vec::new(), bytes: vec![LEAF] }
+    }
+
+    fn add(&mut self, key: Arc<[u8]>, item: SignedItem) {
+        put_bytes(&mut self.bytes, &key);
+        item.put(&mut self.bytes);
+
+        let is_boundary = self.bytes.len() >= LEAF_BYTES_MIN && xxh3_64(&key).is_multiple_of(32);
+        self.items.push((key, item));
+        if is_boundary || self.bytes.len() >= LEAF_BYTES_FULL {
+            self.end_leaf();
+        }
+    }
+
+    fn end_leaf(&mut self) {
+        let mut items = std::mem::take(&mut self.items);
+        items.shrink_to_fit();
+        self.leaves.push(Arc::new(Leaf { blob: Blob::new(&self.bytes), items }));
+        self.bytes.truncate(1);
+    }
+
+    fn finish(mut self) -> Content {
+        if !self.items.is_empty() || self.leaves.is_empty() {
+            self.end_leaf();
+        }
+        if let [only] = &self.leaves[..] {
+            return Content::of(only.blob.clone(), self.leaves);
+        }
+
+        let mut top = vec![BRANCH];
+        self.leaves.iter().for_each(|leaf| top.extend_from_slice(&leaf.blob.hash));
+        Content::of(Blob::new(&top), self.leaves)
+    }
 }
 
 const LEAF: u8 = 0;
@@ -168,8 +341,12 @@ mod tests {
         (0..keys).map(|n| (format!("key-{n}").as_bytes().into(), item(&[7; 100]))).collect()
     }
 
+    fn blobs_of(content: &Content) -> Blobs {
+        content.blobs().map(|blob| (blob.hash, blob.bytes.clone())).collect()
+    }
+
     fn read_back(content: &Content, limits: (usize, usize)) -> Decoded<Content> {
-        Content::assemble(content.top.clone(), |hash| content.blobs.get(hash).cloned(), limits)
+        Content::assemble(content.top.clone(), Content::empty(), &blobs_of(content), limits)
     }
 
     fn items() -> impl Strategy<Value = Items> {
@@ -191,31 +368,53 @@ mod tests {
         fn a_document_is_read_as_it_was_written(items in items()) {
             let content = Content::new(items.clone());
             let read = read_back(&content, NO_LIMITS).unwrap();
-            prop_assert_eq!((read.items, read.blobs), (items, content.blobs));
+            prop_assert!(read.iter().eq(&items));
+            prop_assert_eq!(blobs_of(&read), blobs_of(&content));
         }
 
         #[test]
         fn exactly_the_keys_that_differ_have_changed(old in items(), new in items()) {
             let keys = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key));
-            prop_assert_eq!(changed_keys(&old, &new), keys.cloned().collect::<BTreeSet<_>>());
+            let edits = Edits::from_iter(keys.map(|key| (key.clone(), new.get(key).cloned())));
+            prop_assert_eq!(Content::new(new).edits_since(&Content::new(old)), edits);
+        }
+
+        #[test]
+        fn an_edited_document_is_the_one_that_its_items_make(
+            mut items in items(),
+            added in items(),
+            spacing in 1..40usize,
+        ) {
+            let old = Content::new(items.clone());
+            let removed = old.keys().step_by(spacing).map(|key| (key.clone(), None));
+            let added = added.into_iter().step_by(spacing).map(|(key, item)| (key, Some(item)));
+            let edits = Edits::from_iter(removed.chain(added));
+            items.retain(|key, _| !edits.contains_key(key));
+            items.extend(edits.clone().into_iter().filter_map(|(key, edit)| Some((key, edit?))));
+
+            let new = old.edited(&edits);
+            prop_assert!(edits.iter().all(|(key, edit)| new.get(key) == edit.as_ref()));
+            prop_assert_eq!(blobs_of(&new), blobs_of(&Content::new(items)));
+            prop_assert_eq!(new.edited(&old.edits_since(&new)).top.hash, old.top.hash);
         }
 
         #[test]
         fn random_bytes_are_refused_or_in_order(kind in 0..3u8, bytes in vec(0..4u8, 0..70)) {
             let top = Blob::new(&[&[kind], &bytes[..]].concat());
-            if let Ok(content) = Content::assemble(top, |_| None, NO_LIMITS) {
-                prop_assert!(kind == LEAF && content.items.keys().all(|key| !key.is_empty()));
+            if let Ok(content) = Content::assemble(top, Content::empty(), &Blobs::new(), NO_LIMITS) {
+                prop_assert!(kind == LEAF && content.keys().all(|key| !key.is_empty()));
             }
         }
     }
 
     #[test]
     fn a_new_key_changes_at_most_two_leaves_and_the_top() {
-        let (old, mut items) = (Content::new(numbered(5000)), numbered(5000));
-        items.insert(b"key-2500a"[..].into(), item(b"new"));
-        let new = Content::new(items);
-        assert!(old.blobs.len() > 100, "{} blobs", old.blobs.len());
-        let added = new.blobs.keys().filter(|hash| !old.blobs.contains_key(*hash)).count();
+        let old = Content::new(numbered(5000));
+        let new = old.edited(&Edits::from([(b"key-2500a"[..].into(), Some(item(b"new")))]));
+        let rebuilt = new.leaves.iter().filter(|leaf| Arc::strong_count(leaf) == 1).count();
+        assert!(old.leaves.len() > 100 && rebuilt <= 2, "{rebuilt} leaves are not shared");
+
+        let added = new.blobs_not_in(&old).count();
         assert!((2..=3).contains(&added), "{added} new blobs");
     }
 
@@ -229,11 +428,12 @@ mod tests {
         assert_eq!(refused(read_back(&content, (200, content.bytes() - 1))), too_long);
 
         let first = content.top.children()[0];
-        let others = |hash: &BlobHash| content.blobs.get(hash).filter(|_| *hash != first).cloned();
-        let missing = Content::assemble(content.top.clone(), others, NO_LIMITS);
+        let mut others = blobs_of(&content);
+        others.remove(&first);
+        let missing = Content::assemble(content.top.clone(), Content::empty(), &others, NO_LIMITS);
         assert_eq!(refused(missing), DecodeError::Truncated("document"));
         let twice = Blob::new(&[&[BRANCH], &first[..], &first[..]].concat());
-        let repeated = Content::assemble(twice, |hash| content.blobs.get(hash).cloned(), NO_LIMITS);
+        let repeated = Content::assemble(twice, &content, &others, NO_LIMITS);
         assert_eq!(refused(repeated), DecodeError::Invalid("order of keys"));
     }
 }

@@ -2,7 +2,11 @@
 //! and a Merkle root that its author has signed. Documents have no version vectors and no garbage
 //! collection, so nothing that is unsigned can cover or remove one.
 
+pub mod change;
+pub mod comparison;
 pub mod content;
+pub mod fingerprint;
+pub mod inventory;
 pub mod retained;
 pub mod root;
 

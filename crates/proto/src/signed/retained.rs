@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::content::{BlobHash, Blobs};
+use super::content::{BlobHash, Content};
 use super::{SignedDocument, Subject};
 use crate::base::time::Time;
 
@@ -25,8 +25,7 @@ pub struct Retained {
 #[derive(Clone)]
 pub struct Version {
     subject: Subject,
-    pub top: BlobHash,
-    pub blobs: Arc<Blobs>,
+    pub content: Arc<Content>,
     bytes: usize,
 }
 
@@ -43,14 +42,13 @@ impl Version {
     pub fn of(SignedDocument { root, content }: &SignedDocument) -> Version {
         Version {
             subject: root.subject.clone(),
-            top: content.top.hash,
-            blobs: Arc::clone(&content.blobs),
+            content: Arc::clone(content),
             bytes: content.bytes(),
         }
     }
 
     pub fn has_all(&self, hashes: &[BlobHash]) -> bool {
-        hashes.iter().all(|hash| self.blobs.contains_key(hash))
+        hashes.iter().all(|hash| self.content.blob(hash).is_some())
     }
 }
 
@@ -93,7 +91,8 @@ impl Retained {
         }
 
         let versions = self.pins.iter().map(|pin| &pin.version).chain([&version]);
-        let sizes = BTreeMap::from_iter(versions.map(|version| (version.top, version.bytes)));
+        let sizes =
+            BTreeMap::from_iter(versions.map(|version| (version.content.top.hash, version.bytes)));
         if self.pins.len() < PINS_MAX && sizes.values().sum::<usize>() <= PINNED_BYTES_MAX {
             self.pins.push(Pin { fetcher, version, until });
         }
@@ -132,9 +131,9 @@ mod tests {
 
     /// It counts as a document of the largest size.
     fn version(number: u8) -> Version {
-        let top = [number; 32];
-        let blobs = Arc::new(Blobs::from([(top, Arc::from([]))]));
-        Version { subject: subject(), top, blobs, bytes: 16 << 20 }
+        let mut content = Content::new(BTreeMap::new());
+        content.top.hash = [number; 32];
+        Version { subject: subject(), content: Arc::new(content), bytes: 16 << 20 }
     }
 
     fn numbers_in(retained: &Retained) -> Vec<u8> {

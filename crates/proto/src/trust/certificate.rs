@@ -179,6 +179,13 @@ impl NodeCertificate {
         lists_service(&self.grant.services, service)
     }
 
+    /// Saves the check of the authority's signature, if `other` is a copy that was checked.
+    pub(crate) fn inherit_check(&self, other: &NodeCertificate) {
+        if let Some(&is_sound) = other.is_sound.get().filter(|_| self == other) {
+            self.is_sound.get_or_init(|| is_sound);
+        }
+    }
+
     /// Whether the authority has signed it. The answer is kept, so the key must be the one that
     /// [`NodeCertificate::authority`] names.
     pub(super) fn is_signed_by(&self, authority: &PublicKey, verify: Verify) -> bool {

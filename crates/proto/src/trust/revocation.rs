@@ -1,6 +1,8 @@
 //! A revocation: an authority takes back all certificates that it has issued for a name up to a
 //! time. A later one is valid, so a rebuilt host can have its name again.
 
+use std::sync::Arc;
+
 use super::certificate::{AuthorityId, read_time, split_signed};
 use super::{PublicKey, Signer, Verify, message};
 use crate::limits::NAME_BYTES_MAX;
@@ -12,7 +14,7 @@ pub struct Revocation {
     pub name: String,
     /// Certificates that were issued at this time or before are revoked.
     pub until_ms: u64,
-    bytes: Box<[u8]>,
+    bytes: Arc<[u8]>,
 }
 
 impl Revocation {
@@ -41,6 +43,10 @@ impl Revocation {
 
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    pub(crate) fn shared_bytes(&self) -> Arc<[u8]> {
+        Arc::clone(&self.bytes)
     }
 
     pub fn is_signed_by(&self, authority: &PublicKey, verify: Verify) -> bool {

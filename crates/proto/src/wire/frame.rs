@@ -96,6 +96,11 @@ pub mod kind {
     // Only for version 5 of the protocol: a response that is too long for one message.
     pub const PIECE: u8 = 72;
     pub const PIECE_REQUEST: u8 = 73;
+
+    // Only for members that sign, and have version 5 of the protocol.
+    pub const SIGNED_CHANGE: u8 = 74;
+    pub const SIGNED_SPANS: u8 = 75;
+    pub const SIGNED_SPLIT: u8 = 76;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

@@ -41,8 +41,10 @@ impl Liar {
                 let cursor = MemberDigest::decode(body).ok().filter(|_| question != kind::JOIN);
                 self.put_members(world, to, cursor.map_or(0, |it| it.cursor), honest, &mut out);
             }
-            kind::SIGNED_DIGEST => {
-                let cursor = Reader::new(body).varint("position").ok()?;
+            kind::SIGNED_SPANS => {
+                let mut r = Reader::new(&body[1..]);
+                r.bytes(usize::MAX, "authorities").ok()?;
+                let cursor = r.u64("place").ok()?;
                 self.put_forgeries(world, to, &mut out);
                 if self.lies.contains(&Lie::EndlessPages) {
                     put_frame(&mut out, kind::SIGNED_END, |out| put_varint(out, cursor + 1));

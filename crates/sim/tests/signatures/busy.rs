@@ -3,14 +3,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use tidings_proto::Config;
 use tidings_proto::base::policy::{ACL, SERVICES};
-use tidings_proto::io::Command;
 use tidings_sim::network::Latency;
 use tidings_sim::setup::noise;
 use tidings_sim::{World, WorldConfig};
 
-use super::scenario::roles_of;
+use super::cluster::{add_member, durable, has, key_of, write};
 use super::scheme;
 
 const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
@@ -72,8 +70,8 @@ fn a_newcomer_gets_a_document_that_is_rewritten_faster_than_it_travels() {
     let mut cluster = BusyCluster::start(6, 1, Load { keys: 60, value_bytes: 15_000, ..FLAPPING });
     cluster.world.net.conditions.stream_bytes_per_second = 100_000;
 
-    let newcomer = add_member(&mut cluster.world);
-    let key = cluster.key(0, SERVICES, "0");
+    let newcomer = add_member(&mut cluster.world, &durable());
+    let key = key_of(&cluster.world, 0, SERVICES, "0");
     let took = cluster.run_until(|world| has(world, newcomer, SERVICES, &key));
 
     // The bytes alone take nine seconds.
@@ -83,7 +81,7 @@ fn a_newcomer_gets_a_document_that_is_rewritten_faster_than_it_travels() {
 #[test]
 fn a_newcomer_can_offer_services_while_its_peers_keep_pushing() {
     let mut cluster = BusyCluster::start(7, 3, Load { authors: 0..3, ..FLAPPING });
-    let newcomer = add_member(&mut cluster.world);
+    let newcomer = add_member(&mut cluster.world, &durable());
     cluster.run_for(Duration::from_secs(6));
 
     let took = cluster.time_of_a_delete(newcomer, SERVICES);
@@ -96,7 +94,7 @@ impl BusyCluster {
         let mut world = World::new(seed, WorldConfig::default());
         world.net.conditions.latency = Latency::Constant(ONE_WAY);
         for _ in 0..members {
-            add_member(&mut world);
+            add_member(&mut world, &durable());
         }
         world.run_for(Duration::from_secs(15));
 
@@ -115,7 +113,7 @@ impl BusyCluster {
 
     /// Writes a key, and deletes it once all have it. Returns how long the last member still had it.
     fn time_of_a_delete(&mut self, author: usize, keyspace: &str) -> Duration {
-        let key = self.key(author, keyspace, "watched");
+        let key = key_of(&self.world, author, keyspace, "watched");
         let running = Vec::from_iter(self.world.up().filter(|&host| !self.world.is_paused(host)));
 
         self.write(author, keyspace, "watched", Some(vec![1]));
@@ -149,35 +147,6 @@ impl BusyCluster {
     }
 
     fn write(&mut self, author: usize, keyspace: &str, name: &str, value: Option<Vec<u8>>) {
-        let writes = vec![(self.key(author, keyspace, name), value)];
-        let command = match keyspace {
-            SERVICES => Command::Offer { writes },
-            _ => Command::Write { keyspace: keyspace.to_owned(), writes },
-        };
-
-        let command = self.world.command(author, command);
-        let reply = self.world.reply_to(command);
-        assert!(!matches!(reply, Some(Err(_))), "{reply:?}");
+        write(&mut self.world, author, (keyspace, name), value);
     }
-
-    fn key(&self, author: usize, keyspace: &str, name: &str) -> Vec<u8> {
-        match keyspace {
-            SERVICES => [&self.world.id(author).0, name.as_bytes()].concat(),
-            _ => name.into(),
-        }
-    }
-}
-
-fn add_member(world: &mut World) -> usize {
-    let name = format!("n{}", world.len());
-    let host = world.place(&name, Config { durable: true, ..Config::lan() });
-    let issued_ms = WorldConfig::default().wall_start_ms - 1;
-    world.set_trust_at_start(host, scheme::issue(&name, roles_of(host), issued_ms));
-    world.set_join(host, &[0]);
-    world.start(host);
-    host
-}
-
-fn has(world: &World, host: usize, keyspace: &str, key: &[u8]) -> bool {
-    world.view(host).entry(keyspace, key).is_some_and(|entry| entry.value.is_some())
 }

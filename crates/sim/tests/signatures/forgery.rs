@@ -50,6 +50,11 @@ impl Liar {
             Lie::Incarnation | Lie::Standing | Lie::Refutation => {
                 self.put_real_facts(world, lie, victim, &mut out)?;
             }
+            Lie::Replay | Lie::WrongContent if self.rng.chance(0.3) => {
+                let mut change = self.recall(kind::SIGNED_CHANGE)?;
+                *change.last_mut()? ^= u8::from(lie == Lie::WrongContent);
+                put_frame(&mut out, kind::SIGNED_CHANGE, |out| out.extend(change));
+            }
             Lie::Replay => {
                 use kind::{ACCUSATION, MEMBER, REVOCATION, SIGNED_ROOT, VERDICT};
                 for kind in [MEMBER, MEMBER, ACCUSATION, VERDICT, REVOCATION, SIGNED_ROOT] {
@@ -240,7 +245,7 @@ impl Liar {
         let root = SignedRoot::sign(&trust, verifier, keyspace, self.now(world), &content.top.hash);
         put_root_frame(root.ok()?.bytes(), &content.top.bytes, out);
         if is_large {
-            self.blobs = content.blobs.values().cloned().collect();
+            self.blobs = content.blobs().map(|blob| blob.bytes.clone()).collect();
         }
         Some(())
     }

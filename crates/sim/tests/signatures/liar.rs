@@ -12,7 +12,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::detection::message::{Fingerprints, Ping, put_answer};
 use tidings_proto::dissemination::tree::{Handover, MemberRange, PacketName};
 use tidings_proto::trust::Trust;
-use tidings_proto::wire::codec::put_u64;
+use tidings_proto::wire::codec::{Reader, put_u64};
 use tidings_proto::wire::compression::plain_frames;
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
 use tidings_proto::wire::packet::{self, HEADER_BYTES};
@@ -164,14 +164,24 @@ impl Liar {
     }
 
     fn remember(&mut self, packet: &[u8]) {
-        use kind::{ACCUSATION, MEMBER, REVOCATION, SIGNED_ROOT, VERDICT};
+        use kind::{ACCUSATION, MEMBER, REVOCATION, SIGNED_CHANGE, SIGNED_ROOT, VERDICT};
         for (kind, body) in Frames::new(&frames_of(packet)).flatten() {
             if matches!(kind, MEMBER | ACCUSATION | VERDICT | SIGNED_ROOT | REVOCATION) {
-                let heard = self.heard.entry(kind).or_default();
-                if !heard.iter().any(|known| known == body) {
-                    heard.push(body.to_vec());
-                }
+                self.keep(kind, body);
+            } else if kind == SIGNED_CHANGE {
+                self.keep(kind, body);
+
+                let mut r = Reader::new(body);
+                r.bytes(usize::MAX, "root").expect("an honest change");
+                self.keep(SIGNED_ROOT, &body[..body.len() - r.rest().len()]);
             }
+        }
+    }
+
+    fn keep(&mut self, kind: u8, body: &[u8]) {
+        let heard = self.heard.entry(kind).or_default();
+        if !heard.iter().any(|known| known == body) {
+            heard.push(body.to_vec());
         }
     }
 

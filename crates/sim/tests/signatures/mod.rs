@@ -6,8 +6,11 @@
 
 mod answers;
 mod busy;
+mod changes;
 mod checks;
+mod cluster;
 mod forgery;
+mod forgetting;
 mod history;
 mod liar;
 mod scenario;

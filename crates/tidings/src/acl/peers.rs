@@ -171,7 +171,7 @@ impl Values {
         let Some(trust) = view.trust() else { return false };
         let subject = Subject::of(ACL, trust.certificate.name());
         let own = view.documents().find(|it| it.root.subject == subject);
-        self.are_in(|key| own?.content.items.get(key)?.value.clone())
+        self.are_in(|key| own?.content.get(key)?.value.clone())
     }
 }
 

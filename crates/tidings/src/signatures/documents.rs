@@ -38,11 +38,11 @@ pub(super) fn dropped_by(view: &View<'_>, verifier: &Verifier, wall_ms: u64) -> 
 
 fn has_countersigned(kept: &SignedDocument, dropped: &SignedDocument) -> bool {
     let keyspace = dropped.root.keyspace();
-    let mut items = dropped.content.items.iter();
+    let mut items = dropped.content.iter();
     [ACL, EXTERNALS].contains(&&**keyspace)
         && kept.root.keyspace() == keyspace
         && items.all(|(key, item)| {
-            kept.content.items.get(key).map_or(item.value.is_none(), |own| own >= item)
+            kept.content.get(key).map_or(item.value.is_none(), |own| own >= item)
         })
 }
 
@@ -50,7 +50,7 @@ fn has_countersigned(kept: &SignedDocument, dropped: &SignedDocument) -> bool {
 fn needed<'a>(view: &View<'a>) -> impl Iterator<Item = &'a SignedDocument> {
     let member = |key: &Arc<[u8]>| view.member_by_id(NodeId(*key.first_chunk()?));
     view.documents().filter(move |SignedDocument { root, content }| {
-        let mut members = content.items.keys().map(member);
+        let mut members = content.keys().map(member);
         match &**root.keyspace() {
             SERVICES => members.next().flatten().is_some_and(|it| it.status == Status::Failed),
             REMOVALS => content

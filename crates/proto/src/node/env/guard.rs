@@ -14,6 +14,7 @@ use crate::membership::facts::Facts;
 use crate::membership::record::Standing;
 use crate::membership::table::name_hash;
 use crate::signed::SHADOWED;
+use crate::signed::fingerprint::SignedFingerprint;
 use crate::trust::certificate::Role;
 use crate::trust::verifier::Verifier;
 use crate::trust::{Flaw, Trust};
@@ -26,15 +27,17 @@ pub(crate) struct Guard {
     /// The members that administrators have removed: up to which incarnation, and to which standing.
     pub removals: BTreeMap<NodeId, (u64, Standing)>,
     /// The fingerprint of the signed state, for pings.
-    pub sum: u64,
+    pub fingerprint: SignedFingerprint,
     /// The last peer that has refused this node, unless another has accepted it since.
     pub refused_by: Option<(SocketAddr, Flaw)>,
     /// The last peer that has called its certificate revoked, and when.
     pub revoked_by: Option<(SocketAddr, Time)>,
     accepted_at: Time,
     /// The member that has sent the present input, if it is known, and its address.
-    sender: (Option<Arc<Facts>>, SocketAddr),
+    pub sender: (Option<Arc<Facts>>, SocketAddr),
     checks_left: usize,
+    /// Whether a signature of the present input was left unchecked.
+    pub has_deferred: bool,
     /// For each sender, until when its checks are paid for.
     paid_until: BTreeMap<u64, Time>,
 }
@@ -45,12 +48,13 @@ impl Guard {
             trust,
             verifier: Arc::new(verifier),
             removals: BTreeMap::new(),
-            sum: 0,
+            fingerprint: SignedFingerprint::default(),
             refused_by: None,
             revoked_by: None,
             accepted_at: Time::ZERO,
             sender: (None, own),
             checks_left: 0,
+            has_deferred: false,
             paid_until: BTreeMap::new(),
         }
     }
@@ -63,6 +67,7 @@ impl Guard {
     /// Begins a packet.
     pub(crate) fn set_sender(&mut self, member: Option<Arc<Facts>>, from: SocketAddr) {
         (self.sender, self.checks_left) = ((member, from), CHECKS_PER_INPUT);
+        self.has_deferred = false;
     }
 
     /// Why `require` refuses a member. This checks its signatures, unless that was done before.
@@ -129,6 +134,7 @@ impl Env {
         let Some(guard) = &mut self.guard else { return false };
         let may = guard.checks_left > 0 && guard.charge(CHECK_COST, self.now.mono);
         guard.checks_left -= usize::from(may);
+        guard.has_deferred |= !may;
         self.stats.signatures_checked += u64::from(may);
         self.stats.signatures_deferred += u64::from(!may);
         may

@@ -193,7 +193,10 @@ pub(crate) fn is_update(frame: u8) -> bool {
     matches!(
         frame,
         MEMBER | ACCUSATION | ENTRY | ADVERT | EVENT | VERDICT | REFUTATION | ENTRY_DELTA
-    ) || matches!(frame, kind::SIGNED_ROOT | kind::REVOCATION | kind::DELEGATION)
+    ) || matches!(
+        frame,
+        kind::SIGNED_ROOT | kind::SIGNED_CHANGE | kind::REVOCATION | kind::DELEGATION
+    )
 }
 
 /// The bucket for an unknown address. The salt differs between nodes, so that an attacker cannot

@@ -3,16 +3,19 @@
 use std::sync::Arc;
 
 use crate::base::id::NodeId;
+use crate::dissemination::link::Parcel;
 use crate::flow::SYNC_TIMEOUT;
-use crate::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES, SIGNED_PAGE_BYTES};
+use crate::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES};
 use crate::membership::table::name_hash;
 use crate::node::signed::SignedCx;
-use crate::node::signed::holding::Statement;
+use crate::node::signed::older::answer_digest;
+use crate::signed::comparison::answer_spans;
 use crate::signed::content::{Blob, BlobHash};
+use crate::signed::inventory::{Statement, Thing};
 use crate::signed::retained::Version;
 use crate::signed::root::{ROOT_BYTES_MAX, SignedRoot};
 use crate::signed::{SignedDocument, Subject};
-use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_u64, put_varint};
+use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_varint};
 use crate::wire::frame::{Frames, kind, put_frame};
 
 /// The hashes in one request. Further ones are not read.
@@ -20,7 +23,7 @@ pub(super) const BLOBS_ASKED_MAX: usize = 512;
 
 /// Whether a request with this frame is for this component.
 pub(crate) fn is_for_signed(question: u8) -> bool {
-    matches!(question, kind::SIGNED_DIGEST | kind::BLOB_REQUEST)
+    matches!(question, kind::SIGNED_SPANS | kind::SIGNED_DIGEST | kind::BLOB_REQUEST)
 }
 
 /// Appends a root, and the top of its tree if the frame stays within `room`.
@@ -35,6 +38,17 @@ pub(super) fn put_root(
             out.extend_from_slice(&content.top.bytes);
         }
     });
+}
+
+/// The same for a datagram.
+pub(super) fn root_frame(document: &SignedDocument) -> Arc<[u8]> {
+    let mut frame = Vec::new();
+    put_root(&mut frame, document, Parcel::FRAME_BYTES_MAX);
+    frame.into()
+}
+
+pub(super) fn put_statement(out: &mut Vec<u8>, statement: &Statement) {
+    put_frame(out, statement.kind, |out| out.extend_from_slice(&statement.bytes));
 }
 
 pub(super) fn read_root(body: &[u8]) -> Decoded<(Arc<SignedRoot>, Option<&[u8]>)> {
@@ -52,28 +66,6 @@ pub(super) fn put_blob_request(out: &mut Vec<u8>, subject: &Subject, hashes: &[B
 }
 
 impl SignedCx<'_> {
-    /// Asks for all that a peer has in the buckets that differ, from a position of its list on.
-    pub(super) fn put_digest(&mut self, cursor: u64) {
-        let count = (self.signed.documents.len() / 8).next_power_of_two().min(BUCKETS_MAX);
-        let sums = self.bucket_sums(count);
-        put_frame(&mut self.env.out.bytes, kind::SIGNED_DIGEST, |out| {
-            put_varint(out, cursor);
-            sums.into_iter().for_each(|sum| put_u64(out, sum));
-        });
-    }
-
-    fn bucket_sums(&self, count: usize) -> Vec<u64> {
-        let mut sums = vec![0u64; count];
-        let statements = Statement::all(&self.guard().verifier).map(|it| (it.name, it.print()));
-        let roots =
-            self.signed.passed_on().map(|it| (&*it.root.subject.author, it.root.print as u64));
-        for (name, print) in statements.chain(roots) {
-            let sum = &mut sums[bucket_of(name, count)];
-            *sum = sum.wrapping_add(print);
-        }
-        sums
-    }
-
     /// Answers a request, and returns how many things it has examined.
     pub(crate) fn serve(
         &mut self,
@@ -81,47 +73,19 @@ impl SignedCx<'_> {
         body: &[u8],
         out: &mut Vec<u8>,
     ) -> Decoded<usize> {
-        for frame in Frames::new(body) {
-            match frame? {
-                (kind::SIGNED_DIGEST, body) => self.put_page(body, out)?,
-                (kind::BLOB_REQUEST, body) => return self.put_blobs(sender, body, out).map(|()| 1),
-                _ => {}
-            }
-        }
-        Ok(self.signed.documents.len())
-    }
-
-    fn put_page(&self, digest: &[u8], out: &mut Vec<u8>) -> Decoded<()> {
-        let mut r = Reader::new(digest);
-        let (cursor, theirs) = (r.varint("position")?, r.rest().as_chunks::<8>().0);
-        if !(1..=BUCKETS_MAX).contains(&theirs.len()) {
-            return Err(DecodeError::Invalid("buckets"));
-        }
-        let ours = self.bucket_sums(theirs.len());
-        let differs = |name: &str| {
-            let bucket = bucket_of(name, ours.len());
-            ours[bucket] != u64::from_le_bytes(theirs[bucket])
+        let inventory = &self.signed.inventory;
+        let page = match Frames::new(body).flatten().find(|&(frame, _)| is_for_signed(frame)) {
+            Some((kind::SIGNED_SPANS, spans)) => answer_spans(inventory, spans, out, put_thing)?,
+            Some((kind::SIGNED_DIGEST, digest)) => answer_digest(inventory, digest, out)?,
+            Some((_, request)) => return self.put_blobs(sender, request, out).map(|()| 1),
+            None => return Err(DecodeError::Truncated("question")),
         };
-        // Statements come first, because they decide which documents the peer takes.
-        let statements = Statement::all(&self.guard().verifier).map(|it| (Some(it), None));
-        let all = statements.chain(self.signed.passed_on().map(|it| (None, Some(it))));
-        let (mut next, mut sent) = (0, 0);
-        for (at, (statement, document)) in (0..).zip(all).filter(|(at, _)| *at >= cursor) {
-            if out.len() >= SIGNED_PAGE_BYTES || sent == PAGE_ITEMS_MAX {
-                next = at;
-                break;
-            }
-            let before = out.len();
-            statement.filter(|it| differs(it.name)).inspect(|it| it.put(out));
-            let document = document.filter(|it| differs(&it.root.subject.author));
-            document.inspect(|document| put_root(out, document, INLINE_BYTES_MAX));
-            sent += usize::from(out.len() > before);
-        }
+
         put_frame(out, kind::SIGNED_END, |out| {
-            put_varint(out, next);
+            put_varint(out, page.next);
             out.push(u8::from(self.signed.is_synced()));
         });
-        Ok(())
+        Ok(page.examined)
     }
 
     /// Answers from one version, and keeps that version if the peer will ask for more of it. If the
@@ -147,7 +111,8 @@ impl SignedCx<'_> {
 
         if let Some(version) = version {
             let sent = put_page_of_blobs(out, &version, hashes);
-            let leaves_follow = hashes == [version.top] && version.blobs.len() > 1;
+            let top = &version.content.top;
+            let leaves_follow = hashes == [top.hash] && !top.children().is_empty();
             if sent < hashes.len() || sent == BLOBS_ASKED_MAX || leaves_follow {
                 // This response and the next request may each take until their timeout.
                 self.signed.retained.pin(fetcher, version, self.env.now.mono + 2 * SYNC_TIMEOUT);
@@ -169,11 +134,11 @@ impl SignedCx<'_> {
 /// Returns how many of the blobs it has appended.
 fn put_page_of_blobs(out: &mut Vec<u8>, version: &Version, hashes: &[BlobHash]) -> usize {
     let mut sent = 0;
-    for blob in hashes.iter().filter_map(|hash| version.blobs.get(hash)) {
+    for blob in hashes.iter().filter_map(|hash| version.content.blob(hash)) {
         if out.len() >= PAGE_BYTES {
             break;
         }
-        put_frame(out, kind::BLOB, |out| out.extend_from_slice(blob));
+        put_frame(out, kind::BLOB, |out| out.extend_from_slice(&blob.bytes));
         sent += 1;
     }
     sent
@@ -184,11 +149,19 @@ pub(super) fn checked_top(root: &SignedRoot, top: &[u8]) -> Option<Blob> {
     Some(Blob::new(top)).filter(|top| top.hash == root.hash)
 }
 
-fn bucket_of(name: &str, count: usize) -> usize {
-    (name_hash(name) % count as u64) as usize
+/// A small document goes whole, because a request for its leaves would cost more.
+fn put_thing(thing: &Thing, out: &mut Vec<u8>) {
+    let document = match thing {
+        Thing::Statement(statement) => return put_statement(out, statement),
+        Thing::Document(document) => document,
+    };
+
+    put_root(out, document, INLINE_BYTES_MAX + ROOT_BYTES_MAX);
+    if document.content.bytes() <= INLINE_BYTES_MAX {
+        for leaf in document.content.blobs().skip(1) {
+            put_frame(out, kind::BLOB, |out| out.extend_from_slice(&leaf.bytes));
+        }
+    }
 }
 
-const BUCKETS_MAX: usize = 1024;
-/// A peer checks the signatures of this many within one input.
-pub(super) const PAGE_ITEMS_MAX: usize = 256;
-const INLINE_BYTES_MAX: usize = 8 * 1024;
+pub(super) const INLINE_BYTES_MAX: usize = 8 * 1024;

@@ -1,7 +1,7 @@
 //! Keeps the records of access control, the external services and the prepared queries complete in the
 //! document of every administrator. So the loss of one document neither removes nor revives any.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::base::policy::{ACL, BOOTSTRAPPED, EXTERNALS};
@@ -9,7 +9,7 @@ use crate::io::{Alarm, CommandError};
 use crate::membership::facts::Facts;
 use crate::node::signed::{Signed, SignedCx};
 use crate::node::swim::Swim;
-use crate::signed::content::{Items, SignedItem};
+use crate::signed::content::{Edits, SignedItem};
 use crate::trust::certificate::{Role, TIME_MAX};
 
 pub(super) const COUNTERSIGNED: [&str; 2] = [ACL, EXTERNALS];
@@ -21,11 +21,17 @@ pub(super) struct Countersigning {
     has_compared: bool,
     /// The keyspaces in which another document may have items that the one of this node lacks.
     changed: BTreeSet<&'static str>,
+    /// The keys that have changed since this node last had all items of a keyspace. It has to look at
+    /// the whole of a keyspace that is not listed.
+    changed_keys: BTreeMap<&'static str, BTreeSet<Arc<[u8]>>>,
 }
 
 impl Countersigning {
-    pub(super) fn note_change(&mut self, keyspace: &str) {
+    pub(super) fn note_change(&mut self, keyspace: &str, key: &Arc<[u8]>) {
         self.changed.extend(COUNTERSIGNED.into_iter().find(|name| *name == keyspace));
+        if let Some(keys) = self.changed_keys.get_mut(keyspace) {
+            keys.insert(Arc::clone(key));
+        }
     }
 
     /// The disk may be an old copy, and the next version would then replace later deletes.
@@ -84,6 +90,7 @@ impl SignedCx<'_> {
     /// Signs what other administrators have written. Returns false if it has to be tried again.
     pub(super) fn countersign(&mut self) -> bool {
         if self.env.check_role(Role::Administrator, "").is_err() {
+            self.signed.countersigning.changed_keys.clear();
             return true;
         }
 
@@ -98,26 +105,28 @@ impl SignedCx<'_> {
     }
 
     /// Returns false if it has to be tried again.
-    fn countersign_in(&mut self, keyspace: &str) -> bool {
+    fn countersign_in(&mut self, keyspace: &'static str) -> bool {
+        let changed_keys = self.signed.countersigning.changed_keys.remove(keyspace);
         if self.signed.countersigning.may_be_behind(self.swim) || self.may_sign(keyspace).is_err() {
             return false;
         }
 
-        let own = self.signed.document(&self.own_subject(keyspace));
-        let own = own.map(|document| &document.content.items);
-        let lacking: Items = (self.signed.items(keyspace, b""))
+        let all_keys =
+            || self.signed.items(keyspace, b"").map(|(key, _)| Arc::clone(key)).collect();
+        let keys = changed_keys.unwrap_or_else(all_keys);
+        let own = self.own_content(keyspace);
+        let lacking: Edits = (keys.iter().filter_map(|key| self.signed.item(keyspace, key)))
             .filter(|(_, shown)| may_outlast_author(&shown.item))
-            .filter(|(key, shown)| own.and_then(|items| items.get(*key)) != Some(&shown.item))
-            .map(|(key, shown)| (Arc::clone(key), shown.item.clone()))
+            .filter(|(key, shown)| own.get(key) != Some(&shown.item))
+            .map(|(key, shown)| (Arc::clone(key), Some(shown.item.clone())))
             .collect();
-        if lacking.is_empty() {
-            return true;
-        }
 
-        let mut items = self.own_items(keyspace);
-        items.extend(lacking);
-        match self.sign(keyspace, items) {
-            Ok(_) => true,
+        let signed = if lacking.is_empty() { Ok(()) } else { self.sign(keyspace, lacking) };
+        match signed {
+            Ok(()) => {
+                self.signed.countersigning.changed_keys.insert(keyspace, BTreeSet::new());
+                true
+            }
             // Only a change can make room, and that starts another attempt.
             Err(CommandError::Full { what, max }) => {
                 self.env.alarm(Alarm::Full { what, max });

@@ -1,59 +1,41 @@
-//! Decides which documents and revocations this node holds, and keeps their fingerprint.
+//! Decides which documents this node holds, and keeps their fingerprint.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::hash::content_address;
 use crate::base::id::NodeId;
-use crate::io::{Alarm, Event};
+use crate::base::time::Time;
+use crate::io::Alarm;
 use crate::limits::{DOCUMENTS_MAX, PROTECTED_MAX};
 use crate::node::signed::ahead::is_ahead;
 use crate::node::signed::{Held, Signed, SignedCx};
-use crate::signed::content::Content;
+use crate::signed::content::{Blob, Blobs, Content};
+use crate::signed::inventory::{Extent, Inventory};
 use crate::signed::retained::Version;
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument, Subject};
-use crate::trust::delegation::Delegation;
-use crate::trust::revocation::Revocation;
-use crate::trust::verifier::Verifier;
 use crate::trust::{Flaw, is_bound};
-use crate::wire::codec::Decoded;
-use crate::wire::frame::{kind, put_frame};
 
-pub(super) const ROOT: &str = "a signed root";
-const REVOCATION: &str = "a revocation";
+const ROOT: &str = "a signed root";
+pub(super) const CONTENT: &str = "the content of a signed document";
+pub(super) const MISMATCH: &str = "it does not match the signed root";
 
-/// A revocation or a delegation, as it travels.
-#[derive(Clone, Copy)]
-pub(super) struct Statement<'a> {
-    kind: u8,
-    pub name: &'a str,
-    bytes: &'a [u8],
-}
-
-impl Statement<'_> {
-    /// Those of the trusted authorities. Revocations come first, because they can end the others.
-    pub(super) fn all(verifier: &Verifier) -> impl Iterator<Item = Statement<'_>> {
-        let revocations = verifier.revocations().map(|it| (kind::REVOCATION, &it.name, it.bytes()));
-        let delegations =
-            verifier.delegations().map(|it| (kind::DELEGATION, &it.scope.issuer, it.bytes()));
-        revocations.chain(delegations).map(|(kind, name, bytes)| Statement { kind, name, bytes })
-    }
-
-    /// Its part in fingerprints.
-    pub(super) fn print(self) -> u64 {
-        content_address(self.bytes) as u64
-    }
-
-    pub(super) fn put(self, out: &mut Vec<u8>) {
-        put_frame(out, self.kind, |out| out.extend_from_slice(self.bytes));
-    }
+/// How this node has come by a version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Learned {
+    Own,
+    /// A peer has pushed its records.
+    Change {
+        bytes: usize,
+    },
+    /// A peer has pushed its root.
+    Root,
+    Comparison,
 }
 
 impl Signed {
-    /// The documents that this node passes on.
-    pub(super) fn passed_on(&self) -> impl Iterator<Item = &SignedDocument> {
-        self.offered().chain(self.revoked.documents.values())
+    pub(super) fn is_rejected(&self, root: &SignedRoot) -> bool {
+        self.rejected.contains(&root.print)
     }
 
     /// The documents that count whole.
@@ -83,15 +65,23 @@ impl SignedCx<'_> {
 
         let held = self.signed.documents.get(&root.subject);
         held.is_none_or(|held| root.replaces(&held.document.root) || self.signed.is_stray(held))
+            && !self.has_forgotten(root)
+    }
+
+    /// Whether a document has lately changed so much that its next version has to wait. Before
+    /// its first sync, a node must skip no version, or it could sign above an old one of its own.
+    pub(super) fn rests(&self, subject: &Subject) -> bool {
+        let held = self.signed.documents.get(subject);
+        self.signed.is_synced() && held.is_some_and(|held| held.rest_until > self.env.now.mono)
     }
 
     /// Whether a root from a peer is newer than what this node holds, and properly signed.
-    pub(super) fn wants(&mut self, root: &SignedRoot) -> bool {
+    pub(super) fn wants(&mut self, root: &Arc<SignedRoot>) -> bool {
         let now = self.env.now.wall_ms;
         if is_ahead(root, now) {
             self.signed.on_shared(&root.subject, self.env.now.mono);
         }
-        if !self.lacks(root) || self.signed.pulls.is_rejected(root) {
+        if !self.lacks(root) || self.signed.is_rejected(root) {
             return false;
         }
         let verifier = match self.is_revoked(root) {
@@ -116,6 +106,7 @@ impl SignedCx<'_> {
         if !self.env.may_check() {
             return false;
         }
+        self.reuse_certificate_check(root);
         if root.check(&verifier, now).is_err() {
             self.env.reject_forgery(ROOT);
             return false;
@@ -124,47 +115,164 @@ impl SignedCx<'_> {
             self.report_ahead(root);
             return false;
         }
+        self.signed.lag.on_wanted(root, self.env.now.mono);
         true
     }
 
-    /// Makes a complete version the one that this node holds.
-    pub(super) fn install(&mut self, new: SignedDocument) {
-        let (subject, now) = (new.root.subject.clone(), self.env.now.mono);
+    fn reuse_certificate_check(&self, root: &SignedRoot) {
+        if let Some(held) = self.signed.document(&root.subject) {
+            root.certificate.inherit_check(&held.root.certificate);
+        }
+
+        let table = self.swim.table();
+        let author = table.find_name(root.certificate.name());
+        if let Some(proof) = author.and_then(|slot| table.facts(slot).proof.as_ref()) {
+            root.certificate.inherit_check(&proof.certificate);
+        }
+    }
+
+    /// Takes a version whose blobs are all here. Returns false if it is of no use.
+    pub(super) fn complete(
+        &mut self,
+        root: Arc<SignedRoot>,
+        top: Blob,
+        arrived: &Blobs,
+        learned: Learned,
+    ) -> bool {
+        let before = self.signed.content(&root.subject);
+        let Ok(content) = Content::assemble(top, before, arrived, root.authorship.limits()) else {
+            self.reject_content(&root);
+            return false;
+        };
+        self.take(root, content, learned)
+    }
+
+    /// Takes the content of a checked root from a peer. Returns false if it is of no use.
+    pub(super) fn take(
+        &mut self,
+        root: Arc<SignedRoot>,
+        content: Content,
+        learned: Learned,
+    ) -> bool {
+        self.signed.lag.on_content(&root);
+
+        // A revocation may have arrived since the root.
+        let is_revoked = self.is_revoked(&root);
+        if !is_revoked && root.screen(&self.guard().verifier, self.env.now.wall_ms).is_err() {
+            return false;
+        }
+
+        let (keys_max, bytes_max) = root.authorship.limits();
+        let fits = content.key_count() <= keys_max && content.bytes() <= bytes_max;
+        if !fits || !has_own_keys(&root, &content, self.signed.content(&root.subject)) {
+            self.reject_content(&root);
+            return false;
+        }
+
+        let document = SignedDocument { root, content: Arc::new(content) };
+        if is_revoked {
+            self.keep_revoked(document);
+        } else if !self.outbids(&document.root, &document.content) {
+            self.install(document, learned);
+        }
+        true
+    }
+
+    fn reject_content(&mut self, root: &SignedRoot) {
+        self.signed.lag.on_content(root);
+        self.signed.rejected.truncate(REJECTED_MAX - 1);
+        self.signed.rejected.push_front(root.print);
+
+        // The author has signed this content, and an older relay may have found nothing wrong with it.
+        self.blaming(self.author_of(root), |node| {
+            node.env.reject(ROOT, "its content is invalid, or not its author's to write");
+        });
+    }
+
+    /// Makes a complete version the one that this node holds, and passes it on.
+    pub(super) fn install(&mut self, new: SignedDocument, learned: Learned) {
+        assert_eq!(new.content.top.hash, new.root.hash, "only what was signed is held");
+        let subject = new.root.subject.clone();
+        let now = self.env.now;
+        let period = self.env.config.probe_period;
+        let sum_before = self.guard().fingerprint.present.all;
+
+        let held = Held::new(new.clone(), now.mono, self.rest_after(&new, learned));
         let old = self.take_document(&subject);
-        let is_new = |hash| !old.as_ref().is_some_and(|old| old.content.blobs.contains_key(hash));
-        let added = new.content.blobs.iter().filter(|it| is_new(it.0)).map(|it| it.1.len());
-        let rest = Duration::from_micros(added.sum::<usize>().saturating_sub(FREE_BYTES) as u64);
-        self.add_to_sum(new.root.print as u64);
-        let held = Held::new(new.clone(), now, now + rest);
         self.signed.documents.insert(subject.clone(), held);
+        self.file_document(&subject);
+        self.signed.lag.on_content(&new.root);
         self.env.stats.documents_installed += 1;
+
+        let fingerprint = &mut self.guard_mut().fingerprint;
+        let added = fingerprint.present.all.wrapping_sub(sum_before);
+        fingerprint.on_version(new.root.version, added, now, period);
+
         self.store_document(&subject, old.as_ref(), Some(&new));
         if let Some(old) = &old {
-            self.signed.retained.on_replaced(Version::of(old), now);
+            self.signed.retained.on_replaced(Version::of(old), now.mono);
         }
         if let Some(old) = old.as_ref().filter(|_| new.root.authorship == Authorship::Publishers) {
             self.report_if_lost(old, &new);
         }
-        self.show_when_stored(new.root, old.map(|old| old.content), Some(new.content));
+
+        let before = old.map(|old| old.content);
+        self.spread(before.as_deref().unwrap_or(Content::empty()), &new, learned);
+        self.show_when_stored(new.root, before, Some(new.content));
+    }
+
+    /// No author can make the others take more than 200 versions or a megabyte a second.
+    fn rest_after(&self, new: &SignedDocument, learned: Learned) -> Time {
+        let now = self.env.now.mono;
+        let held = self.signed.documents.get(&new.root.subject);
+        let paid_until = held.map_or(Time::ZERO, |held| held.rest_until).max(now - SAVED_REST);
+
+        let added = new.content.blobs_not_in(self.signed.content(&new.root.subject));
+        let added = added.map(|blob| blob.bytes.len()).sum::<usize>();
+        let rest_for = |bytes: usize| Duration::from_micros(bytes as u64);
+        match learned {
+            Learned::Own => paid_until,
+            // Its leaves were only hashed here, which is much cheaper than to fetch and read them.
+            Learned::Change { bytes } => paid_until + VERSION_REST + rest_for(bytes + added / 32),
+            Learned::Root | Learned::Comparison => paid_until + VERSION_REST + rest_for(added),
+        }
     }
 
     fn take_document(&mut self, subject: &Subject) -> Option<SignedDocument> {
         let held = self.signed.documents.remove(subject)?;
-        if !held.is_withdrawn {
-            self.add_to_sum((held.document.root.print as u64).wrapping_neg());
+        if held.filed.is_some() {
+            self.change_inventory(|inventory| inventory.remove_document(&held.document.root));
         }
         Some(held.document)
     }
 
-    pub(super) fn add_to_sum(&mut self, print: u64) {
-        let guard = self.guard_mut();
-        guard.sum = guard.sum.wrapping_add(print);
+    /// Brings the inventory up to date about a held document.
+    pub(super) fn file_document(&mut self, subject: &Subject) {
+        let Some(document) = self.signed.document(subject).cloned() else { return };
+        let extent = self.extent_of(&document.root);
+        let held = self.signed.documents.get_mut(subject).expect("found above");
+        held.was_author_known |= extent.is_some();
+
+        let filed = (!held.is_withdrawn).then(|| extent.unwrap_or(Extent::All));
+        if std::mem::replace(&mut held.filed, filed) != filed {
+            self.change_inventory(|inventory| match filed {
+                Some(extent) => inventory.add_document(&document, extent),
+                None => inventory.remove_document(&document.root),
+            });
+        }
     }
 
-    /// Drops the documents whose certificate no longer counts, and adds up the fingerprint again.
+    /// Pings read the sums from the guard.
+    pub(super) fn change_inventory(&mut self, change: impl FnOnce(&mut Inventory)) {
+        change(&mut self.signed.inventory);
+        self.guard_mut().fingerprint.present = self.signed.inventory.sums();
+    }
+
+    /// Drops the documents whose certificate no longer counts, and the services of forgotten names.
     pub(super) fn review_documents(&mut self) {
         let (verifier, now) = (Arc::clone(&self.guard().verifier), self.env.now.wall_ms);
         let mut dropped = self.review_versions();
+        dropped.extend(self.review_services());
         for held in self.signed.documents.values_mut() {
             let root = &held.document.root;
             let is_flawed = root.screen(&verifier, now).is_err();
@@ -179,90 +287,31 @@ impl SignedCx<'_> {
 
             // The pull that has brought the revocation may have brought a later version too.
             let kept = self.signed.revoked.documents.get(&subject);
-            if self.is_revoked(&old.root) && kept.is_none_or(|kept| old.root.replaces(&kept.root)) {
+            if self.is_revoked(&old.root) && kept.is_none_or(|kept| !kept.root.replaces(&old.root))
+            {
                 self.keep_revoked(old.clone());
             }
             self.show_when_stored(old.root, Some(old.content), None);
         }
         self.review_revoked();
 
-        let documents = self.signed.passed_on().map(|document| document.root.print as u64);
-        let prints = documents.chain(Statement::all(&verifier).map(Statement::print));
-        self.guard_mut().sum = prints.fold(0, u64::wrapping_add);
-    }
-
-    /// Handles a delegation from a peer. Returns whether it is new.
-    pub(crate) fn on_delegation(&mut self, body: &[u8]) -> Decoded<bool> {
-        let delegation = Delegation::decode(body)?;
-        if self.guard().verifier.has_delegation(&delegation) || !self.env.may_check() {
-            return Ok(false);
+        for subject in Vec::from_iter(self.signed.documents.keys().cloned()) {
+            self.file_document(&subject);
         }
-        let checked = self.guard().verifier.check_delegation(&delegation);
-        match checked {
-            Ok(()) => self.delegate(delegation),
-            Err(Flaw::Forged) => self.env.reject_forgery("a delegation"),
-            Err(_) => self.env.report_foreign(&delegation.scope.issuer),
-        }
-        Ok(checked.is_ok())
-    }
-
-    /// Adds a delegation that was checked.
-    pub(crate) fn delegate(&mut self, delegation: Delegation) {
-        if self.guard().verifier.has_delegation(&delegation) {
-            return;
-        }
-        if self.signed.pulls.is_synced() {
-            self.signed.fresh.add_statement(kind::DELEGATION, delegation.bytes());
-        }
-        self.store_delegation(&delegation);
-        Arc::make_mut(&mut self.guard_mut().verifier).delegate(delegation);
-        self.signed.review_soon();
-    }
-
-    /// Handles a revocation from a peer. Returns whether it is new.
-    pub(crate) fn on_revocation(&mut self, body: &[u8]) -> Decoded<bool> {
-        let revocation = Revocation::decode(body)?;
-        if !self.guard().verifier.lacks(&revocation) || !self.env.may_check() {
-            return Ok(false);
-        }
-        let checked = self.guard().verifier.check_revocation(&revocation);
-        match checked {
-            Ok(()) => self.revoke(revocation),
-            Err(Flaw::Forged) => self.env.reject_forgery(REVOCATION),
-            Err(_) => self.env.report_foreign(&revocation.name),
-        }
-        Ok(checked.is_ok())
-    }
-
-    /// Adds a revocation that was checked.
-    pub(crate) fn revoke(&mut self, revocation: Revocation) {
-        if !self.guard().verifier.lacks(&revocation) {
-            return;
-        }
-        // Those that a new node finds in its file or fetches first are old.
-        let is_recent = self.signed.pulls.is_synced();
-        if is_recent {
-            let alarm = Alarm::Revoked { name: revocation.name.clone() };
-            self.env.out.event(Event::Alarm(alarm));
-            self.signed.fresh.add_statement(kind::REVOCATION, revocation.bytes());
-        }
-        self.signed.revoked.on_revocation(&revocation.name, self.env.now.mono);
-        self.store_revocation(&revocation);
-        Arc::make_mut(&mut self.guard_mut().verifier).revoke(revocation);
-        self.signed.review_soon();
     }
 }
 
-/// Whether a document has only keys that its author may write.
-pub(super) fn has_own_keys(root: &SignedRoot, content: &Content) -> bool {
+/// Whether a version changes only keys that its author may write.
+pub(super) fn has_own_keys(root: &SignedRoot, content: &Content, before: &Content) -> bool {
     let mut checked = None;
     root.authorship != Authorship::Owners
-        || content.items.keys().all(|key| {
+        || content.edits_since(before).keys().all(|key| {
             let Some(owner) = key.first_chunk().map(|id| NodeId(*id)) else { return false };
             checked.replace(owner) == Some(owner) || is_bound(owner, root.certificate.name())
         })
 }
 
-/// Each further byte of a change delays the next fetch of its document by a microsecond. So no
-/// member can make the others decode and store more than a megabyte a second.
-const FREE_BYTES: usize = 64 * 1024;
+const REJECTED_MAX: usize = 256;
+const VERSION_REST: Duration = Duration::from_millis(5);
+/// A document that was calm may have a burst of versions.
+const SAVED_REST: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ use crate::io::Conflict;
 use crate::limits::CONFLICT_VALUE_BYTES_MAX;
 use crate::node::signed::SignedCx;
 use crate::signed::SignedDocument;
-use crate::signed::content::{Items, SignedItem, changed_keys};
+use crate::signed::content::{Items, SignedItem};
 use crate::signed::root::SignedRoot;
 
 impl SignedCx<'_> {
@@ -38,9 +38,9 @@ impl SignedCx<'_> {
         if !is_unaware(new, old) {
             return;
         }
-        let value = |of: &SignedDocument, key: &[u8]| of.content.items.get(key)?.value.clone();
+        let value = |of: &SignedDocument, key: &[u8]| of.content.get(key)?.value.clone();
         let (kept, discarded) = (Some(self.write_of(&new.root)), self.write_of(&old.root));
-        let changed = changed_keys(&old.content.items, &new.content.items).into_iter();
+        let changed = new.content.edits_since(&old.content).into_keys();
         for key in changed.filter(|key| value(old, key) != value(new, key)).take(REPORTED_MAX) {
             let lost = value(old, &key);
             let value_len = lost.as_ref().map_or(0, |it| it.len());
@@ -70,12 +70,12 @@ fn is_unaware(new: &SignedDocument, old: &SignedDocument) -> bool {
 /// The mark that stands for a version. Signing it again after a renewal does not change that.
 fn own_mark(document: &SignedDocument) -> (Arc<[u8]>, u64) {
     let key = mark_key(document.root.certificate.name());
-    let marked = document.content.items.get(&key).filter(|item| item.value.is_none());
+    let marked = document.content.get(&key).filter(|item| item.value.is_none());
     (key, marked.map_or(document.root.version, |item| item.written_ms))
 }
 
 pub(super) fn marks_of(document: &SignedDocument) -> impl Iterator<Item = (Arc<[u8]>, u64)> {
-    let from = document.content.items.range(Arc::<[u8]>::from(PREFIX)..);
+    let from = document.content.iter_from(PREFIX);
     let marks = from.take_while(|(key, _)| key.starts_with(PREFIX));
     marks.filter(|(_, item)| item.value.is_none()).map(|(key, it)| (Arc::clone(key), it.written_ms))
 }

@@ -14,7 +14,7 @@ use crate::limits::WRITES_PER_COMMAND_MAX;
 use crate::node::env::INTERNAL;
 use crate::node::signed::{Signed, SignedCx};
 use crate::signed::SHADOWED;
-use crate::signed::content::SignedItem;
+use crate::signed::content::{Edits, SignedItem};
 use crate::trust::certificate::TIME_MAX;
 
 impl Signed {
@@ -77,7 +77,7 @@ impl SignedCx<'_> {
         let unsigned = self.replica.store().with_prefix(keyspace, &prefix).map(|it| &it.entry.key);
         let unsigned = unsigned.filter(|key| keyspace != ACL || ***key != *BOOTSTRAPPED);
         let own = self.signed.document(&self.own_subject(keyspace));
-        unsigned.chain(own.into_iter().flat_map(|it| it.content.items.keys())).cloned().collect()
+        unsigned.chain(own.into_iter().flat_map(|it| it.content.keys())).cloned().collect()
     }
 
     /// Returns false if it has to be tried again.
@@ -86,7 +86,7 @@ impl SignedCx<'_> {
         if self.may_sign(keyspace).is_err() {
             return !self.replica.has_disk_failed() && self.swim.is_synced();
         }
-        let mut changes = Vec::new();
+        let mut changes = Edits::new();
         for key in self.mirrored_keys(keyspace) {
             let signed = self.signed.item(keyspace, &key).map(|(_, shown)| &shown.item);
             let unsigned = match self.unsigned(keyspace, &key) {
@@ -98,15 +98,13 @@ impl SignedCx<'_> {
             let is_later = keyspace == SERVICES || unsigned.written_ms >= at;
             if is_later && signed.and_then(|item| item.value.as_ref()) != unsigned.value.as_ref() {
                 let written_ms = unsigned.written_ms.max(at + 1);
-                changes.push((key, SignedItem { written_ms, ..unsigned }));
+                changes.insert(key, Some(SignedItem { written_ms, ..unsigned }));
             }
         }
         if changes.is_empty() {
             return true;
         }
-        let mut items = self.own_items(keyspace);
-        items.extend(changes);
-        let signed = self.sign(keyspace, items);
+        let signed = self.sign(keyspace, changes);
         signed.inspect_err(|error| self.replica().count_refusal(error)).is_ok()
     }
 
@@ -116,7 +114,7 @@ impl SignedCx<'_> {
         if keyspace == SERVICES && !self.env.requires_signatures() {
             return true;
         }
-        let own = self.signed.document(&self.own_subject(keyspace)).map(|it| &it.content.items);
+        let own = self.signed.document(&self.own_subject(keyspace)).map(|it| &it.content);
         let differing = self.mirrored_keys(keyspace).into_iter().filter_map(|key| {
             let (item, unsigned) = (own.and_then(|it| it.get(&key)), self.unsigned(keyspace, &key));
             let is_later = |item: &SignedItem| {

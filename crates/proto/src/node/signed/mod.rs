@@ -3,13 +3,17 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `holding` | takes in documents, revocations and delegations, and drops what no longer counts |
+//! | `holding` | takes in documents, and drops those that no longer count |
+//! | `statements` | takes in revocations and delegations |
+//! | `forgetting` | drops the services of forgotten members |
 //! | `ahead`, `lineage` | finds published versions that have a wrong time, or that have lost |
 //! | `shown` | makes one set of keys of the documents, for readers |
 //! | `writing` | signs this node's own documents |
-//! | `spreading` | pushes what is new to random peers |
+//! | `spreading`, `pushing` | passes on what is new: along the tree, or to random peers |
+//! | `arriving` | applies the changes that peers pass on |
+//! | `repairing`, `lag` | decides when to compare, and knows since when this node is behind |
 //! | `offers` | the pushed roots that wait to be fetched |
-//! | `pulling`, `answering` | compares with a peer, and fetches blobs |
+//! | `pulling`, `answering`, `older` | compares with a peer, and fetches blobs |
 //! | `storing` | writes to the disk, and reads it at the start |
 //! | `mirroring` | copies between signed and unsigned entries while members are in `warn` |
 //! | `countersigning` | signs what other administrators have written |
@@ -17,19 +21,26 @@
 
 mod ahead;
 mod answering;
+mod arriving;
 mod countersigning;
+mod forgetting;
 mod holding;
+mod lag;
 mod lineage;
 mod mirroring;
 mod offers;
+mod older;
 mod pulling;
+mod pushing;
+mod repairing;
 mod revoked;
 mod shown;
 mod spreading;
+mod statements;
 mod storing;
 mod writing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::base::time::Time;
@@ -39,16 +50,25 @@ use crate::node::env::guard::Guard;
 use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Swim, SwimCx};
+use crate::signed::content::Content;
+use crate::signed::inventory::{Extent, Inventory};
 use crate::signed::retained::Retained;
 use crate::signed::{SignedDocument, Subject};
+use crate::trust::certificate::AuthorityId;
 use ahead::Ahead;
 pub(crate) use answering::is_for_signed;
+use arriving::Arrivals;
+pub(crate) use arriving::Route;
 use countersigning::Countersigning;
+use forgetting::Forgotten;
+use lag::Lag;
 use pulling::Pulls;
+use pushing::Fresh;
+use repairing::Repair;
 use revoked::Revoked;
 use shown::Shown;
 pub(crate) use shown::{ShownItem, is_signed_write};
-use spreading::Fresh;
+use spreading::Spreading;
 use storing::Unstored;
 pub(crate) use storing::recover_verifier;
 use writing::OwnWrites;
@@ -56,9 +76,19 @@ use writing::OwnWrites;
 /// The state of the component.
 pub(crate) struct Signed {
     documents: BTreeMap<Subject, Held>,
+    inventory: Inventory,
+    /// The authorities whose statements are in the inventory.
+    filed_authorities: Vec<AuthorityId>,
+    /// The prints of roots that were properly signed, but whose content is invalid.
+    rejected: VecDeque<u128>,
+    forgotten: Forgotten,
     shown: Shown,
     writes: OwnWrites,
+    arrivals: Arrivals,
+    spreading: Spreading,
     fresh: Fresh,
+    repair: Repair,
+    lag: Lag,
     pulls: Pulls,
     retained: Retained,
     unstored: Unstored,
@@ -84,13 +114,24 @@ struct Held {
     is_withdrawn: bool,
     ahead: Option<Ahead>,
     installed_at: Time,
-    /// After a large change, the next version is not fetched before this time.
-    fetch_at: Time,
+    /// After large or many changes, the next version waits until then.
+    rest_until: Time,
+    /// Where it is in the inventory.
+    filed: Option<Extent>,
+    was_author_known: bool,
 }
 
 impl Held {
-    fn new(document: SignedDocument, installed_at: Time, fetch_at: Time) -> Held {
-        Held { document, is_withdrawn: false, ahead: None, installed_at, fetch_at }
+    fn new(document: SignedDocument, installed_at: Time, rest_until: Time) -> Held {
+        Held {
+            document,
+            is_withdrawn: false,
+            ahead: None,
+            installed_at,
+            rest_until,
+            filed: None,
+            was_author_known: false,
+        }
     }
 }
 
@@ -107,10 +148,18 @@ impl Signed {
     pub(crate) fn new(now: Time) -> Signed {
         Signed {
             documents: BTreeMap::new(),
+            inventory: Inventory::default(),
+            filed_authorities: Vec::new(),
+            rejected: VecDeque::new(),
+            forgotten: Forgotten::default(),
             shown: Shown::default(),
             writes: OwnWrites::default(),
+            arrivals: Arrivals::default(),
+            spreading: Spreading::default(),
             fresh: Fresh::default(),
-            pulls: Pulls::new(now),
+            repair: Repair::new(now),
+            lag: Lag::default(),
+            pulls: Pulls::new(),
             retained: Retained::default(),
             unstored: Unstored::default(),
             countersigning: Countersigning::default(),
@@ -127,6 +176,10 @@ impl Signed {
     pub(crate) fn next_deadline(&self) -> Time {
         (self.review_at.min(self.mirror_at))
             .min(self.writes.next_deadline())
+            .min(self.forgotten.next_deadline())
+            .min(self.arrivals.next_deadline())
+            .min(self.spreading.next_deadline())
+            .min(self.repair.next_deadline())
             .min(self.fresh.next_deadline())
             .min(self.pulls.next_deadline())
             .min(self.unstored.next_deadline())
@@ -139,6 +192,11 @@ impl Signed {
 
     pub(crate) fn document(&self, subject: &Subject) -> Option<&SignedDocument> {
         self.documents.get(subject).map(|held| &held.document)
+    }
+
+    /// Empty if this node holds no version.
+    fn content(&self, subject: &Subject) -> &Content {
+        self.document(subject).map_or(Content::empty(), |document| &document.content)
     }
 
     pub(crate) fn is_withdrawn(&self, subject: &Subject) -> bool {
@@ -162,16 +220,26 @@ impl SignedCx<'_> {
             self.signed.review_at = if left.is_zero() { Time::NEVER } else { now + left.min(HOUR) };
             let reviewed_ms = std::mem::replace(&mut self.signed.reviewed_ms, wall_ms);
             self.swim().expel_uncertified(reviewed_ms);
+            self.review_statements();
             self.review_documents();
+            self.review_lag();
+            self.disown_former_services();
             self.renew_own_documents();
             self.warn_of_expiry();
         }
         self.signed.retained.expire(now);
+        self.guard_mut().fingerprint.expire(now);
+        self.follow_members();
+
+        self.run_arrivals();
         self.run_pulls();
+        self.run_repair();
+        self.run_return();
         self.run_mirror();
         self.run_writes();
         self.run_storing();
         self.run_spreading();
+        self.run_pushing();
     }
 
     /// Warns once an hour while the certificate is due for renewal.
@@ -195,6 +263,10 @@ impl SignedCx<'_> {
 
     fn own_subject(&self, keyspace: &str) -> Subject {
         Subject::of(keyspace, &self.swim.me().name)
+    }
+
+    fn own_content(&self, keyspace: &str) -> &Content {
+        self.signed.content(&self.own_subject(keyspace))
     }
 
     fn gossip(&mut self) -> GossipCx<'_> {

@@ -2,12 +2,11 @@
 //! version counts only once it is complete, so nothing that a peer withholds or forges counts as seen.
 //! A pull keeps to the version that it has begun with, and later ones wait as offers.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::anti_entropy::mismatch::{FingerprintState, Mismatch};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
@@ -15,15 +14,17 @@ use crate::limits::SIGNED_PAGE_BYTES;
 use crate::membership::facts::Facts;
 use crate::membership::table::{ME, Slot, name_hash};
 use crate::node::env::requests::{PendingRequest, PullCause, PullLane, RequestKind};
-use crate::node::signed::answering::{
-    BLOBS_ASKED_MAX, PAGE_ITEMS_MAX, checked_top, put_blob_request, read_root,
-};
-use crate::node::signed::holding::{ROOT, has_own_keys};
+use crate::node::signed::SignedCx;
+use crate::node::signed::answering::{BLOBS_ASKED_MAX, checked_top, put_blob_request, read_root};
+use crate::node::signed::holding::{CONTENT, Learned, MISMATCH};
 use crate::node::signed::offers::{Offer, Offers};
-use crate::node::signed::{Signed, SignedCx};
-use crate::signed::content::{Blob, BlobHash, Blobs, Content};
+use crate::node::signed::older::put_digest;
+use crate::node::signed::spreading::reads_changes;
+use crate::signed::Subject;
+use crate::signed::comparison::{PAGE_ITEMS_MAX, SignedComparison};
+use crate::signed::content::{Blob, BlobHash, Blobs};
+use crate::signed::inventory::Extent;
 use crate::signed::root::SignedRoot;
-use crate::signed::{SignedDocument, Subject};
 use crate::wire::codec::{DecodeError, Decoded, Reader};
 use crate::wire::frame::{Frames, kind};
 
@@ -34,26 +35,35 @@ pub(super) struct Pulls {
     offers_at: Time,
     /// Lanes whose last pull brought nothing: until when they are left alone, and for how long.
     barren: BTreeMap<PullLane, (Time, Duration)>,
-    /// Roots that were properly signed, but whose content is invalid.
-    rejected: VecDeque<u128>,
-    mismatch: Mismatch,
-    /// Whether this node has once fetched all that enough peers had, or has had no peer to ask.
-    is_synced: bool,
-    has_cluster: bool,
-    /// Until then, those peers by the hash of their name: since when, and whether each was synced.
-    sources: BTreeMap<u64, (Time, bool)>,
-    /// When to pull from a random peer: until this node is synced, and if no ping brings a sum.
-    unasked_at: Time,
+}
+
+/// What has started a pull.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    Push,
+    Client,
+    Ping,
+    Timer,
+}
+
+/// How a pull finds further roots.
+enum Search {
+    Spans(SignedComparison),
+    /// With an older peer: the position of the next page.
+    Buckets(u64),
+    /// A root could not be checked or fetched now, so this node lacks part of what the peer has.
+    BrokenOff,
+    Over,
 }
 
 /// A pull from one peer. It has one request under way.
 struct SignedPull {
     peer: NodeId,
     addr: SocketAddr,
-    /// The position of the next page of roots.
-    cursor: Option<u64>,
-    /// Whether it asks for all that differs, and not only for pushed roots.
-    is_whole: bool,
+    occasion: Occasion,
+    search: Search,
+    /// The longest pause after it, in probe periods.
+    pause_max: u32,
     is_peer_synced: bool,
     wanted: VecDeque<Arc<SignedRoot>>,
     /// The blobs that were requested last.
@@ -65,43 +75,34 @@ struct SignedPull {
     blobs: BTreeMap<BlobHash, Arc<[u8]>>,
     bytes: usize,
     is_useful: bool,
-    deadline: Time,
+    began_at: Time,
 }
 
 impl Pulls {
-    pub(super) fn new(now: Time) -> Pulls {
-        let (running, barren, rejected, mismatch, sources) = Default::default();
-        Pulls {
-            running,
-            offers: Offers::default(),
-            offers_at: Time::NEVER,
-            barren,
-            rejected,
-            mismatch,
-            is_synced: false,
-            has_cluster: true,
-            sources,
-            unasked_at: now,
-        }
+    pub(super) fn new() -> Pulls {
+        let (running, offers, barren) = Default::default();
+        Pulls { running, offers, offers_at: Time::NEVER, barren }
     }
 
     pub(super) fn next_deadline(&self) -> Time {
-        self.unasked_at.min(self.offers_at)
+        self.offers_at
     }
 
-    pub(super) fn is_synced(&self) -> bool {
-        self.is_synced
+    pub(super) fn has_room_for_pings(&self) -> bool {
+        self.has_room_for(PullCause::Comparison)
     }
 
-    pub(super) fn is_rejected(&self, root: &SignedRoot) -> bool {
-        self.rejected.contains(&root.print)
+    /// Whether a comparison is under way that has neither stalled nor gone on for long.
+    pub(super) fn has_young_comparison(&self, now: Time, period: Duration) -> bool {
+        self.running_for(PullCause::Comparison).any(|pull| {
+            now.since(pull.asked_at) < period && now.since(pull.began_at) < period * YOUNG_PERIODS
+        })
     }
 
-    /// Whether this root is being fetched, or waits for that.
-    pub(super) fn has_checked(&self, root: &SignedRoot) -> bool {
-        let wanted = self.running.values().flat_map(|pull| &pull.wanted);
-        let mut roots = wanted.chain(self.offers.iter().map(|offer| &offer.root));
-        roots.any(|known| known.print == root.print)
+    pub(super) fn has_fruitful_comparison(&self) -> bool {
+        self.running
+            .values()
+            .any(|pull| pull.occasion == Occasion::Timer && (pull.is_useful || pull.bytes > 0))
     }
 
     fn was_pushed(&self, subject: &Subject) -> bool {
@@ -122,9 +123,7 @@ impl Pulls {
     }
 
     fn is_free(&self, lane: PullLane, now: Time) -> bool {
-        !self.running.contains_key(&lane)
-            && !self.is_barren(lane, now)
-            && self.has_room_for(lane.cause)
+        !self.running.contains_key(&lane) && !self.is_barren(lane, now)
     }
 
     /// Whether a pushed version of this document is on its way. A single pull that has had no answer
@@ -142,8 +141,9 @@ impl SignedPull {
         SignedPull {
             peer: peer.id,
             addr: peer.addr,
-            cursor: None,
-            is_whole: false,
+            occasion: Occasion::Push,
+            search: Search::Over,
+            pause_max: BARREN_PERIODS_MAX,
             is_peer_synced: false,
             wanted: VecDeque::new(),
             asked: Vec::new(),
@@ -152,7 +152,7 @@ impl SignedPull {
             blobs: Blobs::new(),
             bytes: 0,
             is_useful: false,
-            deadline: now + PULL_TIME_MAX,
+            began_at: now,
         }
     }
 
@@ -170,6 +170,23 @@ impl SignedPull {
         }
     }
 
+    /// Ends a page of roots. `next` is where the following one begins, or 0.
+    fn end_page(&mut self, next: u64, is_full: bool) -> Decoded<()> {
+        match &mut self.search {
+            Search::Spans(comparison) => {
+                comparison.on_end(next, is_full)?;
+                if comparison.is_done() {
+                    self.search = Search::Over;
+                }
+            }
+            // It could go on without end.
+            _ if next > 0 && !is_full => return Err(DecodeError::Invalid("page")),
+            Search::Buckets(cursor) if next > *cursor => *cursor = next,
+            _ => self.search = Search::Over,
+        }
+        Ok(())
+    }
+
     fn next_root(&mut self) {
         self.wanted.pop_front();
         self.restarts = 0;
@@ -181,114 +198,46 @@ impl SignedPull {
     }
 }
 
-impl Signed {
-    pub(crate) fn is_synced(&self) -> bool {
-        self.pulls.is_synced
-    }
-
-    /// Follows whether the node has found its cluster. What it had found alone before is not all.
-    pub(crate) fn on_cluster(&mut self, is_found: bool) {
-        if std::mem::replace(&mut self.pulls.has_cluster, is_found) != is_found {
-            self.pulls.is_synced &= is_found;
-            self.pulls.unasked_at = Time::ZERO;
-        }
-    }
-}
-
 impl SignedCx<'_> {
-    /// Compares the sum that came with a ping. A difference that lasts starts a pull.
-    pub(crate) fn on_sum(&mut self, body: &[u8], sender: NodeId) -> Decoded<()> {
-        let (theirs, ours, now) =
-            (Reader::new(body).u64("sum")?, self.guard().sum, self.env.now.mono);
-        let (pulls, spread) = (&mut self.signed.pulls, self.swim.spread_time(&self.env.config));
-        if pulls.is_synced {
-            pulls.unasked_at = now + self.env.config.probe_period * UNPINGED_PERIODS;
-        }
-        if theirs == ours {
-            self.signed.agreed_at = now;
-        }
-        pulls.mismatch.update(ours, now);
-        let differs =
-            pulls.mismatch.compare(theirs, false, now, spread) == FingerprintState::Differs;
-        if let Some(slot) = self.swim.slot_of(sender).filter(|_| differs) {
-            self.pull_all(slot);
-        }
-        if theirs == ours {
-            self.on_compared();
-        }
-        Ok(())
-    }
-
     pub(super) fn run_pulls(&mut self) {
-        let (now, period) = (self.env.now.mono, self.env.config.probe_period);
-        if self.signed.pulls.offers_at <= now {
+        if self.signed.pulls.offers_at <= self.env.now.mono {
             self.fetch_offers();
         }
-
-        let sum = self.guard().sum;
-        self.signed.pulls.mismatch.update(sum, now);
-        if self.signed.pulls.unasked_at > now {
-            return;
-        }
-        let is_synced = self.signed.pulls.is_synced;
-        self.signed.pulls.unasked_at =
-            now + if is_synced { period * UNPINGED_PERIODS } else { period / 4 };
-        let live = self.swim.table().live().iter().copied();
-        let peers: Vec<Slot> = live.filter(|&it| self.swim.is_certified(it, self.env)).collect();
-        let name = |slot| name_hash(&self.swim.table().facts(slot).name);
-        let is_asked = |&slot: &Slot| self.signed.pulls.sources.contains_key(&name(slot));
-        let unasked: Vec<Slot> = peers.into_iter().filter(|it| !is_asked(it)).collect();
-        if !is_synced && self.swim.is_synced() && self.has_enough_sources(unasked.is_empty()) {
-            self.set_synced();
-        } else if !unasked.is_empty() {
-            let slot = self.gossip.choose(&unasked);
-            self.pull_all(slot);
-        }
-    }
-
-    /// One peer may withhold documents, or have just started too. This node would then replace its own
-    /// earlier document by one without its keys. So it asks two that are synced, if it can find them.
-    fn has_enough_sources(&self, has_asked_all: bool) -> bool {
-        let (sources, now) = (&self.signed.pulls.sources, self.env.now.mono);
-        let patience = self.env.config.probe_period * SOURCES_PERIODS;
-        sources.values().filter(|(_, is_synced)| *is_synced).count() >= 2
-            || sources.len() >= SOURCES_MAX
-            || sources.values().any(|&(since, _)| now.since(since) >= patience)
-            || has_asked_all && (sources.is_empty() || !self.swim.is_searching())
-    }
-
-    fn set_synced(&mut self) {
-        let (pulls, now) = (&mut self.signed.pulls, self.env.now.mono);
-        (pulls.is_synced, pulls.sources) = (true, BTreeMap::new());
-        pulls.unasked_at = now + self.env.config.probe_period * UNPINGED_PERIODS;
-        self.signed.review_soon();
-        self.signed.mirror_soon(now);
-        self.on_first_sync();
-        self.on_compared();
     }
 
     /// Clients can cause this pull, so it must not make the node leave the peer alone afterwards.
     pub(crate) fn pull_on_demand(&mut self, slot: Slot) {
         let lane = self.lane_to(slot, PullCause::Comparison);
         self.signed.pulls.barren.remove(&lane);
-        let Some(pull) = self.begin_comparison(lane, slot) else { return };
-        self.go_on(lane, SignedPull { is_useful: true, ..pull });
+        self.compare_with(slot, Extent::Live, Occasion::Client);
     }
 
-    fn pull_all(&mut self, slot: Slot) {
-        let lane = self.lane_to(slot, PullCause::Comparison);
-        let Some(pull) = self.begin_comparison(lane, slot) else { return };
-        self.go_on(lane, SignedPull { is_whole: true, ..pull });
-    }
-
-    fn begin_comparison(&mut self, lane: PullLane, slot: Slot) -> Option<SignedPull> {
+    pub(super) fn compare_with(&mut self, slot: Slot, extent: Extent, occasion: Occasion) {
         let now = self.env.now.mono;
-        if slot == ME || !self.signed.pulls.is_free(lane, now) {
-            return None;
+        let lane = self.lane_to(slot, PullCause::Comparison);
+        let running = self.signed.pulls.running_for(lane.cause).count();
+        let most = if occasion == Occasion::Timer { 2 * PULLS_MAX } else { PULLS_MAX };
+        if slot == ME || running >= most || !self.signed.pulls.is_free(lane, now) {
+            return;
         }
 
         self.env.stats.signed_syncs += 1;
-        Some(SignedPull { cursor: Some(0), ..SignedPull::new(self.swim.table().facts(slot), now) })
+        if occasion == Occasion::Ping {
+            self.signed.lag.uncompared_since.get_or_insert(now);
+        }
+
+        let peer = self.swim.table().facts(slot);
+        let authorities = &self.signed.filed_authorities;
+        let (search, pause_max) = match reads_changes(peer) && reads_changes(self.swim.me()) {
+            true => {
+                (Search::Spans(SignedComparison::new(extent, authorities)), COMPARISON_PERIODS_MAX)
+            }
+            false => (Search::Buckets(0), BARREN_PERIODS_MAX),
+        };
+        let is_useful = occasion == Occasion::Client;
+        let pull =
+            SignedPull { occasion, search, pause_max, is_useful, ..SignedPull::new(peer, now) };
+        self.go_on(lane, pull);
     }
 
     fn lane_to(&self, slot: Slot, cause: PullCause) -> PullLane {
@@ -300,14 +249,8 @@ impl SignedCx<'_> {
         &mut self,
         sender: NodeId,
         root: Arc<SignedRoot>,
-        top: Option<&[u8]>,
+        top: Option<Blob>,
     ) {
-        let Some(top) = self.top_of(&root, top) else { return };
-        if let Some(top) = top.clone().filter(|top| top.children().is_empty()) {
-            self.complete(root, top, &BTreeMap::new(), true);
-            return;
-        }
-
         let Some(slot) = self.swim.slot_of(sender).filter(|&slot| slot != ME) else { return };
         let name = self.lane_to(slot, PullCause::Push).name;
         self.signed.pulls.offers.add(Offer { sender, name, root, top });
@@ -319,9 +262,7 @@ impl SignedCx<'_> {
         let now = self.env.now.mono;
         if self.signed.pulls.has_room_for(PullCause::Push) {
             let mut offers = std::mem::take(&mut self.signed.pulls.offers);
-            offers.retain(|offer| {
-                self.lacks(&offer.root) && !self.signed.pulls.is_rejected(&offer.root)
-            });
+            offers.retain(|offer| self.lacks(&offer.root) && !self.signed.is_rejected(&offer.root));
             self.signed.pulls.offers = offers;
         }
 
@@ -354,11 +295,6 @@ impl SignedCx<'_> {
         pulls.offers.iter().find(can_begin).cloned()
     }
 
-    /// Whether the last change of a document was so large that the next one has to wait.
-    fn rests(&self, subject: &Subject) -> bool {
-        self.signed.documents.get(subject).is_some_and(|held| held.fetch_at > self.env.now.mono)
-    }
-
     /// The top that came with a root, if any. `None` if it does not match.
     fn top_of(&mut self, root: &SignedRoot, top: Option<&[u8]>) -> Option<Option<Blob>> {
         let checked = top.map_or(Some(None), |top| checked_top(root, top).map(Some));
@@ -371,39 +307,75 @@ impl SignedCx<'_> {
     /// Handles the response to the request of a pull. `None` if the request has failed.
     pub(crate) fn on_response(&mut self, lane: PullLane, body: Option<&[u8]>) -> Decoded<()> {
         let Some(mut pull) = self.signed.pulls.running.remove(&lane) else { return Ok(()) };
-        let read = body.map_or(Ok(false), |body| self.read_response(&mut pull, body));
+        let read = match body {
+            Some(body) if pull.asked.is_empty() => self.read_roots(&mut pull, body),
+            Some(body) => self.read_blobs(&mut pull, body),
+            None => Ok(false),
+        };
         if read == Ok(true) {
             self.go_on(lane, pull);
         } else {
-            self.end_pull(lane, false);
+            self.end_pull(lane, &SignedPull { is_useful: false, ..pull });
         }
         read.map(drop)
     }
 
-    /// Returns whether the pull can go on.
-    fn read_response(&mut self, pull: &mut SignedPull, body: &[u8]) -> Decoded<bool> {
-        let (asked, mut has_blobs) = (std::mem::take(&mut pull.asked), false);
-        let mut later_version = None;
+    /// Reads a page of a comparison. Returns whether the pull can go on.
+    fn read_roots(&mut self, pull: &mut SignedPull, body: &[u8]) -> Decoded<bool> {
         let is_full =
             body.len() >= SIGNED_PAGE_BYTES || Frames::new(body).nth(PAGE_ITEMS_MAX).is_some();
+        let mut is_wanted = false;
         for frame in Frames::new(body) {
-            match frame? {
-                (kind::DELEGATION, body) => pull.is_useful |= self.on_delegation(body)?,
-                (kind::REVOCATION, body) => pull.is_useful |= self.on_revocation(body)?,
-                (kind::SIGNED_ROOT, body) => {
+            match (frame?, &mut pull.search) {
+                ((kind::DELEGATION, body), _) => pull.is_useful |= self.on_delegation(body)?,
+                ((kind::REVOCATION, body), _) => pull.is_useful |= self.on_revocation(body)?,
+                ((kind::SIGNED_ROOT, body), _) => {
                     let (root, top) = read_root(body)?;
-                    let is_expected = match pull.wanted.front().filter(|_| !asked.is_empty()) {
-                        Some(fetched) => root.subject == fetched.subject && root.replaces(fetched),
-                        None => pull.wanted.len() < WANTED_MAX,
-                    };
-                    if is_expected && self.wants(&root) {
+                    is_wanted = !self.awaits_author(&root) && self.wants(&root);
+                    if is_wanted {
                         let Some(top) = self.top_of(&root, top) else { return Ok(false) };
                         top.into_iter().for_each(|top| pull.add_blob(top));
-                        if asked.is_empty() {
-                            pull.wanted.push_back(root);
-                        } else {
-                            later_version = Some(root);
-                        }
+                        pull.wanted.push_back(root);
+                    }
+                }
+                ((kind::BLOB, leaf), _) if is_wanted && pull.blobs.len() < UNASKED_BLOBS_MAX => {
+                    pull.add_blob(Blob::new(leaf));
+                }
+                ((kind::SIGNED_SPLIT, body), Search::Spans(comparison)) => {
+                    comparison.on_split(&self.signed.inventory, body)?;
+                }
+                ((kind::SIGNED_END, body), _) => {
+                    let mut r = Reader::new(body);
+                    pull.end_page(r.varint("position")?, is_full)?;
+                    pull.is_peer_synced |= r.rest().first() == Some(&1);
+                    if self.guard().has_deferred {
+                        pull.search = Search::BrokenOff;
+                    }
+                    return Ok(true);
+                }
+                _ => {}
+            }
+        }
+        Err(DecodeError::Truncated("signed state"))
+    }
+
+    /// Reads the blobs of the first wanted version. Returns whether the pull can go on.
+    fn read_blobs(&mut self, pull: &mut SignedPull, body: &[u8]) -> Decoded<bool> {
+        let asked = std::mem::take(&mut pull.asked);
+        let fetched = Arc::clone(pull.wanted.front().expect("blobs are asked for a wanted root"));
+        let mut has_blobs = false;
+        let mut later_version = None;
+        for frame in Frames::new(body) {
+            match frame? {
+                (kind::SIGNED_ROOT, body) => {
+                    let (root, top) = read_root(body)?;
+                    if root.subject == fetched.subject
+                        && root.replaces(&fetched)
+                        && self.wants(&root)
+                    {
+                        let Some(top) = self.top_of(&root, top) else { return Ok(false) };
+                        top.into_iter().for_each(|top| pull.add_blob(top));
+                        later_version = Some(root);
                     }
                 }
                 (kind::BLOB, body) => {
@@ -415,17 +387,11 @@ impl SignedCx<'_> {
                     has_blobs = true;
                     pull.add_blob(blob);
                 }
-                (kind::SIGNED_END, body) => {
-                    let mut r = Reader::new(body);
-                    let next = r.varint("position")?;
-                    pull.is_peer_synced |= r.rest().first() == Some(&1);
-                    if next > 0 && !is_full {
-                        return Err(DecodeError::Invalid("page")); // it could go on without end
-                    } else if asked.is_empty() {
-                        pull.cursor = pull.cursor.filter(|&cursor| next > cursor).map(|_| next);
-                    } else if let Some(root) = later_version {
+                (kind::SIGNED_END, _) => {
+                    if let Some(root) = later_version {
                         pull.restart_with(root);
                     } else if !has_blobs {
+                        pull.search = Search::BrokenOff;
                         pull.next_root();
                     }
                     return Ok(true);
@@ -438,133 +404,110 @@ impl SignedCx<'_> {
 
     /// Installs what is complete, and sends the next request.
     fn go_on(&mut self, lane: PullLane, mut pull: SignedPull) {
-        while let Some(root) = pull.wanted.front().cloned() {
-            if self.lacks(&root) {
-                match self.missing(&root, &pull.blobs) {
-                    Ok(top) => {
-                        // A comparison can overtake a push, which must not end here for that.
-                        let push = !pull.is_whole || self.signed.pulls.was_pushed(&root.subject);
-                        pull.is_useful |= self.complete(root, top, &pull.blobs, push);
-                    }
-                    Err(_) if self.rests(&root.subject) => {
-                        pull.is_useful = true; // the peer is not to blame
-                    }
-                    Err(missing) => {
-                        pull.asked = missing;
-                        break;
-                    }
+        let now = self.env.now.mono;
+        self.install_complete(&mut pull);
+        if now.since(pull.began_at) >= PULL_TIME_MAX || pull.bytes > PULL_BYTES_MAX {
+            return self.end_pull(lane, &pull);
+        }
+
+        let inventory = &self.signed.inventory;
+        let mut request = Vec::new();
+        match (pull.wanted.front(), &mut pull.search) {
+            (Some(root), _) => put_blob_request(&mut request, &root.subject, &pull.asked),
+            (None, Search::Spans(comparison)) => comparison.put_request(inventory, &mut request),
+            (None, Search::Buckets(cursor)) => put_digest(inventory, *cursor, &mut request),
+            (None, Search::BrokenOff) => return self.end_pull(lane, &pull),
+            (None, Search::Over) => {
+                if pull.occasion == Occasion::Timer {
+                    self.signed.repair.on_fetched_all(lane.name, pull.is_peer_synced, now);
                 }
-            } else if lane.cause == PullCause::Push {
-                pull.is_useful = true; // another peer was quicker
+                self.signed.lag.uncompared_since.take_if(|_| lane.cause == PullCause::Comparison);
+                return self.end_pull(lane, &pull);
             }
-            pull.next_root();
         }
-        if pull.wanted.is_empty() {
-            (pull.blobs, pull.bytes) = (BTreeMap::new(), 0);
-        }
-        if pull.deadline <= self.env.now.mono || pull.bytes > PULL_BYTES_MAX {
-            return self.end_pull(lane, pull.is_useful);
-        }
-        if pull.wanted.is_empty() && pull.cursor.is_none() {
-            let pulls = &mut self.signed.pulls;
-            if pull.is_whole && !pulls.is_synced {
-                let source = pulls.sources.entry(lane.name).or_insert((self.env.now.mono, false));
-                (source.1, pulls.unasked_at) = (pull.is_peer_synced, Time::ZERO);
-            }
-            return self.end_pull(lane, pull.is_useful);
-        }
+
         let start = self.env.begin();
-        match pull.wanted.front() {
-            Some(root) => put_blob_request(&mut self.env.out.bytes, &root.subject, &pull.asked),
-            None => self.put_digest(pull.cursor.unwrap_or_default()),
-        }
+        self.env.out.bytes.append(&mut request);
         let (ask, peer) = (RequestKind::Signed { lane }, Some(pull.peer));
         let asked = PendingRequest { ask, peer, addr: pull.addr };
         if self.gossip().ask(start, asked, SYNC_TIMEOUT).is_some() {
-            pull.asked_at = self.env.now.mono;
+            pull.asked_at = now;
             let other = self.signed.pulls.running.insert(lane, pull);
             assert!(other.is_none(), "a lane has one pull at a time");
         }
     }
 
-    /// A blob that has arrived, or that the version before had too.
-    fn find_blob(&self, root: &SignedRoot, arrived: &Blobs, hash: &BlobHash) -> Option<Arc<[u8]>> {
-        let held = || self.signed.document(&root.subject)?.content.blobs.get(hash);
-        arrived.get(hash).or_else(held).cloned()
+    /// Goes through the wanted roots until one lacks blobs.
+    fn install_complete(&mut self, pull: &mut SignedPull) {
+        while let Some(root) = pull.wanted.front().cloned() {
+            let subject = root.subject.clone();
+            if self.rests(&subject) {
+                pull.is_useful = true; // the peer is not to blame
+            } else if self.lacks(&root) {
+                match self.missing(&root, &pull.blobs) {
+                    Ok(top) => {
+                        // A comparison can overtake a push, which must not end here for that.
+                        let was_pushed = pull.occasion == Occasion::Push
+                            || self.signed.pulls.was_pushed(&subject);
+                        let learned = if was_pushed { Learned::Root } else { Learned::Comparison };
+                        pull.is_useful |= self.complete(root, top, &pull.blobs, learned);
+                        self.advance(&subject);
+                    }
+                    Err(missing) => {
+                        pull.asked = missing;
+                        return;
+                    }
+                }
+            } else if pull.occasion == Occasion::Push {
+                pull.is_useful = true; // another peer was quicker
+            }
+            pull.next_root();
+        }
+        (pull.blobs, pull.bytes) = (BTreeMap::new(), 0);
     }
 
     /// The top of a version if all its blobs are here, or else the next ones to request.
     fn missing(&self, root: &SignedRoot, arrived: &Blobs) -> Result<Blob, Vec<BlobHash>> {
-        let bytes = self.find_blob(root, arrived, &root.hash).ok_or_else(|| vec![root.hash])?;
-        let top = Blob { hash: root.hash, bytes };
-        let lacking =
-            top.children().iter().filter(|it| self.find_blob(root, arrived, it).is_none());
-        let missing: Vec<BlobHash> = lacking.take(BLOBS_ASKED_MAX).copied().collect();
+        let before = self.signed.content(&root.subject);
+        let held_top = || before.blob(&root.hash).map(|blob| &blob.bytes);
+        let bytes = arrived.get(&root.hash).or_else(held_top).ok_or_else(|| vec![root.hash])?;
+        let top = Blob { hash: root.hash, bytes: Arc::clone(bytes) };
+
+        let held = BTreeSet::from_iter(before.blobs().map(|blob| &blob.hash));
+        let is_missing = |hash: &&BlobHash| !held.contains(hash) && !arrived.contains_key(*hash);
+        let missing = top.children().iter().filter(is_missing).take(BLOBS_ASKED_MAX);
+        let missing = Vec::from_iter(missing.copied());
         if missing.is_empty() { Ok(top) } else { Err(missing) }
     }
 
-    /// Installs a version whose blobs are all here. Returns false if it is invalid.
-    fn complete(&mut self, root: Arc<SignedRoot>, top: Blob, arrived: &Blobs, push: bool) -> bool {
-        // A revocation may have arrived since the root.
-        let is_revoked = self.is_revoked(&root);
-        if !is_revoked && root.screen(&self.guard().verifier, self.env.now.wall_ms).is_err() {
-            return false;
-        }
-        let leaf = |hash: &BlobHash| self.find_blob(&root, arrived, hash);
-        let content = Content::assemble(top, leaf, root.authorship.limits());
-        let Some(content) = content.ok().filter(|content| has_own_keys(&root, content)) else {
-            let rejected = &mut self.signed.pulls.rejected;
-            rejected.truncate(REJECTED_MAX - 1);
-            rejected.push_front(root.print);
-            self.env.reject(ROOT, "its content is invalid, or not its author's to write");
-            return false;
-        };
-
-        let document = SignedDocument { root, content: Arc::new(content) };
-        if is_revoked {
-            self.keep_revoked(document);
-            return true;
-        }
-        if push {
-            self.signed.fresh.add(document.root.subject.clone());
-        }
-        self.install(document);
-        true
-    }
-
     /// After each pull that brought nothing, the peer is left alone for twice as long.
-    fn end_pull(&mut self, lane: PullLane, was_useful: bool) {
+    fn end_pull(&mut self, lane: PullLane, pull: &SignedPull) {
         let (now, period) = (self.env.now.mono, self.env.config.probe_period);
         self.signed.pulls.offers_at = Time::ZERO;
 
         let barren = &mut self.signed.pulls.barren;
         barren.retain(|_, (until, _)| now.since(*until) < period * BARREN_PERIODS_MAX);
-        if was_useful {
+        if pull.is_useful {
             barren.remove(&lane);
         } else {
             let before = barren.get(&lane).map_or(period / 8, |&(_, pause)| pause);
-            let pause = (before * 2).min(period * BARREN_PERIODS_MAX);
+            let pause = (before * 2).min(period * pull.pause_max);
             barren.insert(lane, (now + pause, pause));
         }
     }
 }
 
-const CONTENT: &str = "the content of a signed document";
-const MISMATCH: &str = "it does not match the signed root";
 /// For each cause.
 const PULLS_MAX: usize = 8;
 const RESTARTS_MAX: u32 = 3;
 /// How often waiting offers are looked at, besides at each push and at the end of each pull.
 const OFFERS_INTERVAL: Duration = Duration::from_millis(100);
-/// Further roots are left to a later pull.
-const WANTED_MAX: usize = 1024;
+/// Further leaves in a page of roots are requested later.
+const UNASKED_BLOBS_MAX: usize = 1024;
 /// A pull ends at these limits, which allow for the largest document twice.
 const PULL_TIME_MAX: Duration = Duration::from_secs(120);
 const PULL_BYTES_MAX: usize = 40 << 20;
-/// A node that finds no two synced peers goes on after this many others, or this many probe periods.
-const SOURCES_MAX: usize = 5;
-const SOURCES_PERIODS: u32 = 5;
-const REJECTED_MAX: usize = 256;
 const BARREN_PERIODS_MAX: u32 = 60;
-/// A node whose datagrams are blocked gets no sums, so it asks by itself.
-const UNPINGED_PERIODS: u32 = 15;
+/// A peer that was often behind may be the only honest one that has the next change.
+const COMPARISON_PERIODS_MAX: u32 = 4;
+const YOUNG_PERIODS: u32 = 10;

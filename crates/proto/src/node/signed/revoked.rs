@@ -13,6 +13,7 @@ use crate::base::time::Time;
 use crate::node::signed::countersigning::{COUNTERSIGNED, may_outlast_author};
 use crate::node::signed::{Signed, SignedCx};
 use crate::signed::content::SignedItem;
+use crate::signed::inventory::Extent;
 use crate::signed::root::SignedRoot;
 use crate::signed::{SignedDocument, Subject};
 use crate::trust::Flaw;
@@ -37,7 +38,9 @@ impl Revoked {
     }
 
     pub(super) fn on_compared(&mut self, now: Time, probe_period: Duration) {
-        self.recent_until.get_or_insert(now + probe_period * RECENT_PERIODS);
+        if *self.recent_until.get_or_insert(now + probe_period * RECENT_PERIODS) <= now {
+            self.recent.clear();
+        }
     }
 
     /// Whether this node would take that version of a revoked author.
@@ -49,7 +52,7 @@ impl Revoked {
 
     pub(super) fn latest_delete(&self, keyspace: &str, key: &[u8]) -> Option<&SignedItem> {
         let documents = self.documents.values().filter(|held| **held.root.keyspace() == *keyspace);
-        let items = documents.filter_map(|document| document.content.items.get(key));
+        let items = documents.filter_map(|document| document.content.get(key));
         items.filter(|item| is_delete(keyspace, key, item)).max()
     }
 }
@@ -58,7 +61,7 @@ impl Signed {
     /// Whether a value would return without this document.
     fn hides_value(&self, SignedDocument { root, content }: &SignedDocument) -> bool {
         let keyspace = root.keyspace();
-        let mut deletes = content.items.iter().filter(|(key, item)| is_delete(keyspace, key, item));
+        let mut deletes = content.iter().filter(|(key, item)| is_delete(keyspace, key, item));
         deletes.any(|(key, delete)| {
             let valid = self.latest_valid(keyspace, key);
             valid.is_some_and(|valid| valid.value.is_some() && valid < delete)
@@ -114,10 +117,10 @@ impl SignedCx<'_> {
     fn replace_revoked(&mut self, root: Arc<SignedRoot>, new: Option<SignedDocument>) {
         let old = self.signed.revoked.documents.remove(&root.subject);
         if let Some(old) = &old {
-            self.add_to_sum((old.root.print as u64).wrapping_neg());
+            self.change_inventory(|inventory| inventory.remove_document(&old.root));
         }
         if let Some(new) = &new {
-            self.add_to_sum(new.root.print as u64);
+            self.change_inventory(|inventory| inventory.add_document(new, Extent::Live));
             self.signed.revoked.documents.insert(root.subject.clone(), new.clone());
         }
 

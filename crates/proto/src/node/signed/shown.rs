@@ -10,7 +10,7 @@ use crate::base::policy::{REMOVALS, SERVICES};
 use crate::io::Event;
 use crate::membership::record::Standing;
 use crate::node::signed::{Signed, SignedCx};
-use crate::signed::content::{Content, Items, SignedItem, changed_keys};
+use crate::signed::content::{Content, SignedItem};
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SHADOWED, SignedDocument};
 use crate::wire::codec::{Reader, put_varint};
@@ -88,14 +88,14 @@ impl Signed {
         self.offered().filter(|SignedDocument { root, content }| {
             let holders = |key: &[u8]| {
                 let documents = self.documents_of(root.keyspace());
-                let items = documents.filter_map(|document| document.content.items.get(key));
+                let items = documents.filter_map(|document| document.content.get(key));
                 items.filter(|item| item.value.is_some()).count()
             };
             let counts = |(key, item): (&Arc<[u8]>, &SignedItem)| {
                 self.item(root.keyspace(), key).is_some_and(|(_, shown)| shown.item == *item)
                     && (item.value.is_some() || holders(key) > 0)
             };
-            root.authorship == Authorship::Publishers || content.items.iter().any(counts)
+            root.authorship == Authorship::Publishers || content.iter().any(counts)
         })
     }
 
@@ -106,7 +106,7 @@ impl Signed {
 
     /// The same without the documents of revoked authors.
     pub(super) fn latest_valid(&self, keyspace: &str, key: &[u8]) -> Option<&SignedItem> {
-        self.documents_of(keyspace).filter_map(|document| document.content.items.get(key)).max()
+        self.documents_of(keyspace).filter_map(|document| document.content.get(key)).max()
     }
 }
 
@@ -118,11 +118,11 @@ impl SignedCx<'_> {
         old: Option<&Content>,
         new: Option<&Content>,
     ) {
-        let (none, keyspace) = (Items::new(), Arc::clone(root.keyspace()));
-        self.signed.countersigning.note_change(&keyspace);
+        let keyspace = Arc::clone(root.keyspace());
         let is_dropped = new.is_none();
-        let [old, new] = [old, new].map(|content| content.map_or(&none, |it| &it.items));
-        for key in changed_keys(old, new) {
+        let [old, new] = [old, new].map(|content| content.unwrap_or(Content::empty()));
+        for key in new.edits_since(old).into_keys() {
+            self.signed.countersigning.note_change(&keyspace, &key);
             let item = match root.authorship {
                 Authorship::Shared(_) => self.signed.latest(&keyspace, &key),
                 Authorship::Owners => new.get(&key),
@@ -136,6 +136,7 @@ impl SignedCx<'_> {
         match root.authorship {
             Authorship::Publishers if is_dropped => drop(self.signed.shown.roots.remove(&keyspace)),
             Authorship::Publishers => drop(self.signed.shown.roots.insert(keyspace, root)),
+            Authorship::Owners if *root.subject.author != *self.swim.me().name => {}
             _ => self.signed.mirror_soon(self.env.now.mono),
         }
     }

@@ -1,115 +1,161 @@
-//! Pushes new roots and revocations to random peers, once from each node. Unlike a tree, this has no
-//! member whose silence would cut others off. The few nodes that it misses find out by a ping.
+//! Decides how a new version goes on to other members.
+//!
+//! Services change often, so they take the broadcast tree, which costs one copy for each member and
+//! enters each zone once. All else is pushed to random peers, and so are services that the tree has
+//! failed to bring.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::node::env::{BytesFor, Handled};
+use crate::dissemination::forwarded::Forwarding;
+use crate::dissemination::link::Parcel;
+use crate::dissemination::queue::Topic;
+use crate::dissemination::trail::Provenance;
+use crate::dissemination::tree::MemberRange;
+use crate::membership::facts::{Facts, SIGNED_CHANGES_SINCE};
+use crate::node::gossip::relay::uses_tree;
 use crate::node::signed::SignedCx;
-use crate::node::signed::answering::{put_root, read_root};
-use crate::peers;
-use crate::signed::Subject;
-use crate::wire::codec::Decoded;
-use crate::wire::frame::put_frame;
-use crate::wire::packet::HEADER_BYTES;
+use crate::node::signed::answering::root_frame;
+use crate::node::signed::arriving::Route;
+use crate::node::signed::holding::Learned;
+use crate::signed::change::{PARTS_MAX, SignedChange};
+use crate::signed::content::Content;
+use crate::signed::root::SignedRoot;
+use crate::signed::{Authorship, SignedDocument, Subject};
 
-/// What waits to be pushed.
 #[derive(Default)]
-pub(super) struct Fresh {
-    subjects: BTreeSet<Subject>,
-    /// Revocations and delegations, each with the kind of its frame.
-    statements: Vec<(u8, Vec<u8>)>,
-    /// Nothing is pushed before this time, so that a burst shares its packets.
-    rest_until: Time,
+pub(super) struct Spreading {
+    /// The frames of the latest versions of services, by their print. The tree can bring a version
+    /// that this node has already, and its range still needs it.
+    frames: BTreeMap<u128, Vec<Arc<[u8]>>>,
+    /// The end of the stay of each, the oldest first.
+    stays: VecDeque<(Time, u128)>,
+    /// Services that a comparison has brought, and when to push them unless the tree follows.
+    repaired: VecDeque<(Time, Subject)>,
 }
 
-impl Fresh {
-    pub(super) fn add(&mut self, subject: Subject) {
-        self.subjects.insert(subject);
-    }
-
-    pub(super) fn add_statement(&mut self, kind: u8, bytes: &[u8]) {
-        self.statements.push((kind, bytes.to_vec()));
-    }
-
+impl Spreading {
     pub(super) fn next_deadline(&self) -> Time {
-        let is_idle = self.subjects.is_empty() && self.statements.is_empty();
-        if is_idle { Time::NEVER } else { self.rest_until }
+        self.repaired.front().map_or(Time::NEVER, |&(push_at, _)| push_at)
+    }
+
+    fn keep(&mut self, print: u128, frames: Vec<Arc<[u8]>>, now: Time) {
+        self.frames.insert(print, frames);
+        self.stays.push_back((now + FRAMES_STAY, print));
+        self.expire(now);
+    }
+
+    fn expire(&mut self, now: Time) {
+        while let Some(&(until, print)) = self.stays.front()
+            && (until <= now || self.stays.len() > VERSIONS_MAX)
+        {
+            self.stays.pop_front();
+            self.frames.remove(&print);
+        }
     }
 }
 
 impl SignedCx<'_> {
-    /// Handles a root that a member has pushed.
-    pub(crate) fn on_pushed_root(&mut self, body: &[u8], sender: NodeId) -> Decoded<Handled> {
-        let (root, top) = read_root(body)?;
-        if !self.lacks(&root) {
-            return Ok(Handled::Duplicate);
+    /// Passes on a version that was just installed.
+    pub(super) fn spread(&mut self, old: &Content, new: &SignedDocument, learned: Learned) {
+        let now = self.env.now;
+        let root = &new.root;
+        let age = Duration::from_millis(now.wall_ms.saturating_sub(root.version));
+        let is_news = self.signed.is_synced() && age < self.env.config.probe_period * NEWS_PERIODS;
+        let was_pushed = self.signed.arrivals.has(&root.subject);
+        if learned == Learned::Comparison && !is_news && !was_pushed {
+            return;
         }
 
-        // A second sender of a root is worth knowing, in case the first one fails.
-        let is_known = self.signed.pulls.has_checked(&root);
-        if is_known || self.wants(&root) {
-            self.fetch_pushed(sender, root, top);
+        let frames = frames_of(old, new);
+        let is_services = root.authorship == Authorship::Owners;
+        if is_services {
+            self.signed.spreading.keep(root.print, frames.clone(), now.mono);
         }
-        Ok(if is_known { Handled::Duplicate } else { Handled::Fresh })
+
+        let routes = self.settle_arrivals(&root.subject);
+        if learned != Learned::Own && routes.iter().any(|route| matches!(route, Route::Tree(_))) {
+            return;
+        }
+
+        match learned {
+            Learned::Own if is_services && self.may_use_tree() => {
+                self.relay(root, Route::Tree(Some(MemberRange::ALL)));
+            }
+            // If the comparison has only overtaken the tree, pushes would race it to all members.
+            Learned::Comparison if is_services && routes.is_empty() => {
+                let push_at = now.mono + 2 * self.env.requested.tick;
+                self.signed.spreading.repaired.push_back((push_at, root.subject.clone()));
+            }
+            _ => self.push_version(new, frames),
+        }
+    }
+
+    /// Sends a version to the range of a route. If this node has skipped it, it sends the present one.
+    pub(super) fn relay(&mut self, root: &SignedRoot, route: Route) -> Forwarding {
+        let Route::Tree(range) = route else { return Forwarding::Done };
+        let held = self.signed.document(&root.subject).map(|held| held.root.print);
+        let spreading = &mut self.signed.spreading;
+        if held == Some(root.print) {
+            spreading.repaired.retain(|(_, subject)| *subject != root.subject);
+        }
+
+        let frames = spreading.frames.get(&root.print).or_else(|| spreading.frames.get(&held?));
+        let since = self.env.now.mono;
+        let mut forwarding = Forwarding::Declined;
+        for frame in frames.cloned().into_iter().flatten() {
+            let trail = Provenance::NONE;
+            let parcel = Parcel { frame, trail, topic: Topic::State, mode: None, range, since };
+            forwarding = self.gossip().forward(parcel, true);
+        }
+        forwarding
     }
 
     pub(super) fn run_spreading(&mut self) {
-        if self.signed.fresh.next_deadline() > self.env.now.mono {
-            return;
-        }
-        self.signed.fresh.rest_until = self.env.now.mono + PUSH_INTERVAL;
-        // With ln n + 4 peers, one push in fifty misses a node (Kermarrec et al. 2003).
-        let fanout = libm::log(self.swim.table().size() as f64) as usize + 5;
-        for _ in 0..PACKETS_PER_PUSH {
-            let copies = if self.signed.fresh.statements.is_empty() { fanout } else { 2 * fanout };
-            let frames = self.next_frames();
-            if frames.is_empty() {
-                return;
-            }
-            self.push(&frames, copies);
+        let now = self.env.now.mono;
+        self.signed.spreading.expire(now);
+
+        let is_due = |(push_at, _): &mut (Time, Subject)| *push_at <= now;
+        while let Some((_, subject)) = self.signed.spreading.repaired.pop_front_if(is_due) {
+            let Some(document) = self.signed.document(&subject).cloned() else { continue };
+            let kept = self.signed.spreading.frames.get(&document.root.print).cloned();
+            self.push_version(&document, kept.unwrap_or_else(|| vec![root_frame(&document)]));
         }
     }
 
-    /// The frames of one packet. Statements come first.
-    fn next_frames(&mut self) -> Vec<u8> {
-        let (room, mut frames) = (self.env.config.datagram_bytes - HEADER_BYTES, Vec::new());
-        loop {
-            let (fresh, before) = (&self.signed.fresh, frames.len());
-            match (fresh.statements.last(), fresh.subjects.first()) {
-                (Some((kind, bytes)), _) => {
-                    put_frame(&mut frames, *kind, |out| out.extend_from_slice(bytes));
-                }
-                (None, Some(subject)) => {
-                    let document = self.signed.document(subject);
-                    document.into_iter().for_each(|it| put_root(&mut frames, it, room));
-                }
-                (None, None) => return frames,
-            }
-            if frames.len() > room && before > 0 {
-                frames.truncate(before);
-                return frames;
-            }
-            if self.signed.fresh.statements.pop().is_none() {
-                self.signed.fresh.subjects.pop_first();
-            }
-        }
+    /// This node and the other live members.
+    pub(super) fn live_facts(&self) -> impl Iterator<Item = &Facts> {
+        let table = self.swim.table();
+        let others = table.live().iter().map(|&slot| &**table.facts(slot));
+        others.chain([&**self.swim.me()])
     }
 
-    fn push(&mut self, frames: &[u8], copies: usize) {
-        let (swim, env, mut chosen) = (&*self.swim, &*self.env, Vec::new());
-        let is_unsigned = |slot| !swim.is_certified(slot, env);
-        peers::uniform(swim.table(), copies, self.gossip.peer_rng(), is_unsigned, &mut chosen);
-        for slot in chosen {
-            let (start, to) = (self.env.begin(), self.swim.table().addr(slot));
-            self.env.out.bytes.extend_from_slice(frames);
-            self.gossip().count_since(BytesFor::Tree, start);
-            self.gossip().send_bare(start, to);
-        }
+    /// An older relay would acknowledge the change, and drop it.
+    fn may_use_tree(&mut self) -> bool {
+        uses_tree(self.env, self.swim.table())
+            && self.gossip().can_forward()
+            && self.live_facts().all(|facts| facts.proof.is_some() && reads_changes(facts))
     }
 }
 
-const PUSH_INTERVAL: Duration = Duration::from_millis(20);
-const PACKETS_PER_PUSH: usize = 4;
+pub(super) fn reads_changes(facts: &Facts) -> bool {
+    facts.protocol >= SIGNED_CHANGES_SINCE
+}
+
+/// The parts of the change or, if it is too large, the root.
+fn frames_of(old: &Content, new: &SignedDocument) -> Vec<Arc<[u8]>> {
+    let edits = new.content.edits_since(old);
+    let frames = SignedChange::frames(&new.root, old, &edits, PARTS_MAX);
+
+    // A dishonest author can cut its leaves in other places. Receivers would blame this node.
+    let frames = frames.filter(|_| old.edited(&edits).top.hash == new.root.hash);
+    frames.unwrap_or_else(|| vec![root_frame(new)])
+}
+
+/// A relay that has dropped the frames of a version declines it, and the sender takes its place.
+const FRAMES_STAY: Duration = Duration::from_secs(5);
+const VERSIONS_MAX: usize = 1024;
+/// Hardly any other member lacks a version that is older than this.
+const NEWS_PERIODS: u32 = 30;

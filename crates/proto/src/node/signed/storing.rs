@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::base::policy::SERVICES;
 use crate::base::time::Time;
 use crate::io::{CommandError, CommandId, Reply};
 use crate::node::signed::revoked::{REVOKED_MARK, stored_as};
 use crate::node::signed::{Held, Signed, SignedCx};
 use crate::signed::content::{Blob, BlobHash, Content};
+use crate::signed::inventory::Extent;
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument, Subject};
 use crate::state::disk::{DiskChange, signed_change};
@@ -21,6 +23,8 @@ use crate::wire::codec::put_bytes;
 /// What the disk does not have yet, and what waits for that.
 pub(super) struct Unstored {
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// The stored version and the present one. Those between them never reach the disk.
+    documents: BTreeMap<Subject, [Option<SignedDocument>; 2]>,
     store_at: Time,
     /// Each with its transaction, once that was sent.
     waiting: VecDeque<(Option<u64>, AfterStoring)>,
@@ -33,7 +37,12 @@ enum AfterStoring {
 
 impl Default for Unstored {
     fn default() -> Unstored {
-        Unstored { changes: BTreeMap::new(), store_at: Time::NEVER, waiting: VecDeque::new() }
+        Unstored {
+            changes: BTreeMap::new(),
+            documents: BTreeMap::new(),
+            store_at: Time::NEVER,
+            waiting: VecDeque::new(),
+        }
     }
 }
 
@@ -73,8 +82,8 @@ impl SignedCx<'_> {
         let read = |bytes: &[u8]| {
             let root = SignedRoot::decode(bytes).ok()?;
             let top = Blob { hash: root.hash, bytes: blobs.get(&root.hash)?.clone() };
-            let leaf = |hash: &BlobHash| blobs.get(hash).cloned();
-            let content = Content::assemble(top, leaf, root.authorship.limits()).ok()?;
+            let content =
+                Content::assemble(top, Content::empty(), &blobs, root.authorship.limits()).ok()?;
             Some(SignedDocument { root: Arc::new(root), content: Arc::new(content) })
         };
         for (place, bytes) in of_class(ROOT) {
@@ -84,6 +93,7 @@ impl SignedCx<'_> {
             };
             let SignedDocument { root, content } = document.clone();
             if place.ends_with(REVOKED_MARK.as_bytes()) && !root.subject.author.is_empty() {
+                self.change_inventory(|inventory| inventory.add_document(&document, Extent::Live));
                 self.signed.revoked.documents.insert(root.subject.clone(), document);
             } else {
                 let held = Held::new(document, self.env.now.mono, Time::ZERO);
@@ -93,6 +103,7 @@ impl SignedCx<'_> {
         }
 
         self.signed.revoked.is_newcomer = self.signed.documents.is_empty();
+        self.review_statements();
         self.review_documents();
     }
 
@@ -104,8 +115,11 @@ impl SignedCx<'_> {
     ) {
         if self.env.config.durable {
             let unstored = &mut self.signed.unstored;
-            unstored.changes.extend(changes(of, old, new));
-            unstored.store_at = unstored.store_at.min(self.env.now.mono + STORE_DELAY);
+            unstored.documents.entry(of.clone()).or_insert_with(|| [old.cloned(), None])[1] =
+                new.cloned();
+
+            let delay = if *of.keyspace == *SERVICES { SERVICES_DELAY } else { STORE_DELAY };
+            unstored.store_at = unstored.store_at.min(self.env.now.mono + delay);
         }
     }
 
@@ -167,6 +181,9 @@ impl SignedCx<'_> {
 
     pub(crate) fn store_now(&mut self) {
         self.signed.unstored.store_at = Time::NEVER;
+        for (of, [stored, present]) in std::mem::take(&mut self.signed.unstored.documents) {
+            self.env.journal.member_changes.extend(changes(&of, stored.as_ref(), present.as_ref()));
+        }
         self.env.journal.member_changes.append(&mut self.signed.unstored.changes);
         self.replica().flush_disk(true);
         let seq = self.env.journal.persist_seq;
@@ -196,13 +213,20 @@ fn changes(
         put_bytes(&mut at, of.author.as_bytes());
         [&at, hash].concat()
     };
-    let none = BTreeMap::new();
-    let [before, after] = [old, new].map(|it| it.map_or(&none, |it| &it.content.blobs));
-    let removed = before.keys().filter(|hash| !after.contains_key(*hash)).map(|it| (it, None));
-    let added = after.iter().filter(|(hash, _)| !before.contains_key(*hash));
-    let blobs = removed.chain(added.map(|(hash, bytes)| (hash, Some(&bytes[..]))));
+    let [before, after] = [old, new].map(|document| document.map(|document| &*document.content));
+    let removed = blobs_only_in(before, after).into_iter().map(|blob| (&blob.hash, None));
+    let added = blobs_only_in(after, before).into_iter();
+    let blobs = removed.chain(added.map(|blob| (&blob.hash, Some(&blob.bytes[..]))));
     let root = signed_change(&place(ROOT, &[]), new.map(|it| it.root.bytes()));
     blobs.map(|(hash, bytes)| signed_change(&place(BLOB, hash), bytes)).chain([root]).collect()
+}
+
+fn blobs_only_in<'a>(content: Option<&'a Content>, other: Option<&'a Content>) -> Vec<&'a Blob> {
+    match (content, other) {
+        (Some(content), Some(other)) => content.blobs_not_in(other).collect(),
+        (Some(content), None) => content.blobs().collect(),
+        (None, _) => Vec::new(),
+    }
 }
 
 fn revocation_change(revocation: &Revocation) -> DiskChange {
@@ -223,3 +247,5 @@ const REVOCATION: u8 = b'R';
 const DELEGATION: u8 = b'I';
 /// Documents of other members are stored together. If a crash loses one, a pull brings it again.
 const STORE_DELAY: Duration = Duration::from_millis(500);
+/// Some service changes all the time, and a node is not ready before it has compared them anyway.
+const SERVICES_DELAY: Duration = Duration::from_secs(10);

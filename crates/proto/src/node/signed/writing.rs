@@ -12,10 +12,11 @@ use crate::io::{CommandError, CommandId, Reply};
 use crate::limits::{KEY_BYTES_MAX, PENDING_WRITES_MAX, VALUE_BYTES_MAX};
 use crate::membership::table::Slot;
 use crate::node::signed::ahead::latest_version;
+use crate::node::signed::holding::Learned;
 use crate::node::signed::lineage::marks_of;
 use crate::node::signed::shown::{dot_of, removal};
 use crate::node::signed::{HOUR, SignedCx};
-use crate::signed::content::{Content, Items, SignedItem};
+use crate::signed::content::{Content, Edits, Items, SignedItem};
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument};
 use crate::trust::certificate::Role;
@@ -29,6 +30,8 @@ pub(super) struct OwnWrites {
     waiting: BTreeMap<String, Vec<(CommandId, KeyWrites)>>,
     /// No version is signed before this time.
     rest_until: Time,
+    /// By keyspace, the key at which the search for items without effect goes on.
+    swept_to: BTreeMap<String, Arc<[u8]>>,
 }
 
 impl OwnWrites {
@@ -84,7 +87,7 @@ impl SignedCx<'_> {
         if version > latest {
             return Err(CommandError::TimestampAhead { by: Duration::from_millis(version - now) });
         }
-        let before = self.own_items(keyspace);
+        let before = self.own_content(keyspace);
         let item = |(key, value): (Vec<u8>, Option<Vec<u8>>)| {
             let value: Option<Arc<[u8]>> = Some(value?.into());
             // An item that stays the same keeps its time, so that its leaf stays the same.
@@ -96,8 +99,8 @@ impl SignedCx<'_> {
         let mut marked = self.next_marks(keyspace, version, latest);
         marked.extend(items.clone());
         // The marks must not take the room of keys.
-        let content = within_limits(marked, Authorship::Publishers)
-            .or_else(|_| within_limits(items, Authorship::Publishers))?;
+        let content = within_limits(Content::new(marked), Authorship::Publishers)
+            .or_else(|_| within_limits(Content::new(items), Authorship::Publishers))?;
         self.sign_version(keyspace, version, Arc::new(content))
     }
 
@@ -162,13 +165,14 @@ impl SignedCx<'_> {
         keyspace: &str,
         all: &[(CommandId, KeyWrites)],
     ) -> Result<(), CommandError> {
-        let (mut items, version) = (self.own_items(keyspace), self.next_version(keyspace));
+        let version = self.next_version(keyspace);
+        let mut edits = Edits::new();
         for (key, value) in all.iter().flat_map(|(_, writes)| writes) {
             let replaced = self.signed.item(keyspace, key).map_or(0, |it| it.1.item.written_ms);
             let (written_ms, value) = (version.max(replaced + 1), value.as_deref().map(Arc::from));
-            items.insert(key[..].into(), SignedItem { written_ms, value });
+            edits.insert(key[..].into(), Some(SignedItem { written_ms, value }));
         }
-        self.sign(keyspace, items)?;
+        self.sign(keyspace, edits)?;
         for (command, writes) in all {
             let reply = match keyspace {
                 REMOVALS => Reply::Done,
@@ -180,27 +184,52 @@ impl SignedCx<'_> {
         Ok(())
     }
 
-    pub(super) fn own_items(&self, keyspace: &str) -> Items {
-        let own = self.signed.document(&self.own_subject(keyspace));
-        own.map(|document| document.content.items.clone()).unwrap_or_default()
-    }
-
     pub(super) fn next_version(&self, keyspace: &str) -> u64 {
         let own = self.signed.document(&self.own_subject(keyspace));
         own.map_or(0, |document| document.root.version + 1).max(self.env.now.wall_ms)
     }
 
-    /// Signs these items as the next version of this node's document, and returns its number.
-    pub(super) fn sign(&mut self, keyspace: &str, mut items: Items) -> Result<u64, CommandError> {
+    /// Signs the next version of this node's document, unless the edits change nothing.
+    pub(super) fn sign(&mut self, keyspace: &str, mut edits: Edits) -> Result<(), CommandError> {
         let Some(authorship) = Authorship::of(keyspace) else {
             return Err(CommandError::Reserved { keyspace: keyspace.to_owned() });
         };
-        items.retain(|key, item| self.is_needed(keyspace, authorship, key, item));
-        let content = within_limits(items, authorship)?;
-        if self.own_items(keyspace) == content.items {
-            return Ok(self.next_version(keyspace));
+        for (key, edit) in &mut edits {
+            edit.take_if(|item| !self.is_needed(keyspace, authorship, key, item));
         }
-        self.sign_version(keyspace, self.next_version(keyspace), Arc::new(content))
+
+        // The services of an earlier identity all go at once.
+        let is_inherited = |key: &Arc<[u8]>| !key.starts_with(&self.env.id.0);
+        let first_key = self.own_content(keyspace).keys().next();
+        let count = match authorship {
+            Authorship::Owners if first_key.is_some_and(is_inherited) => usize::MAX,
+            _ => SWEPT_ITEMS + 2 * edits.len(),
+        };
+
+        let mut swept = |count| {
+            self.sweep(keyspace, authorship, count, &mut edits);
+            within_limits(self.own_content(keyspace).edited(&edits), authorship)
+        };
+        let content = swept(count).or_else(|_| swept(usize::MAX))?;
+        if content.top.hash == self.own_content(keyspace).top.hash {
+            return Ok(());
+        }
+        self.sign_version(keyspace, self.next_version(keyspace), Arc::new(content)).map(drop)
+    }
+
+    /// Examines the next items of this node's document, and takes out those that have no effect.
+    fn sweep(&mut self, keyspace: &str, of: Authorship, count: usize, edits: &mut Edits) {
+        let first = self.signed.writes.swept_to.remove(keyspace).unwrap_or_default();
+        let content = self.own_content(keyspace);
+        let mut items = content.iter_from(&first).chain(content.iter()).take(content.key_count());
+        for (key, item) in items.by_ref().take(count) {
+            if !self.is_needed(keyspace, of, key, item) {
+                edits.entry(Arc::clone(key)).or_insert(None);
+            }
+        }
+
+        let next = items.map(|(key, _)| (keyspace.to_owned(), Arc::clone(key))).next();
+        self.signed.writes.swept_to.extend(next);
     }
 
     fn sign_version(
@@ -220,8 +249,7 @@ impl SignedCx<'_> {
         if let Some((what, max)) = self.signed.limit_for(&root) {
             return Err(CommandError::Full { what, max });
         }
-        self.signed.fresh.add(root.subject.clone());
-        self.install(SignedDocument { root: Arc::new(root), content });
+        self.install(SignedDocument { root: Arc::new(root), content }, Learned::Own);
         Ok(version)
     }
 
@@ -233,7 +261,7 @@ impl SignedCx<'_> {
         let others = || {
             let documents = self.signed.documents_of(keyspace);
             let others = documents.filter(|it| *it.root.subject.author != *self.swim.me().name);
-            others.filter_map(|document| document.content.items.get(key))
+            others.filter_map(|document| document.content.get(key))
         };
         match of {
             Authorship::Publishers => true,
@@ -262,19 +290,24 @@ impl SignedCx<'_> {
         };
         let outdated: Vec<SignedDocument> =
             self.signed.offered().filter(is_outdated).cloned().collect();
-        for SignedDocument { root, content } in outdated {
-            let renewed = self
-                .may_sign(root.keyspace())
-                .and_then(|()| self.sign_version(root.keyspace(), root.version + 1, content));
-            // The old signature stays valid, and the next review tries again.
-            self.env.stats.documents_not_renewed += u64::from(renewed.is_err());
+        for document in outdated {
+            self.sign_again(&document, document.root.version + 1);
         }
+    }
+
+    /// Signs the same content as a later version. If that fails, the old signature stays valid.
+    pub(super) fn sign_again(&mut self, document: &SignedDocument, version: u64) {
+        let keyspace = document.root.keyspace();
+        let content = Arc::clone(&document.content);
+        let signed =
+            self.may_sign(keyspace).and_then(|()| self.sign_version(keyspace, version, content));
+        self.env.stats.documents_not_renewed += u64::from(signed.is_err());
     }
 }
 
-fn within_limits(items: Items, authorship: Authorship) -> Result<Content, CommandError> {
-    let (content, (keys_max, bytes_max)) = (Content::new(items), authorship.limits());
-    if content.items.len() > keys_max {
+fn within_limits(content: Content, authorship: Authorship) -> Result<Content, CommandError> {
+    let (keys_max, bytes_max) = authorship.limits();
+    if content.key_count() > keys_max {
         return Err(CommandError::Full { what: "keys in a signed document", max: keys_max });
     }
     if content.bytes() > bytes_max {
@@ -297,4 +330,6 @@ fn written(keyspace: &str, key: &[u8], version: u64) -> Reply {
     Reply::Written { dots: vec![dot_of(keyspace, key, version)], timestamp: Hlc::new(version, 0) }
 }
 
+/// Each version examines this many items besides twice the number that it changes.
+const SWEPT_ITEMS: usize = 16;
 const VERSION_INTERVAL: Duration = Duration::from_millis(10);

@@ -21,7 +21,7 @@ use crate::node::swim::streams::BLOCKED_AFTER;
 use crate::node::swim::{Datagrams, SwimCx};
 use crate::peers;
 use crate::trust::is_bound;
-use crate::wire::codec::{Decoded, put_u64};
+use crate::wire::codec::Decoded;
 use crate::wire::frame::{kind, put_frame};
 
 /// The version of the protocol that introduced the frame `SHORT_PING`.
@@ -226,7 +226,9 @@ impl SwimCx<'_> {
         if let Some(guard) = &self.env.guard
             && self.swim.table.find(target).is_some_and(signs)
         {
-            put_frame(&mut self.env.out.bytes, kind::SIGNED_SUM, |out| put_u64(out, guard.sum));
+            put_frame(&mut self.env.out.bytes, kind::SIGNED_SUM, |out| {
+                guard.fingerprint.put(out, self.env.now, self.env.config.probe_period);
+            });
         }
     }
 

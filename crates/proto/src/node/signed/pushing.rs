@@ -1,0 +1,129 @@
+//! Pushes new versions and revocations to random peers, once from each node. Unlike a tree, this has
+//! no member whose silence would cut others off. The few nodes that it misses find out by a ping.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::time::Time;
+use crate::node::env::BytesFor;
+use crate::node::signed::SignedCx;
+use crate::node::signed::answering::{put_statement, root_frame};
+use crate::node::signed::spreading::reads_changes;
+use crate::peers;
+use crate::signed::inventory::Statement;
+use crate::signed::{SignedDocument, Subject};
+use crate::wire::packet::HEADER_BYTES;
+
+/// What waits to be pushed.
+#[derive(Default)]
+pub(super) struct Fresh {
+    /// The frames of each document, oldest first. Documents take turns, and no list is empty.
+    documents: VecDeque<(Subject, VecDeque<Arc<[u8]>>)>,
+    statements: Vec<Statement>,
+    /// Nothing is pushed before this time, so that a burst shares its packets.
+    rest_until: Time,
+}
+
+impl Fresh {
+    /// Returns false if too many are waiting.
+    pub(super) fn add_statement(&mut self, statement: Statement) -> bool {
+        let has_room = self.statements.len() < STATEMENTS_MAX;
+        self.statements.extend(has_room.then_some(statement));
+        has_room
+    }
+
+    pub(super) fn next_deadline(&self) -> Time {
+        let is_idle = self.documents.is_empty() && self.statements.is_empty();
+        if is_idle { Time::NEVER } else { self.rest_until }
+    }
+
+    fn frames_of(&mut self, subject: &Subject) -> Option<&mut VecDeque<Arc<[u8]>>> {
+        let position = self.documents.iter().position(|(other, _)| other == subject);
+        let position = position.unwrap_or(self.documents.len());
+        if position == self.documents.len() && position < DOCUMENTS_MAX {
+            self.documents.push_back((subject.clone(), VecDeque::new()));
+        }
+        self.documents.get_mut(position).map(|(_, frames)| frames)
+    }
+
+    /// The frames of one packet. Statements come first.
+    fn next_frames(&mut self, room: usize) -> Vec<u8> {
+        let mut packet = Vec::new();
+        loop {
+            let before = packet.len();
+            match (self.statements.last(), self.documents.front()) {
+                (Some(statement), _) => put_statement(&mut packet, statement),
+                (None, Some((_, frames))) => packet.extend_from_slice(&frames[0]),
+                (None, None) => return packet,
+            }
+            if packet.len() > room && before > 0 {
+                packet.truncate(before);
+                return packet;
+            }
+
+            if self.statements.pop().is_none()
+                && let Some((subject, mut frames)) = self.documents.pop_front()
+                && frames.len() > 1
+            {
+                frames.pop_front();
+                self.documents.push_back((subject, frames));
+            }
+        }
+    }
+}
+
+impl SignedCx<'_> {
+    /// Pushes the frames of a change. Each member gets many copies, so a large change or a backlog
+    /// goes as the latest root instead, and is fetched once.
+    pub(super) fn push_version(&mut self, document: &SignedDocument, frames: Vec<Arc<[u8]>>) {
+        let is_understood =
+            self.live_facts().all(|facts| facts.proof.is_none() || reads_changes(facts));
+        let Some(waiting) = self.signed.fresh.frames_of(&document.root.subject) else { return };
+
+        if is_understood && frames.len() <= PUSHED_PARTS_MAX && waiting.len() < BACKLOG_MAX {
+            waiting.extend(frames);
+        } else {
+            *waiting = VecDeque::from([root_frame(document)]);
+        }
+    }
+
+    pub(super) fn run_pushing(&mut self) {
+        if self.signed.fresh.next_deadline() > self.env.now.mono {
+            return;
+        }
+        self.signed.fresh.rest_until = self.env.now.mono + PUSH_INTERVAL;
+        // With ln n + 4 peers, one push in fifty misses a node (Kermarrec et al. 2003).
+        let fanout = libm::log(self.swim.table().size() as f64) as usize + 5;
+        for _ in 0..PACKETS_PER_PUSH {
+            let copies = if self.signed.fresh.statements.is_empty() { fanout } else { 2 * fanout };
+            let frames =
+                self.signed.fresh.next_frames(self.env.config.datagram_bytes - HEADER_BYTES);
+            if frames.is_empty() {
+                return;
+            }
+            self.push(&frames, copies);
+        }
+    }
+
+    fn push(&mut self, frames: &[u8], copies: usize) {
+        let (swim, env, mut chosen) = (&*self.swim, &*self.env, Vec::new());
+        let is_unsigned = |slot| !swim.is_certified(slot, env);
+        peers::uniform(swim.table(), copies, self.gossip.peer_rng(), is_unsigned, &mut chosen);
+        for slot in chosen {
+            let (start, to) = (self.env.begin(), self.swim.table().addr(slot));
+            self.env.out.bytes.extend_from_slice(frames);
+            self.gossip().count_since(BytesFor::Tree, start);
+            self.gossip().send_bare(start, to);
+        }
+    }
+}
+
+const PUSH_INTERVAL: Duration = Duration::from_millis(20);
+const PACKETS_PER_PUSH: usize = 4;
+const PUSHED_PARTS_MAX: usize = 2;
+/// The frames of one document.
+const BACKLOG_MAX: usize = 8;
+/// Further statements and documents are left to comparisons.
+const STATEMENTS_MAX: usize = 64;
+const DOCUMENTS_MAX: usize = 1024;

@@ -1,0 +1,202 @@
+//! Decides when to compare with a peer: at the start, and when the sums in a ping differ.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::membership::table::{Slot, name_hash};
+use crate::node::signed::pulling::Occasion;
+use crate::node::signed::spreading::reads_changes;
+use crate::node::signed::{Signed, SignedCx};
+use crate::peers;
+use crate::signed::fingerprint::{PeerSums, UNDO_PERIODS};
+use crate::signed::inventory::Extent;
+use crate::wire::codec::Decoded;
+
+pub(super) struct Repair {
+    /// Whether this node has once fetched all that enough peers had, or has had no peer to ask.
+    is_synced: bool,
+    has_cluster: bool,
+    /// Until then, those peers by the hash of their name: since when, and whether each was synced.
+    sources: BTreeMap<u64, (Time, bool)>,
+    /// When to pull from a random peer: until this node is synced, and if no ping can start a pull.
+    unasked_at: Time,
+    /// While all peers differ only in the services of departed members: when to compare those, and
+    /// the pause before that.
+    departed_at: Option<(Time, Duration)>,
+    /// The sum of an older member has no cut, so it mostly differs. It starts no pull before then.
+    older_at: Time,
+}
+
+impl Repair {
+    pub(super) fn new(now: Time) -> Repair {
+        let sources = BTreeMap::new();
+        Repair {
+            is_synced: false,
+            has_cluster: true,
+            sources,
+            unasked_at: now,
+            departed_at: None,
+            older_at: now,
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Time {
+        self.unasked_at
+    }
+
+    /// This node has fetched all that the peer with this hash of its name has offered.
+    pub(super) fn on_fetched_all(&mut self, name: u64, is_peer_synced: bool, now: Time) {
+        if !self.is_synced {
+            self.sources.entry(name).or_insert((now, false)).1 = is_peer_synced;
+            self.unasked_at = Time::ZERO;
+        }
+    }
+
+    /// Members with different retentions differ for good, so the pause doubles.
+    fn is_time_for_departed(&mut self, now: Time, period: Duration) -> bool {
+        let first_pause = period * DEPARTED_PERIODS;
+        let (due_at, pause) = self.departed_at.get_or_insert((now + first_pause, first_pause));
+        if now < *due_at {
+            return false;
+        }
+
+        *pause = (*pause * 2).min(period * DEPARTED_PERIODS_MAX);
+        *due_at = now + *pause;
+        true
+    }
+}
+
+impl Signed {
+    pub(crate) fn is_synced(&self) -> bool {
+        self.repair.is_synced
+    }
+
+    /// Follows whether the node has found its cluster. What it had found alone before is not all.
+    pub(crate) fn on_cluster(&mut self, is_found: bool) {
+        if std::mem::replace(&mut self.repair.has_cluster, is_found) != is_found {
+            self.repair.is_synced &= is_found;
+            self.repair.unasked_at = Time::ZERO;
+        }
+    }
+}
+
+impl SignedCx<'_> {
+    /// Compares the sums that came with a ping. A difference in more than the latest versions starts a
+    /// pull.
+    pub(crate) fn on_sum(&mut self, body: &[u8], sender: NodeId) -> Decoded<()> {
+        let now = self.env.now.mono;
+        let period = self.env.config.probe_period;
+        let theirs = PeerSums::decode(body, self.env.now, period)?;
+        let Some(slot) = self.swim.slot_of(sender) else { return Ok(()) };
+
+        let fingerprint = &mut self.guard_mut().fingerprint;
+        fingerprint.expire(now);
+        let ours = fingerprint.as_of(theirs.cut_ms);
+        let is_equal = theirs.present == fingerprint.present.all;
+        let agrees_on_all = is_equal || theirs.at_cut.all == ours.all;
+        let agrees = agrees_on_all || theirs.at_cut.live == ours.live;
+
+        if agrees {
+            let as_of = if is_equal { now } else { now - period * UNDO_PERIODS };
+            self.signed.agreed_at = self.signed.agreed_at.max(as_of);
+            self.on_agreement(slot);
+            self.on_compared();
+        }
+        if !self.signed.is_synced() {
+            return Ok(());
+        }
+
+        let repair = &mut self.signed.repair;
+        // Members that ping and then stall can take all room, but cannot be chosen at random.
+        repair.unasked_at = match self.signed.pulls.has_room_for_pings() {
+            true => now + period * UNPINGED_PERIODS,
+            false => repair.unasked_at.min(now + period),
+        };
+
+        if agrees_on_all {
+            repair.departed_at = None;
+        } else if !agrees {
+            if !reads_changes(self.swim.table().facts(slot)) {
+                if now < repair.older_at {
+                    return Ok(());
+                }
+                repair.older_at = now + period * OLDER_PERIODS;
+            }
+            self.compare_with(slot, Extent::Live, Occasion::Ping);
+        } else if repair.is_time_for_departed(now, period) {
+            self.compare_with(slot, Extent::All, Occasion::Timer);
+        }
+        Ok(())
+    }
+
+    pub(super) fn run_repair(&mut self) {
+        let now = self.env.now.mono;
+        let period = self.env.config.probe_period;
+        if self.signed.repair.unasked_at > now {
+            return;
+        }
+
+        let is_synced = self.signed.is_synced();
+        self.signed.repair.unasked_at =
+            now + if is_synced { period * UNPINGED_PERIODS } else { period / 4 };
+
+        let table = self.swim.table();
+        let is_skipped = |slot: Slot| {
+            !self.swim.is_certified(slot, self.env)
+                || self.signed.repair.sources.contains_key(&name_hash(&table.facts(slot).name))
+        };
+        let mut unasked = Vec::new();
+        peers::uniform(table, 1, self.gossip.peer_rng(), is_skipped, &mut unasked);
+        if unasked.is_empty() {
+            // Random draws can miss the last few.
+            unasked.extend(table.live().iter().find(|&&slot| !is_skipped(slot)));
+        }
+
+        if !is_synced && self.swim.is_synced() && self.has_enough_sources(unasked.is_empty()) {
+            return self.set_synced();
+        }
+
+        // A second pull beside one that is under way would fetch everything again.
+        let is_fetching = !is_synced && self.signed.pulls.has_young_comparison(now, period);
+        if let Some(&slot) = unasked.first().filter(|_| !is_fetching) {
+            self.compare_with(slot, Extent::All, Occasion::Timer);
+        }
+    }
+
+    /// One peer may withhold documents, or have just started too. This node would then replace its own
+    /// earlier document by one without its keys. So it asks two that are synced, if it can find them.
+    fn has_enough_sources(&self, has_asked_all: bool) -> bool {
+        let sources = &self.signed.repair.sources;
+        let patience = self.env.config.probe_period * SOURCES_PERIODS;
+        let has_waited = |&(since, _): &(Time, bool)| self.env.now.mono.since(since) >= patience;
+        let gives_up = sources.len() >= SOURCES_MAX || sources.values().any(has_waited);
+
+        sources.values().filter(|(_, is_synced)| *is_synced).count() >= 2
+            || gives_up && !self.signed.pulls.has_fruitful_comparison()
+            || has_asked_all && (sources.is_empty() || !self.swim.is_searching())
+    }
+
+    fn set_synced(&mut self) {
+        let now = self.env.now.mono;
+        let repair = &mut self.signed.repair;
+        repair.is_synced = true;
+        repair.sources.clear();
+        repair.unasked_at = now + self.env.config.probe_period * UNPINGED_PERIODS;
+
+        self.signed.review_soon();
+        self.signed.mirror_soon(now);
+        self.on_first_sync();
+        self.on_compared();
+    }
+}
+
+/// A node that finds no two synced peers goes on after this many others, or this many probe periods.
+const SOURCES_MAX: usize = 5;
+const SOURCES_PERIODS: u32 = 5;
+/// A node whose datagrams are blocked gets no sums, so it asks by itself.
+const UNPINGED_PERIODS: u32 = 15;
+const OLDER_PERIODS: u32 = 3;
+const DEPARTED_PERIODS: u32 = 10;
+const DEPARTED_PERIODS_MAX: u32 = 3600;

@@ -1,0 +1,4 @@
+//! Fuzzes the target `signed_change`; what must hold is in `src/`.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| tidings_fuzz::run("signed_change", data));
