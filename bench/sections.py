@@ -3,11 +3,20 @@
 import argparse
 import datetime
 import os
+import resource
+import sys
 import textwrap
-from collections.abc import Callable, Collection, Iterable
+import time
+from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial
 from pathlib import Path
 
 import predict
+
+from tests.harness import CHECKOUT
+
+# A title, and the work, which is told whether to be quick.
+Part = tuple[str, Callable[[bool], str]]
 
 
 def parse(description: str, parts: Collection[str]) -> argparse.Namespace:
@@ -20,6 +29,23 @@ def parse(description: str, parts: Collection[str]) -> argparse.Namespace:
     if unknown := [part for part in options.parts if part not in parts]:
         parser.error(f"PART {unknown[0]!r}: expected one of {', '.join(parts)}")
     return options
+
+
+def run(options: argparse.Namespace, head: str, parts: Mapping[str, Part]) -> None:
+    """Measures the chosen parts at a high priority, and prints and records each as it ends."""
+    os.nice(-10)
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]  # requests pile up in an outage
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+
+    began = time.monotonic()
+    for part in options.parts or parts:
+        print(f"{time.monotonic() - began:3.0f} s  {part}", file=sys.stderr)
+        title, work = parts[part]
+        section = measure(title, partial(work, options.quick))
+        print(f"## {section}")
+        if options.page:
+            titles = [title for title, _ in parts.values()]
+            replace(CHECKOUT / options.page, head, titles, section)
 
 
 def measure(title: str, work: Callable[[], str]) -> str:

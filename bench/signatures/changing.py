@@ -2,10 +2,8 @@
 
 import contextlib
 import itertools
-import json
 import os
 import random
-import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -17,13 +15,12 @@ from typing import Any
 from cells import Faults, spread
 from delay_line import DelayLine, address
 from isolation import Place, isolated
+from secure_hosts import ADMINISTRATORS, Member, start_cluster
 
-from tests.harness import Agent, Sandbox, call, network_of, request, require, wait, wait_long
-from tests.harness.access import presenting
+from tests.harness import wait
 
 ROUND_TRIP = 0.07
 CHANGES_PER_SECOND = 20
-ADMINISTRATORS = 3
 INSTANCES = 120
 TOKENS = 150
 LIMIT_SECONDS = 25
@@ -35,61 +32,8 @@ class Arrivals:
     changes_per_second: float = 0
 
 
-class Member:
-    """An agent with the files of `tidings setup`, in a network of its own."""
-
-    def __init__(self, place: Place, number: int) -> None:
-        self.place = place
-        self.name = f"host{number}"
-        self.for_setup = f"{self.name}={address(number)}"
-        self.network = Sandbox(self.name)
-
-    def start(self) -> None:
-        folder = Path("cluster/hosts", self.name).resolve()
-        settings = folder / "agent.toml"
-        for usual in ["/etc/tidings", "/var/lib/tidings", "/var/log/tidings"]:
-            settings.write_text(settings.read_text().replace(usual, str(folder)))
-
-        command = Agent(self.name, binary=self.place.binary, bare=True, config=settings).command()
-        with open(self.place.logs / f"{self.name}.log", "wb") as log:
-            subprocess.Popen([*self.network.inside, *command], stdout=log, stderr=log)
-
-    def send(self, method: str, path: str, body: object, secret: str) -> tuple[int, str]:
-        with network_of(self.network.pid):
-            status, text = request("127.0.0.1:8500", method, path, body, presenting(secret))
-        return status, text
-
-    def ask(self, method: str, path: str, body: object = None) -> Any:
-        status, text = self.send(method, path, body, operator_token())
-        require(status == 200, f"{self.name}: {method} {path}: {status} {text}")
-        return json.loads(text or "null")
-
-    def accepts(self, secret: str) -> bool:
-        status, text = self.send("GET", "/v1/acl/token/self", None, secret)
-        require(status in (200, 403), f"{self.name}: {status} {text}")
-        return status == 200
-
-    def offers_watched(self) -> bool:
-        return bool(self.ask("GET", "/v1/health/service/watched?passing"))
-
-
-def operator_token() -> str:
-    return Path("cluster/operator.token").read_text().strip()
-
-
-def start_cluster(place: Place, members: list[Member]) -> None:
-    def setup(command: str, *words: str) -> None:
-        with network_of(members[0].network.pid):
-            call([place.binary, "setup", command, "cluster", *words], stdout=subprocess.DEVNULL)
-
-    setup("init", *(member.for_setup for member in members[:ADMINISTRATORS]))
-    for member in members[ADMINISTRATORS:]:
-        setup("add", member.for_setup, "--service", "web", "--service", "watched")
-
-    for member in members:
-        member.start()
-    setup("finish")
-    wait_long("all have the token", lambda: all(one.accepts(operator_token()) for one in members))
+def offers_watched(member: Member) -> bool:
+    return bool(member.ask("GET", "/v1/health/service/watched?passing"))
 
 
 @contextlib.contextmanager
@@ -148,7 +92,7 @@ def fail_instances(members: list[Member], trials: int) -> Arrivals:
 
     def trial() -> float:
         report("watched", "pass")
-        return time_of_removal(members, lambda: report("watched", "fail"), Member.offers_watched)
+        return time_of_removal(members, lambda: report("watched", "fail"), offers_watched)
 
     register("watched", "watched")
     for number in range(INSTANCES):
@@ -182,9 +126,9 @@ def delete_tokens(members: list[Member], trials: int) -> Arrivals:
 
 async def measure(place: Place, size: int, trials: int) -> tuple[Arrivals, Arrivals]:
     os.chdir(place.binary.parent)
-    members = [Member(place, number) for number in range(size)]
+    members = [Member(f"host{number}", address(number), place.logs) for number in range(size)]
     with contextlib.closing(DelayLine([member.network for member in members], ROUND_TRIP)):
-        start_cluster(place, members)
+        start_cluster(members, Path("cluster"), place.binary)
         return fail_instances(members, trials), delete_tokens(members, trials)
 
 

@@ -1,11 +1,6 @@
 """Measures sites with real agents, beside Consul's datacenters. Start it with bench/sites/run."""
 
-import argparse
-import os
-import resource
 import sys
-import time
-from functools import partial
 
 import flooded_gateway
 import lost_gateways
@@ -16,7 +11,7 @@ import remote_lookups
 import sections
 from delay_line import ROUND_TRIP
 
-from tests.harness import CHECKOUT, peers
+from tests.harness import peers
 from tests.harness.isolation import isolated
 
 PARTS = {
@@ -42,22 +37,7 @@ data directories are in memory, and all programs run at nice -10.
 """
 
 
-def run(options: argparse.Namespace) -> None:
-    os.nice(-10)
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]  # requests pile up in an outage
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    began = time.monotonic()
-    for part in options.parts or PARTS:
-        print(f"{time.monotonic() - began:3.0f} s  {part}", file=sys.stderr)
-        title, work = PARTS[part]
-        section = sections.measure(title, partial(work, options.quick))
-        print(f"## {section}")
-        if options.page:
-            titles = [title for title, _ in PARTS.values()]
-            sections.replace(CHECKOUT / options.page, HEAD, titles, section)
-
-
 if __name__ == "__main__":
     chosen = sections.parse(__doc__, PARTS)
     peers.install(["consul", "wrk"])
-    sys.exit(isolated("bench-sites", lambda: run(chosen)))
+    sys.exit(isolated("bench-sites", lambda: sections.run(chosen, HEAD, PARTS)))
