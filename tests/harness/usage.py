@@ -1,4 +1,4 @@
-"""The CPU time and the memory that processes use."""
+"""The CPU time, the memory and the disk that processes use."""
 
 import contextlib
 import os
@@ -15,6 +15,12 @@ def memory_bytes(pid: int, field: str) -> int:
     """A field of smaps_rollup, such as Pss."""
     words = Path(f"/proc/{pid}/smaps_rollup").read_text().split()
     return int(words[words.index(f"{field}:") + 1]) * 1024
+
+
+def written_bytes(pid: int) -> int:
+    """What the process has caused to be written to a disk, in whole pages."""
+    words = Path(f"/proc/{pid}/io").read_text().split()
+    return int(words[words.index("write_bytes:") + 1])
 
 
 def cpu_seconds_of_all() -> float:

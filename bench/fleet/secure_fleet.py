@@ -1,0 +1,45 @@
+"""Measures clusters from `tidings setup`, beside Consul. Start it with bench/fleet/run."""
+
+import argparse
+import sys
+
+import failing_checks
+import many_records
+import router
+import sections
+import signed_costs
+
+from tests.harness import peers
+from tests.harness.isolation import isolated
+
+PARTS = {
+    "health": ("A failed check, beside Consul", failing_checks.section),
+    "zones": ("The traffic of a change", signed_costs.zones),
+    "memory": ("The memory of an instance", signed_costs.memory),
+    "external": ("One more external service", many_records.external),
+    "tokens": ("One more token", many_records.tokens),
+}
+HEAD = """\
+# A secure fleet with real agents
+
+`make bench-fleet` writes this page. The agents have the files of
+[`tidings setup`](../start/production.md): signatures, encryption, ACLs and an audit log. Three of
+them are administrators, which also vote and keep an empty store.
+
+Each host is a network namespace with one of three values of the tag `zone`. All share the cores and
+the disk of one machine, and their network has no latency or loss. nftables counts the bytes between
+hosts, with IP headers. CPU time is the scheduler's count over all threads. A cell with a range
+shows the median (minimum–maximum).
+"""
+
+
+def run(options: argparse.Namespace) -> None:
+    router.create()
+    sections.run(options, HEAD, PARTS)
+
+
+if __name__ == "__main__":
+    chosen = sections.parse(__doc__, PARTS)
+    peers.install(["consul", "nft"])
+    name = "-".join(["bench-fleet", *chosen.parts])
+    sys.exit(isolated(name, lambda: run(chosen), on_disk=True))
