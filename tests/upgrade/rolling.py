@@ -20,6 +20,7 @@ import threading
 
 from tests.upgrade.building import previous as previous_release
 from tests.upgrade.contenders import Contenders
+from tests.upgrade.documents import check_documents
 from tests.upgrade.elections import check_elections
 from tests.upgrade.issuers import check_issuers
 from tests.upgrade.ordering import Ordering
@@ -246,6 +247,7 @@ def main():
     previous = previous_release()
     if not previous:
         return print("skipped: the previous release is built from the history of a complete git clone")
+    check_documents(previous, UNREADABLE, DAMAGE)
     check_elections(previous)
     check_issuers(previous)
     check_sites(previous, UNREADABLE, DAMAGE)
