@@ -54,7 +54,6 @@ fn needed<'a>(view: &View<'a>) -> impl Iterator<Item = &'a SignedDocument> {
         match &**root.keyspace() {
             SERVICES => members.next().flatten().is_some_and(|it| it.status == Status::Failed),
             REMOVALS => content
-                .items
                 .keys()
                 .any(|key| key.first_chunk().is_some_and(|id| view.facts(NodeId(*id)).is_some())),
             _ => true,
