@@ -2,6 +2,11 @@
 
 mod eager;
 mod epidemic;
+mod fleet;
+#[allow(dead_code)] // only the bytes that are held matter here
+#[path = "../../proto/tests/meter/mod.rs"]
+mod meter;
+mod old_fleet;
 mod phi;
 mod questions;
 mod scenario;

@@ -42,6 +42,19 @@ fn file_errors_name_the_line_key_value_and_expected_value() {
         ("duration = \"60s\"\n".to_owned(), 1, "nodes is missing: expected a number of nodes"),
         ("nodes = 10\nduration = 60\n".to_owned(), 2, "duration = 60: expected a duration"),
         (format!("{head}nodse = 3\n"), 3, "unknown key \"nodse\": expected one of seed, nodes"),
+        (format!("{head}signatures = true\n"), 3, "expected \"off\" or \"require\""),
+        (
+            format!(
+                "signatures = \"require\"\nduration = \"1s\"\n[[nodes]]\nname = \"a\"\ntags.t = \"{}\"\n",
+                "x".repeat(2000)
+            ),
+            1,
+            "signatures: a cannot sign",
+        ),
+        (at("withhold = \"n1\""), 3, "at.withhold without signatures"),
+        (at("deploy = 1"), 3, "at.deploy without an earlier at.offer"),
+        (at("offer = \"all\"\ninstances = 0"), 6, "expected a number of instances from 1"),
+        (at("replace = \"n1\"\nends = \"soon\""), 6, "expected \"leave\" or \"vanish\""),
         (format!("{head}seed = -1\n"), 3, "seed = -1: expected a whole number, 0 or more"),
         (
             "nodes = 0\nduration = \"1s\"\n".to_owned(),

@@ -172,6 +172,8 @@ pub(crate) struct Host {
     pub(crate) tags: Vec<(String, String)>,
     /// `None` if signatures are off.
     pub(crate) trust: Option<Trust>,
+    /// Whether the signed documents of others are taken out of what it sends.
+    pub(crate) withholds: bool,
     pub(crate) id: NodeId,
     /// The boot number of the next process.
     pub(crate) boot: u64,

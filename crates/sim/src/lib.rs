@@ -18,6 +18,8 @@
 //! | [`fault`] | crashes, restarts, pauses, slow nodes |
 //! | `signing` | nodes with certificates, and what their transport proves |
 //! | [`lying`] | lets a test speak for one of them |
+//! | `withholding` | lets some of them pass on nothing that others have signed |
+//! | [`services`] | gives hosts services that change |
 //! | [`observe`] | records events, acknowledged writes and traffic |
 //! | [`trace`] | hashes everything that happens, or writes it as text |
 //! | [`check`] | the rules that every run must keep, one per file |
@@ -45,6 +47,7 @@ mod queue;
 pub mod reconcile;
 pub mod region;
 pub mod script;
+pub mod services;
 pub mod setup;
 mod signing;
 pub mod statistics;
@@ -54,6 +57,7 @@ mod tap;
 pub mod trace;
 pub mod week;
 pub mod wire_version;
+mod withholding;
 pub mod work;
 pub mod world;
 
@@ -62,5 +66,6 @@ use tidings_settings::{self as setting, duration};
 pub use host::{BytesSent, Traffic};
 pub use network::{Conditions, Latency};
 pub use observe::Topic;
+pub use signing::{authority, trust_for};
 pub use tap::Packet;
 pub use world::{Record, World, WorldConfig};

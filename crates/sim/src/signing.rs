@@ -10,6 +10,8 @@ use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::time::Now;
 use tidings_proto::io::{CommandError, CommandId, Outbox};
 use tidings_proto::membership::facts::Facts;
+use tidings_proto::trust::certificate::{Grant, Role};
+use tidings_proto::trust::pretend::PretendKey;
 use tidings_proto::trust::{Trust, bound_id, is_bound};
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
 use tidings_proto::wire::packet::{self, HEADER_BYTES};
@@ -26,7 +28,29 @@ pub(crate) struct Seal {
     pub pair: Option<(u64, Option<u64>)>,
 }
 
+/// The authority behind [`World::certify`].
+pub fn authority() -> PretendKey {
+    PretendKey::of("authority")
+}
+
+/// What a node needs to require signatures. Its certificate lasts a year, and allows any service.
+pub fn trust_for(name: &str, roles: &[Role], issued_ms: u64) -> Trust {
+    authority().trust(Grant {
+        name: name.to_owned(),
+        issued_ms,
+        expires_ms: issued_ms + 365 * 86_400_000,
+        roles: roles.to_vec(),
+        services: vec!["*".to_owned()],
+    })
+}
+
 impl World {
+    /// Makes the next processes of a host require signatures, with a new certificate.
+    pub fn certify(&mut self, host: usize, roles: &[Role]) {
+        let issued_ms = self.clock(host).now(self.now).wall_ms;
+        self.set_trust_at_start(host, trust_for(self.name(host), roles, issued_ms));
+    }
+
     /// Makes the next processes of a host sign. Its identity is replaced unless it is bound to its name.
     pub fn set_trust_at_start(&mut self, host: usize, trust: Trust) {
         assert!(!self.is_up(host), "only a restart turns signatures on");
@@ -94,7 +118,12 @@ impl World {
             self.has_key(host, &facts).then_some(facts.boot)
         };
         let there = self.host_at(to).and_then(|target| key_of(self.id(target)));
-        if there.is_some() || view.members().any(|member| key_of(member.id).is_some()) {
+        let has_other_key = || match self.lying.liar {
+            // Only a liar announces identities at addresses where they have never run.
+            Some(_) => view.members().any(|member| key_of(member.id).is_some()),
+            None => self.residents.get(&to).into_iter().flatten().any(|&id| key_of(id).is_some()),
+        };
+        if there.is_some() || has_other_key() {
             return Some((Seal { host, pair: Some((self.boot_of(host), there)) }, bytes));
         }
         let bytes = if self.requires(host) { self.probe_in(host, &bytes)? } else { bytes };

@@ -99,6 +99,9 @@ impl World {
 
     /// Carries the response of a node back to the requester.
     pub(crate) fn answer(&mut self, by: usize, call: u64, bytes: Arc<[u8]>) {
+        let request = self.calls.open.get(&call).map(|open| Arc::clone(&open.bytes));
+        let bytes = self.withhold(by, bytes, request.as_deref());
+
         match self.calls.open.get(&call).filter(|_| self.lying.liar == Some(by)) {
             Some(open) => {
                 let (to, request) = (open.from, Arc::clone(&open.bytes));

@@ -1,7 +1,7 @@
 //! The simulated world: one event queue for all hosts. It delivers inputs to nodes and dispatches
 //! their outputs.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use tidings_proto::io::{
 };
 use tidings_proto::membership::facts::{FactStore, Facts};
 use tidings_proto::membership::known::Known;
+use tidings_proto::membership::record::Standing;
 use tidings_proto::node::renewal::{Renewal, Successor};
 use tidings_proto::wire::frame::kind;
 use tidings_proto::wire::packet::HEADER_BYTES;
@@ -90,6 +91,8 @@ pub struct World {
     /// The host at each address. The index is the address minus 10.0.0.0.
     places: Vec<Option<usize>>,
     pub(crate) by_id: BTreeMap<NodeId, usize>,
+    /// The identities that have ever run at each address.
+    pub(crate) residents: BTreeMap<SocketAddr, BTreeSet<NodeId>>,
     pub net: Network,
     pub(crate) net_rng: Rng,
     pub(crate) fault_rng: Rng,
@@ -116,6 +119,7 @@ pub struct World {
     /// The first probe or request of a member that a node ignored.
     pub(crate) ignored: Option<String>,
     pub(crate) lying: Lying,
+    pub(crate) frames_withheld: u64,
     /// Whether a packet was damaged or forged.
     pub(crate) damaged: bool,
     /// Events since the last [`World::take_events`].
@@ -149,6 +153,7 @@ impl World {
             hosts: Vec::new(),
             places: Vec::new(),
             by_id: BTreeMap::new(),
+            residents: BTreeMap::new(),
             net: Network::new(config.conditions),
             net_rng: Rng::fork(&root, "network"),
             fault_rng: Rng::fork(&root, "fault"),
@@ -170,6 +175,7 @@ impl World {
             dropping_relays: Vec::new(),
             ignored: None,
             lying: Lying::default(),
+            frames_withheld: 0,
             damaged: false,
             recorded: Vec::new(),
             sender: None,
@@ -249,10 +255,11 @@ impl World {
         let clock = Clock::new(self.config.wall_start_ms, Duration::from_millis(offset_ms));
         self.hosts.push(Host {
             name: name.to_owned(),
-            addr: address(host),
+            addr: address(self.places.len()),
             config,
             tags: Vec::new(),
             trust: None,
+            withholds: false,
             id,
             boot,
             replaces: None,
@@ -312,7 +319,8 @@ impl World {
         self.launch(host, node);
     }
 
-    /// Facts remember whether their signature was checked, so nodes that sign do not share them.
+    /// Facts remember whether their signature was checked, so nodes that sign share only those with
+    /// which a converged world starts.
     fn fact_store(&self, host: usize) -> FactStore {
         self.trust(host).map_or_else(|| self.facts.clone(), |_| FactStore::default())
     }
@@ -347,6 +355,7 @@ impl World {
         h.steady_since = now;
         h.started = if h.config.durable { Time::NEVER } else { now };
         self.by_id.insert(h.id, host);
+        self.residents.entry(h.addr).or_default().insert(h.id);
         self.checker.identity_started(h.id, &h.config.cluster);
         self.trace.note(now, format_args!("{} starts", self.hosts[host].name));
         self.handle(host, Input::Tick);
@@ -362,7 +371,10 @@ impl World {
                 let tags: BTreeMap<Box<str>, Box<str>> = tags.collect();
                 let accepted = Hlc::new(h.clock.now(self.now).wall_ms, 0);
                 let facts = Facts::new(h.id, &h.name, h.addr, h.boot, accepted, None, &tags);
-                self.facts.intern(facts.expect("a world's facts are valid"))
+                let facts = facts.expect("a world's facts are valid");
+                let sign = |trust| facts.signed(trust, &h.config.cluster, 1, Standing::Alive as u8);
+                let signed = h.trust.as_ref().map(sign).transpose();
+                self.facts.intern(signed.expect("they have room for a proof").unwrap_or(facts))
             })
             .collect()
     }
@@ -643,6 +655,7 @@ impl World {
     }
 
     fn send(&mut self, host: usize, to: SocketAddr, bytes: Arc<[u8]>) {
+        let bytes = self.withhold(host, bytes, None);
         let h = &mut self.hosts[host];
         h.traffic.datagrams_sent += 1;
         h.traffic.bytes_sent += bytes.len() as u64;
@@ -895,6 +908,18 @@ impl World {
     pub fn rename(&mut self, host: usize, name: &str) {
         assert!(!self.is_up(host), "a name changes only while the host is down");
         self.hosts[host].name = name.to_owned();
+    }
+
+    /// Puts a new machine in the place of a host without a process. It has another name, another
+    /// address, an empty disk and no certificate. Nothing answers at the old address.
+    pub fn replace_machine(&mut self, host: usize, name: &str) {
+        self.rename(host, name);
+        self.hosts[host].trust = None;
+        self.lose_disk(host);
+
+        self.places[host_index_of(self.hosts[host].addr)] = None;
+        self.hosts[host].addr = address(self.places.len());
+        self.places.push(Some(host));
     }
 
     pub(crate) fn new_identity(&mut self, host: usize) {

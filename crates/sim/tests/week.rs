@@ -22,6 +22,11 @@ fn weeks_without_datagrams_keep_their_rules() {
     expect_rules_to_hold(Climate::WithoutDatagrams, sized(1, 3, 500));
 }
 
+#[test]
+fn weeks_in_a_signed_fleet_keep_their_rules() {
+    expect_rules_to_hold(Climate::Fleet, sized(1, 1, 200));
+}
+
 fn expect_rules_to_hold(climate: Climate, weeks: u64) {
     let text = if std::env::var_os("TEXT").is_some() { Text::Events } else { Text::Off };
     let seeds = Vec::from_iter(seeds(weeks));
@@ -33,6 +38,7 @@ fn expect_rules_to_hold(climate: Climate, weeks: u64) {
     for (seed, report) in seeds.iter().zip(reports) {
         let report = report.expect("nothing stops the work");
         report.trace.iter().for_each(|line| println!("{line}"));
+        assert_eq!(report.changes_checked > 100, climate == Climate::Fleet, "seed {seed}");
         all_episodes += report.episodes;
         for (excuse, episodes) in report.excuses {
             *excuses.entry(excuse).or_insert(0) += episodes;

@@ -1,6 +1,6 @@
 //! The summary of a run for a terminal: one line per topic.
 
-use crate::scenario::outcome::{Outcome, Quantiles, Summary};
+use crate::scenario::outcome::{Outcome, Quantiles, ServiceFigures, Summary};
 
 /// The summary; each line has a label.
 pub fn text(outcome: &Outcome) -> String {
@@ -9,6 +9,7 @@ pub fn text(outcome: &Outcome) -> String {
     rows.extend(updates(s));
     rows.extend(members(s));
     rows.extend(traffic(s));
+    rows.extend(s.services.iter().flat_map(services));
     rows.push(("result", end(s)));
     rows.extend(s.violations.iter().map(|rule| ("BROKEN RULE", rule.clone())));
     rows.extend(s.expectations.iter().filter(|e| e.line > 0).map(|e| {
@@ -93,6 +94,26 @@ fn traffic(s: &Summary) -> Vec<(&'static str, String)> {
     let (sent, known, bytes) = (t.updates_sent, t.duplicates, t.duplicate_bytes);
     let duplicates = format!("{known} of {sent} updates sent were known already ({bytes} B)");
     vec![("traffic", per), ("duplicates", duplicates)]
+}
+
+fn services(found: &ServiceFigures) -> Vec<(&'static str, String)> {
+    let mut changes = format!("{} changes", found.changes);
+    if let Some((each, far)) =
+        found.bytes_per_change_and_node.zip(found.bytes_per_change_between_regions)
+    {
+        changes
+            .push_str(&format!(", each with {each:.0} B per node and {far:.0} B between regions"));
+    }
+    let dead = format!(
+        "held for up to {:.1} s; {} instances remain",
+        found.dead_held_seconds, found.dead_instances_at_end
+    );
+
+    let mut rows = vec![("services", changes), ("of the dead", dead)];
+    if found.frames_withheld > 0 {
+        rows.push(("withheld", format!("{} frames", found.frames_withheld)));
+    }
+    rows
 }
 
 fn end(s: &Summary) -> String {

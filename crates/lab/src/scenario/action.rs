@@ -46,6 +46,23 @@ pub enum ActionKind {
         by: Actor,
         set: Vec<(String, String)>,
     },
+    /// Gives each of the nodes this many more instances of services.
+    Offer {
+        who: Selection,
+        instances: usize,
+    },
+    /// Changes this many instances of one node.
+    Deploy {
+        by: Actor,
+        instances: usize,
+    },
+    /// New machines with new names and addresses take the places of the nodes.
+    Replace {
+        who: Selection,
+        farewell: Farewell,
+    },
+    /// The nodes pass on no signed document but their own.
+    Withhold(Selection),
     /// The process dies, and its disk remains.
     Crash(Selection),
     /// The machine is lost with its disk.
@@ -102,6 +119,14 @@ pub enum ActionKind {
     },
 }
 
+/// How a node ends that is replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Farewell {
+    Leave,
+    /// It stops answering without a word.
+    Vanish,
+}
+
 /// The node that acts, or any running node if none is named.
 pub type Actor = Option<Selection>;
 
@@ -139,7 +164,7 @@ pub enum Lie {
 const COMMON: [&str; 4] = ["t", "for", "every", "until"];
 
 /// Each action with its other keys, and whether it can be undone after a time.
-const VERBS: [(&str, &[&str], bool); 21] = [
+const VERBS: [(&str, &[&str], bool); 25] = [
     ("write", &["value", "bytes", "by", "keyspace"], false),
     ("delete", &["by", "keyspace"], false),
     ("event", &["payload", "by"], false),
@@ -161,6 +186,10 @@ const VERBS: [(&str, &[&str], bool); 21] = [
     ("network", &[], true),
     ("heal", &[], false),
     ("churn", &["rate", "down"], true),
+    ("offer", &["instances"], false),
+    ("deploy", &["by"], false),
+    ("replace", &["ends"], false),
+    ("withhold", &[], true),
 ];
 /// Separate, because its name is not a verb.
 const LIAR: (&str, &[&str], bool) = ("liar", &["does", "rate", "victims"], true);
@@ -180,6 +209,8 @@ pub(super) fn keys() -> Vec<&'static str> {
 
 /// The maximum number of repetitions. More are probably a wrong unit.
 const FIRINGS_MAX: u128 = 100_000;
+
+const INSTANCES_MAX: u64 = 1000;
 
 /// The context for reading actions.
 pub struct ActionContext<'a> {
@@ -307,7 +338,10 @@ fn what(
 ) -> Result<ActionKind, ScenarioError> {
     let who = || Selection::read(section, verb, context.roster);
     Ok(match verb {
-        "write" | "delete" | "event" | "tag" => return by_user(section, verb, context),
+        "write" | "delete" | "event" | "tag" | "deploy" => return by_user(section, verb, context),
+        "offer" => ActionKind::Offer { who: who()?, instances: instances(section, "instances")? },
+        "replace" => ActionKind::Replace { who: who()?, farewell: farewell(section)? },
+        "withhold" => ActionKind::Withhold(who()?),
         "crash" => ActionKind::Crash(who()?),
         "destroy" => ActionKind::Destroy(who()?),
         "restart" => ActionKind::Restart(who()?),
@@ -358,6 +392,9 @@ fn by_user(
         Some(_) => Some(Selection::read(section, "by", context.roster)?),
         None => None,
     };
+    if verb == "deploy" {
+        return Ok(ActionKind::Deploy { by, instances: instances(section, verb)? });
+    }
     let named = |what| section.required(verb, what, |v| value::text(v).filter(|t| !t.is_empty()));
     if verb == "tag" {
         let item = section.item("tag").expect("the verb was found");
@@ -395,6 +432,20 @@ fn by_user(
         (None, bytes) => Fill::Bytes(bytes.unwrap_or(16) as usize),
     };
     Ok(ActionKind::Write { by, keyspace, key, value })
+}
+
+fn instances(section: &Section<'_>, key: &str) -> Result<usize, ScenarioError> {
+    let expected = format!("a number of instances from 1 to {INSTANCES_MAX}");
+    Ok(section.required(key, &expected, value::whole(1, INSTANCES_MAX))? as usize)
+}
+
+fn farewell(section: &Section<'_>) -> Result<Farewell, ScenarioError> {
+    let read = |word: &Value| match value::text(word)?.as_str() {
+        "leave" => Some(Farewell::Leave),
+        "vanish" => Some(Farewell::Vanish),
+        _ => None,
+    };
+    Ok(section.optional("ends", "\"leave\" or \"vanish\"", read)?.unwrap_or(Farewell::Leave))
 }
 
 fn clock(section: &Section<'_>) -> Result<Clock, ScenarioError> {
@@ -477,6 +528,32 @@ fn lie(section: &Section<'_>, context: &ActionContext<'_>) -> Result<ActionKind,
         rate: rate.unwrap_or(10.0),
         victims,
     })
+}
+
+pub(super) fn first_offer(actions: &[Action]) -> Option<Duration> {
+    let offers = actions.iter().filter(|action| matches!(action.what, ActionKind::Offer { .. }));
+    offers.map(|action| action.at).min()
+}
+
+/// Refuses actions that could have no effect, so that no scenario passes without having tried them.
+pub(super) fn check_needs(
+    top: &Section<'_>,
+    actions: &[Action],
+    signs: bool,
+) -> Result<(), ScenarioError> {
+    let offered_at = first_offer(actions);
+    for action in actions {
+        let needed = match action.what {
+            ActionKind::Withhold(_) if !signs => "signatures = \"require\"",
+            ActionKind::Deploy { .. } if offered_at.is_none_or(|at| at >= action.last()) => {
+                "an earlier at.offer"
+            }
+            _ => continue,
+        };
+        let what = format!("at.{} without {needed}: expected both", action.verb);
+        return Err(top.document.refuse(action.line, what));
+    }
+    Ok(())
 }
 
 /// Refuses a scenario in which more nodes die than exist.

@@ -46,6 +46,10 @@ impl Runner<'_> {
             }
             ActionKind::Event { by, name, payload } => self.emit_event(line, by, name, payload),
             ActionKind::Tag { by, set } => self.tag(line, by, set),
+            ActionKind::Offer { who, instances } => self.offer(line, who, *instances),
+            ActionKind::Deploy { by, instances } => self.deploy(line, by, *instances),
+            ActionKind::Replace { who, farewell } => self.replace(line, who, *farewell),
+            ActionKind::Withhold(who) => return Some(self.withhold(line, who)),
             ActionKind::Crash(who) => return self.stop(line, "crash", who),
             ActionKind::Destroy(who) => return self.stop(line, "destroy", who),
             ActionKind::Leave(who) => return self.leave(line, who),
@@ -178,6 +182,9 @@ impl Runner<'_> {
             Undo::Lossy(who) => {
                 who.iter().for_each(|&h| self.world.net.set_host_loss(h, 0.0, 0.0));
             }
+            Undo::Withhold(who) => {
+                who.iter().for_each(|&host| self.world.set_withholding(host, false));
+            }
             Undo::Network => self.world.net.conditions = self.scenario.conditions,
             Undo::Churn(index) => self.churns[index].on = false,
             Undo::Lie(index) => {
@@ -283,7 +290,11 @@ impl Runner<'_> {
             }
             (CommandSubject::Leave, _) if self.world.is_up(host) => {
                 // The node was asked to leave, so its process ends after its last packet.
-                self.world.crash(host);
+                self.end_after_leave(host);
+            }
+            (CommandSubject::Replacement, _) if self.world.is_up(host) => {
+                self.end_after_leave(host);
+                self.at(self.world.now(), Step::StartSuccessor(host));
             }
             _ => {}
         }
@@ -313,12 +324,13 @@ impl Runner<'_> {
         Some(Undo::Restart(who))
     }
 
-    fn restart(&mut self, line: usize, what: &str, who: &[usize]) {
+    pub(super) fn restart(&mut self, line: usize, what: &str, who: &[usize]) {
         for &host in who {
             let at = self.world.now();
             self.world.restart(host);
             let me = self.world.view(host).me();
             self.tracker.returns(me.id);
+            self.catalog.on_return(me.id);
             let evidence = Evidence::Member { id: me.id, incarnation: me.incarnation };
             let name = self.world.name(host).to_owned();
             self.tracker.follow(&self.world, "join", name, host, at, evidence);
@@ -408,12 +420,12 @@ impl Runner<'_> {
         Some(Undo::RemoveFirewallRules(firewall_rules))
     }
 
-    fn draw(&mut self, who: &Selection, fits: fn(&World, usize) -> bool) -> Vec<usize> {
+    pub(super) fn draw(&mut self, who: &Selection, fits: fn(&World, usize) -> bool) -> Vec<usize> {
         let world = &self.world;
         who.draw(&mut self.rng, |host| fits(world, host))
     }
 
-    fn log_nodes(&mut self, line: usize, what: &str, who: &[usize], more: &str) {
+    pub(super) fn log_nodes(&mut self, line: usize, what: &str, who: &[usize], more: &str) {
         let mut text = format!("{what} ");
         let names: Vec<&str> = who.iter().take(NAMED_MAX).map(|&h| self.world.name(h)).collect();
         text.push_str(if names.is_empty() { "no node" } else { "" });
@@ -434,13 +446,14 @@ impl CommandSubject {
             }
             CommandSubject::Event { name } => format!("event {name}"),
             CommandSubject::Tag { what } => format!("tag {what}"),
-            CommandSubject::Leave => "leave".to_owned(),
+            CommandSubject::Offer => "offer".to_owned(),
+            CommandSubject::Leave | CommandSubject::Replacement => "leave".to_owned(),
         }
     }
 }
 
 /// Whether a node accepts commands.
-fn runs(world: &World, host: usize) -> bool {
+pub(super) fn runs(world: &World, host: usize) -> bool {
     world.is_up(host) && !world.is_paused(host) && !world.view(host).left()
 }
 

@@ -33,7 +33,7 @@ pub struct ExpectationResult {
 }
 
 pub(super) const LOOKUPS: &str = "out_of_lookups_within";
-pub(super) const KEYS: [&str; 13] = [
+pub(super) const KEYS: [&str; 17] = [
     "equal_within",
     "detected_by_one_within",
     "detected_by_all_within",
@@ -47,7 +47,14 @@ pub(super) const KEYS: [&str; 13] = [
     "members_at_end",
     "bytes_per_node_second",
     "inbound_max_over_mean",
+    "bytes_per_change_and_node",
+    "bytes_per_change_between_regions",
+    "services_outdated",
+    "dead_services_within",
 ];
+
+const NO_CHANGE: &str = "no service has changed";
+const NO_SERVICES: &str = "no node offers services";
 
 /// Reads `[expect]`.
 pub fn read(top: &Section<'_>) -> Result<Vec<Expectation>, ScenarioError> {
@@ -60,6 +67,7 @@ pub fn read(top: &Section<'_>) -> Result<Vec<Expectation>, ScenarioError> {
             | "detected_by_one_within"
             | "detected_by_all_within"
             | LOOKUPS
+            | "dead_services_within"
             | "convergence_p99"
             | "convergence_max" => {
                 Threshold::Within(section.required(key, DURATION, value::duration)?)
@@ -87,6 +95,7 @@ pub fn judge(expectations: &[Expectation], found: &Summary) -> Vec<ExpectationRe
 
 impl Expectation {
     fn judge(&self, s: &Summary) -> ExpectationResult {
+        let services = s.services.as_ref();
         // Times are `None` if the event did not happen; counts are always known.
         let (value, what) = match self.key {
             "equal_within" => (s.equal_seconds, "not equal at the end"),
@@ -101,6 +110,17 @@ impl Expectation {
             "violations" => (Some(s.violations.len() as f64), ""),
             "bytes_per_node_second" => (Some(s.traffic.bytes_per_node_second), ""),
             "inbound_max_over_mean" => (s.traffic.inbound_max_over_mean, "nothing was received"),
+            "bytes_per_change_and_node" => {
+                (services.and_then(|found| found.bytes_per_change_and_node), NO_CHANGE)
+            }
+            "bytes_per_change_between_regions" => {
+                (services.and_then(|found| found.bytes_per_change_between_regions), NO_CHANGE)
+            }
+            "services_outdated" => (services.map(|found| found.outdated as f64), NO_SERVICES),
+            "dead_services_within" => match services {
+                Some(found) if found.dead_instances_at_end > 0 => (None, "still held at the end"),
+                _ => (services.map(|found| found.dead_held_seconds), NO_SERVICES),
+            },
             _ => {
                 let (least, most) = s.alive_at_end;
                 let Threshold::Exactly(n) = self.bound else {

@@ -5,20 +5,23 @@
 //! | [`document`] | TOML with line numbers for errors |
 //! | [`value`] | the values that keys accept |
 //! | [`nodes`] | the nodes: groups, profiles, settings, versions |
+//! | `signatures` | whether they sign |
 //! | [`selection`] | the nodes that an action selects |
 //! | [`network`] | the network: delays, regions, loss |
 //! | [`action`] | the actions in `[[at]]` |
 //! | [`expect`] | expected results |
 //! | [`play`] | the timeline |
-//! | `execute`, `liar` | the effects of the actions |
-//! | `sampler`, [`tracker`] | observations: samples, updates, detections |
+//! | `execute`, `fleet`, `liar` | the effects of the actions |
+//! | `sampler`, [`tracker`], `catalog` | observations: samples, updates, detections, services |
 //! | [`sweep`] | a scenario with many combinations of values |
 //! | [`outcome`] | the results as numbers |
 
 pub mod action;
+mod catalog;
 pub mod document;
 mod execute;
 pub mod expect;
+mod fleet;
 mod liar;
 mod lookups;
 pub mod network;
@@ -27,6 +30,7 @@ pub mod outcome;
 pub mod play;
 mod sampler;
 pub mod selection;
+mod signatures;
 pub mod sweep;
 pub mod tracker;
 pub mod value;
@@ -50,6 +54,8 @@ pub struct Scenario {
     pub file: String,
     pub seed: u64,
     pub node_specs: NodeSpecs,
+    /// Whether all nodes require signatures.
+    pub signs: bool,
     pub start: Start,
     /// The nodes that others use to join, at the start and after a restart.
     pub join_through: Vec<usize>,
@@ -78,13 +84,14 @@ pub enum Start {
     Join { every: Duration },
 }
 
-pub const TOP_KEYS: [&str; 17] = [
+pub const TOP_KEYS: [&str; 18] = [
     "seed",
     "nodes",
     "profile",
     "config",
     "settings",
     "durable",
+    "signatures",
     "start",
     "join_every",
     "join_through",
@@ -161,9 +168,12 @@ impl Scenario {
         }
         let node_specs = nodes::node_specs(&top, map.as_ref(), load)?;
         let actions = actions(&top, &node_specs, duration, conditions)?;
+        let signs = signatures::read(&top, &node_specs)?;
+        action::check_needs(&top, &actions, signs)?;
         let scenario = Scenario {
             file: document.file.clone(),
             seed: seed.unwrap_or(1),
+            signs,
             start: start(&top, &node_specs, duration)?,
             join_through: join_through(&top, &node_specs)?,
             duration,
@@ -185,6 +195,10 @@ impl Scenario {
     /// The time when the last action is over.
     pub fn actions_end_at(&self) -> Duration {
         self.actions.iter().map(Action::over).max().unwrap_or_default()
+    }
+
+    fn has_services(&self) -> bool {
+        action::first_offer(&self.actions).is_some()
     }
 
     pub(crate) fn regions(&self) -> Option<Regions> {

@@ -93,11 +93,16 @@ pub fn node_specs(
 
 impl NodeSpecs {
     /// Distributes nodes without a region over all regions.
-    fn add(&mut self, member: Member, region: Option<usize>) {
+    fn add(&mut self, mut member: Member, region: Option<usize>) {
         let number = self.members.len();
         self.roster.names.push(member.name.clone());
         self.roster.group_of.push(self.roster.groups.len() - 1);
-        self.roster.region_of.push(region.unwrap_or(number % self.roster.regions.len().max(1)));
+
+        let region = region.unwrap_or(number % self.roster.regions.len().max(1));
+        self.roster.region_of.push(region);
+        if let Some(name) = self.roster.regions.get(region) {
+            member.tags.iter_mut().for_each(|(_, value)| *value = value.replace("{region}", name));
+        }
         self.members.push(member);
     }
 }

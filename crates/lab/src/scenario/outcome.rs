@@ -158,6 +158,8 @@ pub struct Summary {
     /// On the node that lists fewest, and on the one that lists most.
     pub alive_at_end: (usize, usize),
     pub traffic: Traffic,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub services: Option<ServiceFigures>,
     pub commands_refused: u64,
     pub violations: Vec<String>,
     pub expectations: Vec<ExpectationResult>,
@@ -205,11 +207,31 @@ pub struct Detection {
     pub out_of_lookups_max: Option<f64>,
 }
 
+/// The results of a scenario whose nodes offer services.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct ServiceFigures {
+    /// The deployments, and the registrations after the first of them.
+    pub changes: u64,
+    /// These two count all traffic since the first change, with probes and joins.
+    pub bytes_per_change_and_node: Option<f64>,
+    pub bytes_per_change_between_regions: Option<f64>,
+    /// The pairs of running nodes of which one lacks a change of the other at the end.
+    pub outdated: usize,
+    /// The longest time for which a node has held the services of an ended process.
+    pub dead_held_seconds: f64,
+    /// The instances of ended processes, on the node that holds most.
+    pub dead_instances_at_end: usize,
+    pub frames_withheld: u64,
+}
+
 /// Payload bytes of datagrams and streams, without IP headers.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Traffic {
     pub datagrams: u64,
     pub bytes: u64,
+    pub bytes_between_regions: u64,
+    /// Requests over streams.
+    pub requests: u64,
     pub datagrams_per_node_second: f64,
     pub bytes_per_node_second: f64,
     /// Bytes per node and second, by cause.

@@ -13,6 +13,7 @@ use tidings_sim::work::Work;
 use tidings_sim::world::{Record, World, WorldConfig};
 
 use super::Scenario;
+use super::catalog::Catalog;
 use super::liar::Liar;
 use super::lookups::Lookups;
 use super::nodes::Member;
@@ -32,6 +33,9 @@ pub(super) enum Step {
     Churn(usize),
     /// The packets of a malicious member for one tick.
     Lie(usize),
+    /// A new machine takes the place of a node that has left.
+    StartSuccessor(usize),
+    TendServices,
     Look,
 }
 
@@ -45,6 +49,7 @@ pub(super) enum Undo {
     Disk(Vec<usize>),
     RemoveFirewallRules(Vec<FirewallRuleId>),
     Lossy(Vec<usize>),
+    Withhold(Vec<usize>),
     Network,
     Churn(usize),
     Lie(usize),
@@ -81,6 +86,9 @@ pub(super) enum CommandSubject {
     },
     /// The process ends when the node has left.
     Leave,
+    /// The same, and then a new machine starts.
+    Replacement,
+    Offer,
 }
 
 pub(super) struct Runner<'a> {
@@ -88,6 +96,8 @@ pub(super) struct Runner<'a> {
     pub(super) world: World,
     pub(super) rng: Rng,
     pub(super) tracker: Tracker,
+    pub(super) catalog: Catalog,
+    pub(super) replacements: u64,
     pub(super) asked: Vec<PendingCommand>,
     pub(super) churns: Vec<Churning>,
     pub(super) liars: Vec<Liar>,
@@ -152,6 +162,8 @@ impl<'a> Runner<'a> {
             rng: Rng::fork(&Rng::from_u64(seed).bytes32(), "scenario"),
             tracker: Tracker::new(scenario.record_events),
             lookups: watches_lookups.then(Lookups::default),
+            catalog: Catalog::new(seed),
+            replacements: 0,
             asked: Vec::new(),
             churns: Vec::new(),
             liars: Vec::new(),
@@ -171,16 +183,15 @@ impl<'a> Runner<'a> {
         for Member { name, config, tags, .. } in &scenario.node_specs.members {
             let host = self.world.place(name, config.clone());
             self.world.set_tags_at_start(host, tags);
+            if scenario.signs {
+                self.world.certify(host, &[]);
+            }
         }
         self.world.set_wire_versions(
             scenario.node_specs.members.iter().map(|m| m.wire_version).collect(),
         );
         self.world.net.regions = scenario.regions();
-        for host in 0..self.world.len() {
-            let others = scenario.join_through.iter().copied().filter(|&to| to != host);
-            let others: Vec<usize> = others.collect();
-            self.world.set_join(host, &others);
-        }
+        self.set_seeds();
         let now: Vec<usize> =
             (0..self.world.len()).filter(|&h| !scenario.node_specs.members[h].later).collect();
         match scenario.start {
@@ -195,6 +206,18 @@ impl<'a> Runner<'a> {
             self.at(Time::ZERO + action.at, Step::Act(index, 0));
         }
         self.at(Time::ZERO, Step::Look);
+        if scenario.has_services() {
+            self.at(Time::ZERO, Step::TendServices);
+        }
+    }
+
+    /// Tells all hosts the present addresses of the nodes to join through.
+    pub(super) fn set_seeds(&mut self) {
+        for host in 0..self.world.len() {
+            let others = self.scenario.join_through.iter().copied().filter(|&to| to != host);
+            let others: Vec<usize> = others.collect();
+            self.world.set_join(host, &others);
+        }
     }
 
     /// Adds a step to the timeline.
@@ -210,6 +233,8 @@ impl<'a> Runner<'a> {
             Step::Undo(undo) => self.undo(undo),
             Step::Churn(index) => self.churn(index),
             Step::Lie(index) => self.lie(index),
+            Step::StartSuccessor(host) => self.start_successor(host),
+            Step::TendServices => self.tend_services(),
             Step::Look => self.poll(),
         }
     }
@@ -256,10 +281,17 @@ impl<'a> Runner<'a> {
     pub(super) fn ends(&mut self, host: usize, how: &'static str, end: fn(&mut World, usize)) {
         self.collect_outputs();
         self.tracker.departs(&self.world, host, how);
+        self.catalog.on_end(&self.world, host);
         if let Some(lookups) = &mut self.lookups {
             lookups.on_end(&self.world, host);
         }
         end(&mut self.world, host);
+        self.tracker.silent(host, self.emit, &self.world);
+    }
+
+    /// Ends a process that has left. Updates that were made meanwhile stop waiting for it.
+    pub(super) fn end_after_leave(&mut self, host: usize) {
+        self.world.crash(host);
         self.tracker.silent(host, self.emit, &self.world);
     }
 
@@ -323,6 +355,7 @@ impl<'a> Runner<'a> {
         summary.detection.out_of_lookups_max = self.lookups.as_ref().and_then(Lookups::longest);
         summary.traffic = self.sampler.traffic(&self.world);
         summary.traffic.forged = self.forged;
+        summary.services = self.scenario.has_services().then(|| self.catalog.finish(&self.world));
         summary.expectations = expect::judge(&self.scenario.expectations, &summary);
         Outcome {
             file: self.scenario.file.clone(),

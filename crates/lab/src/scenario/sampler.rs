@@ -8,6 +8,7 @@ use tidings_proto::Time;
 use tidings_sim::BytesSent;
 use tidings_sim::world::World;
 
+use super::catalog::Sent;
 use super::outcome::{Sample, Traffic};
 use super::tracker::{Tracker, seconds};
 
@@ -82,7 +83,7 @@ impl Sampler {
             }
             let view = world.view(host);
             running += 1;
-            fingerprints.insert(view.fingerprints());
+            fingerprints.insert((view.fingerprints(), view.signed_fingerprint()));
             (least, most) = (least.min(view.alive()), most.max(view.alive()));
             failed = failed.max(view.failed());
         }
@@ -179,12 +180,8 @@ impl Sampler {
     /// The traffic of the whole run.
     pub(super) fn traffic(&self, world: &World) -> Traffic {
         let spent = spent(world);
-        let (mut datagrams, mut bytes) = (0, 0);
-        for host in 0..world.len() {
-            let traffic = world.traffic(host);
-            datagrams += traffic.datagrams_sent;
-            bytes += traffic.bytes_sent + traffic.stream_bytes_sent;
-        }
+        let Sent { bytes, between_regions } = Sent::of(world);
+        let datagrams = (0..world.len()).map(|host| world.traffic(host).datagrams_sent).sum();
         let per = |n: u64| if self.node_seconds > 0.0 { n as f64 / self.node_seconds } else { 0.0 };
         let by_cause: BTreeMap<&'static str, f64> =
             BytesSent::CAUSES.into_iter().zip(spent.bytes.map(per)).collect();
@@ -198,6 +195,8 @@ impl Sampler {
         Traffic {
             datagrams,
             bytes,
+            bytes_between_regions: between_regions,
+            requests: (0..world.len()).map(|host| world.traffic(host).requests_sent).sum(),
             datagrams_per_node_second: per(datagrams),
             bytes_per_node_second: per(bytes),
             by_cause,

@@ -5,9 +5,11 @@
 use std::collections::BTreeMap;
 
 use tidings_proto::base::clocks::{Dot, Hlc};
+use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::{Event, MemberChange};
 use tidings_proto::{NodeId, Time};
 use tidings_sim::observe::RecordedEvent;
+use tidings_sim::services::Instance;
 use tidings_sim::trace::describe_event;
 use tidings_sim::world::World;
 
@@ -30,6 +32,8 @@ pub enum Evidence {
         timestamp: Hlc,
         dot: Dot,
     },
+    /// This revision of an instance, or a later one.
+    Service(Instance),
     User {
         origin: NodeId,
         seq: u64,
@@ -119,6 +123,9 @@ impl Tracker {
         match &evidence {
             Evidence::Key { keyspace, key, .. } => {
                 self.by_key.entry((keyspace.clone(), key.clone())).or_default().push(number);
+            }
+            Evidence::Service(Instance { key, .. }) => {
+                self.by_key.entry((SERVICES.to_owned(), key.clone())).or_default().push(number);
             }
             Evidence::User { origin, seq } => drop(self.by_user.insert((*origin, *seq), number)),
             Evidence::Member { id, .. } => self.by_member.entry(*id).or_default().push(number),
@@ -266,6 +273,9 @@ impl Tracker {
             Evidence::Key { keyspace, key, .. } => {
                 forget(&mut self.by_key, &(keyspace.clone(), key.clone()), number);
             }
+            Evidence::Service(Instance { key, .. }) => {
+                forget(&mut self.by_key, &(SERVICES.to_owned(), key.clone()), number);
+            }
             Evidence::User { origin, seq } => drop(self.by_user.remove(&(*origin, *seq))),
             Evidence::Member { id, .. } => forget(&mut self.by_member, id, number),
         }
@@ -379,6 +389,9 @@ impl Evidence {
         match (self, event) {
             (Evidence::Key { timestamp, dot, .. }, Event::Key { timestamp: seen, dot: by, .. }) => {
                 (*seen, by.origin) >= (*timestamp, dot.origin)
+            }
+            (Evidence::Service(instance), Event::Key { value: Some(record), .. }) => {
+                instance.is_in(record)
             }
             (Evidence::User { .. }, Event::User(_)) => true,
             (Evidence::Member { incarnation, .. }, Event::Member { change, member }) => {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::Status;
 use tidings_proto::{NodeId, View};
 
@@ -66,7 +67,9 @@ impl State {
         let mut entries = BTreeMap::new();
         for keyspace in view.keyspaces() {
             for entry in view.entries(&keyspace, b"") {
-                if let Some(value) = entry.value {
+                if let Some(value) = entry.value
+                    && !is_signed_service_of_the_dead(view, &keyspace, &entry.key)
+                {
                     entries.insert((keyspace.to_string(), entry.key.to_vec()), value.to_vec());
                 }
             }
@@ -79,6 +82,14 @@ impl State {
             .or_else(|| first_difference("entry", &self.entries, &other.entries))
             .or_else(|| first_difference("vector", &self.vector, &other.vector))
     }
+}
+
+/// Each node drops these with the record of their member, at a time of its own. So like that record,
+/// they may differ.
+fn is_signed_service_of_the_dead(view: &View<'_>, keyspace: &str, key: &[u8]) -> bool {
+    keyspace == SERVICES
+        && view.is_signed(SERVICES)
+        && key.first_chunk().is_some_and(|owner| !view.is_live(NodeId(*owner)))
 }
 
 fn first_difference<K: Ord + std::fmt::Debug, V: PartialEq + std::fmt::Debug>(

@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
+use tidings_proto::trust::certificate::Role;
+
 use crate::firewall::{FirewallRule, Hosts};
+use crate::network::Latency;
+use crate::region::Regions;
+use crate::services::Services;
 use crate::world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,10 +18,19 @@ pub enum Climate {
     Rough,
     /// Only streams get through.
     WithoutDatagrams,
+    /// Members require signatures and offer services that keep changing. They run in three zones
+    /// with round trips of 2 to 70 ms, and one packet in a hundred is lost.
+    Fleet,
 }
 
 /// No week starts more hosts.
 const HOSTS_MAX: usize = 1024;
+const ZONES: usize = 3;
+/// What the way from one zone to another adds.
+const ONE_WAY_MS: [[u64; ZONES]; ZONES] = [[0, 4, 34], [4, 0, 30], [34, 30, 0]];
+const INSTANCES: usize = 20;
+/// Members that join a larger cluster offer nothing.
+const AUTHORS_MAX: usize = 100;
 
 impl Climate {
     pub(super) fn apply_to_network(self, world: &mut World) {
@@ -28,6 +42,28 @@ impl Climate {
                     .net
                     .add_firewall_rule(FirewallRule::no_datagrams(Hosts::from_iter(0..HOSTS_MAX)));
             }
+            Climate::Fleet => {
+                let delay = |ms| Latency::Constant(Duration::from_millis(ms));
+                let zones = (0..HOSTS_MAX).map(|host| (host % ZONES) as u16).collect();
+                world.net.regions =
+                    Some(Regions::new(ZONES, zones, |from, to| delay(ONE_WAY_MS[from][to])));
+                world.net.conditions.latency = delay(1);
+                world.net.conditions.loss = 0.01;
+            }
+        }
+    }
+
+    /// Prepares a host for its first process.
+    pub(super) fn equip(self, world: &mut World, services: &mut Services, host: usize) {
+        if self != Climate::Fleet {
+            return;
+        }
+
+        // The operator removes the dead through any member.
+        world.certify(host, &[Role::Administrator]);
+        world.set_tags_at_start(host, &[("zone".to_owned(), format!("z{}", host % ZONES))]);
+        if world.members().count() < AUTHORS_MAX {
+            services.add(host, INSTANCES);
         }
     }
 
@@ -41,7 +77,7 @@ impl Climate {
     /// The time allowed for a change that takes `usual` to reach all members by gossip.
     pub(super) fn allowing(self, usual: Duration) -> Duration {
         match self {
-            Climate::Fair | Climate::Rough => usual,
+            Climate::Fair | Climate::Rough | Climate::Fleet => usual,
             Climate::WithoutDatagrams => usual + Duration::from_secs(40),
         }
     }

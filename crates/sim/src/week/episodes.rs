@@ -103,6 +103,7 @@ impl Week {
 
         self.fleet.heal();
         self.await_reunion();
+        self.fleet.connected_since = self.fleet.connected_since.min(self.fleet.world.now());
         self.watch(secs(30));
         if was_mixed && !self.has_older_member() {
             self.forget_losses_before_the_roll();
@@ -216,6 +217,7 @@ impl Week {
 
         let all = Hosts::from_iter(0..self.fleet.world.len());
         self.fleet.world.net.add_firewall_rule(FirewallRule::no_datagrams(all));
+        self.fleet.connected_since = Time::NEVER;
         self.watch(secs(20));
         self.check_all_alive();
 

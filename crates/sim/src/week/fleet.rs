@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidings_proto::io::Command;
-use tidings_proto::{Config, Time};
+use tidings_proto::{Config, NodeId, Time};
 
 use super::Climate;
+use super::catalog::Catalog;
 use super::rules::LISTED_MAX;
 use crate::trace::Text;
 use crate::world::{World, WorldConfig};
@@ -33,6 +34,7 @@ pub(super) enum End {
 #[derive(Clone, Debug)]
 pub(super) struct Dead {
     pub name: String,
+    pub id: NodeId,
     /// Since when all members can know of it.
     pub since: Time,
 }
@@ -44,6 +46,9 @@ pub(super) struct Fleet {
     sides: Vec<Side>,
     /// When the sides last changed, while there is a cut.
     pub cut_since: Option<Time>,
+    /// Since when all members have reached each other. `NEVER` during a fault of the network.
+    pub connected_since: Time,
+    pub catalog: Catalog,
     pub dead: Vec<Dead>,
     /// The hosts whose program holds resources: it was told `yes`, and not `no` since.
     pub owners: BTreeSet<usize>,
@@ -60,6 +65,8 @@ impl Fleet {
             climate,
             sides: Vec::new(),
             cut_since: None,
+            connected_since: Time::ZERO,
+            catalog: Catalog::new(seed),
             dead: Vec::new(),
             owners: BTreeSet::new(),
         }
@@ -85,7 +92,10 @@ impl Fleet {
         let mut config = self.config.clone();
         config.limits.protocol = protocol;
         let name = format!("n{}", self.world.len());
-        let host = self.world.add_node_with(&name, config, &[], seeds);
+        let host = self.world.place(&name, config);
+        self.climate.equip(&mut self.world, &mut self.catalog.services, host);
+        self.world.set_join(host, seeds);
+        self.world.start(host);
         self.climate.apply_to_host(&mut self.world, host);
         host
     }
@@ -98,7 +108,7 @@ impl Fleet {
 
         for &host in hosts {
             let name = self.world.name(host).to_owned();
-            self.dead.push(Dead { name, since: self.world.now() });
+            self.dead.push(Dead { name, id: self.world.id(host), since: self.world.now() });
             self.crash(host);
             if end == End::Vanishes {
                 self.sides[host] = NOWHERE;
@@ -150,6 +160,7 @@ impl Fleet {
         }
         self.world.net.split(self.sides.clone());
         self.cut_since = Some(self.world.now());
+        self.connected_since = Time::NEVER;
     }
 
     /// Ends the cut and all faults of links.

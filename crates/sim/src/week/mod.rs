@@ -10,7 +10,9 @@
 //! | `climate` | the conditions that last for the whole week |
 //! | `episodes` | the events of a week, and their order |
 //! | `rules` | what must hold during them and afterwards |
+//! | `catalog` | the deployments of a fleet, and what must hold for its services |
 
+mod catalog;
 mod climate;
 mod episodes;
 mod fleet;
@@ -34,6 +36,8 @@ pub struct Report {
     /// The first violation of each rule.
     pub broken: BTreeMap<WeekRule, String>,
     pub episodes: usize,
+    /// The changes of services that were held to [`WeekRule::ChangesArrive`].
+    pub changes_checked: usize,
     /// How many episodes could not be held to a rule.
     pub excuses: BTreeMap<Excuse, usize>,
     /// The events, if they were asked for.

@@ -30,6 +30,12 @@ pub enum WeekRule {
     LivingStay,
     /// A cluster without faults raises no alarm, and no member thinks that it lacks a majority.
     AlarmsEnd,
+    /// While the network works, each change of a service reaches every member within 10 s.
+    ChangesArrive,
+    /// After each episode, every member has the services of all others as they offer them.
+    CatalogIsComplete,
+    /// No node holds the services of a dead member for much longer than `member_retention`.
+    DeadLeaveCatalog,
     /// The rules of [`crate::check`], which hold in every run.
     General,
 }
@@ -37,7 +43,8 @@ pub enum WeekRule {
 /// Why an episode was not held to a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Excuse {
-    /// Some member runs the previous protocol, so nothing is promised about majorities and owners.
+    /// Some member runs the previous protocol, so nothing is promised about majorities, owners and
+    /// the services of the dead.
     OlderMembers,
     /// The survivors cannot tell this from a cut, so they own nothing until an operator acts.
     MostHaveDied,
@@ -52,6 +59,7 @@ impl Week {
         while self.fleet.world.now() < until {
             self.fleet.world.run_for(STEP);
             self.check_one_owner();
+            self.run_deployments();
         }
     }
 
@@ -111,7 +119,10 @@ impl Week {
             counts.alarms - counts.all_clears
         };
         let alarms_before = troubles(&self.fleet);
-        self.watch(Duration::from_secs(10));
+        let calm = Duration::from_secs(10);
+        // States can be compared only while no deployment is under way.
+        self.fleet.catalog.deploy_at = self.fleet.world.now() + calm + STEP;
+        self.watch(calm);
         let alarms = troubles(&self.fleet) - alarms_before;
         // In the other climates, the cause of an alarm about datagrams never ends.
         let is_needless = alarms > 0 && self.fleet.climate == Climate::Fair;
@@ -125,6 +136,7 @@ impl Week {
         self.check_all_alive();
         self.check_owners(&self.fleet.running());
         self.check_lists();
+        self.check_catalog();
 
         let world = &self.fleet.world;
         let general = world.check_quiet().and_then(|()| world.no_reachable_member_failed());
@@ -170,7 +182,7 @@ impl Week {
         self.note(rule, flaw(&self.fleet));
     }
 
-    fn note(&mut self, rule: WeekRule, found: Option<String>) {
+    pub(super) fn note(&mut self, rule: WeekRule, found: Option<String>) {
         if let Some(found) = found {
             let at = seconds(self.fleet.world.now());
             self.report.broken.entry(rule).or_insert(format!("{at}, {}: {found}", self.episode));
