@@ -119,6 +119,16 @@ impl Watch {
         if history.is_mixed || history.unsure.contains(&place) || writes.iter().any(has_ended) {
             return Ok(());
         }
+        // Services go with a departed member that this host does not remember.
+        let is_forgotten = |write: &Write| {
+            let owner = world.id(write.by);
+            (history.left.contains(&owner) || history.removed.contains(world.name(write.by)))
+                && world.view(host).facts(owner).is_none()
+        };
+        if place.0 == SERVICES && value.is_none() && writes.iter().any(is_forgotten) {
+            return Ok(());
+        }
+
         let last = self.writes.entry((host, world.life(host), place.clone())).or_default();
         let later = writes.iter().skip(*last).position(|write| write.value.as_deref() == value);
         if later.is_none() && history.awaiting_author.remove(&(host, place.clone())) {

@@ -20,9 +20,10 @@ fn services_leave_memory_and_disk_although_a_peer_remembers_them_longer() {
     world.run_for(15 * SECOND);
     assert!(is_stored(&world, 0, &key));
 
-    leave_and_be_forgotten(&mut world);
+    world.crash(AUTHOR);
+    world.run_for(60 * SECOND);
     let newcomer = add_member(&mut world, &forgetful());
-    world.run_for(10 * SECOND);
+    world.run_for(20 * SECOND);
     let before = comparisons(&world);
     world.run_for(120 * SECOND);
 
@@ -31,6 +32,20 @@ fn services_leave_memory_and_disk_although_a_peer_remembers_them_longer() {
         assert!(!has(&world, host, SERVICES, &key) && !is_stored(&world, host, &key), "n{host}");
     }
     assert!(comparisons(&world) - before <= 4);
+}
+
+#[test]
+fn a_newcomer_does_not_fetch_the_services_of_a_member_that_has_left() {
+    let (mut world, key) = with_a_service();
+    world.command(AUTHOR, Command::Leave);
+    world.run_for(10 * SECOND);
+    world.crash(AUTHOR);
+
+    let newcomer = add_member(&mut world, &forgetful());
+    world.run_for(2 * SECOND);
+    assert!(has(&world, 0, SERVICES, &key) && world.view(newcomer).synced());
+    assert_eq!(world.node(newcomer).stats().documents_installed, 0);
+    assert_eq!(world.view(newcomer).signed_fingerprint(), world.view(0).signed_fingerprint());
 }
 
 #[test]

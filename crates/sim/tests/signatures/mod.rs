@@ -13,6 +13,7 @@ mod forgery;
 mod forgetting;
 mod history;
 mod liar;
+mod mirroring;
 mod scenario;
 mod scheme;
 mod steps;

@@ -16,6 +16,7 @@ use crate::limits::{
     KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, LIFETIME_MS_MAX, Limits, PENDING_WRITES_MAX,
     VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX,
 };
+use crate::node::env::INTERNAL;
 use crate::node::env::Source;
 use crate::node::replica::durability::Recovery;
 use crate::node::replica::merging::Deltas;
@@ -226,6 +227,28 @@ impl ReplicaCx<'_> {
         }
         let entries = self.number(keyspace, writes, None);
         self.make_durable(command, entries, None);
+    }
+
+    /// Copies writes that were made elsewhere at these times. With the present time, a late copy would
+    /// win against later writes that this node has yet to learn.
+    pub(crate) fn write_copies(
+        &mut self,
+        keyspace: &str,
+        writes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+        written: impl Fn(&[u8]) -> Option<Hlc>,
+    ) {
+        if let Err(error) = self.may_accept(keyspace, &writes) {
+            return self.count_refusal(&error);
+        }
+
+        let mut entries = self.number(keyspace, writes, None);
+        for entry in &mut entries {
+            let Some(written) = written(&entry.key) else { continue };
+            let replaced = self.replica.latest(keyspace, &entry.key);
+            let floor = replaced.map_or(self.replica.gc.epochs.floor, |known| known.timestamp);
+            entry.timestamp = entry.timestamp.min(written.max(floor.next()));
+        }
+        self.make_durable(INTERNAL, entries, None);
     }
 
     pub(crate) fn count_refusal(&mut self, error: &CommandError) {

@@ -75,6 +75,9 @@ impl SignedCx<'_> {
     /// The member that has the name of the author, if there is one.
     pub(super) fn author_of(&self, root: &SignedRoot) -> NodeId {
         let table = self.swim.table();
-        table.find_name(root.certificate.name()).map(|slot| table.id(slot)).unwrap_or_default()
+        let mut author = table.find_name(root.certificate.name());
+        // A removed member is not found by its name.
+        table.each_named(root.certificate.name(), |slot| author = author.or(Some(slot)));
+        author.map(|slot| table.id(slot)).unwrap_or_default()
     }
 }

@@ -9,6 +9,7 @@ use crate::base::policy::SERVICES;
 use crate::base::time::Time;
 use crate::limits::REMOVED_MEMBERS_MAX;
 use crate::membership::facts::Facts;
+use crate::membership::record::Standing;
 use crate::membership::table::{ME, name_hash};
 use crate::node::env::Phase;
 use crate::node::signed::SignedCx;
@@ -36,7 +37,8 @@ pub(super) struct Forgotten {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Author {
     Unknown,
-    Departed,
+    Left,
+    Failed,
     Live { since: Time },
 }
 
@@ -74,21 +76,27 @@ impl SignedCx<'_> {
         }
     }
 
-    /// `None` for the services of a name that this node does not know.
+    /// `None` if this node does not pass the document on. Newcomers do not learn of members that have
+    /// left, so they would refuse their services.
     pub(super) fn extent_of(&self, root: &SignedRoot) -> Option<Extent> {
         if root.authorship != Authorship::Owners {
             return Some(Extent::Live);
         }
         match self.author(root) {
-            Author::Unknown => None,
-            Author::Departed => Some(Extent::All),
             Author::Live { .. } => Some(Extent::Live),
+            Author::Unknown | Author::Left if self.forgets() => None,
+            Author::Unknown | Author::Left | Author::Failed => Some(Extent::All),
         }
+    }
+
+    /// Whether these are the services of a name that this node does not know.
+    pub(super) fn is_orphan(&self, root: &SignedRoot) -> bool {
+        root.authorship == Authorship::Owners && self.author(root) == Author::Unknown
     }
 
     /// Whether this node takes the version only after a record of its author.
     pub(super) fn awaits_author(&self, root: &SignedRoot) -> bool {
-        self.extent_of(root).is_none() && self.forgets()
+        self.is_orphan(root) && self.forgets()
     }
 
     /// Whether this node has dropped that version of services, or a later one.
@@ -103,7 +111,7 @@ impl SignedCx<'_> {
         let patience = self.env.config.probe_period * RETURN_PERIODS;
         let has_had_time = match self.author(root) {
             Author::Live { since } => self.env.now.mono.since(since) >= patience,
-            Author::Unknown | Author::Departed => false,
+            Author::Unknown | Author::Left | Author::Failed => false,
         };
         !has_had_time && self.forgets()
     }
@@ -112,9 +120,8 @@ impl SignedCx<'_> {
     pub(super) fn review_services(&mut self) -> Vec<Subject> {
         self.signed.forgotten.is_supported.take();
         let roots = self.signed.documents_of(SERVICES).map(|document| &document.root);
-        let mut orphans =
-            Vec::from_iter(roots.filter(|root| self.extent_of(root).is_none()).cloned());
-        if orphans.is_empty() || !self.forgets() {
+        let mut orphans = Vec::from_iter(roots.filter(|root| self.is_orphan(root)).cloned());
+        if orphans.is_empty() || !self.signed.is_synced() || !self.forgets() {
             return Vec::new();
         }
 
@@ -197,15 +204,19 @@ impl SignedCx<'_> {
     fn forgets(&self) -> bool {
         let absent = self.swim.absent().map(|(facts, _)| facts);
         let is_supported = || self.live_facts().chain(absent).all(reads_changes);
-        self.signed.is_synced() && *self.signed.forgotten.is_supported.get_or_init(is_supported)
+        *self.signed.forgotten.is_supported.get_or_init(is_supported)
     }
 
     fn author(&self, root: &SignedRoot) -> Author {
         let table = self.swim.table();
         let mut author = Author::Unknown;
         table.each_named(root.certificate.name(), |slot| {
-            let live = Author::Live { since: table.since(slot) };
-            author = author.max(if table.is_live(slot) { live } else { Author::Departed });
+            let identity = match table.standing(slot) {
+                _ if table.is_live(slot) => Author::Live { since: table.since(slot) },
+                Standing::Left | Standing::Retired => Author::Left,
+                _ => Author::Failed,
+            };
+            author = author.max(identity);
         });
         author
     }

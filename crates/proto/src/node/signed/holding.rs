@@ -10,7 +10,7 @@ use crate::limits::{DOCUMENTS_MAX, PROTECTED_MAX};
 use crate::node::signed::ahead::is_ahead;
 use crate::node::signed::{Held, Signed, SignedCx};
 use crate::signed::content::{Blob, Blobs, Content};
-use crate::signed::inventory::{Extent, Inventory};
+use crate::signed::inventory::Inventory;
 use crate::signed::retained::Version;
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument, Subject};
@@ -250,10 +250,11 @@ impl SignedCx<'_> {
     pub(super) fn file_document(&mut self, subject: &Subject) {
         let Some(document) = self.signed.document(subject).cloned() else { return };
         let extent = self.extent_of(&document.root);
+        let is_author_known = !self.is_orphan(&document.root);
         let held = self.signed.documents.get_mut(subject).expect("found above");
-        held.was_author_known |= extent.is_some();
+        held.was_author_known |= is_author_known;
 
-        let filed = (!held.is_withdrawn).then(|| extent.unwrap_or(Extent::All));
+        let filed = extent.filter(|_| !held.is_withdrawn);
         if std::mem::replace(&mut held.filed, filed) != filed {
             self.change_inventory(|inventory| match filed {
                 Some(extent) => inventory.add_document(&document, extent),

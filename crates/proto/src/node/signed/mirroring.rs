@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::base::clocks::Hlc;
 use crate::base::policy::{ACL, BOOTSTRAPPED, SERVICES};
 use crate::base::time::Time;
 use crate::limits::WRITES_PER_COMMAND_MAX;
-use crate::node::env::INTERNAL;
 use crate::node::signed::{Signed, SignedCx};
 use crate::signed::SHADOWED;
 use crate::signed::content::{Edits, SignedItem};
@@ -130,7 +130,10 @@ impl SignedCx<'_> {
         let is_done = writes.is_empty();
         // An earlier copy that still waits for the disk would look like a difference.
         if !is_done && self.replica.unpublished().all(|entry| *entry.keyspace != *keyspace) {
-            self.replica().write_reserved(INTERNAL, keyspace, writes, true);
+            // Nobody else writes the services of this node.
+            let shared = own.filter(|_| keyspace != SERVICES).cloned();
+            let written = |key: &[u8]| Some(Hlc::new(shared.as_ref()?.get(key)?.written_ms, 0));
+            self.replica().write_copies(keyspace, writes, written);
         }
         is_done
     }

@@ -325,13 +325,16 @@ impl SignedCx<'_> {
         let is_full =
             body.len() >= SIGNED_PAGE_BYTES || Frames::new(body).nth(PAGE_ITEMS_MAX).is_some();
         let mut is_wanted = false;
+        let mut has_orphan = false;
         for frame in Frames::new(body) {
             match (frame?, &mut pull.search) {
                 ((kind::DELEGATION, body), _) => pull.is_useful |= self.on_delegation(body)?,
                 ((kind::REVOCATION, body), _) => pull.is_useful |= self.on_revocation(body)?,
                 ((kind::SIGNED_ROOT, body), _) => {
                     let (root, top) = read_root(body)?;
-                    is_wanted = !self.awaits_author(&root) && self.wants(&root);
+                    let is_orphan = self.awaits_author(&root);
+                    has_orphan |= is_orphan;
+                    is_wanted = !is_orphan && self.wants(&root);
                     if is_wanted {
                         let Some(top) = self.top_of(&root, top) else { return Ok(false) };
                         top.into_iter().for_each(|top| pull.add_blob(top));
@@ -348,7 +351,8 @@ impl SignedCx<'_> {
                     let mut r = Reader::new(body);
                     pull.end_page(r.varint("position")?, is_full)?;
                     pull.is_peer_synced |= r.rest().first() == Some(&1);
-                    if self.guard().has_deferred {
+                    // A node that is still joining does not know all authors yet.
+                    if self.guard().has_deferred || !self.swim.is_synced() && has_orphan {
                         pull.search = Search::BrokenOff;
                     }
                     return Ok(true);

@@ -198,5 +198,5 @@ const SOURCES_PERIODS: u32 = 5;
 /// A node whose datagrams are blocked gets no sums, so it asks by itself.
 const UNPINGED_PERIODS: u32 = 15;
 const OLDER_PERIODS: u32 = 3;
-const DEPARTED_PERIODS: u32 = 10;
+const DEPARTED_PERIODS: u32 = 3;
 const DEPARTED_PERIODS_MAX: u32 = 3600;

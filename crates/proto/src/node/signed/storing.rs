@@ -118,7 +118,9 @@ impl SignedCx<'_> {
             unstored.documents.entry(of.clone()).or_insert_with(|| [old.cloned(), None])[1] =
                 new.cloned();
 
-            let delay = if *of.keyspace == *SERVICES { SERVICES_DELAY } else { STORE_DELAY };
+            let is_theirs = *of.author != *self.swim.me().name;
+            let delay =
+                if *of.keyspace == *SERVICES && is_theirs { SERVICES_DELAY } else { STORE_DELAY };
             unstored.store_at = unstored.store_at.min(self.env.now.mono + delay);
         }
     }
