@@ -1,6 +1,8 @@
 //! `tidings reload`: prints the settings that changed, those that need a restart, and the warnings
 //! about service files.
 
+use std::time::Duration;
+
 use tidings_server::api::reload::Reloaded;
 use tidings_server::failure::Failure;
 use tidings_server::reload_socket;
@@ -22,7 +24,7 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let path = if flags.force { "/v1/tidings/reload?force" } else { "/v1/tidings/reload" };
     let json = match reload_socket::path() {
         Some(socket) => block_on(reload_socket::request(&socket, flags.force))?.into(),
-        None => block_on(agent.put(path, ""))?,
+        None => block_on(agent.with_extra_timeout(Some(CHECKING_TIME)).put(path, ""))?,
     };
     if flags.json {
         return print_json(&json);
@@ -39,3 +41,6 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     }
     warnings.iter().try_for_each(|warning| print_line(&format!("warning: {}", plain(warning))))
 }
+
+/// The agent may have to check the signatures of a whole file of new revocations.
+const CHECKING_TIME: Duration = Duration::from_secs(75);

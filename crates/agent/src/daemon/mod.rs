@@ -116,6 +116,10 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
         () = signals.end() => return Ok(()),
     };
     let setup = Setup::read(&loaded)?;
+    // These read the file of authorities, which would hold up the probes of a running node.
+    let fingerprints = config::fingerprints::of_files(&loaded.settings);
+    let doubts = loaded.doubts();
+
     let ports = Ports::open(&loaded, &setup.tls)?;
     let (node, joining) = tokio::select! {
         started = start(&mut loaded) => started?,
@@ -125,6 +129,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     systemd::reload::serve(reload_orders.clone())?;
     let about = ports.about(&loaded.settings);
     let app = App::start(node.clone(), setup, about, reload_orders).await?;
+    app.restart.files.send_replace(fingerprints);
     note_start(&app, flags, &loaded);
     if let Some(it) = enrolled {
         tokio::spawn(it.keep(node.clone(), Arc::clone(&app.registrar), Arc::clone(&app.enrolment)));
@@ -144,7 +149,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     ports.serve(&app, &loaded.settings, watches).await?;
     tokio::spawn(systemd::supervise(node.clone()));
     tokio::spawn(app.tls.clone().follow_files());
-    warn_about(&loaded, &node);
+    warn_about(&loaded, &doubts, &node);
     if let Err(failure) = app.tls.check_dates() {
         tracing::error!("{failure}");
     }
@@ -192,9 +197,9 @@ async fn serve(upkeep: &Upkeep, app: &App, signals: &mut Signals) -> Result<(), 
 }
 
 /// Logs what an operator may not have meant.
-fn warn_about(loaded: &Loaded, node: &Node) {
+fn warn_about(loaded: &Loaded, doubts: &[String], node: &Node) {
     let settings = &loaded.settings;
-    loaded.doubts().iter().for_each(|doubt| tracing::warn!("{doubt}"));
+    doubts.iter().for_each(|doubt| tracing::warn!("{doubt}"));
     if settings.advertised().is_none() && node.addr().ip().is_loopback() {
         tracing::warn!(
             "this host has no route to others yet: it takes an address once it has one, or from --advertise"
@@ -219,8 +224,6 @@ fn note_start(app: &App, flags: &Agent, loaded: &Loaded) {
             facts.lacks_gateway = settings.sites.bind.is_some() && app.node.pool().is_none();
         }
     });
-
-    app.restart.files.send_replace(config::fingerprints::of_files(settings));
 
     let flags = flags.clone();
     let node = app.node.clone();

@@ -104,6 +104,7 @@ fn an_answer_has_the_revocations_only_for_a_host_without_a_file_of_authorities()
     fleet.authority.revoke("web-9").unwrap();
     fleet.reload();
 
+    std::fs::remove_file(fleet.path("authorities")).unwrap();
     let mut applicant = fleet.applicant("web-1", "web-1");
     let first = fleet.send("enrol", &fleet.token, &applicant).text();
     assert!(first.contains("revocation "), "{first}");

@@ -187,3 +187,34 @@ async fn a_newcomer_learns_all_revocations_by_gossip() {
     let newcomer = joined(fixture.node("b", Require)).await;
     until("it has all", async || held(&newcomer).await == count).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_data_directory_keeps_revocations_until_a_reload_or_a_start_retires_their_authority() {
+    let revoked = many(1100);
+    for restarts in [false, true] {
+        let fixture = Fixture::new(8);
+        let own = fixture.listed();
+        let start = async |more: &str| {
+            fixture.list(&(own.clone() + more));
+            joined(fixture.node("a", Require).data_dir("data")).await
+        };
+        start(&revoked).await.stop().await;
+
+        let mut node = start(&many(0)).await;
+        fixture.revoke("b");
+        fixture.reload(&node, Require).await;
+        assert_eq!(held(&node).await, 1101);
+
+        if restarts {
+            node.stop().await;
+            node = start("").await;
+        } else {
+            fixture.list(&own);
+            fixture.reload(&node, Require).await;
+        }
+        until("it forgets them", async || held(&node).await == 1).await;
+
+        node.stop().await;
+        assert_eq!(start(&many(0)).await.signatures().await.unwrap().revoked, ["b"]);
+    }
+}

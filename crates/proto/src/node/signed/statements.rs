@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::io::{Alarm, Event};
 use crate::node::signed::SignedCx;
-use crate::signed::inventory::Statement;
+use crate::signed::inventory::{Inventory, Statement};
 use crate::trust::Flaw;
 use crate::trust::certificate::AuthorityId;
 use crate::trust::delegation::Delegation;
@@ -84,11 +84,20 @@ impl SignedCx<'_> {
             return;
         }
 
-        self.signed.filed_authorities = authorities;
-        let revocations = verifier.revocations().map(Statement::revoking);
-        let statements = revocations.chain(verifier.delegations().map(Statement::delegating));
+        let mut filed = std::mem::replace(&mut self.signed.filed_authorities, authorities.clone());
+        if filed.iter().any(|id| !authorities.contains(id)) {
+            self.change_inventory(Inventory::remove_all_statements);
+            filed.clear();
+        }
+        self.forget_retired();
+
+        // A new authority must not cost the time to file all revocations of the old one again.
+        let revocations =
+            verifier.revocations().filter(|revocation| !filed.contains(&revocation.authority));
+        let statements = revocations
+            .map(Statement::revoking)
+            .chain(verifier.delegations().map(Statement::delegating));
         self.change_inventory(|inventory| {
-            inventory.remove_all_statements();
             statements.for_each(|statement| inventory.add_statement(statement));
         });
     }

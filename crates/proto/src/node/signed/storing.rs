@@ -26,6 +26,8 @@ pub(super) struct Unstored {
     /// The stored version and the present one. Those between them never reach the disk.
     documents: BTreeMap<Subject, [Option<SignedDocument>; 2]>,
     store_at: Time,
+    /// When to delete further revocations of a retired authority.
+    forget_at: Time,
     /// Each with its transaction, once that was sent.
     waiting: VecDeque<(Option<u64>, AfterStoring)>,
 }
@@ -41,6 +43,7 @@ impl Default for Unstored {
             changes: BTreeMap::new(),
             documents: BTreeMap::new(),
             store_at: Time::NEVER,
+            forget_at: Time::NEVER,
             waiting: VecDeque::new(),
         }
     }
@@ -48,7 +51,7 @@ impl Default for Unstored {
 
 impl Unstored {
     pub(super) fn next_deadline(&self) -> Time {
-        self.store_at
+        self.store_at.min(self.forget_at)
     }
 }
 
@@ -133,6 +136,22 @@ impl SignedCx<'_> {
         self.store_at_once(delegation_change(delegation));
     }
 
+    /// Deletes the revocations of the authorities that are no longer trusted, a few in each turn.
+    pub(super) fn forget_retired(&mut self) {
+        if self.guard().verifier.retired().is_none() {
+            self.signed.unstored.forget_at = Time::NEVER;
+            return;
+        }
+
+        let verifier = Arc::make_mut(&mut self.guard_mut().verifier);
+        let retired = std::iter::from_fn(|| verifier.take_retired()).take(FORGOTTEN_PER_TURN);
+        for revocation in Vec::from_iter(retired) {
+            let (place, _) = revocation_change(&revocation);
+            self.store_at_once((place, None));
+        }
+        self.signed.unstored.forget_at = self.env.now.mono + FORGET_PAUSE;
+    }
+
     fn store_at_once(&mut self, change: DiskChange) {
         if self.env.config.durable {
             self.signed.unstored.changes.extend([change]);
@@ -176,6 +195,9 @@ impl SignedCx<'_> {
     }
 
     pub(super) fn run_storing(&mut self) {
+        if self.signed.unstored.forget_at <= self.env.now.mono {
+            self.forget_retired();
+        }
         if self.signed.unstored.store_at <= self.env.now.mono {
             self.store_now();
         }
@@ -251,3 +273,5 @@ const DELEGATION: u8 = b'I';
 const STORE_DELAY: Duration = Duration::from_millis(500);
 /// Some service changes all the time, and a node is not ready before it has compared them anyway.
 const SERVICES_DELAY: Duration = Duration::from_secs(10);
+const FORGOTTEN_PER_TURN: usize = 500;
+const FORGET_PAUSE: Duration = Duration::from_millis(100);
