@@ -2,6 +2,7 @@
 
 #[cfg(feature = "consensus")]
 mod bootstrap;
+mod cost;
 mod deletes;
 mod fixture;
 mod records;

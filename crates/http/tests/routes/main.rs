@@ -23,6 +23,9 @@ mod guard;
 mod http;
 mod key_indexes;
 mod kv;
+#[expect(dead_code)] // the tests of the core use the rest
+#[path = "../../../proto/tests/meter/mod.rs"]
+mod meter;
 mod overload;
 mod overview;
 mod prepared;

@@ -46,7 +46,7 @@ impl Fixture {
     /// A name that begins with `admin` has that role.
     pub(super) fn signing(&self, name: &str, mode: Signatures) -> Signing {
         if !self.path(name).exists() {
-            let mut terms = Terms::new(name).issued_at(network_epoch());
+            let mut terms = Terms::new(name).service("web").issued_at(network_epoch());
             if name.starts_with("admin") {
                 terms = terms.role(Role::Administrator).role(Role::Voter);
             }

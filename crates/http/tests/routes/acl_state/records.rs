@@ -12,14 +12,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::fixture::{FILE, Fixture, Member, READS, ROOT, SECOND, hash, until, with_policies};
 
-async fn write_raw(member: &Member, pairs: impl IntoIterator<Item = (String, String)>) {
+pub(super) async fn write_raw(member: &Member, pairs: impl IntoIterator<Item = (String, String)>) {
     let writes = pairs.into_iter().map(|(key, value)| (key.into(), Some(value.into())));
     AclReplica::new(member.node.clone()).write(writes.collect()).await.unwrap();
     sleep(SECOND / 10).await;
 }
 
 /// A token in the first version of the format.
-fn stored_token(n: usize, policy: &str) -> (String, String) {
+pub(super) fn stored_token(n: usize, policy: &str) -> (String, String) {
     let (id, hash) =
         (format!("10000000-0000-0000-0000-{n:012}"), blake3::hash(format!("s{n}").as_bytes()));
     let value = format!(
@@ -222,4 +222,30 @@ async fn the_lines_default_and_dns_name_a_token_and_give_no_rights_themselves() 
     assert!(!a.accepts(""));
     let twice = Tokens::parse(&format!("{file}\ndns another-secret"));
     assert_eq!(twice.unwrap_err(), "no second dns token in line 5");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_follows_each_change_of_a_policy_that_its_role_has_gained() {
+    let fixture = Fixture::new(None);
+    let [a] = fixture.cluster(["a"]).await;
+    let policy = a.policy("p", READS).await.unwrap();
+    let role = Role { name: "r".into(), ..Role::default() };
+    let role = a.acl.put_role(ROOT, Put::Create, role).await.unwrap().record;
+
+    let roles = vec![Link { id: String::new(), name: "R".into() }];
+    let token = AclToken { roles, ..AclToken::default() };
+    a.create("kept", token.clone()).await.unwrap();
+    let deleted = a.create("deleted", token).await.unwrap();
+    assert!(!a.reads("kept", "k") && a.accepts("deleted"));
+    a.delete(&deleted).await;
+
+    let role = Role { name: "renamed".into(), grants: with_policies(&["p"]).grants, ..role };
+    a.acl.put_role(ROOT, Put::Update, role).await.unwrap();
+    assert!(a.reads("kept", "k") && a.acl.role_named("r").is_none());
+
+    for rules in ["", READS, ""] {
+        let changed = Policy { rules: rules.into(), ..policy.clone() };
+        a.acl.put_policy(ROOT, Put::Update, changed).await.unwrap();
+        assert_eq!(a.reads("kept", "k"), rules == READS);
+    }
 }
