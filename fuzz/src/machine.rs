@@ -21,6 +21,7 @@ use tidings_proto::base::policy::{Consistency, Mode, Policy};
 use tidings_proto::base::session::Session;
 use tidings_proto::config::{Detector, PhiForm};
 use tidings_proto::convergence::message::{Answer, ReceiptAnswer, ReceiptRequest};
+use tidings_proto::convergence::signed::SignedReport;
 use tidings_proto::detection::message::{
     Ack, Beat, Fingerprints, Ping, PingReq, Refutation, StateSummary, put_accusation, put_answer,
     put_verdict,
@@ -550,7 +551,7 @@ fn ask(choices: &mut Choices<'_>) -> ReceiptRequest {
     let (now, number) = (choices.below(2) == 0, choices.byte().into());
     let wait = Duration::from_millis(u64::from(choices.u16()));
     let runs = (0..choices.below(3)).map(|_| run_of_writes(choices)).collect();
-    ReceiptRequest { now, number, wait, runs }
+    ReceiptRequest { now, number, wait, runs, cut_ms: now.then_some(number) }
 }
 
 fn answer_to_ask(choices: &mut Choices<'_>) -> Answer {
@@ -563,7 +564,8 @@ fn answer_to_ask(choices: &mut Choices<'_>) -> Answer {
             way: None,
         })
         .collect();
-    Answer { durable, number, members, state, answers }
+    let signed = durable.then_some(SignedReport { cut_ms: number, sum: state, newest_ms: members });
+    Answer { durable, number, members, state, answers, signed }
 }
 
 fn value(choices: &mut Choices<'_>) -> Option<Vec<u8>> {

@@ -441,10 +441,13 @@ pub fn receipts() -> Samples {
         Delivery { path: Path::Gossip, hops: Some(3), delay: Some(Duration::from_millis(40)) };
     let answer_to = |applied, way| ReceiptAnswer { run, applied, way };
     let answers = vec![answer_to(true, Some(way)), answer_to(false, None)];
-    let answer = Answer { durable: true, number: 5, members: 1 << 40, state: 9, answers };
+    let answer =
+        Answer { durable: true, number: 5, members: 1 << 40, state: 9, answers, signed: None };
     let trail = Provenance::here(Time::from_secs(5));
     vec![
-        body(|out| ReceiptRequest { now: true, number: 5, wait, runs: vec![run; 3] }.put(out)),
+        body(|out| {
+            ReceiptRequest { now: true, number: 5, wait, runs: vec![run; 3], cut_ms: None }.put(out)
+        }),
         body(|out| answer.put(out)),
         body(|out| trail.put(out, Time::from_secs(6))),
     ]
@@ -621,8 +624,13 @@ fn wishes() -> Vec<u8> {
         script.extend_from_slice(&[op::WAIT, op::WAIT]);
     }
     let run = Run { origin: id(0), from: 1, to: 1 };
-    let ask =
-        ReceiptRequest { now: true, number: 9, wait: Duration::from_secs(1), runs: vec![run] };
+    let ask = ReceiptRequest {
+        now: true,
+        number: 9,
+        wait: Duration::from_secs(1),
+        runs: vec![run],
+        cut_ms: None,
+    };
     let exchange = |epoch: u64, name: &str| AverageExchange {
         name: name.into(),
         epoch,

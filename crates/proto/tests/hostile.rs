@@ -767,7 +767,13 @@ fn a_flood_of_asks_and_answers_ends_at_the_limit_and_stops_no_probe() {
     };
     let asks = (0..20_000).map(|n| {
         let wait = Duration::from_secs(600);
-        let ask = ReceiptRequest { now: n % 50 == 0, number: n as u64, wait, runs: runs(n) };
+        let ask = ReceiptRequest {
+            now: n % 50 == 0,
+            number: n as u64,
+            wait,
+            runs: runs(n),
+            cut_ms: None,
+        };
         from_peer(|out| ask.put(out))
     });
     let before = meter::held();
@@ -787,8 +793,14 @@ fn a_flood_of_asks_and_answers_ends_at_the_limit_and_stops_no_probe() {
     let answers: Vec<ReceiptAnswer> =
         runs(1).into_iter().map(|run| ReceiptAnswer { run, applied: true, way: None }).collect();
     let answers = (0..20_000).map(|n| {
-        let answer =
-            Answer { durable: true, number: n, members: n, state: n, answers: answers.clone() };
+        let answer = Answer {
+            durable: true,
+            number: n,
+            members: n,
+            state: n,
+            answers: answers.clone(),
+            signed: None,
+        };
         from_peer(|out| answer.put(out))
     });
     let (start, periods) = flood(&mut rig, answers);

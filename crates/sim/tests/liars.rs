@@ -86,7 +86,7 @@ fn a_stranger_gets_no_more_bytes_than_it_sent() {
         settling: Vec::new(),
     };
     let wait = secs(1);
-    let ask = ReceiptRequest { now: true, number: 1, wait, runs: vec![run] };
+    let ask = ReceiptRequest { now: true, number: 1, wait, runs: vec![run], cut_ms: None };
     let advert = Advert { keyspace: "kv", key: b"k", dot };
     let ping = Ping { seq: 1, target: asked.short(), fingerprints };
     let questions: [(&str, Vec<u8>); 6] = [

@@ -62,6 +62,9 @@ pub(super) fn why_outside(view: &View<'_>) -> Option<String> {
         return Some(format!("no peer accepts this node, and {peer} refuses it because {flaw}"));
     }
     match view.why_not_synced() {
+        Some(CommandError::NotSynced) if view.awaited_author().is_some() => {
+            Some("not yet synchronised: still fetching signed state over TCP".to_owned())
+        }
         Some(CommandError::NotSynced) => {
             let seeds: Vec<String> = view.seeds().iter().map(ToString::to_string).collect();
             Some(match seeds.is_empty() {

@@ -10,8 +10,9 @@ use axum::response::Response;
 use tidings::kv::{Hlc, Run};
 use tidings::receipt::{Receipt, Version};
 use tidings::{Member, Status};
+use tidings_proto::membership::facts::SIGNED_CHANGES_SINCE;
 use tidings_server::acl::Resource;
-use tidings_server::api::receipt::{Trace, Waited};
+use tidings_server::api::receipt::{Agreement, Trace, Waited};
 
 use super::ready::ready;
 use crate::server::keys::Scope;
@@ -22,6 +23,8 @@ use crate::server::{ApiError, App, Caller};
 /// How long a request for agreement waits for a node that is joining, if it names no timeout.
 const JOINING_MAX: Duration = Duration::from_secs(10);
 const TRACE_PREFIX: &str = "/v1/tidings/trace/";
+const NOT_COMPARED: &str =
+    "members of a release before 0.6 cannot confirm signed changes, so they may still lack some";
 
 /// Waits for a write by its token, or for a version of a key by its timestamp.
 pub(super) async fn receipt(
@@ -62,10 +65,14 @@ pub(super) async fn agreement(
     let joining = wanted.timeout.unwrap_or(JOINING_MAX);
     let unavailable = |reason| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason);
     ready(&app.node, joining).await.map_err(unavailable)?;
-    respond(
-        &outcome(wanted.of(app.node.agreement()).await, &mut app.writers(&caller))?,
-        query.pretty(),
-    )
+
+    let agreed = wanted.of(app.node.agreement()).await;
+    let Waited { answer: receipt, error } = outcome(agreed, &mut app.writers(&caller))?;
+
+    let has_older =
+        app.node.members().healthy().any(|member| member.protocol < SIGNED_CHANGES_SINCE);
+    let warning = (app.about.signs && has_older).then(|| NOT_COMPARED.to_owned());
+    respond(&Waited { answer: Agreement { receipt, warning }, error }, query.pretty())
 }
 
 /// How the latest write of a key reached each member.

@@ -56,6 +56,11 @@ pub(super) async fn gauges(app: &App) -> Result<Vec<(&'static str, &'static str,
             "Members without a valid certificate, which require refuses.",
             status.refused.len() as f64,
         ),
+        (
+            "tidings_signed_lag_seconds",
+            "For how long this node has waited for signed changes of other members.",
+            status.lag.as_secs_f64(),
+        ),
     ])
 }
 

@@ -48,7 +48,7 @@ mod tests {
         let own = Own { members: 7, state: 1 };
         let yes = |members| {
             let answers = vec![ReceiptAnswer { run, applied: true, way: None }];
-            Answer { durable: false, number: 0, members, state: 1, answers }
+            Answer { durable: false, number: 0, members, state: 1, answers, signed: None }
         };
         for member in [id(3), id(2)] {
             survey.ask(member, Time::ZERO);

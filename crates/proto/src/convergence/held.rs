@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub struct PeerFingerprints {
     fingerprints: Vec<u32>,
+    /// For the members whose signed state differed from that of this node: by how much.
+    signed: BTreeMap<usize, u32>,
 }
 
 /// Marks a member that has not reported a fingerprint. One fingerprint in 2^32 has this value, too.
@@ -34,8 +36,17 @@ impl PeerFingerprints {
         self.fingerprints[place] = fingerprint as u32;
     }
 
+    /// Records the difference between the sums of signed state, which is 0 if they agree.
+    pub fn note_signed(&mut self, place: usize, difference: u64) {
+        match difference {
+            0 => self.signed.remove(&place),
+            _ => self.signed.insert(place, difference as u32),
+        };
+    }
+
     /// Clears a slot that another member uses now.
     pub fn clear(&mut self, place: usize) {
+        self.signed.remove(&place);
         if let Some(fingerprint) = self.fingerprints.get_mut(place) {
             *fingerprint = UNREPORTED;
         }
@@ -46,9 +57,10 @@ impl PeerFingerprints {
         let mut counts = BTreeMap::from([(own as u32, 1)]);
         let mut unreported = 0;
         for place in places {
+            let signed = self.signed.get(&place).unwrap_or(&0);
             match self.fingerprints.get(place) {
                 None | Some(&UNREPORTED) => unreported += 1,
-                Some(&fingerprint) => *counts.entry(fingerprint).or_default() += 1,
+                Some(&fingerprint) => *counts.entry(fingerprint ^ signed).or_default() += 1,
             }
         }
         let mut groups: Vec<(u32, usize)> = counts.into_iter().collect();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::signed::SignedReport;
 use crate::base::clocks::Run;
 use crate::dissemination::trail::{put_age, read_age};
 use crate::io::Path;
@@ -22,19 +23,27 @@ pub struct ReceiptRequest {
     pub number: u64,
     pub wait: Duration,
     pub runs: Vec<Run>,
+    /// Asks for the signed state as of this cut.
+    pub cut_ms: Option<u64>,
 }
 
 const NOW: u8 = 1;
+/// In the flags of a request and of an answer: the fields for signed state follow at the end.
+const HAS_SIGNED: u8 = 2;
 
 impl ReceiptRequest {
     pub fn put(&self, out: &mut Vec<u8>) {
         put_frame(out, kind::ASK, |out| {
-            out.push(if self.now { NOW } else { 0 });
+            let signed = if self.cut_ms.is_some() { HAS_SIGNED } else { 0 };
+            out.push(signed | if self.now { NOW } else { 0 });
             put_varint(out, self.number);
             put_varint(out, self.wait.as_millis() as u64);
             put_varint(out, self.runs.len() as u64);
             for &run in &self.runs {
                 put_run(out, run);
+            }
+            if let Some(cut_ms) = self.cut_ms {
+                put_u64(out, cut_ms);
             }
         });
     }
@@ -49,7 +58,8 @@ impl ReceiptRequest {
         for _ in 0..count {
             runs.push(read_run(&mut r)?);
         }
-        Ok(ReceiptRequest { now: flags & NOW != 0, number, wait, runs })
+        let cut_ms = if flags & HAS_SIGNED != 0 { Some(r.u64("cut")?) } else { None };
+        Ok(ReceiptRequest { now: flags & NOW != 0, number, wait, runs, cut_ms })
     }
 }
 
@@ -83,6 +93,8 @@ pub struct Answer {
     pub members: u64,
     pub state: u64,
     pub answers: Vec<ReceiptAnswer>,
+    /// `None` if it was not requested, or the member does not sign, or runs a release before 0.6.
+    pub signed: Option<SignedReport>,
 }
 
 const DURABLE: u8 = 1;
@@ -94,13 +106,19 @@ const HAS_DELAY: u8 = 0x80;
 impl Answer {
     pub fn put(&self, out: &mut Vec<u8>) {
         put_frame(out, kind::ANSWER, |out| {
-            out.push(if self.durable { DURABLE } else { 0 });
+            let signed = if self.signed.is_some() { HAS_SIGNED } else { 0 };
+            out.push(signed | if self.durable { DURABLE } else { 0 });
             put_varint(out, self.number);
             put_u64(out, self.members);
             put_u64(out, self.state);
             put_varint(out, self.answers.len() as u64);
             for answer in &self.answers {
                 answer.put(out);
+            }
+            if let Some(report) = self.signed {
+                put_u64(out, report.cut_ms);
+                put_u64(out, report.sum);
+                put_u64(out, report.newest_ms);
             }
         });
     }
@@ -115,7 +133,8 @@ impl Answer {
         for _ in 0..count {
             answers.push(ReceiptAnswer::read(&mut r)?);
         }
-        Ok(Answer { durable: flags & DURABLE != 0, number, members, state, answers })
+        let signed = if flags & HAS_SIGNED != 0 { Some(read_report(&mut r)?) } else { None };
+        Ok(Answer { durable: flags & DURABLE != 0, number, members, state, answers, signed })
     }
 }
 
@@ -157,6 +176,10 @@ impl Delivery {
     }
 }
 
+fn read_report(r: &mut Reader<'_>) -> Decoded<SignedReport> {
+    Ok(SignedReport { cut_ms: r.u64("cut")?, sum: r.u64("sum")?, newest_ms: r.u64("version")? })
+}
+
 fn put_run(out: &mut Vec<u8>, run: Run) {
     put_id(out, run.origin);
     put_varint(out, run.from);
@@ -191,12 +214,13 @@ mod tests {
     proptest! {
         #[test]
         fn questions_and_answers_round_trip(n in 0u64..24, number: u64, members: u64, state: u64, flag: bool, hops: u8) {
-            let ask = ReceiptRequest { now: flag, number, wait: Duration::from_millis(n * 7), runs: (0..n).map(run).collect() };
+            let ask = ReceiptRequest { now: flag, number, wait: Duration::from_millis(n * 7), runs: (0..n).map(run).collect(), cut_ms: (n % 2 == 0).then_some(state) };
             prop_assert_eq!(ReceiptRequest::decode(&body(|out| ask.put(out))).unwrap(), ask);
             let delay = Duration::from_micros(n * 100);
             let way = Delivery { path: Path::Gossip, hops: flag.then_some(hops), delay: (n > 3).then_some(delay) };
             let answers = (0..n).map(|i| ReceiptAnswer { run: run(i), applied: i % 2 == 0, way: (i % 3 == 0).then_some(way) });
-            let answer = Answer { durable: flag, number, members, state, answers: answers.collect() };
+            let signed = (n % 2 == 0).then_some(SignedReport { cut_ms: n, sum: state, newest_ms: number });
+            let answer = Answer { durable: flag, number, members, state, answers: answers.collect(), signed };
             prop_assert_eq!(Answer::decode(&body(|out| answer.put(out))).unwrap(), answer);
         }
 
@@ -205,7 +229,8 @@ mod tests {
             let run = Run { origin: NodeId::from_u128(origin), from, to: from + many };
             let way = Delivery { path: Path::Gossip, hops: Some(9), delay: Some(WAIT_MAX) };
             let longest = ReceiptAnswer { run, applied: true, way: Some(way) };
-            let answer = Answer { durable: true, number: 1, members: 1, state: 1, answers: vec![longest; RUNS_PER_REQUEST] };
+            let signed = Some(SignedReport { cut_ms: 1, sum: 1, newest_ms: 1 });
+            let answer = Answer { durable: true, number: 1, members: 1, state: 1, answers: vec![longest; RUNS_PER_REQUEST], signed };
             prop_assert!(body(|out| answer.put(out)).len() < 1150);
         }
 
@@ -222,6 +247,7 @@ mod tests {
             number: 1,
             wait: WAIT_MAX,
             runs: (0..25).map(run).collect(),
+            cut_ms: None,
         };
         assert!(ReceiptRequest::decode(&body(|out| ask.put(out))).is_err());
     }

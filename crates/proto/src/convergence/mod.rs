@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `message` | wire format of requests to members and their answers |
 //! | `survey` | one request to all members: whom to ask, which answers count, which are missing |
+//! | `signed` | how such a request compares signed state |
 //! | `receipt` | how many members a receipt needs, how long it waits, how fast it asks |
 //! | `pending` | requests that this node will answer when it has applied a write |
 //! | `delay` | statistics of how updates reached this node |
@@ -19,4 +20,5 @@ pub mod message;
 pub mod pending;
 pub mod quiet;
 pub mod receipt;
+pub mod signed;
 pub mod survey;

@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::message::{Answer, Delivery, RUNS_PER_REQUEST};
+use super::signed::{SignedGoal, SignedReport};
 use crate::base::clocks::Run;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::MissingReason;
+use crate::signed::fingerprint::SignedFingerprint;
 
 /// The condition that a member has to meet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +41,7 @@ pub struct MemberProgress {
     pub durable: bool,
     pub members: u64,
     pub state: u64,
+    signed: Option<SignedReport>,
     /// How it received the last of the writes.
     pub way: Option<Delivery>,
 }
@@ -53,6 +56,8 @@ struct Queried {
 #[derive(Debug)]
 pub struct Survey {
     goal: Goal,
+    /// `None` unless the goal is the same state, and this node signs.
+    signed: Option<SignedGoal>,
     members: BTreeMap<NodeId, Queried>,
     /// Number of members that meet the goal, including members that have departed since.
     satisfied: usize,
@@ -65,11 +70,33 @@ pub struct Survey {
 impl Survey {
     pub fn new(goal: Goal) -> Survey {
         assert!(goal.runs.len() <= RUNS_PER_REQUEST, "one request can ask for the goal");
-        Survey { goal, members: BTreeMap::new(), satisfied: 0, answered: 0, own: Own::default() }
+        Survey {
+            goal,
+            signed: None,
+            members: BTreeMap::new(),
+            satisfied: 0,
+            answered: 0,
+            own: Own::default(),
+        }
     }
 
     pub fn goal(&self) -> &Goal {
         &self.goal
+    }
+
+    /// The cut as of which members should report their signed state.
+    pub fn cut_ms(&self) -> Option<u64> {
+        self.signed.map(|signed| signed.cut_ms)
+    }
+
+    /// Follows the signed state of this node. Returns whether other members may meet the goal now.
+    pub fn follow_signed(&mut self, own: &SignedFingerprint, now: Time, period: Duration) -> bool {
+        let has_changed = self.goal.same_state
+            && self.signed.get_or_insert(SignedGoal::UNSET).follow(own, now, period);
+        if has_changed {
+            self.count();
+        }
+        has_changed
     }
 
     /// Handles an answer. Returns false if the member was not asked.
@@ -84,17 +111,21 @@ impl Survey {
             way = found.and_then(|answer| answer.way).or(way);
         }
         let before = asked.answer;
+        let reported = before.and_then(|progress| progress.signed);
+        let signed = self.signed.as_mut().zip(answer.signed);
         let progress = MemberProgress {
             applied: applied | before.map_or(0, |h| h.applied),
             durable: answer.durable,
             members: answer.members,
             state: answer.state,
+            signed: signed.map(|(goal, report)| goal.on_report(report, reported)),
             way: way.or(before.and_then(|h| h.way)),
         };
         asked.answer = Some(progress);
         self.answered += usize::from(before.is_none());
-        let counted =
-            |h: &MemberProgress| usize::from(missing_reason(&self.goal, h, own).is_none());
+        let counted = |h: &MemberProgress| {
+            usize::from(missing_reason(&self.goal, self.signed, h, own).is_none())
+        };
         self.satisfied += counted(&progress);
         self.satisfied -= before.as_ref().map_or(0, counted);
         true
@@ -112,16 +143,21 @@ impl Survey {
     fn recount(&mut self, own: Own) {
         if self.own != own {
             self.own = own;
-            let answers = self.members.values().filter_map(|asked| asked.answer.as_ref());
-            self.satisfied =
-                answers.filter(|h| missing_reason(&self.goal, h, own).is_none()).count();
+            self.count();
         }
+    }
+
+    fn count(&mut self) {
+        let answers = self.members.values().filter_map(|asked| asked.answer.as_ref());
+        let reasons =
+            answers.map(|progress| missing_reason(&self.goal, self.signed, progress, self.own));
+        self.satisfied = reasons.filter(Option::is_none).count();
     }
 
     /// Why `member` does not meet the goal; `None` if it does.
     pub fn missing(&self, member: NodeId, own: Own) -> Option<MissingReason> {
         match self.members.get(&member).and_then(|asked| asked.answer.as_ref()) {
-            Some(progress) => missing_reason(&self.goal, progress, own),
+            Some(progress) => missing_reason(&self.goal, self.signed, progress, own),
             None => Some(MissingReason::NoAnswer),
         }
     }
@@ -163,7 +199,12 @@ impl Survey {
 }
 
 /// Why an answer does not meet the goal, the most important reason first.
-fn missing_reason(goal: &Goal, progress: &MemberProgress, own: Own) -> Option<MissingReason> {
+fn missing_reason(
+    goal: &Goal,
+    signed: Option<SignedGoal>,
+    progress: &MemberProgress,
+    own: Own,
+) -> Option<MissingReason> {
     let all = (1 << goal.runs.len()) - 1;
     if progress.applied & all != all {
         return Some(MissingReason::NotApplied);
@@ -173,6 +214,9 @@ fn missing_reason(goal: &Goal, progress: &MemberProgress, own: Own) -> Option<Mi
     }
     if goal.same_members && progress.members != own.members {
         return Some(MissingReason::OtherMembers);
+    }
+    if signed.zip(progress.signed).is_some_and(|(signed, report)| !signed.is_met_by(report)) {
+        return Some(MissingReason::OtherState);
     }
     (goal.same_state && progress.state != own.state).then_some(MissingReason::OtherState)
 }
@@ -189,7 +233,7 @@ mod tests {
     fn answer(seqs: &[u64], members: u64) -> Answer {
         let applied = |&seq| ReceiptAnswer { run: run(seq), applied: true, way: None };
         let answers = seqs.iter().map(applied).collect();
-        Answer { durable: false, number: 0, members, state: 5, answers }
+        Answer { durable: false, number: 0, members, state: 5, answers, signed: None }
     }
 
     #[test]

@@ -8,7 +8,6 @@ use crate::base::id::NodeId;
 use crate::base::policy::ACL;
 use crate::base::time::Now;
 use crate::io::{Input, Outbox};
-use crate::signed::Subject;
 
 impl Node {
     /// Fetches the records of access control that a member has and this node lacks, unless the node
@@ -52,9 +51,7 @@ impl View<'_> {
 
     /// The version of an author's document that this node holds, or 0.
     pub fn document_version(&self, keyspace: &str, author: &str) -> u64 {
-        let subject = Subject::of(keyspace, author);
-        let document = self.node.signed.as_ref().and_then(|signed| signed.document(&subject));
-        document.map_or(0, |document| document.root.version)
+        self.document(keyspace, author).map_or(0, |document| document.root.version)
     }
 
     /// Why an administrator cannot sign the records of access control now.

@@ -356,7 +356,7 @@ impl Node {
             kind::REVOCATION if signed.on_revocation(body)? => Handled::Fresh,
             kind::DELEGATION if signed.on_delegation(body)? => Handled::Fresh,
             kind::REVOCATION | kind::DELEGATION => Handled::Duplicate,
-            _ => signed.on_sum(body, sender).map(|()| Handled::Fresh)?,
+            _ => self.on_signed_sum(body, sender).map(|()| Handled::Fresh)?,
         })
     }
 

@@ -10,6 +10,7 @@ use crate::base::id::NodeId;
 use crate::detection::message::{Ack, Ping, StateSummary};
 use crate::detection::probe::Purpose;
 use crate::io::{RequestError, RequestId};
+use crate::wire::codec::Decoded;
 
 impl Node {
     pub(super) fn on_ping(&mut self, ping: Ping, sender: NodeId, from: SocketAddr) {
@@ -65,6 +66,13 @@ impl Node {
         }
         self.swim().compare(peer, addr, theirs.members);
         self.replica().compare(peer, addr, report)
+    }
+
+    pub(super) fn on_signed_sum(&mut self, body: &[u8], sender: NodeId) -> Decoded<()> {
+        let Some(mut signed) = self.signed() else { return Ok(()) };
+        let difference = signed.on_sum(body, sender)?;
+        self.receipts().note_signed_difference(sender, difference);
+        Ok(())
     }
 
     pub(super) fn on_unreachable(&mut self, to: SocketAddr) {

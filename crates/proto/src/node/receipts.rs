@@ -18,6 +18,7 @@ use crate::convergence::pending::{PendingAnswer, PendingAnswers, spread_delay};
 use crate::convergence::receipt::{
     REQUEST_INTERVAL, REQUESTS_PER_INTERVAL, ask_again_after, default_wait, members_to_ask, needed,
 };
+use crate::convergence::signed::SignedReport;
 use crate::convergence::survey::{Goal, Own, Survey};
 use crate::detection::message::Fingerprints;
 use crate::io::{
@@ -283,9 +284,21 @@ impl ReceiptsCx<'_> {
                 waiting.ask_at = waiting.ask_at.min(now + REQUEST_INTERVAL);
             }
         }
+        self.follow_signed();
         self.send_due_requests();
         self.settle();
         self.receipts.next = self.next_receipt();
+    }
+
+    fn follow_signed(&mut self) {
+        let Some(guard) = &self.env.guard else { return };
+        let period = self.env.config.probe_period;
+        let surveys =
+            self.receipts.waiting.values_mut().filter_map(|waiting| waiting.survey.as_mut());
+        for survey in surveys {
+            self.receipts.recheck |=
+                survey.follow_signed(&guard.fingerprint, self.env.now.mono, period);
+        }
     }
 
     fn next_receipt(&self) -> Time {
@@ -365,7 +378,13 @@ impl ReceiptsCx<'_> {
             let Some(survey) = &waiting.survey else { continue };
             if waiting.trace || waiting.what == Awaited::Agreement {
                 let runs = survey.goal().runs.clone();
-                let ask = ReceiptRequest { now: true, number: *number, wait: Duration::ZERO, runs };
+                let ask = ReceiptRequest {
+                    now: true,
+                    number: *number,
+                    wait: Duration::ZERO,
+                    runs,
+                    cut_ms: survey.cut_ms(),
+                };
                 self.send_receipt_request(&ask, to);
             } else {
                 runs.extend(&survey.goal().runs);
@@ -376,7 +395,8 @@ impl ReceiptsCx<'_> {
         runs.dedup();
         for runs in runs.chunks(RUNS_PER_REQUEST) {
             let wait = until.since(now);
-            let ask = ReceiptRequest { now: false, number: 0, wait, runs: runs.to_vec() };
+            let ask =
+                ReceiptRequest { now: false, number: 0, wait, runs: runs.to_vec(), cut_ms: None };
             self.send_receipt_request(&ask, to);
         }
     }
@@ -419,7 +439,9 @@ impl ReceiptsCx<'_> {
             }
         }
         if ask.now || !answers.is_empty() {
-            self.send_receipt_answer(ask.number, answers, from);
+            let signed = self.env.guard.as_ref().zip(ask.cut_ms);
+            let signed = signed.map(|(guard, cut_ms)| SignedReport::of(&guard.fingerprint, cut_ms));
+            self.send_receipt_answer(ask.number, answers, signed, from);
         }
     }
 
@@ -462,21 +484,33 @@ impl ReceiptsCx<'_> {
                     way: self.delivery_of(run),
                 };
                 let answers = some.iter().map(to_answer).collect();
-                self.send_receipt_answer(0, answers, of_one[0].1);
+                self.send_receipt_answer(0, answers, None, of_one[0].1);
             }
         }
     }
 
-    fn send_receipt_answer(&mut self, number: u64, answers: Vec<ReceiptAnswer>, to: SocketAddr) {
+    fn send_receipt_answer(
+        &mut self,
+        number: u64,
+        answers: Vec<ReceiptAnswer>,
+        signed: Option<SignedReport>,
+        to: SocketAddr,
+    ) {
         self.env.stats.answers_sent += 1;
         let Own { members, state } = self.own();
-        let answer = Answer { durable: self.env.config.durable, number, members, state, answers };
+        let answer =
+            Answer { durable: self.env.config.durable, number, members, state, answers, signed };
         let start = self.env.begin();
         answer.put(&mut self.env.out.bytes);
         self.gossip().send(BytesFor::Receipts, start, to);
     }
 
-    pub(crate) fn on_receipt_answer(&mut self, answer: Answer, sender: NodeId) {
+    pub(crate) fn on_receipt_answer(&mut self, mut answer: Answer, sender: NodeId) {
+        // In `warn`, a member without a valid certificate stays live, but gets no signed state.
+        let is_certified = |slot| self.swim.is_certified(slot, self.env);
+        answer.signed =
+            answer.signed.filter(|_| self.swim.slot_of(sender).is_some_and(is_certified));
+
         let own = self.own();
         let receipts = &mut self.receipts;
         for (&number, waiting) in &mut receipts.waiting {
@@ -625,6 +659,13 @@ impl ReceiptsCx<'_> {
         // Older releases reject an answer with a path that they do not know.
         let is_unknown = way.path == Path::Tree && self.swim.has_older_member(self.env.now.mono);
         Some(if is_unknown { Delivery { path: Path::Gossip, ..way } } else { way })
+    }
+
+    /// Stores by how much the signed state of a peer differs.
+    pub(crate) fn note_signed_difference(&mut self, peer: NodeId, difference: u64) {
+        if let Some(slot) = self.swim.slot_of(peer) {
+            self.receipts.peer_fingerprints.note_signed(slot as usize, difference);
+        }
     }
 
     /// Stores the state fingerprint that a peer reported.

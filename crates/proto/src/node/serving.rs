@@ -162,9 +162,7 @@ impl Node {
                     self.swim().answer_ping(&Ping::decode(body)?, None, sender, response);
                     self.swim.put_accusations_for_stream(response);
                 }
-                kind::SIGNED_SUM => {
-                    self.signed().map_or(Ok(()), |mut signed| signed.on_sum(body, sender))?;
-                }
+                kind::SIGNED_SUM => self.on_signed_sum(body, sender)?,
                 kind::ROLL_CALL => {
                     self.swim().serve_roll_call(&Call::decode(body)?, sender, response);
                 }

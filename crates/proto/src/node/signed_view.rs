@@ -85,6 +85,16 @@ impl<'a> View<'a> {
         Some(self.node.env.now.mono.since(since))
     }
 
+    /// The author of the version for which this node has waited longest.
+    pub fn awaited_author(&self) -> Option<&'a str> {
+        Some(self.node.signed.as_ref()?.longest_missing()?.certificate.name())
+    }
+
+    /// The document of an author that this node holds.
+    pub fn document(&self, keyspace: &str, author: &str) -> Option<&'a SignedDocument> {
+        self.node.signed.as_ref()?.document(&Subject::of(keyspace, author))
+    }
+
     /// An entry of signed state, whether or not readers of its keyspace see it.
     pub fn signed_entry(&self, keyspace: &str, key: &[u8]) -> Option<EntryView> {
         self.node.signed.as_ref()?.item(keyspace, key).map(|item| entry_view(keyspace, item))

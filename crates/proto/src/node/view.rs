@@ -571,7 +571,8 @@ impl<'a> View<'a> {
     }
 
     /// How long nothing has changed here, and how likely it is that all members have every update,
-    /// as of the last input. Updates that this node still holds back count as a change just now.
+    /// as of the last input. Updates that this node still holds back, and signed ones that it
+    /// waits for, count as a change just now.
     pub fn quiet(&self) -> Quiet {
         let (node, config) = (self.node, &self.node.env.config);
         let rounds = RoundForecast {
@@ -583,10 +584,11 @@ impl<'a> View<'a> {
         };
         let is_held_back = TOPICS.into_iter().any(|topic| node.gossip.never_sent(topic) > 0)
             || (self.is_budget_short() && node.gossip.backlog() > 0);
+        let signed = node.signed.as_ref().map_or(Time::ZERO, |signed| signed.changed());
         // A node that is alone has nobody to send its backlog to.
-        let changed = match is_held_back && self.alive() > 1 {
+        let changed = match is_held_back && self.alive() > 1 || self.signed_lag().is_some() {
             true => node.env.now.mono,
-            false => node.swim.changed().max(node.replica.changed()),
+            false => node.swim.changed().max(node.replica.changed()).max(signed),
         };
         let sends = flow::transmit_limit(config.transmit_factor, node.swim.table().size());
         let every = config.probe_period.as_nanos().div_ceil(config.tick.as_nanos().max(1)) as u32;

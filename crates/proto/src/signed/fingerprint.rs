@@ -53,6 +53,11 @@ impl SignedFingerprint {
         }
     }
 
+    /// The lowest cut that undoes nothing.
+    pub fn newest(&self) -> u64 {
+        self.recent.iter().map(|step| step.version).max().unwrap_or(0)
+    }
+
     /// Notes what a new version has added to the sums.
     pub fn on_version(&mut self, version: u64, added: u64, now: Now, probe_period: Duration) {
         let memory = probe_period * UNDO_PERIODS;

@@ -48,6 +48,14 @@ pub struct Own {
     /// The time that its certificate has left, once that is due for renewal.
     pub certificate_left: Option<Duration>,
     pub requires_signatures: bool,
+    pub signed_lag: Option<SignedLag>,
+}
+
+/// The agent has waited for signed changes for longer than a busy cluster explains.
+pub struct SignedLag {
+    pub lasted: Duration,
+    /// `None` if it knows only that its peers differ.
+    pub author: Option<String>,
 }
 
 #[derive(Clone, Copy)]

@@ -6,7 +6,7 @@ use tidings::watch::Alarm;
 use tidings_proto::base::shell::word;
 use tidings_proto::io::JoinFailure;
 
-use super::facts::{Facts, Outnumbered, Own, Services};
+use super::facts::{Facts, Outnumbered, Own, Services, SignedLag};
 use super::words::{expiry, listed, problem, renewal, some_have};
 use crate::api::remedies::remedy;
 use crate::api::verdict::Level::{Critical, Warning};
@@ -140,6 +140,22 @@ pub(super) fn failed(Facts { members, failed, .. }: &Facts) -> Option<Problem> {
          gone for good, run `tidings force-leave {first}`"
     );
     Some(problem("members_failed", Warning, &what, cost, &next))
+}
+
+pub(super) fn signed_lag(own: &Own) -> Option<Problem> {
+    let SignedLag { lasted, author } = own.signed_lag.as_ref()?;
+    let failure = match author {
+        Some(author) => format!("fetch a signed change of {author}"),
+        None => "compare its signed state with members that differ".to_owned(),
+    };
+    let what = format!("for {} s, {} has been unable to {failure}", lasted.as_secs(), own.name);
+    let cost = "it may offer failed instances, and accept deleted tokens";
+    let next = format!(
+        "check that TCP from {} to the gossip ports of the others is open and fast enough. \
+         `tidings status --wait` names the members that differ",
+        own.name
+    );
+    Some(problem("signed_state_behind", Warning, &what, cost, &next))
 }
 
 pub(super) fn services(

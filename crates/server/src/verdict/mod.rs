@@ -47,6 +47,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         }
         found.push(cut_off.or_else(|| gossip::no_majority(own)));
         found.extend(losses);
+        found.push(gossip::signed_lag(own));
         found.extend(gossip::services(&facts.services));
         found.extend(queries::problems(&facts.queries));
         #[cfg(feature = "sites")]

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tidings_proto::base::policy::{ACL, BOOTSTRAPPED};
 use tidings_proto::io::Status;
-use tidings_proto::signed::Subject;
 use tidings_proto::trust::certificate::Role;
 use tidings_proto::{NodeId, View};
 use tokio::time::{sleep, timeout};
@@ -169,8 +168,7 @@ impl Values {
 
     fn are_signed(&self, view: &View<'_>) -> bool {
         let Some(trust) = view.trust() else { return false };
-        let subject = Subject::of(ACL, trust.certificate.name());
-        let own = view.documents().find(|it| it.root.subject == subject);
+        let own = view.document(ACL, trust.certificate.name());
         self.are_in(|key| own?.content.get(key)?.value.clone())
     }
 }

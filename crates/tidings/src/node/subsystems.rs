@@ -76,6 +76,9 @@ impl Node {
     }
 
     /// Waits until all live members know the same members and have the same state as this node.
+    ///
+    /// With signatures, they must also have each signed change that one of them had before the call.
+    /// Members of a release before 0.6 cannot confirm that, and count without it.
     pub fn agreement(&self) -> Waiting {
         Waiting::new(&self.handle, Awaited::Agreement, Receipt::All)
     }

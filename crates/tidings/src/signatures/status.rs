@@ -43,6 +43,9 @@ pub struct SignatureStatus {
     pub documents: Vec<Document>,
     /// The issuers of the trusted authorities.
     pub issuers: Vec<IssuerStatus>,
+    /// For how long this node has lacked a signed change that it knows of, or has been unable to
+    /// compare with members that differ. It is normally zero, or a few round trips.
+    pub lag: Duration,
 }
 
 /// What a certificate states.
@@ -117,6 +120,7 @@ impl SignatureStatus {
             revoked: Vec::new(),
             issuers: issuers.collect(),
             refused,
+            lag: view.signed_lag().unwrap_or_default(),
             lacking_roles: super::offers::lacking_roles(view),
             members,
             protected: trust.protected.iter().map(published).collect(),

@@ -25,7 +25,7 @@ use tidings_proto::io::Ownership;
 use tidings_proto::node::Majority;
 use tidings_server::api::verdict::Verdict;
 use tidings_server::verdict::facts::Outnumbered;
-use tidings_server::verdict::facts::{Facts, Own, Services};
+use tidings_server::verdict::facts::{Facts, Own, Services, SignedLag};
 use tidings_server::verdict::{differences, judge_with};
 
 pub(crate) use self::access::announce_ignored_acls;
@@ -40,6 +40,10 @@ use crate::server::{ApiError, App, Caller, json};
 
 /// Probe periods without a packet after which this agent may be cut off.
 const SILENT_PERIODS: u32 = 10;
+/// A lag of signed state is a problem beyond both of these. A node waits up to 17 s by itself after
+/// the largest change of a document.
+const LAG_TOLERATED: Duration = Duration::from_secs(20);
+const LAG_PERIODS: u32 = 10;
 
 pub(super) async fn verdict(
     State(app): State<Arc<App>>,
@@ -111,6 +115,7 @@ async fn own_facts(app: &App) -> Result<Facts, ApiError> {
         has_oversized_record: store.is_some_and(|store| store.has_oversized.0 == Some(true)),
         certificate_left: certificate_left(view),
         requires_signatures: view.trust().is_some_and(|trust| trust.requires),
+        signed_lag: signed_lag(view),
         ..Own::default()
     });
 
@@ -143,4 +148,10 @@ fn hears_nobody(view: &View<'_>, members: &Members) -> bool {
 
 fn certificate_left(view: &View<'_>) -> Option<Duration> {
     view.trust()?.certificate.grant.left_if_due(view.now().wall_ms)
+}
+
+fn signed_lag(view: &View<'_>) -> Option<SignedLag> {
+    let tolerated = LAG_TOLERATED.max(view.config().probe_period * LAG_PERIODS);
+    let lasted = view.signed_lag().filter(|lag| *lag > tolerated)?;
+    Some(SignedLag { lasted, author: view.awaited_author().map(str::to_owned) })
 }

@@ -40,6 +40,15 @@ pub(crate) struct Agent {
 impl Agent {
     /// Takes the flags of `tidings agent`. The node keeps its part of a data directory in memory.
     pub(crate) fn start(name: &str, flags: &[&str]) -> Agent {
+        Agent::start_on(name, flags, |network| network.node(name))
+    }
+
+    /// The same on a node that the test has prepared.
+    pub(crate) fn start_on(
+        name: &str,
+        flags: &[&str],
+        node: impl FnOnce(&Network) -> tidings::Builder,
+    ) -> Agent {
         let world = World::join();
         let mut loaded = load(name, flags);
         // Without any seed, a node of this network would join all the others.
@@ -48,7 +57,7 @@ impl Agent {
         }
         let (gossip, app, router) = world.runtime.block_on(within_patience(async {
             let setup = Setup::read(&loaded).unwrap().with_checks_on(Handle::current());
-            let node = loaded.configure(world.network.node(name)).start().await.unwrap();
+            let node = loaded.configure(node(&world.network)).start().await.unwrap();
             let gossip = node.addr().to_string();
             let about = AgentInfo::new(&loaded.settings, loaded.settings.http, None);
             let (reloads, _) = tokio::sync::mpsc::channel(1);

@@ -57,6 +57,15 @@ impl Lag {
 }
 
 impl Signed {
+    /// When this node last got a version that it still holds.
+    pub(crate) fn changed(&self) -> Time {
+        self.documents.values().map(|held| held.installed_at).max().unwrap_or(Time::ZERO)
+    }
+
+    pub(crate) fn longest_missing(&self) -> Option<&SignedRoot> {
+        Some(&self.lag.missing.values().min_by_key(|missing| missing.since)?.root)
+    }
+
     pub(crate) fn lags_since(&self) -> Option<Time> {
         let missing = self.lag.missing.values().map(|missing| missing.since);
         missing.chain(self.lag.uncompared_since).min()

@@ -84,12 +84,12 @@ impl Signed {
 
 impl SignedCx<'_> {
     /// Compares the sums that came with a ping. A difference in more than the latest versions starts a
-    /// pull.
-    pub(crate) fn on_sum(&mut self, body: &[u8], sender: NodeId) -> Decoded<()> {
+    /// pull. Returns that difference, or 0.
+    pub(crate) fn on_sum(&mut self, body: &[u8], sender: NodeId) -> Decoded<u64> {
         let now = self.env.now.mono;
         let period = self.env.config.probe_period;
         let theirs = PeerSums::decode(body, self.env.now, period)?;
-        let Some(slot) = self.swim.slot_of(sender) else { return Ok(()) };
+        let Some(slot) = self.swim.slot_of(sender) else { return Ok(0) };
 
         let fingerprint = &mut self.guard_mut().fingerprint;
         fingerprint.expire(now);
@@ -97,6 +97,7 @@ impl SignedCx<'_> {
         let is_equal = theirs.present == fingerprint.present.all;
         let agrees_on_all = is_equal || theirs.at_cut.all == ours.all;
         let agrees = agrees_on_all || theirs.at_cut.live == ours.live;
+        let difference = if agrees { 0 } else { theirs.at_cut.live.wrapping_sub(ours.live) };
 
         if agrees {
             let as_of = if is_equal { now } else { now - period * UNDO_PERIODS };
@@ -105,7 +106,7 @@ impl SignedCx<'_> {
             self.on_compared();
         }
         if !self.signed.is_synced() {
-            return Ok(());
+            return Ok(difference);
         }
 
         let repair = &mut self.signed.repair;
@@ -120,7 +121,7 @@ impl SignedCx<'_> {
         } else if !agrees {
             if !reads_changes(self.swim.table().facts(slot)) {
                 if now < repair.older_at {
-                    return Ok(());
+                    return Ok(difference);
                 }
                 repair.older_at = now + period * OLDER_PERIODS;
             }
@@ -128,7 +129,7 @@ impl SignedCx<'_> {
         } else if repair.is_time_for_departed(now, period) {
             self.compare_with(slot, Extent::All, Occasion::Timer);
         }
-        Ok(())
+        Ok(difference)
     }
 
     pub(super) fn run_repair(&mut self) {
