@@ -624,13 +624,8 @@ fn wishes() -> Vec<u8> {
         script.extend_from_slice(&[op::WAIT, op::WAIT]);
     }
     let run = Run { origin: id(0), from: 1, to: 1 };
-    let ask = ReceiptRequest {
-        now: true,
-        number: 9,
-        wait: Duration::from_secs(1),
-        runs: vec![run],
-        cut_ms: None,
-    };
+    let wait = Duration::from_secs(1);
+    let ask = ReceiptRequest { now: true, number: 9, wait, runs: vec![run], cut_ms: None };
     let exchange = |epoch: u64, name: &str| AverageExchange {
         name: name.into(),
         epoch,
