@@ -11,7 +11,7 @@ const FILES: &str = "--key x/authority/authority.key --authorities x/authority/a
 impl Desk {
     /// Puts a comment in front, so that the file has this size.
     fn fill(&self, name: &str, bytes: usize) {
-        self.edit(name, |text| format!("{}\n{text}", "#".repeat(bytes - text.len() - 1)));
+        self.edit(name, |text| format!("# {}\n{text}", "#".repeat(bytes - text.len() - 3)));
     }
 
     fn resize(&self, name: &str, bytes: u64) {
@@ -131,7 +131,7 @@ fn setup_gives_a_host_no_file_beyond_its_limit() {
         assert!(error.contains(file) && error.contains("shorten"), "{error}");
         assert_eq!(desk.read(file).len(), 1 << 20);
 
-        desk.edit(file, |text| text.trim_start_matches('#').to_owned());
+        desk.edit(file, |text| text.trim_start_matches(['#', ' ']).to_owned());
         assert!(desk.run("setup rotate x").contains("Step 1"));
     }
 
