@@ -58,6 +58,16 @@ fn a_busy_cluster_whose_changes_overtake_each_other_makes_no_requests() {
 }
 
 #[test]
+fn the_copies_of_steady_pushes_are_no_flood() {
+    let mut world = start(4, &durable());
+    for number in 0..3000 {
+        write(&mut world, 0, (EXTERNALS, &(number % 20).to_string()), Some(noise(number, 400)));
+        world.run_for(MOMENT / 2);
+    }
+    assert!(world.up().all(|host| world.node(host).stats().drop_limited == 0));
+}
+
+#[test]
 fn a_member_that_has_missed_a_version_fetches_it_with_the_next_one() {
     let mut world = start(3, &durable());
     world.net.cut(0, 2);

@@ -162,6 +162,11 @@ impl GossipCx<'_> {
         own_rate.at = now;
     }
 
+    /// Notes a pushed packet. Peers push the same updates, and their copies are no flood.
+    pub(crate) fn expect_like_traffic(&mut self, bytes: usize) {
+        self.gossip.admission.on_gossip_sent(bytes, 1);
+    }
+
     /// Whether to serve a request.
     pub(crate) fn admits_request(&mut self, payer: RateLimitKey) -> bool {
         self.gossip.limits.try_take(Limit::Requests, payer.0, &self.env.config, self.env.now.mono)

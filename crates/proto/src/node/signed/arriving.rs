@@ -32,15 +32,15 @@ pub(crate) enum Route {
 }
 
 #[derive(Default)]
-pub(super) struct Arrivals {
+pub(super) struct PushedVersions {
     /// The oldest version first. No list is empty.
-    waiting: BTreeMap<Subject, Vec<Arrival>>,
+    waiting: BTreeMap<Subject, Vec<PushedVersion>>,
     count: usize,
     reviewed_at: Time,
 }
 
 /// A properly signed root that this node lacks, and what one member has sent with it.
-struct Arrival {
+struct PushedVersion {
     sender: NodeId,
     root: Arc<SignedRoot>,
     payload: Payload,
@@ -56,7 +56,7 @@ enum Payload {
     Nothing,
 }
 
-impl Arrivals {
+impl PushedVersions {
     pub(super) fn next_deadline(&self) -> Time {
         if self.count == 0 { Time::NEVER } else { self.reviewed_at + REVIEW_INTERVAL }
     }
@@ -65,17 +65,17 @@ impl Arrivals {
         self.waiting.contains_key(subject)
     }
 
-    fn of(&self, subject: &Subject) -> &[Arrival] {
+    fn of(&self, subject: &Subject) -> &[PushedVersion] {
         self.waiting.get(subject).map_or(&[], Vec::as_slice)
     }
 
-    fn take(&mut self, subject: &Subject) -> Vec<Arrival> {
+    fn take(&mut self, subject: &Subject) -> Vec<PushedVersion> {
         let arrivals = self.waiting.remove(subject).unwrap_or_default();
         self.count -= arrivals.len();
         arrivals
     }
 
-    fn put_back(&mut self, arrivals: Vec<Arrival>) {
+    fn put_back(&mut self, arrivals: Vec<PushedVersion>) {
         let Some(first) = arrivals.first() else { return };
         self.count += arrivals.len();
         let others = self.waiting.insert(first.root.subject.clone(), arrivals);
@@ -83,9 +83,9 @@ impl Arrivals {
     }
 
     /// Returns whether it has brought a root or a part that was not here.
-    fn add(&mut self, new: Arrival) -> bool {
+    fn add(&mut self, new: PushedVersion) -> bool {
         let mut arrivals = self.take(&new.root.subject);
-        let has_root = |other: &Arrival| other.root.print == new.root.print;
+        let has_root = |other: &PushedVersion| other.root.print == new.root.print;
         let is_new_root = !arrivals.iter().any(has_root);
 
         let same = arrivals.iter_mut().find(|other| has_root(other) && other.sender == new.sender);
@@ -106,9 +106,9 @@ impl Arrivals {
     }
 }
 
-impl Arrival {
+impl PushedVersion {
     /// Returns whether the other one has a new part.
-    fn merge(&mut self, other: Arrival) -> bool {
+    fn merge(&mut self, other: PushedVersion) -> bool {
         for route in other.routes {
             if !self.routes.contains(&route) && self.routes.len() < ROUTES_MAX {
                 self.routes.push(route);
@@ -158,7 +158,7 @@ impl SignedCx<'_> {
             Payload::Top(_) | Payload::Nothing => since,
         };
         let subject = root.subject.clone();
-        let arrival = Arrival { sender, root, payload, routes: vec![route], since, fetch_at };
+        let arrival = PushedVersion { sender, root, payload, routes: vec![route], since, fetch_at };
         if self.signed.arrivals.count >= ARRIVALS_MAX && !self.is_applicable(&arrival) {
             self.fetch_pushed(sender, Arc::clone(&arrival.root), arrival.top());
             return Ok(Forwarding::Declined);
@@ -223,7 +223,7 @@ impl SignedCx<'_> {
         Some((arrival.sender, Arc::clone(&arrival.root), payload))
     }
 
-    fn is_applicable(&self, Arrival { root, payload, .. }: &Arrival) -> bool {
+    fn is_applicable(&self, PushedVersion { root, payload, .. }: &PushedVersion) -> bool {
         let is_whole = match payload {
             Payload::Change(change) => self.base_of(change, &root.subject).is_some(),
             Payload::Top(top) => top.children().is_empty(),

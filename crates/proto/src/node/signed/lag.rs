@@ -12,13 +12,13 @@ use crate::signed::root::SignedRoot;
 
 #[derive(Default)]
 pub(super) struct Lag {
-    missing: BTreeMap<Subject, Missing>,
+    missing: BTreeMap<Subject, MissingVersion>,
     /// Since then, peers have differed, and no comparison has come to its end.
     pub(super) uncompared_since: Option<Time>,
 }
 
 /// The first properly signed root of a document that this node has seen, and lacks.
-struct Missing {
+struct MissingVersion {
     root: Arc<SignedRoot>,
     since: Time,
     /// The latest such root, and when a peer has last named any.
@@ -34,7 +34,7 @@ impl Lag {
                 missing.latest = Arc::clone(root);
             }
         } else if self.missing.len() < MISSING_MAX {
-            let missing = Missing {
+            let missing = MissingVersion {
                 root: Arc::clone(root),
                 since: now,
                 latest: Arc::clone(root),
@@ -88,7 +88,7 @@ impl SignedCx<'_> {
     /// their author could supply them.
     pub(super) fn on_agreement(&mut self, agreeing: Slot) {
         let table = self.swim.table();
-        let may_come = |missing: &Missing| {
+        let may_come = |missing: &MissingVersion| {
             let author = table.find_name(missing.root.certificate.name());
             author.is_some_and(|slot| table.is_live(slot) && slot != agreeing && slot != ME)
         };

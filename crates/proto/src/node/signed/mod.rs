@@ -57,7 +57,7 @@ use crate::signed::{SignedDocument, Subject};
 use crate::trust::certificate::AuthorityId;
 use ahead::Ahead;
 pub(crate) use answering::is_for_signed;
-use arriving::Arrivals;
+use arriving::PushedVersions;
 pub(crate) use arriving::Route;
 use countersigning::Countersigning;
 use forgetting::Forgotten;
@@ -84,7 +84,7 @@ pub(crate) struct Signed {
     forgotten: Forgotten,
     shown: Shown,
     writes: OwnWrites,
-    arrivals: Arrivals,
+    arrivals: PushedVersions,
     spreading: Spreading,
     fresh: Fresh,
     repair: Repair,
@@ -154,7 +154,7 @@ impl Signed {
             forgotten: Forgotten::default(),
             shown: Shown::default(),
             writes: OwnWrites::default(),
-            arrivals: Arrivals::default(),
+            arrivals: PushedVersions::default(),
             spreading: Spreading::default(),
             fresh: Fresh::default(),
             repair: Repair::new(now),

@@ -21,16 +21,22 @@ pub(super) struct Fresh {
     /// The frames of each document, oldest first. Documents take turns, and no list is empty.
     documents: VecDeque<(Subject, VecDeque<Arc<[u8]>>)>,
     statements: Vec<Statement>,
+    statements_paid_until: Time,
     /// Nothing is pushed before this time, so that a burst shares its packets.
     rest_until: Time,
 }
 
 impl Fresh {
-    /// Returns false if too many are waiting.
-    pub(super) fn add_statement(&mut self, statement: Statement) -> bool {
-        let has_room = self.statements.len() < STATEMENTS_MAX;
-        self.statements.extend(has_room.then_some(statement));
-        has_room
+    /// Returns false if too many have come lately.
+    pub(super) fn add_statement(&mut self, statement: Statement, now: Time) -> bool {
+        let paid_until = self.statements_paid_until.max(now) + STATEMENT_COST;
+        if paid_until.since(now) > STATEMENT_COST * STATEMENTS_MAX {
+            return false;
+        }
+
+        self.statements_paid_until = paid_until;
+        self.statements.push(statement);
+        true
     }
 
     pub(super) fn next_deadline(&self) -> Time {
@@ -114,6 +120,7 @@ impl SignedCx<'_> {
             let (start, to) = (self.env.begin(), self.swim.table().addr(slot));
             self.env.out.bytes.extend_from_slice(frames);
             self.gossip().count_since(BytesFor::Tree, start);
+            self.gossip().expect_like_traffic(HEADER_BYTES + frames.len());
             self.gossip().send_bare(start, to);
         }
     }
@@ -124,6 +131,8 @@ const PACKETS_PER_PUSH: usize = 4;
 const PUSHED_PARTS_MAX: usize = 2;
 /// The frames of one document.
 const BACKLOG_MAX: usize = 8;
-/// Further statements and documents are left to comparisons.
-const STATEMENTS_MAX: usize = 64;
+/// Ten statements a second are pushed, after a burst of so many. The others are left to comparisons.
+const STATEMENTS_MAX: u32 = 64;
+const STATEMENT_COST: Duration = Duration::from_millis(100);
+/// So are further documents.
 const DOCUMENTS_MAX: usize = 1024;

@@ -115,6 +115,6 @@ impl SignedCx<'_> {
         if self.signed.filed_authorities.contains(&statement.authority) {
             self.change_inventory(|inventory| inventory.add_statement(statement.clone()));
         }
-        self.signed.is_synced() && self.signed.fresh.add_statement(statement)
+        self.signed.is_synced() && self.signed.fresh.add_statement(statement, self.env.now.mono)
     }
 }
