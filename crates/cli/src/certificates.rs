@@ -15,8 +15,6 @@ use super::{block_on, counted, plain, print_json, print_line, read_json, table, 
 
 /// Members that one line of the status names.
 const NAMED_MAX: usize = 10;
-/// Further revoked names are only counted, unless a member has one of them.
-const REVOKED_MAX: usize = 100;
 const HOUR_MS: u64 = 3_600_000;
 
 pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
@@ -98,18 +96,11 @@ fn revoked(report: &Signatures) -> String {
         members.remove(&refused.name);
     }
 
-    let mut shown = Vec::new();
-    for name in &report.revoked {
-        if members.contains(name) {
-            shown.push(format!("{name} (a member with another certificate)"));
-        } else if shown.len() < REVOKED_MAX {
-            shown.push(name.clone());
-        }
-    }
-    match report.revoked.len() - shown.len() {
-        0 => listed(&shown),
-        more => format!("{} and {more} more (--json has all)", listed(&shown)),
-    }
+    let noted = report.revoked.iter().map(|name| match members.contains(name) {
+        true => format!("{name} (a member with another certificate)"),
+        false => name.clone(),
+    });
+    listed(&noted.collect::<Vec<_>>())
 }
 
 /// What needs attention. Members with the same cause share a line, which names at most `most`.
