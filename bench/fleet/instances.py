@@ -48,8 +48,11 @@ class Instance:
 def deploy(hosts: Sequence[Member], per_host: int = PER_HOST) -> list[Instance]:
     numbers = range(len(hosts) * per_host)
     instances = [Instance(hosts[number % len(hosts)], number) for number in numbers]
-    with ThreadPoolExecutor(8) as pool:
-        list(pool.map(Instance.register, instances))
+
+    # Host by host, so that registrations share a version and do not overload the machine.
+    with ThreadPoolExecutor(PER_HOST) as pool:
+        for first in range(len(hosts)):
+            list(pool.map(Instance.register, instances[first :: len(hosts)]))
     return instances
 
 

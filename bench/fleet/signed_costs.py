@@ -22,7 +22,7 @@ PAUSE = 0.25
 
 def zones(quick: bool) -> str:
     size = 9 if quick else 30
-    changes = 2 * size
+    changes = 3 * size
     figures = compare("zones", size, partial(traffic, changes))
     return f"""{figures}
 
