@@ -154,3 +154,28 @@ fn the_advice_for_a_huge_cluster_names_the_limit_and_sites() {
     assert!(huge.contains("100000 members") && huge.contains("sites"), "{huge}");
     assert!(!reasons("50").contains("sites"));
 }
+
+#[test]
+fn the_costs_of_services_follow_the_measurements_with_signatures() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/results/fleet.md");
+    let page = std::fs::read_to_string(path).unwrap();
+    let advice = text(&["advise", "--need", "discovery", "--nodes", "200"]);
+
+    let instances = 200.0 * number_after(&advice, "`tidings setup` and");
+    let memory_mb = instances * number_after(&page, "| kB on any other agent |") / 1000.0;
+    let change_kb = 200.0 * number_after(&page, "| bytes for each change and member |") / 1000.0;
+    for (words, measured) in [("each node, allow", memory_mb), ("sends about", change_kb)] {
+        let ratio = number_after(&advice, words) / measured;
+        assert!((0.75..1.33).contains(&ratio), "expected \"{words} {measured}\": {advice}");
+    }
+
+    for flags in ["config", "discovery --deadline hard"] {
+        let advice = advise(&Vec::from_iter(["--need"].into_iter().chain(flags.split(' '))));
+        assert!(!advice["reasons"].to_string().contains("services:"), "{advice}");
+    }
+}
+
+fn number_after(text: &str, words: &str) -> f64 {
+    let (_, rest) = text.split_once(words).expect(words);
+    rest.split_whitespace().next().unwrap().replace(',', "").parse().expect(words)
+}

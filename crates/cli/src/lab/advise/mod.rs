@@ -2,6 +2,7 @@
 //! then guarantees.
 
 mod rules;
+mod services;
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -107,6 +108,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     }
     let late = offer.as_ref().and_then(|offer| late_membership(flags, &advice, offer));
     advice.reasons.extend(late);
+    advice.reasons.extend(service_costs(&advice, flags.nodes));
     advice.reasons.extend(too_many(flags.nodes));
     match flags.json {
         true => print_line(&as_json(flags, &advice, offer.as_ref()).to_string()),
@@ -144,6 +146,12 @@ fn late_membership(flags: &Flags, advice: &Advice, offer: &ProfileEstimate) -> O
             p99 * 1e3
         )
     })
+}
+
+/// What services cost, if gossip is to carry them.
+fn service_costs(advice: &Advice, nodes: u64) -> Option<String> {
+    let discovery = advice.needs.iter().find(|verdict| verdict.need == Need::Discovery)?;
+    (discovery.means == Mechanism::Gossip).then(|| services::costs(nodes))
 }
 
 /// A warning if the nodes cannot be one cluster, or had better not be.
