@@ -127,6 +127,10 @@ impl Services {
 }
 
 impl Instance {
+    pub fn owner(&self) -> NodeId {
+        NodeId(*self.key.first_chunk().expect("the key of an instance begins with its owner"))
+    }
+
     /// Whether a record has this revision or a later one.
     pub fn is_in(&self, record: &[u8]) -> bool {
         revision_of(record).is_some_and(|revision| revision >= self.revision)

@@ -32,7 +32,7 @@ pub enum Evidence {
         timestamp: Hlc,
         dot: Dot,
     },
-    /// This revision of an instance, or a later one.
+    /// This revision of an instance, a later one, or the leave of its host, which ends it.
     Service(Instance),
     User {
         origin: NodeId,
@@ -124,7 +124,8 @@ impl Tracker {
             Evidence::Key { keyspace, key, .. } => {
                 self.by_key.entry((keyspace.clone(), key.clone())).or_default().push(number);
             }
-            Evidence::Service(Instance { key, .. }) => {
+            Evidence::Service(instance @ Instance { key, .. }) => {
+                self.by_member.entry(instance.owner()).or_default().push(number);
                 self.by_key.entry((SERVICES.to_owned(), key.clone())).or_default().push(number);
             }
             Evidence::User { origin, seq } => drop(self.by_user.insert((*origin, *seq), number)),
@@ -273,7 +274,8 @@ impl Tracker {
             Evidence::Key { keyspace, key, .. } => {
                 forget(&mut self.by_key, &(keyspace.clone(), key.clone()), number);
             }
-            Evidence::Service(Instance { key, .. }) => {
+            Evidence::Service(instance @ Instance { key, .. }) => {
+                forget(&mut self.by_member, &instance.owner(), number);
                 forget(&mut self.by_key, &(SERVICES.to_owned(), key.clone()), number);
             }
             Evidence::User { origin, seq } => drop(self.by_user.remove(&(*origin, *seq))),
@@ -393,6 +395,7 @@ impl Evidence {
             (Evidence::Service(instance), Event::Key { value: Some(record), .. }) => {
                 instance.is_in(record)
             }
+            (Evidence::Service(_), Event::Member { change, .. }) => *change == MemberChange::Leave,
             (Evidence::User { .. }, Event::User(_)) => true,
             (Evidence::Member { incarnation, .. }, Event::Member { change, member }) => {
                 let alive = matches!(
