@@ -14,20 +14,20 @@ pub(super) struct Catalog {
     changes: u64,
     /// The sum of the nodes that were running at each change.
     deliveries: u64,
-    before_first_change: Sent,
+    before_first_change: WireBytes,
     /// The identities with services whose process has ended.
-    ended: BTreeMap<NodeId, Ended>,
+    ended: BTreeMap<NodeId, DeadOwner>,
     longest_held: Duration,
 }
 
-struct Ended {
+struct DeadOwner {
     at: Time,
     is_held: bool,
 }
 
 /// The bytes that all hosts have put on the network.
 #[derive(Default)]
-pub(super) struct Sent {
+pub(super) struct WireBytes {
     pub bytes: u64,
     pub between_regions: u64,
 }
@@ -38,7 +38,7 @@ impl Catalog {
             services: Services::new(seed),
             changes: 0,
             deliveries: 0,
-            before_first_change: Sent::default(),
+            before_first_change: WireBytes::default(),
             ended: BTreeMap::new(),
             longest_held: Duration::ZERO,
         }
@@ -50,7 +50,7 @@ impl Catalog {
 
     pub(super) fn before_deployment(&mut self, world: &World) {
         if !self.has_changed() {
-            self.before_first_change = Sent::of(world);
+            self.before_first_change = WireBytes::of(world);
         }
     }
 
@@ -61,7 +61,7 @@ impl Catalog {
 
     pub(super) fn on_end(&mut self, world: &World, host: usize) {
         if self.services.has_instances(host) {
-            self.ended.insert(world.id(host), Ended { at: world.now(), is_held: true });
+            self.ended.insert(world.id(host), DeadOwner { at: world.now(), is_held: true });
         }
     }
 
@@ -85,7 +85,7 @@ impl Catalog {
 
         let of_the_dead =
             |host| self.ended.keys().map(|&id| instances_held(&world.view(host), id)).sum();
-        let sent = Sent::of(world);
+        let sent = WireBytes::of(world);
         let before = &self.before_first_change;
         let per = |bytes: u64, count: u64| (count > 0).then(|| bytes as f64 / count as f64);
         ServiceFigures {
@@ -103,9 +103,9 @@ impl Catalog {
     }
 }
 
-impl Sent {
-    pub(super) fn of(world: &World) -> Sent {
-        let mut sent = Sent::default();
+impl WireBytes {
+    pub(super) fn of(world: &World) -> WireBytes {
+        let mut sent = WireBytes::default();
         for traffic in (0..world.len()).map(|host| world.traffic(host)) {
             sent.bytes += traffic.bytes_sent + traffic.stream_bytes_sent;
             sent.between_regions += traffic.bytes_far;

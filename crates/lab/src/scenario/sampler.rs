@@ -8,7 +8,7 @@ use tidings_proto::Time;
 use tidings_sim::BytesSent;
 use tidings_sim::world::World;
 
-use super::catalog::Sent;
+use super::catalog::WireBytes;
 use super::outcome::{Sample, Traffic};
 use super::tracker::{Tracker, seconds};
 
@@ -180,7 +180,7 @@ impl Sampler {
     /// The traffic of the whole run.
     pub(super) fn traffic(&self, world: &World) -> Traffic {
         let spent = spent(world);
-        let Sent { bytes, between_regions } = Sent::of(world);
+        let WireBytes { bytes, between_regions } = WireBytes::of(world);
         let datagrams = (0..world.len()).map(|host| world.traffic(host).datagrams_sent).sum();
         let per = |n: u64| if self.node_seconds > 0.0 { n as f64 / self.node_seconds } else { 0.0 };
         let by_cause: BTreeMap<&'static str, f64> =
