@@ -14,7 +14,7 @@ use crate::wire::codec::{Decoded, Reader, put_u64, put_varint};
 pub const UNDO_PERIODS: u32 = 4;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sums {
+pub struct SignedSums {
     pub all: u64,
     /// Without the services of members that are not live, which nodes forget at different times.
     pub live: u64,
@@ -22,9 +22,9 @@ pub struct Sums {
 
 #[derive(Debug, Default)]
 pub struct SignedFingerprint {
-    pub present: Sums,
+    pub present: SignedSums,
     /// In the order of their arrival.
-    recent: VecDeque<Step>,
+    recent: VecDeque<RecentVersion>,
 }
 
 /// What a peer has sent with its ping.
@@ -32,11 +32,11 @@ pub struct SignedFingerprint {
 pub struct PeerSums {
     pub present: u64,
     pub cut_ms: u64,
-    pub at_cut: Sums,
+    pub at_cut: SignedSums,
 }
 
 #[derive(Debug)]
-struct Step {
+struct RecentVersion {
     version: u64,
     added: u64,
     until: Time,
@@ -44,10 +44,10 @@ struct Step {
 
 impl SignedFingerprint {
     /// The sums without the versions after a time of the wall clock.
-    pub fn as_of(&self, cut_ms: u64) -> Sums {
+    pub fn as_of(&self, cut_ms: u64) -> SignedSums {
         let later = self.recent.iter().filter(|step| step.version > cut_ms);
         let added = later.map(|step| step.added).fold(0, u64::wrapping_add);
-        Sums {
+        SignedSums {
             all: self.present.all.wrapping_sub(added),
             live: self.present.live.wrapping_sub(added),
         }
@@ -62,7 +62,7 @@ impl SignedFingerprint {
     pub fn on_version(&mut self, version: u64, added: u64, now: Now, probe_period: Duration) {
         let memory = probe_period * UNDO_PERIODS;
         if version > cut_before(now, memory) {
-            self.recent.push_back(Step { version, added, until: now.mono + memory });
+            self.recent.push_back(RecentVersion { version, added, until: now.mono + memory });
         }
         if self.recent.len() > STEPS_MAX {
             self.recent.pop_front();
@@ -93,12 +93,16 @@ impl PeerSums {
         let mut r = Reader::new(body);
         let present = r.u64("sum")?;
         if r.is_empty() {
-            let at_cut = Sums { all: present, live: present };
+            let at_cut = SignedSums { all: present, live: present };
             return Ok(PeerSums { present, cut_ms: cut_before(now, probe_period), at_cut });
         }
 
         let cut_ms = r.varint("cut")?;
-        Ok(PeerSums { present, cut_ms, at_cut: Sums { all: r.u64("sum")?, live: r.u64("sum")? } })
+        Ok(PeerSums {
+            present,
+            cut_ms,
+            at_cut: SignedSums { all: r.u64("sum")?, live: r.u64("sum")? },
+        })
     }
 }
 
@@ -123,7 +127,7 @@ mod tests {
     fn holding(versions: &[u64]) -> SignedFingerprint {
         let sum = versions.iter().sum();
         let mut own =
-            SignedFingerprint { present: Sums { all: sum, live: sum }, recent: [].into() };
+            SignedFingerprint { present: SignedSums { all: sum, live: sum }, recent: [].into() };
         versions.iter().for_each(|&version| own.on_version(version, version, at(10_000), PERIOD));
         own
     }

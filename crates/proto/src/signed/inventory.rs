@@ -6,7 +6,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::SignedDocument;
-use super::fingerprint::Sums;
+use super::fingerprint::SignedSums;
 use super::root::SignedRoot;
 use crate::base::hash::content_address;
 use crate::membership::table::name_hash;
@@ -19,7 +19,7 @@ pub struct Inventory {
     /// By place and print. Statements come first, because they decide which documents count.
     things: BTreeMap<(u64, u64), (Thing, Extent)>,
     /// Those of each span of depth 1.
-    sums: [Sums; 2 << SPLIT_BITS],
+    sums: [SignedSums; 2 << SPLIT_BITS],
 }
 
 #[derive(Clone)]
@@ -107,7 +107,7 @@ impl Span {
 
 impl Default for Inventory {
     fn default() -> Inventory {
-        Inventory { things: BTreeMap::new(), sums: [Sums::default(); _] }
+        Inventory { things: BTreeMap::new(), sums: [SignedSums::default(); _] }
     }
 }
 
@@ -122,7 +122,7 @@ impl Inventory {
 
     pub fn remove_all_statements(&mut self) {
         self.things = self.things.split_off(&(Span::DOCUMENTS.first, 0));
-        self.sums[..block_of(Span::DOCUMENTS.first)].fill(Sums::default());
+        self.sums[..block_of(Span::DOCUMENTS.first)].fill(SignedSums::default());
     }
 
     /// Adds a version, or files it under another extent.
@@ -134,12 +134,12 @@ impl Inventory {
         self.remove(key_of(root));
     }
 
-    pub fn sums(&self) -> Sums {
-        let add = |total: Sums, part: &Sums| Sums {
+    pub fn sums(&self) -> SignedSums {
+        let add = |total: SignedSums, part: &SignedSums| SignedSums {
             all: total.all.wrapping_add(part.all),
             live: total.live.wrapping_add(part.live),
         };
-        self.sums.iter().fold(Sums::default(), add)
+        self.sums.iter().fold(SignedSums::default(), add)
     }
 
     /// The things in a span, each after its place and its print.

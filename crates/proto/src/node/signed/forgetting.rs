@@ -20,7 +20,7 @@ use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument, Subject};
 
 #[derive(Default)]
-pub(super) struct Forgotten {
+pub(super) struct ForgottenServices {
     /// The last version of the services that were dropped, by the hash of the name.
     versions: BTreeMap<u64, u64>,
     order: VecDeque<u64>,
@@ -42,7 +42,7 @@ enum Author {
     Live { since: Time },
 }
 
-impl Forgotten {
+impl ForgottenServices {
     pub(super) fn next_deadline(&self) -> Time {
         self.sign_at.unwrap_or(Time::NEVER)
     }

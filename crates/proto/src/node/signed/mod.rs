@@ -60,11 +60,11 @@ pub(crate) use answering::is_for_signed;
 use arriving::PushedVersions;
 pub(crate) use arriving::Route;
 use countersigning::Countersigning;
-use forgetting::Forgotten;
+use forgetting::ForgottenServices;
 use lag::Lag;
 use pulling::Pulls;
 use pushing::Fresh;
-use repairing::Repair;
+use repairing::SignedRepair;
 use revoked::Revoked;
 use shown::Shown;
 pub(crate) use shown::{ShownItem, is_signed_write};
@@ -81,13 +81,13 @@ pub(crate) struct Signed {
     filed_authorities: Vec<AuthorityId>,
     /// The prints of roots that were properly signed, but whose content is invalid.
     rejected: VecDeque<u128>,
-    forgotten: Forgotten,
+    forgotten: ForgottenServices,
     shown: Shown,
     writes: OwnWrites,
     arrivals: PushedVersions,
     spreading: Spreading,
     fresh: Fresh,
-    repair: Repair,
+    repair: SignedRepair,
     lag: Lag,
     pulls: Pulls,
     retained: Retained,
@@ -151,13 +151,13 @@ impl Signed {
             inventory: Inventory::default(),
             filed_authorities: Vec::new(),
             rejected: VecDeque::new(),
-            forgotten: Forgotten::default(),
+            forgotten: ForgottenServices::default(),
             shown: Shown::default(),
             writes: OwnWrites::default(),
             arrivals: PushedVersions::default(),
             spreading: Spreading::default(),
             fresh: Fresh::default(),
-            repair: Repair::new(now),
+            repair: SignedRepair::new(now),
             lag: Lag::default(),
             pulls: Pulls::new(),
             retained: Retained::default(),

@@ -14,7 +14,7 @@ use crate::signed::fingerprint::{PeerSums, UNDO_PERIODS};
 use crate::signed::inventory::Extent;
 use crate::wire::codec::Decoded;
 
-pub(super) struct Repair {
+pub(super) struct SignedRepair {
     /// Whether this node has once fetched all that enough peers had, or has had no peer to ask.
     is_synced: bool,
     has_cluster: bool,
@@ -29,10 +29,10 @@ pub(super) struct Repair {
     older_at: Time,
 }
 
-impl Repair {
-    pub(super) fn new(now: Time) -> Repair {
+impl SignedRepair {
+    pub(super) fn new(now: Time) -> SignedRepair {
         let sources = BTreeMap::new();
-        Repair {
+        SignedRepair {
             is_synced: false,
             has_cluster: true,
             sources,
