@@ -89,6 +89,25 @@ fn a_forgotten_member_signs_anew_after_a_restart_or_a_cut() {
 }
 
 #[test]
+fn a_forgotten_member_returns_from_an_old_copy_of_its_disk() {
+    let (mut world, _) = with_a_service();
+    let backup = world.back_up(AUTHOR);
+    for _ in 0..3 {
+        world.crash(AUTHOR);
+        world.restart(AUTHOR);
+        world.run_for(5 * SECOND);
+    }
+    leave_and_be_forgotten(&mut world);
+
+    world.roll_back(AUTHOR, backup);
+    world.restart(AUTHOR);
+    world.run_for(5 * SECOND);
+    let key = offer(&mut world, AUTHOR, "web");
+    world.run_for(SECOND);
+    assert!(all_have(&world, SERVICES, &key));
+}
+
+#[test]
 fn no_peer_brings_an_old_version_back() {
     let (mut world, key) = with_a_service();
     let old = services_frame(&world, AUTHOR);

@@ -143,8 +143,12 @@ impl SwimCx<'_> {
             if retired || rolled_back || self.may_be_a_copy(slot, &facts) {
                 return Some((Refusal::Identity, record.id));
             }
-        } else if self.swim.forgetting.removed.get(&record.id) == Some(&u64::MAX) {
-            return Some((Refusal::Identity, record.id));
+        } else if let Some(&last) = self.swim.forgetting.removed.get(&record.id) {
+            // Under `require`, no datagram can ask a stranger to raise its incarnation.
+            let rolled_back = record.incarnation < last && self.env.requires_signatures();
+            if last == u64::MAX || rolled_back {
+                return Some((Refusal::Identity, record.id));
+            }
         }
         // Naming one old identity in `replaces` covers all that have ended under this name.
         let (mut taken, mut over, mut named) = (None, None, false);
