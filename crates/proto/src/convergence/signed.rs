@@ -3,6 +3,7 @@
 //! All report their sum as of one cut. The cut covers every version that any of them held at its
 //! first answer, so later changes do not delay the agreement, and no clock can hide an earlier one.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::base::time::Time;
@@ -41,8 +42,17 @@ impl SignedGoal {
     pub(super) const UNSET: SignedGoal = SignedGoal { cut_ms: 0, sum: 0, until: Time::ZERO };
 
     /// Follows the state of this node. Returns whether the reports have to match another sum now.
-    pub(super) fn follow(&mut self, own: &SignedFingerprint, now: Time, period: Duration) -> bool {
-        if self.until <= now {
+    /// `wait` runs from now to the deadline.
+    pub(super) fn follow(
+        &mut self,
+        own: &SignedFingerprint,
+        wait: Range<Time>,
+        period: Duration,
+    ) -> bool {
+        // Without the time to report for a new cut, all members would end up listed as different.
+        let now = wait.start;
+        let is_ending = self.until > Time::ZERO && wait.end < now + period * 3 / 2;
+        if self.until <= now && !is_ending {
             self.until = now + period * (UNDO_PERIODS / 2);
             self.cut_ms = self.cut_ms.max(own.newest());
         }

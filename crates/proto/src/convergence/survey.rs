@@ -3,6 +3,7 @@
 //! Answers belong to an identity. A node that has restarted with a new identity has not answered.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::message::{Answer, Delivery, RUNS_PER_REQUEST};
@@ -90,9 +91,14 @@ impl Survey {
     }
 
     /// Follows the signed state of this node. Returns whether other members may meet the goal now.
-    pub fn follow_signed(&mut self, own: &SignedFingerprint, now: Time, period: Duration) -> bool {
+    pub fn follow_signed(
+        &mut self,
+        own: &SignedFingerprint,
+        wait: Range<Time>,
+        period: Duration,
+    ) -> bool {
         let has_changed = self.goal.same_state
-            && self.signed.get_or_insert(SignedGoal::UNSET).follow(own, now, period);
+            && self.signed.get_or_insert(SignedGoal::UNSET).follow(own, wait, period);
         if has_changed {
             self.count();
         }

@@ -293,11 +293,10 @@ impl ReceiptsCx<'_> {
     fn follow_signed(&mut self) {
         let Some(guard) = &self.env.guard else { return };
         let period = self.env.config.probe_period;
-        let surveys =
-            self.receipts.waiting.values_mut().filter_map(|waiting| waiting.survey.as_mut());
-        for survey in surveys {
-            self.receipts.recheck |=
-                survey.follow_signed(&guard.fingerprint, self.env.now.mono, period);
+        for waiting in self.receipts.waiting.values_mut() {
+            let Some(survey) = &mut waiting.survey else { continue };
+            let wait = self.env.now.mono..waiting.deadline;
+            self.receipts.recheck |= survey.follow_signed(&guard.fingerprint, wait, period);
         }
     }
 

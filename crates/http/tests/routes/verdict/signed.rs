@@ -54,6 +54,20 @@ fn a_member_that_cannot_fetch_a_change_is_reported_until_it_has_it() {
 }
 
 #[test]
+fn a_wait_of_any_length_names_only_the_member_that_lags() {
+    let hosts = Hosts::new();
+    let [a, b, _slow] = hosts.cluster();
+    flap(&b, SECOND / 4);
+    hosts.limit.send_replace(0);
+    write_large(&a);
+
+    for millis in (3800..4800).step_by(100) {
+        let answer = a.get(&format!("/v1/tidings/agreement?timeout={millis}ms")).json();
+        assert_eq!(answer["missing"].as_array().unwrap().len(), 1, "{answer}");
+    }
+}
+
+#[test]
 fn no_clock_hides_a_change_from_an_agreement() {
     for (name, ahead_ms) in [("a", 0), ("a", 60_000), ("slow", 60_000)] {
         let hosts = Hosts::new();
@@ -111,11 +125,11 @@ fn members_that_differ_only_in_the_services_of_the_departed_are_in_sync() {
     let hosts = Hosts::new();
     let a = hosts.start("a", "");
     let forgetful = hosts.start("forgetful", "member_retention = '5s'");
-    let gone = hosts.start("gone", "");
+    let mut gone = hosts.start("gone", "");
     gone.wait_until_ready();
     block_on(gone.app().node.services().register(Service::new("web", 80))).unwrap();
     sleep(SECOND);
-    block_on(gone.app().node.leave()).unwrap();
+    gone.kill();
     sleep(150 * SECOND);
 
     let sum = |agent: &Agent| block_on(agent.app().node.query(|view, _| view.signed_fingerprint()));
@@ -123,7 +137,7 @@ fn members_that_differ_only_in_the_services_of_the_departed_are_in_sync() {
     for agent in [&a, &forgetful] {
         assert_eq!(differing(agent), [""; 0]);
         assert_eq!(groups(agent), [2]);
-        assert_eq!(verdict(agent)["level"], "ok");
+        assert!(!verdict(agent).to_string().contains("signed_state_behind"));
     }
 }
 
