@@ -46,6 +46,7 @@ pub(super) fn run(Remove { folder, names, wiped, force }: &Remove) -> Result<(),
     for host in &removed {
         if *wiped && !is_administrator(&folder, host) {
             delete_keys(&folder, host)?;
+            print_line(&format!("deleted the key of {}, which is not revoked", host.name))?;
             continue;
         }
         if *wiped {
