@@ -44,6 +44,18 @@ const FIGURES: &[Figure] = &[
         cells: Cells::Columns("100 | 30 agents freeze, UDP and TCP, B/s per agent", [1, 0]),
     },
     Figure {
+        says: "50 secure agents know of a failed check, while others flap, ms",
+        page: "fleet",
+        peer: "Consul",
+        cells: Cells::Columns("flapping: until all watchers know, ms", [0, 1]),
+    },
+    Figure {
+        says: "CPU time of these 50 agents, ms/s",
+        page: "fleet",
+        peer: "Consul",
+        cells: Cells::Columns("flapping: CPU time of all agents, ms/s", [0, 1]),
+    },
+    Figure {
         says: "service lookups per second",
         page: "discovery",
         peer: "Consul",
