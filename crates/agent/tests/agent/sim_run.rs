@@ -223,7 +223,7 @@ fn the_scenarios_of_the_guide_run_as_it_says() {
     let guide = fs::read_to_string(guide).unwrap();
     let blocks = guide.split("```toml\n").skip(1);
     let blocks: Vec<&str> = blocks.map(|rest| rest.split("```").next().unwrap()).collect();
-    assert_eq!(blocks.len(), 3);
+    assert_eq!(blocks.len(), 4);
     for text in blocks {
         let (_dir, path) = file(text);
         let command = if text.contains("[sweep]") { "sweep" } else { "run" };
