@@ -121,8 +121,8 @@ impl Authority {
             return Err(expected(authorities, files::FEWER_AUTHORITIES));
         }
         let seed = random_seed().map_err(unwritable(key_file))?;
-        let key = files::signing_key(key_file, &seed)?;
-        let authority = Authority::with_key(key, key_file, authorities);
+        let authority = files::signing_key(key_file, &seed)
+            .map(|key| Authority::with_key(key, key_file, authorities))?;
         let head = format!("# The key of the authority {}. Keep it offline.\n", authority.id());
         files::create_secret(key_file, &[&head, &line(files::AUTHORITY_KEY, &*seed, "")])
             .map_err(unwritable(key_file))?;
@@ -138,8 +138,8 @@ impl Authority {
 
     /// Reads the key of an authority that the file of authorities lists.
     pub fn open(key_file: &Path, authorities: &Path) -> Result<Authority, FileError> {
-        let key = files::read_authority_key(key_file)?;
-        let authority = Authority::with_key(key, key_file, authorities);
+        let authority = files::read_authority_key(key_file)
+            .map(|key| Authority::with_key(key, key_file, authorities))?;
         if !authority.listed()?.keys.contains(&authority.key.public_key()) {
             let (id, key_file) = (authority.id(), key_file.display());
             return Err(expected(
