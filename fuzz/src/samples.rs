@@ -446,7 +446,8 @@ pub fn receipts() -> Samples {
     let trail = Provenance::here(Time::from_secs(5));
     vec![
         body(|out| {
-            ReceiptRequest { now: true, number: 5, wait, runs: vec![run; 3], cut_ms: None }.put(out)
+            ReceiptRequest { now: true, number: 5, wait, runs: vec![run; 3], cut_ms: None }
+                .put(out);
         }),
         body(|out| answer.put(out)),
         body(|out| trail.put(out, Time::from_secs(6))),
