@@ -437,11 +437,24 @@ pub enum Alarm {
         /// Its size.
         bytes: usize,
     },
+    /// Many pings get no answer while others do, so the port is open but packets are lost.
+    PacketLoss {
+        /// The member that many others keep missing. `None` if this node loses packets with many
+        /// members, so that the fault is on its own host or in the whole network.
+        name: Option<String>,
+    },
+    /// This node reaches a live member only through other members.
+    LinkCut {
+        /// The name of the member.
+        name: String,
+        /// The zone of this node and that of the member, if the cut is between these zones.
+        zones: Option<(String, String)>,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 65;
+    pub const KINDS: usize = 67;
 
     /// An alarm that is not raised again for this long has ended, unless its cause is known to last.
     #[doc(hidden)]
@@ -516,6 +529,8 @@ impl Alarm {
             Alarm::EventsMissed { .. } => 62,
             Alarm::Diverged { .. } => 63,
             Alarm::ValueOversized { .. } => 64,
+            Alarm::PacketLoss { .. } => 65,
+            Alarm::LinkCut { .. } => 66,
         }
     }
 }

@@ -79,6 +79,8 @@ impl Alarm {
         "events_missed",
         "diverged",
         "value_oversized",
+        "packet_loss",
+        "link_cut",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -204,6 +206,27 @@ impl Alarm {
             Alarm::TooFewSeeds { answered, seeds } => put_too_few_seeds(f, *answered, *seeds),
             Alarm::UnreachableAddress { name, addr } => put_unreachable(f, name, *addr),
             Alarm::Stranger { name, addr } => put_stranger(f, name, *addr),
+            _ => self.describe_links(f),
+        }
+    }
+
+    fn describe_links(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Alarm::PacketLoss { name: Some(name) } => {
+                write!(f, "many packets to or from {name} are lost: check its link and its load")
+            }
+            Alarm::PacketLoss { name: None } => {
+                f.write_str("many packets between this node and the others are lost: ")?;
+                f.write_str("check its link and the network")
+            }
+            Alarm::LinkCut { zones: Some((own, other)), .. } => {
+                write!(f, "the link between the zones {own:?} and {other:?} is cut: ")?;
+                f.write_str("check the routes and firewalls between them")
+            }
+            Alarm::LinkCut { name, zones: None } => {
+                write!(f, "{name} answers other members but not this node: ")?;
+                f.write_str("check the routes and firewalls between the two")
+            }
             _ => self.describe_consensus(f),
         }
     }
