@@ -9,6 +9,7 @@
 //!   | <-- indirect-ack |            |      any success ends the probe
 //! ```
 
+pub mod connectivity;
 pub mod coordinates;
 pub mod heartbeat;
 pub mod local_health;

@@ -239,6 +239,7 @@ impl Node {
             self.deadline = self.compute_deadline();
         }
         self.swim.note_fingerprint(now.mono);
+        self.swim.follow_silences(&self.env);
         std::mem::swap(&mut self.env.out, out);
     }
 

@@ -76,6 +76,7 @@ impl Node {
     }
 
     pub(super) fn on_unreachable(&mut self, to: SocketAddr) {
+        self.swim.on_closed_port(to, &self.env);
         self.gossip().on_unreachable(to);
         self.swim().on_unreachable(to);
     }

@@ -23,6 +23,9 @@ impl Node {
         let sync = self.replica.end_request(id);
         let earlier_pieces = self.transfers.end_request(id);
         self.swim().note_stream(&asked, result.err());
+        if matches!(result, Err(RequestError::Refused)) {
+            self.swim.on_closed_port(asked.addr, &self.env);
+        }
         let bytes = match result {
             Ok(bytes) if bytes.len() <= STREAM_BYTES_MAX => bytes,
             Ok(_) => {

@@ -24,6 +24,7 @@ use crate::config::Config;
 use crate::convergence::delay::Delays;
 use crate::convergence::held::Groups;
 use crate::convergence::quiet::{Comparing, LOSS_ASSUMED, Quiet, quiet};
+use crate::detection::connectivity::Connectivity;
 use crate::detection::coordinates::{Coordinate, RoundTrip};
 use crate::dissemination::queue::TOPICS;
 use crate::flow::forecast::RoundForecast;
@@ -167,6 +168,26 @@ impl<'a> View<'a> {
         let left =
             self.listed().filter(|&s| s != ME && table.standing(s) == Standing::Left).count();
         (self.alive(), self.failed(), left + 1 - me)
+    }
+
+    /// Whether this node has lost most members to silence. It needs no vote, and so proves nothing.
+    /// O(1) while all is calm.
+    pub fn connectivity(&self) -> Connectivity {
+        let connectivity = self.node.swim.connectivity(&self.node.env);
+
+        // A disk or a peer also names the dead that the cluster has long done without.
+        let is_disproved = connectivity.is_inherited && self.majority().is_held;
+        if is_disproved { Connectivity::default() } else { connectivity }
+    }
+
+    /// Whether the host of a failed member has said that its process is gone, which no cut does.
+    pub fn has_closed_port(&self, id: NodeId) -> bool {
+        self.node.swim.has_closed_port(id)
+    }
+
+    /// The facts of a member that only the disk names so far.
+    pub fn unmet_facts(&self, id: NodeId) -> Option<&'a Facts> {
+        self.node.swim.unmet_facts(id)
     }
 
     /// The facts that a member published about itself, in their wire encoding.
@@ -426,6 +447,18 @@ impl<'a> View<'a> {
     /// The number of tombstones that were not garbage-collected yet.
     pub fn tombstones(&self) -> usize {
         self.node.replica.store().tombstones()
+    }
+
+    /// What they count towards `tombstone_bytes_max`.
+    pub fn tombstone_bytes(&self) -> usize {
+        self.node.replica.store().census().tombstone_bytes
+    }
+
+    /// The bytes of the largest value that has so many writers that it should be folded.
+    pub fn largest_unfolded(&self) -> usize {
+        let store = self.node.replica.store();
+        let crowded = store.census().crowded.iter();
+        crowded.map(|&slot| store.kept(slot).entry.value_bytes()).max().unwrap_or(0)
     }
 
     /// The number of tombstones with a timestamp ahead of this node's clock. They cannot be

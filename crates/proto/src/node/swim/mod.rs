@@ -13,6 +13,7 @@
 //! | `sweep` | checks all members together on the small side of a cut |
 //! | `recontact` | contacts lost members |
 //! | `seeds` | keeps and contacts the seeds |
+//! | `silences` | feeds the view of how well this node is connected |
 //! | `strangers` | decides whether another node at a member's address belongs to this cluster |
 //! | `unreachable`, `streams` | finds members that advertise a wrong address, or whose streams are blocked |
 //! | `datagrams` | uses streams where datagrams are blocked |
@@ -51,6 +52,7 @@ pub(crate) mod report;
 pub(crate) mod roll;
 mod roster;
 mod seeds;
+mod silences;
 pub(crate) mod strangers;
 mod streams;
 mod sweep;
@@ -158,6 +160,7 @@ pub(crate) struct Swim {
     /// The peers chosen last. The buffer is reused.
     picked: Vec<Slot>,
     unmet: roster::Unmet,
+    silence_feed: silences::SilenceFeed,
     occupants: Occupants,
     misses: Misses,
     members_mismatch: Mismatch,
@@ -247,6 +250,7 @@ impl Swim {
             seeds: Vec::new(),
             seed_turn: SeedTurn { next: 0, countdown: config.seed_every },
             unmet: roster::Unmet::default(),
+            silence_feed: silences::SilenceFeed::default(),
             joining: Joining::default(),
             announcement_requests: 0,
             unanswered: BTreeMap::new(),

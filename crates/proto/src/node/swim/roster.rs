@@ -23,6 +23,14 @@ pub(crate) struct Unmet {
 }
 
 impl Unmet {
+    pub(super) fn get(&self, id: NodeId) -> Option<&Facts> {
+        self.members.get(&id.short())
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.members.len()
+    }
+
     pub(super) fn contains(&self, id: NodeId) -> bool {
         self.members.contains_key(&id.short())
     }

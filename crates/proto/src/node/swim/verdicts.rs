@@ -363,6 +363,7 @@ impl SwimCx<'_> {
     /// Ends suspicions that are older.
     pub(crate) fn reached(&mut self, id: NodeId, sent: Time) {
         let Some(slot) = self.swim.table.find(id) else { return };
+        self.swim.on_any_answer(self.env.now.mono);
         self.on_alive(slot);
         if self.swim.table.is_unconfirmed(slot) {
             self.undo_unconfirmed(slot);

@@ -1,0 +1,164 @@
+//! Tells [`Silences`] what changes in the member table, and reads this node's connectivity from it.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::detection::connectivity::{Connectedness, Connectivity, LivePeer, Silenced, Silences};
+use crate::flow::suspicion_min;
+use crate::membership::facts::Facts;
+use crate::membership::record::Cause;
+use crate::membership::table::{ME, Slot};
+use crate::node::env::Env;
+use crate::node::swim::Swim;
+
+#[derive(Debug, Default)]
+pub(super) struct SilenceFeed {
+    silences: Silences,
+    /// The index of the table that `silences` reflects.
+    index: u64,
+    /// The lost members whose port is closed. Their evidence may lack that, or be dropped.
+    closed: BTreeMap<Slot, NodeId>,
+    /// When addresses last refused a packet. There are at most as many as members.
+    refusals: BTreeMap<SocketAddr, Time>,
+}
+
+/// A refusal explains the silence of a member for this many of the shortest suspicions.
+const REFUSAL_LASTS: u32 = 8;
+
+impl Swim {
+    #[inline] // once for each input
+    pub(crate) fn follow_silences(&mut self, env: &Env) {
+        if self.silence_feed.index != self.table.index() {
+            self.review_silences(env);
+        }
+    }
+
+    pub(super) fn on_any_answer(&mut self, now: Time) {
+        self.silence_feed.silences.on_answer(now);
+    }
+
+    /// No accuser tells of this if a sweep gives up the member, or if only the disk has named it.
+    pub(crate) fn on_closed_port(&mut self, addr: SocketAddr, env: &Env) {
+        let now = env.now.mono;
+        let lasts = self.refusal_lasts(env);
+        let SilenceFeed { silences, closed, refusals, .. } = &mut self.silence_feed;
+        if refusals.len() >= self.table.len() + self.unmet.len() {
+            refusals.retain(|&other, &mut at| other != addr && now.since(at) < lasts);
+        }
+        if refusals.len() < self.table.len() + self.unmet.len() {
+            refusals.insert(addr, now);
+        }
+
+        let is_there = |&slot: &Slot| self.table.in_use(slot) && self.table.addr(slot) == addr;
+        for slot in Vec::from_iter(silences.slots().filter(is_there)) {
+            silences.remove(slot);
+            closed.insert(slot, self.table.id(slot));
+        }
+        silences.count(self.table.size(), now);
+    }
+
+    pub(crate) fn connectivity(&self, env: &Env) -> Connectivity {
+        // For a moment after a start, the members on disk are not in the table yet.
+        let unmet = || {
+            let all = self.absent().skip(self.table.lost().len());
+            all.filter(|(facts, _)| !self.silence_feed.refusals.contains_key(&facts.addr))
+        };
+        if self.unmet.len() > self.table.size() && unmet().count() > self.table.size() {
+            return Connectivity {
+                state: Connectedness::CutOff,
+                since: unmet().map(|(_, since)| since).next(),
+                silent: unmet().map(|(facts, _)| facts.id).collect(),
+                is_inherited: true,
+                ..Connectivity::default()
+            };
+        }
+
+        let peer = |slot| LivePeer {
+            id: self.table.id(slot),
+            last_heard: self.table.last_heard(slot),
+            is_suspect: self.table.is_suspect(slot),
+        };
+        // The last sender comes first, so that a calm node reads no other member.
+        let is_peer = |&slot: &Slot| slot != ME && self.table.is_live(slot);
+        let others = self.table.live().iter().copied().filter(|&slot| slot != self.sender);
+        let peers = [self.sender].into_iter().filter(is_peer).chain(others);
+        let peers = peers.filter(|&slot| !self.has_refused(slot, env)).map(peer);
+
+        let suspicion = suspicion_min(&env.config, self.table.size());
+        self.silence_feed.silences.connectivity(&peers, env.now.mono, suspicion)
+    }
+
+    pub(crate) fn has_closed_port(&self, member: NodeId) -> bool {
+        self.table.find(member).is_some_and(|slot| self.silence_feed.closed.contains_key(&slot))
+    }
+
+    pub(crate) fn unmet_facts(&self, member: NodeId) -> Option<&Facts> {
+        self.unmet.get(member).filter(|_| self.table.find(member).is_none())
+    }
+
+    #[inline(never)]
+    fn review_silences(&mut self, env: &Env) {
+        let now = env.now.mono;
+        let index = std::mem::replace(&mut self.silence_feed.index, self.table.index());
+        for slot in self.table.changed_since(index) {
+            let is_lost = self.table.in_use(slot) && self.table.is_lost(slot);
+            let lost = is_lost.then(|| self.table.id(slot));
+            let feed = &self.silence_feed;
+            let known = feed.silences.member_in(slot).or_else(|| feed.closed.get(&slot).copied());
+
+            if known != lost {
+                let loss = lost.map(|member| (member, self.how_silenced(slot, env)));
+                let suspicion = suspicion_min(&env.config, self.table.size());
+                let SilenceFeed { silences, closed, .. } = &mut self.silence_feed;
+                silences.remove(slot);
+                closed.remove(&slot);
+                match loss {
+                    Some((member, Some(how))) => silences.add(slot, member, how, now, suspicion),
+                    Some((member, None)) => closed.extend([(slot, member)]),
+                    None => {}
+                }
+            }
+            if is_lost && self.table.is_forgotten(slot) {
+                self.silence_feed.silences.unlist(slot);
+            }
+        }
+        self.silence_feed.silences.count(self.table.size(), now);
+    }
+
+    fn has_refused(&self, slot: Slot, env: &Env) -> bool {
+        self.silence_feed.refusals.get(&self.table.addr(slot)).is_some_and(|&at| {
+            self.table.last_heard(slot) <= Some(at)
+                && env.now.mono.since(at) < self.refusal_lasts(env)
+        })
+    }
+
+    fn refusal_lasts(&self, env: &Env) -> Duration {
+        suspicion_min(&env.config, self.table.size()) * REFUSAL_LASTS
+    }
+
+    /// `None` if the process of this lost member is known to have ended.
+    fn how_silenced(&self, slot: Slot, env: &Env) -> Option<Silenced> {
+        let evidence = self.evidence(self.table.id(slot));
+        let mut accusers = evidence.iter().flat_map(|evidence| &evidence.accusers);
+        if self.has_refused(slot, env)
+            || accusers.any(|(_, cause)| *cause != Cause::Silence.as_str())
+        {
+            return None;
+        }
+
+        // Only a disk gives the incarnation 0, and only a peer an age beyond that of the record.
+        let age = self.gone_for(slot, env.now.mono);
+        let is_reported = self.table.incarnation(slot) == 0
+            || age > env.now.mono.since(self.table.since(slot))
+            || evidence.is_some_and(|evidence| evidence.outcome == "reported");
+        let last_heard = self.table.last_heard(slot);
+        Some(if is_reported {
+            Silenced::Reported { age }
+        } else {
+            Silenced::Witnessed { last_heard }
+        })
+    }
+}
