@@ -11,6 +11,7 @@ mod churn;
 mod collecting;
 mod compression;
 mod conflicts;
+mod connectivity;
 mod consistency;
 mod coordinates;
 mod crashes;
