@@ -336,7 +336,9 @@ pub fn member_digests() -> Samples {
 }
 
 fn roll_calls() -> Samples {
-    let edition = Roll::first([1, 2, 3]).edition();
+    let roll = Roll::first([1, 2, 3]);
+    let edition = roll.edition();
+    let origin = roll.origin();
     let requests = [
         Request::Count,
         Request::Prepare(sample_proposal().ballot),
@@ -344,7 +346,7 @@ fn roll_calls() -> Samples {
         Request::Chosen,
         Request::Counted(Duration::from_millis(40)),
     ];
-    requests.map(|request| body(|out| Call { round: 7, edition, request }.put(out))).into()
+    requests.map(|request| body(|out| Call { round: 7, edition, request, origin }.put(out))).into()
 }
 
 fn sample_proposal() -> Proposal {
@@ -355,7 +357,13 @@ fn sample_proposal() -> Proposal {
 pub fn rolls() -> Samples {
     let votes = Votes { promised: sample_proposal().ballot, accepted: Some(sample_proposal()) };
     let register = Register { roll: Roll::first([1, 2, 3]), votes: votes.clone() };
-    let answer = call::RollAnswer { round: 7, edition: register.roll.edition(), votes };
+    let answer = call::RollAnswer {
+        round: 7,
+        edition: register.roll.edition(),
+        votes,
+        origin: register.roll.origin(),
+        confirmed: Some(Duration::from_millis(70)),
+    };
     let mut stored = Vec::new();
     register.put(&mut stored);
     [roll_calls(), vec![body(|out| answer.put(out)), stored]].concat()

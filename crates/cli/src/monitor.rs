@@ -66,6 +66,12 @@ fn describe(record: Record) -> Option<String> {
             format!("cut      {count} members lost together, {alive} alive: {names}")
         }
         Record::Owning { owning } => format!("owning   {owning}"),
+        Record::TakeOver(told) if !told.may_hold => "holding  not allowed".to_owned(),
+        Record::TakeOver(told) => {
+            let names = Vec::from_iter(told.free.into_iter().map(|member| member.name));
+            let free = if names.is_empty() { "nobody".to_owned() } else { names.join(", ") };
+            format!("holding  allowed; may take over from {free}")
+        }
         Record::Conflict(lost) => {
             let (space, key) = (lost.keyspace, shown(&lost.key.into_bytes()));
             format!("conflict {space}/{key}: a concurrent write lost (`tidings kv conflicts`)")

@@ -488,6 +488,9 @@ pub struct Config {
     /// itself included. Otherwise a seed that has lost its disk starts a second, empty cluster when
     /// it cannot reach the others. One synced member is always enough to join.
     pub seed_majority: bool,
+    /// Declares that this node's data directory is never copied, and never restored from a backup.
+    /// The node then keeps its identity, and with it its vote, when it restarts at a new address.
+    pub unique_data_dir: bool,
     /// Attempts to contact each failed member in each period, made by the cluster as a whole. A
     /// healed partition is found at once, and a dead address is not flooded.
     pub recontacts: usize,
@@ -498,7 +501,7 @@ pub struct Config {
     /// agree.
     pub split_policy: SplitPolicy,
     /// [`SplitPolicy::StaticQuorum`]: members that a side needs to continue. Choose more than half
-    /// of the largest cluster that you will run. With twice as many members as this, no side
+    /// of the largest cluster that you will run. If two sides have that many, neither
     /// continues.
     pub split_quorum: usize,
     /// Half-life of the penalty for leaving and coming back. The updates of a member that comes
@@ -632,6 +635,7 @@ impl Config {
         aggregate_interval: Duration::from_millis(200),
         seed_every: 10,
         seed_majority: false,
+        unique_data_dir: false,
         recontacts: 3,
         flap_half_life: Duration::from_secs(1800),
         cut_quiet: Duration::from_secs(3),
@@ -862,7 +866,7 @@ takes_effect! {
     pull_interval: Live, hot_threshold: Live, hot_window: Live, hot_bias: Live, hot_shed: Live,
     datagram_bytes: Live, changes_bytes: Live, burst_packets: Live, queue_max: Live, spread_target: Live,
     bytes_per_second: Live, aggregate_interval: Live, seed_every: Live,
-    seed_majority: Live, recontacts: Live, cut_quiet: Live, flap_half_life: Live,
+    seed_majority: Live, unique_data_dir: Live, recontacts: Live, cut_quiet: Live, flap_half_life: Live,
     split_policy: Live, split_quorum: Live, zone_crossing: Live, zones: Live, peer_allowance: Live, peer_writes: Live, state_bytes_max: Live, keyspace_bytes_max: Live, member_retention: Live, gc_interval: Live, anti_entropy: Live,
     gossip: Live, syncs_max: Live, reconciliation: Live, scrub_cycle: Live, event_window: Live,
     tombstone_bytes_max: Live, events_per_origin: Live, clock_bound: Live, durable: Restart,

@@ -472,6 +472,32 @@ pub enum Event {
     Conflict(Arc<Conflict>),
     /// Something needs the attention of an operator.
     Alarm(Alarm),
+    /// What this node may hold or take over has changed.
+    TakeOver(Arc<TakeOver>),
+}
+
+/// What this node may hold and take over of the things that need a single owner.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
+pub struct TakeOver {
+    /// The answer for all failed members together.
+    pub owning: Ownership,
+    /// Whether this node may hold anything. Unlike [`Ownership::Yes`], it does not wait for lost
+    /// members.
+    pub may_hold: bool,
+    /// The members that have failed or left, and that certainly hold nothing now. Only
+    /// `keep-majority` names any, and only at a node that may hold.
+    pub free: Vec<FreeMember>,
+}
+
+/// A member whose things another one may take over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
+pub struct FreeMember {
+    /// Its identity.
+    pub id: NodeId,
+    /// Its name.
+    pub name: String,
 }
 
 /// Whether this side of a network split may own resources that need a single owner.

@@ -20,6 +20,17 @@ pub struct Limits {
     pub value_bytes: usize,
     /// The version of the protocol that the node announces, [`PROTOCOL`].
     pub protocol: u8,
+    pub planted: Option<PlantedFault>,
+}
+
+/// A wrong rule, with which a test shows that the simulator would find it.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlantedFault {
+    /// A node takes the things of failed members for free without their removal from the roll.
+    TakesOverByOwnList,
+    /// Each change of a member begins the waits for all lost members again.
+    OneWaitForAllLosses,
 }
 
 impl Limits {
@@ -30,6 +41,7 @@ impl Limits {
         writers: VECTOR_ORIGINS_MAX,
         value_bytes: VALUE_BYTES_MAX,
         protocol: PROTOCOL,
+        planted: None,
     };
 
     /// [`MERGED_BYTES_MAX`].

@@ -43,6 +43,7 @@ mod host;
 pub mod lying;
 pub mod network;
 pub mod observe;
+pub mod owners;
 mod queue;
 pub mod reconcile;
 pub mod region;

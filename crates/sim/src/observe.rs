@@ -189,7 +189,7 @@ impl Observed {
                     self.reach(&Topic::key(keyspace, key), host, at);
                 }
             }
-            Event::Cut(_) | Event::Ownership(_) => {}
+            Event::Cut(_) | Event::Ownership(_) | Event::TakeOver(_) => {}
             // The event of its key was counted already.
             Event::Flag { .. } => {}
             Event::Conflict(lost) => {

@@ -131,6 +131,7 @@ impl Trace {
                 cut.gone.iter().for_each(|member| self.hasher.write(&member.id.0));
             }
             Event::Ownership(owning) => self.number(23, *owning as u64),
+            Event::TakeOver(take_over) => self.number(23, take_over.free.len() as u64),
             Event::User(event) => {
                 self.number(17, event.seq);
                 self.hasher.write(&event.origin.0);
@@ -196,6 +197,11 @@ pub fn describe_event(event: &Event) -> String {
             write!(line, "cut {} leaves {}", names.join(" "), cut.alive)
         }
         Event::Ownership(owning) => write!(line, "owning {}", owning.as_str()),
+        Event::TakeOver(take_over) if !take_over.may_hold => write!(line, "holds nothing"),
+        Event::TakeOver(take_over) => {
+            let names = Vec::from_iter(take_over.free.iter().map(|member| member.name.as_str()));
+            write!(line, "may hold; free: [{}]", names.join(", "))
+        }
         Event::User(e) => {
             write!(line, "event {} #{} from {}: {}", e.name, e.seq, e.from, show(&e.payload))
         }

@@ -56,6 +56,7 @@ mod small_sides;
 mod soak;
 mod state;
 mod swarm;
+mod take_over;
 mod traces;
 mod tree;
 mod values;

@@ -364,6 +364,12 @@ const ROWS: &[Row] = &[
         measure: ready_without_the_other_seed,
     },
     Row {
+        setting: "unique_data_dir",
+        low: |c| c.unique_data_dir = true,
+        high: |_| {},
+        measure: new_identities_after_a_move,
+    },
+    Row {
         setting: "recontacts",
         low: |c| c.recontacts = 0,
         high: |_| {},
@@ -935,4 +941,16 @@ fn keys_after_all_crashed(config: &Config) -> f64 {
     }
     world.run_for(secs(2));
     world.up().filter(|&h| world.get(h, "k").is_some()).count() as f64
+}
+
+fn new_identities_after_a_move(config: &Config) -> f64 {
+    let config = Config { durable: true, ..config.clone() };
+    let mut world = joined(1, WorldConfig::default(), 3, &config);
+    let before = world.id(1);
+
+    (1..3).for_each(|host| world.crash(host));
+    world.swap_addresses(1, 2);
+    world.restart(1);
+    world.run_for(secs(20));
+    f64::from(world.id(1) != before)
 }

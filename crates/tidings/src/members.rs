@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 pub use tidings_proto::NodeId;
 pub use tidings_proto::detection::coordinates::RoundTrip;
-pub use tidings_proto::io::{Member, MemberChange, Ownership, Partition, Status};
+pub use tidings_proto::io::{
+    FreeMember, Member, MemberChange, Ownership, Partition, Status, TakeOver,
+};
 use tidings_proto::membership::facts::PROTOCOL;
 
 /// The members that a node knew at one moment, itself included, sorted by name. Members that have

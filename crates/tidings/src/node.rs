@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tidings_proto::base::policy::Policy;
 use tidings_proto::detection::coordinates::RoundTrip;
-use tidings_proto::io::{Command, CommandError, Conflict, Ownership, Reply, Stats};
+use tidings_proto::io::{Command, CommandError, Conflict, Ownership, Reply, Stats, TakeOver};
 use tidings_proto::{NodeId, View};
 use tokio::sync::{oneshot, watch};
 
@@ -194,6 +194,13 @@ impl Node {
     /// Whether this node may own such things, and take over those of lost members.
     pub async fn may_own(&self) -> Result<bool, Stopped> {
         Ok(self.owning().await? == Ownership::Yes)
+    }
+
+    /// Whether this node may hold such things, and under `keep-majority` the members whose things
+    /// are free. Each lost member has its own wait, so use this where [`Node::may_own`] would wait
+    /// for one loss after the other. [`Node::watch`] reports each change.
+    pub async fn take_over(&self) -> Result<TakeOver, Stopped> {
+        self.query(|view, _| view.take_over().clone()).await
     }
 
     /// Sends an event to all members, and returns its number. Each member receives it once, in the

@@ -377,10 +377,11 @@ fn every_module_begins_with_a_description() {
 }
 
 /// The parts of a node, lowest first, each with its state. All other files are the router.
-const COMPONENTS: [(&str, &str); 8] = [
+const COMPONENTS: [(&str, &str); 9] = [
     ("env", "Env"),
     ("gossip", "Gossip"),
     ("swim", "Swim"),
+    ("majority", "Majorities"),
     ("replica", "Replica"),
     ("signed", "Signed"),
     ("receipts", "Receipts"),

@@ -12,6 +12,7 @@ use tidings_proto::View;
 use tidings_proto::node::{Contact, Evidence, PastSuspicion, SuspicionLevel};
 use tidings_server::acl::Resource;
 use tidings_server::api::members as api;
+use tidings_server::api::take_over::TakeOver;
 use tidings_server::checks::is_maintenance;
 
 use crate::server::page::Page;
@@ -24,6 +25,15 @@ const STATUSES: [Status; 5] =
     [Status::Failed, Status::Suspect, Status::Leaving, Status::Alive, Status::Left];
 /// The services of a member that `why` lists.
 const SERVICES_MAX: usize = 100;
+
+pub(super) async fn take_over(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let told = app.node.take_over().await?;
+    json(&TakeOver::new(&told, |name| caller.sees(Resource::Node, name)), query.pretty())
+}
 
 pub(super) async fn members(
     State(app): State<Arc<App>>,

@@ -71,6 +71,7 @@ pub(super) fn routes() -> Routes {
         .get("/v1/tidings/overview", ByName, overview::overview)
         .get("/v1/tidings/history", Read(Agent), overview::history)
         .get("/v1/tidings/members", ByName, members::members)
+        .get("/v1/tidings/take-over", Read(Agent), members::take_over)
         .get("/v1/tidings/why/{node}", ByName, members::why)
         .get("/v1/tidings/rtt/{a}", ByName, rtt::from_here)
         .get("/v1/tidings/rtt/{a}/{b}", ByName, rtt::pair)

@@ -139,7 +139,7 @@ impl Lines {
             Event::Key { keyspace, key, .. } => caller.sees_key(keyspace, key),
             Event::Conflict(lost) => caller.sees_key(&lost.keyspace, &lost.key),
             Event::Flag { .. } => caller.sees_keyspace(flag::KEYSPACE),
-            Event::Cut(_) | Event::Ownership(_) => sees_agent(),
+            Event::Cut(_) | Event::Ownership(_) | Event::TakeOver(_) => sees_agent(),
             Event::Alarm(alarm) => sees_agent() && redaction::sees_text(caller, alarm.name()),
         };
         is_visible.then(|| match caller.sees_all(Resource::Node) {

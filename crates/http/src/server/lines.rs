@@ -12,6 +12,7 @@ use tidings_proto::wire::codec::Reader;
 use tidings_server::acl;
 use tidings_server::api::conflict::Conflict;
 use tidings_server::api::kv::Key;
+use tidings_server::api::take_over::TakeOver;
 use tidings_server::api::watch::{Line, Record};
 use tidings_server::api::writers::Writers;
 
@@ -43,6 +44,7 @@ pub(crate) fn kind(event: &Event) -> &'static str {
         Event::Member { .. } => "member",
         Event::Cut(_) => "cut",
         Event::Ownership(_) => "owning",
+        Event::TakeOver(_) => "take_over",
         Event::User(_) => "event",
         // Watchers do not see the keys that store flags, services, Raft logs, the ring and ACLs:
         // flags have their own events, and blocking queries follow services.
@@ -75,6 +77,7 @@ fn record(event: &Event, writers: &mut Writers) -> Record {
             alive: cut.alive,
         },
         Event::Ownership(owning) => Record::Owning { owning: owning.as_str().to_owned() },
+        Event::TakeOver(told) => Record::TakeOver(TakeOver::new(told, |name| writers.shows(name))),
         Event::User(event) => Record::Event {
             name: event.name.clone(),
             payload: BASE64_STANDARD.encode(&event.payload),

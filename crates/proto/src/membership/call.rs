@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::roll::{Ballot, Edition, Proposal, Votes};
+use super::roll::{Ballot, Edition, Proposal, RollOrigin, Votes};
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_u32, put_varint};
 use crate::wire::frame::{kind, put_frame};
 
@@ -13,6 +13,7 @@ pub struct Call {
     /// The caller's roll. A member with an earlier one catches up.
     pub edition: Edition,
     pub request: Request,
+    pub origin: Option<RollOrigin>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +25,7 @@ pub enum Request {
     Accept(Proposal),
     /// Tells the members that the caller's edition was chosen.
     Chosen,
-    /// Tells them that a majority has answered a count which began this long ago.
+    /// Tells members of release 0.5 that a majority has answered a count which began this long ago.
     Counted(Duration),
 }
 
@@ -34,6 +35,9 @@ pub struct RollAnswer {
     pub round: u32,
     pub edition: Edition,
     pub votes: Votes,
+    pub origin: Option<RollOrigin>,
+    /// No later edition had been chosen this long ago.
+    pub confirmed: Option<Duration>,
 }
 
 impl Request {
@@ -73,6 +77,7 @@ impl Call {
                     put_varint(out, age.as_millis() as u64);
                 }
             }
+            RollOrigin::put(self.origin, out);
         });
     }
 
@@ -88,7 +93,7 @@ impl Call {
             COUNTED => Request::Counted(read_age(&mut reader)?),
             _ => return Err(DecodeError::Invalid("request")),
         };
-        Ok(Call { round, edition, request })
+        Ok(Call { round, edition, request, origin: RollOrigin::read(&mut reader)? })
     }
 }
 
@@ -98,6 +103,11 @@ impl RollAnswer {
             put_u32(out, self.round);
             self.edition.put(out);
             self.votes.put(out);
+            RollOrigin::put(self.origin, out);
+            if let Some(age) = self.confirmed {
+                // Rounding down would make a confirmation younger each time that it is passed on.
+                put_varint(out, age.as_nanos().div_ceil(1_000_000) as u64);
+            }
         });
     }
 
@@ -105,7 +115,10 @@ impl RollAnswer {
         let mut reader = Reader::new(body);
         let round = reader.u32("round")?;
         let edition = Edition::read(&mut reader)?;
-        Ok(RollAnswer { round, edition, votes: Votes::read(&mut reader)? })
+        let votes = Votes::read(&mut reader)?;
+        let origin = RollOrigin::read(&mut reader)?;
+        let confirmed = (!reader.is_empty()).then(|| read_age(&mut reader)).transpose()?;
+        Ok(RollAnswer { round, edition, votes, origin, confirmed })
     }
 }
 
@@ -125,7 +138,7 @@ const COUNTED: u8 = 4;
 mod tests {
     use super::*;
     use crate::limits::ROLL_CHANGE_MAX;
-    use crate::membership::roll::Change;
+    use crate::membership::roll::{Change, Roll};
     use crate::wire::frame::Frames;
     use proptest::prelude::*;
 
@@ -139,6 +152,7 @@ mod tests {
         let change = Change { removed: vec![1], added: vec![2; ROLL_CHANGE_MAX - 1] };
         let proposal = Proposal { ballot, change };
         let edition = Edition { number: 1 << 50, sum: 9 };
+        let origin = Roll::first([1]).origin();
 
         let requests = [
             Request::Count,
@@ -148,14 +162,15 @@ mod tests {
             Request::Counted(Duration::from_millis(70)),
         ];
         for request in requests {
-            let call = Call { round: 7, edition, request };
+            let call = Call { round: 7, edition, request, origin };
             let mut frame = Vec::new();
             call.put(&mut frame);
             assert_eq!(Call::decode(body(&frame)), Ok(call));
         }
 
         let votes = Votes { promised: ballot, accepted: Some(proposal) };
-        let answer = RollAnswer { round: 7, edition, votes };
+        let confirmed = Some(Duration::from_millis(70));
+        let answer = RollAnswer { round: 7, edition, votes, origin, confirmed };
         let mut frame = Vec::new();
         answer.put(&mut frame);
         assert_eq!(RollAnswer::decode(body(&frame)), Ok(answer));

@@ -62,6 +62,8 @@ pub const CHANGES_IN_TREE_SINCE: u8 = 4;
 pub const PIECES_SINCE: u8 = 5;
 /// The first version that reads signed changes, compares by spans, and forgets signed services.
 pub const SIGNED_CHANGES_SINCE: u8 = 5;
+/// The first version whose members hold things only while their roll is confirmed.
+pub const CONFIRMATIONS_SINCE: u8 = 5;
 /// The bits of [`Facts::place`] that stand for the zone.
 pub const ZONE_OF_PLACE: u64 = !0 << 40;
 

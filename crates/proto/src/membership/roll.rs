@@ -4,6 +4,7 @@
 //! its own table. The roll changes only when most of the members on it agree. They choose each next
 //! edition with single-decree Paxos (Lamport 2001), and [`Register`] is the acceptor.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use crate::limits::{MEMBERS_MAX, ROLL_CHANGE_MAX};
@@ -15,14 +16,20 @@ pub struct Roll {
     edition: Edition,
     /// Short ids in ascending order.
     members: Arc<[u64]>,
+    /// Unknown if a release before 0.6 has begun this roll.
+    origin: Option<RollOrigin>,
 }
 
-/// Names a roll, and says which of two is the later one.
+/// Names the first edition from which a roll descends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RollOrigin(NonZeroU64);
+
+/// Names a roll, and says which of two with the same origin is the later one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Edition {
     pub number: u64,
-    /// The sum of the members. Two editions have the same number only if their clusters began
-    /// separately, and then this decides.
+    /// The sum of the members. It decides between editions with the same number, which only
+    /// `force-leave` on both sides of a cut, or an unknown origin, can bring about.
     pub sum: u64,
 }
 
@@ -64,12 +71,22 @@ pub struct Register {
 impl Roll {
     /// The first roll of a cluster.
     pub fn first(members: impl IntoIterator<Item = u64>) -> Roll {
-        Roll::of(1, Vec::from_iter(members))
+        let roll = Roll::of(1, Vec::from_iter(members));
+        Roll { origin: NonZeroU64::new(roll.edition.sum).map(RollOrigin), ..roll }
+    }
+
+    pub fn with_origin(self, origin: Option<RollOrigin>) -> Roll {
+        Roll { origin, ..self }
+    }
+
+    pub fn origin(&self) -> Option<RollOrigin> {
+        self.origin
     }
 
     pub fn changed(&self, change: &Change) -> Roll {
         let kept = self.members.iter().filter(|member| !change.removed.contains(member));
         Roll::of(self.edition.number + 1, kept.chain(&change.added).copied().collect())
+            .with_origin(self.origin)
     }
 
     pub fn edition(&self) -> Edition {
@@ -89,11 +106,20 @@ impl Roll {
     }
 
     pub fn put(&self, out: &mut Vec<u8>) {
+        self.put_edition(out);
+        RollOrigin::put(self.origin, out);
+    }
+
+    pub fn read(reader: &mut Reader<'_>) -> Decoded<Roll> {
+        Ok(Roll::read_edition(reader)?.with_origin(RollOrigin::read(reader)?))
+    }
+
+    fn put_edition(&self, out: &mut Vec<u8>) {
         put_varint(out, self.edition.number);
         put_members(out, &self.members);
     }
 
-    pub fn read(reader: &mut Reader<'_>) -> Decoded<Roll> {
+    fn read_edition(reader: &mut Reader<'_>) -> Decoded<Roll> {
         let number = reader.seq("edition")?;
         let members = read_members(reader, MEMBERS_MAX)?;
         if (number == 0) != members.is_empty() {
@@ -106,7 +132,21 @@ impl Roll {
         members.sort_unstable();
         members.dedup();
         let sum = members.iter().fold(0, |sum: u64, &member| sum.wrapping_add(member));
-        Roll { edition: Edition { number, sum }, members: members.into() }
+        Roll { edition: Edition { number, sum }, members: members.into(), origin: None }
+    }
+}
+
+impl RollOrigin {
+    pub fn put(origin: Option<RollOrigin>, out: &mut Vec<u8>) {
+        put_u64(out, origin.map_or(0, |origin| origin.0.get()));
+    }
+
+    /// What an earlier release has written ends before this field.
+    pub fn read(reader: &mut Reader<'_>) -> Decoded<Option<RollOrigin>> {
+        if reader.is_empty() {
+            return Ok(None);
+        }
+        Ok(NonZeroU64::new(reader.u64("origin of the roll")?).map(RollOrigin))
     }
 }
 
@@ -190,12 +230,15 @@ impl Register {
     }
 
     pub fn put(&self, out: &mut Vec<u8>) {
-        self.roll.put(out);
+        self.roll.put_edition(out);
         self.votes.put(out);
+        RollOrigin::put(self.roll.origin, out);
     }
 
     pub fn read(reader: &mut Reader<'_>) -> Decoded<Register> {
-        Ok(Register { roll: Roll::read(reader)?, votes: Votes::read(reader)? })
+        let roll = Roll::read_edition(reader)?;
+        let votes = Votes::read(reader)?;
+        Ok(Register { roll: roll.with_origin(RollOrigin::read(reader)?), votes })
     }
 }
 
@@ -257,7 +300,11 @@ mod tests {
 
             let mut bytes = Vec::new();
             register.put(&mut bytes);
-            prop_assert_eq!(Register::read(&mut Reader::new(&bytes)), Ok(register));
+            prop_assert_eq!(Register::read(&mut Reader::new(&bytes)), Ok(register.clone()));
+
+            let without_origin = Register::read(&mut Reader::new(&bytes[..bytes.len() - 8]));
+            let roll = register.roll.with_origin(None);
+            prop_assert_eq!(without_origin, Ok(Register { roll, votes: register.votes }));
         }
 
         #[test]

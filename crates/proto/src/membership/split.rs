@@ -38,14 +38,12 @@ pub fn may_continue(policy: SplitPolicy, quorum: usize, here: &[Voter], lost: &[
             let half = here.len() * 2 == all && !here.is_empty();
             here.len() * 2 > all || half && lowest(here) < lowest(lost)
         }
-        SplitPolicy::StaticQuorum => here.len() >= quorum && all < 2 * quorum,
+        SplitPolicy::StaticQuorum => here.len() >= quorum && lost.len() < quorum,
         SplitPolicy::KeepOldest => {
             let alone = |side: &[Voter], rest: usize| side.len() == 1 && rest > 1;
             if oldest_is(here, lost) { !alone(here, lost.len()) } else { alone(lost, here.len()) }
         }
-        SplitPolicy::Lease => {
-            let holders = |side: &[Voter]| side.iter().filter(|voter| voter.holds_lease).count();
-            holders(here) == 1 && holders(lost) == 0
-        }
+        // A lost member cannot take its tag back, so only the tags of the live ones are true.
+        SplitPolicy::Lease => here.iter().filter(|voter| voter.holds_lease).count() == 1,
     }
 }

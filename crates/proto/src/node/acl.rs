@@ -56,6 +56,10 @@ impl View<'_> {
 
     /// Why an administrator cannot sign the records of access control now.
     pub fn acl_obstacle(&self) -> Option<String> {
-        self.node.signed.as_ref().filter(|_| self.is_signed(ACL))?.acl_obstacle(&self.node.swim)
+        self.node
+            .signed
+            .as_ref()
+            .filter(|_| self.is_signed(ACL))?
+            .acl_obstacle(&self.node.swim, &self.node.majority)
     }
 }

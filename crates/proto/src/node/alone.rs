@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::env::Env;
 use super::gossip::{Gossip, GossipCx};
+use super::majority::Majorities;
 use super::replica::{Replica, ReplicaCx};
 use super::swim::{Swim, SwimCx};
 use super::{Identity, own_record};
@@ -24,6 +25,7 @@ pub(crate) struct Alone {
     pub env: Env,
     pub gossip: Gossip,
     pub swim: Swim,
+    pub majority: Majorities,
     pub replica: Replica,
 }
 
@@ -54,11 +56,13 @@ impl Alone {
         let (own, precedence) = own_record(&key, &config, me, None, now).expect("a short name");
         let own = (FactStore::default(), own, precedence);
         let store = Store::with_limits(key, config.durable, config.limits);
+        let env = Env::new(config.clone(), key, me, &seed, &Recovered::default(), now);
         Alone {
             gossip: Gossip::new(&config, &seed, now.mono),
             swim: Swim::new(&config, me.id, &seed, own, now.mono),
             replica: Replica::new(&config, me.id, &seed, store, &Recovered::default(), now),
-            env: Env::new(config, key, me, &seed, &Recovered::default(), now),
+            majority: Majorities::new(&env),
+            env,
         }
     }
 
@@ -97,6 +101,7 @@ impl Alone {
             env: &mut self.env,
             gossip: &mut self.gossip,
             swim: &mut self.swim,
+            counted: &self.majority,
             state: &self.replica,
         }
     }
@@ -106,6 +111,7 @@ impl Alone {
             env: &mut self.env,
             gossip: &mut self.gossip,
             swim: &mut self.swim,
+            majority: &self.majority,
             replica: &mut self.replica,
         }
     }

@@ -4,6 +4,7 @@ use super::aggregates::AggregatesCx;
 use super::env::Phase;
 use super::gossip::GossipCx;
 use super::lifecycle::LifecycleCx;
+use super::majority::MajorityCx;
 use super::receipts::ReceiptsCx;
 use super::replica::ReplicaCx;
 use super::signed::SignedCx;
@@ -17,18 +18,23 @@ impl Node {
     }
 
     pub(super) fn swim(&mut self) -> SwimCx<'_> {
-        let Node { env, gossip, swim, replica, .. } = self;
-        SwimCx { env, gossip, swim, state: replica }
+        let Node { env, gossip, swim, majority, replica, .. } = self;
+        SwimCx { env, gossip, swim, counted: majority, state: replica }
+    }
+
+    pub(super) fn majority(&mut self) -> MajorityCx<'_> {
+        let Node { env, gossip, swim, majority, replica, .. } = self;
+        MajorityCx { env, gossip, swim, majority, state: replica }
     }
 
     pub(super) fn replica(&mut self) -> ReplicaCx<'_> {
-        let Node { env, gossip, swim, replica, .. } = self;
-        ReplicaCx { env, gossip, swim, replica }
+        let Node { env, gossip, swim, majority, replica, .. } = self;
+        ReplicaCx { env, gossip, swim, majority, replica }
     }
 
     pub(super) fn signed(&mut self) -> Option<SignedCx<'_>> {
-        let Node { env, gossip, swim, replica, signed, .. } = self;
-        Some(SignedCx { signed: signed.as_mut()?, env, gossip, swim, replica })
+        let Node { env, gossip, swim, majority, replica, signed, .. } = self;
+        Some(SignedCx { signed: signed.as_mut()?, env, gossip, swim, majority, replica })
     }
 
     pub(super) fn with_signed(&mut self, run: impl FnOnce(&mut SignedCx<'_>)) {
@@ -48,8 +54,8 @@ impl Node {
     }
 
     pub(super) fn lifecycle(&mut self) -> LifecycleCx<'_> {
-        let Node { env, gossip, swim, replica, receipts, lifecycle, .. } = self;
-        LifecycleCx { env, gossip, swim, replica, receipts, lifecycle }
+        let Node { env, gossip, swim, majority, replica, receipts, lifecycle, .. } = self;
+        LifecycleCx { env, gossip, swim, majority, replica, receipts, lifecycle }
     }
 
     /// Whether a timer is due or a component may have to react to a change of the state. Updates
@@ -72,6 +78,7 @@ impl Node {
             Phase::Left => Time::NEVER,
             Phase::Running | Phase::Leaving => {
                 (self.swim.next_deadline())
+                    .min(self.majority.next_deadline())
                     .min(self.lifecycle.next_deadline())
                     .min(self.replica.next_deadline())
                     .min(self.receipts.next_deadline())
@@ -90,7 +97,10 @@ impl Node {
         let now = self.env.now.mono;
         match self.env.phase {
             Phase::Starting => return self.replica().retry_disk(),
-            Phase::Left => return self.replica().cancel_readers(),
+            Phase::Left => {
+                self.majority().run_ownership();
+                return self.replica().cancel_readers();
+            }
             Phase::Running | Phase::Leaving => {}
         }
         if self.swim.next_deadline() <= now {
@@ -114,6 +124,12 @@ impl Node {
         if self.signed.is_some() {
             self.deliver_notices();
             self.with_signed(|signed| signed.run_timers());
+            self.deliver_notices();
+        }
+        // It follows all that can fail a member, so that no caller sees the failure beside a `yes`.
+        self.deliver_notices();
+        if self.majority.next_deadline() <= now || self.env.phase == Phase::Left {
+            self.majority().run_timers();
             self.deliver_notices();
         }
         self.gossip().run_tree();
@@ -145,13 +161,19 @@ impl Node {
             if self.signed.is_some() {
                 self.notify_signed(&notice);
             }
+            self.majority().on_notice(&notice);
             match notice {
                 MemberNotice::Added(slot) => self.receipts.on_member_added(slot),
                 MemberNotice::MayWrite(id) => self.replica().restore_writer(id),
                 MemberNotice::Failed(facts) => self.replica().on_member_failed(&facts),
                 MemberNotice::Down(id) => self.aggregates.on_member_down(id),
                 MemberNotice::Removed(id) => self.replica.on_member_removed(id),
-                MemberNotice::Warns => {}
+                MemberNotice::Warns
+                | MemberNotice::Stands(..)
+                | MemberNotice::Replaced(_)
+                | MemberNotice::Released(_)
+                | MemberNotice::Announced(_)
+                | MemberNotice::OwnStanding => {}
                 MemberNotice::NameLost(holder) => self.lifecycle().leave_after_conflict(holder),
             }
         }

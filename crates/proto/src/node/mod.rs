@@ -7,6 +7,7 @@
 //! | `receipts`, `aggregates` | proofs of which members applied a write; values over all members |
 //! | `signed` | signed documents and revocations, if signatures are on |
 //! | `replica` | replicated keys and user events: writes, the disk, sync, garbage collection |
+//! | `majority` | the roll of the members that count, and what this node may own |
 //! | `swim` | the member table, probes, suspicions, failure verdicts |
 //! | `gossip` | the sending of updates, the choice of peers, rate limits |
 //! | `env` | what all share: settings, identity, counters, the disk journal, pending requests |
@@ -35,6 +36,7 @@ mod env;
 mod gossip;
 mod lifecycle;
 mod long_responses;
+mod majority;
 mod packets;
 mod probes;
 mod receipts;
@@ -73,6 +75,7 @@ use env::{Env, Phase};
 use gossip::Gossip;
 use lifecycle::Lifecycle;
 use long_responses::Transfers;
+use majority::Majorities;
 use receipts::Receipts;
 use replica::Replica;
 use signed::Signed;
@@ -80,9 +83,9 @@ use swim::Swim;
 
 pub use env::{Identity, Usage};
 pub use gossip::pace::PaceStatus;
+pub use majority::attendance::Majority;
 pub use swim::past::{Measurement, PastSuspicion};
 pub use swim::report::{Evidence, SuspicionLevel};
-pub use swim::roll::attendance::Majority;
 pub use view::{Contact, EntryView, FlagView, View};
 
 /// State recovered at the start: the pairs of all [`Persist`](crate::io::Output::Persist)
@@ -99,6 +102,7 @@ pub struct Node {
     env: Env,
     gossip: Gossip,
     swim: Swim,
+    majority: Majorities,
     replica: Replica,
     signed: Option<Box<Signed>>,
     aggregates: Aggregates,
@@ -172,6 +176,7 @@ impl Node {
         let mut node = Node {
             gossip: Gossip::new(config, &seed, now.mono),
             swim: Swim::new(config, identity.id, &seed, (facts, own, precedence), now.mono),
+            majority: Majorities::new(&env),
             replica: Replica::new(config, env.writer, &seed, store, &disk, now),
             signed: trust.as_ref().map(|_| Box::new(Signed::new(now.mono))),
             aggregates: Aggregates::new(&seed),
@@ -186,6 +191,7 @@ impl Node {
         node.replica().read_modes();
         node.lifecycle().rejoin(&disk.members);
         node.swim.restore(&disk, recovered.members.as_deref(), now.mono);
+        node.majority.restore(&disk.roll, recovered.members.as_deref(), &node.env);
         if let Some((mut signed, trust)) = node.signed().zip(trust) {
             trust.revocations.into_iter().for_each(|revocation| signed.revoke(revocation));
             trust.delegations.into_iter().for_each(|delegation| signed.delegate(delegation));
@@ -209,7 +215,7 @@ impl Node {
             Input::Persisted { upto } => {
                 self.replica().persisted(upto);
                 self.lifecycle().on_persisted();
-                self.swim().on_persisted();
+                self.majority().on_persisted();
                 self.receipts.on_persisted(now.mono);
                 self.with_signed(|signed| signed.on_disk_event());
             }
@@ -275,8 +281,9 @@ impl Node {
 
         self.env.now = now;
         std::mem::swap(&mut self.env.out, out);
-        let names = self.swim().stop_counting_absent();
+        let names = self.swim().names_of_absent();
         self.deliver_notices();
+        self.majority().release_absent();
         self.deadline = self.compute_deadline();
         std::mem::swap(&mut self.env.out, out);
         Ok(names)
@@ -325,7 +332,7 @@ impl Node {
             return;
         }
         self.env.stats.pauses += 1;
-        self.swim().on_pause(late);
+        self.swim().on_pause();
         self.lifecycle.on_pause(late);
         if late > self.env.config.probe_period {
             self.env.out.event(Event::Alarm(Alarm::Paused { lasted: late }));

@@ -299,9 +299,9 @@ impl Node {
             kind::INDIRECT_ACK => self.swim().on_indirect_ack(decode_answer(body)?, sender),
             kind::NACK => self.swim().on_nack(decode_answer(body)?),
             kind::NOT_ME => self.swim().on_not_me(decode_answer(body)?, sender, from),
-            kind::ROLL_CALL => self.swim().on_roll_call(&Call::decode(body)?, sender, from),
+            kind::ROLL_CALL => self.majority().on_roll_call(&Call::decode(body)?, sender, from),
             kind::ROLL_ANSWER => {
-                self.swim().on_roll_answer(&call::RollAnswer::decode(body)?, sender);
+                self.majority().on_roll_answer(&call::RollAnswer::decode(body)?, sender);
             }
             kind::BRANCH => {} // `on_branch` has read it
             kind::ASK => {

@@ -118,7 +118,7 @@ impl Node {
                 self.on_stream_frame(body, Source::stream(peer), asked.addr)
             }
             RequestKind::Join { attempt, cursor } => {
-                let result = self.swim().on_roll_response(body, peer).and_then(|()| {
+                let result = self.majority().on_roll_response(body, peer).and_then(|()| {
                     self.lifecycle().on_join_response(attempt, cursor, peer, asked.addr, body)
                 });
                 if result.is_err() {
@@ -136,7 +136,9 @@ impl Node {
             RequestKind::Members { cursor, fingerprints, sent } => {
                 self.swim().on_sync_page(peer, asked.addr, cursor, fingerprints, sent, body)
             }
-            RequestKind::RollCall | RequestKind::Roll => self.swim().on_roll_response(body, peer),
+            RequestKind::RollCall | RequestKind::Roll => {
+                self.majority().on_roll_response(body, peer)
+            }
             RequestKind::Conflicts => {
                 self.replica().on_writer_told();
                 Ok(())

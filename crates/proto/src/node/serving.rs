@@ -10,7 +10,7 @@ use super::gossip::admission::RateLimitKey;
 use super::packets::Dropped;
 use super::replica::resync::{asks_for_state, is_about_state};
 use super::signed::is_for_signed;
-use super::swim::joiners::Refusal;
+use super::swim::joiners::{JoinerDisk, Refusal};
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::detection::message::Ping;
@@ -154,6 +154,7 @@ impl Node {
     ) -> Result<(), DecodeError> {
         let (mut joining, mut records) = (false, Vec::new());
         let mut meant_for = None;
+        let mut data_dir = JoinerDisk::MayBeCopied;
         let mut gone_for = None;
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
@@ -164,9 +165,9 @@ impl Node {
                 }
                 kind::SIGNED_SUM => self.on_signed_sum(body, sender)?,
                 kind::ROLL_CALL => {
-                    self.swim().serve_roll_call(&Call::decode(body)?, sender, response);
+                    self.majority().serve_roll_call(&Call::decode(body)?, sender, response);
                 }
-                kind::ROLL_REQUEST => self.swim().put_roll(response),
+                kind::ROLL_REQUEST => self.majority().put_roll(response),
                 kind::ACCUSATION | kind::VERDICT => {
                     self.on_update_frame(kind, body, Source::stream(sender), from)?;
                 }
@@ -174,12 +175,17 @@ impl Node {
                 kind::JOIN => {
                     (joining, meant_for) = (true, Some(Reader::new(body).id("meant for")?));
                 }
+                kind::UNIQUE_DATA_DIR => data_dir = JoinerDisk::Unique,
                 kind::MEMBER if joining => {
                     joining = false;
                     let record = Record::decode(body)?;
-                    let refusal = self.swim().serve_join(&record, sender, meant_for, response)?;
+                    let before = response.len();
+                    let refusal =
+                        self.swim().serve_join(&record, sender, meant_for, data_dir, response)?;
                     if refusal == Some(Refusal::NameTaken) {
                         self.replica().take_over_writes(&record);
+                    } else if refusal.is_none() && response.len() > before {
+                        self.majority().put_roll(response);
                     }
                 }
                 kind::GONE_FOR => gone_for = Some(read_age(&mut Reader::new(body))?),

@@ -40,6 +40,7 @@ impl Node {
         self.env.config = newer.clone();
         let older = std::mem::replace(&mut self.env.requested, Box::new(newer));
         self.swim().on_new_settings(&older);
+        self.majority().on_new_settings(&older);
         self.replica().on_new_settings(&older);
         self.aggregates.on_new_settings(&older, &mut self.env);
         let interval = housekeeping_interval(&self.env.config);

@@ -9,11 +9,12 @@ use super::env::requests::FETCHES_MAX;
 use super::env::{Phase, Usage};
 use super::gossip::pace::PaceStatus;
 use super::gossip::relay::uses_tree;
+use super::majority::attendance::Majority;
 use super::signed::is_signed_write;
+use super::swim::Counted as _;
 use super::swim::Replicated;
 use super::swim::past::{Measurement, PastSuspicion};
 use super::swim::report::{Evidence, SuspicionLevel};
-use super::swim::roll::attendance::Majority;
 use crate::aggregation::tally::Outcome;
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
@@ -29,7 +30,7 @@ use crate::detection::coordinates::{Coordinate, RoundTrip};
 use crate::dissemination::queue::TOPICS;
 use crate::flow::forecast::RoundForecast;
 use crate::flow::pace::Counted;
-use crate::io::{CommandError, Conflict, Member, Ownership, Status, UserEvent};
+use crate::io::{CommandError, Conflict, Member, Ownership, Status, TakeOver, UserEvent};
 use crate::membership::facts::Facts;
 use crate::membership::record::Standing;
 use crate::membership::table::{ME, Slot};
@@ -158,7 +159,7 @@ impl<'a> View<'a> {
 
     /// Whether this node is with most of the members that count. O(n log n).
     pub fn majority(&self) -> Majority {
-        self.node.swim.majority()
+        self.node.majority.count(&self.node.swim)
     }
 
     /// The numbers of members that are alive (including suspects and this node), failed, and left.
@@ -203,7 +204,11 @@ impl<'a> View<'a> {
 
     /// Whether a member that is not live still counts for a [`Majority`].
     pub fn still_counts(&self, id: NodeId) -> bool {
-        self.node.swim.table().find(id).is_some_and(|slot| self.node.swim.still_counts(slot))
+        self.node
+            .swim
+            .table()
+            .find(id)
+            .is_some_and(|slot| self.node.majority.still_counts(&self.node.swim, slot))
     }
 
     /// The members that have just returned after crashing again and again. Lookups should use them
@@ -536,7 +541,18 @@ impl<'a> View<'a> {
 
     /// Whether this side of a network partition may own resources that need a single owner.
     pub fn owning(&self) -> Ownership {
-        self.node.swim.owning()
+        self.node.majority.owning()
+    }
+
+    /// Whether this node may hold such resources, and the members whose resources are free.
+    pub fn take_over(&self) -> &'a TakeOver {
+        self.node.majority.take_over()
+    }
+
+    /// Whether this node is back with a majority, and only waits for others to let go.
+    #[doc(hidden)]
+    pub fn is_returning(&self) -> bool {
+        self.node.majority.is_returning()
     }
 
     /// The settings as the user gave them. The values in use can differ where gossip adapts to a
@@ -657,6 +673,7 @@ impl<'a> View<'a> {
             Usage::of("fetches", env.fetches().count(), FETCHES_MAX),
         ];
         let mut usage = swim.usage();
+        usage.push(self.node.majority.usage());
         usage.extend(gossip.usage(&env.config).into_iter().chain(requests));
         usage.extend(replica.usage(&env.config));
         usage.extend(receipts.usage().into_iter().chain([lifecycle.usage(), aggregates.usage()]));

@@ -101,6 +101,8 @@ pub mod kind {
     pub const SIGNED_CHANGE: u8 = 74;
     pub const SIGNED_SPANS: u8 = 75;
     pub const SIGNED_SPLIT: u8 = 76;
+    /// Follows `JOIN` if the joiner's data directory is never copied or restored.
+    pub const UNIQUE_DATA_DIR: u8 = 77;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

@@ -34,6 +34,7 @@ pub mod status;
 #[cfg(feature = "store")]
 pub mod store;
 pub mod tag_pattern;
+pub mod take_over;
 pub mod verdict;
 pub mod watch;
 pub mod writers;

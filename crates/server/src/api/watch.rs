@@ -5,11 +5,12 @@ use serde::{Deserialize, Serialize};
 use super::conflict::Conflict;
 use super::kv::Key;
 use super::members::Member;
+use super::take_over::TakeOver;
 use super::writers::Author;
 
 /// The types of events that a watcher can select.
-pub const TYPES: [&str; 8] =
-    ["member", "cut", "owning", "event", "key", "flag", "conflict", "alarm"];
+pub const TYPES: [&str; 9] =
+    ["member", "cut", "owning", "take_over", "event", "key", "flag", "conflict", "alarm"];
 
 /// One line of the stream, with the type first.
 #[derive(Serialize, Deserialize)]
@@ -39,6 +40,7 @@ pub enum Record {
     Owning {
         owning: String,
     },
+    TakeOver(TakeOver),
     Event {
         name: String,
         /// Base64.

@@ -157,6 +157,9 @@ fn own_settings() -> Vec<Setting> {
         setting("data_dir", Some("--data-dir"), "the path of a directory", read_data_dir, |s| {
             s.data_dir.as_ref().map_or_else(String::new, |d| d.display().to_string())
         }),
+        setting("unique_data_dir", None, BOOLEAN_EXPECTED, read_unique_data_dir, |s| {
+            s.gossip.unique_data_dir.to_string()
+        }),
         setting("voter", Some("--voter"), BOOLEAN_EXPECTED, read_voter, |s| s.voter.to_string()),
         setting("strong", Some("--strong"), PREFIX_EXPECTED, read_strong, |s| s.strong.join(",")),
         setting("store", Some("--store"), BOOLEAN_EXPECTED, read_store, |s| s.store.to_string()),
@@ -336,6 +339,11 @@ fn show_advertise(settings: &Settings) -> String {
 
 fn read_seed_majority(settings: &mut Settings, text: &str) -> Option<()> {
     settings.gossip.seed_majority = text.parse().ok()?;
+    Some(())
+}
+
+fn read_unique_data_dir(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.gossip.unique_data_dir = text.parse().ok()?;
     Some(())
 }
 

@@ -56,7 +56,11 @@ impl Identities {
             Event::User(event) => ("event", event.origin),
             Event::Key { dot: Dot { origin, .. }, .. } => ("write", *origin),
             Event::Conflict(lost) => ("conflict", lost.discarded.0.origin),
-            Event::Cut(_) | Event::Ownership(_) | Event::Flag { .. } | Event::Alarm(_) => {
+            Event::Cut(_)
+            | Event::Ownership(_)
+            | Event::TakeOver(_)
+            | Event::Flag { .. }
+            | Event::Alarm(_) => {
                 return None;
             }
         };

@@ -64,7 +64,7 @@ impl Sequence {
                     format!("rule 7: event #{} of {} came twice or late", event.seq, event.from)
                 })
             }
-            Event::Cut(_) | Event::Ownership(_) => None,
+            Event::Cut(_) | Event::Ownership(_) | Event::TakeOver(_) => None,
             Event::Conflict(_) | Event::Flag { .. } | Event::Alarm(_) => None,
         }
     }

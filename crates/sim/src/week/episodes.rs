@@ -24,6 +24,8 @@ enum Upheaval {
     Cut,
     /// A cut that changes its place before it heals, while members restart.
     MovingCut,
+    /// Single links are cut, in one direction or both, and the choice changes.
+    CutLinks,
     CrashLoop,
     NoDatagrams,
     SmallMtu,
@@ -33,12 +35,13 @@ enum Upheaval {
     Restart,
 }
 
-const SMALL_TROUBLES: [Upheaval; 10] = [
+const SMALL_TROUBLES: [Upheaval; 11] = [
     Upheaval::Jobs,
     Upheaval::Cut,
     Upheaval::Cut,
     Upheaval::Cut,
     Upheaval::MovingCut,
+    Upheaval::CutLinks,
     Upheaval::CrashLoop,
     Upheaval::NoDatagrams,
     Upheaval::SmallMtu,
@@ -93,6 +96,7 @@ impl Week {
             Upheaval::Replacement => self.replace_all(),
             Upheaval::Cut => self.cut(),
             Upheaval::MovingCut => self.move_a_cut(),
+            Upheaval::CutLinks => self.cut_links(),
             Upheaval::CrashLoop => self.crash_again_and_again(),
             Upheaval::NoDatagrams => self.block_datagrams(),
             Upheaval::SmallMtu => self.drop_long_packets(),
@@ -187,6 +191,36 @@ impl Week {
             }
 
             let span = Duration::from_millis(500 + self.rng.below(30_000));
+            self.watch(span);
+        }
+    }
+
+    /// The links of a few members are enough for any shape in a small cluster, and keep a large one
+    /// cheap to simulate.
+    fn cut_links(&mut self) {
+        let running = self.fleet.running();
+        self.fleet.connected_since = Time::NEVER;
+        for _ in 0..1 + self.rng.index(3) {
+            self.fleet.heal();
+
+            let troubled = 1 + self.rng.index(6);
+            for host in self.some_of(MAIN, troubled) {
+                let most_kept = if self.rng.chance(0.5) { 2 } else { running.len() };
+                let kept = 1 + self.rng.index(most_kept);
+                let kept = self.some_of(MAIN, kept);
+                let net = &mut self.fleet.world.net;
+                for &other in
+                    running.iter().filter(|other| **other != host && !kept.contains(other))
+                {
+                    match self.rng.index(6) {
+                        0 => net.cut_one_way(host, other),
+                        1 => net.cut_one_way(other, host),
+                        _ => net.cut(host, other),
+                    }
+                }
+            }
+
+            let span = secs(2 + self.rng.below(60));
             self.watch(span);
         }
     }

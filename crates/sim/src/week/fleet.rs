@@ -1,6 +1,5 @@
 //! The hosts of a week: starts, stops and separates them, and remembers what it has done.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidings_proto::io::Command;
@@ -9,6 +8,7 @@ use tidings_proto::{Config, NodeId, Time};
 use super::Climate;
 use super::catalog::Catalog;
 use super::rules::LISTED_MAX;
+use crate::owners::Owners;
 use crate::trace::Text;
 use crate::world::{World, WorldConfig};
 
@@ -50,8 +50,7 @@ pub(super) struct Fleet {
     pub connected_since: Time,
     pub catalog: Catalog,
     pub dead: Vec<Dead>,
-    /// The hosts whose program holds resources: it was told `yes`, and not `no` since.
-    pub owners: BTreeSet<usize>,
+    pub owners: Owners,
 }
 
 impl Fleet {
@@ -68,7 +67,7 @@ impl Fleet {
             connected_since: Time::ZERO,
             catalog: Catalog::new(seed),
             dead: Vec::new(),
-            owners: BTreeSet::new(),
+            owners: Owners::default(),
         }
     }
 
@@ -137,7 +136,6 @@ impl Fleet {
     /// Kills a process that may start again.
     pub(super) fn crash(&mut self, host: usize) {
         self.world.crash(host);
-        self.owners.remove(&host);
     }
 
     /// Starts these members again. Their disks do not say since when a member has been dead, so

@@ -14,7 +14,7 @@ use crate::trace::seconds;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WeekRule {
-    /// A node stops owning before one on another side takes over, and soon after a cut at the latest.
+    /// A node stops owning before any other takes over from it, and soon after a cut at the latest.
     OneOwner,
     /// A side with most of the members owns, and so does a cluster without faults.
     MajorityOwns,
@@ -157,15 +157,10 @@ impl Week {
             return;
         }
 
-        for host in self.fleet.running() {
-            match self.fleet.world.view(host).owning() {
-                Ownership::Yes => _ = self.fleet.owners.insert(host),
-                Ownership::No => _ = self.fleet.owners.remove(&host),
-                _ => {}
-            }
-        }
+        self.fleet.owners.observe(&self.fleet.world);
         if !self.has_older_member() {
-            self.note(WeekRule::OneOwner, second_owner(&self.fleet));
+            let found = self.fleet.owners.conflict(&self.fleet.world);
+            self.note(WeekRule::OneOwner, found.or_else(|| second_owner(&self.fleet)));
         }
     }
 
@@ -193,7 +188,7 @@ impl Week {
 /// A node that owns, while one on another side takes over its resources or has owned for too long.
 fn second_owner(fleet: &Fleet) -> Option<String> {
     let lasted = fleet.world.now().since(fleet.cut_since?);
-    fleet.owners.iter().find_map(|&host| {
+    fleet.owners.holders().iter().find_map(|&host| {
         let view = fleet.world.view(host);
         // A member that has left gave up its resources. If it is back, it has joined anew.
         let is_lost = |other: NodeId| {
@@ -202,7 +197,7 @@ fn second_owner(fleet: &Fleet) -> Option<String> {
         let takes_over =
             |other: usize| view.owning() == Ownership::Yes && is_lost(fleet.world.id(other));
         let mut across =
-            fleet.owners.iter().filter(|&&other| fleet.side(other) != fleet.side(host));
+            fleet.owners.holders().iter().filter(|&&other| fleet.side(other) != fleet.side(host));
         let other = across.find(|&&other| lasted > OVERLAP_MAX || takes_over(other))?;
         Some(format!("n{host} and n{other} own, {lasted:?} after the cut"))
     })

@@ -193,6 +193,9 @@ impl LifecycleCx<'_> {
                 put_id(out, self.swim.recognised_at(addr).unwrap_or_default());
             }
         });
+        if self.env.config.unique_data_dir && self.env.config.durable {
+            put_frame(&mut self.env.out.bytes, kind::UNIQUE_DATA_DIR, |_| {});
+        }
         self.swim.put_member(ME, &mut self.env.out.bytes);
         let asked =
             PendingRequest { ask: RequestKind::Join { attempt: id, cursor: 0 }, peer: None, addr };

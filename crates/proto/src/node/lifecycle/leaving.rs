@@ -77,7 +77,7 @@ impl LifecycleCx<'_> {
         };
         if leaving.announced_at <= now {
             self.say_farewell();
-            if self.is_saying_farewell() || self.swim.owes_vote() {
+            if self.is_saying_farewell() || self.majority.owes_vote(self.swim) {
                 leaving.announced_at = now + AGAIN;
                 self.lifecycle.leaving = Some(leaving);
             }

@@ -23,6 +23,7 @@ use crate::io::Alarm;
 use crate::membership::facts::Facts;
 use crate::node::env::{Env, Phase, Usage};
 use crate::node::gossip::{Gossip, GossipCx};
+use crate::node::majority::Majorities;
 use crate::node::receipts::Receipts;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Joining, Swim, SwimCx};
@@ -82,6 +83,7 @@ pub(crate) struct LifecycleCx<'a> {
     pub env: &'a mut Env,
     pub gossip: &'a mut Gossip,
     pub swim: &'a mut Swim,
+    pub majority: &'a Majorities,
     pub replica: &'a mut Replica,
     pub receipts: &'a mut Receipts,
     pub lifecycle: &'a mut Lifecycle,
@@ -123,11 +125,23 @@ impl LifecycleCx<'_> {
     }
 
     fn swim(&mut self) -> SwimCx<'_> {
-        SwimCx { env: self.env, gossip: self.gossip, swim: self.swim, state: self.replica }
+        SwimCx {
+            env: self.env,
+            gossip: self.gossip,
+            swim: self.swim,
+            counted: self.majority,
+            state: self.replica,
+        }
     }
 
     fn replica(&mut self) -> ReplicaCx<'_> {
-        ReplicaCx { env: self.env, gossip: self.gossip, swim: self.swim, replica: self.replica }
+        ReplicaCx {
+            env: self.env,
+            gossip: self.gossip,
+            swim: self.swim,
+            majority: self.majority,
+            replica: self.replica,
+        }
     }
 }
 

@@ -473,7 +473,7 @@ impl LifecycleCx<'_> {
     }
 
     fn has_state(&self) -> bool {
-        !self.replica.store().vector().is_empty() || self.swim.has_returned()
+        !self.replica.store().vector().is_empty() || self.majority.has_returned(self.swim)
     }
 
     fn lowest_peer(&self) -> Option<(NodeId, SocketAddr)> {

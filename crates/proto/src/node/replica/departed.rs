@@ -22,6 +22,7 @@ use crate::limits::{APPLIED_RUNS_MAX, EVENT_ORIGINS_MAX, FOLDED_MAX};
 use crate::membership::record::Standing;
 use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
+use crate::node::swim::Counted;
 use crate::state::census::writers_tolerated;
 use crate::state::entry::Entry;
 use crate::state::garbage::{CUT_MAX, CollectRequest, Settling};
@@ -112,7 +113,7 @@ impl ReplicaCx<'_> {
             |&writer: &NodeId| store.entries_of(writer) > 0 && self.swim.has_departed(writer);
         let kept = store.vector().origins().filter(is_kept).count();
         let chosen = &mut departed.to_rewrite.entries;
-        if kept <= most || !self.swim.is_majority() {
+        if kept <= most || !self.majority.is_held(self.swim) {
             return chosen.clear();
         }
         let few = 2 * store.counts().1 / kept;
@@ -139,7 +140,8 @@ impl ReplicaCx<'_> {
     pub(super) fn plan_folds(&mut self) {
         let (store, start) = (&self.replica.store, self.replica.gc.departed.next_value);
         let crowded = &store.census().crowded;
-        let may = self.swim.is_majority() && !self.swim.has_older_member(self.env.now.mono);
+        let may =
+            self.majority.is_held(self.swim) && !self.swim.has_older_member(self.env.now.mono);
         let all_present = self.swim.absent().next().is_none();
         let (mut writers, mut values, mut kind) = (BTreeSet::new(), Vec::new(), (false, false));
         let (mut examined, mut next) = (0, start);
@@ -201,7 +203,7 @@ impl ReplicaCx<'_> {
     /// Folds and adopts under a writer id that is used only this once, so nothing has to wait for the
     /// disk. Returns whether anything was written.
     pub(super) fn rewrite(&mut self, plan: &Rewrite, settled: u64, writer: NodeId) -> bool {
-        if !self.swim.is_majority() {
+        if !self.majority.is_held(self.swim) {
             return false;
         }
         let agreed = plan.writers.iter().enumerate().filter(|(at, _)| settled >> at & 1 == 1);

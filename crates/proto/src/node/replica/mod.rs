@@ -58,6 +58,7 @@ use crate::io::CommandError;
 use crate::limits::LIVE_CHANGES_MAX;
 use crate::node::env::Env;
 use crate::node::gossip::{Gossip, GossipCx};
+use crate::node::majority::Majorities;
 use crate::node::replica::collecting::GarbageCollection;
 use crate::node::replica::conflicts::Conflicts;
 use crate::node::replica::divergence::Divergence;
@@ -264,6 +265,7 @@ pub(crate) struct ReplicaCx<'a> {
     pub env: &'a mut Env,
     pub gossip: &'a mut Gossip,
     pub swim: &'a Swim,
+    pub majority: &'a Majorities,
     pub replica: &'a mut Replica,
 }
 

@@ -8,7 +8,7 @@ use crate::base::policy::{ACL, BOOTSTRAPPED, EXTERNALS};
 use crate::io::{Alarm, CommandError};
 use crate::membership::facts::Facts;
 use crate::node::signed::{Signed, SignedCx};
-use crate::node::swim::Swim;
+use crate::node::swim::{Counted, Swim};
 use crate::signed::content::{Edits, SignedItem};
 use crate::trust::certificate::{Role, TIME_MAX};
 
@@ -35,8 +35,8 @@ impl Countersigning {
     }
 
     /// The disk may be an old copy, and the next version would then replace later deletes.
-    fn may_be_behind(&self, swim: &Swim) -> bool {
-        let is_whole_cluster = swim.table().size() == 1 && swim.is_majority();
+    fn may_be_behind(&self, swim: &Swim, counted: &dyn Counted) -> bool {
+        let is_whole_cluster = swim.table().size() == 1 && counted.is_held(swim);
         !self.has_compared && !is_whole_cluster
     }
 }
@@ -48,8 +48,8 @@ pub(super) fn may_outlast_author(item: &SignedItem) -> bool {
 
 impl Signed {
     /// Why this node must not sign the keyspace now, even if it has the role.
-    pub(crate) fn acl_obstacle(&self, swim: &Swim) -> Option<String> {
-        if self.countersigning.may_be_behind(swim) {
+    pub(crate) fn acl_obstacle(&self, swim: &Swim, counted: &dyn Counted) -> Option<String> {
+        if self.countersigning.may_be_behind(swim, counted) {
             let why = "this administrator has not reached most administrators or most members since \
                 its start: bring them back, or remove them with `tidings force-leave --failed`";
             return Some(why.to_owned());
@@ -79,8 +79,9 @@ fn reaches_most_administrators(swim: &Swim) -> bool {
 impl SignedCx<'_> {
     pub(super) fn on_compared(&mut self) {
         let has_compared = &mut self.signed.countersigning.has_compared;
-        *has_compared =
-            *has_compared || self.swim.is_majority() || reaches_most_administrators(self.swim);
+        *has_compared = *has_compared
+            || self.majority.is_held(self.swim)
+            || reaches_most_administrators(self.swim);
 
         if *has_compared {
             self.signed.revoked.on_compared(self.env.now.mono, self.env.config.probe_period);
@@ -107,7 +108,9 @@ impl SignedCx<'_> {
     /// Returns false if it has to be tried again.
     fn countersign_in(&mut self, keyspace: &'static str) -> bool {
         let changed_keys = self.signed.countersigning.changed_keys.remove(keyspace);
-        if self.signed.countersigning.may_be_behind(self.swim) || self.may_sign(keyspace).is_err() {
+        if self.signed.countersigning.may_be_behind(self.swim, self.majority)
+            || self.may_sign(keyspace).is_err()
+        {
             return false;
         }
 

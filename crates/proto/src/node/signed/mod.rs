@@ -48,6 +48,7 @@ use crate::io::Alarm;
 use crate::node::env::Env;
 use crate::node::env::guard::Guard;
 use crate::node::gossip::{Gossip, GossipCx};
+use crate::node::majority::Majorities;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Swim, SwimCx};
 use crate::signed::content::Content;
@@ -140,6 +141,7 @@ pub(crate) struct SignedCx<'a> {
     pub env: &'a mut Env,
     pub gossip: &'a mut Gossip,
     pub swim: &'a mut Swim,
+    pub majority: &'a Majorities,
     pub replica: &'a mut Replica,
     pub signed: &'a mut Signed,
 }
@@ -274,11 +276,23 @@ impl SignedCx<'_> {
     }
 
     fn swim(&mut self) -> SwimCx<'_> {
-        SwimCx { env: self.env, gossip: self.gossip, swim: self.swim, state: self.replica }
+        SwimCx {
+            env: self.env,
+            gossip: self.gossip,
+            swim: self.swim,
+            counted: self.majority,
+            state: self.replica,
+        }
     }
 
     fn replica(&mut self) -> ReplicaCx<'_> {
-        ReplicaCx { env: self.env, gossip: self.gossip, swim: self.swim, replica: self.replica }
+        ReplicaCx {
+            env: self.env,
+            gossip: self.gossip,
+            swim: self.swim,
+            majority: self.majority,
+            replica: self.replica,
+        }
     }
 }
 

@@ -130,7 +130,7 @@ impl SignedCx<'_> {
         if self.replica.has_disk_failed() && keyspace != SERVICES {
             return Err(CommandError::DiskFailed);
         }
-        if keyspace == ACL && self.signed.acl_obstacle(self.swim).is_some() {
+        if keyspace == ACL && self.signed.acl_obstacle(self.swim, self.majority).is_some() {
             return Err(CommandError::NotSynced);
         }
         // The document of an earlier process with this name may still be on its way.

@@ -28,7 +28,7 @@ const TEST_PINGS: usize = 3;
 const ACCUSATIONS_IN_A_STREAM: usize = 32;
 
 impl Datagrams {
-    pub(super) fn are_blocked(self) -> bool {
+    pub(crate) fn are_blocked(self) -> bool {
         matches!(self, Datagrams::Blocked { .. } | Datagrams::Patchy { .. })
     }
 }

@@ -66,10 +66,10 @@ impl SwimCx<'_> {
             return;
         }
 
-        let has_majority = self.swim.is_majority();
+        let has_majority = self.counted.is_held(self.swim);
         for slot in due {
             self.confirm_alone(slot);
-            if has_majority || !self.swim.still_counts(slot) {
+            if has_majority || !self.counted.still_counts(self.swim, slot) {
                 self.remove_member(slot);
             } else if self.swim.table.is_listed(slot) {
                 self.member_event(MemberChange::Reap, slot);
@@ -103,7 +103,10 @@ impl SwimCx<'_> {
             let now = self.env.now.mono;
             let mut departed = Vec::from_iter(self.swim.departed());
             departed.sort_by_cached_key(|&slot| {
-                (self.swim.still_counts(slot), std::cmp::Reverse(self.swim.gone_for(slot, now)))
+                (
+                    self.counted.still_counts(self.swim, slot),
+                    std::cmp::Reverse(self.swim.gone_for(slot, now)),
+                )
             });
             for slot in departed.into_iter().take(limit / DROPPED_SHARE + 1) {
                 self.confirm_alone(slot);
@@ -171,7 +174,7 @@ impl SwimCx<'_> {
             let Precedence { incarnation, sum, .. } = self.swim.table.precedence(slot);
             let failed = Precedence::new(incarnation, Standing::Failed, sum);
             self.swim.table.update(slot, None, failed, self.env.now.mono, &mut self.swim.rng_probe);
-            self.swim.note_for_roll(slot, self.env.now.mono);
+            self.swim.note_standing(slot);
         }
     }
 }

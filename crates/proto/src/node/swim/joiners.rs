@@ -37,6 +37,14 @@ pub(crate) enum Refusal {
     Unknown = 5,
 }
 
+/// What a joiner declares about its data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinerDisk {
+    MayBeCopied,
+    /// No other process can have its identity, so the one at its former address has ended.
+    Unique,
+}
+
 impl SwimCx<'_> {
     /// Handles a join request. If the node is admitted, its record is broadcast and the response
     /// contains the first page of members. A node that is itself refused is no member, so it admits
@@ -48,6 +56,7 @@ impl SwimCx<'_> {
         record: &Record<'_>,
         joiner: NodeId,
         meant_for: Option<NodeId>,
+        data_dir: JoinerDisk,
         response: &mut Vec<u8>,
     ) -> Result<Option<Refusal>, DecodeError> {
         if record.id != joiner {
@@ -70,7 +79,7 @@ impl SwimCx<'_> {
                 return Ok(Some(Refusal::Unknown));
             }
         }
-        if let Some((refusal, holder)) = self.refusal(record) {
+        if let Some((refusal, holder)) = self.refusal(record, data_dir) {
             put_refusal(refusal, holder, response);
             if refusal == Refusal::NameTaken {
                 self.notify_name_holder(record);
@@ -92,7 +101,6 @@ impl SwimCx<'_> {
             self.list_unmet(); // the joiner has no disk that names them
         }
         self.put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, response);
-        self.put_roll(response);
         Ok(None)
     }
 
@@ -134,13 +142,15 @@ impl SwimCx<'_> {
         (far || renamed) && (known.accepted <= joiner.accepted || !live)
     }
 
-    fn refusal(&mut self, record: &Record<'_>) -> Option<(Refusal, NodeId)> {
+    fn refusal(&mut self, record: &Record<'_>, data_dir: JoinerDisk) -> Option<(Refusal, NodeId)> {
         let facts = self.swim.facts.decode(record.facts).ok()?;
         if let Some(slot) = self.swim.table.find(record.id) {
             let retired = self.swim.table.standing(slot) == Standing::Retired;
             let rolled_back = self.swim.table.facts(slot).boot != facts.boot
                 && self.swim.table.incarnation(slot) >= record.incarnation;
-            if retired || rolled_back || self.may_be_a_copy(slot, &facts) {
+            let may_be_a_copy =
+                data_dir == JoinerDisk::MayBeCopied && self.may_be_a_copy(slot, &facts);
+            if retired || rolled_back || may_be_a_copy {
                 return Some((Refusal::Identity, record.id));
             }
         } else if let Some(&last) = self.swim.forgetting.removed.get(&record.id) {
@@ -154,7 +164,8 @@ impl SwimCx<'_> {
         let (mut taken, mut over, mut named) = (None, None, false);
         self.swim.table.each_named(&facts.name, |slot| {
             let other = self.swim.table.facts(slot);
-            if self.swim.is_live_elsewhere(other.id, facts.addr) {
+            let has_moved = other.id == facts.id && data_dir == JoinerDisk::Unique;
+            if self.swim.is_live_elsewhere(other.id, facts.addr) && !has_moved {
                 // This also applies to the joiner's own identity and the one that it replaces: a
                 // process on a copy of a data directory must not displace the original.
                 taken = Some((Refusal::NameTaken, other.id));
@@ -228,7 +239,10 @@ mod tests {
         let (_, record) = Frames::new(&request).next().unwrap().unwrap();
         let record = Record::decode(record).unwrap();
         let before = seed.swim.table.fingerprint();
-        let refusal = seed.swim().serve_join(&record, joiner.id, None, &mut response).unwrap();
+        let refusal = seed
+            .swim()
+            .serve_join(&record, joiner.id, None, JoinerDisk::MayBeCopied, &mut response)
+            .unwrap();
         let expected = if refusal.is_some() { kind::JOIN_REFUSED } else { kind::MEMBER };
         assert_eq!(response[0], expected);
         assert_eq!(seed.swim.table.fingerprint() == before, refusal.is_some());

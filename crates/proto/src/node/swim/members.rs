@@ -10,7 +10,7 @@ use crate::anti_entropy::digest::MembersEnd;
 use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
 use crate::base::policy::CORRECTIONS_TAG;
-use crate::config::Zones;
+use crate::config::{SplitPolicy, Zones};
 use crate::detection::message::put_accusation;
 use crate::detection::probe::Purpose;
 use crate::dissemination::queue::Topic;
@@ -230,7 +230,6 @@ impl SwimCx<'_> {
             self.env.stats.record_limit += 1;
             return;
         }
-        let was_unmet = self.swim.unmet.contains(facts.id);
         self.swim.unmet.remove(facts.id);
         let replacing =
             self.swim.table.find_name(&facts.name).is_some() || facts.replaces.is_some();
@@ -242,7 +241,7 @@ impl SwimCx<'_> {
             let over = Precedence::new(record.incarnation, Standing::Retired, record.sum);
             let named = self.swim.me().replaces == Some(facts.id);
             let slot = self.swim.table.insert(facts, over, now.mono, &mut self.swim.rng_probe);
-            self.swim.note_for_roll(slot, now.mono);
+            self.swim.note_standing(slot);
             if record.standing.is_live() && !named && self.env.phase == Phase::Running {
                 // Other members still consider the old identity alive. Announce that this one
                 // replaces it.
@@ -256,15 +255,10 @@ impl SwimCx<'_> {
         let precedence = record.precedence();
         let slot = self.swim.table.insert(facts, precedence, now.mono, &mut self.swim.rng_probe);
         self.swim.notices.push(MemberNotice::Added(slot));
-        self.swim.note_for_roll(slot, now.mono);
+        self.swim.note_standing(slot);
         if record.standing == Standing::Failed {
             self.record_failure(slot, record.incarnation, record.accusers.clone(), "reported");
             self.persist_member(slot, true);
-            if was_unmet {
-                self.on_old_loss();
-            } else {
-                self.on_loss();
-            }
             if self.env.requires_signatures() {
                 // The sender may lie. If the member lives, it refutes.
                 self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
@@ -467,7 +461,7 @@ impl SwimCx<'_> {
             swim.forgetting.clear_age(slot);
         }
         if stands_otherwise || is_other_process {
-            swim.note_for_roll(slot, now);
+            swim.note_standing(slot);
         }
     }
 
@@ -694,7 +688,9 @@ impl SwimCx<'_> {
             self.swim.recontact.on_leaving(member.id, self.env.now.mono);
         }
         self.swim.partitions.note(change, &member, self.env.now.mono);
-        self.note_for_ownership(change);
+        if self.env.config.split_policy != SplitPolicy::None {
+            self.swim.notices.push(MemberNotice::Announced(change));
+        }
         self.env.out.event(Event::Member { change, member });
     }
 

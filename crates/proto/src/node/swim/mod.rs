@@ -5,7 +5,6 @@
 //! | `members` | applies records to the member table |
 //! | `forgetting` | drops members that have been gone for long |
 //! | `removing` | removes members on the word of an operator |
-//! | `roll` | agrees with the others on the members that count for a majority |
 //! | `joiners` | admits or refuses nodes that want to join |
 //! | `sync` | compares the member table with that of a peer |
 //! | `naming` | resolves name conflicts; retires identities that a new one replaces |
@@ -26,7 +25,6 @@
 //! | `vetting` | signs this node's record and accusations, and checks those of others |
 //! | `flapping` | holds back the return of members that restart again and again |
 //! | `partitions` | reports members that were lost together |
-//! | `ownership` | decides which side of a partition may own resources |
 //! | `timing` | adapts the timers to a start, a pause and new settings |
 //! | `updates`, `report` | encodes updates for gossip; answers what operators ask |
 //! | `past` | keeps recent suspicions and round trips for operators |
@@ -41,7 +39,6 @@ pub(crate) mod joiners;
 pub(crate) mod members;
 mod naming;
 mod outage;
-mod ownership;
 mod partitions;
 pub(crate) mod past;
 mod probing;
@@ -49,7 +46,6 @@ mod recontact;
 mod relaying;
 mod removing;
 pub(crate) mod report;
-pub(crate) mod roll;
 mod roster;
 mod seeds;
 mod silences;
@@ -83,7 +79,7 @@ use crate::detection::probe::{Probes, Purpose};
 use crate::detection::suspicion::Suspicions;
 use crate::flow;
 use crate::flow::aimd::SyncPace;
-use crate::io::{CommandError, JoinFailure};
+use crate::io::{CommandError, JoinFailure, MemberChange};
 use crate::membership::facts::{FactStore, Facts};
 use crate::membership::flaps::Flaps;
 use crate::membership::record::{Accusers, Precedence, Standing, put_record};
@@ -96,11 +92,9 @@ use crate::node::gossip::{Gossip, GossipCx, Updates};
 pub(crate) use crate::node::swim::datagrams::Datagrams;
 use crate::node::swim::detector::HeartbeatState;
 use crate::node::swim::forgetting::Forgetting;
-use crate::node::swim::ownership::Owner;
 use crate::node::swim::partitions::Partitions;
 use crate::node::swim::past::Past;
 use crate::node::swim::recontact::Recontact;
-use crate::node::swim::roll::RollKeeper;
 use crate::node::swim::seeds::{Seed, SeedTurn};
 use crate::node::swim::strangers::Occupants;
 use crate::node::swim::sweep::Sweeper;
@@ -134,8 +128,6 @@ pub(crate) struct Swim {
     recontact: Recontact,
     datagrams: Datagrams,
     partitions: Partitions,
-    keeper: RollKeeper,
-    owner: Owner,
     /// Why members were suspected or declared failed, for `tidings why`. The oldest cases are
     /// dropped at the limit.
     cases: BTreeMap<NodeId, FailureRecord>,
@@ -203,6 +195,18 @@ pub(crate) trait Replicated: Updates {
     fn has_extended_entries(&self) -> bool;
 }
 
+/// What membership reads of the roll.
+pub(crate) trait Counted {
+    /// The short ids of the members that count for a majority. There are none before the first roll.
+    fn members(&self) -> &[u64];
+
+    /// Whether this node is with most of them.
+    fn is_held(&self, swim: &Swim) -> bool;
+
+    /// Whether a member that is not live still counts.
+    fn still_counts(&self, swim: &Swim, slot: Slot) -> bool;
+}
+
 impl Swim {
     /// `own` is the record of this node.
     pub(crate) fn new(
@@ -237,8 +241,6 @@ impl Swim {
             recontact: Recontact::default(),
             datagrams: Datagrams::default(),
             partitions: Partitions::new(),
-            keeper: RollKeeper::new(config),
-            owner: Owner::new(),
             cases: BTreeMap::new(),
             failure_order: VecDeque::new(),
             past: Box::default(),
@@ -276,7 +278,7 @@ impl Swim {
         self.disputed_until = now + DISPUTE_DURATION;
     }
 
-    /// When the next probe, heartbeat, suspicion, partition or roll call needs attention.
+    /// When the next probe, heartbeat, suspicion or partition needs attention.
     #[inline]
     pub(crate) fn next_deadline(&self) -> Time {
         self.next_probe
@@ -287,8 +289,6 @@ impl Swim {
             .min(self.sweeper.next_deadline())
             .min(self.recheck.next_deadline())
             .min(self.partitions.next_deadline())
-            .min(self.keeper.next_deadline())
-            .min(self.owner.next_deadline())
             .min(self.next_comparison)
     }
 
@@ -457,6 +457,7 @@ pub(crate) struct SwimCx<'a> {
     pub env: &'a mut Env,
     pub gossip: &'a mut Gossip,
     pub swim: &'a mut Swim,
+    pub counted: &'a dyn Counted,
     pub state: &'a dyn Replicated,
 }
 
@@ -477,9 +478,26 @@ pub(crate) enum MemberNotice {
     Warns,
     /// Another live member has won the conflict over this node's name.
     NameLost(NodeId),
+    /// The member was added, has come or gone, or runs as another process. It stands as failed also
+    /// if only this node thinks so.
+    Stands(Arc<Facts>, Standing),
+    /// A new identity has replaced this one, which is not in the table.
+    Replaced(NodeId),
+    /// The member is gone for good, on the word of an operator or an authority.
+    Released(NodeId),
+    /// Watchers were told of such a change. Only a split policy needs this.
+    Announced(MemberChange),
+    /// This node has begun to look for its cluster, or its peers may no longer accept it.
+    OwnStanding,
 }
 
 impl Swim {
+    fn note_standing(&mut self, slot: Slot) {
+        let is_lost = self.table.is_lost(slot);
+        let standing = if is_lost { Standing::Failed } else { self.table.standing(slot) };
+        self.notices.push(MemberNotice::Stands(Arc::clone(self.table.facts(slot)), standing));
+    }
+
     /// Whether this node was admitted so recently that some members may not know it.
     pub(crate) fn is_newcomer(&self) -> bool {
         self.joining.admitted_by.is_some()
@@ -504,8 +522,6 @@ impl SwimCx<'_> {
         self.run_sweep();
         self.run_recheck();
         self.run_partitions();
-        self.run_roll();
-        self.run_ownership();
         self.run_comparison();
     }
 

@@ -41,7 +41,7 @@ impl SwimCx<'_> {
             replaces.filter(|&old| old != self.env.id && self.swim.table.find(old).is_none())
         {
             self.remember_removed(old, u64::MAX);
-            self.swim.keeper.on_departed(old.short(), self.env.now.mono);
+            self.swim.notices.push(MemberNotice::Replaced(old));
         }
         let mut over = Vec::new();
         self.swim.table.each_named(&facts.name, |slot| {

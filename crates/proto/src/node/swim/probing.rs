@@ -58,7 +58,6 @@ impl SwimCx<'_> {
             self.recontact_forgotten();
             self.check_leavers();
             self.check_unconfirmed();
-            self.ask_for_later_roll();
             self.contact_seed();
         }
     }
@@ -395,9 +394,6 @@ impl SwimCx<'_> {
             | Purpose::Recontact
             | Purpose::Search
             | Purpose::Retired => {}
-        }
-        if probe.purpose == Purpose::Round {
-            self.swim.owner.on_probe_answered(self.env.now.mono);
         }
         self.swim.misses.forget(probe.target);
         self.reached(probe.target, probe.sent);

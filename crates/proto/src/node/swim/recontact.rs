@@ -67,7 +67,7 @@ impl Recontact {
 impl Swim {
     /// Chooses among more lost members than can be contacted. Most of them are dead, so two turns in
     /// three go to those that are likely to be behind a cut: the latest, and those that still count.
-    fn likely_to_answer(&mut self) -> Option<Slot> {
+    fn likely_to_answer(&mut self, counted: &[u64]) -> Option<Slot> {
         self.recontact.turn = (self.recontact.turn + 1) % 3;
         let slot = match self.recontact.turn {
             0 => {
@@ -76,8 +76,7 @@ impl Swim {
                 let place = libm::pow(places, self.rng_probe.unit()) as usize - 1;
                 self.table.find(*self.recontact.latest.get(place)?)
             }
-            1 if self.keeper.roll().exists() => {
-                let counted = self.keeper.roll().members();
+            1 if !counted.is_empty() => {
                 let drawn = (0..DRAWS_MAX).map(|_| counted[self.rng_probe.index(counted.len())]);
                 drawn
                     .filter_map(|member| self.table.find_short(member))
@@ -117,7 +116,8 @@ impl SwimCx<'_> {
             return;
         }
 
-        let likely = if wanted > 1.0 { self.swim.likely_to_answer() } else { None };
+        let likely =
+            if wanted > 1.0 { self.swim.likely_to_answer(self.counted.members()) } else { None };
         let Some(slot) = likely.or_else(|| self.swim.table.next_to_recontact()) else { return };
 
         // The search for the cluster contacts the members that only the disk knows.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::io::{CommandError, Reply};
 use crate::membership::record::Standing;
 use crate::membership::table::ME;
-use crate::node::swim::SwimCx;
+use crate::node::swim::{MemberNotice, SwimCx};
 
 impl SwimCx<'_> {
     pub(crate) fn force_leave(&mut self, name: &str, prune: bool) -> Result<Reply, CommandError> {
@@ -24,20 +24,17 @@ impl SwimCx<'_> {
 
         let standing = if prune { Standing::Retired } else { Standing::Left };
         for slot in named {
-            self.swim.keeper.release(self.swim.table.id(slot).short());
+            self.swim.notices.push(MemberNotice::Released(self.swim.table.id(slot)));
             if self.swim.table.standing(slot) < standing {
                 self.change_standing(slot, standing);
-            } else {
-                self.swim.note_for_roll(slot, self.env.now.mono);
             }
         }
         Ok(Reply::Done)
     }
 
-    /// Stops counting every member that is not live. Returns the names of the failed ones.
-    pub(crate) fn stop_counting_absent(&mut self) -> Vec<String> {
+    /// The names of the failed members, also of those that only the disk knows.
+    pub(crate) fn names_of_absent(&mut self) -> Vec<String> {
         self.list_unmet();
-        self.release_absent();
 
         let table = &self.swim.table;
         let names = table.lost().iter().map(|&slot| table.facts(slot).name.to_string());

@@ -6,7 +6,6 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Detector;
 use crate::detection::coordinates::Coordinates;
-use crate::io::Ownership;
 use crate::limits;
 use crate::node::env::{Env, Usage};
 use crate::node::swim::Swim;
@@ -82,10 +81,6 @@ impl Swim {
         self.health.score()
     }
 
-    pub(crate) fn owning(&self) -> Ownership {
-        self.owner.owning()
-    }
-
     /// When the members last changed.
     pub(crate) fn changed(&self) -> Time {
         self.members_mismatch.changed()
@@ -96,11 +91,6 @@ impl Swim {
         vec![
             Usage::of("members", self.table.len(), limits::MEMBERS_MAX + 1),
             Usage::of("removed members", removed, limits::REMOVED_MEMBERS_MAX),
-            Usage::of(
-                "members on the roll",
-                self.keeper.roll().members().len(),
-                limits::MEMBERS_MAX,
-            ),
             Usage::of("probes", self.probes.len(), limits::PROBES_MAX),
             Usage::of("suspicions", self.suspicions.len(), limits::SUSPICIONS_MAX),
             Usage::of("evidence", self.cases.len(), limits::EVIDENCE_MAX),

@@ -10,7 +10,7 @@ use crate::base::writer;
 use crate::membership::facts::{EXTENDED_SINCE, Facts};
 use crate::membership::known::Known;
 use crate::membership::record::{Precedence, Standing, record_checksum};
-use crate::membership::table::{ME, Slot};
+use crate::membership::table::Slot;
 use crate::node::swim::vetting::may_return;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
 use crate::state::disk::Recovered;
@@ -45,17 +45,27 @@ impl Unmet {
 }
 
 impl Swim {
-    /// Takes the members and the roll found on disk. Those that a simulation gives are live at once.
+    /// Takes the members found on disk. Those that a simulation gives are live at once.
     pub(crate) fn restore(&mut self, disk: &Recovered, live: Option<&Known>, now: Time) {
         let members = disk.members.iter().map(|it| (it.id.short(), it.clone())).collect();
         self.unmet = Unmet { since: now, members };
-        self.keeper.restore(disk.roll.clone(), now);
         if let Some(known) = live {
-            self.keeper.begin_complete(known.roll(), self.table.id(ME).short());
             self.table.insert_known(known.members(), now, &mut self.rng_probe);
-        } else if self.keeper.is_exact() && self.has_roll() {
-            self.owner.on_return(self.keeper.counts_only(self.table.id(ME).short()));
         }
+    }
+
+    /// Whether only the disk knows the member with this short id.
+    pub(crate) fn is_unmet(&self, member: u64) -> bool {
+        self.unmet.members.contains_key(&member)
+    }
+
+    /// The number of members in the table or on disk, whether they are live or not.
+    pub(crate) fn known(&self) -> usize {
+        self.table.len() + self.unmet.members.len()
+    }
+
+    pub(crate) fn outnumbers_absent(&self) -> bool {
+        self.absent().count() < self.table.size()
     }
 
     /// Lists a member without a record from a peer.
@@ -156,27 +166,25 @@ impl SwimCx<'_> {
                 continue;
             }
             if self.swim.is_replaced(&facts) {
-                self.swim.keeper.on_departed(facts.id.short(), self.env.now.mono);
+                self.swim.notices.push(MemberNotice::Replaced(facts.id));
                 continue;
             }
             let guard = self.env.guard.as_ref().filter(|guard| guard.trust.requires);
             let flaw = guard.and_then(|guard| guard.flaw_of(&facts, self.env.now.wall_ms));
             if flaw.is_some_and(|flaw| !may_return(flaw)) {
-                self.swim.keeper.release(facts.id.short());
-                self.swim.keeper.on_departed(facts.id.short(), self.env.now.mono);
+                self.swim.notices.push(MemberNotice::Released(facts.id));
                 continue;
             }
             let sum = record_checksum(&self.env.key, 0, &facts.bytes);
             let failed = Precedence::new(0, Standing::Failed, sum);
             let slot = self.swim.insert(facts, failed, self.env.now.mono);
             self.swim.notices.push(MemberNotice::Added(slot));
-            self.swim.note_for_roll(slot, self.env.now.mono);
-            self.on_old_loss();
+            self.swim.note_standing(slot);
 
             if are_forgotten {
                 self.swim.table.forget(slot);
             }
-            if are_forgotten && !self.swim.still_counts(slot) {
+            if are_forgotten && !self.counted.still_counts(self.swim, slot) {
                 self.remove_member(slot);
             }
         }

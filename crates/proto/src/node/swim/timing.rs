@@ -1,11 +1,9 @@
 //! Adapts the timers of failure detection to a start, a pause of the process, and new settings.
 
-use std::time::Duration;
-
 use crate::config::{Config, Detector};
 use crate::node::env::Env;
-use crate::node::swim::SwimCx;
 use crate::node::swim::detector::HeartbeatState;
+use crate::node::swim::{MemberNotice, SwimCx};
 
 impl SwimCx<'_> {
     /// The node may send from now on.
@@ -17,20 +15,19 @@ impl SwimCx<'_> {
     pub(crate) fn on_search_begun(&mut self) {
         if self.swim.table.live().is_empty() {
             self.swim.synced = false;
-            self.swim.owner.decide_soon(self.env.now.mono);
+            self.swim.notices.push(MemberNotice::OwnStanding);
         }
     }
 
     /// Probes and suspicions that ran out while this process was paused prove nothing about the
     /// other members, so they are voided or extended.
-    pub(crate) fn on_pause(&mut self, lasted: Duration) {
+    pub(crate) fn on_pause(&mut self) {
         let now = self.env.now.mono;
         self.env.stats.probes_voided += self.swim.probes.void() as u64;
         self.swim.health.on_suspected();
         self.swim.suspicions.hold_until(now + self.env.config.probe_period * 2);
         self.swim.heartbeats.counters.listen_from(now);
         self.swim.sweeper.cancel();
-        self.doubt_after_pause(lasted);
     }
 
     pub(crate) fn on_new_settings(&mut self, older: &Config) {
@@ -48,9 +45,6 @@ impl SwimCx<'_> {
         if period < older.probe_period {
             self.env.shorten(&mut swim.next_probe, period);
             self.env.shorten(&mut swim.next_contact, period);
-        }
-        if self.env.config.split_policy != older.split_policy {
-            self.reconfigure_roll();
         }
     }
 

@@ -41,7 +41,7 @@ impl SwimCx<'_> {
         self.gossip.withdraw(Topic::Accusation, u64::from(slot));
         self.swim.table.set_unconfirmed(slot, true, now, &mut self.swim.rng_probe);
         self.complete_failure_record(slot, "unconfirmed");
-        self.swim.note_for_roll(slot, now);
+        self.swim.note_standing(slot);
         self.member_event(MemberChange::Failed, slot);
         self.retire_superseded(slot);
     }
@@ -59,7 +59,7 @@ impl SwimCx<'_> {
         let now = self.env.now.mono;
         self.swim.table.set_unconfirmed(slot, false, now, &mut self.swim.rng_probe);
         self.complete_failure_record(slot, "answered");
-        self.swim.note_for_roll(slot, now);
+        self.swim.note_standing(slot);
         self.member_event(MemberChange::Join, slot);
         self.swim.schedule_comparison(&self.env.config, now);
 

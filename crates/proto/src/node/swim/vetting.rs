@@ -12,7 +12,7 @@ use crate::membership::facts::Facts;
 use crate::membership::record::{Accusers, Cause, Precedence, Record, Standing};
 use crate::membership::table::{ME, Slot};
 use crate::node::env::{Env, Phase, Source};
-use crate::node::swim::{Swim, SwimCx};
+use crate::node::swim::{MemberNotice, Swim, SwimCx};
 use crate::trust::{Flaw, TaggedSignature, is_bound, tagged, untagged};
 
 /// The facts with a proof for this incarnation and standing, if the node signs.
@@ -252,7 +252,7 @@ impl SwimCx<'_> {
     /// Gives up the members whose certificate does not count any more, and reports those whose
     /// certificate has expired since `reviewed_ms`. Each node does this by itself, so nothing is sent.
     pub(crate) fn expel_uncertified(&mut self, reviewed_ms: u64) {
-        self.swim.owner.decide_soon(self.env.now.mono);
+        self.swim.notices.push(MemberNotice::OwnStanding);
         if !self.env.requires_signatures() {
             return;
         }
@@ -270,7 +270,7 @@ impl SwimCx<'_> {
                 self.report_uncertified(&facts, flaw);
             }
             if !may_return(flaw) {
-                self.swim.keeper.release(facts.id.short());
+                self.swim.notices.push(MemberNotice::Released(facts.id));
             }
 
             // Probes find an expired member first, as in a partition. If its clock is behind, it
@@ -292,7 +292,7 @@ impl SwimCx<'_> {
 
     /// Follows a change of whether the peers accept this node.
     pub(crate) fn on_acceptance_changed(&mut self) {
-        self.swim.owner.decide_soon(self.env.now.mono);
+        self.swim.notices.push(MemberNotice::OwnStanding);
     }
 
     /// Applies an administrator's removal of a member, unless the member lives or has been back.

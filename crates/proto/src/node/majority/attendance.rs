@@ -1,10 +1,11 @@
 //! Compares the roll with the member table, to see whether this node is with most of its cluster.
 
+use super::keeper::{RollKeeper, Upkeep};
 use crate::base::time::Time;
-use crate::membership::facts::ROLL_SINCE;
+use crate::membership::facts::{CONFIRMATIONS_SINCE, ROLL_SINCE};
 use crate::membership::record::Standing;
 use crate::membership::roll::Roll;
-use crate::membership::table::{ME, Slot};
+use crate::membership::table::{ME, Slot, Table};
 use crate::node::swim::Swim;
 
 /// Whether a node is with most of the members that count. At most one side of a cut is.
@@ -35,6 +36,8 @@ pub(super) struct Attendance {
     pub rank: usize,
     /// Some live member runs a release without the roll.
     pub has_older: bool,
+    /// Some live member runs a release without confirmations.
+    pub has_unconfirming: bool,
 }
 
 /// The members that count.
@@ -57,7 +60,7 @@ pub(super) enum Presence {
     Present,
     /// It still votes, and wants to be taken off the roll.
     Leaving,
-    /// Only this node thinks that it has failed.
+    /// Only this node thinks that it has failed, or its side may be the one that continues.
     Unconfirmed,
     Missing,
     /// It is gone for good, and counts no longer.
@@ -112,28 +115,29 @@ impl Headcount {
     }
 }
 
-impl Swim {
+impl RollKeeper {
     /// Whether this node is with most of the members that count.
-    pub(crate) fn is_majority(&self) -> bool {
-        let attendance = match self.keeper.review_at {
-            Time::NEVER => self.keeper.attendance,
-            _ => self.take_attendance(),
+    pub(super) fn is_majority(&self, swim: &Swim) -> bool {
+        let attendance = match self.review_at {
+            Time::NEVER if !swim.has_notices() => self.attendance,
+            _ => self.take_attendance(swim),
         };
         if self.relies_on(&attendance) {
             attendance.has_majority()
         } else {
-            self.outnumbers_absent()
+            swim.outnumbers_absent()
         }
     }
 
-    pub(crate) fn majority(&self) -> Majority {
-        let attendance = self.take_attendance();
+    pub(super) fn majority(&self, swim: &Swim) -> Majority {
+        let table = swim.table();
+        let attendance = self.take_attendance(swim);
         if !self.relies_on(&attendance) {
             return Majority {
-                is_held: self.outnumbers_absent(),
-                counted: self.table.size() + self.absent().count(),
-                present: self.table.size(),
-                unlisted: self.table.forgotten(),
+                is_held: swim.outnumbers_absent(),
+                counted: table.size() + swim.absent().count(),
+                present: table.size(),
+                unlisted: table.forgotten(),
             };
         }
 
@@ -147,29 +151,21 @@ impl Swim {
 
     /// Whether the roll decides who counts. Before there is one, and while a member runs a release
     /// without it, every member counts that has not left.
-    pub(in crate::node::swim) fn has_roll(&self) -> bool {
-        self.relies_on(&self.keeper.attendance)
+    pub(super) fn has_roll(&self) -> bool {
+        self.relies_on(&self.attendance)
     }
 
-    /// As of the last review.
-    pub(in crate::node::swim) fn lists_majority(&self) -> bool {
-        self.keeper.attendance.has_majority()
+    /// Whether a lost member that the roll lacks was removed by a side that has continued. Earlier
+    /// releases remove members on any side, and without a majority the roll lacks newcomers too.
+    pub(super) fn is_kept_by_owners(&self) -> bool {
+        self.has_roll() && self.attendance.has_majority() && !self.attendance.has_unconfirming
     }
 
-    /// Whether a member that is not live still counts.
-    pub(crate) fn still_counts(&self, slot: Slot) -> bool {
-        let is_on_roll = self.keeper.roll().contains(self.table.id(slot).short());
-        self.table.standing(slot) <= Standing::Failed && (is_on_roll || !self.has_roll())
-    }
-
-    pub(crate) fn outnumbers_absent(&self) -> bool {
-        self.absent().count() < self.table.size()
-    }
-
-    pub(super) fn take_attendance(&self) -> Attendance {
+    pub(super) fn take_attendance(&self, swim: &Swim) -> Attendance {
+        let table = swim.table();
         let mut attendance = Attendance::default();
-        for &member in self.keeper.roll().members() {
-            let presence = self.presence(member);
+        for &member in self.roll().members() {
+            let presence = self.presence(member, swim);
             attendance.departed += usize::from(presence.has_departed());
             if matches!(presence, Presence::Present | Presence::Leaving) {
                 attendance.present.add(member);
@@ -178,30 +174,30 @@ impl Swim {
                 attendance.quorum.counted += 1;
                 attendance.quorum.lowest.get_or_insert(member);
             }
-            if presence == Presence::Missing {
-                let slot = self.table.find_short(member);
-                attendance.unlisted +=
-                    usize::from(!slot.is_some_and(|at| self.table.is_listed(at)));
+            if matches!(presence, Presence::Missing | Presence::Unconfirmed) {
+                let slot = table.find_short(member);
+                attendance.unlisted += usize::from(!slot.is_some_and(|at| table.is_listed(at)));
             }
         }
 
         // With nobody left to count, `force-leave` of the same member would let both sides go on.
-        if attendance.quorum.counted == 0 && self.keeper.is_exact() && !self.outnumbers_absent() {
-            attendance.quorum = Quorum::of_all(self.keeper.roll());
+        if attendance.quorum.counted == 0 && self.is_exact() && !swim.outnumbers_absent() {
+            attendance.quorum = Quorum::of_all(self.roll());
         }
 
         // Members on the roll call before those that are not, and lower ids before higher ones.
         let turn = |slot: Slot| {
-            let member = self.table.id(slot).short();
-            (!self.keeper.roll().contains(member), member)
+            let member = table.id(slot).short();
+            (!self.roll().contains(member), member)
         };
         let own_turn = turn(ME);
-        for slot in self.table.live().iter().copied().chain([ME]) {
-            if self.table.facts(slot).protocol < ROLL_SINCE {
+        for slot in table.live().iter().copied().chain([ME]) {
+            attendance.has_unconfirming |= table.facts(slot).protocol < CONFIRMATIONS_SINCE;
+            if table.facts(slot).protocol < ROLL_SINCE {
                 attendance.has_older = true;
-            } else if self.table.standing(slot) == Standing::Alive {
+            } else if table.standing(slot) == Standing::Alive {
                 let (is_new, member) = turn(slot);
-                let is_earlier = (is_new, member) < own_turn && !self.table.is_suspect(slot);
+                let is_earlier = (is_new, member) < own_turn && !table.is_suspect(slot);
                 attendance.newcomers += usize::from(is_new);
                 attendance.rank += usize::from(is_earlier);
             }
@@ -209,29 +205,53 @@ impl Swim {
         attendance
     }
 
-    pub(super) fn presence(&self, member: u64) -> Presence {
-        let is_released = || self.keeper.released.contains(&member);
-        let Some(slot) = self.table.find_short(member) else {
+    pub(super) fn presence(&self, member: u64, swim: &Swim) -> Presence {
+        let table = swim.table();
+        let is_absent = || {
+            swim.is_unmet(member)
+                || table.find_short(member).is_some_and(|slot| table.is_lost(slot))
+        };
+        let awaits_owners = self.upkeep == Upkeep::ByOwners && !self.written_off.contains(&member);
+        match self.presence_in(table, member) {
+            Presence::Missing if awaits_owners && is_absent() => Presence::Unconfirmed,
+            presence => presence,
+        }
+    }
+
+    fn presence_in(&self, table: &Table, member: u64) -> Presence {
+        let is_released = || self.released.contains(&member);
+        let Some(slot) = table.find_short(member) else {
             return if is_released() { Presence::Released } else { Presence::Missing };
         };
 
-        let is_live = self.table.is_live(slot);
-        match self.table.standing(slot) {
+        let is_live = table.is_live(slot);
+        match table.standing(slot) {
             // A member that has gone back to an older release answers no call.
-            _ if is_live && self.table.facts(slot).protocol < ROLL_SINCE => Presence::Released,
+            _ if is_live && table.facts(slot).protocol < ROLL_SINCE => Presence::Released,
             _ if slot == ME => Presence::Present,
-            Standing::Leaving | Standing::Left if !self.keeper.is_exact() => Presence::Released,
+            Standing::Leaving | Standing::Left if !self.is_exact() => Presence::Released,
             Standing::Leaving if is_live => Presence::Leaving,
             _ if is_live => Presence::Present,
             _ if is_released() => Presence::Released,
-            _ if self.table.is_unconfirmed(slot) => Presence::Unconfirmed,
+            _ if table.is_unconfirmed(slot) => Presence::Unconfirmed,
             _ => Presence::Missing,
         }
     }
 
     fn relies_on(&self, attendance: &Attendance) -> bool {
-        self.keeper.roll().exists() && !attendance.has_older
+        self.roll().exists() && !attendance.has_older
     }
+}
+
+/// How many members of any roll are live, if they are a majority of it.
+pub(super) fn support_of(roll: &Roll, table: &Table) -> Option<usize> {
+    let mut live = Headcount::default();
+    for &member in roll.members() {
+        if table.find_short(member).is_some_and(|slot| slot == ME || table.is_live(slot)) {
+            live.add(member);
+        }
+    }
+    Quorum::of_all(roll).is_met_by(live).then_some(live.members)
 }
 
 #[cfg(test)]

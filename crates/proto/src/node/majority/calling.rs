@@ -1,25 +1,28 @@
 //! Decides when this node calls the roll, and what it asks next.
 //!
-//! A *count* shows that a majority is within reach. A *change* chooses the next edition. The caller
-//! tells all members the result of either, so one call serves the whole side. Members take turns by
-//! rank, and a later one calls only if it has heard nothing by then.
+//! A *count* confirms that the edition is the latest. A *change* chooses the next edition. One call
+//! serves the whole side: members take turns by rank, and a later one calls only if it has heard
+//! nothing by then.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::MajorityCx;
 use super::attendance::Presence;
-use super::round::{Carrier, Part, RollRound, RoundOutcome, pass_time};
+use super::keeper::is_register_stored;
+use super::ownership::Succession;
+use super::round::{Carrier, DATAGRAMS_AT_ONCE, Part, RollRound, RoundOutcome, pass_time};
+use super::tenure::{MEMBERS_ASSUMED, stable_time};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::limits::ROLL_CHANGE_MAX;
 use crate::membership::call::{Call, Request, RollAnswer};
-use crate::membership::facts::ROLL_SINCE;
+use crate::membership::facts::{CONFIRMATIONS_SINCE, ROLL_SINCE};
 use crate::membership::record::Standing;
 use crate::membership::roll::{Ballot, Change, Proposal, Roll};
 use crate::membership::table::{ME, Slot};
 use crate::node::env::requests::{PendingRequest, RequestKind};
 use crate::node::env::{BytesFor, Phase};
-use crate::node::swim::{Swim, SwimCx};
 
 pub(super) struct Calling {
     round: Option<RollRound>,
@@ -37,17 +40,16 @@ pub(super) struct Calling {
     outbid_by: u64,
 }
 
-/// Calls in one batch, and calls over streams that are under way at once.
-const DATAGRAMS_AT_ONCE: usize = 32;
+/// Calls over streams that are under way at once.
 const STREAMS_AT_ONCE: usize = 16;
 /// The pause after a failed change doubles this many times, from one probe period.
 const DOUBLINGS_MAX: u32 = 4;
 
-impl Default for Calling {
-    fn default() -> Calling {
+impl Calling {
+    pub(super) fn after_round(rounds: u32) -> Calling {
         Calling {
             round: None,
-            rounds: 0,
+            rounds,
             count_at: Time::NEVER,
             change_at: Time::NEVER,
             count_after: Time::ZERO,
@@ -57,9 +59,12 @@ impl Default for Calling {
             outbid_by: 0,
         }
     }
-}
 
-impl Calling {
+    /// When the round with this number began, if it is still open.
+    pub(super) fn began(&self, number: u32) -> Option<Time> {
+        self.round.as_ref().filter(|round| round.call.round == number).map(|round| round.began)
+    }
+
     pub(super) fn next_deadline(&self) -> Time {
         match &self.round {
             Some(round) => round.next,
@@ -69,61 +74,36 @@ impl Calling {
 
     pub(super) fn on_new_edition(&mut self) {
         let Calling { rounds, count_after, .. } = *self;
-        *self = Calling { rounds, count_after, ..Calling::default() };
+        *self = Calling { count_after, ..Calling::after_round(rounds) };
     }
 }
 
-impl Swim {
-    fn part_of(&self, slot: Slot) -> Part {
-        let member = self.table.id(slot).short();
-        if self.keeper.roll().contains(member) {
-            let is_released = self.presence(member) == Presence::Released;
-            return if is_released { Part::Listener } else { Part::Counts };
-        }
-
-        let is_well = self.table.standing(slot) == Standing::Alive && !self.table.is_suspect(slot);
-        if is_well { Part::Newcomer } else { Part::Listener }
-    }
-
-    /// The members that would remain on the roll, if any member is leaving.
-    fn remaining_after_leave(&self) -> BTreeSet<u64> {
-        let members = || self.keeper.roll().members().iter().copied();
-        if !members().any(|member| self.presence(member) == Presence::Leaving) {
-            return BTreeSet::new();
-        }
-        members().filter(|&member| !self.presence(member).has_departed()).collect()
-    }
-
-    /// Whether a call has a chance. The first roll needs most of the members that have not left.
-    fn may_call(&self) -> bool {
-        if self.table.standing(ME) != Standing::Alive {
-            return false;
-        }
-
-        let attendance = &self.keeper.attendance;
-        if self.keeper.roll().exists() {
-            return attendance.has_majority() && self.me().protocol >= ROLL_SINCE;
-        }
-        attendance.newcomers > 1 && !attendance.has_older && self.outnumbers_absent()
-    }
-}
-
-impl SwimCx<'_> {
+impl MajorityCx<'_> {
     /// Sets the times of the next count and the next change.
-    pub(in crate::node::swim) fn plan_calls(&mut self) {
-        let may_call = self.swim.may_call();
+    pub(super) fn plan_calls(&mut self) {
+        let may_call = self.may_call();
         let turn = self.own_turn();
-        let doubt = self.swim.owner.doubt_since().filter(|_| may_call && self.swim.has_roll());
+        let count_due = self.plan_confirmation().filter(|_| may_call);
 
-        let keeper = &mut self.swim.keeper;
+        let keeper = &self.majority.keeper;
         let is_undecided = keeper.register.votes.accepted.is_some();
-        let is_behind = keeper.is_worth_a_call(keeper.attendance.differences());
-        let calling = &mut keeper.calling;
+        let is_behind = keeper.is_behind();
+        let calling = &mut self.majority.calling;
+
+        // All but the first member try questions before they count, because those are cheaper.
+        let is_first = keeper.attendance.rank == 0;
+        let delay =
+            if is_first { Duration::ZERO } else { self.env.config.probe_timeout * 2 + turn };
 
         // A deadline in the past would look like a pause of this process.
         let now = self.env.now.mono;
-        let count_at = |since: Time| calling.count_after.max(since + turn).max(now);
-        calling.count_at = doubt.map_or(Time::NEVER, count_at);
+        let count_at = |due: Time| calling.count_after.max(due + delay).max(now);
+        calling.count_at = count_due.map_or(Time::NEVER, count_at);
+
+        // Otherwise a member that reaches few would go on asking all that it cannot reach.
+        let is_confirmed = count_due.is_some_and(|due| due + delay > now);
+        calling.round.take_if(|round| is_confirmed && round.call.request == Request::Count);
+
         calling.change_at = if may_call && (is_behind || is_undecided) {
             // The turn is not stored, because it shrinks when earlier members leave.
             let earliest = calling.change_after.max(calling.rival_until) + turn;
@@ -133,28 +113,17 @@ impl SwimCx<'_> {
         };
     }
 
-    /// Leaves the work to another caller for a while.
+    /// Leaves a change to another caller for a while.
     pub(super) fn yield_to(&mut self, request: &Request) {
-        let next_period = self.env.now.mono + self.env.config.probe_period;
-        let later = next_period + self.own_turn();
-
-        // That caller may never get a majority, so this node keeps time for a count of its own.
-        let last_chance = self.swim.owner.doubt_since().map(|since| since + self.patience() / 2);
-        let calling = &mut self.swim.keeper.calling;
-        match request {
-            Request::Count | Request::Counted(_) => {
-                let after = later.min(last_chance.unwrap_or(Time::NEVER));
-                calling.count_after = calling.count_after.max(after);
-            }
-            Request::Prepare(_) | Request::Accept(_) => calling.rival_until = next_period,
-            Request::Chosen => {}
+        if request.is_vote() {
+            self.majority.calling.rival_until = self.env.now.mono + self.env.config.probe_period;
+            self.plan_calls();
         }
-        self.plan_calls();
     }
 
     pub(super) fn run_calls(&mut self) {
         let now = self.env.now.mono;
-        let calling = &mut self.swim.keeper.calling;
+        let calling = &mut self.majority.calling;
         let is_due = calling.count_at.min(calling.change_at) <= now;
 
         // Members that miss a result get the next one, which must not wait for them.
@@ -166,36 +135,31 @@ impl SwimCx<'_> {
         if calling.round.is_none() && is_due {
             self.begin_call();
         }
-        if self.swim.keeper.calling.round.as_ref().is_some_and(|round| round.next <= now) {
+        if self.majority.calling.round.as_ref().is_some_and(|round| round.next <= now) {
             self.send_batch();
             self.judge_round();
         }
     }
 
-    /// A node without a majority may only have missed later editions, so it asks a member.
-    pub(in crate::node::swim) fn ask_for_later_roll(&mut self) {
-        let live = self.swim.table.live();
-        if !self.swim.has_roll() || self.swim.keeper.attendance.has_majority() || live.is_empty() {
-            return;
-        }
+    pub(super) fn next_call(&mut self, request: Request) -> Call {
+        let rounds = &mut self.majority.calling.rounds;
+        *rounds = rounds.wrapping_add(1);
 
-        let slot = self.gossip.choose(live);
-        let edition = self.swim.keeper.roll().edition();
-        let carrier =
-            if self.swim.datagrams.are_blocked() { Carrier::Stream } else { Carrier::Datagram };
-        self.send_call(&Call { round: 0, edition, request: Request::Chosen }, slot, carrier);
+        let roll = self.majority.keeper.roll();
+        Call { round: *rounds, edition: roll.edition(), request, origin: roll.origin() }
     }
 
     pub(crate) fn on_roll_answer(&mut self, answer: &RollAnswer, sender: NodeId) {
-        let Some(slot) = self.swim.table.find(sender).filter(|&slot| slot != ME) else { return };
-        self.catch_up_with(answer.edition, slot);
+        let Some(slot) = self.swim.table().find(sender).filter(|&slot| slot != ME) else { return };
+        self.catch_up_with(answer.edition, answer.origin, slot);
+        self.take_confirmation(answer, sender);
         self.count_answer(answer, slot);
         self.judge_round();
     }
 
     /// A majority of an outdated roll proves nothing, and must not begin a second roll.
     pub(super) fn drop_call_for_later_roll(&mut self) {
-        if self.swim.keeper.calling.round.is_some() {
+        if self.majority.calling.round.is_some() {
             self.give_up_round();
         }
     }
@@ -203,12 +167,12 @@ impl SwimCx<'_> {
     /// Ends the round if its outcome is known, and goes on with the next step.
     pub(super) fn judge_round(&mut self) {
         self.count_own_answer();
-        let Some(round) = &self.swim.keeper.calling.round else { return };
-        match round.outcome(self.swim.keeper.roll(), &self.env.config, self.env.now.mono) {
+        let Some(round) = &self.majority.calling.round else { return };
+        match round.outcome(self.majority.keeper.roll(), &self.env.config, self.env.now.mono) {
             RoundOutcome::Open => {}
             RoundOutcome::Failed => self.give_up_round(),
             RoundOutcome::Agreed => {
-                let round = self.swim.keeper.calling.round.take().expect("it has an outcome");
+                let round = self.majority.calling.round.take().expect("it has an outcome");
                 self.follow_agreement(round);
             }
         }
@@ -219,8 +183,8 @@ impl SwimCx<'_> {
         self.review_roll();
 
         // Nodes that have not found their cluster yet must not begin a roll of their own.
-        let is_member = self.swim.keeper.roll().exists() || self.swim.synced;
-        let calling = &mut self.swim.keeper.calling;
+        let is_member = self.majority.keeper.roll().exists() || self.swim.is_synced();
+        let calling = &mut self.majority.calling;
         if !is_member || self.env.phase != Phase::Running {
             calling.count_after = now + self.env.config.tick;
             calling.change_after = now + self.env.config.tick;
@@ -230,48 +194,49 @@ impl SwimCx<'_> {
         if calling.count_at <= now {
             calling.count_after = now + self.env.config.probe_period;
             self.begin_round(Request::Count);
-        } else if calling.change_at <= now && self.swim.keeper.roll().exists() {
+        } else if calling.change_at <= now && self.majority.keeper.roll().exists() {
             self.prepare();
-        } else if self.swim.keeper.calling.change_at <= now {
+        } else if self.majority.calling.change_at <= now {
             self.begin_round(Request::Count);
         }
     }
 
     fn prepare(&mut self) {
-        let keeper = &self.swim.keeper;
-        let number = keeper.register.votes.promised.number.max(keeper.calling.outbid_by) + 1;
+        let keeper = &self.majority.keeper;
+        let number = keeper.register.votes.promised.number.max(self.majority.calling.outbid_by) + 1;
         self.begin_round(Request::Prepare(Ballot { number, caller: self.env.id.short() }));
     }
 
     fn begin_round(&mut self, request: Request) {
         self.vote(&request);
 
-        // A suspect may hear this node and yet be unable to reach it, and then it must not own.
-        let table = &self.swim.table;
-        let is_asked = |&slot: &Slot| {
-            table.facts(slot).protocol >= ROLL_SINCE
-                && !(request.is_result() && table.is_suspect(slot))
+        // Only earlier releases are told of a count. They rely on that alone, so a suspect, which
+        // may hear this node and yet be unable to reach it, must not be told.
+        let table = self.swim.table();
+        let is_asked = |&slot: &Slot| match (&request, table.facts(slot).protocol) {
+            (_, protocol) if protocol < ROLL_SINCE => false,
+            (Request::Counted(_), CONFIRMATIONS_SINCE..) => false,
+            _ => !(request.is_result() && table.is_suspect(slot)),
         };
         let asked = self.swim.live_at_distinct_addresses().into_iter().chain([ME]).filter(is_asked);
-        let members = Vec::from_iter(asked.map(|slot| (table.id(slot), self.swim.part_of(slot))));
+        let members = Vec::from_iter(asked.map(|slot| (table.id(slot), self.part_of(slot))));
 
         let is_prepare = matches!(request, Request::Prepare(_));
-        let unheard = if is_prepare { self.swim.remaining_after_leave() } else { BTreeSet::new() };
+        let unheard = if is_prepare { self.remaining_after_leave() } else { BTreeSet::new() };
 
-        let keeper = &mut self.swim.keeper;
-        keeper.calling.rounds = keeper.calling.rounds.wrapping_add(1).max(1);
-        let call = Call { round: keeper.calling.rounds, edition: keeper.roll().edition(), request };
+        let call = self.next_call(request);
+        let keeper = &mut self.majority.keeper;
         keeper.is_candidate |=
             call.seeks_newcomers() && !keeper.roll().contains(self.env.id.short());
         let mut round = RollRound::new(call, keeper.attendance.quorum, &members, self.env.now.mono);
         round.unheard = unheard;
-        keeper.calling.round = Some(round);
+        self.majority.calling.round = Some(round);
         self.plan_calls();
     }
 
     fn send_batch(&mut self) {
         let now = self.env.now.mono;
-        let Some(round) = &mut self.swim.keeper.calling.round else { return };
+        let Some(round) = &mut self.majority.calling.round else { return };
         let Some(carrier) = round.carrier() else {
             round.next = now + pass_time(&self.env.config);
             return;
@@ -291,15 +256,15 @@ impl SwimCx<'_> {
             *age += now.since(round.began);
         }
         for member in batch {
-            let is_peer = |&slot: &Slot| slot != ME && self.swim.table.is_live(slot);
-            if let Some(slot) = self.swim.table.find(member).filter(is_peer) {
+            let is_peer = |&slot: &Slot| slot != ME && self.swim.table().is_live(slot);
+            if let Some(slot) = self.swim.table().find(member).filter(is_peer) {
                 self.send_call(&call, slot, carrier);
             }
         }
     }
 
-    fn send_call(&mut self, call: &Call, slot: Slot, carrier: Carrier) {
-        let addr = self.swim.table.addr(slot);
+    pub(super) fn send_call(&mut self, call: &Call, slot: Slot, carrier: Carrier) {
+        let addr = self.swim.table().addr(slot);
         if addr == self.swim.me().addr {
             return;
         }
@@ -312,7 +277,7 @@ impl SwimCx<'_> {
                 self.gossip().send_bare(start, addr);
             }
             Carrier::Stream => {
-                let peer = Some(self.swim.table.id(slot));
+                let peer = Some(self.swim.table().id(slot));
                 let asked = PendingRequest { ask: RequestKind::RollCall, peer, addr };
                 let timeout = self.env.config.probe_period;
                 self.gossip().ask(start, asked, timeout);
@@ -321,15 +286,15 @@ impl SwimCx<'_> {
     }
 
     fn count_own_answer(&mut self) {
-        let Some(round) = &self.swim.keeper.calling.round else { return };
-        if !round.call.request.is_vote() || self.is_register_stored() {
+        let Some(round) = &self.majority.calling.round else { return };
+        if !round.call.request.is_vote() || is_register_stored(self.env) {
             self.count_answer(&self.own_answer(round.call.round), ME);
         }
     }
 
     fn count_answer(&mut self, answer: &RollAnswer, slot: Slot) {
-        let part = self.swim.part_of(slot);
-        let calling = &mut self.swim.keeper.calling;
+        let part = self.part_of(slot);
+        let calling = &mut self.majority.calling;
         let Some(round) = &mut calling.round else { return };
 
         // A member with an earlier edition is fetching this one, and the next pass asks it again.
@@ -341,20 +306,23 @@ impl SwimCx<'_> {
             calling.rival_until = self.env.now.mono + self.env.config.probe_period;
             return self.give_up_round();
         }
-        round.on_answer(self.swim.table.id(slot), part, &answer.votes);
+        round.on_answer(self.swim.table().id(slot), part, &answer.votes);
     }
 
     fn follow_agreement(&mut self, round: RollRound) {
-        let roll = self.swim.keeper.roll();
+        let roll = self.majority.keeper.roll().clone();
         assert_eq!(round.call.edition, roll.edition(), "a new edition ends the round");
         match round.call.request.clone() {
             Request::Count if !roll.exists() => self.announce_roll(Roll::first(round.newcomers)),
-            Request::Count if !round.has_majority_of_successor(roll) => self.settle_proposal(),
             Request::Count => {
-                self.on_majority_seen(round.began);
-                self.begin_round(Request::Counted(self.env.now.mono.since(round.began)));
+                if !self.confirm_by(&round) {
+                    self.settle_proposal();
+                } else if self.majority.keeper.attendance.has_unconfirming {
+                    self.begin_round(Request::Counted(self.env.now.mono.since(round.began)));
+                }
             }
             Request::Prepare(ballot) => {
+                self.confirm_by(&round);
                 let earlier = round.pending.map(|proposal| proposal.change);
                 let wanted = || self.wanted_change(round.newcomers, &round.unheard);
                 let change = earlier.unwrap_or_else(wanted);
@@ -371,12 +339,12 @@ impl SwimCx<'_> {
     /// Decides an open proposal that keeps a count from succeeding. It waits for a rival first, or
     /// callers with slow rounds would outbid each other forever.
     fn settle_proposal(&mut self) {
-        let free_at = self.swim.keeper.calling.rival_until + self.own_turn();
+        let free_at = self.majority.calling.rival_until + self.own_turn();
         if free_at <= self.env.now.mono {
             return self.prepare();
         }
 
-        let calling = &mut self.swim.keeper.calling;
+        let calling = &mut self.majority.calling;
         calling.count_after = calling.count_after.min(free_at);
         self.plan_calls();
     }
@@ -384,12 +352,11 @@ impl SwimCx<'_> {
     /// Additions come first, so that no edition is empty. Members that were silent during a leave
     /// go too: without the vote of the leaver, the others might be too few to remove them later.
     fn wanted_change(&self, mut added: Vec<u64>, unheard: &BTreeSet<u64>) -> Change {
-        added.retain(|&member| !self.swim.presence(member).has_departed());
+        added.retain(|&member| !self.presence(member).has_departed());
         added.truncate(ROLL_CHANGE_MAX / 2);
-        let has_departed = |member: &&u64| {
-            self.swim.presence(**member).has_departed() && !unheard.contains(member)
-        };
-        let departed = self.swim.keeper.roll().members().iter().filter(has_departed);
+        let has_departed =
+            |member: &&u64| self.presence(**member).has_departed() && !unheard.contains(member);
+        let departed = self.majority.keeper.roll().members().iter().filter(has_departed);
         let removed = unheard.iter().chain(departed).copied();
         Change { removed: removed.take(ROLL_CHANGE_MAX - added.len()).collect(), added }
     }
@@ -398,12 +365,12 @@ impl SwimCx<'_> {
         if roll.members().is_empty() {
             return self.give_up_round();
         }
-        self.adopt_roll(roll);
+        self.adopt_roll(roll, Succession::Next);
         self.begin_round(Request::Chosen);
     }
 
     fn give_up_round(&mut self) {
-        let calling = &mut self.swim.keeper.calling;
+        let calling = &mut self.majority.calling;
         let pause = self.env.config.probe_period * (1 << calling.failures.min(DOUBLINGS_MAX));
         calling.round = None;
         calling.failures += 1;
@@ -415,7 +382,47 @@ impl SwimCx<'_> {
     /// its rank, so few call at once, and all have called long before they would give up.
     fn own_turn(&self) -> Duration {
         let logarithm = |members: usize| libm::log2(members as f64 + 1.0);
-        let share = logarithm(self.swim.keeper.attendance.rank) / logarithm(self.swim.table.size());
-        (self.patience() / 3).mul_f64(share.min(1.0))
+        let share =
+            logarithm(self.majority.keeper.attendance.rank) / logarithm(self.swim.table().size());
+        let counted = self.majority.keeper.roll().members().len().max(MEMBERS_ASSUMED);
+        (stable_time(self.env.config.probe_period, counted) / 6).mul_f64(share.min(1.0))
+    }
+
+    fn part_of(&self, slot: Slot) -> Part {
+        let member = self.swim.table().id(slot).short();
+        if self.majority.keeper.roll().contains(member) {
+            let is_released = self.presence(member) == Presence::Released;
+            return if is_released { Part::Listener } else { Part::Counts };
+        }
+
+        let is_well = self.swim.table().standing(slot) == Standing::Alive
+            && !self.swim.table().is_suspect(slot);
+        if is_well { Part::Newcomer } else { Part::Listener }
+    }
+
+    /// The members that would remain on the roll, if any member is leaving.
+    fn remaining_after_leave(&self) -> BTreeSet<u64> {
+        let members = || self.majority.keeper.roll().members().iter().copied();
+        if !members().any(|member| self.presence(member) == Presence::Leaving) {
+            return BTreeSet::new();
+        }
+        members().filter(|&member| !self.presence(member).has_departed()).collect()
+    }
+
+    /// Whether a call has a chance. The first roll needs most of the members that have not left.
+    fn may_call(&self) -> bool {
+        if self.swim.table().standing(ME) != Standing::Alive {
+            return false;
+        }
+
+        let attendance = &self.majority.keeper.attendance;
+        if self.majority.keeper.roll().exists() {
+            return attendance.has_majority() && self.swim.me().protocol >= ROLL_SINCE;
+        }
+        attendance.newcomers > 1 && !attendance.has_older && self.swim.outnumbers_absent()
+    }
+
+    fn presence(&self, member: u64) -> Presence {
+        self.majority.keeper.presence(member, self.swim)
     }
 }

@@ -60,6 +60,7 @@ pub(super) enum RoundOutcome {
 const PASSES: [Carrier; 4] =
     [Carrier::Datagram, Carrier::Datagram, Carrier::Stream, Carrier::Stream];
 
+pub(super) const DATAGRAMS_AT_ONCE: usize = 32;
 /// The pause between two batches of a pass, so that the answers fit into the socket's buffer.
 const BATCH_PAUSE: Duration = Duration::from_millis(5);
 
@@ -186,6 +187,11 @@ impl RollRound {
     }
 }
 
+/// How long a pass takes to send this many datagrams.
+pub(super) fn time_to_ask(members: usize) -> Duration {
+    BATCH_PAUSE * (members / DATAGRAMS_AT_ONCE) as u32
+}
+
 /// How long a pass waits for its answers.
 pub(super) fn pass_time(config: &Config) -> Duration {
     config.probe_timeout / 4
@@ -208,7 +214,8 @@ mod tests {
         let members = ids.map(|id| (id, part_of(id)));
 
         let outcome_with = |answering: &[usize]| {
-            let call = Call { round: 1, edition: roll.edition(), request: Request::Count };
+            let call =
+                Call { round: 1, edition: roll.edition(), request: Request::Count, origin: None };
             let mut round = RollRound::new(call, Quorum::of_all(&roll), &members, Time::ZERO);
             round.carrier();
             round.take_batch(ids.len(), &Config::lan(), Time::ZERO);
