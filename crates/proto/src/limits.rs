@@ -27,6 +27,8 @@ pub struct Limits {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlantedFault {
+    /// A node takes itself for cut off whenever the roll has no majority.
+    DiscoveryWaitsForVote,
     /// A node takes the things of failed members for free without their removal from the roll.
     TakesOverByOwnList,
     /// Each change of a member begins the waits for all lost members again.

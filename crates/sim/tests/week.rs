@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use tidings_proto::limits::PlantedFault;
 use tidings_sim::trace::Text;
-use tidings_sim::week::{self, Climate, Excuse};
+use tidings_sim::week::{self, Climate, Excuse, WeekRule};
 use tidings_sim::work::Work;
 use tidings_sweep::{assert_excused_as_usual, seeds, sized};
 
@@ -25,6 +26,20 @@ fn weeks_without_datagrams_keep_their_rules() {
 #[test]
 fn weeks_in_a_signed_fleet_keep_their_rules() {
     expect_rules_to_hold(Climate::Fleet, sized(1, 1, 200));
+}
+
+#[test]
+fn planted_faults_break_their_rules() {
+    let faults = [
+        (PlantedFault::DiscoveryWaitsForVote, WeekRule::DiscoveryNeedsNoVote),
+        (PlantedFault::TakesOverByOwnList, WeekRule::OneOwner),
+    ];
+    for (fault, rule) in faults {
+        let report = |seed| week::run_with(seed, Climate::Fair, Text::Off, Some(fault));
+        let found = (0..200).find(|&seed| report(seed).broken.contains_key(&rule));
+        println!("{fault:?} is found in week {found:?}");
+        assert!(found.is_some(), "{fault:?}");
+    }
 }
 
 fn expect_rules_to_hold(climate: Climate, weeks: u64) {
@@ -64,7 +79,7 @@ fn expect_rules_to_hold(climate: Climate, weeks: u64) {
 fn usual_share(excuse: Excuse) -> f64 {
     match excuse {
         Excuse::OlderMembers => 0.13,
-        Excuse::MostHaveDied => 0.053,
+        Excuse::MostHaveDied => 0.088,
         Excuse::MostHaveDiedBeforeTheUpgrade => 0.008,
     }
 }

@@ -25,7 +25,7 @@ use crate::config::Config;
 use crate::convergence::delay::Delays;
 use crate::convergence::held::Groups;
 use crate::convergence::quiet::{Comparing, LOSS_ASSUMED, Quiet, quiet};
-use crate::detection::connectivity::Connectivity;
+use crate::detection::connectivity::{Connectedness, Connectivity};
 use crate::detection::coordinates::{Coordinate, RoundTrip};
 use crate::dissemination::queue::TOPICS;
 use crate::flow::forecast::RoundForecast;
@@ -175,6 +175,11 @@ impl<'a> View<'a> {
     /// O(1) while all is calm.
     pub fn connectivity(&self) -> Connectivity {
         let connectivity = self.node.swim.connectivity(&self.node.env);
+        let planted = self.config().limits.planted;
+        if planted == Some(limits::PlantedFault::DiscoveryWaitsForVote) && !self.majority().is_held
+        {
+            return Connectivity { state: Connectedness::CutOff, ..connectivity };
+        }
 
         // A disk or a peer also names the dead that the cluster has long done without.
         let is_disproved = connectivity.is_inherited && self.majority().is_held;

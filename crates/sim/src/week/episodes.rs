@@ -29,13 +29,15 @@ enum Upheaval {
     CrashLoop,
     NoDatagrams,
     SmallMtu,
-    /// Most members die at once, so only an operator can say that they are gone.
+    /// Most members die at once.
     Disaster,
+    /// The same, but new members take their place.
+    BlueGreen,
     /// Most or all members stop, and return with their disks on both sides of a cut.
     Restart,
 }
 
-const SMALL_TROUBLES: [Upheaval; 11] = [
+const SMALL_TROUBLES: [Upheaval; 12] = [
     Upheaval::Jobs,
     Upheaval::Cut,
     Upheaval::Cut,
@@ -46,6 +48,7 @@ const SMALL_TROUBLES: [Upheaval; 11] = [
     Upheaval::NoDatagrams,
     Upheaval::SmallMtu,
     Upheaval::Disaster,
+    Upheaval::BlueGreen,
     Upheaval::Restart,
 ];
 
@@ -101,6 +104,7 @@ impl Week {
             Upheaval::NoDatagrams => self.block_datagrams(),
             Upheaval::SmallMtu => self.drop_long_packets(),
             Upheaval::Disaster => self.lose_most(),
+            Upheaval::BlueGreen => self.switch_workers(),
             Upheaval::Restart if self.fleet.config.durable => self.restart_most(),
             Upheaval::Restart => self.cut(),
         }
@@ -281,14 +285,50 @@ impl Week {
         let end = if self.rng.chance(0.5) { End::Crashes } else { End::Vanishes };
         self.end_and_await(&zone, end);
         if zone.len() >= survivors {
-            self.excuse(Excuse::MostHaveDied);
+            if end == End::Crashes {
+                self.await_discovery();
+            }
+
             let waited = if self.rng.chance(0.5) { secs(20) } else { RETENTION + secs(60) };
             self.watch(waited);
             self.check_lists();
-
-            let operated = self.some_of(MAIN, 1)[0];
-            self.fleet.force_leave_failed(operated);
+            self.remove_the_dead();
         }
+    }
+
+    fn switch_workers(&mut self) {
+        let stable = self.fleet.running().len();
+        let blue = Vec::from_iter((0..=stable.min(8)).map(|_| self.start_on(MAIN)));
+        self.watch(secs(5));
+
+        let end = if self.rng.chance(0.5) { End::Crashes } else { End::Vanishes };
+        let ids = Vec::from_iter(blue.iter().map(|&host| self.fleet.world.id(host)));
+        self.fleet.end(&blue, end);
+        let gap = secs(self.rng.below(15));
+        self.watch(gap);
+
+        let green = Vec::from_iter(blue.iter().map(|_| self.start_on(MAIN)));
+        self.await_absence(WeekRule::DeadLeaveLookups, &ids, self.fleet.climate.allowing(secs(40)));
+        self.watch(secs(10));
+        self.await_discovery();
+
+        if blue.len() >= stable {
+            if self.rng.chance(0.5) {
+                self.watch(RETENTION + secs(60));
+                self.check_lists();
+                self.await_discovery();
+            }
+            self.remove_the_dead();
+        }
+        self.watch(secs(10));
+        self.end_and_await(&green, End::Leaves);
+    }
+
+    /// Gives the roll its majority back, so that the rules about it hold in later episodes.
+    fn remove_the_dead(&mut self) {
+        self.excuse(Excuse::MostHaveDied);
+        let operated = self.some_of(MAIN, 1)[0];
+        self.fleet.force_leave_failed(operated);
     }
 
     fn restart_one(&mut self) {

@@ -24,6 +24,7 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::config::SplitPolicy;
+use tidings_proto::limits::PlantedFault;
 
 pub use self::climate::Climate;
 use self::fleet::Fleet;
@@ -46,15 +47,21 @@ pub struct Report {
 
 /// Runs the week of this seed.
 pub fn run(seed: u64, climate: Climate, text: Text) -> Report {
+    run_with(seed, climate, text, None)
+}
+
+/// The same with nodes that may follow a wrong rule.
+pub fn run_with(seed: u64, climate: Climate, text: Text, planted: Option<PlantedFault>) -> Report {
     let mut rng = Rng::from_u64(seed);
     let split_policy = if rng.chance(0.7) { SplitPolicy::KeepMajority } else { SplitPolicy::None };
-    let config = Config {
+    let mut config = Config {
         split_policy,
         durable: rng.chance(0.5),
         member_retention: RETENTION,
         flap_half_life: RETENTION * 2,
         ..Config::lan()
     };
+    config.limits.planted = planted;
 
     let fleet = Fleet::new(seed, config, climate, text);
     let founders = 3 + rng.index(3);

@@ -28,6 +28,9 @@ pub enum WeekRule {
     /// All members find each other within 20 s of the end of a cut.
     CutHeals,
     LivingStay,
+    /// Without any operator, no node takes itself for cut off once the dead are replaced, or if their
+    /// ports are closed.
+    DiscoveryNeedsNoVote,
     /// A cluster without faults raises no alarm, and no member thinks that it lacks a majority.
     AlarmsEnd,
     /// While the network works, each change of a service reaches every member within 10 s.
@@ -46,7 +49,8 @@ pub enum Excuse {
     /// Some member runs the previous protocol, so nothing is promised about majorities, owners and
     /// the services of the dead.
     OlderMembers,
-    /// The survivors cannot tell this from a cut, so they own nothing until an operator acts.
+    /// The survivors cannot tell this from a cut, so they have no majority and own nothing until an
+    /// operator acts. Discovery is checked before that.
     MostHaveDied,
     /// The same for members that died one by one while some member ran the previous protocol.
     MostHaveDiedBeforeTheUpgrade,
@@ -78,6 +82,12 @@ impl Week {
     pub(super) fn await_reunion(&mut self) {
         let within = self.fleet.climate.allowing(Duration::from_secs(20));
         self.await_end_of(WeekRule::CutHeals, within, missed_member);
+    }
+
+    pub(super) fn await_discovery(&mut self) {
+        let within = self.fleet.climate.allowing(Duration::from_secs(20));
+        let flaw = |fleet: &Fleet| cut_off_member(fleet).or_else(|| missed_member(fleet));
+        self.await_end_of(WeekRule::DiscoveryNeedsNoVote, within, flaw);
     }
 
     pub(super) fn check_all_alive(&mut self) {
@@ -133,6 +143,7 @@ impl Week {
         let found = outnumbered.map(|host| format!("n{host}: {:?}", world.view(host).majority()));
         self.note(WeekRule::AlarmsEnd, found.filter(|_| !self.has_older_member()));
 
+        self.note(WeekRule::AlarmsEnd, cut_off_member(&self.fleet));
         self.check_all_alive();
         self.check_owners(&self.fleet.running());
         self.check_lists();
@@ -201,6 +212,12 @@ fn second_owner(fleet: &Fleet) -> Option<String> {
         let other = across.find(|&&other| lasted > OVERLAP_MAX || takes_over(other))?;
         Some(format!("n{host} and n{other} own, {lasted:?} after the cut"))
     })
+}
+
+fn cut_off_member(fleet: &Fleet) -> Option<String> {
+    let world = &fleet.world;
+    let host = world.members().find(|&host| world.view(host).connectivity().is_cut_off())?;
+    Some(format!("n{host} takes itself for cut off"))
 }
 
 fn missed_member(fleet: &Fleet) -> Option<String> {
