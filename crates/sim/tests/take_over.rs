@@ -7,6 +7,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::{Command, Ownership};
 use tidings_proto::limits::PlantedFault;
+use tidings_sim::network::Latency;
 use tidings_sim::owners::Owners;
 use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
@@ -192,6 +193,54 @@ fn a_member_that_has_left_says_no_and_is_named_after_the_wait() {
 
     cluster.run(10);
     assert!(cluster.is_free_at(0, 2));
+}
+
+#[test]
+fn a_member_that_restarts_after_its_removal_says_no_until_nobody_names_it() {
+    let mut cluster = Watched::new(3, 3, keeping_majority(None));
+    cluster.world.crash(2);
+    cluster.run(15);
+    assert!(cluster.is_free_at(0, 2));
+
+    cluster.world.restart(2);
+    cluster.run(1);
+    assert_eq!(cluster.saying(Ownership::No), [2]);
+    cluster.run(15);
+    cluster.expect_all_to_own();
+}
+
+#[test]
+fn long_links_and_lost_packets_end_no_term() {
+    for (one_way_ms, loss) in [(150, 0.0), (35, 0.2)] {
+        let mut cluster = Watched::new(8, 9, keeping_majority(None));
+        cluster.world.net.conditions.latency = Latency::Constant(Duration::from_millis(one_way_ms));
+        cluster.world.net.conditions.loss = loss;
+        for _ in 0..sized(100, 300, 20_000) {
+            cluster.run(1);
+            assert_eq!(cluster.saying(Ownership::No), [0; 0], "{one_way_ms} ms, loss {loss}");
+        }
+    }
+}
+
+#[test]
+fn a_calm_cluster_pays_little_for_its_confirmations() {
+    for members in [5, sized(30, 100, 1000)] {
+        let [without, with] = [SplitPolicy::None, SplitPolicy::KeepMajority].map(|policy| {
+            let unchecked = WorldConfig { checks: false, ..WorldConfig::default() };
+            let mut world = World::converged(9, unchecked, members, &under(policy));
+            world.run_for(Duration::from_secs(100));
+            Vec::from_iter((0..members).map(|host| world.traffic(host).bytes_sent / 100))
+        });
+
+        let mean = |rates: &[u64]| rates.iter().sum::<u64>() / members as u64;
+        let most = with.iter().max().unwrap();
+        println!(
+            "{members}: {} B/s, and {} with the policy, at most {most}",
+            mean(&without),
+            mean(&with)
+        );
+        assert!(mean(&with) < mean(&without) * 3);
+    }
 }
 
 #[test]

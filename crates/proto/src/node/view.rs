@@ -557,7 +557,7 @@ impl<'a> View<'a> {
     /// Whether this node is back with a majority, and only waits for others to let go.
     #[doc(hidden)]
     pub fn is_returning(&self) -> bool {
-        self.node.majority.is_returning()
+        self.node.majority.is_returning(self.now().mono)
     }
 
     /// The settings as the user gave them. The values in use can differ where gossip adapts to a

@@ -204,7 +204,10 @@ impl MajorityCx<'_> {
     fn prepare(&mut self) {
         let keeper = &self.majority.keeper;
         let number = keeper.register.votes.promised.number.max(self.majority.calling.outbid_by) + 1;
-        self.begin_round(Request::Prepare(Ballot { number, caller: self.env.id.short() }));
+
+        // The disk may lack this node's own promise, so a later process could use the number again.
+        let caller = self.env.id.short() ^ self.env.boot;
+        self.begin_round(Request::Prepare(Ballot { number, caller }));
     }
 
     fn begin_round(&mut self, request: Request) {
@@ -372,9 +375,15 @@ impl MajorityCx<'_> {
     fn give_up_round(&mut self) {
         let calling = &mut self.majority.calling;
         let pause = self.env.config.probe_period * (1 << calling.failures.min(DOUBLINGS_MAX));
-        calling.round = None;
-        calling.failures += 1;
-        calling.change_after = self.env.now.mono + pause;
+
+        // Counts fail now and then for as long as an edition lasts, and must not delay the next one.
+        let is_count = |round: RollRound| {
+            round.call.request == Request::Count && !round.call.seeks_newcomers()
+        };
+        if !calling.round.take().is_some_and(is_count) {
+            calling.failures += 1;
+            calling.change_after = self.env.now.mono + pause;
+        }
         self.plan_calls();
     }
 

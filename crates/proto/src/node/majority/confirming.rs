@@ -4,6 +4,7 @@
 //! then no later edition was chosen before the call began. Every answer passes such a confirmation
 //! on, as its age. So one member counts, and the others ask it, or anybody who has done so.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::MajorityCx;
@@ -21,9 +22,12 @@ pub(super) struct Confirming {
     own: Option<Time>,
     /// Since when this node has needed confirmations.
     needed_since: Option<Time>,
-    /// The member that is most likely to have the next confirmation.
+    /// The member that has counted last.
+    caller: Option<NodeId>,
+    /// The member from which the last confirmation has come.
     source: Option<NodeId>,
-    question: Option<RollQuestion>,
+    /// The latest first. On a long link, an answer arrives after the next question.
+    questions: VecDeque<RollQuestion>,
     ask_at: Time,
     /// The questions since the last confirmation.
     attempts: u32,
@@ -37,6 +41,7 @@ struct RollQuestion {
 
 /// A term leaves time for this many counts, so a lost one does no harm.
 const COUNTS_IN_A_TERM: u32 = 4;
+const QUESTIONS_KEPT: usize = 8;
 
 impl Default for Confirming {
     fn default() -> Confirming {
@@ -45,7 +50,8 @@ impl Default for Confirming {
             own: None,
             needed_since: None,
             source: None,
-            question: None,
+            caller: None,
+            questions: VecDeque::new(),
             ask_at: Time::NEVER,
             attempts: 0,
         }
@@ -66,7 +72,7 @@ impl Confirming {
     }
 
     pub(super) fn on_counted_by(&mut self, caller: NodeId) {
-        self.source = Some(caller);
+        self.caller = Some(caller);
     }
 }
 
@@ -81,7 +87,8 @@ impl MajorityCx<'_> {
         let is_needed = keeper.decides_ownership();
         confirming.needed_since = is_needed.then(|| confirming.needed_since.unwrap_or(now));
 
-        let after = |pause| confirming.question.map_or(now, |last| now.max(last.sent + pause));
+        let after =
+            |pause| confirming.questions.front().map_or(now, |last| now.max(last.sent + pause));
         let Some(needed_since) = confirming.needed_since else {
             // A node without a majority may only have missed later editions.
             let may_be_behind = keeper.has_roll() && !keeper.attendance.has_majority();
@@ -107,7 +114,10 @@ impl MajorityCx<'_> {
         }
 
         let call = self.next_call(Request::Chosen);
-        self.majority.confirming.question = Some(RollQuestion { round: call.round, sent: now });
+        let questions = &mut self.majority.confirming.questions;
+        questions.truncate(QUESTIONS_KEPT - 1);
+        questions.push_front(RollQuestion { round: call.round, sent: now });
+
         if let Some(slot) = self.member_to_ask() {
             let needs_stream = self.swim.datagrams().are_blocked();
             let carrier = if needs_stream { Carrier::Stream } else { Carrier::Datagram };
@@ -123,7 +133,7 @@ impl MajorityCx<'_> {
         let Some(age) = answer.confirmed.filter(|_| is_comparable) else { return };
 
         let confirming = &mut self.majority.confirming;
-        let question = confirming.question.filter(|question| question.round == answer.round);
+        let question = confirming.questions.iter().find(|question| question.round == answer.round);
         let asked = question.map(|question| question.sent);
         let Some(asked) = asked.or(self.majority.calling.began(answer.round)) else { return };
 
@@ -162,11 +172,15 @@ impl MajorityCx<'_> {
         self.plan_calls();
     }
 
-    /// The source may be dead or out of reach, so every other question goes to any member.
+    /// The caller has the youngest confirmation, but it may be dead or out of reach.
     fn member_to_ask(&mut self) -> Option<Slot> {
         let table = self.swim.table();
         let confirming = &mut self.majority.confirming;
-        let source = confirming.source.filter(|_| confirming.attempts.is_multiple_of(2));
+        let source = match confirming.attempts % 3 {
+            0 => confirming.caller.or(confirming.source),
+            1 => confirming.source,
+            _ => None,
+        };
         confirming.attempts = confirming.attempts.wrapping_add(1);
 
         let source = source.and_then(|source| table.find(source));

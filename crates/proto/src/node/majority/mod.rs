@@ -101,8 +101,8 @@ impl Majorities {
     }
 
     /// Whether this node is back with a majority, and only waits for others to let go.
-    pub(crate) fn is_returning(&self) -> bool {
-        self.owner.is_returning()
+    pub(crate) fn is_returning(&self, now: Time) -> bool {
+        self.owner.is_returning(now)
     }
 
     /// Whether a node that is leaving should stay, because those who remain may need its vote to

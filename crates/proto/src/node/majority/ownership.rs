@@ -33,7 +33,7 @@ pub(super) struct Owner {
 struct AgreedOwner {
     tenure: Tenure,
     vacancies: Vacancies,
-    /// A node that holds nothing yet does not say `no` while it is still looking for its cluster.
+    /// A new member does not say `no` while it is still looking for its cluster.
     patient_until: Time,
 }
 
@@ -64,8 +64,10 @@ impl Owner {
         &self.told
     }
 
-    pub(super) fn is_returning(&self) -> bool {
-        matches!(self.stage(), Some(TenureStage::Returning(_)))
+    pub(super) fn is_returning(&self, now: Time) -> bool {
+        self.agreed.as_ref().is_some_and(|agreed| {
+            agreed.tenure.stage() != TenureStage::Holding && !agreed.tenure.has_expired(now)
+        })
     }
 
     /// Others may have taken over from a node that starts with a roll on its disk.
@@ -203,7 +205,8 @@ impl MajorityCx<'_> {
         let is_alone = keeper.counts_only(self.env.id.short()) && self.swim.absent().count() == 0;
 
         // Programs know members by name, so a successor waits as its predecessor would.
-        let has_past = keeper.began_on_disk || self.swim.me().replaces.is_some();
+        let has_run_before = self.env.writer != self.env.id;
+        let has_past = has_run_before || self.swim.me().replaces.is_some();
         let stage = if self.majority.owner.told.may_hold || is_alone {
             TenureStage::Holding
         } else if has_past {
@@ -262,7 +265,11 @@ impl MajorityCx<'_> {
         let now = self.env.now.mono;
         let told = &self.majority.owner.told;
         let is_synced = self.swim.is_synced();
-        if told.may_hold {
+
+        // A program can outlive its agent, and then it still holds what it had before the restart.
+        let keeper = &self.majority.keeper;
+        let is_removed = keeper.began_on_disk && !keeper.roll().contains(self.env.id.short());
+        if told.may_hold || keeper.began_on_disk {
             agreed.patient_until = now;
         } else if !is_synced {
             agreed.patient_until = now + self.tenure_times().term;
@@ -274,7 +281,8 @@ impl MajorityCx<'_> {
                 Ownership::Yes
             }
             TenureStage::Holding => Ownership::Undecided,
-            _ if is_outnumbered || told.may_hold || told.owning == Ownership::No => Ownership::No,
+            _ if is_outnumbered || is_removed => Ownership::No,
+            _ if told.may_hold || told.owning == Ownership::No => Ownership::No,
             _ => Ownership::Undecided,
         };
 

@@ -51,9 +51,10 @@ pub(super) enum TenureStage {
 pub(super) const MEMBERS_ASSUMED: usize = 5;
 
 impl TenureTimes {
-    /// `known` also has the departed members, which an earlier edition may still count.
+    /// `known` also has the departed members, which an earlier edition may still count. Twice the
+    /// number allows for members of which this node has not heard.
     pub(super) fn new(period: Duration, counted: usize, known: usize) -> TenureTimes {
-        let longest_term = term(period, counted + known);
+        let longest_term = term(period, counted.max(known) * 2);
         let wait = stable_time(period, counted.max(MEMBERS_ASSUMED)).max(longest_term);
         TenureTimes { term: term(period, counted), longest_term, wait }
     }
