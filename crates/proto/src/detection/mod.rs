@@ -12,6 +12,7 @@
 pub mod connectivity;
 pub mod coordinates;
 pub mod heartbeat;
+pub(crate) mod judge;
 pub mod local_health;
 pub mod message;
 pub mod pairing;

@@ -3,23 +3,75 @@
 //! A closed port leads to a verdict quickly, silence slowly. A verdict needs enough distinct
 //! accusers, and it waits as long as a refutation may still arrive.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::base::hash::{HashKey, domain};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow;
-use crate::limits::SUSPICIONS_MAX;
 use crate::membership::record::Accusers;
-use crate::membership::table::Slot;
 
-/// An open suspicion of one member.
+/// What is held against one incarnation of a member. `tidings why` prints it.
+#[derive(Clone, Debug)]
+pub struct Case {
+    pub incarnation: u64,
+    pub accusers: Accusers,
+    /// This node itself has accused the member, now or in an earlier suspicion.
+    pub own: bool,
+    pub first_accused: Time,
+    pub end: Option<(Ending, Time)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// Enough members have accused it.
+    Verdict,
+    /// Other members have reached that verdict.
+    Reported,
+    /// Too few have accused it, and this node is one of them.
+    Unconfirmed,
+    /// Too few have accused it, and this node is none of them.
+    NotConfirmed,
+    Answered,
+    Refuted,
+    Left,
+    Replaced,
+}
+
+impl Case {
+    pub fn new(incarnation: u64, first_accused: Time) -> Case {
+        Case { incarnation, accusers: Accusers::default(), own: false, first_accused, end: None }
+    }
+
+    pub fn ended(&self) -> Option<Time> {
+        self.end.map(|(_, at)| at)
+    }
+
+    pub fn outcome(&self) -> &'static str {
+        self.end.map_or("open", |(ending, _)| ending.as_str())
+    }
+}
+
+impl Ending {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Ending::Verdict => "verdict",
+            Ending::Reported => "reported",
+            Ending::Unconfirmed => "unconfirmed",
+            Ending::NotConfirmed => "not confirmed",
+            Ending::Answered => "answered",
+            Ending::Refuted => "refuted",
+            Ending::Left => "left",
+            Ending::Replaced => "replaced",
+        }
+    }
+}
+
+/// An open case.
 #[derive(Clone, Debug)]
 pub struct Suspicion {
-    pub incarnation: u64,
+    pub case: Case,
     pub started: Time,
-    pub accusers: Accusers,
     /// When the first refused connection was reported.
     pub refused: Option<Time>,
     /// Another node has declared the member failed, so there is no need to wait for more accusers.
@@ -49,11 +101,25 @@ pub struct Timeouts {
 }
 
 impl Suspicion {
+    pub fn new(case: Case, now: Time, probe_period: Duration) -> Suspicion {
+        Suspicion {
+            case,
+            started: now,
+            refused: None,
+            failed_elsewhere: false,
+            is_hearsay: false,
+            asked: None,
+            not_before: Time::ZERO,
+            attempt: 0,
+            solicit_at: now + probe_period * 2,
+        }
+    }
+
     /// The time of the verdict. The member has `refused_wait` to answer, counted from the first
     /// refused connection or from this node's own question.
     pub fn deadline(&self, terms: &Timeouts) -> Time {
         let refused = match self.refused {
-            Some(at) if self.accusers.refusals() >= terms.required => at + terms.refused_wait,
+            Some(at) if self.case.accusers.refusals() >= terms.required => at + terms.refused_wait,
             _ => Time::NEVER,
         };
         // The time depends only on the question, even if the cluster has grown since: an old
@@ -65,7 +131,7 @@ impl Suspicion {
     /// When this node asks the member itself: early enough for an answer before the verdict. The
     /// observations of other nodes may be out of date, for example after a partition.
     pub fn ask_at(&self, terms: &Timeouts) -> Time {
-        if self.asked.is_some() || self.accusers.refusals() >= terms.required {
+        if self.asked.is_some() || self.case.accusers.refusals() >= terms.required {
             return Time::NEVER;
         }
         self.silent_until(terms).max(self.not_before) - terms.refused_wait
@@ -81,7 +147,7 @@ impl Suspicion {
         if self.failed_elsewhere {
             return self.started;
         }
-        let confirmations = self.accusers.len().saturating_sub(1);
+        let confirmations = self.case.accusers.len().saturating_sub(1);
         self.started
             + flow::suspicion_timeout(terms.min, terms.max, confirmations, terms.confirmations)
     }
@@ -92,7 +158,8 @@ impl Suspicion {
         self.asked = None;
     }
 
-    fn attention(&self, terms: &Timeouts) -> Time {
+    /// When something has to be done next.
+    pub fn attention(&self, terms: &Timeouts) -> Time {
         self.deadline(terms).min(self.ask_at(terms)).min(self.solicit_at)
     }
 }
@@ -124,91 +191,6 @@ pub fn is_witness(
     ((u128::from(draw) * nodes as u128) >> 64) < witnesses as u128
 }
 
-/// The open suspicions by member, at most [`SUSPICIONS_MAX`].
-#[derive(Debug)]
-pub struct Suspicions {
-    /// When this process started. It does not know which members an earlier process accused.
-    began: Time,
-    open: BTreeMap<Slot, Suspicion>,
-    /// The next time at which a suspicion needs attention; `NEVER` if there is none.
-    attention: Time,
-}
-
-impl Suspicions {
-    pub fn new(began: Time) -> Suspicions {
-        Suspicions { began, open: BTreeMap::new(), attention: Time::NEVER }
-    }
-
-    pub fn began(&self) -> Time {
-        self.began
-    }
-
-    pub fn get(&self, slot: Slot) -> Option<&Suspicion> {
-        self.open.get(&slot)
-    }
-
-    pub fn get_mut(&mut self, slot: Slot) -> Option<&mut Suspicion> {
-        self.open.get_mut(&slot)
-    }
-
-    /// Returns false if too many suspicions are open already.
-    pub fn open(&mut self, slot: Slot, suspicion: Suspicion) -> bool {
-        if self.open.len() >= SUSPICIONS_MAX {
-            return false;
-        }
-        self.open.insert(slot, suspicion);
-        true
-    }
-
-    pub fn close(&mut self, slot: Slot) -> Option<Suspicion> {
-        let closed = self.open.remove(&slot);
-        if self.open.is_empty() {
-            self.attention = Time::NEVER;
-        }
-        closed
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = (Slot, &Suspicion)> {
-        self.open.iter().map(|(&slot, suspicion)| (slot, suspicion))
-    }
-
-    pub fn slots(&self) -> Vec<Slot> {
-        self.open.keys().copied().collect()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.open.is_empty()
-    }
-
-    pub fn len(&self) -> usize {
-        self.open.len()
-    }
-
-    pub fn next_due(&self) -> Time {
-        self.attention
-    }
-
-    /// Schedules attention for this suspicion.
-    pub fn attend(&mut self, slot: Slot, terms: &Timeouts) {
-        if let Some(suspicion) = self.open.get(&slot) {
-            self.attention = self.attention.min(suspicion.attention(terms));
-        }
-    }
-
-    /// Computes the next time of attention, `soonest` at the earliest.
-    pub fn schedule(&mut self, terms: &Timeouts, soonest: Time) {
-        let next = |s: &Suspicion| s.attention(terms).max(soonest);
-        self.attention = self.open.values().map(next).min().unwrap_or(Time::NEVER);
-    }
-
-    /// After a pause of this process: postpones all verdicts to `at` or later.
-    pub fn hold_until(&mut self, at: Time) {
-        for suspicion in self.open.values_mut() {
-            suspicion.hold_until(at);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -219,18 +201,8 @@ mod tests {
     }
 
     fn open() -> Suspicion {
-        Suspicion {
-            incarnation: 1,
-            started: Time::from_secs(100),
-            accusers: Accusers::default(),
-            refused: None,
-            failed_elsewhere: false,
-            is_hearsay: false,
-            asked: None,
-            not_before: Time::ZERO,
-            attempt: 0,
-            solicit_at: Time::NEVER,
-        }
+        let now = Time::from_secs(100);
+        Suspicion::new(Case::new(1, now), now, Duration::from_secs(1))
     }
 
     const TERMS: Timeouts = Timeouts {
@@ -248,16 +220,16 @@ mod tests {
         let decided = |s: &Suspicion| {
             Suspicion { asked: Some(s.ask_at(&TERMS)), ..s.clone() }.deadline(&TERMS)
         };
-        s.accusers.add(id(1), Cause::Silence);
+        s.case.accusers.add(id(1), Cause::Silence);
         assert_eq!(decided(&s), Time::from_secs(130));
         for i in 2..5 {
-            s.accusers.add(id(i), Cause::Silence);
+            s.case.accusers.add(id(i), Cause::Silence);
         }
         assert_eq!(decided(&s), Time::from_secs(105));
         s.refused = Some(Time::from_secs(101));
-        s.accusers.add(id(1), Cause::Refused);
+        s.case.accusers.add(id(1), Cause::Refused);
         assert_eq!(decided(&s), Time::from_secs(105), "one refusal is only one observer");
-        s.accusers.add(id(2), Cause::Refused);
+        s.case.accusers.add(id(2), Cause::Refused);
         assert_eq!(decided(&s), Time::from_millis(101_500));
         s.not_before = Time::from_secs(110);
         assert_eq!(decided(&s), Time::from_secs(110));
@@ -267,7 +239,7 @@ mod tests {
     fn silence_leads_to_a_verdict_only_if_this_node_has_asked() {
         let mut s = open();
         for i in 1..5 {
-            s.accusers.add(id(i), Cause::Silence);
+            s.case.accusers.add(id(i), Cause::Silence);
         }
         assert_eq!(s.deadline(&TERMS), Time::NEVER);
         assert_eq!(s.ask_at(&TERMS), Time::from_millis(104_500), "in time for the answer");

@@ -217,6 +217,8 @@ fn sum_of_incarnation(incarnation: u64) -> u64 {
 pub struct Accusers(Vec<(NodeId, Cause, Option<Box<TaggedSignature>>)>);
 
 impl Accusers {
+    pub const NONE: Accusers = Accusers(Vec::new());
+
     /// Adds an accuser, or raises its cause if the new one is stronger. Returns whether anything
     /// changed.
     pub fn add(&mut self, accuser: NodeId, cause: Cause) -> bool {
@@ -264,6 +266,10 @@ impl Accusers {
     /// The number of accusers that found the process gone.
     pub fn refusals(&self) -> usize {
         self.iter().filter(|(_, cause)| *cause != Cause::Silence).count()
+    }
+
+    pub fn is_only(&self, id: NodeId) -> bool {
+        self.len() == 1 && self.contains(id)
     }
 
     pub fn contains(&self, id: NodeId) -> bool {

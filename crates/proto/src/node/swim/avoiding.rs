@@ -29,9 +29,9 @@ impl Swim {
         config: &'a Config,
     ) -> impl Iterator<Item = (Slot, &'a Suspicion)> {
         let mut needed = None;
-        self.suspicions.iter().take_while(|_| config.avoids_suspects()).filter(move |(_, it)| {
+        self.judge.suspicions().take_while(|_| config.avoids_suspects()).filter(move |(_, it)| {
             let needed = *needed.get_or_insert_with(|| self.accusers_to_avoid(config));
-            it.accusers.len() >= needed && !it.is_hearsay
+            it.case.accusers.len() >= needed && !it.is_hearsay
         })
     }
 
@@ -47,6 +47,7 @@ mod tests {
     use std::time::Duration;
 
     use crate::config::{Avoidance, Config};
+    use crate::detection::judge::Finding;
     use crate::membership::record::{Accusers, Cause};
     use crate::membership::table::Slot;
     use crate::node::alone::Alone;
@@ -63,8 +64,7 @@ mod tests {
         for &slot in by {
             accusers.add(node.swim.table.id(slot), Cause::Silence);
         }
-        let incarnation = node.swim.table.incarnation(subject);
-        node.swim().suspect(subject, incarnation, &accusers, crate::node::env::Source::Own);
+        node.swim().suspect(subject, &accusers, crate::node::env::Source::Own);
         node.wait(Duration::from_millis(1));
     }
 
@@ -79,7 +79,7 @@ mod tests {
         assert_eq!(avoided(&node), []);
         accuse(&mut node, members[0], &members[3..4]);
         assert_eq!(avoided(&node), [members[0]]);
-        node.swim().end_suspicion(members[0], "refuted");
+        node.swim().weigh(members[0], Finding::Refuted);
         assert_eq!(avoided(&node), []);
     }
 

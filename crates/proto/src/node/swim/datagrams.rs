@@ -45,11 +45,16 @@ impl Swim {
             return;
         }
 
-        let shared = self.suspicions.iter().filter(|(_, suspicion)| {
-            !suspicion.is_hearsay && !self.is_suppressed_suspicion(&suspicion.accusers)
+        let shared = self.judge.suspicions().filter(|(_, suspicion)| {
+            !suspicion.is_hearsay && !self.is_suppressed_suspicion(&suspicion.case.accusers)
         });
         for (slot, suspicion) in shared.take(ACCUSATIONS_IN_A_STREAM) {
-            put_accusation(out, self.table.id(slot), suspicion.incarnation, &suspicion.accusers);
+            put_accusation(
+                out,
+                self.table.id(slot),
+                suspicion.case.incarnation,
+                &suspicion.case.accusers,
+            );
         }
     }
 }

@@ -200,9 +200,7 @@ impl SwimCx<'_> {
             // Repeat the accusation while the silence lasts, because the suspicion may have been
             // refuted since.
             self.swim.heartbeats.counters.on_suspected(slot);
-            let accused =
-                self.swim.suspicions.get(slot).is_some_and(|s| s.accusers.contains(self.env.id));
-            if !accused {
+            if !self.is_own_suspect(slot) {
                 self.accuse(self.swim.table.id(slot), Cause::Silence);
             }
         }

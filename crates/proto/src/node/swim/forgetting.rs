@@ -129,7 +129,7 @@ impl SwimCx<'_> {
         }
 
         // A refused connection has shown that the process is gone. Silence may be a cut.
-        let was_refused = self.swim.cases.get(&id).is_some_and(|case| case.accusers.refusals() > 0);
+        let was_refused = self.swim.accusers_of(slot).refusals() > 0;
         if self.swim.table.is_lost(slot) && !was_refused {
             self.swim.recontact.keep_address(id, self.swim.table.addr(slot), self.env.now.mono);
         }
@@ -138,9 +138,8 @@ impl SwimCx<'_> {
         self.persist_member(slot, false);
         self.gossip.withdraw(Topic::Member, u64::from(slot));
         self.gossip.withdraw(Topic::Member, u64::from(slot) | REFUTATION_FLAG);
-        self.swim.cases.remove(&id);
+        self.swim.judge.forget(slot);
         self.swim.misses.forget(id);
-        self.swim.failure_order.retain(|&other| other != id);
         self.swim.forgetting.clear_age(slot);
         self.swim.notices.push(MemberNotice::Removed(id));
         self.swim.table.remove(slot);

@@ -11,6 +11,7 @@ use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
 use crate::base::policy::CORRECTIONS_TAG;
 use crate::config::{SplitPolicy, Zones};
+use crate::detection::judge::Finding;
 use crate::detection::message::put_accusation;
 use crate::detection::probe::Purpose;
 use crate::dissemination::queue::Topic;
@@ -257,7 +258,7 @@ impl SwimCx<'_> {
         self.swim.notices.push(MemberNotice::Added(slot));
         self.swim.note_standing(slot);
         if record.standing == Standing::Failed {
-            self.record_failure(slot, record.incarnation, record.accusers.clone(), "reported");
+            self.accept_failure(slot, record.incarnation, &record.accusers);
             self.persist_member(slot, true);
             if self.env.requires_signatures() {
                 // The sender may lie. If the member lives, it refutes.
@@ -329,7 +330,7 @@ impl SwimCx<'_> {
                 self.suspect_as_reported(slot, record, via);
                 return Handled::Fresh;
             }
-            self.record_failure(slot, record.incarnation, record.accusers.clone(), "reported");
+            self.accept_failure(slot, record.incarnation, &record.accusers);
         }
         self.gossip.on_learned(Topic::Member, via, now);
         let broadcast = via != Source::Joining && self.should_broadcast(slot, precedence);
@@ -352,7 +353,7 @@ impl SwimCx<'_> {
         let alive = known.standing == Standing::Alive && precedence.standing == Standing::Alive;
         let rises = alive && precedence.incarnation > known.incarnation;
         let plain = self.swim.table.is_live(slot)
-            && self.swim.suspicions.get(slot).is_none()
+            && self.swim.judge.suspicion(slot).is_none()
             && !self.env.requires_signatures();
         if !rises || !plain || self.swim.is_incarnation_jump(slot, precedence.incarnation, now.mono)
         {
@@ -372,7 +373,7 @@ impl SwimCx<'_> {
     /// suspects, the rate limit applies.
     fn should_broadcast(&mut self, slot: Slot, precedence: Precedence) -> bool {
         let rises = precedence.standing == Standing::Alive && self.swim.table.is_live(slot);
-        let suspected = self.swim.suspicions.get(slot).is_some();
+        let suspected = self.swim.judge.suspicion(slot).is_some();
         !rises || suspected || self.may_broadcast_incarnation(slot)
     }
 
@@ -469,15 +470,13 @@ impl SwimCx<'_> {
     fn overrule_suspicion(&mut self, slot: Slot, precedence: Precedence, renewed: bool) {
         let (id, at_ms) = (self.swim.table.id(slot), self.env.now.wall_ms);
         let alive = precedence.standing == Standing::Alive;
-        let suspected = self.swim.suspicions.get(slot).is_some();
+        let suspected = self.swim.judge.suspicion(slot).is_some();
         if alive && suspected {
             self.env.stats.refutations_seen += 1;
             self.on_alive(slot);
-            self.end_suspicion(slot, "refuted");
+            self.weigh(slot, Finding::Refuted);
         } else if suspected {
-            self.swim.suspicions.close(slot);
-            self.gossip.withdraw(Topic::Accusation, u64::from(slot));
-            self.swim.past.end(id, if precedence.retired { "replaced" } else { "left" }, at_ms);
+            self.weigh(slot, if precedence.retired { Finding::Replaced } else { Finding::Left });
         }
         // Only a refutation raises the incarnation without new facts.
         if alive && (suspected || !renewed) {

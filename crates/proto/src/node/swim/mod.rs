@@ -17,7 +17,8 @@
 //! | `unreachable`, `streams` | finds members that advertise a wrong address, or whose streams are blocked |
 //! | `datagrams` | uses streams where datagrams are blocked |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
-//! | `verdicts` | accusations, suspicions, refutations and failure verdicts |
+//! | `verdicts` | reads accusations, verdicts and refutations |
+//! | `rulings` | brings evidence before the judge, and carries out its rulings |
 //! | `relaying` | which accusations a relay of the broadcast tree forwards |
 //! | `unconfirmed` | members that only this node considers failed |
 //! | `avoiding` | names the suspects that lookups leave out |
@@ -47,6 +48,7 @@ mod relaying;
 mod removing;
 pub(crate) mod report;
 mod roster;
+mod rulings;
 mod seeds;
 mod silences;
 pub(crate) mod strangers;
@@ -60,7 +62,7 @@ mod updates;
 mod verdicts;
 pub(crate) mod vetting;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,11 +74,11 @@ use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::detection::coordinates::Coordinates;
+use crate::detection::judge::Judge;
 use crate::detection::local_health::LocalHealth;
 use crate::detection::message::{Fingerprints, put_accusation, put_verdict};
 use crate::detection::pairing::Pairing;
 use crate::detection::probe::{Probes, Purpose};
-use crate::detection::suspicion::Suspicions;
 use crate::flow;
 use crate::flow::aimd::SyncPace;
 use crate::io::{CommandError, JoinFailure, MemberChange};
@@ -101,7 +103,6 @@ use crate::node::swim::sweep::Sweeper;
 use crate::node::swim::sync::DISPUTE_DURATION;
 use crate::node::swim::unconfirmed::Recheck;
 use crate::node::swim::unreachable::Misses;
-use crate::node::swim::verdicts::FailureRecord;
 use crate::wire::codec::Decoded;
 use crate::wire::packet::HEADER_BYTES;
 
@@ -122,16 +123,12 @@ pub(crate) struct Swim {
     health: LocalHealth,
     heartbeats: HeartbeatState,
     coordinates: Coordinates,
-    suspicions: Suspicions,
+    judge: Judge,
     sweeper: Sweeper,
     recheck: Recheck,
     recontact: Recontact,
     datagrams: Datagrams,
     partitions: Partitions,
-    /// Why members were suspected or declared failed, for `tidings why`. The oldest cases are
-    /// dropped at the limit.
-    cases: BTreeMap<NodeId, FailureRecord>,
-    failure_order: VecDeque<NodeId>,
     past: Box<Past>,
     flaps: Flaps,
     /// Flapping members that have returned lately, and until when lookups do without them.
@@ -235,14 +232,12 @@ impl Swim {
             health: LocalHealth::new(config.local_health_max),
             heartbeats: HeartbeatState::new(config, id, precedence.incarnation, seed, now),
             coordinates: Coordinates::new(seed),
-            suspicions: Suspicions::new(now),
+            judge: Judge::new(id, now),
             sweeper: Sweeper::default(),
             recheck: Recheck::default(),
             recontact: Recontact::default(),
             datagrams: Datagrams::default(),
             partitions: Partitions::new(),
-            cases: BTreeMap::new(),
-            failure_order: VecDeque::new(),
             past: Box::default(),
             flaps: Flaps::default(),
             held_back: BTreeMap::new(),
@@ -285,7 +280,7 @@ impl Swim {
             .min(self.next_contact)
             .min(self.heartbeats.next)
             .min(self.probes.next_deadline())
-            .min(self.suspicions.next_due())
+            .min(self.judge.next_deadline())
             .min(self.sweeper.next_deadline())
             .min(self.recheck.next_deadline())
             .min(self.partitions.next_deadline())
@@ -382,8 +377,7 @@ impl Swim {
     }
 
     pub(crate) fn put_member(&self, slot: Slot, out: &mut Vec<u8>) {
-        let none = Accusers::default();
-        let accusers = self.cases.get(&self.table.id(slot)).map_or(&none, |c| &c.accusers);
+        let accusers = self.accusers_of(slot);
         let facts = &self.table.facts(slot).bytes;
         put_record(out, self.table.precedence(slot), facts, accusers);
     }
@@ -393,9 +387,9 @@ impl Swim {
     #[inline(always)] // once for each ping
     pub(crate) fn put_buddy(&self, id: NodeId, out: &mut Vec<u8>) {
         let Some(slot) = self.slot_of(id) else { return };
-        if let Some(s) = self.suspicions.get(slot) {
-            if !self.is_suppressed_suspicion(&s.accusers) {
-                put_accusation(out, id, s.incarnation, &s.accusers);
+        if let Some(s) = self.judge.suspicion(slot) {
+            if !self.is_suppressed_suspicion(&s.case.accusers) {
+                put_accusation(out, id, s.case.incarnation, &s.case.accusers);
             }
         } else if self.table.standing(slot) == Standing::Failed {
             put_verdict(out, id, self.table.incarnation(slot), &Accusers::default(), 0);

@@ -5,25 +5,15 @@
 
 use std::time::Duration;
 
-use crate::config::Config;
 use crate::membership::table::Slot;
 use crate::node::swim::{Swim, SwimCx};
 
 /// More open suspicions than this are an outage.
 const SUSPICIONS_USUAL: usize = 4;
 
-/// In a cluster of any size, about this many members probe a suspect on all paths before they
-/// declare it failed.
-const LAST_WITNESSES: usize = 64;
-
 impl Swim {
     pub(super) fn in_outage(&self) -> bool {
-        self.suspicions.len() > SUSPICIONS_USUAL
-    }
-
-    /// The members that probe a suspect on all paths before the verdict, besides its accusers.
-    pub(super) fn last_witnesses(&self, config: &Config) -> usize {
-        if self.in_outage() { config.witnesses.min(LAST_WITNESSES) } else { LAST_WITNESSES }
+        self.judge.suspects() > SUSPICIONS_USUAL
     }
 }
 

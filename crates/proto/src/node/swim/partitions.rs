@@ -70,7 +70,7 @@ impl SwimCx<'_> {
         }
         let quiet = self.env.config.cut_quiet;
         let at_most = self.swim.partitions.first + quiet * CUT_WAITS_MAX;
-        let since = if self.swim.suspicions.is_empty() {
+        let since = if self.swim.judge.suspects() == 0 {
             self.swim.partitions.last
         } else {
             self.env.now.mono

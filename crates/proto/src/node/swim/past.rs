@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::detection::judge::Ruling;
+use crate::detection::suspicion::{Case, Ending};
 use crate::limits::{PAST_SUSPICIONS_MAX, PAST_SUSPICIONS_OF_MEMBER_MAX, ROUND_TRIPS_MAX};
 use crate::membership::facts::Facts;
 use crate::membership::record::{Accusers, Cause};
@@ -19,7 +21,7 @@ pub struct PastSuspicion<Accuser = String> {
     /// Each with its reason, and with the time at which this node learned of its accusation. That
     /// is unknown if a verdict or an earlier suspicion named it.
     pub accusers: Vec<(Accuser, Cause, Option<u64>)>,
-    /// As in [`Evidence`](super::report::Evidence), or "left", or "replaced" by another identity.
+    /// As in [`Evidence`](super::report::Evidence).
     pub outcome: &'static str,
     pub ended_ms: Option<u64>,
     /// The incarnation with which the member refuted it, perhaps after it had ended here.
@@ -45,13 +47,39 @@ pub(super) struct Past {
 }
 
 /// The outcomes with which a member counts as failed.
-const FAILURES: [&str; 3] = ["verdict", "reported", "unconfirmed"];
+const FAILURES: [&str; 3] =
+    [Ending::Verdict.as_str(), Ending::Reported.as_str(), Ending::Unconfirmed.as_str()];
 /// A member may answer a probe before its refutation arrives. A refutation that comes later than
 /// this belongs to a suspicion that this node has missed.
 const REFUTATION_DELAY_MAX_MS: u64 = 30_000;
 
 impl Past {
-    pub(super) fn open(&mut self, suspect: &Facts, incarnation: u64, at_ms: u64) {
+    /// Notes a ruling of the judge in this case.
+    pub(super) fn follow(&mut self, ruling: &Ruling, of: &Facts, case: &Case, at_ms: u64) {
+        let is_open = self.last(of.id).is_some_and(|last| last.ended_ms.is_none());
+        match ruling {
+            Ruling::Suspect(earlier) => {
+                self.open(of, case.incarnation, at_ms);
+                self.accuse(of.id, earlier, None);
+            }
+            Ruling::NoteAccusers => self.accuse(of.id, &case.accusers, Some(at_ms)),
+            Ruling::Close(Ending::Reported) if !is_open => {
+                self.reported(of, case.incarnation, &case.accusers, at_ms);
+            }
+            Ruling::Fail(ending) => {
+                // A sweep gives up members that nobody has suspected.
+                if !is_open && *ending == Ending::Unconfirmed {
+                    self.open(of, case.incarnation, at_ms);
+                }
+                self.accuse(of.id, &case.accusers, None);
+                self.end(of.id, *ending, at_ms);
+            }
+            Ruling::Clear(ending) | Ruling::Close(ending) => self.end(of.id, *ending, at_ms),
+            Ruling::Overflow | Ruling::Spread(_) | Ruling::Ask(_) => {}
+        }
+    }
+
+    fn open(&mut self, suspect: &Facts, incarnation: u64, at_ms: u64) {
         let id = suspect.id;
         let number = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
         let (accusers, outcome, ended_ms, refuted_incarnation) = (Vec::new(), "open", None, None);
@@ -71,7 +99,7 @@ impl Past {
         }
     }
 
-    pub(super) fn accuse(&mut self, id: NodeId, accusers: &Accusers, at_ms: Option<u64>) {
+    fn accuse(&mut self, id: NodeId, accusers: &Accusers, at_ms: Option<u64>) {
         let Some(last) = self.last(id) else { return };
         let mut all = Accusers::default();
         let known = last.accusers.iter().map(|&(accuser, cause, _)| (accuser, cause));
@@ -82,21 +110,21 @@ impl Past {
         last.accusers = all.iter().zip(times).map(|((id, cause), at)| (id, cause, at)).collect();
     }
 
-    pub(super) fn end(&mut self, id: NodeId, outcome: &'static str, at_ms: u64) {
+    fn end(&mut self, id: NodeId, ending: Ending, at_ms: u64) {
         if let Some(last) = self.last(id) {
-            (last.outcome, last.ended_ms) = (outcome, Some(at_ms));
+            (last.outcome, last.ended_ms) = (ending.as_str(), Some(at_ms));
         }
     }
 
     /// Other members have declared the member failed. This node may have done so before.
-    pub(super) fn reported(&mut self, of: &Facts, incarnation: u64, by: &Accusers, at_ms: u64) {
+    fn reported(&mut self, of: &Facts, incarnation: u64, by: &Accusers, at_ms: u64) {
         let last = self.last(of.id).filter(|last| last.incarnation == incarnation);
         let failure = last.map(|last| last.outcome).filter(|outcome| FAILURES.contains(outcome));
         if failure.is_none() {
             self.open(of, incarnation, at_ms);
         }
-        if failure.is_none_or(|outcome| outcome == "unconfirmed") {
-            self.end(of.id, "reported", at_ms);
+        if failure.is_none_or(|outcome| outcome == Ending::Unconfirmed.as_str()) {
+            self.end(of.id, Ending::Reported, at_ms);
         }
         self.accuse(of.id, by, None);
     }
@@ -159,7 +187,7 @@ impl SwimCx<'_> {
         let Swim { past, table, incarnation: current, .. } = &mut *self.swim;
         if *current > before {
             past.open(table.facts(ME), incarnation, at_ms);
-            past.end(id, "refuted", at_ms);
+            past.end(id, Ending::Refuted, at_ms);
             past.refuted(id, *current, at_ms);
         }
         if past.last(id).is_some_and(|last| last.incarnation == incarnation) {
@@ -213,6 +241,7 @@ mod tests {
         accuse(&mut node, suspect, 2, b);
         announce(&mut node, suspect, 2, Standing::Left);
         assert_eq!(outcomes(&node, "n4"), [("refuted", Some(2)), ("left", None)]);
+        assert_eq!(node.swim.evidence(NodeId([4; 16])).unwrap().outcome, "left");
         let first = &node.swim.past_suspicions("n4")[0];
         let by = |name: &str, at| (name.to_owned(), Cause::Silence, Some(at));
         assert_eq!(first.accusers, [by("n2", start), by("n3", start + 1000)]);
@@ -225,7 +254,8 @@ mod tests {
             let mut node = Alone::new(Config::lan());
             let (accuser, suspect) = (node.add_member(2), node.add_member(3));
             accuse(&mut node, suspect, 1, accuser);
-            node.swim().end_suspicion(suspect, "answered");
+            let now = node.env.now.mono;
+            node.swim().reached(NodeId([3; 16]), now);
             node.wait(delay);
             announce(&mut node, suspect, 2, Standing::Alive);
             assert_eq!(outcomes(&node, "n3"), [("answered", refuted)]);
@@ -247,7 +277,7 @@ mod tests {
         let mut node = Alone::new(Config::lan());
         let facts = node.swim.me().clone();
         node.swim.past.open(&facts, 1, 10);
-        node.swim.past.end(facts.id, "unconfirmed", 20);
+        node.swim.past.end(facts.id, Ending::Unconfirmed, 20);
         for (incarnation, at_ms) in [(1, 30), (1, 40), (2, 50)] {
             node.swim.past.reported(&facts, incarnation, &Accusers::default(), at_ms);
         }

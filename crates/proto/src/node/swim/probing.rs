@@ -188,7 +188,7 @@ impl SwimCx<'_> {
     /// Whether this member is a suspect that is being asked for the last time.
     fn is_verdict_near(&self, member: NodeId) -> bool {
         let suspicion =
-            self.swim.table.find(member).and_then(|slot| self.swim.suspicions.get(slot));
+            self.swim.table.find(member).and_then(|slot| self.swim.judge.suspicion(slot));
         suspicion.is_some_and(|suspicion| suspicion.asked.is_some())
     }
 

@@ -26,8 +26,8 @@ impl SwimCx<'_> {
             return Forwarding::Done;
         }
 
-        match self.swim.suspicions.get(slot) {
-            Some(suspicion) if suspicion.incarnation == accusation.incarnation => {
+        match self.swim.judge.suspicion(slot) {
+            Some(suspicion) if suspicion.case.incarnation == accusation.incarnation => {
                 let progress = self.progress_of(slot, suspicion);
                 self.gossip().forward_accusers(slot, progress, range)
             }
@@ -37,14 +37,14 @@ impl SwimCx<'_> {
 
     /// A number that changes with each accuser, until enough of them have found the port closed.
     fn progress_of(&self, slot: Slot, suspicion: &Suspicion) -> u64 {
-        let accusers = &suspicion.accusers;
+        let accusers = &suspicion.case.accusers;
         let counts = match accusers.refusals() >= self.env.config.accusers_required {
             true => [u8::MAX; 2],
             false => [accusers.len() as u8, accusers.refusals() as u8],
         };
 
         let suspect = self.swim.table.id(slot);
-        let incarnation = suspicion.incarnation.to_le_bytes();
+        let incarnation = suspicion.case.incarnation.to_le_bytes();
         self.env.key.checksum(domain::FORWARDED, &[&suspect.0, &incarnation, &counts])
     }
 }

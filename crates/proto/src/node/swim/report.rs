@@ -20,7 +20,7 @@ pub struct Evidence {
     pub first_accused: Time,
     pub decided: Option<Time>,
     /// How the case ended: "verdict", "reported", "refuted", "answered", "unconfirmed", "not
-    /// confirmed"; or "open".
+    /// confirmed", "left", "replaced" by another identity; or "open".
     pub outcome: &'static str,
 }
 
@@ -38,20 +38,21 @@ pub struct SuspicionLevel {
 
 impl Swim {
     pub(crate) fn evidence(&self, id: NodeId) -> Option<Evidence> {
-        let case = self.cases.get(&id)?;
+        let case = self.judge.case(self.table.find(id)?)?;
         let accusers = case.accusers.iter().map(|(id, cause)| (self.name_of(id), cause.as_str()));
         Some(Evidence {
             subject: id,
             incarnation: case.incarnation,
             accusers: accusers.collect(),
             first_accused: case.first_accused,
-            decided: case.decided,
-            outcome: case.outcome,
+            decided: case.ended(),
+            outcome: case.outcome(),
         })
     }
 
     pub(crate) fn accusers(&self, id: NodeId) -> Vec<NodeId> {
-        self.cases.get(&id).map_or(Vec::new(), |c| c.accusers.iter().map(|(id, _)| id).collect())
+        let accusers = self.table.find(id).map(|slot| self.accusers_of(slot).iter());
+        accusers.into_iter().flatten().map(|(accuser, _)| accuser).collect()
     }
 
     /// The name of a member, or the id if it is not known.
@@ -92,8 +93,8 @@ impl Swim {
             Usage::of("members", self.table.len(), limits::MEMBERS_MAX + 1),
             Usage::of("removed members", removed, limits::REMOVED_MEMBERS_MAX),
             Usage::of("probes", self.probes.len(), limits::PROBES_MAX),
-            Usage::of("suspicions", self.suspicions.len(), limits::SUSPICIONS_MAX),
-            Usage::of("evidence", self.cases.len(), limits::EVIDENCE_MAX),
+            Usage::of("suspicions", self.judge.suspects(), limits::SUSPICIONS_MAX),
+            Usage::of("evidence", self.judge.closed_cases(), limits::EVIDENCE_MAX),
             Usage::of("past suspicions", self.past.suspicions_kept(), limits::PAST_SUSPICIONS_MAX),
             Usage::of("seeds", self.seeds.len(), limits::SEEDS_MAX),
             Usage::of("members without answers", self.unanswered.len(), limits::CURSORS_MAX),

@@ -11,11 +11,13 @@ use std::time::Duration;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Detector;
+use crate::detection::judge::Finding;
 use crate::detection::probe::Purpose;
 use crate::flow::budget::Traffic;
 use crate::limits::REQUESTS_MAX;
-use crate::membership::record::Standing;
+use crate::membership::record::{Cause, Standing};
 use crate::membership::table::{Slot, Table};
+use crate::node::env::Source;
 use crate::node::swim::{Swim, SwimCx};
 
 #[derive(Debug, Default)]
@@ -218,16 +220,14 @@ impl SwimCx<'_> {
     }
 
     fn give_up_silent(&mut self, sweep: &Sweep) {
-        let required = self.timeouts().required;
+        let timeouts = self.timeouts();
         for &member in &sweep.silent {
             let is_alive = |&slot: &Slot| self.swim.table.standing(slot) == Standing::Alive;
             let Some(slot) = self.swim.table.find(member).filter(is_alive) else { continue };
 
-            // A suspicion with enough accusers is about to end in a verdict for all.
-            let suspicion = self.swim.suspicions.get(slot);
-            if suspicion.is_none_or(|suspicion| suspicion.accusers.len() < required) {
-                self.give_up_unaccused(slot);
-            }
+            let incarnation = self.swim.table.incarnation(slot);
+            let own = self.own_accusation(member, incarnation, Cause::Silence);
+            self.hold_hearing(slot, incarnation, Finding::Swept(&own), Source::Own, timeouts);
         }
     }
 }

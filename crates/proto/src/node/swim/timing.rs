@@ -25,7 +25,7 @@ impl SwimCx<'_> {
         let now = self.env.now.mono;
         self.env.stats.probes_voided += self.swim.probes.void() as u64;
         self.swim.health.on_suspected();
-        self.swim.suspicions.hold_until(now + self.env.config.probe_period * 2);
+        self.swim.judge.on_pause(now + self.env.config.probe_period * 2);
         self.swim.heartbeats.counters.listen_from(now);
         self.swim.sweeper.cancel();
     }

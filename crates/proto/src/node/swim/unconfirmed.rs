@@ -4,9 +4,7 @@
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::detection::message::put_accusation;
-use crate::dissemination::queue::Topic;
-use crate::io::MemberChange;
-use crate::membership::record::{Accusers, Cause, Standing};
+use crate::membership::record::{Accusers, Cause};
 use crate::membership::table::{Slot, Table};
 use crate::node::env::BytesFor;
 use crate::node::swim::SwimCx;
@@ -33,34 +31,9 @@ impl Recheck {
 }
 
 impl SwimCx<'_> {
-    /// Lists a member as failed that too few others accuse.
-    pub(super) fn fail_unconfirmed(&mut self, slot: Slot) {
+    /// One such member was heard, so a cut may have healed.
+    pub(super) fn recheck_unconfirmed(&mut self) {
         let now = self.env.now.mono;
-        self.swim.suspicions.close(slot);
-        self.env.stats.verdicts_unconfirmed += 1;
-        self.gossip.withdraw(Topic::Accusation, u64::from(slot));
-        self.swim.table.set_unconfirmed(slot, true, now, &mut self.swim.rng_probe);
-        self.complete_failure_record(slot, "unconfirmed");
-        self.swim.note_standing(slot);
-        self.member_event(MemberChange::Failed, slot);
-        self.retire_superseded(slot);
-    }
-
-    /// The same for a member that a sweep has found silent.
-    pub(super) fn give_up_unaccused(&mut self, slot: Slot) {
-        let incarnation = self.swim.table.incarnation(slot);
-        let accusers = self.own_accusation(self.swim.table.id(slot), incarnation, Cause::Silence);
-        self.record_failure(slot, incarnation, accusers, "open");
-        self.fail_unconfirmed(slot);
-    }
-
-    /// The member was heard.
-    pub(super) fn undo_unconfirmed(&mut self, slot: Slot) {
-        let now = self.env.now.mono;
-        self.swim.table.set_unconfirmed(slot, false, now, &mut self.swim.rng_probe);
-        self.complete_failure_record(slot, "answered");
-        self.swim.note_standing(slot);
-        self.member_event(MemberChange::Join, slot);
         self.swim.schedule_comparison(&self.env.config, now);
 
         let unsure_until = now + self.timeouts().max;
@@ -68,22 +41,6 @@ impl SwimCx<'_> {
         recheck.unsure_until = unsure_until;
         recheck.is_wanted = true;
         recheck.not_before = recheck.not_before.max(now);
-    }
-
-    /// Others accuse such a member too. Together they may be enough for a verdict.
-    pub(super) fn second_unconfirmed(&mut self, slot: Slot, others: &Accusers) {
-        let mut accusers = self.own_case_against(slot);
-        for (accuser, cause, signature) in others.signed() {
-            if !self.env.requires_signatures() || !self.swim.has_accused(accuser, &accusers) {
-                accusers.add_signed(accuser, cause, signature.copied());
-            }
-        }
-
-        if accusers.len() >= self.timeouts().required.max(2) {
-            self.env.stats.verdicts += 1;
-            self.record_failure(slot, self.swim.table.incarnation(slot), accusers, "verdict");
-            self.change_standing(slot, Standing::Failed);
-        }
     }
 
     /// Pings one such member, and accuses it to a live one. That peer either confirms the failure,
@@ -157,7 +114,7 @@ impl SwimCx<'_> {
     pub(super) fn own_case_against(&self, slot: Slot) -> Accusers {
         let member = self.swim.table.id(slot);
         let incarnation = self.swim.table.incarnation(slot);
-        let case = self.swim.cases.get(&member).filter(|case| case.incarnation == incarnation);
+        let case = self.swim.judge.case_at(slot, incarnation);
         let known = case.map(|case| case.accusers.clone());
         known.unwrap_or_else(|| self.own_accusation(member, incarnation, Cause::Silence))
     }

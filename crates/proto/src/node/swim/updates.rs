@@ -14,8 +14,8 @@ impl Updates for Swim {
     fn encode(&self, update: Update, env: &Env, out: &mut Vec<u8>) -> Encoded {
         let slot = update.key as Slot; // the cast drops the refutation flag
         if update.topic == Topic::Accusation {
-            let Some(s) = self.suspicions.get(slot) else { return Encoded::Gone };
-            put_accusation(out, self.table.id(slot), s.incarnation, &s.accusers);
+            let Some(s) = self.judge.suspicion(slot) else { return Encoded::Gone };
+            put_accusation(out, self.table.id(slot), s.case.incarnation, &s.case.accusers);
             return Encoded::Yes;
         }
         if !self.table.in_use(slot) {
@@ -35,7 +35,7 @@ impl Updates for Swim {
         let (Precedence { incarnation, standing, sum, .. }, none) =
             (precedence, Accusers::default());
         if standing == Standing::Failed {
-            let accusers = self.cases.get(&id).map_or(&none, |case| &case.accusers);
+            let accusers = self.accusers_of(slot);
             put_verdict(out, id, incarnation, accusers, env.config.accusers_required);
         } else if update.key & REFUTATION_FLAG != 0 && standing == Standing::Alive {
             Refutation { subject: id.short(), incarnation, sum }.put(out);

@@ -10,7 +10,7 @@ use crate::base::id::NodeId;
 use crate::io::{Alarm, CommandError};
 use crate::membership::facts::Facts;
 use crate::membership::record::{Accusers, Cause, Precedence, Record, Standing};
-use crate::membership::table::{ME, Slot};
+use crate::membership::table::{ME, Slot, Table};
 use crate::node::env::{Env, Phase, Source};
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
 use crate::trust::{Flaw, TaggedSignature, is_bound, tagged, untagged};
@@ -66,13 +66,13 @@ impl Swim {
         !env.requires_signatures()
             || self.table.find(old).map_or_else(|| is_bound(old, &new.name), is_namesake)
     }
+}
 
-    /// Whether another identity under the same name is among the accusers.
-    pub(super) fn has_accused(&self, accuser: NodeId, accusers: &Accusers) -> bool {
-        let Some(slot) = self.table.find(accuser) else { return false };
-        let name = &self.table.facts(slot).name;
-        accusers.iter().any(|(other, _)| other != accuser && is_bound(other, name))
-    }
+/// Whether another identity under the same name is among the accusers.
+pub(super) fn has_accused(table: &Table, accuser: NodeId, accusers: &Accusers) -> bool {
+    let Some(slot) = table.find(accuser) else { return false };
+    let name = &table.facts(slot).name;
+    accusers.iter().any(|(other, _)| other != accuser && is_bound(other, name))
 }
 
 impl SwimCx<'_> {
@@ -206,14 +206,14 @@ impl SwimCx<'_> {
         if !self.env.requires_signatures() {
             return accusers;
         }
-        let case = self.swim.cases.get(&subject).filter(|case| case.incarnation == at);
+        let case = self.swim.table.find(subject).and_then(|slot| self.swim.judge.case_at(slot, at));
         let (known, mut vetted) = (case.map(|case| case.accusers.clone()), Accusers::default());
         for (accuser, cause, signature) in accusers.signed() {
             let is_known = known
                 .iter()
                 .flat_map(Accusers::signed)
                 .any(|it| signature.is_some() && it == (accuser, cause, signature));
-            if !self.swim.has_accused(accuser, &vetted)
+            if !has_accused(&self.swim.table, accuser, &vetted)
                 && (is_known || self.has_signed(accuser, &charge(subject, at, cause), signature))
             {
                 vetted.add_signed(accuser, cause, signature.copied());
@@ -284,7 +284,7 @@ impl SwimCx<'_> {
                 _ => continue,
             };
             if standing == Standing::Failed {
-                self.record_failure(slot, old.incarnation, Accusers::default(), "reported");
+                self.accept_failure(slot, old.incarnation, &Accusers::NONE);
             }
             self.install(slot, None, Precedence::new(old.incarnation, standing, old.sum), None);
         }
