@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use tidings_proto::Config;
+use tidings_proto::io::Command;
+use tidings_sim::firewall::FirewallRule;
 use tidings_sim::setup::counts;
 use tidings_sim::{World, WorldConfig};
 use tidings_sweep::sized;
@@ -95,5 +97,29 @@ fn no_member_is_declared_failed_after_a_short_partition_has_healed() {
         world.run_for(Duration::from_secs(50));
         assert_eq!(world.no_reachable_member_failed(), Ok(()), "seed {seed}");
         assert!(world.all_see_alive(n), "seed {seed}: {:?}", counts(&world));
+    }
+}
+
+#[test]
+fn two_groups_that_share_only_a_seed_merge_without_datagrams() {
+    for (size, is_signed) in [(3, false), (3, true), (1, false)] {
+        let mut world = World::new(1, WorldConfig::default());
+        for host in 0..2 * size {
+            world.place(&format!("n{host}"), Config::lan());
+            if is_signed {
+                world.certify(host, &[]);
+            }
+        }
+        world.start_converged(&Vec::from_iter(0..size));
+        world.start_converged(&Vec::from_iter(size..2 * size));
+        world.split_off(0..size);
+        world.command(0, Command::SetSeeds { addrs: vec![world.addr(size)] });
+        world.run_for(Duration::from_secs(120));
+        assert!(world.all_see_alive(size));
+
+        world.net.heal();
+        world.net.add_firewall_rule(FirewallRule::no_datagrams((0..2 * size).collect()));
+        world.run_for(Duration::from_secs(60));
+        assert!(world.all_see_alive(2 * size), "groups of {size}, signed: {is_signed}");
     }
 }

@@ -18,4 +18,5 @@ pub mod message;
 pub mod pairing;
 pub mod phi;
 pub mod probe;
+pub(crate) mod reach;
 pub mod suspicion;

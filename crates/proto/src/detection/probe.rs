@@ -20,13 +20,20 @@ pub enum Purpose {
     Helper { asker: SocketAddr, asker_seq: u16 },
     /// A lost member, a seed, or a suspect that others examine. Only an answer changes anything.
     Recontact,
-    /// The same on all direct paths: a stream follows the ping.
-    Search,
     /// The member has answered over a stream only. More pings show whether datagrams reach it.
     Datagrams,
     /// Peers consider the identity of this live member retired. The ping informs it; silence
     /// confirms them.
     Retired,
+}
+
+/// When a probe also tries a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamUse {
+    Never,
+    /// When the ping has timed out or was refused.
+    AfterPing,
+    AtOnce,
 }
 
 /// The next action of a probe.
@@ -42,6 +49,7 @@ pub struct Probe {
     pub target: NodeId,
     pub addr: SocketAddr,
     pub purpose: Purpose,
+    pub stream_use: StreamUse,
     /// The fingerprints in the last ping. An ack without fingerprints has the same ones.
     pub fingerprints: Fingerprints,
     pub sent: Time,

@@ -26,7 +26,7 @@ impl Node {
         // The number of the ping shows that the ack comes from the node that was pinged, so its
         // address is proven.
         let fingerprints = ack.fingerprints.unwrap_or(probe.fingerprints);
-        if matches!(probe.purpose, Purpose::Recontact | Purpose::Search) {
+        if probe.purpose == Purpose::Recontact {
             self.swim().on_peer_rediscovered(sender, probe.addr, fingerprints);
         }
         self.compare_fingerprints(sender, probe.addr, PeerReport::Ack(fingerprints, ack.summary));
@@ -35,20 +35,19 @@ impl Node {
     pub(super) fn on_stream_probe_response(
         &mut self,
         id: RequestId,
-        result: Result<&[u8], RequestError>,
+        result: Result<(NodeId, &[u8]), RequestError>,
     ) {
         let Some((probe, ack)) = self.swim().on_stream_probe_response(id, result) else { return };
         // Compare fingerprints here as well, because this node gets no acks by datagram from the
         // member.
         let fingerprints = ack.fingerprints.unwrap_or(probe.fingerprints);
-        if probe.purpose == Purpose::Search {
-            self.swim().on_peer_rediscovered(probe.target, probe.addr, fingerprints);
+        let peer = result.map_or(probe.target, |(sender, _)| sender);
+        if probe.purpose == Purpose::Recontact {
+            self.swim().on_peer_rediscovered(peer, probe.addr, fingerprints);
         }
-        self.compare_fingerprints(
-            probe.target,
-            probe.addr,
-            PeerReport::Ack(fingerprints, ack.summary),
-        );
+        if peer == probe.target {
+            self.compare_fingerprints(peer, probe.addr, PeerReport::Ack(fingerprints, ack.summary));
+        }
     }
 
     /// Compares the fingerprints that came with a ping or an ack with ours. A difference that lasts

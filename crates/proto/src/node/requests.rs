@@ -109,12 +109,13 @@ impl Node {
         match asked.ask {
             RequestKind::StreamProbe => {
                 let is_ack = |(kind, _)| kind == kind::ACK;
-                let is_other = self.env.requires_signatures() && asked.peer != Some(peer);
+                let is_expected = [Some(peer), Some(NodeId::default())].contains(&asked.peer);
+                let is_other = self.env.requires_signatures() && !is_expected;
                 if is_other && Frames::new(body).flatten().any(is_ack) {
                     return Err(DecodeError::Invalid("ack for another member"));
                 }
                 // The probe is found by the id of this request.
-                self.on_stream_probe_response(id, Ok(body));
+                self.on_stream_probe_response(id, Ok((peer, body)));
                 self.on_stream_frame(body, Source::stream(peer), asked.addr)
             }
             RequestKind::Join { attempt, cursor } => {

@@ -6,12 +6,11 @@
 use std::time::Duration;
 
 use crate::base::id::NodeId;
-use crate::limits::REQUESTS_MAX;
+use crate::detection::reach::{Batch, Carrier, Datagrams};
 use crate::membership::record::Standing;
 use crate::membership::table::{ME, Slot};
 use crate::node::env::requests::{PendingRequest, RequestKind};
 use crate::node::lifecycle::LifecycleCx;
-use crate::node::swim::Datagrams;
 use crate::wire::frame::{kind, put_frame};
 
 #[derive(Debug, Default)]
@@ -24,16 +23,15 @@ pub(super) struct Farewell {
 
 /// This many members are enough where datagrams pass, because they gossip it to the others.
 const MESSENGERS: usize = 3;
-const STREAMS_AT_ONCE: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 impl LifecycleCx<'_> {
     /// Begins the farewell at once if datagrams are blocked, and otherwise tests them.
     pub(super) fn prepare_farewell(&mut self) {
-        match self.swim.datagrams() {
+        match self.swim.carrier() {
             // A firewall may have closed since the last probe.
-            Datagrams::Passing | Datagrams::Untested => self.swim().test_datagrams(),
-            Datagrams::Blocked { .. } | Datagrams::Patchy { .. } => self.say_farewell(),
+            Carrier::Datagram => self.swim().test_datagrams(),
+            Carrier::Stream => self.say_farewell(),
         }
     }
 
@@ -44,8 +42,8 @@ impl LifecycleCx<'_> {
         }
 
         let mut farewell = self.lifecycle.farewell.take().unwrap_or_else(|| self.plan_farewell());
-        while self.farewells_under_way() < STREAMS_AT_ONCE.min(farewell.wanted)
-            && self.env.asked.len() < REQUESTS_MAX
+        while self.farewells_under_way() < farewell.wanted
+            && self.swim.room(Batch::Farewell, Carrier::Stream, self.env) > 0
             && let Some(member) = farewell.untold.pop()
         {
             self.tell_of_leave(member);
@@ -65,8 +63,7 @@ impl LifecycleCx<'_> {
     }
 
     fn farewells_under_way(&self) -> usize {
-        let is_farewell = |asked: &&PendingRequest| matches!(asked.ask, RequestKind::Farewell);
-        self.env.asked.values().filter(is_farewell).count()
+        self.swim.under_way(self.env).farewells
     }
 
     fn plan_farewell(&mut self) -> Farewell {

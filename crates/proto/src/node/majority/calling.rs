@@ -11,10 +11,11 @@ use super::MajorityCx;
 use super::attendance::Presence;
 use super::keeper::is_register_stored;
 use super::ownership::Succession;
-use super::round::{Carrier, DATAGRAMS_AT_ONCE, Part, RollRound, RoundOutcome, pass_time};
+use super::round::{Part, RollRound, RoundOutcome, pass_time};
 use super::tenure::{MEMBERS_ASSUMED, stable_time};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::detection::reach::{Batch, Carrier};
 use crate::limits::ROLL_CHANGE_MAX;
 use crate::membership::call::{Call, Request, RollAnswer};
 use crate::membership::facts::{CONFIRMATIONS_SINCE, ROLL_SINCE};
@@ -40,8 +41,6 @@ pub(super) struct Calling {
     outbid_by: u64,
 }
 
-/// Calls over streams that are under way at once.
-const STREAMS_AT_ONCE: usize = 16;
 /// The pause after a failed change doubles this many times, from one probe period.
 const DOUBLINGS_MAX: u32 = 4;
 
@@ -245,13 +244,7 @@ impl MajorityCx<'_> {
             return;
         };
 
-        let is_call = |asked: &&PendingRequest| matches!(asked.ask, RequestKind::RollCall);
-        let room = match carrier {
-            Carrier::Datagram => DATAGRAMS_AT_ONCE,
-            Carrier::Stream => {
-                STREAMS_AT_ONCE.saturating_sub(self.env.asked.values().filter(is_call).count())
-            }
-        };
+        let room = self.swim.room(Batch::RollCall, carrier, self.env);
         let batch = round.take_batch(room, &self.env.config, now);
 
         let mut call = round.call.clone();

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::MajorityCx;
-use super::round::{Carrier, RollRound, time_to_ask};
+use super::round::{RollRound, time_to_ask};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::call::{Request, RollAnswer};
@@ -119,9 +119,7 @@ impl MajorityCx<'_> {
         questions.push_front(RollQuestion { round: call.round, sent: now });
 
         if let Some(slot) = self.member_to_ask() {
-            let needs_stream = self.swim.datagrams().are_blocked();
-            let carrier = if needs_stream { Carrier::Stream } else { Carrier::Datagram };
-            self.send_call(&call, slot, carrier);
+            self.send_call(&call, slot, self.swim.carrier());
         }
         self.plan_calls();
     }

@@ -7,6 +7,7 @@ use super::attendance::{Headcount, Quorum};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Config;
+use crate::detection::reach::{CALLS_AT_ONCE, Carrier};
 use crate::membership::call::{Call, Request};
 use crate::membership::roll::{Proposal, Roll, Votes};
 
@@ -43,12 +44,6 @@ pub(super) enum Part {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Carrier {
-    Datagram,
-    Stream,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RoundOutcome {
     Open,
     Agreed,
@@ -60,7 +55,6 @@ pub(super) enum RoundOutcome {
 const PASSES: [Carrier; 4] =
     [Carrier::Datagram, Carrier::Datagram, Carrier::Stream, Carrier::Stream];
 
-pub(super) const DATAGRAMS_AT_ONCE: usize = 32;
 /// The pause between two batches of a pass, so that the answers fit into the socket's buffer.
 const BATCH_PAUSE: Duration = Duration::from_millis(5);
 
@@ -189,7 +183,7 @@ impl RollRound {
 
 /// How long a pass takes to send this many datagrams.
 pub(super) fn time_to_ask(members: usize) -> Duration {
-    BATCH_PAUSE * (members / DATAGRAMS_AT_ONCE) as u32
+    BATCH_PAUSE * (members / CALLS_AT_ONCE) as u32
 }
 
 /// How long a pass waits for its answers.

@@ -37,9 +37,9 @@ impl SwimCx<'_> {
 
     /// Ends the probe that this ack answers, and returns it.
     pub(crate) fn on_ack(&mut self, seq: u16, sender: NodeId, from: SocketAddr) -> Option<Probe> {
-        self.on_datagram_answered();
-
         let now = self.env.now.mono;
+        self.swim.reach.on_datagram_answered(self.env.config.probe_period, now);
+
         let anyone = NodeId::default();
         let expected = self
             .swim
@@ -77,9 +77,7 @@ impl SwimCx<'_> {
     /// Handles an ack whose sender has proven no certificate, because it does not know this node. If a
     /// seed or a lost member was pinged there, a sync over a stream shows who it is.
     pub(crate) fn on_unproven_ack(&mut self, ack: &Ack, sender: NodeId, from: SocketAddr) {
-        let searches = |it: &&mut Probe| {
-            matches!(it.purpose, Purpose::Recontact | Purpose::Search) && it.addr == from
-        };
+        let searches = |it: &&mut Probe| it.purpose == Purpose::Recontact && it.addr == from;
         let Some(probe) = self.swim.probes.get_mut(ack.seq).filter(searches) else { return };
         let is_expected = probe.target == sender || probe.target == NodeId::default();
         if let Some(fingerprints) = ack.fingerprints.filter(|_| is_expected) {
@@ -91,20 +89,22 @@ impl SwimCx<'_> {
     pub(crate) fn on_stream_probe_response(
         &mut self,
         id: RequestId,
-        result: Result<&[u8], RequestError>,
+        result: Result<(NodeId, &[u8]), RequestError>,
     ) -> Option<(Probe, Ack)> {
         let seq = self.swim.probes.by_stream(id)?;
         if result == Err(RequestError::Refused) {
             self.on_target_gone(seq, Cause::Refused);
         }
-        for (kind, body) in Frames::new(result.ok()?).flatten() {
+
+        let (sender, frames) = result.ok()?;
+        for (kind, body) in Frames::new(frames).flatten() {
             if kind == kind::NOT_ME {
                 self.env.stats.not_me_received += 1;
-                self.on_target_gone(seq, Cause::Replaced);
+                self.on_other_node(seq, sender);
             } else if kind == kind::ACK
                 && let Ok(ack) = Ack::decode(body)
             {
-                return Some((self.on_stream_ack(seq)?, ack));
+                return Some((self.on_stream_ack(seq, sender)?, ack));
             }
         }
         None
@@ -112,9 +112,12 @@ impl SwimCx<'_> {
 
     /// The member answered over a stream but not by datagram, so it is alive. Datagrams may have been
     /// lost before a partition healed, so more pings decide whether something blocks them.
-    fn on_stream_ack(&mut self, seq: u16) -> Option<Probe> {
+    fn on_stream_ack(&mut self, seq: u16, sender: NodeId) -> Option<Probe> {
         let probe = self.swim.probes.end(seq)?;
         self.env.stats.stream_probes_acked += 1;
+        if probe.target == NodeId::default() {
+            self.on_seed_answered(probe.addr, sender);
+        }
         if let Some(slot) = self.swim.table.find(probe.target) {
             self.probe(slot, Purpose::Datagrams, self.env.config.probe_period);
         }

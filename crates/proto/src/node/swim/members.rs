@@ -13,7 +13,6 @@ use crate::base::policy::CORRECTIONS_TAG;
 use crate::config::{SplitPolicy, Zones};
 use crate::detection::judge::Finding;
 use crate::detection::message::put_accusation;
-use crate::detection::probe::Purpose;
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::io::{Alarm, CommandError, Event, Member, MemberChange, Status};
@@ -262,7 +261,7 @@ impl SwimCx<'_> {
             self.persist_member(slot, true);
             if self.env.requires_signatures() {
                 // The sender may lie. If the member lives, it refutes.
-                self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
+                self.search(slot);
             }
         }
         self.gossip.on_learned(Topic::Member, via, now);
@@ -684,7 +683,7 @@ impl SwimCx<'_> {
         if change == MemberChange::Failed {
             self.swim.recontact.on_lost(member.id);
         } else if member.status == Status::Leaving && slot != ME {
-            self.swim.recontact.on_leaving(member.id, self.env.now.mono);
+            self.see_off(member.id);
         }
         self.swim.partitions.note(change, &member, self.env.now.mono);
         if self.env.config.split_policy != SplitPolicy::None {

@@ -15,7 +15,7 @@
 //! | `silences` | feeds the view of how well this node is connected |
 //! | `strangers` | decides whether another node at a member's address belongs to this cluster |
 //! | `unreachable`, `streams` | finds members that advertise a wrong address, or whose streams are blocked |
-//! | `datagrams` | uses streams where datagrams are blocked |
+//! | `reaching` | asks members by the carrier and at the pace that `Reach` chooses |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
 //! | `verdicts` | reads accusations, verdicts and refutations |
 //! | `rulings` | brings evidence before the judge, and carries out its rulings |
@@ -32,7 +32,6 @@
 
 mod acks;
 mod avoiding;
-mod datagrams;
 mod detector;
 mod flapping;
 mod forgetting;
@@ -43,6 +42,7 @@ mod outage;
 mod partitions;
 pub(crate) mod past;
 mod probing;
+mod reaching;
 mod recontact;
 mod relaying;
 mod removing;
@@ -79,6 +79,7 @@ use crate::detection::local_health::LocalHealth;
 use crate::detection::message::{Fingerprints, put_accusation, put_verdict};
 use crate::detection::pairing::Pairing;
 use crate::detection::probe::{Probes, Purpose};
+use crate::detection::reach::Reach;
 use crate::flow;
 use crate::flow::aimd::SyncPace;
 use crate::io::{CommandError, JoinFailure, MemberChange};
@@ -91,7 +92,6 @@ use crate::node::env::Env;
 use crate::node::env::Source;
 use crate::node::gossip::rates::Limit;
 use crate::node::gossip::{Gossip, GossipCx, Updates};
-pub(crate) use crate::node::swim::datagrams::Datagrams;
 use crate::node::swim::detector::HeartbeatState;
 use crate::node::swim::forgetting::Forgetting;
 use crate::node::swim::partitions::Partitions;
@@ -127,7 +127,7 @@ pub(crate) struct Swim {
     sweeper: Sweeper,
     recheck: Recheck,
     recontact: Recontact,
-    datagrams: Datagrams,
+    reach: Reach,
     partitions: Partitions,
     past: Box<Past>,
     flaps: Flaps,
@@ -236,7 +236,7 @@ impl Swim {
             sweeper: Sweeper::default(),
             recheck: Recheck::default(),
             recontact: Recontact::default(),
-            datagrams: Datagrams::default(),
+            reach: Reach::default(),
             partitions: Partitions::new(),
             past: Box::default(),
             flaps: Flaps::default(),
@@ -282,7 +282,7 @@ impl Swim {
             .min(self.probes.next_deadline())
             .min(self.judge.next_deadline())
             .min(self.sweeper.next_deadline())
-            .min(self.recheck.next_deadline())
+            .min(self.reach.next_deadline())
             .min(self.partitions.next_deadline())
             .min(self.next_comparison)
     }
@@ -514,7 +514,7 @@ impl SwimCx<'_> {
         self.run_heartbeats();
         self.run_suspicions();
         self.run_sweep();
-        self.run_recheck();
+        self.run_errands();
         self.run_partitions();
         self.run_comparison();
     }

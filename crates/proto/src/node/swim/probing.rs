@@ -8,7 +8,8 @@ use crate::base::time::Time;
 use crate::config::ProbeOrder;
 use crate::detection::message::{Ack, Ping, PingReq, StateSummary, put_answer};
 use crate::detection::pairing;
-use crate::detection::probe::{Probe, Purpose, Timer, direct_timeout, nack_after};
+use crate::detection::probe::{Probe, Purpose, StreamUse, Timer, direct_timeout, nack_after};
+use crate::detection::reach::{Datagrams, Terrain};
 use crate::flow::RECALLS_MAX;
 use crate::io::{RequestId, Status};
 use crate::membership::record::Cause;
@@ -16,9 +17,9 @@ use crate::membership::table::{ME, Slot};
 use crate::node::env::BytesFor;
 use crate::node::env::requests::PendingRequest;
 use crate::node::env::requests::RequestKind;
+use crate::node::swim::SwimCx;
 use crate::node::swim::strangers::Belongs;
 use crate::node::swim::streams::BLOCKED_AFTER;
-use crate::node::swim::{Datagrams, SwimCx};
 use crate::peers;
 use crate::trust::is_bound;
 use crate::wire::codec::Decoded;
@@ -56,7 +57,6 @@ impl SwimCx<'_> {
             self.swim.announcement_requests = RECALLS_MAX;
             self.recontact_lost();
             self.recontact_forgotten();
-            self.check_leavers();
             self.check_unconfirmed();
             self.contact_seed();
         }
@@ -76,21 +76,6 @@ impl SwimCx<'_> {
             }
             None => swim.table.next_to_probe(&mut swim.rng_probe),
         }
-    }
-
-    /// Pings a node that may not be a member. If it answers, the two sync their members.
-    pub(crate) fn contact(&mut self, target: NodeId, addr: SocketAddr) {
-        self.send_ping(target, addr, Purpose::Recontact, self.env.config.probe_period);
-    }
-
-    /// Pings a member whose silence would prove nothing new.
-    pub(super) fn search(&mut self, slot: Slot) {
-        self.probe(slot, self.harmless_purpose(), self.env.config.probe_period);
-    }
-
-    /// The purpose of a probe that reaches its member but does not accuse it.
-    pub(super) fn harmless_purpose(&self) -> Purpose {
-        if self.swim.datagrams.are_blocked() { Purpose::Search } else { Purpose::Recontact }
     }
 
     /// Sends a ping that belongs to no probe and carries no updates. Its ack is a sign of life.
@@ -124,7 +109,7 @@ impl SwimCx<'_> {
     pub(crate) fn probe(&mut self, slot: Slot, purpose: Purpose, given: Duration) {
         let (id, addr) = (self.swim.table.id(slot), self.swim.table.addr(slot));
         if addr != self.swim.me().addr {
-            return self.send_ping(id, addr, purpose, given);
+            return self.send_ping(id, addr, purpose, Terrain::Known, given);
         }
         self.on_missed(id, addr);
         if purpose == Purpose::Round {
@@ -135,7 +120,14 @@ impl SwimCx<'_> {
 
     /// Pings `target`, or any node at `addr` if `target` is the default id. The probe ends after
     /// `given`.
-    fn send_ping(&mut self, target: NodeId, addr: SocketAddr, purpose: Purpose, given: Duration) {
+    pub(super) fn send_ping(
+        &mut self,
+        target: NodeId,
+        addr: SocketAddr,
+        purpose: Purpose,
+        terrain: Terrain,
+        given: Duration,
+    ) {
         let now = self.env.now.mono;
         let timeout = match purpose {
             Purpose::Helper { .. } => nack_after(given),
@@ -147,17 +139,19 @@ impl SwimCx<'_> {
             }
             _ => self.ack_timeout(target),
         };
+        let stream_use = self.swim.reach.stream_use(purpose, terrain);
         let probe = Probe {
             target,
             addr,
             purpose,
+            stream_use,
             fingerprints: self.fingerprints(),
             sent: now,
             timeout_at: now + timeout,
             ends_at: now + given,
             repeat_at: Time::NEVER,
             repeated: false,
-            escalated: purpose == Purpose::Recontact,
+            escalated: purpose == Purpose::Recontact && stream_use == StreamUse::Never,
             helpers: Vec::new(),
             nacks: 0,
             stream: None,
@@ -171,9 +165,7 @@ impl SwimCx<'_> {
             self.put_ping(BytesFor::Probe, seq, (target, addr), short);
         }
 
-        // The last question to a suspect has no time to wait for a datagram that cannot arrive.
-        let is_direct = matches!(purpose, Purpose::Witness | Purpose::Search);
-        if is_direct && self.swim.datagrams.are_blocked() {
+        if stream_use == StreamUse::AtOnce {
             let probe = self.swim.probes.get_mut(seq).expect("it has just started").clone();
             self.probe_by_stream(seq, &probe);
         }
@@ -263,7 +255,7 @@ impl SwimCx<'_> {
                 self.probe_by_stream(seq, &probe);
                 self.repeat_ping(seq);
             }
-            Purpose::Search => self.probe_by_stream(seq, &probe),
+            Purpose::Recontact => self.probe_by_stream(seq, &probe),
             Purpose::Datagrams => self.repeat_ping(seq),
             Purpose::Retired => {
                 let slot = self.swim.table.find(probe.target);
@@ -273,7 +265,6 @@ impl SwimCx<'_> {
                     self.swim.probes.end(seq);
                 }
             }
-            Purpose::Recontact => {}
         }
     }
 
@@ -360,7 +351,7 @@ impl SwimCx<'_> {
 
                 // Where no nack can arrive, each dead member would count against this node's health.
                 let helpers = probe.helpers.len() as u32;
-                let is_deaf = matches!(self.swim.datagrams, Datagrams::Blocked { .. });
+                let is_deaf = matches!(self.swim.datagrams(), Datagrams::Blocked { .. });
                 let nacks = if is_deaf { helpers } else { probe.nacks };
                 self.swim.health.probe_failed(helpers, nacks);
                 self.swim.health.found_silent(probe.target);
@@ -372,7 +363,7 @@ impl SwimCx<'_> {
             Purpose::Witness => self.on_probe_failed(probe.target),
             Purpose::Datagrams => self.on_datagrams_blocked(probe.target),
             Purpose::Retired => self.retire(probe.target),
-            Purpose::Helper { .. } | Purpose::Recontact | Purpose::Search => {}
+            Purpose::Helper { .. } | Purpose::Recontact => {}
         }
     }
 
@@ -389,11 +380,7 @@ impl SwimCx<'_> {
             Purpose::Helper { asker, asker_seq } => {
                 self.send_answer(asker, kind::INDIRECT_ACK, asker_seq);
             }
-            Purpose::Witness
-            | Purpose::Datagrams
-            | Purpose::Recontact
-            | Purpose::Search
-            | Purpose::Retired => {}
+            Purpose::Witness | Purpose::Datagrams | Purpose::Recontact | Purpose::Retired => {}
         }
         self.swim.misses.forget(probe.target);
         self.reached(probe.target, probe.sent);
@@ -425,7 +412,7 @@ impl SwimCx<'_> {
         let Some(probe) = self.swim.probes.get_mut(seq).filter(|it| it.addr == from) else {
             return;
         };
-        let is_harmless = matches!(probe.purpose, Purpose::Recontact | Purpose::Search);
+        let is_harmless = probe.purpose == Purpose::Recontact;
         if self.env.requires_signatures() && !is_harmless {
             // Any member can forge the address of a datagram, but not that of a stream.
             let probe = probe.clone();
@@ -434,6 +421,15 @@ impl SwimCx<'_> {
             }
             return;
         }
+        self.on_other_node(seq, sender);
+    }
+
+    /// Ends a probe that `sender` has answered in place of the target.
+    pub(super) fn on_other_node(&mut self, seq: u16, sender: NodeId) {
+        let Some(probe) = self.swim.probes.get_mut(seq) else { return };
+        let is_harmless = probe.purpose == Purpose::Recontact;
+        let from = probe.addr;
+
         // Addresses are reused, so another node at that of a forgotten member is no news.
         let was_forgotten = self.swim.recontact.drop_address(probe.target);
         let searches = is_harmless && probe.target != sender && !was_forgotten;
@@ -450,12 +446,12 @@ impl SwimCx<'_> {
         let Some(seq) = self.swim.probes.by_addr(to) else { return };
         let Some(probe) = self.swim.probes.get_mut(seq).cloned() else { return };
         match probe.purpose {
-            Purpose::Round | Purpose::Witness => self.probe_by_stream(seq, &probe),
+            _ if probe.stream_use != StreamUse::Never => self.probe_by_stream(seq, &probe),
             // These end without a judgement.
-            Purpose::Helper { .. } | Purpose::Recontact | Purpose::Search => {
+            Purpose::Helper { .. } | Purpose::Recontact => {
                 self.on_target_gone(seq, Cause::Refused);
             }
-            Purpose::Datagrams | Purpose::Retired => {}
+            _ => {}
         }
     }
 
@@ -484,7 +480,7 @@ impl SwimCx<'_> {
             Purpose::Helper { asker, asker_seq } if !probe.escalated => {
                 self.send_answer(asker, kind::NACK, asker_seq);
             }
-            Purpose::Helper { .. } | Purpose::Recontact | Purpose::Search => {}
+            Purpose::Helper { .. } | Purpose::Recontact => {}
         }
     }
 
@@ -530,7 +526,7 @@ impl SwimCx<'_> {
         }
         let purpose = Purpose::Helper { asker: from, asker_seq: request.seq };
         let given = request.timeout.min(self.env.config.probe_period * 2);
-        self.send_ping(request.target, request.addr, purpose, given);
+        self.send_ping(request.target, request.addr, purpose, Terrain::Known, given);
     }
 
     /// Stores the network coordinate that a member sent.

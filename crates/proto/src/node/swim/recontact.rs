@@ -5,8 +5,6 @@ use std::net::SocketAddr;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::detection::probe::Purpose;
-use crate::membership::record::Standing;
 use crate::membership::table::Slot;
 use crate::node::swim::{Swim, SwimCx};
 
@@ -16,8 +14,6 @@ pub(super) struct Recontact {
     latest: VecDeque<NodeId>,
     /// Members that went silent and are no longer in the table, the latest first.
     forgotten: VecDeque<Forgotten>,
-    /// Members that have announced their leave, each with the time of that, the earliest first.
-    leavers: VecDeque<(NodeId, Time)>,
     /// The ways to choose a member take turns. By chance, the only useful one could wait too long.
     turn: u8,
 }
@@ -32,10 +28,6 @@ struct Forgotten {
 const LATEST_MAX: usize = 256;
 /// On the smaller side of a cut, at least every other member that counts is lost.
 const DRAWS_MAX: usize = 8;
-const LEAVERS_MAX: usize = 4096;
-const LEAVERS_AT_ONCE: usize = 16;
-/// A leave is over after this many probe periods, unless updates spread slowly.
-const LEAVING_PERIODS: u32 = 6;
 const FORGOTTEN_MAX: usize = 32;
 /// An address is kept for this many times `member_retention`.
 const FORGOTTEN_RETENTIONS: u32 = 10;
@@ -44,12 +36,6 @@ impl Recontact {
     pub(super) fn on_lost(&mut self, member: NodeId) {
         self.latest.push_front(member);
         self.latest.truncate(LATEST_MAX);
-    }
-
-    pub(super) fn on_leaving(&mut self, member: NodeId, now: Time) {
-        if self.leavers.len() < LEAVERS_MAX {
-            self.leavers.push_back((member, now));
-        }
     }
 
     pub(super) fn keep_address(&mut self, id: NodeId, addr: SocketAddr, now: Time) {
@@ -89,24 +75,6 @@ impl Swim {
 }
 
 impl SwimCx<'_> {
-    /// When most members leave together, they tell mainly each other that they have left. The few
-    /// that stay would find that out one probe at a time.
-    pub(super) fn check_leavers(&mut self) {
-        let announced_before = self.env.now.mono - self.env.config.probe_period * LEAVING_PERIODS;
-        let mut probes = 0;
-        while let Some(&(member, since)) = self.swim.recontact.leavers.front()
-            && since <= announced_before
-            && probes < LEAVERS_AT_ONCE
-        {
-            self.swim.recontact.leavers.pop_front();
-            let is_leaving = |&slot: &Slot| self.swim.table.standing(slot) == Standing::Leaving;
-            if let Some(slot) = self.swim.table.find(member).filter(is_leaving) {
-                self.probe(slot, Purpose::Witness, self.env.config.probe_period);
-                probes += 1;
-            }
-        }
-    }
-
     /// Contacts at most one lost member in each probe period, so that a large cluster does not flood
     /// a dead rack. Within that limit, all nodes together contact each one `recontacts` times.
     pub(super) fn recontact_lost(&mut self) {
@@ -143,7 +111,7 @@ impl SwimCx<'_> {
         let share = (forgotten.len() as f64 / self.swim.table.size() as f64).min(1.0);
         if self.swim.rng_probe.chance(share / f64::from(config.seed_every)) {
             let Forgotten { id, addr, .. } = forgotten[self.swim.rng_probe.index(forgotten.len())];
-            if addr != self.swim.me().addr && config.recontacts > 0 {
+            if config.recontacts > 0 {
                 self.contact(id, addr);
             }
         }

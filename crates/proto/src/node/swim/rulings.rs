@@ -2,19 +2,16 @@
 
 use crate::detection::judge::{Circle, Finding, Hearing, Listing, Publicity, Question, Ruling};
 use crate::detection::probe::Purpose;
+use crate::detection::reach::Reach;
 use crate::detection::suspicion::{Ending, Timeouts, is_witness};
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::io::MemberChange;
-use crate::limits::PROBES_MAX;
 use crate::membership::record::{Accusers, Standing};
 use crate::membership::table::Slot;
 use crate::node::env::Source;
 use crate::node::swim::SwimCx;
 use crate::node::swim::vetting::has_accused;
-
-/// No suspect is asked while this many probes are in flight, which leaves room for regular ones.
-const ASKING_MAX: usize = PROBES_MAX * 3 / 4;
 
 /// In a cluster of any size, about this many members probe a suspect on all direct paths before
 /// they declare it failed.
@@ -79,7 +76,7 @@ impl SwimCx<'_> {
             timeouts,
             in_outage: self.swim.in_outage(),
             is_reticent: self.swim.health.suppresses_suspicions(),
-            has_room_to_ask: self.swim.probes.len() < ASKING_MAX,
+            has_room_to_ask: Reach::has_room_to_ask(self.swim.probes.len()),
             is_alias: &|accuser, known| is_signed && has_accused(table, accuser, known),
         };
 
@@ -161,7 +158,7 @@ impl SwimCx<'_> {
             }
             Question::Witness(_) => {}
             Question::Last(_) => {
-                self.probe(slot, self.harmless_purpose(), self.env.config.refused_wait);
+                self.probe(slot, Purpose::Recontact, self.env.config.refused_wait);
             }
             Question::Notify => self.search(slot),
         }

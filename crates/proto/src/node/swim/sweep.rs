@@ -12,9 +12,8 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Detector;
 use crate::detection::judge::Finding;
-use crate::detection::probe::Purpose;
+use crate::detection::reach::Batch;
 use crate::flow::budget::Traffic;
-use crate::limits::REQUESTS_MAX;
 use crate::membership::record::{Cause, Standing};
 use crate::membership::table::{Slot, Table};
 use crate::node::env::Source;
@@ -48,10 +47,6 @@ struct Sweep {
 /// The rest after a mistaken sweep doubles this many times.
 const DOUBLINGS_MAX: u32 = 5;
 const SAMPLE: usize = 16;
-/// The pings of one step. A larger cluster gets more, so that eight steps reach every member.
-const BATCH_MIN: usize = 128;
-/// A sweep over streams leaves the remaining requests to probes and roll calls.
-const REQUESTS_SHARED: usize = REQUESTS_MAX * 2 / 3;
 /// The table keeps the time of the last contact only this exactly.
 const CONTACT_PRECISION: Duration = Duration::from_millis(100);
 
@@ -89,15 +84,15 @@ impl Sweep {
     }
 
     /// `verdict_at` is when the silent members are given up, unless something moves before.
-    fn batch_size(&self, members: usize, verdict_at: Time) -> usize {
+    fn batch_size(&self, room: impl Fn(Batch) -> usize, verdict_at: Time) -> usize {
         if self.unasked.is_empty() && self.next >= verdict_at {
             // A cut that has moved may have brought back a single member, which a sample would miss.
-            self.silent.len()
+            room(Batch::LastPings)
         } else if self.asked == 0 || self.is_overdue {
             // A few pings are enough to show whether there is a cut, or whether it has healed.
-            SAMPLE
+            room(Batch::Pings).min(SAMPLE)
         } else {
-            BATCH_MIN.max(members / 8)
+            room(Batch::Pings)
         }
     }
 
@@ -185,8 +180,9 @@ impl SwimCx<'_> {
 
         sweep.next = now + self.env.config.probe_timeout;
         if self.gossip.budget_allows(Traffic::Members) {
-            let size = sweep.batch_size(self.swim.table.size(), sweep.moved + pause_tolerated);
-            self.ping_batch(&sweep.next_batch(size.min(self.room_for_pings()), now));
+            let room = |batch| self.swim.room(batch, self.swim.carrier(), self.env).max(1);
+            let size = sweep.batch_size(room, sweep.moved + pause_tolerated);
+            self.ping_batch(&sweep.next_batch(size, now));
         } else {
             // The verdict must follow a ping, or it could miss that the cut has healed.
             sweep.moved = now;
@@ -194,29 +190,13 @@ impl SwimCx<'_> {
         self.swim.sweeper.sweep = Some(sweep);
     }
 
-    /// How many members one step may ask. Over streams, the last step cannot ask all again, so a
-    /// member that has just returned may be given up until it is next heard.
-    fn room_for_pings(&self) -> usize {
-        if self.swim.datagrams.are_blocked() {
-            REQUESTS_SHARED.saturating_sub(self.env.asked.len()).clamp(1, SAMPLE)
-        } else {
-            usize::MAX
-        }
-    }
-
     fn ping_batch(&mut self, batch: &[NodeId]) {
         let slots = Vec::from_iter(batch.iter().filter_map(|&member| self.swim.table.find(member)));
         let Some((&first, others)) = slots.split_first() else { return };
 
         // One probe goes on over a stream, which shows if only datagrams are blocked.
-        self.probe(first, Purpose::Search, self.env.config.probe_period);
-        for &slot in others {
-            if self.swim.datagrams.are_blocked() {
-                self.search(slot);
-            } else {
-                self.ping_once(slot);
-            }
-        }
+        self.contact(self.swim.table.id(first), self.swim.table.addr(first));
+        others.iter().for_each(|&slot| self.hail(slot));
     }
 
     fn give_up_silent(&mut self, sweep: &Sweep) {

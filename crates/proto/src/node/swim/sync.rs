@@ -10,7 +10,6 @@ use crate::anti_entropy::mismatch::FingerprintState;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::detection::message::Fingerprints;
-use crate::detection::probe::Purpose;
 use crate::flow::SYNC_TIMEOUT;
 use crate::flow::budget::Traffic;
 use crate::limits::{MEMBERS_MAX, PAGE_BYTES, SIGNED_PAGE_BYTES};
@@ -85,7 +84,7 @@ impl SwimCx<'_> {
         let live = self.swim.table.live();
         if !live.is_empty() {
             let slot = self.gossip.choose(live);
-            self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
+            self.search(slot);
         }
     }
 

@@ -1,9 +1,9 @@
 //! Members that this node alone considers failed. It takes them back as soon as they answer, and
 //! meanwhile looks for a second accuser.
 
-use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::detection::message::put_accusation;
+use crate::detection::reach::Errand;
 use crate::membership::record::{Accusers, Cause};
 use crate::membership::table::{Slot, Table};
 use crate::node::env::BytesFor;
@@ -12,22 +12,10 @@ use crate::node::swim::SwimCx;
 /// When one of these members answers, a cut may have healed, so all of them are pinged.
 #[derive(Debug, Default)]
 pub(super) struct Recheck {
-    unasked: Vec<NodeId>,
-    /// A member has returned since the last pass began.
-    is_wanted: bool,
-    not_before: Time,
+    /// When the latest pass begins.
+    pass: Option<Time>,
     /// Until then, this node accuses none of them, because it was wrong about another one.
     unsure_until: Time,
-}
-
-/// The members that are asked in one tick, by datagrams or over streams.
-const PINGS_AT_ONCE: usize = 128;
-const STREAMS_AT_ONCE: usize = 8;
-
-impl Recheck {
-    pub(super) fn next_deadline(&self) -> Time {
-        if self.is_wanted || !self.unasked.is_empty() { self.not_before } else { Time::NEVER }
-    }
 }
 
 impl SwimCx<'_> {
@@ -36,11 +24,18 @@ impl SwimCx<'_> {
         let now = self.env.now.mono;
         self.swim.schedule_comparison(&self.env.config, now);
 
-        let unsure_until = now + self.timeouts().max;
+        let timeouts = self.timeouts();
         let recheck = &mut self.swim.recheck;
-        recheck.unsure_until = unsure_until;
-        recheck.is_wanted = true;
-        recheck.not_before = recheck.not_before.max(now);
+        recheck.unsure_until = now + timeouts.max;
+
+        // Answers that come one by one must not start a pass each.
+        if recheck.pass < Some(now) {
+            let at = recheck.pass.map_or(now, |last| now.max(last + timeouts.min));
+            recheck.pass = Some(at);
+            for slot in unconfirmed(&self.swim.table) {
+                self.swim.reach.plan(self.swim.table.id(slot), Errand::Recheck, at);
+            }
+        }
     }
 
     /// Pings one such member, and accuses it to a live one. That peer either confirms the failure,
@@ -72,35 +67,6 @@ impl SwimCx<'_> {
             let to = table.addr(peer);
             self.gossip().count_since(BytesFor::Probe, start);
             self.gossip().send_bare(start, to);
-        }
-    }
-
-    pub(super) fn run_recheck(&mut self) {
-        let now = self.env.now.mono;
-        let Recheck { unasked, is_wanted, not_before, .. } = &mut self.swim.recheck;
-        if now < *not_before || !*is_wanted && unasked.is_empty() {
-            return;
-        }
-        *not_before = now + self.env.config.tick;
-        if unasked.is_empty() {
-            *is_wanted = false;
-            unasked.extend(unconfirmed(&self.swim.table).map(|slot| self.swim.table.id(slot)));
-        }
-
-        let needs_streams = self.swim.datagrams.are_blocked();
-        let most = if needs_streams { STREAMS_AT_ONCE } else { PINGS_AT_ONCE };
-        for member in unasked.split_off(unasked.len().saturating_sub(most)) {
-            match self.swim.table.find(member).filter(|&slot| self.swim.table.is_unconfirmed(slot))
-            {
-                Some(slot) if needs_streams => self.search(slot),
-                Some(slot) => self.ping_once(slot),
-                None => {}
-            }
-        }
-
-        // Answers that come one by one must not start a pass each.
-        if self.swim.recheck.unasked.is_empty() {
-            self.swim.recheck.not_before = now + self.timeouts().min;
         }
     }
 
