@@ -4,6 +4,7 @@ mod accusations;
 mod adaptation;
 mod aggregates;
 mod avoiding;
+mod bad_links;
 mod basics;
 mod chitchat;
 mod choice_of_peers;

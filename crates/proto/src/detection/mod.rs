@@ -11,9 +11,11 @@
 
 pub mod connectivity;
 pub mod coordinates;
+pub(crate) mod detours;
 pub mod heartbeat;
 pub(crate) mod judge;
 pub mod local_health;
+pub(crate) mod loss;
 pub mod message;
 pub mod pairing;
 pub mod phi;

@@ -22,9 +22,17 @@ pub enum Purpose {
     Recontact,
     /// The member has answered over a stream only. More pings show whether datagrams reach it.
     Datagrams,
+    /// Many pings show whether any reaches the member. Its answers on other paths are only noted.
+    Diagnosis { by_stream: bool, through: Option<NodeId> },
     /// Peers consider the identity of this live member retired. The ping informs it; silence
     /// confirms them.
     Retired,
+}
+
+impl Purpose {
+    pub fn is_diagnosis(self) -> bool {
+        matches!(self, Purpose::Diagnosis { .. })
+    }
 }
 
 /// When a probe also tries a stream.
@@ -47,6 +55,8 @@ pub enum Timer {
 #[derive(Clone, Debug)]
 pub struct Probe {
     pub target: NodeId,
+    /// The incarnation about which a witness asks.
+    pub incarnation: Option<u64>,
     pub addr: SocketAddr,
     pub purpose: Purpose,
     pub stream_use: StreamUse,
@@ -88,9 +98,14 @@ impl Probes {
         if self.in_flight.len() >= if helper { PROBES_MAX / 2 } else { PROBES_MAX } {
             return None;
         }
+        let seq = self.next_number();
+        self.in_flight.push((seq, probe));
+        Some(seq)
+    }
+
+    pub fn next_number(&mut self) -> u16 {
         self.next_seq = self.next_seq.wrapping_add(1);
-        self.in_flight.push((self.next_seq, probe));
-        Some(self.next_seq)
+        self.next_seq
     }
 
     pub fn len(&self) -> usize {
@@ -118,8 +133,10 @@ impl Probes {
         self.in_flight.iter().find(|(_, p)| p.stream == Some(id)).map(|(seq, _)| *seq)
     }
 
+    /// A diagnosis lasts long, and must not hide the probes that can find a closed port.
     pub fn by_addr(&self, addr: SocketAddr) -> Option<u16> {
-        self.in_flight.iter().find(|(_, p)| p.addr == addr).map(|(seq, _)| *seq)
+        let mut there = self.in_flight.iter().filter(|(_, probe)| probe.addr == addr);
+        there.find(|(_, probe)| !probe.purpose.is_diagnosis()).map(|(seq, _)| *seq)
     }
 
     /// The first probe with a timer that is due, and that timer.

@@ -105,7 +105,7 @@ impl Reach {
             Purpose::Witness | Purpose::Recontact if self.carrier() == Carrier::Stream => {
                 StreamUse::AtOnce
             }
-            Purpose::Round | Purpose::Witness => StreamUse::AfterPing,
+            Purpose::Round | Purpose::Witness | Purpose::Diagnosis { .. } => StreamUse::AfterPing,
             Purpose::Recontact if terrain == Terrain::Unknown => StreamUse::AfterPing,
             _ => StreamUse::Never,
         }

@@ -216,8 +216,8 @@ impl<'a> View<'a> {
             .is_some_and(|slot| self.node.majority.still_counts(&self.node.swim, slot))
     }
 
-    /// The members that have just returned after crashing again and again. Lookups should use them
-    /// only for a service without another instance.
+    /// The members that have just returned after failing again and again, or that lose most of
+    /// their packets. Lookups should use them only for a service without another instance.
     pub fn held_back(&self) -> impl Iterator<Item = NodeId> + 'a {
         self.node.swim.held_back(self.node.env.now.mono)
     }

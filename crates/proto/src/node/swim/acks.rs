@@ -39,6 +39,7 @@ impl SwimCx<'_> {
     pub(crate) fn on_ack(&mut self, seq: u16, sender: NodeId, from: SocketAddr) -> Option<Probe> {
         let now = self.env.now.mono;
         self.swim.reach.on_datagram_answered(self.env.config.probe_period, now);
+        self.swim.detours.forget(sender);
 
         let anyone = NodeId::default();
         let expected = self
@@ -50,6 +51,7 @@ impl SwimCx<'_> {
             // The ack is late or belongs to no probe of ours, so it says nothing about the member
             // now.
             self.swim.health.late_ack(sender);
+            self.swim.loss.on_ack(seq, sender);
             return None;
         }
         let probe = self.swim.probes.end(seq).expect("looked up above");
@@ -113,8 +115,13 @@ impl SwimCx<'_> {
     /// The member answered over a stream but not by datagram, so it is alive. Datagrams may have been
     /// lost before a partition healed, so more pings decide whether something blocks them.
     fn on_stream_ack(&mut self, seq: u16, sender: NodeId) -> Option<Probe> {
-        let probe = self.swim.probes.end(seq)?;
         self.env.stats.stream_probes_acked += 1;
+        if let Purpose::Diagnosis { by_stream, .. } = &mut self.swim.probes.get_mut(seq)?.purpose {
+            *by_stream = true;
+            return None;
+        }
+
+        let probe = self.swim.probes.end(seq)?;
         if probe.target == NodeId::default() {
             self.on_seed_answered(probe.addr, sender);
         }

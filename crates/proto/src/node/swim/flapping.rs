@@ -60,9 +60,12 @@ impl Swim {
         !was_cut
     }
 
-    /// The flapping members that have returned lately.
+    /// The flapping members that have returned lately, and those that lose most packets.
     pub(crate) fn held_back(&self, now: Time) -> impl Iterator<Item = NodeId> + '_ {
-        self.held_back.iter().filter(move |&(_, &until)| now < until).map(|(&member, _)| member)
+        let is_flapping =
+            move |member: &NodeId| self.held_back.get(member).is_some_and(|&until| now < until);
+        let lossy = self.held_back_for_loss().filter(move |member| !is_flapping(member));
+        self.held_back.keys().copied().filter(is_flapping).chain(lossy)
     }
 
     pub(crate) fn is_suppressed(&self, slot: Slot, env: &Env) -> bool {

@@ -685,6 +685,7 @@ impl SwimCx<'_> {
         } else if member.status == Status::Leaving && slot != ME {
             self.see_off(member.id);
         }
+        self.swim.note_lossy(&member);
         self.swim.partitions.note(change, &member, self.env.now.mono);
         if self.env.config.split_policy != SplitPolicy::None {
             self.swim.notices.push(MemberNotice::Announced(change));

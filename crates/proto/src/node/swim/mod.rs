@@ -9,6 +9,8 @@
 //! | `sync` | compares the member table with that of a peer |
 //! | `naming` | resolves name conflicts; retires identities that a new one replaces |
 //! | `probing`, `acks` | probes members directly, through helpers and over streams |
+//! | `helpers` | chooses the helpers of a probe, and handles their answers |
+//! | `diagnosing`, `lossy` | tells a closed UDP port, a cut link and lost packets apart |
 //! | `sweep` | checks all members together on the small side of a cut |
 //! | `recontact` | contacts lost members |
 //! | `seeds` | keeps and contacts the seeds |
@@ -33,9 +35,12 @@
 mod acks;
 mod avoiding;
 mod detector;
+mod diagnosing;
 mod flapping;
 mod forgetting;
+mod helpers;
 pub(crate) mod joiners;
+mod lossy;
 pub(crate) mod members;
 mod naming;
 mod outage;
@@ -74,8 +79,10 @@ use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::detection::coordinates::Coordinates;
+use crate::detection::detours::Detours;
 use crate::detection::judge::Judge;
 use crate::detection::local_health::LocalHealth;
+use crate::detection::loss::LossMeter;
 use crate::detection::message::{Fingerprints, put_accusation, put_verdict};
 use crate::detection::pairing::Pairing;
 use crate::detection::probe::{Probes, Purpose};
@@ -128,6 +135,10 @@ pub(crate) struct Swim {
     recheck: Recheck,
     recontact: Recontact,
     reach: Reach,
+    detours: Detours,
+    loss: LossMeter,
+    /// The live peers that announce heavy loss.
+    lossy: BTreeSet<NodeId>,
     partitions: Partitions,
     past: Box<Past>,
     flaps: Flaps,
@@ -237,6 +248,9 @@ impl Swim {
             recheck: Recheck::default(),
             recontact: Recontact::default(),
             reach: Reach::default(),
+            detours: Detours::default(),
+            loss: LossMeter::default(),
+            lossy: BTreeSet::new(),
             partitions: Partitions::new(),
             past: Box::default(),
             flaps: Flaps::default(),
@@ -283,6 +297,7 @@ impl Swim {
             .min(self.judge.next_deadline())
             .min(self.sweeper.next_deadline())
             .min(self.reach.next_deadline())
+            .min(self.loss.next_deadline())
             .min(self.partitions.next_deadline())
             .min(self.next_comparison)
     }
@@ -515,6 +530,7 @@ impl SwimCx<'_> {
         self.run_suspicions();
         self.run_sweep();
         self.run_errands();
+        self.run_sample();
         self.run_partitions();
         self.run_comparison();
     }

@@ -20,8 +20,6 @@ use crate::node::env::requests::RequestKind;
 use crate::node::swim::SwimCx;
 use crate::node::swim::strangers::Belongs;
 use crate::node::swim::streams::BLOCKED_AFTER;
-use crate::peers;
-use crate::trust::is_bound;
 use crate::wire::codec::Decoded;
 use crate::wire::frame::{kind, put_frame};
 
@@ -59,6 +57,8 @@ impl SwimCx<'_> {
             self.recontact_forgotten();
             self.check_unconfirmed();
             self.contact_seed();
+            self.review_obstacles();
+            self.review_loss();
         }
     }
 
@@ -80,13 +80,17 @@ impl SwimCx<'_> {
 
     /// Sends a ping that belongs to no probe and carries no updates. Its ack is a sign of life.
     pub(super) fn ping_once(&mut self, slot: Slot) {
+        self.ping_bare(slot, 0);
+    }
+
+    pub(super) fn ping_bare(&mut self, slot: Slot, seq: u16) {
         let (target, addr) = (self.swim.table.id(slot), self.swim.table.addr(slot));
         if addr == self.swim.me().addr {
             return;
         }
 
         let start = self.env.begin();
-        let ping = Ping { seq: 0, target: target.short(), fingerprints: self.fingerprints() };
+        let ping = Ping { seq, target: target.short(), fingerprints: self.fingerprints() };
         ping.put(&mut self.env.out.bytes);
         self.gossip().count_since(BytesFor::Probe, start);
         self.gossip().send_bare(start, addr);
@@ -137,11 +141,15 @@ impl SwimCx<'_> {
             Purpose::Witness if self.is_verdict_near(target) => {
                 self.ack_timeout(target).min(self.env.config.refused_wait * 2 / 3)
             }
+            Purpose::Diagnosis { .. } => given / 2,
             _ => self.ack_timeout(target),
         };
         let stream_use = self.swim.reach.stream_use(purpose, terrain);
         let probe = Probe {
             target,
+            incarnation: (purpose == Purpose::Witness)
+                .then(|| self.incarnation_of(target))
+                .flatten(),
             addr,
             purpose,
             stream_use,
@@ -157,7 +165,10 @@ impl SwimCx<'_> {
             stream: None,
         };
         let Some(seq) = self.swim.probes.start(probe) else { return };
-        if purpose != Purpose::Retired {
+        if purpose.is_diagnosis() {
+            self.env.stats.probes_sent += 1;
+            self.continue_diagnosis(seq);
+        } else if purpose != Purpose::Retired {
             self.env.stats.probes_sent += 1;
             // Only the first ping of a regular probe is short. If the member has gone back to an
             // earlier release, it still understands the repeated one.
@@ -169,6 +180,10 @@ impl SwimCx<'_> {
             let probe = self.swim.probes.get_mut(seq).expect("it has just started").clone();
             self.probe_by_stream(seq, &probe);
         }
+    }
+
+    fn incarnation_of(&self, member: NodeId) -> Option<u64> {
+        self.swim.table.find(member).map(|slot| self.swim.table.incarnation(slot))
     }
 
     fn ack_timeout(&self, member: NodeId) -> Duration {
@@ -228,6 +243,10 @@ impl SwimCx<'_> {
         let Some(probe) = self.swim.probes.get_mut(seq) else { return };
         probe.repeated = true;
         probe.fingerprints = fingerprints;
+        if probe.purpose.is_diagnosis() {
+            return self.continue_diagnosis(seq);
+        }
+
         probe.repeat_at = self.env.now.mono + probe.timeout_at.since(probe.sent);
         let (target, addr) = (probe.target, probe.addr);
         self.env.stats.probes_repeated += 1;
@@ -257,6 +276,11 @@ impl SwimCx<'_> {
             }
             Purpose::Recontact => self.probe_by_stream(seq, &probe),
             Purpose::Datagrams => self.repeat_ping(seq),
+            Purpose::Diagnosis { .. } => {
+                self.ping_through_helpers(seq, &probe);
+                self.probe_by_stream(seq, &probe);
+                self.ping_neighbours(probe.target);
+            }
             Purpose::Retired => {
                 let slot = self.swim.table.find(probe.target);
                 if slot.is_some_and(|slot| self.swim.table.is_live(slot)) {
@@ -274,33 +298,6 @@ impl SwimCx<'_> {
         if let Some(probe) = self.swim.probes.get_mut(seq) {
             probe.timeout_at = probe.timeout_at.max(probe.sent + usual);
         }
-    }
-
-    fn ping_through_helpers(&mut self, seq: u16, probe: &Probe) {
-        let mut helpers = std::mem::take(&mut self.swim.picked);
-        let (table, target) = (&self.swim.table, probe.target);
-        let skip = |slot| {
-            let not_now = table.is_suspect(slot) || table.addr(slot) == table.addr(ME);
-            table.id(slot) == target || not_now
-        };
-        // Helpers behind a partition send no nack, and this node would blame itself for that.
-        let choose = if self.swim.in_outage() { peers::recent } else { peers::uniform };
-        choose(table, self.env.config.indirect_probes, self.gossip.peer_rng(), skip, &mut helpers);
-        // Reserve a tenth of the time for the way back, so that a nack arrives while this node
-        // still waits.
-        let timeout = probe.ends_at.since(self.env.now.mono).mul_f64(0.9);
-        for &slot in &helpers {
-            let request = PingReq { seq, target, addr: probe.addr, timeout };
-            let start = self.env.begin();
-            request.put(&mut self.env.out.bytes);
-            let to = (self.swim.table.id(slot), self.swim.table.addr(slot));
-            self.send_probe(BytesFor::Probe, start, to);
-            self.env.stats.indirect_sent += 1;
-        }
-        if let Some(probe) = self.swim.probes.get_mut(seq) {
-            probe.helpers = helpers.iter().map(|&slot| self.swim.table.id(slot)).collect();
-        }
-        self.swim.picked = helpers;
     }
 
     fn probe_by_stream(&mut self, seq: u16, probe: &Probe) {
@@ -348,6 +345,7 @@ impl SwimCx<'_> {
             _ if self.has_moved(&probe) => {}
             Purpose::Round => {
                 self.env.stats.probes_failed += 1;
+                self.swim.detours.forget(probe.target);
 
                 // Where no nack can arrive, each dead member would count against this node's health.
                 let helpers = probe.helpers.len() as u32;
@@ -360,11 +358,18 @@ impl SwimCx<'_> {
                     self.begin_sweep();
                 }
             }
+            // It has refuted meanwhile. Behind a cut link, all witnesses would accuse it anew.
+            Purpose::Witness if self.has_refuted(&probe) => {}
             Purpose::Witness => self.on_probe_failed(probe.target),
+            Purpose::Diagnosis { .. } => self.end_diagnosis(&probe),
             Purpose::Datagrams => self.on_datagrams_blocked(probe.target),
             Purpose::Retired => self.retire(probe.target),
             Purpose::Helper { .. } | Purpose::Recontact => {}
         }
+    }
+
+    fn has_refuted(&self, probe: &Probe) -> bool {
+        self.incarnation_of(probe.target) != probe.incarnation
     }
 
     /// Whether the member has moved to another address since. Then silence at the old one proves
@@ -376,34 +381,21 @@ impl SwimCx<'_> {
 
     pub(crate) fn probe_succeeded(&mut self, probe: &Probe) {
         match probe.purpose {
-            Purpose::Round => self.swim.health.probe_succeeded(),
+            Purpose::Round => {
+                self.swim.health.probe_succeeded();
+                self.swim.loss.on_probe_succeeded(probe.escalated);
+            }
             Purpose::Helper { asker, asker_seq } => {
                 self.send_answer(asker, kind::INDIRECT_ACK, asker_seq);
             }
-            Purpose::Witness | Purpose::Datagrams | Purpose::Recontact | Purpose::Retired => {}
+            Purpose::Witness
+            | Purpose::Datagrams
+            | Purpose::Recontact
+            | Purpose::Diagnosis { .. }
+            | Purpose::Retired => {}
         }
         self.swim.misses.forget(probe.target);
         self.reached(probe.target, probe.sent);
-    }
-
-    pub(crate) fn on_indirect_ack(&mut self, seq: u16, sender: NodeId) {
-        // Only a helper's word counts, and not for a rival whose answer would cost this node its name.
-        let name = &self.swim.table.facts(ME).name;
-        let counts = |it: &mut Probe| it.helpers.contains(&sender) && !is_bound(it.target, name);
-        if self.env.requires_signatures() && !self.swim.probes.get_mut(seq).is_some_and(counts) {
-            return;
-        }
-        if let Some(probe) = self.swim.probes.end(seq) {
-            self.env.stats.indirect_acked += 1;
-            self.probe_succeeded(&probe);
-        }
-    }
-
-    pub(crate) fn on_nack(&mut self, seq: u16) {
-        if let Some(probe) = self.swim.probes.get_mut(seq) {
-            probe.nacks += 1;
-            self.env.stats.nacks_received += 1;
-        }
     }
 
     /// Another node answers at the member's address, so the member is gone.
@@ -480,7 +472,7 @@ impl SwimCx<'_> {
             Purpose::Helper { asker, asker_seq } if !probe.escalated => {
                 self.send_answer(asker, kind::NACK, asker_seq);
             }
-            Purpose::Helper { .. } | Purpose::Recontact => {}
+            Purpose::Helper { .. } | Purpose::Diagnosis { .. } | Purpose::Recontact => {}
         }
     }
 

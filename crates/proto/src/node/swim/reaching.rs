@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use crate::base::id::NodeId;
+use crate::detection::detours::Obstacle;
 use crate::detection::message::put_accusation;
 use crate::detection::probe::Purpose;
 use crate::detection::reach::{Batch, Carrier, Datagrams, Errand, Reach, Terrain, UnderWay};
-use crate::io::Alarm;
 use crate::membership::record::Standing;
 use crate::membership::table::Slot;
 use crate::node::env::Env;
@@ -134,8 +134,7 @@ impl SwimCx<'_> {
             self.swim.reach.on_datagrams_blocked(self.env.now.mono);
 
             self.env.stats.datagrams_blocked += 1;
-            let name = self.swim.table.facts(slot).name.to_string();
-            self.env.alarm(Alarm::DatagramsBlocked { name });
+            self.on_hint(target, Obstacle::DatagramsBlocked);
         }
     }
 }

@@ -28,6 +28,7 @@ impl SwimCx<'_> {
         self.swim.judge.on_pause(now + self.env.config.probe_period * 2);
         self.swim.heartbeats.counters.listen_from(now);
         self.swim.sweeper.cancel();
+        self.swim.loss.cancel();
     }
 
     pub(crate) fn on_new_settings(&mut self, older: &Config) {

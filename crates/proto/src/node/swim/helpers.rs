@@ -1,0 +1,101 @@
+//! Asks other members to ping the target of a probe, and handles their answers.
+
+use crate::base::id::NodeId;
+use crate::detection::detours::Obstacle;
+use crate::detection::message::PingReq;
+use crate::detection::probe::{Probe, Purpose};
+use crate::membership::table::{ME, Slot};
+use crate::node::env::BytesFor;
+use crate::node::swim::SwimCx;
+use crate::peers;
+use crate::trust::is_bound;
+
+impl SwimCx<'_> {
+    pub(super) fn ping_through_helpers(&mut self, seq: u16, probe: &Probe) {
+        let target = probe.target;
+        let helpers = self.choose_helpers(target);
+
+        // Reserve a tenth of the time for the way back, so that a nack arrives while this node
+        // still waits.
+        let timeout = probe.ends_at.since(self.env.now.mono).mul_f64(0.9);
+        for &slot in &helpers {
+            let request = PingReq { seq, target, addr: probe.addr, timeout };
+            let start = self.env.begin();
+            request.put(&mut self.env.out.bytes);
+            let to = (self.swim.table.id(slot), self.swim.table.addr(slot));
+            self.send_probe(BytesFor::Probe, start, to);
+            self.env.stats.indirect_sent += 1;
+        }
+        if let Some(probe) = self.swim.probes.get_mut(seq) {
+            probe.helpers = helpers.iter().map(|&slot| self.swim.table.id(slot)).collect();
+        }
+    }
+
+    /// One helper is likely to reach the target, if any is. The others are random, so that a better
+    /// one can be found.
+    fn choose_helpers(&mut self, target: NodeId) -> Vec<Slot> {
+        let table = &self.swim.table;
+        let detours = &self.swim.detours;
+        let rng = self.gossip.peer_rng();
+        let has_cut = detours.example_of(Obstacle::LinkCut).is_some();
+        let is_useless = |slot| {
+            table.id(slot) == target
+                || table.is_suspect(slot)
+                || table.addr(slot) == table.addr(ME)
+                || has_cut && detours.leads_to(table.id(slot))
+        };
+
+        let mut proven = detours.helpers(target).filter_map(|helper| table.find(helper));
+        let mut helpers = Vec::from_iter(proven.find(|&at| table.is_live(at) && !is_useless(at)));
+
+        // A cut between two zones leaves only the way through a third one.
+        let zone = |slot| table.facts(slot).zone();
+        let ends = [ME, table.find(target).unwrap_or(ME)].map(zone);
+        if helpers.is_empty() && ends[0] != ends[1] {
+            let skip = |slot| is_useless(slot) || ends.contains(&zone(slot));
+            peers::recent(table, 1, rng, skip, &mut helpers);
+        }
+
+        // Helpers behind a partition send no nack, and this node would blame itself for that.
+        let choose = if self.swim.in_outage() { peers::recent } else { peers::uniform };
+        let wanted = self.env.config.indirect_probes;
+        let skip = |slot| is_useless(slot) || helpers.contains(&slot);
+        choose(table, wanted, rng, skip, &mut self.swim.picked);
+
+        helpers.extend(&self.swim.picked);
+        helpers.truncate(wanted);
+        helpers
+    }
+
+    pub(crate) fn on_indirect_ack(&mut self, seq: u16, sender: NodeId) {
+        let Some(probe) = self.swim.probes.get_mut(seq) else { return };
+
+        // Only a helper's word counts, and not for a rival that would then take this node's name.
+        let is_helper = probe.helpers.contains(&sender);
+        let name = &self.swim.table.facts(ME).name;
+        if self.env.requires_signatures() && (!is_helper || is_bound(probe.target, name)) {
+            return;
+        }
+
+        self.env.stats.indirect_acked += 1;
+        self.swim.detours.on_helped(probe.target, sender);
+        if let Purpose::Diagnosis { through, .. } = &mut probe.purpose {
+            through.get_or_insert(sender);
+            return;
+        }
+
+        // A sweep asks no helpers, so it would give up all members behind a cut link.
+        self.swim.sweeper.cancel();
+
+        let probe = self.swim.probes.end(seq).expect("looked up above");
+        self.probe_succeeded(&probe);
+        self.on_hint(probe.target, Obstacle::LinkCut);
+    }
+
+    pub(crate) fn on_nack(&mut self, seq: u16) {
+        if let Some(probe) = self.swim.probes.get_mut(seq) {
+            probe.nacks += 1;
+            self.env.stats.nacks_received += 1;
+        }
+    }
+}
