@@ -24,6 +24,7 @@ mod flapping;
 mod floods;
 mod force_leave;
 mod found;
+mod freezing;
 mod golden;
 mod heal;
 mod hot_keys;

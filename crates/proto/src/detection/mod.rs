@@ -12,6 +12,7 @@
 pub mod connectivity;
 pub mod coordinates;
 pub(crate) mod detours;
+pub(crate) mod freezes;
 pub mod heartbeat;
 pub(crate) mod judge;
 pub mod local_health;

@@ -58,6 +58,11 @@ impl Flaps {
         self.charge(name, CLEAN_RETURN, half_life, now)
     }
 
+    /// The same for a member that is known to flap, although its earlier returns were excused.
+    pub fn add_relapse(&mut self, name: u64, half_life: Duration, now: Time) -> bool {
+        self.charge(name, SUPPRESS, half_life, now)
+    }
+
     fn charge(&mut self, name: u64, amount: f32, half_life: Duration, now: Time) -> bool {
         if half_life.is_zero() {
             return false;

@@ -332,7 +332,7 @@ impl Node {
             return;
         }
         self.env.stats.pauses += 1;
-        self.swim().on_pause();
+        self.swim().on_pause(late);
         self.lifecycle.on_pause(late);
         if late > self.env.config.probe_period {
             self.env.out.event(Event::Alarm(Alarm::Paused { lasted: late }));

@@ -51,6 +51,7 @@ mod tests {
     use crate::membership::record::{Accusers, Cause};
     use crate::membership::table::Slot;
     use crate::node::alone::Alone;
+    use crate::node::swim::flapping::Flap;
 
     /// A node among nine members, and the other eight.
     fn cluster(config: Config) -> (Alone, Vec<Slot>) {
@@ -95,7 +96,7 @@ mod tests {
     #[test]
     fn a_member_that_flaps_is_avoided_like_any_other() {
         let (mut node, members) = cluster(Config::lan());
-        (0..3).for_each(|_| node.swim().on_flap(members[0], false));
+        (0..3).for_each(|_| node.swim().on_flap(members[0], Flap::AfterFailure));
         accuse(&mut node, members[0], &members[5..]);
         assert_eq!(avoided(&node), [members[0]]);
     }

@@ -3,6 +3,7 @@
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::config::SplitPolicy;
 use crate::io::{Alarm, MemberChange};
 use crate::membership::facts::Facts;
 use crate::membership::flaps::Flaps;
@@ -15,19 +16,49 @@ use crate::node::swim::{Swim, SwimCx};
 /// Lookups do without a flapping member for this many probe periods after each return.
 const HELD_BACK_PERIODS: u32 = 30;
 
+/// The half-life of a return in company, in probe periods. It is short, because cuts recur too.
+const JOINT_HALF_LIFE_PERIODS: u32 = 300;
+
+/// A return that counts against a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flap {
+    AfterLeave,
+    AfterFailure,
+    /// It keeps failing together with others.
+    Relapse,
+}
+
+/// What is known of members that were lost together.
+#[derive(Debug, Default)]
+pub(super) struct JointLosses {
+    /// When the last such member that has returned was lost.
+    last: Option<Time>,
+    /// The same for a loss of at least half of the members.
+    last_large: Option<Time>,
+    returns: Flaps,
+}
+
+impl Flap {
+    pub(super) fn single(had_left: bool) -> Flap {
+        if had_left { Flap::AfterLeave } else { Flap::AfterFailure }
+    }
+}
+
 /// Whether the process was restarted or has moved to another address.
 pub(crate) fn is_restart(before: &Facts, after: &Facts) -> bool {
     before.boot != after.boot || before.addr != after.addr
 }
 
 impl Swim {
-    /// Whether a member has announced its leave. That is remembered if it is about to be retired.
-    pub(super) fn note_leave(&mut self, slot: Slot, next: Standing) -> bool {
-        let has_left = matches!(self.table.standing(slot), Standing::Leaving | Standing::Left);
-        if has_left && next == Standing::Retired {
+    fn is_leaver(&self, slot: Slot) -> bool {
+        matches!(self.table.standing(slot), Standing::Leaving | Standing::Left)
+    }
+
+    /// Remembers that a member has announced its leave, if it is about to be retired.
+    pub(super) fn note_leave(&mut self, slot: Slot, next: Standing) {
+        if self.is_leaver(slot) && next == Standing::Retired {
             self.retired_after_leave.insert(self.table.id(slot));
         }
-        has_left
     }
 
     /// Whether a member of this name has announced its leave. Its successor may have another id.
@@ -36,28 +67,49 @@ impl Swim {
         let mut has_left =
             successor.replaces.is_some_and(|old| self.retired_after_leave.contains(&old));
         self.table.each_named(&successor.name, |slot| {
-            has_left |= matches!(self.table.standing(slot), Standing::Leaving | Standing::Left);
+            has_left |= self.is_leaver(slot);
         });
         has_left
     }
 
-    /// Whether no other member went missing at about the same time as this one, which is returning.
-    /// Otherwise there was a cut, and that is not the member's fault.
-    pub(super) fn was_lost_alone(&mut self, slot: Slot, env: &Env) -> bool {
-        if !self.table.is_lost(slot) {
-            return true;
+    /// How it counts that a member returns. If others went missing at about the
+    /// same time, there was probably a cut, so only a quick series counts.
+    pub(super) fn flap_of_return(
+        &mut self,
+        slot: Slot,
+        is_restart: bool,
+        env: &Env,
+    ) -> Option<Flap> {
+        if is_restart || !self.table.is_lost(slot) {
+            return Some(Flap::single(self.is_leaver(slot)));
         }
 
         let window = self.timeouts(&env.config).max;
         let lost_at = self.table.since(slot);
         let is_close = |at: Time| at.since(lost_at).max(lost_at.since(at)) <= window;
-        let has_company = |&other: &Slot| other != slot && is_close(self.table.since(other));
-        let was_cut =
-            self.last_cut.is_some_and(is_close) || self.table.lost().iter().any(has_company);
-        if was_cut {
-            self.last_cut = Some(lost_at);
+        let company = || self.table.lost().iter().filter(|&&lost| is_close(self.table.since(lost)));
+
+        let joint = &mut self.joint_losses;
+        let is_alone = !joint.last.is_some_and(is_close) && company().nth(1).is_none();
+        if is_alone {
+            return Some(Flap::AfterFailure);
         }
-        !was_cut
+        joint.last = Some(lost_at);
+
+        // A node that has lost half of the members, or alone misses this one, may be at fault.
+        if joint.last_large.is_some_and(is_close) || self.table.is_unconfirmed(slot) {
+            return None;
+        }
+        let half = self.table.size().saturating_sub(2 * self.judge.suspects());
+        if self.table.lost().len() >= half && company().count() >= half {
+            joint.last_large = Some(lost_at);
+            return None;
+        }
+
+        let name = name_hash(&self.table.facts(slot).name);
+        let half_life = env.config.probe_period * JOINT_HALF_LIFE_PERIODS;
+        joint.returns.add(name, half_life, env.now.mono);
+        joint.returns.is_suppressed(name, half_life, env.now.mono).then_some(Flap::Relapse)
     }
 
     /// The flapping members that have returned lately, and those that lose most packets.
@@ -78,10 +130,23 @@ impl Swim {
 }
 
 impl SwimCx<'_> {
-    pub(crate) fn on_flap(&mut self, slot: Slot, had_left: bool) {
+    /// Whether this node lets a verdict stand, because it will probably freeze again at once. With
+    /// a policy it does not, because the others may then have to stop owning while they list it.
+    pub(super) fn delays_own_return(&self) -> bool {
+        self.swim.freezes.expects_another(self.env.now.mono)
+            && self.env.config.split_policy == SplitPolicy::None
+            && !self.env.config.flap_half_life.is_zero()
+    }
+
+    pub(crate) fn on_flap(&mut self, slot: Slot, flap: Flap) {
+        let had_left = flap == Flap::AfterLeave;
         self.env.stats.flaps += 1;
         let name = name_hash(&self.swim.table.facts(slot).name);
-        let add = if had_left { Flaps::add_clean } else { Flaps::add };
+        let add = match flap {
+            Flap::AfterLeave => Flaps::add_clean,
+            Flap::AfterFailure => Flaps::add,
+            Flap::Relapse => Flaps::add_relapse,
+        };
         if add(&mut self.swim.flaps, name, self.env.config.flap_half_life, self.env.now.mono) {
             self.env.stats.flaps_suppressed += 1;
             self.suppression_changed(name);
@@ -129,6 +194,9 @@ impl SwimCx<'_> {
     pub(crate) fn run_flaps(&mut self) {
         let now = self.env.now.mono;
         self.swim.held_back.retain(|_, until| now < *until);
+        let half_life = self.env.config.probe_period * JOINT_HALF_LIFE_PERIODS;
+        self.swim.joint_losses.returns.fade(half_life, now);
+
         if self.swim.flaps.is_empty() {
             return;
         }

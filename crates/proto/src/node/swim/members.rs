@@ -33,7 +33,7 @@ use crate::node::env::Handled;
 use crate::node::env::Phase;
 use crate::node::env::Source;
 use crate::node::gossip::REFUTATION_FLAG;
-use crate::node::swim::flapping::is_restart;
+use crate::node::swim::flapping::{Flap, is_restart};
 use crate::node::swim::verdicts::INCARNATION_JUMP;
 use crate::node::swim::vetting::signed_facts;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
@@ -273,7 +273,7 @@ impl SwimCx<'_> {
             self.persist_member(slot, true);
             self.resolve_name_conflict(slot);
             if replacing && via != Source::Joining {
-                self.on_flap(slot, had_left);
+                self.on_flap(slot, Flap::single(had_left));
             }
         }
         if self.swim.broadcasts_newcomer(via) && self.may_broadcast_return(slot) {
@@ -398,11 +398,11 @@ impl SwimCx<'_> {
             facts.as_deref().is_some_and(|new| is_restart(self.swim.table.facts(slot), new));
         let alive = precedence.standing == Standing::Alive;
         let returns = alive && (!was.live || was.leaving || another);
-        let had_left = self.swim.note_leave(slot, precedence.standing);
+        self.swim.note_leave(slot, precedence.standing);
         // A refutation must spread at once, so flap damping does not apply to it.
         let damped = was.leaving || another;
         self.overrule_suspicion(slot, precedence, renewed);
-        let is_flap = returns && (another || self.swim.was_lost_alone(slot, self.env));
+        let flap = returns.then(|| self.swim.flap_of_return(slot, another, self.env)).flatten();
         self.update_record(slot, facts, precedence);
         let change = change_of(precedence.standing, was, renewed);
         if let Some(change) = change {
@@ -431,8 +431,8 @@ impl SwimCx<'_> {
         if is_live && renewed && warns {
             self.swim.notices.push(MemberNotice::Warns);
         }
-        if is_flap {
-            self.on_flap(slot, had_left);
+        if let Some(flap) = flap {
+            self.on_flap(slot, flap);
         }
         let rebutted = alive && is_short;
         if !rebutted {

@@ -80,6 +80,7 @@ use crate::base::time::Time;
 use crate::config::Config;
 use crate::detection::coordinates::Coordinates;
 use crate::detection::detours::Detours;
+use crate::detection::freezes::Freezes;
 use crate::detection::judge::Judge;
 use crate::detection::local_health::LocalHealth;
 use crate::detection::loss::LossMeter;
@@ -100,6 +101,7 @@ use crate::node::env::Source;
 use crate::node::gossip::rates::Limit;
 use crate::node::gossip::{Gossip, GossipCx, Updates};
 use crate::node::swim::detector::HeartbeatState;
+use crate::node::swim::flapping::JointLosses;
 use crate::node::swim::forgetting::Forgetting;
 use crate::node::swim::partitions::Partitions;
 use crate::node::swim::past::Past;
@@ -146,8 +148,8 @@ pub(crate) struct Swim {
     held_back: BTreeMap<NodeId, Time>,
     /// The retired identities that had announced their leave, while they are in the table.
     retired_after_leave: BTreeSet<NodeId>,
-    /// When the last member that has returned from a cut was lost.
-    last_cut: Option<Time>,
+    joint_losses: JointLosses,
+    freezes: Freezes,
     forgetting: Forgetting,
     seeds: Vec<Seed>,
     seed_turn: SeedTurn,
@@ -256,7 +258,8 @@ impl Swim {
             flaps: Flaps::default(),
             held_back: BTreeMap::new(),
             retired_after_leave: BTreeSet::new(),
-            last_cut: None,
+            joint_losses: JointLosses::default(),
+            freezes: Freezes::default(),
             forgetting: Forgetting::default(),
             seeds: Vec::new(),
             seed_turn: SeedTurn { next: 0, countdown: config.seed_every },

@@ -1,5 +1,7 @@
 //! Adapts the timers of failure detection to a start, a pause of the process, and new settings.
 
+use std::time::Duration;
+
 use crate::config::{Config, Detector};
 use crate::node::env::Env;
 use crate::node::swim::detector::HeartbeatState;
@@ -21,7 +23,7 @@ impl SwimCx<'_> {
 
     /// Probes and suspicions that ran out while this process was paused prove nothing about the
     /// other members, so they are voided or extended.
-    pub(crate) fn on_pause(&mut self) {
+    pub(crate) fn on_pause(&mut self, lasted: Duration) {
         let now = self.env.now.mono;
         self.env.stats.probes_voided += self.swim.probes.void() as u64;
         self.swim.health.on_suspected();
@@ -29,6 +31,9 @@ impl SwimCx<'_> {
         self.swim.heartbeats.counters.listen_from(now);
         self.swim.sweeper.cancel();
         self.swim.loss.cancel();
+        if lasted >= self.timeouts().min {
+            self.swim.freezes.on_thawed(lasted, self.env.config.probe_period, now);
+        }
     }
 
     pub(crate) fn on_new_settings(&mut self, older: &Config) {

@@ -239,6 +239,9 @@ impl SwimCx<'_> {
     }
 
     fn raise_incarnation(&mut self, incarnation: u64) -> bool {
+        if self.delays_own_return() {
+            return false; // every ping and ack repeats the verdict, so it is refuted later
+        }
         if incarnation > self.swim.incarnation.saturating_add(INCARNATION_JUMP) {
             self.env.stats.record_incarnation_jump += 1;
             return false;
