@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::detection::suspicion::required_accusers;
 use crate::membership::table::Slot;
 
 /// How well a node is connected at one moment.
@@ -34,6 +35,36 @@ pub enum Connectedness {
     /// The first verdicts of what may be a cut are in, or members are still returning from one.
     Unsettled,
     CutOff,
+}
+
+/// The early signs of a cut. Detection acts on them before there is a verdict, and reads them for
+/// each packet, so they are only counts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CutSigns {
+    /// Includes this node and the suspects.
+    pub live: usize,
+    pub suspects: usize,
+    /// Some member has failed for this node alone.
+    pub has_given_up: bool,
+}
+
+/// More open suspicions than this are an outage.
+const SUSPICIONS_USUAL: usize = 4;
+
+impl CutSigns {
+    pub(crate) fn in_outage(self) -> bool {
+        self.suspects > SUSPICIONS_USUAL
+    }
+
+    /// Whether verdicts need few accusers only because this node has given up the other members.
+    pub(crate) fn cheapens_verdicts(self, accusers: usize) -> bool {
+        self.has_given_up && required_accusers(accusers, self.live.saturating_sub(2)) < accusers
+    }
+
+    /// Whether this many lost members and the suspects are at least half of the cluster.
+    pub(crate) fn misses_half(self, lost: usize) -> bool {
+        lost + 2 * self.suspects >= self.live
+    }
 }
 
 /// The members that have failed without any sign that their process has ended.

@@ -89,6 +89,7 @@ impl Swim {
         let is_close = |at: Time| at.since(lost_at).max(lost_at.since(at)) <= window;
         let company = || self.table.lost().iter().filter(|&&lost| is_close(self.table.since(lost)));
 
+        let signs = self.cut_signs();
         let joint = &mut self.joint_losses;
         let is_alone = !joint.last.is_some_and(is_close) && company().nth(1).is_none();
         if is_alone {
@@ -100,8 +101,7 @@ impl Swim {
         if joint.last_large.is_some_and(is_close) || self.table.is_unconfirmed(slot) {
             return None;
         }
-        let half = self.table.size().saturating_sub(2 * self.judge.suspects());
-        if self.table.lost().len() >= half && company().count() >= half {
+        if signs.misses_half(self.table.lost().len()) && signs.misses_half(company().count()) {
             joint.last_large = Some(lost_at);
             return None;
         }

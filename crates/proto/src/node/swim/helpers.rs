@@ -57,7 +57,7 @@ impl SwimCx<'_> {
         }
 
         // Helpers behind a partition send no nack, and this node would blame itself for that.
-        let choose = if self.swim.in_outage() { peers::recent } else { peers::uniform };
+        let choose = if self.swim.cut_signs().in_outage() { peers::recent } else { peers::uniform };
         let wanted = self.env.config.indirect_probes;
         let skip = |slot| is_useless(slot) || helpers.contains(&slot);
         choose(table, wanted, rng, skip, &mut self.swim.picked);

@@ -408,7 +408,8 @@ impl SwimCx<'_> {
         if let Some(change) = change {
             self.member_event(change, slot);
         }
-        if change == Some(MemberChange::Failed) && !self.may_be_cut_off() {
+        let is_weak = self.swim.cut_signs().cheapens_verdicts(self.env.config.accusers_required);
+        if change == Some(MemberChange::Failed) && !is_weak {
             let facts = Arc::clone(self.swim.table.facts(slot));
             self.swim.notices.push(MemberNotice::Failed(facts));
         }

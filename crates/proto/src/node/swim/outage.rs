@@ -6,23 +6,14 @@
 use std::time::Duration;
 
 use crate::membership::table::Slot;
-use crate::node::swim::{Swim, SwimCx};
-
-/// More open suspicions than this are an outage.
-const SUSPICIONS_USUAL: usize = 4;
-
-impl Swim {
-    pub(super) fn in_outage(&self) -> bool {
-        self.judge.suspects() > SUSPICIONS_USUAL
-    }
-}
+use crate::node::swim::SwimCx;
 
 impl SwimCx<'_> {
     /// How long a peer's members may differ before that starts a sync. While many members change,
     /// they would differ again right after it.
     pub(super) fn difference_tolerated(&mut self) -> Duration {
         let usual = self.swim.spread_time(&self.env.config);
-        let is_busy = self.swim.in_outage() || self.gossip().surges();
+        let is_busy = self.swim.cut_signs().in_outage() || self.gossip().surges();
         if is_busy && !usual.is_zero() { self.timeouts().min } else { usual }
     }
 
@@ -30,7 +21,7 @@ impl SwimCx<'_> {
     /// probe looks for a silent member that nobody has found yet.
     pub(super) fn unsuspected(&mut self, turn: Slot) -> Slot {
         let table = &self.swim.table;
-        if !self.swim.in_outage() || !table.is_suspect(turn) {
+        if !self.swim.cut_signs().in_outage() || !table.is_suspect(turn) {
             return turn;
         }
         let others: Vec<_> =

@@ -74,7 +74,7 @@ impl SwimCx<'_> {
             now: self.env.now.mono,
             probe_period: self.env.config.probe_period,
             timeouts,
-            in_outage: self.swim.in_outage(),
+            in_outage: self.swim.cut_signs().in_outage(),
             is_reticent: self.swim.health.suppresses_suspicions(),
             has_room_to_ask: Reach::has_room_to_ask(self.swim.probes.len()),
             is_alias: &|accuser, known| is_signed && has_accused(table, accuser, known),
@@ -186,7 +186,7 @@ impl SwimCx<'_> {
         let required = self.env.config.accusers_required;
         let refusals = accusers.refusals();
         // In an outage, accusations are collected and sent once per tick.
-        let storm = self.swim.in_outage();
+        let storm = self.swim.cut_signs().in_outage();
         // One more round misses some members, whose lookups would then wait for the verdict.
         let begins_avoidance = self.env.config.avoids_suspects()
             && (before + 1..=accusers.len())

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::detection::connectivity::{Connectedness, Connectivity, LivePeer, Silenced, Silences};
+use crate::detection::connectivity::{
+    Connectedness, Connectivity, CutSigns, LivePeer, Silenced, Silences,
+};
 use crate::flow::suspicion_min;
 use crate::membership::facts::Facts;
 use crate::membership::record::Cause;
@@ -58,6 +60,14 @@ impl Swim {
             closed.insert(slot, self.table.id(slot));
         }
         silences.count(self.table.size(), now);
+    }
+
+    pub(super) fn cut_signs(&self) -> CutSigns {
+        CutSigns {
+            live: self.table.size(),
+            suspects: self.judge.suspects(),
+            has_given_up: self.table.has_unconfirmed(),
+        }
     }
 
     pub(crate) fn connectivity(&self, env: &Env) -> Connectivity {

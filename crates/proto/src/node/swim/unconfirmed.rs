@@ -70,12 +70,6 @@ impl SwimCx<'_> {
         }
     }
 
-    /// Whether verdicts need few accusers only because this node has given up the other members.
-    pub(super) fn may_be_cut_off(&self) -> bool {
-        self.timeouts().required < self.env.config.accusers_required
-            && unconfirmed(&self.swim.table).next().is_some()
-    }
-
     /// The accusation of a member that this node has given up.
     pub(super) fn own_case_against(&self, slot: Slot) -> Accusers {
         let member = self.swim.table.id(slot);

@@ -46,11 +46,11 @@ impl Updates for Swim {
     }
 
     fn sees_outage(&self) -> bool {
-        self.in_outage()
+        self.cut_signs().in_outage()
     }
 
     fn has_urgent_accusation(&self, env: &Env) -> bool {
-        !self.in_outage() && self.confirmed_suspects(&env.config).next().is_some()
+        !self.cut_signs().in_outage() && self.confirmed_suspects(&env.config).next().is_some()
     }
 
     /// The measured round trip or, without one, the best guess.
