@@ -96,6 +96,9 @@ impl SwimCx<'_> {
         {
             return;
         }
+        if self.delays_own_return() {
+            return; // the lists must differ until this node refutes its verdict
+        }
         let rarer = if now < self.swim.disputed_until { DISPUTE_WAITS } else { 1 };
         if self.swim.members_pace.started() > DISPUTED_AFTER {
             self.swim.members_pace.overrun();
@@ -218,6 +221,10 @@ impl SwimCx<'_> {
     pub(crate) fn put_members_page(&mut self, digest: &MemberDigest, out: &mut Vec<u8>) {
         let buckets = digest.fingerprints.len();
         let all = buckets == 1 && digest.fingerprints[0] == 0;
+        if !all && self.delays_own_return() {
+            return; // an empty response means "ask again later"
+        }
+
         let ours = self.swim.table.bucket_fingerprints(buckets);
         let mut differing = vec![0u8; buckets.div_ceil(8)];
         for bucket in (0..buckets).filter(|&b| all || ours[b] != digest.fingerprints[b]) {
