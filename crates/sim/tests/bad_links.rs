@@ -173,3 +173,16 @@ fn a_closed_udp_port_is_neither_loss_nor_a_cut() {
     assert!(offered(&mut world, secs(100), 0..8, 0..8) >= 1.0);
     assert_eq!(alarms(&world, 1..8), only(&Alarm::DatagramsBlocked { name: "n0".to_owned() }));
 }
+
+#[test]
+fn signed_members_that_have_given_up_each_other_meet_again_although_their_lists_are_equal() {
+    let mut world = cluster(1, &[8], &Config::lan());
+    world.net.split((0..8).collect());
+    world.run_for(secs(25));
+    let is_given_up = |at: usize, member| !world.view(at).member_by_id(member).unwrap().confirmed;
+    assert!(is_given_up(0, world.id(1)) && is_given_up(1, world.id(0)));
+
+    world.net.heal();
+    world.run_for(secs(10));
+    assert!(world.all_see_alive(8));
+}

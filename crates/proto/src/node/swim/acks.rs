@@ -82,6 +82,13 @@ impl SwimCx<'_> {
         let searches = |it: &&mut Probe| it.purpose == Purpose::Recontact && it.addr == from;
         let Some(probe) = self.swim.probes.get_mut(ack.seq).filter(searches) else { return };
         let is_expected = probe.target == sender || probe.target == NodeId::default();
+
+        // Two that have given up only each other have equal lists, so no sync would follow.
+        let table = &self.swim.table;
+        if is_expected && table.find(sender).is_some_and(|slot| table.is_unconfirmed(slot)) {
+            let probe = probe.clone();
+            self.probe_by_stream(ack.seq, &probe);
+        }
         if let Some(fingerprints) = ack.fingerprints.filter(|_| is_expected) {
             self.on_peer_rediscovered(sender, from, fingerprints);
         }

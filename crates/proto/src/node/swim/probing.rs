@@ -13,7 +13,7 @@ use crate::detection::reach::{Datagrams, Terrain};
 use crate::flow::RECALLS_MAX;
 use crate::io::{RequestId, Status};
 use crate::membership::record::Cause;
-use crate::membership::table::{ME, Slot};
+use crate::membership::table::{ME, Slot, Table};
 use crate::node::env::BytesFor;
 use crate::node::env::requests::PendingRequest;
 use crate::node::env::requests::RequestKind;
@@ -300,7 +300,7 @@ impl SwimCx<'_> {
         }
     }
 
-    fn probe_by_stream(&mut self, seq: u16, probe: &Probe) {
+    pub(super) fn probe_by_stream(&mut self, seq: u16, probe: &Probe) {
         if !self.env.config.stream_probe || probe.stream.is_some() {
             return;
         }
@@ -359,17 +359,13 @@ impl SwimCx<'_> {
                 }
             }
             // It has refuted meanwhile. Behind a cut link, all witnesses would accuse it anew.
-            Purpose::Witness if self.has_refuted(&probe) => {}
+            Purpose::Witness if has_refuted(&self.swim.table, &probe) => {}
             Purpose::Witness => self.on_probe_failed(probe.target),
             Purpose::Diagnosis { .. } => self.end_diagnosis(&probe),
             Purpose::Datagrams => self.on_datagrams_blocked(probe.target),
             Purpose::Retired => self.retire(probe.target),
             Purpose::Helper { .. } | Purpose::Recontact => {}
         }
-    }
-
-    fn has_refuted(&self, probe: &Probe) -> bool {
-        self.incarnation_of(probe.target) != probe.incarnation
     }
 
     /// Whether the member has moved to another address since. Then silence at the old one proves
@@ -536,6 +532,12 @@ impl SwimCx<'_> {
         put_answer(&mut self.env.out.bytes, kind, seq);
         self.send(BytesFor::Probe, start, to);
     }
+}
+
+/// Whether the member has announced a later incarnation than the one that a witness asks about.
+fn has_refuted(table: &Table, probe: &Probe) -> bool {
+    let asked = probe.incarnation.zip(table.find(probe.target));
+    asked.is_some_and(|(incarnation, slot)| table.incarnation(slot) > incarnation)
 }
 
 #[cfg(test)]
