@@ -265,3 +265,64 @@ fn old_cases_are_dropped_and_with_them_the_certainty_about_own_accusations() {
     assert!(judge.case(SLOT).is_none() && judge.case(hearing.slot).is_some());
     assert!(!judge.never_accused(SLOT, 1, start));
 }
+
+#[test]
+fn accusers_that_were_too_few_count_again_unless_the_member_was_heard() {
+    for (between, expected) in [(WaitMs(1000), "verdict"), (Hear, "not confirmed")] {
+        let wait = WaitMs(31_000);
+        let court = Court::after(&[Accuse(2, Silence), wait, between, Accuse(3, Silence), wait]);
+        assert_eq!(court.outcome(), expected);
+    }
+}
+
+#[test]
+fn a_suspect_that_is_heard_fails_only_after_the_longest_timeout() {
+    let mut court = Court::after(&[Condemn(Pushed), WaitMs(300), Hear, WaitMs(29_000)]);
+    assert_eq!(court.outcome(), "open");
+    court.see(WaitMs(6000));
+    assert_eq!(court.outcome(), "verdict");
+}
+
+#[test]
+fn a_verdict_from_a_sync_is_told_only_to_the_member_and_hurries_nothing() {
+    let mut court = Court::after(&[]);
+    let rulings = court.see(Condemn(Synced));
+    assert!(rulings.contains(&Ruling::Ask(Question::Notify)));
+    assert!(!rulings.iter().any(|ruling| matches!(ruling, Ruling::Spread(_))));
+
+    court.see(WaitMs(5000));
+    assert_eq!(court.outcome(), "open");
+    assert_eq!(Court::after(&[Condemn(Pushed), WaitMs(500)]).outcome(), "verdict");
+}
+
+#[test]
+fn a_lone_accuser_keeps_asking_and_tells_nobody_if_it_was_wrong_lately() {
+    let mut court = Court::after(&[]);
+    court.hearing.is_reticent = true;
+    assert!(court.see(Accuse(ME, Silence)).contains(&Ruling::Spread(Publicity::Withheld)));
+    assert_eq!(court.see(WaitMs(8000)), vec![Ruling::Ask(Question::Witness(Circle::All)); 4]);
+}
+
+#[test]
+fn a_sweep_leaves_a_verdict_to_enough_accusers_before_or_after_it() {
+    assert_eq!(Court::after(&[Accuse(2, Silence), Sweep]).outcome(), "unconfirmed");
+    assert_eq!(Court::after(&[Accuse(2, Silence), Accuse(3, Silence), Sweep]).outcome(), "open");
+    assert_eq!(Court::after(&[Sweep, Accuse(2, Silence)]).outcome(), "verdict");
+}
+
+#[test]
+fn in_an_outage_a_confirmed_suspect_gets_only_the_last_question_of_a_few() {
+    let mut court = Court::after(&[2, 3, 4, 5].map(|by| Accuse(by, Silence)));
+    court.hearing.in_outage = true;
+    let expected = [Ruling::Ask(Question::Last(Circle::Few)), Ruling::Fail(Ending::Verdict)];
+    assert_eq!(court.see(WaitMs(5000)), expected);
+}
+
+#[test]
+fn a_verdict_waits_for_room_to_ask() {
+    let mut court = Court::after(&[]);
+    court.hearing.has_room_to_ask = false;
+    court.see(Condemn(Pushed));
+    court.see(WaitMs(3000));
+    assert_eq!(court.outcome(), "open");
+}
