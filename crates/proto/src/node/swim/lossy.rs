@@ -23,7 +23,7 @@ impl Swim {
         self.lossy.iter().copied().take_while(|_| self.lossy.len() * 3 <= self.table.size())
     }
 
-    /// Whether loss explains that this member answers no ping.
+    /// Whether loss explains that this member does not answer.
     pub(super) fn is_lossy_link(&self, member: NodeId) -> bool {
         self.loss.level() == LossLevel::Heavy || self.lossy.contains(&member)
     }
@@ -36,7 +36,7 @@ impl SwimCx<'_> {
             return;
         }
 
-        let is_wanted = self.swim.loss.wants_sample(self.env.now.mono);
+        let is_wanted = self.swim.loss.wants_sample(self.swim.health.score(), self.env.now.mono);
         if is_wanted && self.gossip.budget_allows(Traffic::Members) {
             self.begin_sample();
         }

@@ -33,7 +33,7 @@ impl SwimCx<'_> {
         if error.is_none() {
             return self.env.out.event(Event::Alarm(Alarm::StreamsRestored { name }));
         }
-        if self.swim.table.is_suspect(slot) {
+        if self.swim.table.is_suspect(slot) || self.swim.is_lossy_link(self.swim.table.id(slot)) {
             return;
         }
         if self.swim.unanswered.len() >= CURSORS_MAX {
