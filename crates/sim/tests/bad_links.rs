@@ -89,6 +89,7 @@ fn a_cut_between_two_of_three_zones_hides_nobody_and_is_named() {
 
         let share = offered(&mut world, secs(100), all.clone(), all.clone());
         assert!(share >= 1.0, "seed {seed}: {share}");
+        assert_eq!(world.seen().counts.of(MemberChange::Suspect), 0, "seed {seed}");
         let zones = Some(("z0".to_owned(), "z1".to_owned()));
         let expected = only(&Alarm::LinkCut { name: String::new(), zones });
         assert_eq!(alarms(&world, 0..size), expected, "seed {seed}");

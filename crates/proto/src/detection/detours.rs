@@ -60,10 +60,6 @@ impl Detours {
         }
     }
 
-    pub(crate) fn leads_to(&self, member: NodeId) -> bool {
-        self.known.iter().any(|detour| detour.target == member)
-    }
-
     /// The helpers that probably reach this member, the best first. Those of other members count
     /// only during a cut, or one that lies could vouch for every dead member.
     pub(crate) fn helpers(&self, target: NodeId) -> impl Iterator<Item = NodeId> + '_ {

@@ -37,12 +37,8 @@ impl SwimCx<'_> {
         let table = &self.swim.table;
         let detours = &self.swim.detours;
         let rng = self.gossip.peer_rng();
-        let has_cut = detours.example_of(Obstacle::LinkCut).is_some();
         let is_useless = |slot| {
-            table.id(slot) == target
-                || table.is_suspect(slot)
-                || table.addr(slot) == table.addr(ME)
-                || has_cut && detours.leads_to(table.id(slot))
+            table.id(slot) == target || table.is_suspect(slot) || table.addr(slot) == table.addr(ME)
         };
 
         let mut proven = detours.helpers(target).filter_map(|helper| table.find(helper));

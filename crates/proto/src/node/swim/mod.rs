@@ -60,6 +60,8 @@ pub(crate) mod strangers;
 mod streams;
 mod sweep;
 mod sync;
+#[cfg(test)]
+mod tests;
 mod timing;
 mod unconfirmed;
 mod unreachable;

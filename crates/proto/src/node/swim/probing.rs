@@ -247,6 +247,14 @@ impl SwimCx<'_> {
             return self.continue_diagnosis(seq);
         }
 
+        // The last question is repeated quickly, and in bad local health it outlasts the verdict.
+        let table = &self.swim.table;
+        let is_lost = table.find(probe.target).is_some_and(|slot| table.is_lost(slot));
+        if probe.purpose == Purpose::Witness && is_lost {
+            probe.repeat_at = Time::NEVER;
+            return;
+        }
+
         probe.repeat_at = self.env.now.mono + probe.timeout_at.since(probe.sent);
         let (target, addr) = (probe.target, probe.addr);
         self.env.stats.probes_repeated += 1;
@@ -270,7 +278,6 @@ impl SwimCx<'_> {
                 self.repeat_ping(seq);
             }
             Purpose::Witness => {
-                self.restore_timeout(seq, probe.target);
                 self.probe_by_stream(seq, &probe);
                 self.repeat_ping(seq);
             }
@@ -289,14 +296,6 @@ impl SwimCx<'_> {
                     self.swim.probes.end(seq);
                 }
             }
-        }
-    }
-
-    /// Only the first repetition of a last question is early. The others keep the usual pace.
-    fn restore_timeout(&mut self, seq: u16, target: NodeId) {
-        let usual = self.ack_timeout(target);
-        if let Some(probe) = self.swim.probes.get_mut(seq) {
-            probe.timeout_at = probe.timeout_at.max(probe.sent + usual);
         }
     }
 
