@@ -55,6 +55,13 @@ impl SwimCx<'_> {
         }
     }
 
+    /// How long a peer's members may differ before that starts a sync. While many members change,
+    /// they would differ again right after it.
+    fn difference_tolerated(&mut self) -> Duration {
+        let usual = self.swim.spread_time(&self.env.config);
+        if self.gossip().surges() && !usual.is_zero() { self.timeouts().min } else { usual }
+    }
+
     /// A lost member or a seed answered, and its members differ: gossip will not resolve that, so sync at
     /// once.
     pub(crate) fn on_peer_rediscovered(

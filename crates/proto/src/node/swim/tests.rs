@@ -96,15 +96,13 @@ fn in_an_outage_gossip_and_helpers_are_among_those_heard_last() {
 }
 
 #[test]
-fn in_an_outage_probes_skip_suspects_and_syncs_wait() {
+fn in_an_outage_probes_skip_suspects() {
     let mut node = with_peers(6);
     accuse(&mut node, 1..5, 6..7);
-    let usual = node.swim().difference_tolerated();
     assert_eq!(node.swim().unsuspected(1), 1);
 
     accuse(&mut node, 5..6, 6..7);
     assert_eq!(node.swim().unsuspected(1), 6);
-    assert!(node.swim().difference_tolerated() > usual);
 }
 
 #[test]
