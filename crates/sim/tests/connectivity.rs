@@ -54,6 +54,20 @@ fn so_does_a_node_whose_packets_are_dropped_in_one_direction() {
 }
 
 #[test]
+fn a_cluster_that_shrinks_in_quick_steps_is_not_cut_off() {
+    for seed in seeds(sized(3, 6, 200)) {
+        let mut world = World::converged(seed, WorldConfig::default(), 60, &Config::lan());
+        for lost in [0..25, 25..40] {
+            world.split_off(0..lost.end);
+            lost.for_each(|host| world.crash(host));
+            world.run_for(secs(15));
+        }
+        world.run_for(secs(10));
+        assert_eq!(cut_off(&world), [0; 0], "seed {seed}");
+    }
+}
+
+#[test]
 fn closed_ports_are_no_cut_even_after_a_restart() {
     let mut world = joined(1, WorldConfig::default(), 5, &durable());
     (1..5).for_each(|host| world.crash(host));

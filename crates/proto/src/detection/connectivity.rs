@@ -199,6 +199,18 @@ impl Silences {
         }
     }
 
+    /// Whether a vote could end the cut. A lone survivor may be a majority only by its low id.
+    pub(crate) fn is_outnumbered_in_company(&self, live: usize) -> bool {
+        self.is_outnumbered && live > 1
+    }
+
+    /// The losses so far were no cut, although they came close together.
+    pub(crate) fn dismiss(&mut self, now: Time) {
+        self.together.clear();
+        self.began = Some(moment(now));
+        self.is_outnumbered = false;
+    }
+
     /// Ends a batch of changes. `live` includes this node.
     pub(crate) fn count(&mut self, live: usize, now: Time) {
         let silent = if live == 1 { self.members.len() } else { self.together.len() };

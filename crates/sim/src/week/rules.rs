@@ -141,9 +141,9 @@ impl Week {
         let world = &self.fleet.world;
         let outnumbered = world.members().find(|&host| !world.view(host).majority().is_held);
         let found = outnumbered.map(|host| format!("n{host}: {:?}", world.view(host).majority()));
+        let found = found.or_else(|| cut_off_member(&self.fleet));
         self.note(WeekRule::AlarmsEnd, found.filter(|_| !self.has_older_member()));
 
-        self.note(WeekRule::AlarmsEnd, cut_off_member(&self.fleet));
         self.check_all_alive();
         self.check_owners(&self.fleet.running());
         self.check_lists();

@@ -53,6 +53,7 @@ impl SwimCx<'_> {
         if self.swim.next_contact <= now {
             self.swim.next_contact = now + self.env.config.probe_period;
             self.swim.announcement_requests = RECALLS_MAX;
+            self.dismiss_agreed_losses();
             self.recontact_lost();
             self.recontact_forgotten();
             self.check_unconfirmed();

@@ -14,7 +14,7 @@ use crate::membership::facts::Facts;
 use crate::membership::record::Cause;
 use crate::membership::table::{ME, Slot};
 use crate::node::env::Env;
-use crate::node::swim::Swim;
+use crate::node::swim::{Swim, SwimCx};
 
 #[derive(Debug, Default)]
 pub(super) struct SilenceFeed {
@@ -29,6 +29,22 @@ pub(super) struct SilenceFeed {
 
 /// A refusal explains the silence of a member for this many of the shortest suspicions.
 const REFUSAL_LASTS: u32 = 8;
+
+impl SwimCx<'_> {
+    /// A cluster that shrinks in quick steps can lose more members than remain. It needs no vote to
+    /// go on, but if a majority has removed them all, it need not wait for replacements either.
+    pub(super) fn dismiss_agreed_losses(&mut self) {
+        let silences = &self.swim.silence_feed.silences;
+        let table = &self.swim.table;
+        let still_counts = |slot| table.in_use(slot) && self.counted.still_counts(self.swim, slot);
+        if silences.is_outnumbered_in_company(table.size())
+            && self.counted.is_held(self.swim)
+            && !silences.slots().any(still_counts)
+        {
+            self.swim.silence_feed.silences.dismiss(self.env.now.mono);
+        }
+    }
+}
 
 impl Swim {
     #[inline] // once for each input
