@@ -12,6 +12,7 @@ from pathlib import Path
 MODELS = Path(__file__).resolve().parent
 BUILD = MODELS.parent / "target" / "models"
 MEMORY_MB = 2500
+DEPTH = 500_000
 TIMEOUT_SECONDS = 900
 
 
@@ -83,7 +84,7 @@ def run(search: Search, shows_trail: bool) -> bool:
     folder = build(search.model)
     settings = dict.fromkeys(settings_of(search.model), "0") | search.settings
     # -E lets a history end anywhere, because any node may fall silent.
-    output = call(["./pan", "-E", "-n", "-w22"], folder, settings)
+    output = call(["./pan", "-E", "-n", "-w22", f"-m{DEPTH}"], folder, settings)
     is_expected, result = judge(search, output)
     stored = re.search(r"(\S+) states, stored", output)
     states = f"{float(stored[1]):,.0f}" if stored else "?"
