@@ -87,6 +87,8 @@ def prepare(folder: Path) -> None:
 def cell(figure: float, unit: str) -> str:
     if math.isnan(figure):
         return "did not notice the cut"
+    if unit == "%":
+        return f"{figure:.2g} %"
     if unit == "B":
         return f"{figure:,.0f} B"
     return f"{figure:.1f} s" if figure < LIMIT_SECONDS else f"over {LIMIT_SECONDS} s"
@@ -94,7 +96,7 @@ def cell(figure: float, unit: str) -> str:
 
 def row(folder: Path, trial: str) -> str:
     ours, serf = (float(result_file(folder / it, trial).read_text()) for it in SYSTEMS)
-    ratio = "" if math.isnan(ours / serf) else f"{ours / serf:.2f}"
+    ratio = "" if serf == 0 or math.isnan(ours / serf) else f"{ours / serf:.2f}"
     unit = TRIALS[trial].unit
     return f"| {TRIALS[trial].title} | {cell(ours, unit)} | {cell(serf, unit)} | {ratio} |"
 

@@ -13,6 +13,7 @@ from cluster import Cluster, until
 
 LIMIT_SECONDS = 180
 NOTICE_SECONDS_MAX = 300
+LINK_CUT_SECONDS = 180
 NewAgent = Callable[[network.Side], Agent]
 FIRST, SECOND = network.SIDES
 
@@ -135,6 +136,22 @@ async def heal_among_the_dead(cluster: Cluster, new_agent: NewAgent) -> float:
     return await seconds_until(lambda: all(names <= cluster.views[it] for it in cluster.running))
 
 
+async def cut_one_link(cluster: Cluster, _: NewAgent) -> float:
+    """The percentage of lookups that lack a member. Serf has only its list of live members."""
+    await cluster.offer_service(cluster.agents)
+    lookups = cluster.found or cluster.views
+    network.partition()
+
+    are_incomplete: list[bool] = []
+    for _sample in range(LINK_CUT_SECONDS * 10):
+        await asyncio.sleep(0.1)
+        are_incomplete += (len(names) < len(cluster.agents) for names in lookups.values())
+
+    system = type(cluster.agents[0]).__name__
+    print(f"{system} has reported a healthy member as failed {cluster.false_failures()} times")
+    return 100 * sum(are_incomplete) / len(are_incomplete)
+
+
 TRIALS = {
     "forget": Trial(
         "five die beside four, with a retention of 10 s: all have forgotten the last",
@@ -158,6 +175,12 @@ TRIALS = {
         "two of twelve are cut off: they have given up the others",
         [FIRST] * 10 + [SECOND] * 2,
         cut_off_two,
+    ),
+    "link": Trial(
+        "one link between three regions of five is cut: lookups that lack a healthy member",
+        [FIRST, SECOND, network.BYSTANDERS] * 5,
+        cut_one_link,
+        unit="%",
     ),
     "heal": Trial(
         "120 have died, and so has the seed: two pairs meet after a cut",

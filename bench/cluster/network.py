@@ -22,6 +22,7 @@ class Side:
 
 
 SIDES = (Side("127.10", 60001), Side("127.20", 60002))
+BYSTANDERS = Side("127.30", 60003)  # they reach both sides of a partition
 
 # Packets are dropped when they arrive. In the output hook, the sender would get an error.
 RULES = f"""
@@ -55,7 +56,7 @@ def create() -> None:
     if run("ip link show up"):
         raise RuntimeError("this network is in use: expected a new network namespace")
     run("ip link set lo mtu 1500 up")
-    for side in SIDES:
+    for side in (*SIDES, BYSTANDERS):
         user = side.user
         run(f"ip route add local 127.0.0.0/8 dev lo src {side.prefix}.255.254 table {user}")
         run(f"ip rule add pref 10 uidrange {user}-{user} lookup {user}")
