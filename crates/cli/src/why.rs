@@ -30,8 +30,8 @@ pub(crate) struct Flags {
 
 /// The latest round trips that are printed one by one.
 const ROUND_TRIPS_SHOWN: usize = 10;
-const HELD_BACK: &str = "it fails again and again, so lookups prefer other instances for 30 probe \
-                         periods after each return";
+const HELD_BACK: &str = "it fails again and again, or loses most of its packets, so lookups prefer \
+                         other instances until it is steady";
 const AVOIDED: &str = "several members cannot reach it, so lookups prefer other instances until it \
                        answers (gossip.avoid_suspects)";
 

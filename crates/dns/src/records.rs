@@ -72,6 +72,21 @@ impl Question<'_> {
         }
     }
 
+    /// Whether only the instances that are held back have an address of the wanted family.
+    pub(super) fn needs_held_back(
+        &self,
+        preferred: &[Arc<PackedInstance>],
+        held_back: &[Arc<PackedInstance>],
+    ) -> bool {
+        let has_address = |instance: &Arc<PackedInstance>| {
+            Addresses::of_instance(instance, self.name)
+                .is_some_and(|all| !self.addresses(all).is_empty())
+        };
+        self.kind.is_ip_addr()
+            && held_back.iter().any(has_address)
+            && !preferred.iter().any(has_address)
+    }
+
     /// A name can have only one alias, so each query gets any of them.
     pub(super) fn offered(&self, offer: Arc<Offer>) -> Found {
         if offer.len() > 0 {

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings::services::PackedListing;
+use tidings::services::last_known::CutOff;
+use tidings::services::{PackedInstance, PackedListing};
 use tidings::{Node, Stopped};
 use tidings_server::acl::Rights;
 use tidings_server::config::dns::DnsAnswers;
@@ -47,16 +48,20 @@ impl Services {
         tag: Option<&str>,
         listing: &Arc<PackedListing>,
         rights: &Rights,
-    ) -> Option<Arc<Offer>> {
+    ) -> Result<Option<Arc<Offer>>, CutOff> {
         let topic = Topic::new(asked, None);
         let basis = Basis::of_service(listing, rights);
         if let Some(offer) = self.offers.get(&topic, &basis) {
-            return Some(offer);
+            return Ok(Some(offer));
         }
 
-        let all = self.directory.usable(listing, tag, rights);
+        let mut all = self.directory.usable(listing, tag, rights)?;
         if all.is_empty() {
-            return None;
+            return Ok(None);
+        }
+        let held_back = PackedInstance::avoid_suspects(&mut all);
+        if asked.needs_held_back(&all, &held_back) {
+            all = held_back;
         }
 
         let instances = if self.is_own(asked.domain.site()) {
@@ -65,22 +70,27 @@ impl Services {
         } else {
             Instances { distances: HashMap::new(), ambiguous: doubtful_hosts(&all), all }
         };
-        Some(self.offers.keep(
-            topic,
-            basis,
-            asked.offer(instances, self.ttl_of(service), self.seed),
-        ))
+        let offer = asked.offer(instances, self.ttl_of(service), self.seed);
+        Ok(Some(self.offers.keep(topic, basis, offer)))
     }
 
     /// The records of a query to which an alias leads. If they need a first copy from another site,
     /// they are left out, because all other clients would wait too.
-    pub(super) async fn behind_alias(&self, question: Question<'_>, name: &str) -> Option<Found> {
+    pub(super) async fn behind_alias(
+        &self,
+        question: Question<'_>,
+        name: &str,
+    ) -> Result<Option<Found>, CutOff> {
         let outcome = tokio::select! {
             biased;
-            outcome = self.run(question.domain, name) => outcome.ok()?,
-            () = std::future::ready(()) => return None,
+            outcome = self.run(question.domain, name) => outcome,
+            () = std::future::ready(()) => return Ok(None),
         };
-        self.records(question, outcome, None).await.ok()
+        match outcome {
+            Ok(outcome) => Ok(self.records(question, outcome, None).await.ok()),
+            Err(QueryError::CutOff) => Err(CutOff),
+            Err(_) => Ok(None),
+        }
     }
 
     /// Runs a prepared query. This waits only for another site.
@@ -99,7 +109,9 @@ impl Services {
         client: Option<IpAddr>,
     ) -> Result<Found, Stopped> {
         let origin = self.queries.origin(&outcome, None, client);
-        let Outcome { query, site, instances: all, .. } = outcome;
+        let Outcome { query, site, instances, held_back, .. } = outcome;
+        let all =
+            if question.needs_held_back(&instances, &held_back) { held_back } else { instances };
         let ttl = query.ttl().unwrap_or_else(|| self.ttl_of(&query.service.name.to_lowercase()));
 
         let topic = Topic::new(question, origin);
@@ -138,3 +150,6 @@ impl Services {
         site.eq_ignore_ascii_case(&self.site)
     }
 }
+
+#[cfg(test)]
+mod tests;

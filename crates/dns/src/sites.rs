@@ -117,8 +117,10 @@ impl Abroad {
                 Reading::Service { name, tag } => {
                     let offer =
                         services.offer(question, name, tag.as_deref(), &listing, &self.rights);
-                    if let Some(offer) = offer.await {
-                        return Finding::Instances(offer);
+                    match offer.await {
+                        Ok(Some(offer)) => return Finding::Instances(offer),
+                        Ok(None) => {}
+                        Err(_) => return Finding::Outage,
                     }
                 }
             }

@@ -9,6 +9,7 @@ use hickory_proto::rr::rdata::name::{NS, PTR};
 use hickory_proto::rr::rdata::{SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tidings::Node;
+use tidings::services::last_known::CutOff;
 use tidings_server::acl::{Acl, Resource};
 use tidings_server::config::dns::DnsAnswers;
 use tidings_server::prepared::Queries;
@@ -39,7 +40,7 @@ enum End {
     /// The first copy from its site is on its way.
     #[cfg(feature = "sites")]
     Abroad(Name),
-    /// It is too long, or leads to a site that does not answer.
+    /// It is too long, or leads behind a cut or to a site that does not answer.
     Failure,
 }
 
@@ -71,7 +72,10 @@ impl Zone {
         let domain = own_domain.unwrap_or(&self.domains[0]);
         let question = Question { name, domain, kind };
         let found = match own_domain {
-            Some(_) => self.find(question).await,
+            Some(_) => match self.find(question).await {
+                Ok(found) => found,
+                Err(CutOff) => return Some(Answer::error(ResponseCode::ServFail)),
+            },
             None => {
                 let network = name.parse_arpa_name().ok()?;
                 let is_address = network.prefix_len() == network.max_prefix_len();
@@ -228,7 +232,7 @@ impl Zone {
             let question = Question { domain: &abroad.domain, ..question };
             return Box::pin(self.find_abroad(question, &abroad)).await.map_err(|_| End::Failure);
         }
-        Ok(self.find(question).await)
+        self.find(question).await.map_err(|CutOff| End::Failure)
     }
 
     /// Appends the aliases and addresses that `next` leads to.
@@ -252,28 +256,29 @@ impl Zone {
     }
 
     /// `None` if the name does not exist. One with names below it does (RFC 8020).
-    async fn find(&self, question: Question<'_>) -> Option<Found> {
+    async fn find(&self, question: Question<'_>) -> Result<Option<Found>, CutOff> {
         let directory = &self.services.directory;
         let is_protocol = |tag: &str| tag == "tcp" || directory.has_tag(tag);
-        let has_children = match question.domain.subject(question.name)? {
-            Subject::Domain => return Some(self.apex(question)),
+        let Some(subject) = question.domain.subject(question.name) else { return Ok(None) };
+        let has_children = match subject {
+            Subject::Domain => return Ok(Some(self.apex(question))),
             Subject::Address(ip) => {
-                return Some(question.found([address(ip)], self.settings.node_ttl));
+                return Ok(Some(question.found([address(ip)], self.settings.node_ttl)));
             }
             Subject::Protocol { service, tag } => {
                 return self.service(question, &service, tag.as_deref()).await;
             }
             Subject::Service(labels) => {
                 for (tag, service) in readings(&labels) {
-                    if let Some(found) = self.service(question, service, tag).await {
-                        return Some(found);
+                    if let Some(found) = self.service(question, service, tag).await? {
+                        return Ok(Some(found));
                     }
                 }
                 labels.strip_prefix('_').is_some_and(is_protocol)
                     || directory.has_services_below(&labels)
             }
             Subject::Node(name) => match directory.machine(&name) {
-                Some(machine) => return Some(self.machine(question, machine)),
+                Some(machine) => return Ok(Some(self.machine(question, machine))),
                 None => directory.has_machines_below(&name),
             },
             Subject::Tag(tag) => is_protocol(&tag),
@@ -283,7 +288,7 @@ impl Zone {
             }
             Subject::Branch => true,
         };
-        has_children.then(Found::default)
+        Ok(has_children.then(Found::default))
     }
 
     fn machine(&self, question: Question<'_>, machine: Machine) -> Found {
@@ -314,19 +319,21 @@ impl Zone {
         Some(RData::SOA(SOA::new(name("ns")?, name("hostmaster")?, 1, 3600, 600, 86_400, ttl)))
     }
 
-    async fn service(&self, asked: Question<'_>, name: &str, tag: Option<&str>) -> Option<Found> {
+    async fn service(
+        &self,
+        asked: Question<'_>,
+        name: &str,
+        tag: Option<&str>,
+    ) -> Result<Option<Found>, CutOff> {
         let listing = self.services.directory.catalog.packed(name);
-        match self
-            .services
-            .offer(asked, name, tag, &listing, &self.services.directory.rights())
-            .await
-        {
+        let rights = self.services.directory.rights();
+        Ok(match self.services.offer(asked, name, tag, &listing, &rights).await? {
             Some(offer) => Some(asked.offered(offer)),
             None if name == "consul" && tag.is_none() => {
                 self.this_agent(asked, self.services.ttl_of(name))
             }
             None => None,
-        }
+        })
     }
 
     /// The service `consul` names Consul's servers. Here, every agent can answer in their place.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidings::services::last_known::restore_last_known;
 use tidings::services::{Health, Host, PackedInstance};
 use tidings_server::api::catalog::Check;
 
@@ -45,6 +46,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 /// The instances of a service.
 fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
     let (mut instances, datacenter) = (wanted.instances(), wanted.datacenter);
+    fall_back(wanted, &mut instances)?;
     if wanted.passing()? {
         instances.retain(|it| it.health == Health::Passing);
         if instances.iter().any(|it| it.host.avoided) {
@@ -55,6 +57,26 @@ fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
     }
     wanted
         .list(instances.iter().map(|instance| shape::health_entry(&instance.unpack(), datacenter)))
+}
+
+/// Puts back the instances behind a cut, if there are no others. That also applies without
+/// `?passing`, because proxies such as Traefik read the checks themselves.
+fn fall_back(
+    wanted: &Selection<'_>,
+    instances: &mut Vec<Arc<PackedInstance>>,
+) -> Result<(), ApiError> {
+    // Only some of those proxies use an instance that warns, so it cannot stand in for one that passes.
+    let worst_wanted = if wanted.passing()? { Health::Passing } else { Health::Warning };
+    for worst in [Health::Passing, worst_wanted] {
+        let serves = |instance: &PackedInstance| {
+            instance.health <= worst
+                && wanted.keeps(|| shape::health_entry(&instance.unpack(), wanted.datacenter))
+        };
+        if let Some(since) = restore_last_known(instances, wanted.freshness(), serves)? {
+            wanted.last_known.set(Some(since));
+        }
+    }
+    Ok(())
 }
 
 /// The checks of all instances of a service.

@@ -11,6 +11,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use tidings::Stopped;
 use tidings::services::PackedListing;
+use tidings::services::last_known::CutOff;
 use tidings_server::acl::Resource;
 use tokio::time::{Instant, timeout_at};
 
@@ -94,6 +95,12 @@ pub(super) async fn may_look_up(app: &App, query: &Query) -> Result<(), ApiError
     // The box keeps parked requests small.
     let joined = Box::pin(app.node.joined_within(JOIN_WAIT)).await;
     joined.map_err(|error| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+}
+
+impl From<CutOff> for ApiError {
+    fn from(cut_off: CutOff) -> ApiError {
+        ApiError::internal(cut_off.to_string())
+    }
 }
 
 impl Lookup {
@@ -317,7 +324,7 @@ impl Lookup {
         }
 
         let last = app.answers.get(key).and_then(|last| last.body);
-        Ok(Rendered::new(body?, last.as_ref(), self.encoding, meter))
+        Ok(Rendered::new(body?, wanted.last_known.get(), last.as_ref(), self.encoding, meter))
     }
 
     async fn response(&self, index: u64, answer: Answer) -> Result<Response, ApiError> {
@@ -329,6 +336,13 @@ impl Lookup {
             // Consul says this of an answer that is as fresh as it can be.
             headers.insert("x-cache", HeaderValue::from_static("MISS"));
         }
-        answer.body.expect("it was asked for").response(headers, self.encoding).await
+
+        let body = answer.body.expect("it was asked for");
+        match body.last_known {
+            Some(_) if self.query.has("consistent") => return Err(CutOff.into()),
+            Some(since) => blocking::mark_as_last_known(&mut headers, since.elapsed()),
+            None => {}
+        }
+        body.response(headers, self.encoding).await
     }
 }

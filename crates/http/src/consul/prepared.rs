@@ -10,6 +10,7 @@ use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidings::services::last_known::CutOff;
 use tidings_server::acl::{Resource, Rights};
 use tidings_server::audit::{Action, Change};
 use tidings_server::prepared::{Definition, QueryError};
@@ -176,6 +177,9 @@ impl Reading<'_> {
         let (home, limit, queries) = (self.home().await?, self.limit()?, &self.app.queries);
         let found = queries.run(&home, name, &|site| self.rights_in(site)).await;
         let found = found.map_err(|error| refusal(self.caller, error))?;
+        if found.is_last_known && self.query.has("consistent") {
+            return Err(CutOff.into());
+        }
         let mut instances =
             queries.arranged(&found, self.query.text("near").as_deref(), client).await?;
         self.caller.noting(!found.is_filtered);
@@ -187,6 +191,7 @@ impl Reading<'_> {
             "Failovers": found.failovers,
         }));
         rest["LastContact"] = json!(found.age.as_nanos() as u64);
+        rest["KnownLeader"] = json!(!found.is_last_known);
 
         let pretty = self.query.pretty();
         let rendering = work::compute(move |meter| {
@@ -201,6 +206,9 @@ impl Reading<'_> {
             (blocking::headers(0), json_body(rendering.await?.into())).into_response();
         let headers = response.headers_mut();
         headers.insert("x-consul-lastcontact", HeaderValue::from(found.age.as_millis() as u64));
+        if found.is_last_known {
+            blocking::mark_as_last_known(headers, found.age);
+        }
         if self.query.has("cached") {
             headers.insert("x-cache", HeaderValue::from_static("MISS"));
         }
@@ -266,6 +274,7 @@ fn refusal(caller: &Caller, error: QueryError) -> ApiError {
             ApiError::denied_because(format!("expected a token with {right}"))
         }
         QueryError::Unavailable(why) => ApiError::internal(why),
+        QueryError::CutOff => CutOff.into(),
         QueryError::Node(error) => error.into(),
         #[cfg(feature = "sites")]
         QueryError::Site(error) => super::sites::failure(caller, error),

@@ -1,13 +1,16 @@
 //! Which nodes, instances and checks a lookup asks for, and in which order.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
+use tidings::services::last_known::Freshness;
 use tidings::services::{Host, PackedInstance, PackedListing};
 use tidings::{Member, NodeId, Status};
 use tidings_server::acl::Resource;
+use tokio::time::Instant;
 
 use super::filter::{Element, Filter};
 use super::shape;
@@ -31,6 +34,8 @@ pub(super) struct Selection<'a> {
     pub(super) datacenter: &'a str,
     /// The service, if the path names one.
     pub(super) listing: Option<&'a PackedListing>,
+    /// An endpoint sets this if it gives instances from behind a cut.
+    pub(super) last_known: Cell<Option<Instant>>,
     filter: Filter,
     query: &'a Query,
     /// All of them, in lower case.
@@ -69,6 +74,7 @@ impl<'a> Selection<'a> {
             name,
             datacenter,
             listing: None,
+            last_known: Cell::new(None),
             filter,
             query,
             tags,
@@ -89,6 +95,11 @@ impl<'a> Selection<'a> {
 
     pub(super) fn has_conditions(&self) -> bool {
         self.query.has("node-meta") || self.query.has("filter")
+    }
+
+    pub(super) fn freshness(&self) -> Freshness {
+        let takes_any = self.tags.is_empty() && self.node_meta.is_empty() && self.filter.is_empty();
+        if takes_any { Freshness::Preferred } else { Freshness::Required }
     }
 
     /// The wanted instances of the service in the path.
@@ -211,7 +222,17 @@ impl<'a> Selection<'a> {
         let Member { id, name, addr, mut tags, status, .. } = member.clone();
         tags.retain(|name, _| !name.starts_with('.')); // those are not the user's
         let (alive, checks) = (status != Status::Failed, self.app.catalog.node_checks(id));
-        Arc::new(Host { id, name, addr, tags, alive, avoided: false, checks, external: None })
+        Arc::new(Host {
+            id,
+            name,
+            addr,
+            tags,
+            alive,
+            avoided: false,
+            behind_cut: None,
+            checks,
+            external: None,
+        })
     }
 }
 

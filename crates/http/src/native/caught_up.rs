@@ -27,7 +27,7 @@ async fn readyz(
     Extension(was_ready): Extension<Arc<AtomicBool>>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let ready = super::ready::readyz(State(Arc::clone(&app))).await?;
+    let ready = super::ready::readyz(&app, &query).await?;
     let is_new = !was_ready.load(Ordering::Relaxed) && app.about.started.elapsed() < CATCH_UP_MAX;
     if is_new && query.has("caught_up") {
         if is_behind(&app).await {

@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use tidings::errors::CommandError;
 use tidings_proto::View;
 
+use crate::server::query::Query;
 use crate::server::{ApiError, App};
 
 const READY_CHECK: Duration = Duration::from_millis(50);
@@ -19,8 +20,16 @@ pub(super) async fn healthz(State(app): State<Arc<App>>) -> Result<Response, Api
 }
 
 /// Ready: synced with a peer (or alone on purpose), and able to store writes.
-pub(super) async fn readyz(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
-    match app.node.query(|view, _| why_not_ready(view)).await? {
+/// With `?connected`, which is for load balancers, it must not be cut off either.
+pub(super) async fn readyz(app: &App, query: &Query) -> Result<Response, ApiError> {
+    let must_be_connected = query.has("connected");
+    let obstacle = app.node.query(move |view, _| {
+        let is_cut_off = must_be_connected && view.connectivity().is_cut_off();
+        let cut =
+            is_cut_off.then(|| "this agent may be cut off: most members are silent".to_owned());
+        why_not_ready(view).or(cut)
+    });
+    match obstacle.await? {
         None => Ok("ready\n".into_response()),
         Some(reason) => Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason)),
     }

@@ -55,6 +55,8 @@ pub(crate) struct Answer {
 
 pub(crate) struct Rendered {
     plain: Bytes,
+    /// When its instances were last known, if they are behind a cut.
+    pub(crate) last_known: Option<Instant>,
     hash: blake3::Hash,
     /// `None` inside if the answer is not worth compressing.
     compressed: OnceCell<Option<Bytes>>,
@@ -128,19 +130,22 @@ impl Rendered {
     /// plain bodies would pile up while they wait for a thread.
     pub(crate) fn new(
         body: Vec<u8>,
+        last_known: Option<Instant>,
         last: Option<&Arc<Rendered>>,
         encoding: Encoding,
         meter: &Meter,
     ) -> Arc<Rendered> {
-        let hash = blake3::hash(&body);
-        if let Some(last) = last.filter(|last| last.hash == hash) {
+        // Watchers must wake when the same instances become old, or current again.
+        let hash =
+            blake3::Hasher::new().update(&body).update(&[last_known.is_some().into()]).finalize();
+        if let Some(last) = last.filter(|last| last.hash == hash && last.last_known == last_known) {
             return Arc::clone(last);
         }
 
         let compressed = OnceCell::new_with(
             (encoding == Encoding::Gzip).then(|| gzip::compressed(&body, meter)),
         );
-        Arc::new(Rendered { plain: body.into_boxed_slice().into(), hash, compressed })
+        Arc::new(Rendered { plain: body.into_boxed_slice().into(), last_known, hash, compressed })
     }
 
     pub(crate) async fn response(
@@ -223,7 +228,7 @@ mod tests {
         answers.put(
             key,
             version,
-            Rendered::new(body, None, Encoding::Plain, &Meter::generous()),
+            Rendered::new(body, None, None, Encoding::Plain, &Meter::generous()),
             false,
         )
     }

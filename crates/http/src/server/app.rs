@@ -46,6 +46,7 @@ pub struct Setup {
     data_dir: Option<PathBuf>,
     saved: Saved,
     runners: Option<Handle>,
+    gives_last_known: bool,
 }
 
 impl Setup {
@@ -58,7 +59,18 @@ impl Setup {
         let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
         let (tls, enrolment) = (Tls::load(loaded)?, Enrolment::read(settings)?);
         let (acl, audit) = (acl::Options::of(settings), Audit::open(loaded)?);
-        Ok(Setup { guard, acl, audit, tls, enrolment, services, data_dir, saved, runners: None })
+        Ok(Setup {
+            guard,
+            acl,
+            audit,
+            tls,
+            enrolment,
+            services,
+            data_dir,
+            saved,
+            runners: None,
+            gives_last_known: settings.last_known_instances,
+        })
     }
 
     /// Runs the checks on this runtime and not on a thread of their own, so that they follow its
@@ -144,7 +156,11 @@ impl App {
         about: AgentInfo,
         reloads: mpsc::Sender<ReloadRequest>,
     ) -> Result<Arc<App>, Failure> {
-        let Setup { guard, acl, audit, tls, enrolment, services, data_dir, saved, runners } = setup;
+        if setup.gives_last_known {
+            node.catalog().mark_cuts();
+        }
+        let Setup { guard, acl, audit, tls, enrolment, services, data_dir, saved, runners, .. } =
+            setup;
         let acl = match acl {
             Some(options) => Some(Acl::start(node.clone(), options, guard.tokens()).await?),
             None => None,

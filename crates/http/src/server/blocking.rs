@@ -175,6 +175,12 @@ pub(crate) fn headers(index: u64) -> HeaderMap {
     headers
 }
 
+/// Marks an answer from behind a cut as Consul marks that of a server without a leader.
+pub(crate) fn mark_as_last_known(headers: &mut HeaderMap, age: Duration) {
+    headers.insert("x-consul-knownleader", HeaderValue::from_static("false"));
+    headers.insert("x-consul-lastcontact", HeaderValue::from(age.as_millis() as u64));
+}
+
 /// Adds up to a sixteenth, so that clients do not all return at once.
 fn jitter(wait: Duration) -> Duration {
     let nanos = std::time::SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.subsec_nanos());

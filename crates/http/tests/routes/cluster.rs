@@ -73,8 +73,7 @@ fn the_survivor_of_a_disaster_removes_all_failed_members_at_once() {
 
     others.iter_mut().for_each(Agent::kill);
     eventually("all have failed", || sees("failed").then_some(()));
-    assert_eq!(problems()[0]["name"], "cut_off");
-    assert!(problems()[0]["next"].as_str().unwrap().contains("force-leave --failed"));
+    assert_eq!(problems()[0]["name"], "members_failed", "closed ports are no cut");
 
     assert_eq!(first.put("/v1/tidings/force-leave-failed?prune=maybe", b"").status, 400);
     let answer = first.put("/v1/tidings/force-leave-failed", b"").json();

@@ -15,6 +15,7 @@ mod consul_parameters;
 mod consul_programs;
 mod coordinates;
 mod costly;
+mod cut_off;
 mod enrolment;
 mod expiry;
 mod external;

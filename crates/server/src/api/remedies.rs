@@ -84,6 +84,14 @@ fn of_network(alarm: &str) -> &'static str {
             "remove parts of that value, assign a shorter one, or delete the key. Then spread such \
              data over several keys"
         }
+        "packet_loss" => {
+            "check the link, the network card and the load of the host that the alarm names. If \
+             many agents name themselves, check the network between them"
+        }
+        "link_cut" => {
+            "repair the routes and firewalls between those hosts or zones, for UDP and TCP port \
+             7946"
+        }
         "flapping" => "check that host and its network",
         "alone" => "if other members are running, check the network",
         _ => of_consensus(alarm),

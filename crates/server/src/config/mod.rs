@@ -78,6 +78,8 @@ pub struct Settings {
     pub(crate) http_tokens: Option<PathBuf>,
     /// Names under which clients reach HTTP.
     pub http_hosts: Vec<String>,
+    /// Whether lookups fall back on the instances behind a cut.
+    pub last_known_instances: bool,
     /// The name of the cluster for clients of Consul, and among other sites.
     pub datacenter: String,
     pub sites: sites::SiteSettings,
@@ -334,6 +336,7 @@ impl Loaded {
         (self.settings.dns, self.settings.dns_clients) =
             (old.settings.dns, old.settings.dns_clients);
         self.settings.dns_answers = old.settings.dns_answers;
+        self.settings.last_known_instances = old.settings.last_known_instances;
         self.settings.redis = old.settings.redis;
         self.settings.https = old.settings.https;
         self.settings.redis_tls = old.settings.redis_tls;
@@ -370,6 +373,7 @@ impl Settings {
             audit_store_writes: false,
             http_tokens: None,
             http_hosts: Vec::new(),
+            last_known_instances: true,
             datacenter: "dc1".to_owned(),
             sites: sites::SiteSettings::default(),
             dns: Some(SocketAddr::from(([127, 0, 0, 1], DNS_PORT_DEFAULT))),

@@ -122,6 +122,13 @@ fn names_and_addresses() -> Vec<Setting> {
             |s| s.http_tokens.as_deref().map_or_else(String::new, existing_path),
         ),
         setting("http_hosts", None, HOSTS_EXPECTED, read_http_hosts, |s| s.http_hosts.join(",")),
+        setting(
+            "last_known_instances",
+            None,
+            BOOLEAN_EXPECTED,
+            |s, text| text.parse().ok().map(|is_on| s.last_known_instances = is_on),
+            |s| s.last_known_instances.to_string(),
+        ),
         setting("dns", Some("--dns"), DNS_EXPECTED, read_dns, |s| show_port(s.dns)),
         setting("dns_clients", None, DNS_CLIENTS_EXPECTED, read_dns_clients, |s| {
             s.dns_clients.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",")

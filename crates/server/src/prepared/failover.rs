@@ -26,10 +26,10 @@ struct Search<'a> {
     tried: usize,
     /// That of the last site that has answered.
     empty: Outcome,
-    /// The first old copy with instances.
+    /// The first instances from an old copy, or from behind a cut.
     old: Option<Outcome>,
     /// Why the first site that may have instances has not answered.
-    outage: Option<SiteError>,
+    outage: Option<QueryError>,
 }
 
 impl Queries {
@@ -83,7 +83,7 @@ impl Search<'_> {
             return Ok(found);
         }
         let nearest = self.nearest().await.unwrap_or_else(|error| {
-            self.outage.get_or_insert(error);
+            self.outage.get_or_insert(QueryError::Site(error));
             Arc::default()
         });
         let others = self.others(&nearest);
@@ -95,7 +95,7 @@ impl Search<'_> {
         }
         match (self.old, self.outage) {
             (Some(old), _) => Ok(old),
-            (None, Some(error)) => Err(QueryError::Site(error)),
+            (None, Some(error)) => Err(error),
             (None, None) => Ok(Outcome { failovers: self.tried.saturating_sub(1), ..self.empty }),
         }
     }
@@ -137,7 +137,12 @@ impl Search<'_> {
             Some(Ok(copy)) => self.read(&copy, &mut outcome).await.err(),
             Some(Err(error)) => Some(error),
             None if self.queries.is_own(site) => {
-                outcome = self.queries.run_here(self.query, self.asker)?;
+                match self.queries.run_here(self.query, self.asker) {
+                    Err(QueryError::CutOff) => {
+                        self.outage.get_or_insert(QueryError::CutOff);
+                    }
+                    found => outcome = found?,
+                }
                 None
             }
             None => {
@@ -148,13 +153,13 @@ impl Search<'_> {
         outcome.failovers = self.tried;
         match fault {
             None if outcome.instances.is_empty() => self.empty = outcome,
-            None => return Ok(Some(outcome)),
+            None if !outcome.is_last_known => return Ok(Some(outcome)),
             Some(SiteError { fault: Fault::Unknown | Fault::Removed, .. }) => return Ok(None),
             Some(SiteError { fault: Fault::Denied, .. }) => {}
             Some(error) if outcome.instances.is_empty() => {
-                self.outage = self.outage.take().or(Some(error));
+                self.outage.get_or_insert(QueryError::Site(error));
             }
-            Some(_) => self.old = self.old.take().or(Some(outcome)),
+            None | Some(_) => self.old = self.old.take().or(Some(outcome)),
         }
         self.tried += 1;
         Ok(None)
@@ -165,8 +170,10 @@ impl Search<'_> {
         let held =
             timeout_at(self.deadline, copy.settled()).await.map_err(|_| late(&outcome.site))?;
         let (listing, rights) = (held.usable(true)?.listing(), (self.asker)(&outcome.site));
-        (outcome.instances, outcome.is_filtered) =
-            self.queries.selections.select(&self.query.service, listing, &rights);
+        let selected = self.queries.selections.select(&self.query.service, listing, &rights);
+        outcome.instances = selected.instances;
+        outcome.held_back = selected.held_back;
+        outcome.is_filtered = selected.is_filtered;
         outcome.age = held.age();
         held.fault.map_or(Ok(()), Err)
     }

@@ -54,6 +54,8 @@ pub enum QueryError {
     /// It has the right that the caller lacks.
     Denied(&'static str),
     Unavailable(String),
+    /// All its instances may be behind a cut, and old ones are of no use to it.
+    CutOff,
     Node(tidings::Error),
     /// A site that may have the answer gives none.
     #[cfg(feature = "sites")]

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings::services::PackedInstance;
+use tidings::services::last_known::CutOff;
 
+use super::selection::Selected;
 use super::{Definition, Queries, QueryError};
 use crate::acl::Rights;
 
@@ -17,9 +19,13 @@ pub struct Outcome {
     /// Where the instances are.
     pub site: String,
     pub instances: Arc<[Arc<PackedInstance>]>,
+    /// Healthy ones that are left out only because there are others.
+    pub held_back: Arc<[Arc<PackedInstance>]>,
+    /// The instances are behind a cut within this site.
+    pub is_last_known: bool,
     /// How many known sites come before that one.
     pub failovers: usize,
-    /// For how long that site has not answered.
+    /// For how long that site has not answered, or the cut has lasted.
     pub age: Duration,
     /// Whether the rights hide instances there.
     pub is_filtered: bool,
@@ -74,9 +80,18 @@ impl Queries {
     ) -> Result<Outcome, QueryError> {
         let listing = self.catalog.packed(&query.service.name);
         self.check_running()?;
-        let (instances, is_filtered) =
+        let Selected { instances, held_back, is_filtered, last_known } =
             self.selections.select(&query.service, &listing, &asker(&self.site));
-        Ok(Outcome { instances, is_filtered, ..Outcome::empty(query, &self.site) })
+
+        let last_known = last_known.map_err(|CutOff| QueryError::CutOff)?;
+        Ok(Outcome {
+            instances,
+            held_back,
+            is_filtered,
+            is_last_known: last_known.is_some(),
+            age: last_known.map(|at| at.elapsed()).unwrap_or_default(),
+            ..Outcome::empty(query, &self.site)
+        })
     }
 
     pub(super) fn is_own(&self, site: &str) -> bool {
@@ -97,6 +112,8 @@ impl Outcome {
             query: Arc::clone(query),
             site: site.to_owned(),
             instances,
+            held_back: Arc::default(),
+            is_last_known: false,
             failovers,
             age,
             is_filtered,

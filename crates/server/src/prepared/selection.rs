@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use tidings::services::last_known::{CutOff, Freshness, restore_last_known};
 use tidings::services::{Health, PackedInstance, PackedListing};
+use tokio::time::Instant;
 
 use super::definition::Wanted;
 use crate::acl::{Resource, Rights};
@@ -20,8 +22,15 @@ struct Selection {
     selected: Selected,
 }
 
-/// The instances, and whether the rights hide one.
-type Selected = (Arc<[Arc<PackedInstance>]>, bool);
+#[derive(Clone)]
+pub(super) struct Selected {
+    pub(super) instances: Arc<[Arc<PackedInstance>]>,
+    pub(super) held_back: Arc<[Arc<PackedInstance>]>,
+    /// Whether the rights hide an instance.
+    pub(super) is_filtered: bool,
+    /// When the instances were last known, if they are behind a cut.
+    pub(super) last_known: Result<Option<Instant>, CutOff>,
+}
 
 const SMALL_SERVICE_MAX: usize = 8;
 const KEPT_MAX: usize = 64;
@@ -70,9 +79,25 @@ impl Wanted {
                 && rights.may_read(Resource::Node, &it.host.name)
         });
         let is_filtered = instances.len() < listing.instances.len();
-        instances.retain(|it| self.is_healthy(it) && self.has_tags(it) && self.has_meta(it));
-        PackedInstance::avoid_suspects(&mut instances);
-        (instances.into(), is_filtered)
+        instances.retain(|it| self.has_tags(it) && self.has_meta(it));
+
+        // A cut takes nothing from a query that also wants the instances of failed hosts.
+        let last_known = match self.ignored_checks.iter().any(|check| check == "serfHealth") {
+            true => Ok(None),
+            false => restore_last_known(&mut instances, self.freshness(), |instance| {
+                self.is_healthy(instance)
+            }),
+        };
+        instances.retain(|instance| last_known.is_ok() && self.is_healthy(instance));
+
+        let held_back = PackedInstance::avoid_suspects(&mut instances).into();
+        Selected { instances: instances.into(), held_back, is_filtered, last_known }
+    }
+
+    fn freshness(&self) -> Freshness {
+        let takes_any =
+            self.tags.is_empty() && self.node_meta.is_empty() && self.service_meta.is_empty();
+        if takes_any { Freshness::Preferred } else { Freshness::Required }
     }
 
     fn is_healthy(&self, PackedInstance { host, service, health, .. }: &PackedInstance) -> bool {

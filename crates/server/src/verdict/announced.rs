@@ -14,7 +14,7 @@ const TAG_BYTES_MAX: usize = 96;
 /// Every member finds these by itself. If all announced them, one fault would change every record.
 const SEEN_BY_ALL: &str = "acl_duplicates acl_full acl_nearly_full alone flapping flood forged_accusation \
     gateways_lost incarnation_jump name_conflict no_majority older_release policy_conflict revoked \
-    many_revocations stranger uncertified unreachable_address";
+    many_revocations packet_loss stranger uncertified unreachable_address";
 /// These end by themselves within moments, or come from an agent that nobody hears.
 const PASSING: &str = "cut_off not_ready paused";
 

@@ -39,8 +39,11 @@ pub struct Own {
     pub lacks_threads: bool,
     /// Its store has lately refused to merge the copies of a key.
     pub has_oversized_record: bool,
-    /// It has heard no member for a while. Without witnesses, it is slow to declare them failed.
-    pub hears_nobody: bool,
+    /// It has lost most members to silence.
+    pub cut: Option<Cut>,
+    /// What needs a majority of the members that count, and cannot wait much longer.
+    pub overdue: Option<Overdue>,
+    pub owns_by_majority: bool,
     /// How many of the members that count it misses, if the live ones are no majority.
     pub outnumbered: Option<Outnumbered>,
     /// The split policy has decided against its side.
@@ -56,6 +59,21 @@ pub struct SignedLag {
     pub lasted: Duration,
     /// `None` if it knows only that its peers differ.
     pub author: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Cut {
+    /// The failed members that fell silent together.
+    pub silent: usize,
+    pub alive: usize,
+}
+
+#[derive(Clone, Copy)]
+pub enum Overdue {
+    SigningAcls,
+    ReleasingTombstones,
+    Adopting,
+    Folding,
 }
 
 #[derive(Clone, Copy)]

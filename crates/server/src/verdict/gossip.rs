@@ -6,7 +6,7 @@ use tidings::watch::Alarm;
 use tidings_proto::base::shell::word;
 use tidings_proto::io::JoinFailure;
 
-use super::facts::{Facts, Outnumbered, Own, Services, SignedLag};
+use super::facts::{Cut, Facts, Outnumbered, Overdue, Own, Services, SignedLag};
 use super::words::{expiry, listed, problem, renewal, some_have};
 use crate::api::remedies::remedy;
 use crate::api::verdict::Level::{Critical, Warning};
@@ -100,32 +100,47 @@ pub(super) fn not_ready(facts @ Facts { own, alarms, .. }: &Facts) -> Option<Pro
 }
 
 pub(super) fn cut_off(Facts { own, members, failed, .. }: &Facts) -> Option<Problem> {
-    let why = match own.outnumbered {
+    let lost = failed.len() + own.outnumbered.map_or(0, |roll| roll.unlisted);
+    let why = match (own.outnumbered.filter(|_| own.owns_by_majority), own.cut) {
         // Of two equal halves, neither has more reason to think so than the other.
-        Some(Outnumbered { counted, missing, .. }) if own.must_not_own || 2 * missing > counted => {
+        (Some(Outnumbered { counted, missing, .. }), _)
+            if own.must_not_own || 2 * missing > counted =>
+        {
             // Members that have left are in no other number of the verdict, but may still count.
             let which = if counted == *members { "" } else { " that count for a majority" };
             format!("has lost {missing} of {counted} members{which}")
         }
-        _ if own.must_not_own && !failed.is_empty() => {
-            format!("has lost {} of {members} members", failed.len())
+        (_, Some(Cut { silent, alive })) if silent >= alive => {
+            format!("has lost {silent} of {} members", silent + alive)
         }
-        _ if own.hears_nobody && *members > 2 => "hears no other member".to_owned(),
+        (_, Some(_)) => "hears no other member, or none hears it".to_owned(),
+        _ if own.must_not_own && lost > 0 => {
+            format!("has lost {lost} of {} members", members + lost - failed.len())
+        }
         _ => return None,
     };
     let what = format!("the agent {} may be cut off: it {why}", own.name);
-    let cost = "its clients see only the services and the writes of this side";
+    let cost = "its clients see only the changes of this side, and may get old instances";
     let next = "check the network of this host, and compare `tidings members` on another one. If \
         the missing members are gone for good, or are back without their data directory, run \
         `tidings force-leave --failed`";
     Some(problem("cut_off", Critical, &what, cost, next))
 }
 
-/// No other problem tells of the missing members once they are off the list.
+/// Discovery needs no majority, so the lack of one is no problem by itself.
 pub(super) fn no_majority(own: &Own) -> Option<Problem> {
-    let Outnumbered { counted, missing, .. } = own.outnumbered.filter(|it| it.unlisted > 0)?;
-    let what = format!("{missing} of the {counted} members that count have long been missing");
-    let cost = "the tombstones of deleted keys stay, and take memory";
+    let Outnumbered { counted, missing, .. } = own.outnumbered?;
+    let what = format!("{missing} of the {counted} members that count for a majority are missing");
+    let cost = match own.overdue? {
+        Overdue::SigningAcls => "this administrator refuses changes of policies and tokens",
+        Overdue::ReleasingTombstones => {
+            "the tombstones of deleted keys stay, and take over half of `tombstone_bytes_max`"
+        }
+        Overdue::Adopting => "past writers take over half of their limit, at which writes fail",
+        Overdue::Folding => {
+            "a value with many past writers has over half the size at which its writes fail"
+        }
+    };
     let next = "if they are gone for good, run `tidings force-leave --failed`";
     Some(problem("no_majority", Warning, &what, cost, next))
 }

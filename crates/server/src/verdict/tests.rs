@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidings::signatures::growth::{Fullness, SizeLimit};
 use tidings::watch::Alarm;
 
-use super::facts::{Absent, Access, Log, Need, Outnumbered, Ring, Tombstones};
+use super::facts::{Absent, Access, Cut, Log, Need, Outnumbered, Overdue, Ring, Tombstones};
 use super::*;
 
 fn found(facts: &Facts) -> Vec<String> {
@@ -57,7 +57,7 @@ fn a_large_outage_has_a_short_text_and_names_stay_text() {
 #[test]
 fn an_agent_that_is_cut_off_warns_before_it_advises_to_give_up_members() {
     let mut facts = Facts { members: 3, failed: vec!["b".into(), "c".into()], ..Facts::default() };
-    facts.own.outnumbered = Some(Outnumbered { counted: 3, missing: 2, unlisted: 0 });
+    facts.own.cut = Some(Cut { silent: 2, alive: 1 });
     let verdict = judge(&facts);
     assert_eq!(verdict.problems[0].name, "cut_off");
     assert!(verdict.problems[1].next.starts_with("First make sure"), "{verdict:?}");
@@ -73,10 +73,16 @@ fn members_that_have_died_one_by_one_are_no_cut() {
 }
 
 #[test]
-fn a_missing_half_stays_a_problem_when_it_is_off_the_list() {
-    let mut facts = Facts { members: 2, ..Facts::default() };
-    facts.own.outnumbered = Some(Outnumbered { counted: 4, missing: 2, unlisted: 2 });
+fn a_lost_majority_is_a_problem_only_for_what_needs_one() {
+    let mut facts = Facts { members: 11, ..Facts::default() };
+    facts.own.outnumbered = Some(Outnumbered { counted: 7, missing: 4, unlisted: 4 });
+    assert_eq!(found(&facts), [""; 0]);
+    facts.own.overdue = Some(Overdue::Adopting);
     assert_eq!(found(&facts), ["warning no_majority"]);
+    facts.own.owns_by_majority = true;
+    assert_eq!(found(&facts), ["critical cut_off"]);
+
+    facts.own.owns_by_majority = false;
     facts.own.must_not_own = true;
     assert_eq!(found(&facts), ["critical cut_off"]);
 }
@@ -175,4 +181,19 @@ fn tombstones_are_a_problem_only_if_they_are_many_and_cannot_be_removed() {
 
     let next = problem(6_000_000, down()).unwrap().next;
     assert!(next.starts_with("Start c ") && next.contains("ring commit --remove c`"), "{next}");
+}
+
+#[test]
+fn loss_and_a_cut_between_zones_are_named_and_only_the_cut_is_announced() {
+    let zones = Some(("east".into(), "west".into()));
+    let alarms = vec![
+        Alarm::PacketLoss { name: Some("b".into()) },
+        Alarm::LinkCut { name: "c".into(), zones },
+    ];
+    let facts = Facts { members: 9, alarms, ..Facts::default() };
+    assert_eq!(found(&facts), ["warning link_cut", "warning packet_loss"]);
+    assert!(judge(&facts).summary.contains(r#"zones "east" and "west""#));
+
+    // A third zone reaches both, and would otherwise never learn of it.
+    assert_eq!(super::announced::tag_of(&super::announced::problems(&facts)), "link_cut");
 }

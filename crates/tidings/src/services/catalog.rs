@@ -2,6 +2,7 @@
 //! take immutable listings from it, and wait for the service that they are interested in.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tidings_proto::NodeId;
@@ -10,6 +11,7 @@ use tokio::sync::watch;
 
 use super::external::{self, Externals, QueryChanges, StoredQueries};
 use super::instance::{Host, Instance, Listing, Names};
+use super::last_known::BehindCut;
 use super::outputs::Outputs;
 use super::packed::{PackedInstance, PackedListing, PackedService};
 use super::record::{Check, Health, Service};
@@ -28,6 +30,7 @@ pub struct Catalog {
     pub(super) externals: Mutex<Externals>,
     /// Whether entries of external services have changed that readers do not see yet.
     pub(super) is_behind: watch::Sender<bool>,
+    pub(super) marks_cuts: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -88,6 +91,7 @@ impl Default for Catalog {
             state: Mutex::new(state),
             externals: Mutex::default(),
             is_behind: watch::Sender::new(false),
+            marks_cuts: AtomicBool::new(false),
         }
     }
 }
@@ -195,10 +199,26 @@ impl Catalog {
         hosts
     }
 
+    /// Marks the hosts behind a cut from now on, for [`last_known`](super::last_known).
+    #[doc(hidden)]
+    pub fn mark_cuts(&self) {
+        self.marks_cuts.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether one of the absent owners has published this service.
+    #[cfg(feature = "sites")]
+    pub(crate) fn has_absent_owner(&self, service: &str) -> bool {
+        let service = service.to_lowercase();
+        let state = locked(&self.state);
+        let absent = state.owners.values().filter(|owner| owner.is_absent());
+        let mut records = absent.flat_map(|owner| owner.records.values());
+        records.any(|record| record.service().name().to_lowercase() == service)
+    }
+
     /// Nodes that have published services and are not members.
     pub(crate) fn absent_owners(&self) -> BTreeSet<NodeId> {
         let state = locked(&self.state);
-        state.owners.iter().filter(|(_, o)| o.host.is_none()).map(|(id, _)| *id).collect()
+        state.owners.iter().filter(|(_, o)| o.is_absent()).map(|(id, _)| *id).collect()
     }
 
     /// Makes changes and shows them to readers. Their index is `earliest`, or the next one.
@@ -251,6 +271,10 @@ impl Catalog {
 }
 
 impl Owner {
+    fn is_absent(&self) -> bool {
+        self.host.as_ref().is_none_or(|host| host.behind_cut == Some(BehindCut::Unlisted))
+    }
+
     fn external(&self) -> Option<&Arc<Host>> {
         self.host.as_ref().filter(|host| host.external.is_some())
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use tidings_proto::base::hash::content_address;
 use tidings_proto::base::policy::SERVICES;
@@ -15,6 +16,7 @@ use super::catalog::Catalog;
 use super::corrections::{Corrections, NODE};
 use super::external::EXTERNAL_KEYSPACE;
 use super::instance::Host;
+use super::last_known::{BehindCut, CutMarks};
 use super::recent::Recent;
 use super::record::Service;
 use crate::driver::Attachment;
@@ -35,6 +37,7 @@ pub(super) struct Follower {
     names: BTreeSet<String>,
     /// The suspects that lookups leave out. No event announces them.
     avoided: BTreeSet<NodeId>,
+    cut: CutMarks,
     /// Whether a change of a member concerns readers. Suspicions do not.
     members_changed: bool,
     /// The entries of this node that another process may have changed, such as an earlier one whose
@@ -91,7 +94,9 @@ impl Follower {
             if !members.is_empty() {
                 hosts.extend(update.owners().filter(concerned).map(|(id, _)| id));
             }
-            hosts.into_iter().for_each(|id| update.put_host(id, host(view, id, &self.avoided)));
+            for id in hosts {
+                update.put_host(id, host(view, id, &self.avoided, self.cut.of(id)));
+            }
             externals.refresh(view, update);
         });
         self.catalog.is_behind.send_if_modified(std::mem::take);
@@ -154,6 +159,9 @@ impl Attachment for Follower {
         let avoided = BTreeSet::from_iter(view.avoided().into_iter().chain(view.held_back()));
         self.members.extend(avoided.symmetric_difference(&self.avoided));
         self.avoided = avoided;
+        if self.catalog.marks_cuts.load(Ordering::Relaxed) {
+            self.members.extend(self.cut.review(view));
+        }
         if self.is_behind() {
             self.refresh(view, host.wall_ms());
         }
@@ -185,12 +193,35 @@ fn record(view: &View<'_>, entry: Option<&EntryView>, owner: NodeId, id: &str) -
 }
 
 /// The node as a host of services, unless it has left.
-fn host(view: &View<'_>, id: NodeId, avoided: &BTreeSet<NodeId>) -> Option<Host> {
-    let Member { name, addr, mut tags, status, .. } = view.member_by_id(id)?;
+fn host(
+    view: &View<'_>,
+    id: NodeId,
+    avoided: &BTreeSet<NodeId>,
+    behind_cut: Option<BehindCut>,
+) -> Option<Host> {
+    let (name, addr, mut tags, status) = if behind_cut == Some(BehindCut::Unlisted) {
+        // Otherwise a restart during a cut would tell a proxy that these services do not exist.
+        let facts = view.unmet_facts(id)?;
+        let tags = facts.tags.iter().map(|(tag, value)| (tag.to_string(), value.to_string()));
+        (facts.name.to_string(), facts.addr, tags.collect(), Status::Failed)
+    } else {
+        let Member { name, addr, tags, status, .. } = view.member_by_id(id)?;
+        (name, addr, tags, status)
+    };
     if matches!(status, Status::Left | Status::Leaving) {
         return None;
     }
     tags.retain(|tag, _| !tag.starts_with('.')); // the others are for this library
     let (alive, avoided) = (status != Status::Failed, avoided.contains(&id));
-    Some(Host { id, name, addr, tags, alive, avoided, checks: Vec::new(), external: None })
+    Some(Host {
+        id,
+        name,
+        addr,
+        tags,
+        alive,
+        avoided,
+        behind_cut,
+        checks: Vec::new(),
+        external: None,
+    })
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tidings_proto::NodeId;
 
 use super::external::ExternalNode;
+use super::last_known::BehindCut;
 use super::record::{Check, Health, Service, worst};
 
 /// A node that offers services.
@@ -23,9 +24,12 @@ pub struct Host {
     pub tags: BTreeMap<String, String>,
     /// False once this node considers it failed.
     pub alive: bool,
-    /// Several members cannot reach it, and the verdict is still open. Its health does not show
-    /// that, but [`avoid_suspects`] leaves it out.
+    /// Several members cannot reach it, it loses most packets, or it keeps failing. Its health does
+    /// not show that, but [`avoid_suspects`] leaves it out.
     pub avoided: bool,
+    /// This exists for the agent, so any release may change it.
+    #[doc(hidden)]
+    pub behind_cut: Option<BehindCut>,
     /// Checks that concern all services of the node.
     pub checks: Vec<Check>,
     /// What was registered for it, if it is not a member. Then `id` is derived from its name, `addr`
@@ -44,7 +48,8 @@ impl Host {
 
     /// Whether both are the same apart from their health.
     pub(super) fn is_registered_as(&self, other: &Host) -> bool {
-        let Host { id, name, addr, tags, external, alive: _, avoided: _, checks: _ } = self;
+        let Host { id, name, addr, tags, external, alive: _, avoided: _, behind_cut: _, checks: _ } =
+            self;
         (id, name, addr, tags, external)
             == (&other.id, &other.name, &other.addr, &other.tags, &other.external)
     }
@@ -93,10 +98,9 @@ pub(super) fn avoid<T>(
     instances: &mut Vec<Arc<T>>,
     host: fn(&T) -> &Host,
     health: fn(&T) -> Health,
-) {
-    if instances.iter().any(|it| !host(it).avoided && health(it) == Health::Passing) {
-        instances.retain(|it| !host(it).avoided);
-    }
+) -> Vec<Arc<T>> {
+    let has_other = instances.iter().any(|it| !host(it).avoided && health(it) == Health::Passing);
+    instances.extract_if(.., |instance| has_other && host(instance).avoided).collect()
 }
 
 /// All instances of one service, by node and id.

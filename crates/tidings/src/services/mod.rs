@@ -28,6 +28,8 @@ mod corrector;
 mod external;
 mod follower;
 mod instance;
+#[doc(hidden)]
+pub mod last_known;
 mod outputs;
 mod packed;
 mod publisher;

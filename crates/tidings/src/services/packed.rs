@@ -140,9 +140,9 @@ impl PackedInstance {
         std::str::from_utf8(&self.key[16..]).expect("the catalog takes only ids that are text")
     }
 
-    /// See [`avoid_suspects`](super::avoid_suspects).
-    pub fn avoid_suspects(instances: &mut Vec<Arc<PackedInstance>>) {
-        avoid(instances, |it| &it.host, |it| it.health);
+    /// See [`avoid_suspects`](super::avoid_suspects). Returns those that it has removed.
+    pub fn avoid_suspects(instances: &mut Vec<Arc<PackedInstance>>) -> Vec<Arc<PackedInstance>> {
+        avoid(instances, |it| &it.host, |it| it.health)
     }
 }
 

@@ -60,7 +60,8 @@ impl PackedInstance {
         }
         let (flags, name, addr) = (r.u8("flags")?, text(r, "node")?, r.addr("address")?);
         let (alive, avoided, (tags, checks)) = (flags & 1 != 0, flags & 2 != 0, Default::default());
-        let mut host = Host { id, name, addr, tags, alive, avoided, checks, external: None };
+        let mut host =
+            Host { id, name, addr, tags, alive, avoided, behind_cut: None, checks, external: None };
         for _ in 0..count(r, "tags")? {
             host.tags.insert(text(r, "tag")?, text(r, "tag")?);
         }

@@ -189,11 +189,12 @@ impl Company {
     }
 
     fn judge(&self, census: &Census, view: &View<'_>) -> BTreeMap<NodeId, Loss> {
-        let is_outnumbered = !self.absences.is_empty() && !view.majority().is_held;
+        let connectivity = view.connectivity();
+        let behind_cut =
+            BTreeSet::from_iter(connectivity.missing().filter(|_| connectivity.is_cut_off()));
         let loss_of = |member: &Member| {
             // The witnesses may be on the small side of a cut too.
-            let may_run =
-                is_outnumbered && view.still_counts(member.id) && !has_ended(view, member.id);
+            let may_run = behind_cut.contains(&member.id) && !has_ended(view, member.id);
             match member.status {
                 _ if self.absences[&member.id].is_witnessed && !may_run => Loss::Certain,
                 Status::Suspect => Loss::Recent,
@@ -216,5 +217,6 @@ fn is_missing(member: &Member) -> bool {
 /// Whether the host of a member has said that its process is gone, which no cut does.
 fn has_ended(view: &View<'_>, member: NodeId) -> bool {
     let accusers = view.evidence(member).map(|evidence| evidence.accusers).unwrap_or_default();
-    accusers.iter().any(|(_, cause)| *cause != Cause::Silence.as_str())
+    view.has_closed_port(member)
+        || accusers.iter().any(|(_, cause)| *cause != Cause::Silence.as_str())
 }

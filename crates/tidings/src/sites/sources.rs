@@ -16,7 +16,7 @@ use super::shown::Shown;
 use super::upkeep::REVIEW_PAUSE;
 use crate::driver::mirror::Mirror;
 use crate::members::{Member, Status};
-use crate::services::{Catalog, Host, PackedInstance};
+use crate::services::{Catalog, Health, Host, PackedInstance};
 
 pub(super) struct Sources {
     pub(super) catalog: Arc<Catalog>,
@@ -94,7 +94,12 @@ impl Sources {
         known: &Knowledge,
     ) -> Result<Reading, SiteError> {
         match feed.topic() {
-            Topic::Service(_) | Topic::Node(_) if known.lacks_members => Err(doubt(feed)),
+            Topic::Service(name) if known.lacks_members && !self.has_all_hosts(name) => {
+                Err(doubt(feed))
+            }
+            Topic::Node(name) if known.lacks_members && self.host(name).is_none() => {
+                Err(doubt(feed))
+            }
             Topic::Service(name) => self.read_service(feed, name, sees, known),
             Topic::Node(name) => {
                 let host = self.host(name).filter(|host| (sees.node)(&host.name));
@@ -108,6 +113,12 @@ impl Sources {
             }
             Topic::Keys(_) => unreachable!("the program reads the keys"),
         }
+    }
+
+    /// Whether the service has hosts, and the disk names no further one.
+    fn has_all_hosts(&self, service: &str) -> bool {
+        !self.catalog.packed(service).instances.is_empty()
+            && !self.catalog.has_absent_owner(service)
     }
 
     fn read_service(
@@ -125,14 +136,21 @@ impl Sources {
             return Err(SiteError::new(feed.site(), Fault::Denied, reason));
         }
 
+        let serves = |instance: &Arc<PackedInstance>| {
+            instance.health == Health::Passing && (sees.node)(&instance.host.name)
+        };
+        let has_passing = named.clone().any(serves);
+
         let mut pairs = Vec::new();
         let mut is_doubtful = false;
         for instance in named.filter(|it| (sees.node)(&it.host.name)) {
             let loss = known.losses.get(&instance.host.id).copied();
-            is_doubtful |= loss == Some(Loss::Doubtful);
+            is_doubtful |= matches!(loss, Some(Loss::Doubtful | Loss::Unknown));
             pairs.push(match loss {
                 None | Some(Loss::Certain) => instance.ship(),
                 Some(Loss::Recent | Loss::Doubtful) => instance.ship_as_reachable(),
+                // One dead host would otherwise hide the live ones until its retention ends.
+                Some(Loss::Unknown) if has_passing => instance.ship(),
                 Some(Loss::Unknown) => return Err(doubt(feed)),
             });
         }
@@ -150,7 +168,17 @@ impl Sources {
         };
         let Member { id, name, addr, tags, .. } = member.clone();
         let (checks, external) = (Vec::new(), None);
-        Some(Arc::new(Host { id, name, addr, tags, alive: true, avoided: false, checks, external }))
+        Some(Arc::new(Host {
+            id,
+            name,
+            addr,
+            tags,
+            alive: true,
+            avoided: false,
+            behind_cut: None,
+            checks,
+            external,
+        }))
     }
 
     async fn feed_keys(&self, feed: &Feed, prefix: &[u8]) {

@@ -85,6 +85,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
         tags: [("zone".to_owned(), "a".to_owned())].into(),
         alive: true,
         avoided: false,
+        behind_cut: None,
         checks: vec![Check::new("disk")],
         external: Some(Arc::new(ExternalNode::new("db", "db.example.com"))),
     }));

@@ -110,3 +110,51 @@ async fn a_gateway_that_is_cut_off_from_its_site_is_out_of_use_within_five_secon
         assert!(slowest > seconds(1), "the gateway in use was among those that were cut off");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_site_that_replaces_most_of_its_hosts_answers_once_it_outnumbers_the_silent_ones() {
+    let (world, workers) = with_workers(6, 5).await;
+    world.offer("w5", 1).await;
+    sleep(seconds(2)).await;
+    for silent in workers[1..].iter().map(String::as_str).chain(["w3"]) {
+        world.network.pause(silent);
+    }
+    sleep(seconds(40)).await;
+    assert_eq!(healthy(&world, "web").await.unwrap_err().fault, Fault::Unreachable);
+    assert_eq!(last_healthy(&world, "web").await, [1]);
+
+    for number in 9..12 {
+        world.add("w", number, "west", None).await;
+    }
+    world.offer("w9", 2).await;
+    within(10, "it answers", async || healthy(&world, "web").await == Ok(vec![2])).await;
+    assert_eq!(last_healthy(&world, "web").await, [2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_that_restarts_without_its_only_worker_answers_for_its_own_services() {
+    for is_silent in [false, true] {
+        let world = World::new(7);
+        world.add("w", 1, "west", Some(Gateway::new("127.0.0.1:7947").hosted())).await;
+        world.add("w", 2, "west", None).await;
+        world.offer("w2", 1).await;
+        world.add_site("e", "east", |gateway| gateway.join(["w1.west:7947"])).await;
+        sleep(seconds(15)).await;
+        if is_silent {
+            world.network.pause("w2")
+        } else {
+            world.network.crash("w2")
+        }
+        sleep(seconds(15)).await;
+
+        world.restart("w1").await;
+        world.node("w1").joined().await.unwrap();
+        world.node("w1").services().register(Service::new("db", 3)).await.unwrap();
+        world.offer("w1", 2).await;
+        within(10, "db is found", async || healthy(&world, "db").await == Ok(vec![3])).await;
+
+        sleep(seconds(45)).await;
+        assert_eq!(last_healthy(&world, "web").await, [2]);
+        assert_eq!(healthy(&world, "web").await.is_err(), is_silent, "silence may be a cut");
+    }
+}

@@ -65,6 +65,11 @@ fn in_gossip(alarm: &Alarm, view: &View<'_>) -> Cause {
                 false => Cause::Gone,
             }
         }
+        Alarm::PacketLoss { name: Some(name) } | Alarm::LinkCut { name, zones: None }
+            if !view.member(name).is_some_and(|member| view.is_live(member.id)) =>
+        {
+            Cause::Gone
+        }
         _ => Cause::Repeats(Alarm::QUIET),
     }
 }

@@ -18,13 +18,15 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
+use tidings::Status;
 use tidings::watch::Alarm;
-use tidings::{Member, Members, Status};
 use tidings_proto::View;
+use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::Ownership;
 use tidings_proto::node::Majority;
+use tidings_proto::trust::certificate::Role;
 use tidings_server::api::verdict::Verdict;
-use tidings_server::verdict::facts::Outnumbered;
+use tidings_server::verdict::facts::{Cut, Outnumbered, Overdue};
 use tidings_server::verdict::facts::{Facts, Own, Services, SignedLag};
 use tidings_server::verdict::{differences, judge_with};
 
@@ -38,8 +40,6 @@ use crate::server::query::Query;
 use crate::server::reported::live_tags;
 use crate::server::{ApiError, App, Caller, json};
 
-/// Probe periods without a packet after which this agent may be cut off.
-const SILENT_PERIODS: u32 = 10;
 /// A lag of signed state is a problem beyond both of these. A node waits up to 17 s by itself after
 /// the largest change of a document.
 const LAG_TOLERATED: Duration = Duration::from_secs(20);
@@ -68,14 +68,17 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
     causes::review(app, &quorums).await?;
 
     let members = app.node.members();
-    let is_missed = |it: &Member| matches!(it.status, Status::Suspect | Status::Failed);
-    let doubted = members.iter().any(is_missed).then(|| members.clone());
-
+    let has_acls = app.acl.is_some();
     let mut facts = own_facts(app).await?;
     facts.access.gaps = access::gaps(app).await?;
     let facts = app.node.query(move |view, _| {
-        facts.own.hears_nobody = doubted.is_some_and(|members| hears_nobody(view, &members));
+        facts.own.cut = cut(view);
         facts.own.outnumbered = outnumbered(view.majority());
+        if facts.own.outnumbered.is_some() {
+            let signing = (has_acls && cannot_sign_acls(view)).then_some(Overdue::SigningAcls);
+            facts.own.overdue = signing.or_else(|| near_its_limit(view));
+        }
+        facts.own.owns_by_majority = view.config().split_policy == SplitPolicy::KeepMajority;
         facts.own.must_not_own = view.owning() == Ownership::No;
         facts.settings.differences = differences::among(live_tags(view, differences::TAG));
         facts
@@ -138,12 +141,27 @@ fn outnumbered(majority: Majority) -> Option<Outnumbered> {
     (!is_held).then_some(Outnumbered { counted, missing: counted - present, unlisted })
 }
 
-fn hears_nobody(view: &View<'_>, members: &Members) -> bool {
-    let (now, me) = (view.now().mono, view.me().id);
-    let others = members.iter().filter(|it| it.id != me);
-    let mut heard = others.filter_map(|it| view.contact(it.id)?.last_heard).peekable();
-    heard.peek().is_some()
-        && heard.all(|at| now.since(at) > view.config().probe_period * SILENT_PERIODS)
+fn cut(view: &View<'_>) -> Option<Cut> {
+    let connectivity = view.connectivity();
+    connectivity
+        .is_cut_off()
+        .then(|| Cut { silent: connectivity.silent.len(), alive: view.alive() })
+}
+
+fn cannot_sign_acls(view: &View<'_>) -> bool {
+    view.trust().is_some_and(|trust| trust.certificate.has(Role::Administrator))
+        && view.acl_obstacle().is_some()
+}
+
+fn near_its_limit(view: &View<'_>) -> Option<Overdue> {
+    let config = view.config();
+    let uses = [
+        (Overdue::Adopting, view.vector().len(), config.limits.writers),
+        (Overdue::Folding, view.largest_unfolded(), config.limits.value_bytes),
+        (Overdue::ReleasingTombstones, view.tombstone_bytes(), config.tombstone_bytes_max),
+    ];
+    // With a limit of 0, tombstones wait for no absent member.
+    uses.into_iter().find(|&(_, used, limit)| limit > 0 && used > limit / 2).map(|(work, ..)| work)
 }
 
 fn certificate_left(view: &View<'_>) -> Option<Duration> {

@@ -140,3 +140,26 @@ async fn restarted_administrators_delete_a_token_although_most_members_are_gone(
     administrators[0].delete(&token).await;
     until("all refuse it", || administrators.iter().all(|it| !it.accepts("secret"))).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_administrator_whose_minority_outgrows_the_other_side_still_signs_nothing() {
+    let fixture = Fixture::new(Some(Require));
+    let _founders = fixture.cluster(["admin", "b", "c"]).await;
+    sleep(10 * SECOND).await;
+    fixture.network.partition(["b", "c"]);
+    fixture.network.crash("admin");
+
+    let mut side = Vec::new();
+    for name in ["admin", "d", "e", "f"] {
+        side.push(fixture.start_with(fixture.node(name).join(["admin:7946"]), Some(FILE)).await);
+    }
+    sleep(60 * SECOND).await;
+    let seen = side[0].node.query(|view, _| (view.alive(), view.connectivity().is_cut_off()));
+    assert_eq!(seen.await.unwrap(), (4, false));
+    let refused = side[0].create("early", AclToken::default()).await.unwrap_err().to_string();
+    assert!(refused.contains("most members"), "{refused}");
+
+    fixture.network.heal();
+    sleep(60 * SECOND).await;
+    side[0].create("late", AclToken::default()).await.unwrap();
+}

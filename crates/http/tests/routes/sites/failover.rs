@@ -143,3 +143,27 @@ fn both_sites_apply_their_rules_and_neither_lends_a_token_to_the_other() {
     assert!(sites.east.request_as(&lister, "DELETE", &path, b"").text().contains("every query"));
     assert_eq!(sites.east.request("DELETE", &path, b"").status, 403, "west grants only read");
 }
+
+#[test]
+fn a_query_at_an_agent_that_is_cut_off_fails_over_before_it_takes_the_last_known_instances() {
+    let sites = Sites::start(Site::default(), Site::default());
+    let gateway = &sites.east_gateway;
+    let third = Site::default().agent("e2", &["--datacenter", "east", "--join", &gateway.gossip]);
+    third.wait_until_ready();
+    register(&sites.east, "web", 81);
+    register(&sites.east, "cache", 82);
+    let failover = json!({ "Datacenters": ["west"] });
+    for service in ["web", "cache"] {
+        let wanted = json!({ "Service": service, "Tags": ["!old"], "Failover": failover });
+        create(gateway, &json!({ "Name": format!("new-{service}"), "Service": wanted }));
+    }
+    create(gateway, &any_service(failover));
+    sleep(Duration::from_secs(5));
+
+    gateway.network().partition(["e", "e2"]);
+    sleep(Duration::from_secs(40));
+    assert_eq!(answering(gateway, "web/execute"), "west 1");
+    assert_eq!(answering(gateway, "new-web/execute"), "west 1");
+    assert_eq!(answering(gateway, "cache/execute"), "east 0");
+    assert_eq!(gateway.get("/v1/query/new-cache/execute").status, 500);
+}

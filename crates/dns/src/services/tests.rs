@@ -1,0 +1,106 @@
+//! Which instances DNS gives while hosts are silent.
+
+use std::time::Duration;
+
+use hickory_proto::op::{Message, Query, ResponseCode};
+use hickory_proto::rr::RecordType::{self, A, AAAA};
+use tidings::testing::Network;
+use tidings::{Node, Service};
+use tidings_server::acl::Rights;
+use tidings_server::config::dns::DnsAnswers;
+use tidings_server::config::tokens::Access;
+use tidings_server::prepared::Definition;
+use tokio::time::sleep;
+
+use crate::recursors::Recursors;
+use crate::reply::Transport;
+use crate::responder::{Outcome, Responder};
+use crate::zone::Zone;
+
+const STEP: Duration = Duration::from_millis(100);
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_leaves_the_last_known_addresses_but_no_primary() {
+    let (network, _nodes, dns) = cluster().await;
+    let by_tag = ["primary.db.service", "_db._primary.service", "leader.query", "alias.service"];
+    network.partition(["a"]);
+    for _ in 0..400 {
+        sleep(STEP).await;
+        assert_eq!(
+            count(&dns, "db.service", RecordType::SRV).await.map(|found| found > 0),
+            Ok(true)
+        );
+    }
+
+    assert_eq!(count(&dns, "db.service", A).await, Ok(1));
+    assert_eq!(count(&dns, "any.query", A).await, Ok(1));
+    assert_eq!(count(&dns, "nothing.service", A).await, Err(ResponseCode::NXDomain));
+    for name in by_tag {
+        assert_eq!(count(&dns, name, A).await, Err(ResponseCode::ServFail), "{name}");
+    }
+
+    network.heal();
+    sleep(STEP * 100).await;
+    for name in by_tag {
+        assert!(count(&dns, name, A).await.unwrap() > 0, "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_is_not_held_back_if_it_has_the_only_address_of_a_family() {
+    let (network, nodes, dns) = cluster().await;
+    network.pause("c");
+    let mut db = nodes[0].discover("db").healthy().watch();
+    while db.next().await.unwrap().len() == 2 {}
+
+    for name in ["db.service", "any.query"] {
+        assert_eq!(count(&dns, name, RecordType::SRV).await, Ok(1), "{name}");
+        assert_eq!(count(&dns, name, AAAA).await, Ok(1), "{name}");
+    }
+}
+
+/// `a` answers. `b` has the primary of `db`, and `c` a replica with IPv6.
+async fn cluster() -> (Network, Vec<Node>, Responder) {
+    let network = Network::seeded(1);
+    let mut nodes = Vec::new();
+    for (name, service, tag, address) in [
+        ("a", "alias", "any", "primary.db.service.consul"),
+        ("b", "db", "primary", "192.0.2.1"),
+        ("c", "db", "replica", "2001:db8::1"),
+        ("d", "web", "any", "192.0.2.2"),
+    ] {
+        let node = network.node(name).join(["a:7946"]).start().await.unwrap();
+        node.joined().await.unwrap();
+        let tags = vec![tag.to_owned()];
+        let service = Service { tags, address: address.to_owned(), ..Service::new(service, 1) };
+        node.services().register(service).await.unwrap();
+        nodes.push(node);
+    }
+
+    nodes[0].catalog().mark_cuts();
+    let zone = Zone::new(nodes[0].clone(), "dc1", DnsAnswers::default()).unwrap();
+    for query in [
+        r#"{"Name": "any", "Service": {"Service": "db"}}"#,
+        r#"{"Name": "leader", "Service": {"Service": "db", "Tags": ["primary"]}}"#,
+    ] {
+        let query = Definition::parse(query.as_bytes()).unwrap();
+        zone.services.queries.save(None, query, &Rights::of_access(Access::Write)).await.unwrap();
+    }
+    sleep(STEP * 50).await;
+    (network, nodes, Responder::new(zone, Recursors::new(&DnsAnswers::default())))
+}
+
+/// The number of records in the answer.
+async fn count(dns: &Responder, name: &str, kind: RecordType) -> Result<usize, ResponseCode> {
+    let mut query = Message::query();
+    query.add_query(Query::query(format!("{name}.consul.").parse().unwrap(), kind));
+    let outcome =
+        dns.respond(&query.to_vec().unwrap(), Transport::Stream, [127, 0, 0, 1].into()).await;
+    let Outcome::Ready(reply) = outcome else { panic!("{name} has no answer at once") };
+
+    let reply = Message::from_vec(&reply).unwrap();
+    match reply.metadata.response_code {
+        ResponseCode::NoError => Ok(reply.answers.len()),
+        code => Err(code),
+    }
+}

@@ -1,0 +1,219 @@
+//! What an agent answers while it has lost most members to silence, and when that ends.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::prepared::{create, ports};
+use crate::support::{Agent, eventually, private_file, sleep};
+use crate::verdict::{expect, expect_calm};
+
+const WEB: &str = "/v1/health/service/web";
+const PROBE: &str = "/readyz?connected";
+const SECOND: Duration = Duration::from_secs(1);
+
+#[test]
+fn a_proxy_keeps_its_backends_from_the_first_suspicion_to_the_last_return() {
+    for side in [&["n0"][..], &["n0", "n4"]] {
+        let agents = cluster(5, &[]);
+        let proxy = &agents[0];
+        let keeps_backends = |seconds: u32| {
+            for _ in 0..seconds * 5 {
+                sleep(SECOND / 5);
+                assert!(!backends(proxy, "").is_empty() && !backends(proxy, "passing").is_empty());
+            }
+        };
+
+        proxy.network().partition(side.iter().copied());
+        keeps_backends(40);
+        assert_eq!(backends(proxy, "passing&stale"), ["n1", "n2"]);
+        assert!((40_000..45_000).contains(&age_ms(proxy)), "{}", age_ms(proxy));
+        assert_eq!(proxy.get(WEB).header("x-consul-knownleader"), Some("false"));
+        assert_eq!([PROBE, "/readyz"].map(|path| proxy.get(path).status), [503, 200]);
+        assert_eq!(proxy.get(&format!("{WEB}?max_stale=30s")).status, 500);
+        assert_eq!(agents[1].get(PROBE).status, 200);
+
+        proxy.network().heal();
+        keeps_backends(20);
+        assert_eq!((age_ms(proxy), proxy.get(PROBE).status), (0, 200));
+    }
+}
+
+#[test]
+fn a_lookup_that_may_ask_for_a_role_fails_as_soon_as_the_probe_does() {
+    let agents = cluster(4, &[]);
+    let proxy = &agents[0];
+    create(proxy, &json!({ "Name": "any", "Service": { "Service": "web" } }));
+    create(proxy, &json!({ "Name": "role", "Service": { "Service": "web", "Tags": ["primary"] } }));
+
+    // Such an agent still hears the others, so it knows of the cut long before its verdicts.
+    for other in ["n1", "n2", "n3"] {
+        proxy.network().cut_link("n0", other);
+    }
+    sleep(15 * SECOND);
+    eventually("the probe fails", || (proxy.get(PROBE).status == 503).then_some(()));
+    assert!(!proxy.sees("n1", "failed"));
+
+    for _ in 0..3 {
+        for query in ["tag=primary", "passing&tag=primary", "filter=Service.Port==80", "consistent"]
+        {
+            let answer = proxy.get(&format!("{WEB}?{query}"));
+            assert!(answer.status == 500 && answer.text().contains("cut off"), "{query}");
+        }
+        assert_eq!(backends(proxy, "tag=unknown"), [""; 0]);
+        assert_eq!(ports(&proxy.get("/v1/query/any/execute")), [80, 80]);
+        assert_eq!(proxy.get("/v1/query/any/execute?consistent").status, 500);
+        assert_eq!(proxy.get("/v1/query/role/execute").status, 500);
+        sleep(60 * SECOND);
+    }
+
+    offer(proxy, "primary");
+    assert_eq!(backends(proxy, "passing&tag=primary&consistent"), ["n0"]);
+}
+
+#[test]
+fn watchers_wake_when_their_instances_become_old_and_current_again() {
+    let agents = cluster(4, &[]);
+    let proxy = &agents[0];
+    let watch = |query: &str| {
+        let index = proxy.get(&format!("{WEB}?{query}")).index();
+        (index, proxy.begin("GET", &format!("{WEB}?{query}&index={index}"), b""))
+    };
+
+    let (index, any) = watch("passing");
+    let (_, primary) = watch("passing&tag=primary");
+    proxy.network().partition(["n0"]);
+    assert!(any.answer().index() > index);
+    assert_eq!(primary.answer().status, 500);
+
+    sleep(60 * SECOND);
+    let (_, any) = watch("passing");
+    sleep(10 * SECOND);
+    any.assert_waits();
+    proxy.network().heal();
+    assert_eq!(any.answer().header("x-consul-lastcontact"), Some("0"));
+}
+
+#[test]
+fn only_instances_that_passed_when_the_cut_began_return_and_only_if_there_is_no_other() {
+    let agents = cluster(5, &[]);
+    let proxy = &agents[0];
+    offer(&agents[3], "replica");
+    assert_eq!(agents[2].put("/v1/agent/service/maintenance/web?enable=true", b"").status, 200);
+    agents[3].pause();
+    sleep(15 * SECOND);
+
+    proxy.network().partition(["n0"]);
+    sleep(40 * SECOND);
+    assert_eq!(backends(proxy, "passing"), ["n1"]);
+
+    // Sessions and alias checks read this health.
+    assert_eq!(proxy.get("/v1/health/node/n1").json()[0]["Status"], "critical");
+
+    offer(proxy, "replica");
+    assert_eq!(backends(proxy, ""), ["n0"]);
+    assert_eq!(age_ms(proxy), 0);
+}
+
+#[test]
+fn the_setting_empties_the_lookup_and_leaves_the_probe() {
+    let file = private_file("last_known_instances = false");
+    let agents = cluster(4, &["--config", file.path().to_str().unwrap()]);
+    agents[0].network().partition(["n0"]);
+    sleep(40 * SECOND);
+    assert_eq!(backends(&agents[0], "passing"), [""; 0]);
+    assert_eq!(backends(&agents[0], "tag=primary"), [""; 0]);
+    assert_eq!(agents[0].get(PROBE).status, 503);
+}
+
+#[test]
+fn an_agent_that_restarts_during_a_cut_gives_errors_and_no_empty_list() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = ["--data-dir", dir.path().to_str().unwrap()];
+    let mut agents = cluster(4, &flags);
+    agents[0].network().partition(["n1", "n2", "n3"]);
+    sleep(40 * SECOND);
+    agents[0].kill();
+
+    let proxy = start(0, &flags);
+    for second in 0..60 {
+        assert_eq!([WEB, PROBE].map(|path| proxy.get(path).status), [500, 503], "{second} s");
+        assert!(proxy.get("/v1/catalog/services").json()["web"].is_array());
+        sleep(SECOND);
+    }
+}
+
+#[test]
+fn a_cluster_that_replaces_most_hosts_needs_an_operator_only_near_a_limit() {
+    let file = private_file("[gossip]\nmember_retention = '2m'\ntombstone_bytes_max = 40000");
+    let agents = cluster(5, &["--config", file.path().to_str().unwrap()]);
+    let stable = &agents[0];
+    agents[1..4].iter().for_each(Agent::pause);
+    sleep(30 * SECOND);
+    let next = expect(stable, "critical", "cut_off", "has lost 3 of 5 members");
+    assert!(next.contains("force-leave --failed"), "{next}");
+
+    let new = [5, 6].map(|number| start(number, &[]));
+    sleep(20 * SECOND);
+    for agent in [stable, &new[1]] {
+        assert!(!agent.get("/v1/tidings/verdict").text().contains("cut_off"));
+        assert_eq!(backends(agent, "passing"), [""; 0]);
+    }
+    sleep(90 * SECOND);
+    expect_calm(stable);
+    assert_eq!(stable.statuses().len(), 4);
+
+    for key in 0..60 {
+        for method in ["PUT", "DELETE"] {
+            assert_eq!(stable.request(method, &format!("/v1/kv/{key}"), b"").status, 200);
+        }
+    }
+    expect(stable, "warning", "no_majority", "3 of the 5");
+    assert_eq!(stable.put("/v1/tidings/force-leave-failed", b"").status, 200);
+    expect_calm(stable);
+}
+
+/// `n0` has these flags. `n1` offers `web` as the primary, and `n2` as a replica.
+fn cluster(members: usize, flags: &[&str]) -> Vec<Agent> {
+    let mut agents = vec![start(0, flags)];
+    agents.extend((1..members).map(|number| start(number, &[])));
+    offer(&agents[1], "primary");
+    offer(&agents[2], "replica");
+    sleep(10 * SECOND);
+    agents
+}
+
+fn start(number: usize, flags: &[&str]) -> Agent {
+    let flags = [&["--profile", "lan", "--join", "n0:7946"], flags].concat();
+    let agent = Agent::start(&format!("n{number}"), &flags);
+    agent.wait_until_ready();
+    agent
+}
+
+fn offer(agent: &Agent, tag: &str) {
+    let service = json!({ "Name": "web", "Port": 80, "Tags": [tag] }).to_string();
+    assert_eq!(agent.put("/v1/agent/service/register", service.as_bytes()).status, 200);
+    sleep(SECOND);
+}
+
+/// The hosts in a lookup whose checks all pass.
+#[track_caller]
+fn backends(agent: &Agent, query: &str) -> Vec<Value> {
+    let answer = agent.get(&format!("{WEB}?{query}"));
+    assert_eq!(answer.status, 200, "{}", answer.text());
+    let passes = |entry: &&Value| {
+        entry["Checks"].as_array().unwrap().iter().all(|check| check["Status"] == "passing")
+    };
+    let entries = answer.json();
+    entries
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(passes)
+        .map(|entry| entry["Node"]["Node"].clone())
+        .collect()
+}
+
+fn age_ms(agent: &Agent) -> u64 {
+    agent.get(WEB).header("x-consul-lastcontact").unwrap().parse().unwrap()
+}
