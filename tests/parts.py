@@ -39,6 +39,7 @@ PARTS = [
     Part("consul/compare", "consul.compare", 45, HEAVY, "consul dig", "[TOPIC...]"),
     Part("consul/watches", "consul.watches", 10, ORDINARY, "consul"),
     Part("consul/sites", "consul.sites", 25, LIGHT, "upstream-prometheus"),
+    Part("consul/cut-off", "consul.cut_off", 30, LIGHT, "traefik-bin nft", "[CASE...]", root=True),
     Part("consul/import", "consul.acl_import", 10, LIGHT, "consul"),
     Part("consul/migration", "consul.migration", 65, ORDINARY, "consul dig nft", root=True),
     Part("dashboard/views", "dashboard.main", 120, HEAVY, "chromium", f"[--only TEST] {PICTURES}"),

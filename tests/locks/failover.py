@@ -17,7 +17,7 @@ from tests.locks import nomad, opentofu
 from tests.locks.client import Client
 from tests.locks.cluster import Cluster
 from tests.locks.consul_lock import ConsulLock, Semaphore
-from tests.locks.patroni import Patroni
+from tests.locks.patroni import Patroni, never_naming_a_primary
 from tests.locks.vault import Vault
 
 # The semaphore needs slower failure detection. Of the others, only Patroni does not depend on that.
@@ -86,7 +86,12 @@ class Run:
     def hand_over(self) -> None:
         """From here on, two hosts have both a voter and the clients."""
         self.cluster.order("voters set", self.cluster.hosts[1:4])
-        self.each(lambda client: client.hand_over())
+        if any(isinstance(client, Patroni) for client in self.clients):
+            with never_naming_a_primary(self.cluster.hosts[-1]):
+                self.each(lambda client: client.hand_over())
+            self.cluster.wait_until_whole()
+        else:
+            self.each(lambda client: client.hand_over())
         self.work_on(self.cluster.users, "with other voters, and after a planned hand-over")
 
     def restart_all_agents(self) -> None:

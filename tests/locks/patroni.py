@@ -5,11 +5,14 @@ import itertools
 import re
 import shlex
 import subprocess
+import threading
 import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from tests.harness import Host, wait_long
+from tests.harness import Host, require, wait_long
 
 from .client import Client
 from .guide import Guide
@@ -30,6 +33,41 @@ def programs() -> Path:
 
 def psql() -> list[str]:
     return [*AS_POSTGRES, str(programs() / "psql"), "--no-psqlrc", "--quiet", "-At"]
+
+
+@contextlib.contextmanager
+def never_naming_a_primary(host: Host) -> Iterator[None]:
+    """Cuts off a host without a server. Once its agent knows that, it must refuse to name one."""
+    is_over = threading.Event()
+
+    def status(path: str) -> int:
+        return host.ask(host.agent_address, "GET", path, token=host.agent_token)[0]
+
+    def look_up() -> None:
+        over_http = status("/v1/health/service/orders?passing&tag=primary")
+        over_dns = host.run("dig @127.0.0.1 -p 8600 primary.orders.service.consul")
+        require(over_http == 500 and "SERVFAIL" in over_dns, f"{host}: {over_http}\n{over_dns}")
+        require(len(host.finds("orders", "")) == 3, f"{host} lacks the last known servers")
+
+    def keep_looking() -> None:
+        while not is_over.wait(0.5):
+            look_up()
+
+    wait_long(f"{host} knows the replicas", lambda: len(host.finds("orders", "replica")) == 2)
+    wait_long(f"{host} knows the primary", lambda: host.finds("orders", "primary"))
+    host.plug_into("island")
+    wait_long(f"{host} knows of the cut", lambda: status("/readyz?connected") == 503)
+    look_up()
+
+    with ThreadPoolExecutor() as pool:
+        looking = pool.submit(keep_looking)
+        try:
+            yield
+        finally:
+            is_over.set()
+        looking.result()
+    look_up()
+    host.plug_into("mainland")
 
 
 class Writer:
