@@ -80,7 +80,11 @@ class Proxy:
     def survive(self, case: str) -> None:
         self.statuses.clear()
         self.drop_gossip(HOOKS[case])
-        self.serve_until("the others have failed", lambda: self.alive() == 1)
+        if case == "output":
+            # The agent still hears the others, and takes each back soon after its verdict.
+            self.serve_until("verdicts have come and gone", lambda: self.statuses.total() > 700)
+        else:
+            self.serve_until("the others have failed", lambda: self.alive() == 1)
         if case == "restart":
             self.agent.kill()
             self.agent = start_agent(self.host)
