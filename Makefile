@@ -174,7 +174,7 @@ soak-tests:                 ## the full counts: 10,000 nodes, 10^6 schedules, 10
 fuzz:                       ## runs each fuzz target under libFuzzer for SECONDS=60; ONLY="node entry" selects some
 	./fuzz/run $(or $(SECONDS),60) $(ONLY)
 
-soak-models:                ## checks the design of ordered commands with Spin, which it installs
+soak-models:                ## checks the design of ordered commands and of majorities with Spin, which it installs
 	./models/run
 
 soak-consensus: $(if $(TIDINGS_BIN),,build) ## real voters are replaced twice over; Nomad and OpenTofu lose their leader (needs root)

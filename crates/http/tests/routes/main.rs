@@ -46,6 +46,7 @@ mod store;
 #[cfg(feature = "consensus")]
 mod strong;
 mod support;
+mod take_over;
 mod values;
 mod verdict;
 #[cfg(feature = "consensus")]

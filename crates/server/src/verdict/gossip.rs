@@ -117,6 +117,9 @@ pub(super) fn cut_off(Facts { own, members, failed, .. }: &Facts) -> Option<Prob
         _ if own.must_not_own && lost > 0 => {
             format!("has lost {lost} of {} members", members + lost - failed.len())
         }
+        _ if own.must_not_own && own.owns_by_majority => {
+            "may own nothing, because no majority confirms that it counts".to_owned()
+        }
         _ => return None,
     };
     let what = format!("the agent {} may be cut off: it {why}", own.name);

@@ -73,6 +73,14 @@ fn members_that_have_died_one_by_one_are_no_cut() {
 }
 
 #[test]
+fn a_member_that_may_not_own_says_so_although_it_lists_all_as_alive() {
+    let mut facts = Facts { members: 5, ..Facts::default() };
+    facts.own.owns_by_majority = true;
+    facts.own.must_not_own = true;
+    assert_eq!(found(&facts), ["critical cut_off"]);
+}
+
+#[test]
 fn a_lost_majority_is_a_problem_only_for_what_needs_one() {
     let mut facts = Facts { members: 11, ..Facts::default() };
     facts.own.outnumbered = Some(Outnumbered { counted: 7, missing: 4, unlisted: 4 });

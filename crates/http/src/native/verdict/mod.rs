@@ -79,7 +79,7 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
             facts.own.overdue = signing.or_else(|| near_its_limit(view));
         }
         facts.own.owns_by_majority = view.config().split_policy == SplitPolicy::KeepMajority;
-        facts.own.must_not_own = view.owning() == Ownership::No;
+        facts.own.must_not_own = view.owning() == Ownership::No && !view.is_returning();
         facts.settings.differences = differences::among(live_tags(view, differences::TAG));
         facts
     });
