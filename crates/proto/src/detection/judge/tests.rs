@@ -185,6 +185,7 @@ impl Court {
             Ruling::Suspect(_) => {
                 self.check(!self.is_suspect && self.hearing.listing == Listing::Live, "it is live");
                 self.is_suspect = true;
+                self.paused_until = Time::ZERO;
                 self.asked = None;
                 return;
             }
@@ -219,7 +220,7 @@ impl Court {
             let now = self.hearing.now;
             let was_asked = self.asked.is_some_and(|at| now.since(at) >= TIMEOUTS.refused_wait);
             self.check(was_asked || self.accusers.refusals() >= 2, "a silent member was asked");
-            self.check(self.paused_until <= now, "no verdict follows a pause at once");
+            self.check(self.paused_until <= now, "a pause has extended the suspicion");
         }
     }
 

@@ -32,6 +32,7 @@ fn run(node: &mut Alone, span: Duration) -> Vec<SocketAddr> {
     for _ in 0..span.as_millis() / STEP.as_millis() {
         node.wait(STEP);
         node.swim().run_timers();
+        node.env.asked.clear(); // there is no driver that would time out the streams
     }
     node.sent_to()
 }
@@ -144,6 +145,7 @@ fn when_one_that_was_given_up_returns_the_others_are_pinged_once() {
     give_up(&mut node, 1..21);
     for (returning, pings) in [(1, 19), (2, 0)] {
         node.swim().on_sign_of_life(id(returning));
+        node.swim.next_comparison = Time::NEVER;
         assert_eq!(run(&mut node, STEP * 5).len(), pings);
     }
 }
