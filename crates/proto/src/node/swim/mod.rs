@@ -9,7 +9,7 @@
 //! | `sync` | compares the member table with that of a peer |
 //! | `naming` | resolves name conflicts; retires identities that a new one replaces |
 //! | `probing`, `acks` | probes members directly, through helpers and over streams |
-//! | `helpers` | chooses the helpers of a probe, and handles their answers |
+//! | `indirect` | chooses the helpers of a probe, and handles their answers |
 //! | `diagnosing`, `lossy` | tells a closed UDP port, a cut link and lost packets apart |
 //! | `sweep` | checks all members together on the small side of a cut |
 //! | `recontact` | contacts lost members |
@@ -38,7 +38,7 @@ mod detector;
 mod diagnosing;
 mod flapping;
 mod forgetting;
-mod helpers;
+mod indirect;
 pub(crate) mod joiners;
 mod lossy;
 pub(crate) mod members;
@@ -56,12 +56,12 @@ mod roster;
 mod rulings;
 mod seeds;
 mod silences;
+#[cfg(test)]
+mod special_cases;
 pub(crate) mod strangers;
 mod streams;
 mod sweep;
 mod sync;
-#[cfg(test)]
-mod tests;
 mod timing;
 mod unconfirmed;
 mod unreachable;
