@@ -64,6 +64,14 @@ fn a_cluster_that_shrinks_in_quick_steps_is_not_cut_off() {
         }
         world.run_for(secs(10));
         assert_eq!(cut_off(&world), [0; 0], "seed {seed}");
+
+        // Neither is a newcomer that finds those dead members, and no majority.
+        (40..55).for_each(|host| world.crash(host));
+        let newcomer = world.add_node_with("newcomer", Config::lan(), &[], &[59]);
+        world.split_off(0..40);
+        world.run_for(secs(20));
+        assert!(!world.view(newcomer).majority().is_held);
+        assert_eq!(cut_off(&world), [0; 0], "seed {seed}");
     }
 }
 

@@ -143,6 +143,10 @@ impl Silences {
         self.members.keys().copied()
     }
 
+    pub(crate) fn slots_together(&self) -> impl Iterator<Item = Slot> + '_ {
+        self.together.iter().map(|&(_, slot)| slot)
+    }
+
     pub(crate) fn on_answer(&mut self, now: Time) {
         self.last_answer = Some(now);
     }
@@ -271,7 +275,7 @@ impl Silences {
         }
     }
 
-    fn is_inherited(&self) -> bool {
+    pub(crate) fn is_inherited(&self) -> bool {
         self.last_verdict.map(moment) < self.began
     }
 

@@ -11,7 +11,7 @@ use super::gossip::pace::PaceStatus;
 use super::gossip::relay::uses_tree;
 use super::majority::attendance::Majority;
 use super::signed::is_signed_write;
-use super::swim::Counted as _;
+use super::swim::Electorate;
 use super::swim::Replicated;
 use super::swim::past::{Measurement, PastSuspicion};
 use super::swim::report::{Evidence, SuspicionLevel};

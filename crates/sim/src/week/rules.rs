@@ -86,7 +86,12 @@ impl Week {
 
     pub(super) fn await_discovery(&mut self) {
         let within = self.fleet.climate.allowing(Duration::from_secs(20));
-        let flaw = |fleet: &Fleet| cut_off_member(fleet).or_else(|| missed_member(fleet));
+
+        // Without a roll, a newcomer cannot tell old losses from a cut.
+        let has_roll = !self.has_older_member();
+        let flaw = |fleet: &Fleet| {
+            cut_off_member(fleet).filter(|_| has_roll).or_else(|| missed_member(fleet))
+        };
         self.await_end_of(WeekRule::DiscoveryNeedsNoVote, within, flaw);
     }
 

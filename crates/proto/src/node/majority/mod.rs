@@ -41,7 +41,7 @@ use crate::membership::roll::Register;
 use crate::membership::table::Slot;
 use crate::node::env::{Env, Usage};
 use crate::node::gossip::{Gossip, GossipCx};
-use crate::node::swim::{Counted, MemberNotice, Replicated, Swim, SwimCx};
+use crate::node::swim::{Electorate, MemberNotice, Replicated, Swim, SwimCx};
 
 pub(crate) struct Majorities {
     keeper: RollKeeper,
@@ -128,7 +128,7 @@ impl Majorities {
     }
 }
 
-impl Counted for Majorities {
+impl Electorate for Majorities {
     fn members(&self) -> &[u64] {
         self.keeper.roll().members()
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::sides::Sides;
+use super::sides::OwnSide;
 use super::tenure::{MEMBERS_ASSUMED, Tenure, TenureStage, TenureTimes, term};
 use super::vacancies::Vacancies;
 use super::{Majorities, MajorityCx};
@@ -26,7 +26,7 @@ pub(super) struct Owner {
     started: Time,
     /// Exists while the roll decides.
     agreed: Option<Box<AgreedOwner>>,
-    sides: Sides,
+    sides: OwnSide,
 }
 
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl Owner {
             next: Time::ZERO,
             started: now,
             agreed: None,
-            sides: Sides::default(),
+            sides: OwnSide::default(),
         }
     }
 

@@ -17,7 +17,7 @@ use crate::node::env::Env;
 use crate::node::swim::Swim;
 
 #[derive(Debug, Default)]
-pub(super) struct Sides {
+pub(super) struct OwnSide {
     /// The last time that any member came, changed or went.
     changed: Time,
     split: Option<OpenSplit>,
@@ -48,7 +48,7 @@ enum UnlistedOwners {
 /// [`SplitPolicy::Lease`].
 const LEASE_TAG: (&str, &str) = ("split-lease", "held");
 
-impl Sides {
+impl OwnSide {
     pub(super) fn on_change(
         &mut self,
         change: MemberChange,

@@ -22,7 +22,7 @@ use crate::limits::{APPLIED_RUNS_MAX, EVENT_ORIGINS_MAX, FOLDED_MAX};
 use crate::membership::record::Standing;
 use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
-use crate::node::swim::Counted;
+use crate::node::swim::Electorate;
 use crate::state::census::writers_tolerated;
 use crate::state::entry::Entry;
 use crate::state::garbage::{CUT_MAX, CollectRequest, Settling};

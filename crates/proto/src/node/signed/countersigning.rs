@@ -8,7 +8,7 @@ use crate::base::policy::{ACL, BOOTSTRAPPED, EXTERNALS};
 use crate::io::{Alarm, CommandError};
 use crate::membership::facts::Facts;
 use crate::node::signed::{Signed, SignedCx};
-use crate::node::swim::{Counted, Swim};
+use crate::node::swim::{Electorate, Swim};
 use crate::signed::content::{Edits, SignedItem};
 use crate::trust::certificate::{Role, TIME_MAX};
 
@@ -35,7 +35,7 @@ impl Countersigning {
     }
 
     /// The disk may be an old copy, and the next version would then replace later deletes.
-    fn may_be_behind(&self, swim: &Swim, counted: &dyn Counted) -> bool {
+    fn may_be_behind(&self, swim: &Swim, counted: &dyn Electorate) -> bool {
         let is_whole_cluster = swim.table().size() == 1 && counted.is_held(swim);
         !self.has_compared && !is_whole_cluster
     }
@@ -48,7 +48,7 @@ pub(super) fn may_outlast_author(item: &SignedItem) -> bool {
 
 impl Signed {
     /// Why this node must not sign the keyspace now, even if it has the role.
-    pub(crate) fn acl_obstacle(&self, swim: &Swim, counted: &dyn Counted) -> Option<String> {
+    pub(crate) fn acl_obstacle(&self, swim: &Swim, counted: &dyn Electorate) -> Option<String> {
         if self.countersigning.may_be_behind(swim, counted) {
             let why = "this administrator has not reached most administrators or most members since \
                 its start: bring them back, or remove them with `tidings force-leave --failed`";

@@ -208,7 +208,7 @@ pub(crate) trait Replicated: Updates {
 }
 
 /// What membership reads of the roll.
-pub(crate) trait Counted {
+pub(crate) trait Electorate {
     /// The short ids of the members that count for a majority. There are none before the first roll.
     fn members(&self) -> &[u64];
 
@@ -471,7 +471,7 @@ pub(crate) struct SwimCx<'a> {
     pub env: &'a mut Env,
     pub gossip: &'a mut Gossip,
     pub swim: &'a mut Swim,
-    pub counted: &'a dyn Counted,
+    pub counted: &'a dyn Electorate,
     pub state: &'a dyn Replicated,
 }
 

@@ -33,13 +33,14 @@ const REFUSAL_LASTS: u32 = 8;
 impl SwimCx<'_> {
     /// A cluster that shrinks in quick steps can lose more members than remain. It needs no vote to
     /// go on, but if a majority has removed them all, it need not wait for replacements either.
+    /// A newcomer is told of those members too, perhaps after that majority was lost.
     pub(super) fn dismiss_agreed_losses(&mut self) {
         let silences = &self.swim.silence_feed.silences;
         let table = &self.swim.table;
         let still_counts = |slot| table.in_use(slot) && self.counted.still_counts(self.swim, slot);
         if silences.is_outnumbered_in_company(table.size())
-            && self.counted.is_held(self.swim)
-            && !silences.slots().any(still_counts)
+            && (silences.is_inherited() || self.counted.is_held(self.swim))
+            && !silences.slots_together().any(still_counts)
         {
             self.swim.silence_feed.silences.dismiss(self.env.now.mono);
         }
