@@ -115,7 +115,13 @@ impl Shared {
                 }
                 None => {
                     let since = *dead.entry(old.id).or_insert_with(Instant::now);
-                    if since.elapsed() < self.patience_with(peer.as_ref()) {
+
+                    // The voter may have been back between two rounds of this check.
+                    let progress = status.progress.iter().find(|progress| progress.id == old.id);
+                    let silence =
+                        progress.and_then(|progress| progress.silence).filter(|_| !shrunk(&old));
+                    let absence = since.elapsed().min(silence.unwrap_or(Duration::MAX));
+                    if absence < self.patience_with(peer.as_ref()) {
                         continue;
                     }
                     self.promote_spare(member, old).await?
