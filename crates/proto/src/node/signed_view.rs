@@ -50,8 +50,15 @@ impl<'a> View<'a> {
 
     /// Whether a service of this member counts.
     pub fn may_offer(&self, member: NodeId, service: &str) -> bool {
-        let allows = |facts: Arc<Facts>| Some(facts.proof.as_ref()?.certificate.may_offer(service));
-        !self.node.env.requires_signatures() || self.facts(member).and_then(allows) == Some(true)
+        if !self.node.env.requires_signatures() {
+            return true;
+        }
+
+        // After a restart during a cut, only the disk names the member.
+        let listed = self.facts(member);
+        let facts = listed.as_deref().or_else(|| self.unmet_facts(member));
+        let proof = facts.and_then(|facts| facts.proof.as_ref());
+        proof.is_some_and(|proof| proof.certificate.may_offer(service))
     }
 
     /// Whether readers of a keyspace see only signed state.

@@ -34,6 +34,20 @@ fn services_leave_memory_and_disk_although_a_peer_remembers_them_longer() {
     assert!(comparisons(&world) - before <= 4);
 }
 
+/// Otherwise an agent that restarts during a cut tells its proxy that these services do not exist.
+#[test]
+fn the_services_of_a_member_that_only_the_disk_names_are_still_its_to_offer() {
+    let (mut world, key) = with_a_service();
+    world.run_for(15 * SECOND);
+    world.split_off([0]);
+    world.crash(0);
+    world.restart(0);
+    world.run_for(SECOND / 2);
+
+    assert!(world.view(0).facts(world.id(AUTHOR)).is_none());
+    assert!(has(&world, 0, SERVICES, &key) && world.view(0).may_offer(world.id(AUTHOR), "web"));
+}
+
 #[test]
 fn a_newcomer_does_not_fetch_the_services_of_a_member_that_has_left() {
     let (mut world, key) = with_a_service();
