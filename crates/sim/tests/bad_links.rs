@@ -60,7 +60,7 @@ pub(crate) fn offered(
 }
 
 /// The texts of the alarms that these hosts have raised lately.
-fn alarms(world: &World, hosts: Range<usize>) -> BTreeSet<String> {
+pub(crate) fn alarms(world: &World, hosts: Range<usize>) -> BTreeSet<String> {
     let events = hosts.flat_map(|host| world.seen().events(host));
     let texts = events.filter_map(|(at, event)| match event {
         Event::Alarm(alarm) if world.now().since(*at) < Alarm::QUIET => Some(alarm.to_string()),

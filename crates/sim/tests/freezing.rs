@@ -7,7 +7,7 @@ use tidings_proto::config::SplitPolicy;
 use tidings_sim::World;
 use tidings_sweep::{seeds, sized};
 
-use crate::bad_links::{cluster, offered};
+use crate::bad_links::{alarms, cluster, offered};
 
 const FREEZE: Duration = Duration::from_secs(12);
 const MOMENT: Duration = Duration::from_millis(300);
@@ -41,6 +41,7 @@ fn two_that_freeze_together_stay_out_from_their_third_return() {
             assert!(shares[2] > 0.0 && shares[3..].iter().all(|&share| share <= 0.0), "{case}");
             assert_eq!(world.view(2).members().filter(|member| member.suppressed).count(), 2);
             assert_eq!(world.view(2).alive(), alive_between, "{case}");
+            assert!(alarms(&world, 2..8).iter().all(|text| !text.contains("advertise")), "{case}");
 
             world.run_for(Duration::from_secs(6));
             assert!(world.all_see_alive(8), "{case}");

@@ -52,6 +52,11 @@ impl SwimCx<'_> {
             // now.
             self.swim.health.late_ack(sender);
             self.swim.loss.on_ack(seq, sender);
+
+            // It does show that pings arrive there, as they do at a process that was frozen.
+            if self.swim.address_of(sender) == Some(from) {
+                self.swim.misses.forget(sender);
+            }
             return None;
         }
         let probe = self.swim.probes.end(seq).expect("looked up above");
