@@ -42,9 +42,9 @@ fn so_does_a_node_whose_packets_are_dropped_in_one_direction() {
 
             for other in 1..members {
                 if is_mute {
-                    world.net.cut_one_way(0, other)
+                    world.net.cut_one_way(0, other);
                 } else {
-                    world.net.cut_one_way(other, 0)
+                    world.net.cut_one_way(other, 0);
                 }
             }
             run_without_unexplained_failure(&mut world, 1..members, 200, &case);

@@ -176,9 +176,8 @@ pub(super) fn signed_lag(own: &Own) -> Option<Problem> {
     Some(problem("signed_state_behind", Warning, &what, cost, &next))
 }
 
-pub(super) fn services(
-    Services { total, unavailable, ailing, .. }: &Services,
-) -> [Option<Problem>; 2] {
+pub(super) fn services(facts: &Facts) -> [Option<Problem>; 2] {
+    let Services { total, unavailable, ailing, .. } = &facts.services;
     let of = |names: &[String], kind, level, state: &str, cost| {
         let next =
             format!("run `tidings why --service {}` to see the checks", word(names.first()?));
@@ -186,7 +185,11 @@ pub(super) fn services(
             format!("{} {state}: {}", some_have(names.len(), *total, "service"), listed(names));
         Some(problem(kind, level, &what, cost, &next))
     };
-    let (none, fewer) = ("lookups find no instance", "lookups may find fewer instances");
+    let none = match facts.own.cut {
+        Some(_) => "lookups find at most the instances from before the cut",
+        None => "lookups find no instance",
+    };
+    let fewer = "lookups may find fewer instances";
     [
         of(unavailable, "service_unavailable", Critical, "no healthy instance", none),
         of(ailing, "service_degraded", Warning, "a check that does not pass", fewer),

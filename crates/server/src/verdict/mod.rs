@@ -48,7 +48,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         found.push(cut_off.or_else(|| gossip::no_majority(own)));
         found.extend(losses);
         found.push(gossip::signed_lag(own));
-        found.extend(gossip::services(&facts.services));
+        found.extend(gossip::services(facts));
         found.extend(queries::problems(&facts.queries));
         #[cfg(feature = "sites")]
         found.extend(sites::problems(&facts.sites));

@@ -203,5 +203,5 @@ fn loss_and_a_cut_between_zones_are_named_and_only_the_cut_is_announced() {
     assert!(judge(&facts).summary.contains(r#"zones "east" and "west""#));
 
     // A third zone reaches both, and would otherwise never learn of it.
-    assert_eq!(super::announced::tag_of(&super::announced::problems(&facts)), "link_cut");
+    assert_eq!(announced::tag_of(&announced::problems(&facts)), "link_cut");
 }

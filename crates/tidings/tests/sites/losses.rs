@@ -141,9 +141,9 @@ async fn a_gateway_that_restarts_without_its_only_worker_answers_for_its_own_ser
         world.add_site("e", "east", |gateway| gateway.join(["w1.west:7947"])).await;
         sleep(seconds(15)).await;
         if is_silent {
-            world.network.pause("w2")
+            world.network.pause("w2");
         } else {
-            world.network.crash("w2")
+            world.network.crash("w2");
         }
         sleep(seconds(15)).await;
 
