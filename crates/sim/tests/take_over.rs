@@ -210,6 +210,45 @@ fn a_member_that_restarts_after_its_removal_says_no_until_nobody_names_it() {
 }
 
 #[test]
+fn a_long_pause_ends_the_term_of_a_member_unless_it_alone_counts() {
+    for (staying, expected) in [(1, Ownership::Yes), (3, Ownership::No)] {
+        let mut cluster = Watched::new(3, 3, keeping_majority(None));
+        (staying..3).for_each(|host| _ = cluster.world.command(host, Command::Leave));
+        cluster.run(5);
+
+        cluster.world.pause(0);
+        cluster.run(6);
+        cluster.world.resume(0);
+        cluster.run(1);
+        assert_eq!(cluster.world.view(0).owning(), expected);
+    }
+}
+
+#[test]
+fn a_change_that_slow_disks_keep_open_ends_no_term() {
+    let mut cluster = Watched::new(3, 3, keeping_majority(None));
+    (0..3).for_each(|host| cluster.world.disk_mut(host).latency = Duration::from_millis(500));
+    cluster.world.crash(2);
+    let is_listed = |world: &World| (0..2).any(|host| world.view(host).alive() == 3);
+    cluster.world.run_while(Duration::from_secs(5), Duration::from_millis(10), is_listed);
+
+    // The promises are on their way to the disks by now, and the votes will be too late.
+    cluster.world.run_for(Duration::from_millis(300));
+    (0..2).for_each(|host| cluster.world.disk_mut(host).latency = Duration::from_secs(60));
+    cluster.run(20);
+    assert_eq!(cluster.world.view(0).majority().counted, 3);
+    assert_eq!(cluster.saying(Ownership::Undecided), [0, 1]);
+}
+
+#[test]
+fn a_new_member_holds_at_once() {
+    let mut cluster = Watched::new(3, 3, keeping_majority(None));
+    cluster.add(&[0]);
+    cluster.run(1);
+    cluster.expect_all_to_own();
+}
+
+#[test]
 fn long_links_and_lost_packets_end_no_term() {
     for (one_way_ms, loss) in [(150, 0.0), (35, 0.2)] {
         let mut cluster = Watched::new(8, 9, keeping_majority(None));
