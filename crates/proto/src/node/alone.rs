@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::env::Env;
 use super::gossip::{Gossip, GossipCx};
-use super::majority::Majorities;
+use super::majority::{Majorities, MajorityCx};
 use super::replica::{Replica, ReplicaCx};
 use super::swim::{Swim, SwimCx};
 use super::{Identity, own_record};
@@ -104,6 +104,11 @@ impl Alone {
             counted: &self.majority,
             state: &self.replica,
         }
+    }
+
+    pub(crate) fn majority(&mut self) -> MajorityCx<'_> {
+        let Alone { env, gossip, swim, majority, replica } = self;
+        MajorityCx { env, gossip, swim, majority, state: replica }
     }
 
     pub(crate) fn replica(&mut self) -> ReplicaCx<'_> {

@@ -428,3 +428,64 @@ impl MajorityCx<'_> {
         self.majority.keeper.presence(member, self.swim)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Config, SplitPolicy};
+    use crate::node::alone::{Alone, addr, identity};
+
+    const RIVAL: Ballot = Ballot { number: 1, caller: 2 };
+
+    /// Node 1 among three, with a roll of these members.
+    fn with_roll(counted: &[u8]) -> Alone {
+        let mut node =
+            Alone::new(Config { split_policy: SplitPolicy::KeepMajority, ..Config::lan() });
+        node.add_member(2);
+        node.add_member(3);
+
+        let members = counted.iter().map(|&number| identity(number).id.short());
+        node.majority().adopt_roll(Roll::first(members), Succession::Next);
+        node
+    }
+
+    /// Returns whether the node has answered.
+    fn hear_rival(node: &mut Alone) -> bool {
+        let call = node.majority().next_call(Request::Prepare(RIVAL));
+        node.sent_to();
+        node.majority().on_roll_call(&call, identity(2).id, addr(2));
+        node.sent_to() == [addr(2)]
+    }
+
+    #[test]
+    fn a_leaver_that_was_removed_does_not_answer_a_call_that_would_add_it() {
+        let mut node = with_roll(&[2, 3]);
+        assert!(hear_rival(&mut node));
+
+        node.swim().update_own_record(Standing::Leaving);
+        assert!(!hear_rival(&mut node));
+    }
+
+    #[test]
+    fn an_open_proposal_is_left_to_its_caller_for_a_period() {
+        let mut node = with_roll(&[1, 2, 3]);
+        assert!(hear_rival(&mut node));
+        node.majority().settle_proposal();
+        assert_eq!(node.majority.keeper.register.votes.promised, RIVAL);
+
+        node.wait(Config::lan().probe_period);
+        node.majority().settle_proposal();
+        assert!(node.majority.keeper.register.votes.promised > RIVAL);
+    }
+
+    #[test]
+    fn two_processes_of_one_member_never_use_the_same_ballot() {
+        let [first, second] = [7, 8].map(|boot| {
+            let mut node = with_roll(&[1, 2, 3]);
+            node.env.boot = boot;
+            node.majority().prepare();
+            node.majority.keeper.register.votes.promised
+        });
+        assert_ne!(first, second);
+    }
+}
