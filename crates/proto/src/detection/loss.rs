@@ -48,6 +48,7 @@ struct PingTally {
     member: NodeId,
     sent: u32,
     answered: u32,
+    by_volley: [u8; VOLLEYS],
 }
 
 const VOLLEYS: usize = 8;
@@ -80,7 +81,9 @@ impl LossMeter {
     }
 
     pub(crate) fn begin(&mut self, members: impl Iterator<Item = NodeId>, seq: u16, now: Time) {
-        let peers = members.map(|member| PingTally { member, sent: 0, answered: 0 }).collect();
+        let peers = members
+            .map(|member| PingTally { member, sent: 0, answered: 0, by_volley: [0; VOLLEYS] })
+            .collect();
         self.sampling = Some(Sampling { seq, peers, volleys: 0, next: now });
     }
 
@@ -92,8 +95,10 @@ impl LossMeter {
     pub(crate) fn on_ack(&mut self, seq: u16, sender: NodeId) {
         if let Some(sampling) = self.sampling.as_mut().filter(|sampling| sampling.seq == seq)
             && let Some(peer) = sampling.peers.iter_mut().find(|peer| peer.member == sender)
+            && peer.answered < peer.sent
         {
-            peer.answered = peer.sent.min(peer.answered + 1);
+            peer.answered += 1;
+            peer.by_volley[sampling.volleys - 1] += 1;
         }
     }
 
@@ -119,7 +124,7 @@ impl LossMeter {
     }
 
     fn conclude(&mut self, reading: LossLevel, period: Duration, now: Time) {
-        // It takes two readings, because a cut that begins or ends during one looks like loss.
+        // It takes two readings, because a short outage during one looks like loss.
         let last = std::mem::replace(&mut self.last_reading, reading);
         self.level = self.level.clamp(reading.min(last), reading.max(last));
         self.sampling = None;
@@ -138,6 +143,14 @@ impl Sampling {
         let heard = || self.peers.iter().filter(|peer| peer.answered > 0);
         let sent: u32 = heard().map(|peer| peer.sent).sum();
         let answered: u32 = heard().map(|peer| peer.answered).sum();
+
+        // Answers that only stop, or only start, show a cut that has begun or ended meanwhile.
+        let is_step = |peer: &PingTally| {
+            peer.by_volley.is_sorted() || peer.by_volley.iter().rev().is_sorted()
+        };
+        if heard().all(is_step) {
+            return LossLevel::Slight;
+        }
 
         // If only a few members are affected, the fault is theirs.
         let affected = heard().filter(|peer| peer.answered * 8 <= peer.sent * 7).count();
@@ -158,10 +171,18 @@ mod tests {
 
     /// Each member answers in this many volleys.
     fn measure(meter: &mut LossMeter, answers: &[usize]) -> LossLevel {
+        measure_in_order(meter, answers, [4, 7, 2, 5, 0, 3, 6, 1])
+    }
+
+    fn measure_in_order(
+        meter: &mut LossMeter,
+        answers: &[usize],
+        order: [usize; VOLLEYS],
+    ) -> LossLevel {
         meter.begin((0..answers.len() as u128).map(NodeId::from_u128), 7, Time::ZERO);
         for volley in 0..=VOLLEYS {
             for (member, seq) in meter.advance(Duration::from_secs(1), meter.next_deadline()) {
-                if volley < answers[member.as_u128() as usize] {
+                if order[..answers[member.as_u128() as usize]].contains(&volley) {
                     meter.on_ack(seq, member);
                 }
             }
@@ -185,6 +206,13 @@ mod tests {
             measure(&mut meter, answers);
             assert_eq!(measure(&mut meter, answers), expected, "{answers:?}");
         }
+    }
+
+    #[test]
+    fn a_cut_that_begins_in_one_reading_and_ends_in_the_next_is_no_loss() {
+        let mut meter = LossMeter::default();
+        measure_in_order(&mut meter, &[2; 8], [0, 1, 2, 3, 4, 5, 6, 7]);
+        assert_eq!(measure_in_order(&mut meter, &[2; 8], [7, 6, 5, 4, 3, 2, 1, 0]), Slight);
     }
 
     #[test]
