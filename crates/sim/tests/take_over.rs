@@ -373,6 +373,27 @@ fn a_quorum_and_the_oldest_survive_the_replacement_of_all_and_still_decide_a_cut
 }
 
 #[test]
+fn a_small_side_does_not_take_over_between_its_verdicts() {
+    for seed in seeds(sized(20, 60, 2000)) {
+        for policy in [SplitPolicy::StaticQuorum, SplitPolicy::KeepOldest] {
+            let mut cluster = Watched::new(seed, 3, under(policy));
+            let small = [cluster.add(&[0]), cluster.add(&[0])];
+            cluster.run(20);
+
+            cluster.world.split_off(small);
+            for _ in 0..60 {
+                cluster.run(1);
+                let views = small.map(|host| cluster.world.view(host));
+                let takes_over =
+                    views.iter().any(|view| view.failed() > 0 && view.owning() == Ownership::Yes);
+                assert!(!takes_over, "seed {seed}, {policy}");
+            }
+            assert_eq!(cluster.saying(Ownership::No), small, "seed {seed}, {policy}");
+        }
+    }
+}
+
+#[test]
 fn without_a_policy_the_roll_follows_a_flapping_member_only_once_it_rests() {
     let mut cluster = Watched::new(7, 8, under(SplitPolicy::None));
     let mut counted = Vec::new();

@@ -103,6 +103,11 @@ impl OwnSide {
             (Ownership::No, Time::NEVER)
         } else if now < take_over_at && (before != Ownership::Yes || !open.is_empty()) {
             (Ownership::Undecided, take_over_at)
+        } else if !open.is_empty()
+            && !self.continues(&with_suspects(&open, table), keeper, table, env)
+        {
+            // The verdicts of a small side can be further apart than the stable time.
+            (Ownership::Undecided, now + env.config.probe_period)
         } else {
             // Otherwise the next crash would be added to these, as if all were one cut.
             open.iter().for_each(|&slot| keeper.write_off(table.id(slot).short(), now));
@@ -132,7 +137,8 @@ impl OwnSide {
         let may_run =
             |slot: &&Slot| !roll_tells || keeper.roll().contains(table.id(**slot).short());
         let mut lost = Vec::from_iter(open.iter().filter(may_run).map(|&slot| voter(table, slot)));
-        let live = table.live().iter().chain([&ME]);
+        let is_counted_as_lost = |slot: &Slot| table.is_suspect(*slot) && open.contains(slot);
+        let live = table.live().iter().filter(|slot| !is_counted_as_lost(slot)).chain([&ME]);
         let mut here = Vec::from_iter(live.map(|&slot| voter(table, slot)));
 
         // Each side could admit any number of members, but only one can hold the lease.
@@ -162,6 +168,11 @@ fn begin(table: &Table, env: &Env) -> OpenSplit {
     let time_to_verdict = flow::suspicion_min(&env.config, table.size());
     let began_ms = env.now.wall_ms.saturating_sub(time_to_verdict.as_millis() as u64);
     OpenSplit { first_verdict: env.now.mono, began_ms }
+}
+
+fn with_suspects(lost: &[Slot], table: &Table) -> Vec<Slot> {
+    let suspects = table.live().iter().filter(|&&slot| table.is_suspect(slot));
+    lost.iter().chain(suspects).copied().collect()
 }
 
 fn voter(table: &Table, slot: Slot) -> Voter {
