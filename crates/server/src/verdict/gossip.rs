@@ -125,7 +125,8 @@ pub(super) fn cut_off(Facts { own, members, failed, .. }: &Facts) -> Option<Prob
     let what = format!("the agent {} may be cut off: it {why}", own.name);
     let cost = "its clients see only the changes of this side, and may get old instances";
     let next = "check the network of this host, and compare `tidings members` on another one. If \
-        the missing members are gone for good, or are back without their data directory, run \
+        the missing members are gone for good, or are back without their data directory or at new \
+        addresses, run \
         `tidings force-leave --failed`";
     Some(problem("cut_off", Critical, &what, cost, next))
 }
