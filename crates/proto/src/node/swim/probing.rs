@@ -256,7 +256,11 @@ impl SwimCx<'_> {
             return;
         }
 
-        probe.repeat_at = self.env.now.mono + probe.timeout_at.since(probe.sent);
+
+        // With a `refused_wait` of 0, a ping would otherwise be repeated without end.
+        let timeout = probe.timeout_at.since(probe.sent);
+        let pause = if timeout.is_zero() { self.env.config.probe_timeout } else { timeout };
+        probe.repeat_at = self.env.now.mono + pause;
         let (target, addr) = (probe.target, probe.addr);
         self.env.stats.probes_repeated += 1;
         self.put_ping(BytesFor::Repeat, seq, (target, addr), false);
