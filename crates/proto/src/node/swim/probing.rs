@@ -256,7 +256,6 @@ impl SwimCx<'_> {
             return;
         }
 
-
         // With a `refused_wait` of 0, a ping would otherwise be repeated without end.
         let timeout = probe.timeout_at.since(probe.sent);
         let pause = if timeout.is_zero() { self.env.config.probe_timeout } else { timeout };
