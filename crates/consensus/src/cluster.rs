@@ -68,6 +68,8 @@ pub trait Cluster: Send + Sync + 'static {
 pub struct Peer {
     pub name: String,
     pub health: Health,
+    /// Rises with each restart, and with each change of its record.
+    pub incarnation: u64,
     /// What it has announced with [`Cluster::offer`], if it may vote.
     pub offers: Option<VoterId>,
     /// It runs a release without lasting streams.

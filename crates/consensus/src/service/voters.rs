@@ -16,6 +16,22 @@ use crate::cluster::{Health, Peer, Trouble};
 use crate::limits::VOTERS_MAX;
 use crate::model::{Voter, VoterId};
 
+/// Since when a voter has been both gone and silent, as far as this leader has seen.
+#[derive(Clone, Copy)]
+struct Absence {
+    since: Instant,
+    /// That of its failure or departure, if gossip lists one.
+    incarnation: Option<u64>,
+}
+
+impl Absence {
+    fn beginning(voter: Option<&Peer>) -> Absence {
+        // A member that is alive but offers no vote raises its incarnation with each new tag.
+        let gone = voter.filter(|peer| matches!(peer.health, Health::Failed | Health::Left));
+        Absence { since: Instant::now(), incarnation: gone.map(|peer| peer.incarnation) }
+    }
+}
+
 impl Shared {
     pub(super) async fn set_voters(&self, member: &Member, names: &[String]) -> Reply {
         let names = checked_names(names)?;
@@ -61,7 +77,6 @@ impl Shared {
     }
 
     pub(super) async fn repair_voters(&self, member: &Member) {
-        // Since when each voter has been both gone and silent, as far as this leader has seen.
         let (mut dead, mut term) = (BTreeMap::new(), None);
         loop {
             self.wait_for_leadership(member).await;
@@ -87,7 +102,7 @@ impl Shared {
     async fn repair(
         &self,
         member: &Member,
-        dead: &mut BTreeMap<VoterId, Instant>,
+        dead: &mut BTreeMap<VoterId, Absence>,
     ) -> Result<(), Refusal> {
         let status = member.replica.status();
         if status.is_joint || !status.learners.is_empty() {
@@ -114,14 +129,14 @@ impl Shared {
                     continue;
                 }
                 None => {
-                    let since = *dead.entry(old.id).or_insert_with(Instant::now);
+                    let absence = Absence::beginning(peer.as_ref());
+                    let known = dead.entry(old.id).or_insert(absence);
 
-                    // The voter may have been back between two rounds of this check.
-                    let progress = status.progress.iter().find(|progress| progress.id == old.id);
-                    let silence =
-                        progress.and_then(|progress| progress.silence).filter(|_| !shrunk(&old));
-                    let absence = since.elapsed().min(silence.unwrap_or(Duration::MAX));
-                    if absence < self.patience_with(peer.as_ref()) {
+                    // The voter has been back between two rounds of this check.
+                    if absence.incarnation > known.incarnation {
+                        *known = absence;
+                    }
+                    if known.since.elapsed() < self.patience_with(peer.as_ref()) {
                         continue;
                     }
                     self.promote_spare(member, old).await?

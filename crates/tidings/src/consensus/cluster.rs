@@ -75,6 +75,7 @@ impl NodeCluster {
         Peer {
             name: member.name.clone(),
             health,
+            incarnation: member.incarnation,
             offers,
             is_older: is_older(member),
             protocol: member.protocol,

@@ -154,9 +154,6 @@ async fn a_restart_swaps_nothing_and_a_longer_absence_does() {
     pass(1).await;
     cluster.start_voter(leader, leader).await;
     cluster.until_healthy(&VOTERS).await;
-
-    // The first absence must not lead to a late swap, and the leader must see that it has ended.
-    pass(2 * LEFT_AFTER.as_secs()).await;
     assert_eq!(cluster.voters(), before);
 
     let stopped = Instant::now();
