@@ -4,9 +4,8 @@
 //! or state, so it is a hundred times faster than the packet simulator with the same settings.
 //!
 //! The cluster is idle: no node fails, and there are no other updates. Only timers and the network
-//! cause delays; a busy machine is slower. The effects of lost probes are left out (helpers, second
-//! pings, and suspicions, whose packets carry updates too), so at 20 % loss the mean is a fifth too
-//! long.
+//! cause delays; a busy machine is slower. A lost probe leads to further pings, which carry the
+//! update too. Suspicions are left out.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -53,6 +52,7 @@ enum Arrival {
     Update { to: u32 },
     Ping { from: u32, to: u32, word: Content },
     Ack { to: u32, word: Content },
+    PingRequest { helper: u32, target: u32, word: Content },
 }
 
 /// What a datagram of a probe contains about the update.
@@ -195,6 +195,14 @@ impl EagerSpread<'_, '_> {
                 self.receive(to, word);
             }
             Arrival::Ack { to, word } => self.receive(to, word),
+            Arrival::PingRequest { helper, target, word } => {
+                self.ping(helper, target);
+
+                // A request has no fingerprint.
+                if word == Content::Update {
+                    self.learn(helper);
+                }
+            }
         }
     }
 
@@ -245,13 +253,40 @@ impl EagerSpread<'_, '_> {
     }
 
     fn probe(&mut self, node: u32) {
-        let drawn = self.rng.below(u64::from(self.cluster.nodes - 1)) as u32;
-        let to = drawn + u32::from(drawn >= node);
-        let word = self.content_of(node);
-        if let Some(delay) = self.carried() {
-            self.after(delay, Arrival::Ping { from: node, to, word });
+        let target = self.other_than(node);
+        self.ping(node, target);
+
+        let is_ping_lost = self.is_lost();
+        if is_ping_lost || self.is_lost() {
+            self.escalate(node, target);
         }
         self.probes.push_back((self.now + nanos(self.cluster.config.probe_period), node));
+    }
+
+    /// The timeout is left out, because probes that were lost before the write make up for it.
+    fn escalate(&mut self, node: u32, target: u32) {
+        self.ping(node, target);
+
+        let bystanders = self.cluster.nodes as usize - 2;
+        for _ in 0..self.cluster.config.indirect_probes.min(bystanders) {
+            let helper = self.other_than(node);
+            let word = self.content_of(node);
+            if let Some(delay) = self.carried() {
+                self.after(delay, Arrival::PingRequest { helper, target, word });
+            }
+        }
+    }
+
+    fn ping(&mut self, from: u32, to: u32) {
+        let word = self.content_of(from);
+        if let Some(delay) = self.carried() {
+            self.after(delay, Arrival::Ping { from, to, word });
+        }
+    }
+
+    fn other_than(&mut self, node: u32) -> u32 {
+        let drawn = self.rng.below(u64::from(self.cluster.nodes - 1)) as u32;
+        drawn + u32::from(drawn >= node)
     }
 
     /// An idle node that receives an unknown fingerprint starts a sync at once.
