@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use tidings_proto::Time;
+use tidings_proto::membership::facts::SIGNED_CHANGES_SINCE;
 
+use super::fleet::Dead;
 use super::rules::LISTED_MAX;
 use super::{Week, WeekRule};
 use crate::services::{Deployment, Services, instances_held};
@@ -47,9 +49,8 @@ impl Week {
         let outdated = self.fleet.catalog.services.outdated(world).pop();
         let lacking = outdated.map(|(host, author)| format!("n{host} lacks services of n{author}"));
 
-        let mut overdue =
-            self.fleet.dead.iter().filter(|dead| world.now().since(dead.since) > LISTED_MAX);
-        let kept = overdue.find_map(|dead| {
+        let is_overdue = |dead: &Dead| world.now().since(dead.since) > LISTED_MAX;
+        let kept = self.fleet.dead.iter().filter(|dead| is_overdue(dead)).find_map(|dead| {
             let host =
                 world.members().find(|&host| instances_held(&world.view(host), dead.id) > 0)?;
             Some(format!(
@@ -59,9 +60,12 @@ impl Week {
             ))
         });
 
+        // Nodes drop services only once all members do so, and a failed one may still return.
+        let may_return = |dead: &Dead| dead.protocol < SIGNED_CHANGES_SINCE && !is_overdue(dead);
+        let is_mixed = self.has_older_member() || self.fleet.dead.iter().any(may_return);
+
         self.note(WeekRule::CatalogIsComplete, lacking);
-        // Nodes drop services only once all members do so.
-        self.note(WeekRule::DeadLeaveCatalog, kept.filter(|_| !self.has_older_member()));
+        self.note(WeekRule::DeadLeaveCatalog, kept.filter(|_| !is_mixed));
     }
 
     /// What a fault or the end of a process has held up is left to [`Week::check_catalog`].

@@ -271,6 +271,12 @@ impl Week {
     fn drop_long_packets(&mut self) {
         let hosts = self.some_of(MAIN, 2);
         self.fleet.world.net.set_mtu(hosts[0], 1300);
+
+        // Beside older members, signed services travel only on streams, which this fault blocks.
+        if self.has_older_member() {
+            self.fleet.connected_since = Time::NEVER;
+        }
+
         let key = format!("long{}", self.fleet.world.now().as_millis());
         self.fleet.world.set(hosts[1], key, [b'v'; 4000]);
         self.watch(secs(40));

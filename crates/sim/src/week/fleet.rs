@@ -35,6 +35,7 @@ pub(super) enum End {
 pub(super) struct Dead {
     pub name: String,
     pub id: NodeId,
+    pub protocol: u8,
     /// Since when all members can know of it.
     pub since: Time,
 }
@@ -107,7 +108,9 @@ impl Fleet {
 
         for &host in hosts {
             let name = self.world.name(host).to_owned();
-            self.dead.push(Dead { name, id: self.world.id(host), since: self.world.now() });
+            let id = self.world.id(host);
+            let protocol = self.world.hosts[host].config.limits.protocol;
+            self.dead.push(Dead { name, id, protocol, since: self.world.now() });
             self.crash(host);
             if end == End::Vanishes {
                 self.sides[host] = NOWHERE;
