@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::config::ProbeOrder;
+use crate::config::{Config, ProbeOrder};
 use crate::detection::message::{Ack, Ping, PingReq, StateSummary, put_answer};
 use crate::detection::pairing;
 use crate::detection::probe::{Probe, Purpose, StreamUse, Timer, direct_timeout, nack_after};
@@ -189,7 +189,7 @@ impl SwimCx<'_> {
 
     fn ack_timeout(&self, member: NodeId) -> Duration {
         let rtt = self.swim.table.find(member).and_then(|slot| self.swim.table.rtt(slot));
-        let floor = (self.env.config.probe_period / 5).min(self.env.config.probe_timeout);
+        let floor = shortest_timeout(&self.env.config);
         self.swim.health.stretch(direct_timeout(rtt, floor, self.env.config.probe_timeout))
     }
 
@@ -256,9 +256,8 @@ impl SwimCx<'_> {
             return;
         }
 
-        // With a `refused_wait` of 0, a ping would otherwise be repeated without end.
-        let timeout = probe.timeout_at.since(probe.sent);
-        let pause = if timeout.is_zero() { self.env.config.probe_timeout } else { timeout };
+        // The timeout of a last question follows `refused_wait`, and so can be next to nothing.
+        let pause = probe.timeout_at.since(probe.sent).max(shortest_timeout(&self.env.config));
         probe.repeat_at = self.env.now.mono + pause;
         let (target, addr) = (probe.target, probe.addr);
         self.env.stats.probes_repeated += 1;
@@ -535,6 +534,10 @@ impl SwimCx<'_> {
         put_answer(&mut self.env.out.bytes, kind, seq);
         self.send(BytesFor::Probe, start, to);
     }
+}
+
+fn shortest_timeout(config: &Config) -> Duration {
+    (config.probe_period / 5).min(config.probe_timeout)
 }
 
 /// Whether the member has announced a later incarnation than the one that a witness asks about.

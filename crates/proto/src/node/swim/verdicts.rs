@@ -377,6 +377,27 @@ mod tests {
     }
 
     #[test]
+    fn a_short_refused_wait_causes_no_flood_of_pings() {
+        for refused_wait in [Duration::from_millis(1), Duration::ZERO] {
+            let config = Config { refused_wait, ..Config::lan() };
+            let mut node = Alone::new(config.clone());
+            let suspect = node.add_member(2);
+            let id = node.swim.table.id(suspect);
+            node.swim.next_probe = Time::NEVER;
+            node.swim().accuse(id, Cause::Silence);
+
+            node.wait(node.swim.timeouts(&config).max);
+            node.swim().run_suspicions();
+            for _ in 0..100 {
+                node.wait(Duration::from_millis(1));
+                node.swim().run_probes();
+            }
+
+            assert_eq!(node.env.stats.probes_repeated, 1, "{refused_wait:?}");
+        }
+    }
+
+    #[test]
     fn two_accusers_are_enough_to_declare_a_silent_member_failed() {
         let mut node = Alone::new(Config::lan());
         let (a, b, suspect) = (node.add_member(2), node.add_member(3), node.add_member(4));
