@@ -9,6 +9,7 @@ use tidings_proto::anti_entropy::digest::{
     DeltaEnd, DeltaRequest, MemberDigest, MembersEnd, Vectors,
 };
 use tidings_proto::anti_entropy::merkle::{self, HashRange, MerkleTree, Page, TreeWalk};
+use tidings_proto::anti_entropy::ranges::message::{RangesRequest, RangesResponse};
 use tidings_proto::anti_entropy::sketch::{Decoder, Symbol};
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::id::NodeId;
@@ -283,6 +284,12 @@ pub fn delta(data: &[u8]) {
 
 /// Requests and answers of state comparisons.
 pub fn comparison(data: &[u8]) {
+    if let Ok(request) = RangesRequest::decode(data) {
+        assert_eq!(RangesRequest::decode(&body(|out| request.put(out))), Ok(request));
+    }
+    if let Ok(response) = RangesResponse::decode(data) {
+        assert_eq!(RangesResponse::decode(&body(|out| response.put(out))), Ok(response));
+    }
     if let Ok(compare) = Compare::decode(data) {
         assert_eq!(Compare::decode(&body(|out| compare.put(out))), Ok(compare));
     }

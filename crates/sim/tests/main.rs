@@ -19,6 +19,7 @@ mod crashes;
 mod cuts;
 mod detection;
 mod detectors;
+mod downloads;
 mod flags;
 mod flapping;
 mod floods;

@@ -11,4 +11,5 @@ pub mod estimate;
 pub mod live;
 pub mod merkle;
 pub mod mismatch;
+pub mod ranges;
 pub mod sketch;

@@ -181,7 +181,7 @@ counters! {
     gc_requests: "Requests sent for garbage collection.",
     tombstones_collected: "Tombstones that were garbage-collected.",
     writers_collected: "Former writers that were removed from the version vector.",
-    resyncs: "Syncs of the whole state after this node missed a garbage collection.",
+    resyncs: "Comparisons of all entries after this node missed a garbage collection.",
     entries_removed_by_resync: "Entries that such syncs removed or replaced.",
     entries_ignored: "Received entries that were ignored.",
     entries_applied: "Received entries that were applied.",

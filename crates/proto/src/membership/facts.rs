@@ -60,6 +60,8 @@ pub const COMPRESSION_SINCE: u8 = 4;
 pub const CHANGES_IN_TREE_SINCE: u8 = 4;
 /// The first version whose members read mergeable values of any size, and responses in pieces.
 pub const PIECES_SINCE: u8 = 5;
+/// The first version that answers a comparison by ranges of keys.
+pub const RANGES_SINCE: u8 = 5;
 /// The first version that reads signed changes, compares by spans, and forgets signed services.
 pub const SIGNED_CHANGES_SINCE: u8 = 5;
 /// The first version whose members hold things only while their roll is confirmed.

@@ -8,7 +8,7 @@ use super::env::Phase;
 use super::env::{BytesFor, Source};
 use super::gossip::admission::RateLimitKey;
 use super::packets::Dropped;
-use super::replica::resync::{asks_for_state, is_about_state};
+use super::replica::epoch_checks::{asks_for_state, is_about_state};
 use super::signed::is_for_signed;
 use super::swim::joiners::{JoinerDisk, Refusal};
 use crate::anti_entropy::digest::MemberDigest;

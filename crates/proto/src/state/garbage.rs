@@ -138,7 +138,7 @@ impl CollectResponse {
 }
 
 /// The slots for which a peer has an entry. The entry is included if it differs from the local one.
-pub type PeerEntries = BTreeMap<EntrySlot, Option<Entry>>;
+pub type PeerEntries = BTreeMap<EntrySlot, Option<Box<Entry>>>;
 
 /// Whether some node has applied a write.
 type HasApplied<'a> = &'a dyn Fn(Dot) -> bool;
@@ -366,7 +366,7 @@ impl Store {
             let Some(ours) = self.get(slot).map(|kept| &kept.entry) else { continue };
             let theirs = match held.remove(&slot) {
                 // A higher rank would have won here, unless this node had deleted it.
-                Some(Some(theirs)) if theirs.rank() <= ours.rank() => Some(theirs),
+                Some(Some(theirs)) if theirs.rank() <= ours.rank() => Some(*theirs),
                 Some(_) => continue,
                 None => None,
             };

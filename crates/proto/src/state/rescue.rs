@@ -110,7 +110,7 @@ mod tests {
 
         let mut store = rescued(2..6);
         store.receive(theirs.clone(), false, &mut |_| {});
-        store.follow(PeerEntries::from([(0, Some(theirs))]), &seen.collect());
+        store.follow(PeerEntries::from([(0, Some(Box::new(theirs)))]), &seen.collect());
 
         assert_eq!(store.kept(0).entry.merged.as_ref().unwrap().parts(), 5);
     }

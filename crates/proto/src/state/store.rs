@@ -474,6 +474,15 @@ impl Store {
             .map(|(_, &slot)| self.kept(slot))
     }
 
+    /// The slots of all entries from this key on, in the order of keyspaces and keys.
+    pub fn slots_by_key(&self, keyspace: &str, key: &[u8]) -> impl Iterator<Item = EntrySlot> {
+        let later = self.keyspaces.range::<str, _>((Bound::Included(keyspace), Bound::Unbounded));
+        later.flat_map(move |(name, keys)| {
+            let start = if **name == *keyspace { Bound::Included(key) } else { Bound::Unbounded };
+            keys.range::<[u8], _>((start, Bound::Unbounded)).map(|(_, &slot)| slot)
+        })
+    }
+
     pub fn keyspaces(&self) -> impl Iterator<Item = &Arc<str>> + '_ {
         self.keyspaces.keys()
     }

@@ -103,6 +103,8 @@ pub mod kind {
     pub const SIGNED_SPLIT: u8 = 76;
     /// Follows `JOIN` if the joiner's data directory is never copied or restored.
     pub const UNIQUE_DATA_DIR: u8 = 77;
+    pub const RANGES_REQUEST: u8 = 78;
+    pub const RANGES_RESPONSE: u8 = 79;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

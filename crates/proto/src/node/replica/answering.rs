@@ -11,6 +11,8 @@ use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, InSync, Pairs, Vectors
 use crate::anti_entropy::estimate::Estimate;
 use crate::anti_entropy::live::Shard;
 use crate::anti_entropy::merkle::{self, Page};
+use crate::anti_entropy::ranges::RangesPage;
+use crate::anti_entropy::ranges::message::{RangesRequest, RangesResponse};
 use crate::anti_entropy::sketch::SYMBOL_BYTES;
 use crate::base::id::NodeId;
 use crate::config::Reconciliation;
@@ -61,6 +63,9 @@ impl ReplicaCx<'_> {
                 }
                 kind::COMPARE | kind::TREE | kind::FILTER => {
                     *examined += self.serve_comparison(kind, body, sender, response)?;
+                }
+                kind::RANGES_REQUEST => {
+                    *examined += self.put_ranges(&RangesRequest::decode(body)?, sender, response);
                 }
                 kind::EXCHANGE => exchange = Some(SymbolRequest::decode(body)?),
                 kind::ENTRY if exchange.is_some() => {
@@ -136,6 +141,10 @@ impl ReplicaCx<'_> {
         if self.env.phase != Phase::Running || both && self.env.id < sender || self.has_refusals() {
             return Compared::Busy.put(response);
         }
+        // The peer would send the entries that this node is downloading.
+        if self.replica.is_asking_for_state() {
+            return Compared::Busy.put(response);
+        }
         if let Some(slot) = self.replica.live.get(ours.entries.wrapping_sub(theirs.entries)) {
             self.env.stats.sync_entries_sent += 1;
             return self.put_entry_for(sender, &self.replica.store.kept(slot).entry, response);
@@ -193,6 +202,16 @@ impl ReplicaCx<'_> {
         }
         Exchanged { sums: self.sums(), served: 0 }.put(response);
         examined
+    }
+
+    /// Tells a member that has missed a garbage collection which of its entries this node holds.
+    fn put_ranges(&mut self, request: &RangesRequest, sender: NodeId, out: &mut Vec<u8>) -> usize {
+        let page = RangesPage::answering(request, &self.replica.store);
+        RangesResponse { boot: self.env.boot, answers: page.answers }.put(out);
+        page.entries.iter().for_each(|entry| self.put_entry_for(sender, entry, out));
+
+        self.env.stats.sync_entries_sent += page.entries.len() as u64;
+        page.examined
     }
 
     /// Answers with a page of the hash tree, or an empty one while the tree is being built.

@@ -18,7 +18,7 @@ use crate::base::id::NodeId;
 use crate::base::policy::SERVICES;
 use crate::base::time::Time;
 use crate::base::writer;
-use crate::limits::{APPLIED_RUNS_MAX, EVENT_ORIGINS_MAX, FOLDED_MAX};
+use crate::limits::{EVENT_ORIGINS_MAX, FOLDED_MAX};
 use crate::membership::record::Standing;
 use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
@@ -28,7 +28,6 @@ use crate::state::entry::Entry;
 use crate::state::garbage::{CUT_MAX, CollectRequest, Settling};
 use crate::state::store::{EntrySlot, MergeResult};
 use crate::state::write_set::WriteSet;
-use crate::wire::codec::{DecodeError, Reader};
 
 #[derive(Debug, Default)]
 pub(super) struct Departed {
@@ -253,17 +252,14 @@ impl ReplicaCx<'_> {
         origin != self.env.writer && origin != self.env.id && self.swim.has_departed(origin)
     }
 
-    /// Drops departed writers that the peer has dropped too, after taking over which of their
-    /// writes it had applied.
-    pub(crate) fn take_applied(&mut self, body: &[u8]) -> Result<WriteSet, DecodeError> {
-        let applied = WriteSet::read(&mut Reader::new(body), APPLIED_RUNS_MAX)?;
+    /// Drops departed writers that the peer has dropped too.
+    pub(super) fn drop_writers_with_peer(&mut self, applied: &WriteSet) {
         for run in applied.runs().filter(|run| run.from == 1) {
             let last = self.replica.store.vector().last(run.origin);
             if self.is_over(run.origin, last) || run.to == 0 && self.is_failed_sender(run.origin) {
                 self.drop_writer(run.origin, 0);
             }
         }
-        Ok(applied)
     }
 
     /// Whether all that remains of a failed member is the number of its last event. A peer that has

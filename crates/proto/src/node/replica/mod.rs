@@ -7,9 +7,9 @@
 //! | `durability`, `scrub` | writes to disk; finds corrupted values in memory |
 //! | `pulling`, `interest` | keyspaces that are pulled; hot keys |
 //! | `sync`, `sync_state` | decides when to sync; what a sync is waiting for |
-//! | `requests` | sends the requests of a sync and dispatches their responses |
+//! | `requests`, `downloads` | sends the requests of a sync and dispatches their responses; runs one long sync at a time |
 //! | `reconciling`, `answering` | finds the differences; answers the syncs of peers |
-//! | `collecting`, `resync` | garbage collection; resync of members that missed one |
+//! | `collecting`, `epoch_checks`, `resync` | garbage collection; finds out that a member has missed one; lets it catch up |
 //! | `retention`, `departed` | how long tombstones are kept; what becomes of departed writers |
 //! | `readers` | reads that wait until this node has caught up with a client session |
 //! | `conflicts`, `divergence` | lists the writes that have lost; notices a difference that lasts |
@@ -22,7 +22,9 @@ mod collecting;
 mod conflicts;
 mod departed;
 mod divergence;
+mod downloads;
 mod durability;
+pub(crate) mod epoch_checks;
 mod events;
 mod flags;
 mod interest;

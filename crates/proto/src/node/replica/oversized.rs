@@ -86,7 +86,7 @@ impl ReplicaCx<'_> {
     }
 
     /// `None` for a newcomer whose record is still on its way.
-    fn protocol_of(&self, peer: NodeId) -> Option<u8> {
+    pub(super) fn protocol_of(&self, peer: NodeId) -> Option<u8> {
         let table = self.swim.table();
         table.find(peer).map(|slot| table.facts(slot).protocol)
     }

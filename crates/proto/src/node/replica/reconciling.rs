@@ -166,6 +166,13 @@ impl ReplicaCx<'_> {
         addr: SocketAddr,
         set: Option<(Sums, Folded)>,
     ) {
+        if self.replica.is_asking_for_state() {
+            return;
+        }
+        if let Some((peer, addr)) = self.interrupted_peer() {
+            return self.start_delta_sync(peer, addr, SyncPurpose::Repair);
+        }
+
         self.update_live_set();
         let failed = self.replica.sync.pace.started();
         if self.has_refusals() {

@@ -31,8 +31,8 @@ pub(crate) enum SyncRequest {
     },
     /// The next symbols, hashes or entries of a comparison.
     Exchange(Box<Comparison>),
-    /// A page of the complete state, after this node missed a garbage collection.
-    Resync(Resync),
+    /// The next step after this node has missed a garbage collection.
+    Resync(Box<Resync>),
 }
 
 /// The progress of a sync that takes several pages.
@@ -60,6 +60,13 @@ pub(crate) enum SyncPurpose {
     Reader,
 }
 
+impl SyncProgress {
+    /// Whether a later sync needs none of the pages so far.
+    pub(super) fn has_stored_all(&self) -> bool {
+        !self.holes && self.groups.is_empty()
+    }
+}
+
 impl SyncRequest {
     pub(crate) fn is_comparison(&self) -> bool {
         matches!(self, SyncRequest::Compare { .. } | SyncRequest::Exchange(_))
@@ -75,13 +82,6 @@ impl Replica {
     /// Lets a sync wait for the next piece of its response.
     pub(crate) fn continue_request(&mut self, id: RequestId, peer: NodeId, request: SyncRequest) {
         self.sync.requests.insert(id, (peer, request));
-    }
-
-    /// Whether this node is fetching the state of the cluster that it joins.
-    pub(crate) fn is_asking_for_state(&self) -> bool {
-        self.sync.requests.values().any(|(_, request)| {
-            matches!(request, SyncRequest::Delta(sync) if sync.purpose == SyncPurpose::Joining)
-        })
     }
 }
 
@@ -116,8 +116,9 @@ impl ReplicaCx<'_> {
         addr: SocketAddr,
         body: &[u8],
     ) -> Result<(), DecodeError> {
-        let is_joining =
-            matches!(&request, SyncRequest::Delta(sync) if sync.purpose == SyncPurpose::Joining);
+        // A join can turn into a resync.
+        let is_resync = matches!(request, SyncRequest::Resync(_));
+        let is_joining = request.is_joining() || is_resync && !self.swim.is_synced();
         let result = self.dispatch_response(request, peer, addr, body);
 
         if is_joining {
@@ -143,7 +144,7 @@ impl ReplicaCx<'_> {
             SyncRequest::Exchange(comparison) => {
                 self.on_exchange_response(peer, addr, comparison, body)
             }
-            SyncRequest::Resync(resync) => self.on_resync_page(peer, addr, resync, body),
+            SyncRequest::Resync(resync) => self.on_resync_response(peer, addr, resync, body),
         }
     }
 }

@@ -1,30 +1,45 @@
-//! Resyncs a member that missed a garbage collection. The member requests the complete state of a
-//! peer. The peer's version vector shows which of the member's entries were deleted; entries that
-//! the peer has never seen are kept and broadcast.
+//! Resyncs a member that has missed a garbage collection. The member learns exactly what a peer
+//! holds at one moment. The peer's version vector then shows which of the member's other entries
+//! were deleted; those that the peer has never seen are kept.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use crate::anti_entropy::digest::{DeltaRequest, InSync, Vectors};
+use crate::anti_entropy::ranges::RangeWalk;
+use crate::anti_entropy::ranges::message::RangesResponse;
 use crate::base::clocks::Run;
 use crate::base::id::NodeId;
 use crate::io::Event;
+use crate::limits::PAGE_BYTES;
+use crate::membership::facts::RANGES_SINCE;
 use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
+use crate::node::replica::applying::Applied;
 use crate::node::replica::requests::SyncRequest;
+use crate::node::replica::sync::PAGES_MAX;
 use crate::state::entry::Entry;
 use crate::state::epochs::Epochs;
 use crate::state::flag;
 use crate::state::garbage::PeerEntries;
+use crate::state::store::Store;
 use crate::state::write_set::WriteSet;
-use crate::wire::codec::{DecodeError, Reader, put_u64};
+use crate::wire::codec::{DecodeError, put_u64};
 use crate::wire::frame::{Frames, kind, put_frame};
 
 /// The progress of a resync.
 #[derive(Debug, Default)]
 pub(crate) struct Resync {
+    step: ResyncStep,
+    /// The peer's boot number, and a position in its apply order.
     at: (u64, u64),
+    requests: u32,
+    walk: RangeWalk,
     held: PeerEntries,
+    /// Entries of the peer that have no slot here yet, because they wait for their causes.
+    early: Vec<Entry>,
+    /// The peer has collected again, so `held` may name entries that it has dropped.
+    is_outdated: bool,
     epochs: Epochs,
     /// The peer knows our epoch, so this node was only away.
     knows_us: bool,
@@ -35,160 +50,220 @@ pub(crate) struct Resync {
     holes: bool,
 }
 
-/// Whether a request asks for entries.
-pub(crate) fn asks_for_state(body: &[u8]) -> bool {
-    Frames::new(body).flatten().any(|(kind, _)| is_about_state(kind))
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum ResyncStep {
+    /// Reads the entries that this node's version vector lacks, as an ordinary sync does.
+    #[default]
+    CatchingUp,
+    /// Asks only for the end of the peer's apply order, because reading it has brought nothing new.
+    Skipping,
+    /// Compares ranges of keys, and gets the entries in which the peer differs.
+    Comparing,
+    /// Reads all that the peer has applied since the comparison began.
+    Closing,
+    /// Reads all entries in place of the other steps, because the peer cannot compare ranges.
+    ReadingAll,
 }
 
-/// Requests whose responses contain entries.
-pub(crate) fn is_about_state(frame: u8) -> bool {
-    use kind::{COMPARE, DELTA_REQUEST, EXCHANGE, FILTER, TREE, VECTOR_REQUEST};
-    matches!(frame, DELTA_REQUEST | VECTOR_REQUEST | COMPARE | EXCHANGE | FILTER | TREE)
+impl Resync {
+    pub(super) fn on_epochs(&mut self, epochs: Epochs, knows_us: bool) {
+        self.is_outdated |= self.at != (0, 0) && self.epochs != epochs;
+        self.epochs = epochs;
+        self.knows_us = knows_us;
+    }
+
+    fn begin_comparison(&mut self) {
+        self.step = ResyncStep::Comparing;
+        self.walk.begin();
+        self.held.clear();
+        self.early.clear();
+        self.is_outdated = false;
+    }
+
+    /// A peer that has restarted may hold less than it has said.
+    fn has_lost_peer(&self, boot: u64) -> bool {
+        self.step != ResyncStep::CatchingUp && self.at != (0, 0) && self.at.0 != boot
+    }
+
+    /// Without this, an entry that its causes have released since would count as deleted.
+    fn place_early_entries(&mut self, store: &Store) {
+        for entry in self.early.drain(..).rev() {
+            if let Some(slot) = store.slot(&entry.keyspace, &entry.key) {
+                self.held.entry(slot).or_insert_with(|| Some(Box::new(entry)));
+            }
+        }
+    }
 }
 
 impl ReplicaCx<'_> {
-    /// Whether this node has completed all garbage collections up to this epoch, now that it has
-    /// tried to.
-    pub(crate) fn is_in_sync(&mut self, epoch: u64) -> bool {
-        self.replica.gc.epochs.knows(epoch) || self.complete_passes(epoch)
-    }
-
-    /// Called before sending entries. If the requester is in a later GC epoch, our entries may
-    /// include deleted ones, so it must not get them. If it is in an earlier one, the response
-    /// begins with our epochs.
-    pub(crate) fn may_send_state(
-        &mut self,
-        sender: NodeId,
-        from: SocketAddr,
-        body: &[u8],
-        response: &mut Vec<u8>,
-    ) -> Result<bool, DecodeError> {
-        let (mut asks, mut is_resync, mut theirs) = (false, false, 0);
-        for frame in Frames::new(body) {
-            let (kind, body) = frame?;
-            asks |= is_about_state(kind);
-            is_resync |= kind == kind::RESYNC;
-            if matches!(kind, kind::EPOCH | kind::RESYNC) {
-                theirs = Reader::new(body).u64("epoch")?;
-            }
-        }
-        if !asks || theirs == self.replica.gc.epochs.head() {
-            return Ok(true);
-        }
-        let in_sync = self.is_in_sync(theirs);
-        self.replica.gc.epochs.put(theirs, response);
-        if is_resync {
-            return Ok(true);
-        }
-        if !in_sync {
-            self.resync(sender, from);
-        }
-        Ok(in_sync)
-    }
-
-    /// Called before accepting entries. Returns the rest of the response, or `None` if the peer has
-    /// completed garbage collections that this node missed. A resync is started then.
-    pub(crate) fn may_accept_state<'a>(
-        &mut self,
-        ask: Option<&mut SyncRequest>,
-        peer: NodeId,
-        addr: SocketAddr,
-        body: &'a [u8],
-    ) -> Result<Option<&'a [u8]>, DecodeError> {
-        let is_resync = matches!(ask, Some(SyncRequest::Resync(_)));
-        let mut r = Reader::new(body);
-        if r.is_empty() || r.u8("frame kind")? != kind::EPOCHS {
-            // Both are in the same epoch now, so no resync is needed.
-            return Ok(Some(body).filter(|_| !is_resync));
-        }
-        let (theirs, knows_us) = Epochs::read_from_peer(r.bytes(usize::MAX, "epochs")?)?;
-        let theirs = theirs.with_plausible_floor(self.replica.clock.wall_ms());
-        if let Some(SyncRequest::Resync(resync)) = ask {
-            // A garbage collection between two pages may affect the earlier ones, so the resync
-            // starts again.
-            let changed = resync.at != (0, 0) && resync.epochs != theirs;
-            (resync.epochs, resync.knows_us) = (theirs, knows_us);
-            return Ok(Some(r.rest()).filter(|_| !changed));
-        }
-        if self.is_in_sync(theirs.head()) {
-            return Ok(Some(r.rest()));
-        }
-        let holds_nothing = self.replica.store.counts().1 == 0;
-        match ask {
-            // This node holds no entries that could have been deleted. It takes over the epochs
-            // when the sync is complete.
-            Some(SyncRequest::Delta(pages))
-                if pages.epochs.as_ref().map_or(holds_nothing, |known| *known == theirs) =>
-            {
-                pages.epochs = Some(theirs);
-                Ok(Some(r.rest()))
-            }
-            _ if holds_nothing => Ok(Some(r.rest())),
-            _ => {
-                self.resync(peer, addr);
-                Ok(None)
-            }
-        }
-    }
-
-    /// Requests the complete state of a peer that has completed garbage collections without this
-    /// node.
+    /// Starts a resync with a peer that has completed garbage collections without this node.
     pub(crate) fn resync(&mut self, peer: NodeId, addr: SocketAddr) {
-        let now = self.env.now.mono;
-        let running =
-            self.pending_requests().any(|(_, request)| matches!(request, SyncRequest::Resync(_)));
-        if running || now < self.replica.gc.next_resync {
+        // A download becomes a resync by itself, if it needs to.
+        if self.replica.is_asking_for_state() || self.env.now.mono < self.replica.gc.next_resync {
             return;
         }
-        let spread = self.state_spread();
-        self.replica.gc.next_resync = now + self.replica.sync.pace.wait(spread);
-        self.env.stats.resyncs += 1;
+
+        let peer = self.interrupted_peer().map_or(peer, |(interrupted, _)| interrupted);
         let peer = self.source_of_resync(peer);
         // The request came over a stream, whose source port accepts no connections.
         let addr = self.swim.address_of(peer).unwrap_or(addr);
-        self.request_resync_page(peer, addr, Resync::default());
+
+        let resync = self.begin_resync(peer);
+        self.continue_resync(peer, addr, resync);
     }
 
-    fn request_resync_page(&mut self, peer: NodeId, addr: SocketAddr, resync: Resync) {
-        let start = self.env.begin();
-        let (boot, cursor) = resync.at;
-        DeltaRequest { boot, cursor, full: true, have: self.replica.vectors() }
-            .put(&mut self.env.out.bytes);
-        let head = self.replica.gc.epochs.head();
-        put_frame(&mut self.env.out.bytes, kind::RESYNC, |out| put_u64(out, head));
-        self.send_request(start, SyncRequest::Resync(resync), peer, addr);
+    pub(super) fn can_become_resync(&self, request: &SyncRequest, peer: NodeId) -> bool {
+        matches!(request, SyncRequest::Delta(pages) if pages.has_stored_all())
+            && self.compares_ranges_with(peer)
+            && !self.replica.has_long_download()
+            && self.replica.gc.next_resync <= self.env.now.mono
     }
 
-    pub(crate) fn on_resync_page(
+    pub(super) fn begin_resync(&mut self, peer: NodeId) -> Box<Resync> {
+        let spread = self.state_spread();
+        self.replica.gc.next_resync = self.env.now.mono + self.replica.sync.pace.wait(spread);
+        self.env.stats.resyncs += 1;
+
+        let mut resync = Box::<Resync>::default();
+        if self.compares_ranges_with(peer) {
+            resync.at = self.replica.bookmark_at(peer).unwrap_or_default();
+        } else {
+            resync.step = ResyncStep::ReadingAll;
+        }
+        resync
+    }
+
+    pub(crate) fn on_resync_response(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
-        mut resync: Resync,
+        resync: Box<Resync>,
         body: &[u8],
     ) -> Result<(), DecodeError> {
-        let page = self.take_entry_page(body, Source::Sync, |replica, entry| match entry {
-            Some(entry) => replica.apply_resynced(entry, &mut resync),
-            None => resync.holes = true,
-        })?;
-        let end = page.end;
-        resync.at = (end.boot, end.cursor);
-        resync.applied = page.beyond;
-        match end.closed {
-            None => self.request_resync_page(peer, addr, resync),
-            Some((vectors, fingerprint)) if !resync.holes => {
-                let refused = !resync.refused.is_empty();
-                self.apply_peer_state(resync, vectors, peer, end.in_sync);
-                if refused {
-                    self.skip_refused(peer, (end.boot, end.cursor));
-                    self.on_all_examined(fingerprint);
-                }
-            }
-            Some(_) => self.replica.sync.pace.overrun(),
+        let unfinished = match resync.step {
+            _ if resync.requests > PAGES_MAX => return Err(DecodeError::TooLong("resync")),
+            ResyncStep::Comparing => self.take_ranges(resync, body)?,
+            ResyncStep::ReadingAll if resync.is_outdated => None,
+            _ => self.take_resync_page(peer, resync, body)?,
+        };
+
+        if let Some(resync) = unfinished {
+            self.replica.divergence.on_progress();
+            self.continue_resync(peer, addr, resync);
         }
         Ok(())
     }
 
-    fn apply_resynced(&mut self, mut entry: Entry, resync: &mut Resync) {
+    fn compares_ranges_with(&self, peer: NodeId) -> bool {
+        let own = self.env.config.limits.protocol;
+        self.protocol_of(peer).is_some_and(|theirs| theirs.min(own) >= RANGES_SINCE)
+    }
+
+    fn continue_resync(&mut self, peer: NodeId, addr: SocketAddr, mut resync: Box<Resync>) {
+        let start = self.env.begin();
+        let out = &mut self.env.out.bytes;
+        let (boot, cursor) = resync.at;
+
+        if resync.step == ResyncStep::Comparing {
+            resync.walk.next_request(&self.replica.store, cursor).put(out);
+        } else {
+            let full = matches!(resync.step, ResyncStep::Closing | ResyncStep::ReadingAll);
+            let cursor = if resync.step == ResyncStep::Skipping { u64::MAX } else { cursor };
+            DeltaRequest { boot, cursor, full, have: self.replica.vectors() }.put(out);
+        }
+        put_frame(out, kind::RESYNC, |out| put_u64(out, self.replica.gc.epochs.head()));
+
+        resync.requests += 1;
+        self.send_request(start, SyncRequest::Resync(resync), peer, addr);
+    }
+
+    /// Returns the resync if it goes on.
+    fn take_ranges(
+        &mut self,
+        mut resync: Box<Resync>,
+        body: &[u8],
+    ) -> Result<Option<Box<Resync>>, DecodeError> {
+        let mut frames = Frames::new(body);
+        let Some((kind::RANGES_RESPONSE, answers)) = frames.next().transpose()? else {
+            return Err(DecodeError::Truncated("answers for ranges"));
+        };
+        let response = RangesResponse::decode(answers)?;
+        if resync.has_lost_peer(response.boot) {
+            return Ok(None);
+        }
+
+        resync.walk.on_answers(response.answers, &mut resync.held)?;
+        if resync.walk.is_complete() {
+            resync.step = ResyncStep::Closing;
+        }
+
+        for frame in frames {
+            let (kind::ENTRY, encoded) = frame? else {
+                self.env.stats.frame_unknown += 1;
+                continue;
+            };
+            let entry = Entry::decode(encoded, &self.env.key, self.env.now)?;
+            self.apply_resynced(entry, &mut resync);
+        }
+        Ok(Some(resync))
+    }
+
+    /// Returns the resync if it goes on.
+    fn take_resync_page(
+        &mut self,
+        peer: NodeId,
+        mut resync: Box<Resync>,
+        body: &[u8],
+    ) -> Result<Option<Box<Resync>>, DecodeError> {
+        let head_before = self.replica.store.head();
+        let page = self.take_entry_page(body, Source::Sync, |replica, entry| {
+            replica.apply_resynced(entry, &mut resync);
+        })?;
+        if resync.has_lost_peer(page.end.boot) {
+            return Ok(None);
+        }
+
+        let at = (page.end.boot, page.end.cursor);
+        let is_catching_up = resync.step == ResyncStep::CatchingUp;
+        let has_refused = !resync.refused.is_empty();
+        resync.at = at;
+        if is_catching_up && !resync.holes && !has_refused {
+            self.replica.set_bookmark(peer, at);
+        }
+
+        // The download has begun at another peer, and the version vector does not show its entries.
+        let is_wasted = body.len() > PAGE_BYTES / 2 && self.replica.store.head() == head_before;
+        if is_catching_up && is_wasted {
+            resync.step = ResyncStep::Skipping;
+        }
+
+        let Some((vectors, fingerprint)) = page.end.closed else { return Ok(Some(resync)) };
+        if resync.holes {
+            self.replica.sync.pace.overrun();
+            return Ok(None);
+        }
+        if is_catching_up || resync.step == ResyncStep::Skipping || resync.is_outdated {
+            resync.begin_comparison();
+            return Ok(Some(resync));
+        }
+
+        self.drop_writers_with_peer(&page.beyond);
+        resync.applied = page.beyond;
+        self.apply_peer_state(*resync, vectors, peer, page.end.in_sync);
+        if has_refused {
+            self.skip_refused(peer, at);
+            self.on_all_examined(fingerprint);
+        }
+        Ok(None)
+    }
+
+    /// `None` is an entry with a wrong checksum.
+    fn apply_resynced(&mut self, entry: Option<Entry>, resync: &mut Resync) {
+        let Some(mut entry) = entry else {
+            resync.holes = true;
+            return;
+        };
+
         // The peer sends the complete group, or what superseded it.
         entry.group = (entry.dot.seq, 1);
         if !resync.knows_us {
@@ -196,7 +271,9 @@ impl ReplicaCx<'_> {
             entry = self.replica.store.without_collected(&entry).unwrap_or(entry);
         }
         let theirs = entry.clone();
-        let applied = self.apply_entry(entry, Source::Sync, false);
+        // A joiner would otherwise broadcast all that it downloads.
+        let via = if self.swim.is_synced() { Source::Sync } else { Source::Joining };
+        let applied = self.apply_entry(entry, via, false);
         let taken = applied.is_stored();
         if !taken {
             let room = resync.refused.len() < self.env.config.limits.entries;
@@ -208,7 +285,9 @@ impl ReplicaCx<'_> {
         if let Some(slot) = self.replica.store.slot(&theirs.keyspace, &theirs.key) {
             let stands =
                 self.replica.store.kept(slot).entry.dot == theirs.dot && theirs.merged.is_none();
-            resync.held.insert(slot, (taken && !stands).then_some(theirs));
+            resync.held.insert(slot, (taken && !stands).then(|| Box::new(theirs)));
+        } else if applied == Applied::Held {
+            resync.early.push(theirs);
         }
     }
 
@@ -222,6 +301,9 @@ impl ReplicaCx<'_> {
         peer: NodeId,
         in_sync: InSync,
     ) {
+        assert!(resync.walk.is_complete() && !resync.is_outdated, "`held` matches the vector");
+        resync.place_early_entries(&self.replica.store);
+
         let prefix = |&(origin, to): &(NodeId, u64)| Run { origin, from: 1, to };
         let seen: WriteSet =
             theirs.entries.iter().map(prefix).chain(resync.applied.runs()).collect();

@@ -17,7 +17,7 @@ use crate::flow::SYNC_TIMEOUT;
 use crate::flow::aimd::SyncPace;
 use crate::flow::budget::Traffic;
 use crate::io::{Alarm, Event, RequestId};
-use crate::limits::BACKOFFS_MAX;
+use crate::limits::{APPLIED_RUNS_MAX, BACKOFFS_MAX};
 use crate::membership::record::Record;
 use crate::node::env::Source;
 use crate::node::env::requests::FETCHES_MAX;
@@ -25,6 +25,7 @@ use crate::node::env::requests::PendingRequest;
 use crate::node::env::requests::RequestKind;
 use crate::node::replica::ReplicaCx;
 use crate::node::replica::applying::Applied;
+use crate::node::replica::downloads::Bookmark;
 use crate::node::replica::reconciling::set_of;
 use crate::node::replica::refusals::{Refusals, SYNC_EVERY};
 use crate::node::replica::requests::{SyncProgress, SyncPurpose, SyncRequest};
@@ -32,7 +33,7 @@ use crate::node::replica::sync_state::{Gap, SyncState};
 use crate::node::swim::Replicated;
 use crate::state::entry::{Advert, Entry};
 use crate::state::write_set::WriteSet;
-use crate::wire::codec::DecodeError;
+use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{Frames, kind, put_frame};
 
 /// How long a node does not sync with a peer that had nothing new, in spread times.
@@ -55,6 +56,7 @@ pub(crate) struct Syncs {
     pub updated: Time,
     /// How far this node has read the apply order of each peer: (the peer's boot number, position).
     pub cursors: BTreeMap<NodeId, (u64, u64)>,
+    pub bookmark: Option<Bookmark>,
     pub refusals: Refusals,
     /// When to continue building the hash tree, if a peer needs it.
     pub next_tree_step: Option<Time>,
@@ -207,6 +209,7 @@ impl ReplicaCx<'_> {
     ) -> Option<StateSummary> {
         let now = self.env.now.mono;
         if self.env.syncs() >= self.env.config.syncs_max
+            || self.replica.is_asking_for_state()
             || !self.gossip.budget_allows(Traffic::Syncs)
         {
             return None;
@@ -248,14 +251,22 @@ impl ReplicaCx<'_> {
         purpose: SyncPurpose,
     ) {
         let waited_for = matches!(purpose, SyncPurpose::Joining | SyncPurpose::Reader);
-        if self.env.syncs() >= self.env.config.syncs_max && !waited_for {
+        let is_busy =
+            self.env.syncs() >= self.env.config.syncs_max || self.replica.is_asking_for_state();
+        if is_busy && !waited_for {
             return;
         }
+
+        let takes_any_peer = matches!(purpose, SyncPurpose::Joining | SyncPurpose::Repair);
+        let interrupted = if takes_any_peer && !is_busy { self.interrupted_peer() } else { None };
+        let (peer, addr) = interrupted.unwrap_or((peer, addr));
+        let finished_at = self.replica.sync.cursors.get(&peer).copied();
+
         self.env.stats.state_syncs += 1;
         self.env.stats.syncs_digest += 1;
         let (boot, cursor) = match purpose {
             SyncPurpose::Full => (0, 0),
-            _ => self.replica.sync.cursors.get(&peer).copied().unwrap_or((0, 0)),
+            _ => self.replica.bookmark_at(peer).or(finished_at).unwrap_or((0, 0)),
         };
         let pages =
             SyncProgress { purpose, epochs: None, count: 0, holes: false, groups: BTreeSet::new() };
@@ -367,6 +378,7 @@ impl ReplicaCx<'_> {
                 pages.groups.insert(group);
             }
         })?;
+        self.drop_writers_with_peer(&page.beyond);
         self.replica.divergence.on_progress();
         // An unknown frame is state of a later version: it is not stored, so it is not covered.
         self.env.stats.frame_unknown += page.unknown;
@@ -414,7 +426,7 @@ impl ReplicaCx<'_> {
                         delivered |= self.apply_event(event, via) == Applied::New;
                     }
                 }
-                kind::APPLIED => beyond = self.take_applied(body)?,
+                kind::APPLIED => beyond = WriteSet::read(&mut Reader::new(body), APPLIED_RUNS_MAX)?,
                 kind::DELTA_END => {
                     return Ok(EntryPage {
                         end: DeltaEnd::decode(body)?,
@@ -477,6 +489,7 @@ impl ReplicaCx<'_> {
             self.on_entry_refused(false);
         }
         self.keep_cursor(peer, at);
+        self.replica.sync.bookmark = None;
         self.replica.taken.push((peer, in_sync));
     }
 
@@ -517,9 +530,14 @@ impl ReplicaCx<'_> {
         match end.closed {
             None if pages.count >= PAGES_MAX => return Err(DecodeError::TooLong("session")),
             None if wasted => self.skip_refused(peer, at),
+            // The other download brings the same entries.
+            None if self.replica.has_long_download() => {}
             None => {
                 pages.count += 1;
                 pages.groups.retain(|&group| self.replica.store.is_staged(group));
+                if pages.has_stored_all() {
+                    self.replica.set_bookmark(peer, at);
+                }
                 self.request_delta(peer, addr, at, pages);
             }
             Some((vectors, fingerprint)) if !pages.holes && !self.replica.has_skipped(peer) => {
