@@ -6,6 +6,7 @@ use clap::Subcommand;
 use hyper::Method;
 use tidings_server::api::keyspace::{self as api, Declaration};
 use tidings_server::failure::Failure;
+use tidings_server::memory::in_units;
 use tidings_settings::duration;
 
 use super::client::{Client, refused, segment};
@@ -36,7 +37,7 @@ pub(crate) enum Keyspace {
         #[arg(long, value_name = "on|off", value_parser = word)]
         hot: Option<String>,
     },
-    /// List the keyspaces with their declarations.
+    /// List the keyspaces with their declarations, sizes and busiest writers.
     List {
         /// Print JSON.
         #[arg(long)]
@@ -79,10 +80,24 @@ fn list(agent: &Client, json: bool) -> Result<(), Failure> {
         let hot = if r.hot { "on" } else { "off" }.to_owned();
         let words =
             [r.kind.clone(), r.consistency.clone(), r.mode.clone(), hot, lifetime(r), declared];
-        [vec![plain(&r.name)], words.to_vec()].concat()
+        let usage = r.usage.as_ref().map_or(vec!["-".to_owned(); 3], |usage| {
+            vec![in_units(usage.bytes), in_units(usage.memory_bytes), plain(&usage.busiest())]
+        });
+        [vec![plain(&r.name)], words.to_vec(), usage].concat()
     });
     print_line(&table(
-        &["NAME", "KIND", "CONSISTENCY", "MODE", "HOT", "LIFETIME", "DECLARED"],
+        &[
+            "NAME",
+            "KIND",
+            "CONSISTENCY",
+            "MODE",
+            "HOT",
+            "LIFETIME",
+            "DECLARED",
+            "SIZE",
+            "MEMORY",
+            "WRITERS",
+        ],
         rows.collect(),
     ))
 }

@@ -464,7 +464,8 @@ pub struct Config {
     /// four times as many. Syncs bring the rest.
     pub peer_writes: u32,
     /// Bytes of all keys and values that this node holds. Beyond it, local writes are refused, and
-    /// so are those of others. All nodes hold the same data, so all should agree.
+    /// so are those of others. All nodes hold the same data, so all should agree. Services
+    /// have as much again for themselves.
     pub state_bytes_max: usize,
     /// The same for a single keyspace.
     pub keyspace_bytes_max: usize,

@@ -97,6 +97,10 @@ pub const NAME_BYTES_MAX: usize = 128;
 pub const FACTS_BYTES_MAX: usize = 768;
 /// Tags of one node. A change beyond it is refused.
 pub const TAGS_MAX: usize = 64;
+/// The same two with the tags in which a node reports its condition. Such a record still fits the
+/// smallest `changes_bytes`. Members before version 5 of the protocol cannot read it.
+pub const LONG_FACTS_BYTES_MAX: usize = FACTS_BYTES_MAX + 192;
+pub const LONG_TAGS_MAX: usize = TAGS_MAX + 8;
 /// Bytes of a user event's name. A longer one is refused.
 pub const EVENT_NAME_BYTES_MAX: usize = 128;
 /// Bytes of a user event's payload, so that the event fits one datagram. A longer one is refused.
@@ -184,12 +188,16 @@ pub const DELTAS_KEPT_MAX: usize = 1024;
 pub const READERS_WAITING_MAX: usize = 1024;
 /// Local writes that wait for the disk. A further one is refused as busy.
 pub const PENDING_WRITES_MAX: usize = 4096;
+/// Further ones that may wait if their keyspace has room of its own, as that of services has.
+pub const PENDING_RESERVE: usize = 256;
 /// Events of one origin that wait for an earlier event. A further one is dropped, and a sync brings
 /// it again.
 pub const EVENTS_WAITING_MAX: usize = 512;
 /// Bytes of updates that wait to be sent to one member along the broadcast tree. Further ones are
 /// left to syncs, and the member is bypassed.
 pub const LINK_BYTES_MAX: usize = 1 << 20;
+/// Updates about members and services for which such a link has room even then.
+pub const LINK_URGENT_MAX: usize = 1024;
 /// Packets to one member that wait for their acknowledgements. Further updates wait.
 pub const LINK_PACKETS_MAX: usize = 64;
 /// Bytes that wait for all members together. Beyond it a node declines to forward, and its own

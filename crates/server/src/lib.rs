@@ -22,6 +22,7 @@
 //! | `refused` | Counts the commands that the Redis port lacks. |
 //! | `children` | Runs programs within limits. |
 //! | `connections` | Limits the connections of clients. |
+//! | `memory` | Tells the node how much memory the process may use. |
 //! | `failure`, `journal`, `log`, `os`, `text` | Errors, events, the log, the system, and text. |
 
 pub mod acl;
@@ -39,6 +40,7 @@ pub mod joining;
 pub mod journal;
 pub mod launcher;
 pub mod log;
+pub mod memory;
 pub mod os;
 pub mod outbound;
 pub mod prepared;

@@ -159,8 +159,12 @@ pub fn resident_bytes() -> Option<u64> {
 }
 
 fn own_status(field: &str) -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let rest = status.lines().find_map(|line| line.strip_prefix(field))?;
+    number_after(field, &fs::read_to_string("/proc/self/status").ok()?)
+}
+
+/// Reads a line such as `VmRSS: 12 kB`.
+pub(crate) fn number_after(field: &str, text: &str) -> Option<u64> {
+    let rest = text.lines().find_map(|line| line.strip_prefix(field))?;
     rest.split_whitespace().next()?.parse().ok()
 }
 

@@ -48,6 +48,7 @@ mod reconcile;
 mod recovery;
 mod relays;
 mod returning;
+mod room;
 mod scaling_in;
 mod schedules;
 mod scripts;

@@ -92,9 +92,6 @@ impl serde::Serialize for Members {
 
 /// The tag in which a node that can be a voter announces the id of its file, in hexadecimal.
 pub(crate) const VOTER_TAG: &str = ".voter";
-/// The tag by which a node says that it leaves for good.
-#[cfg(feature = "consensus")]
-pub(crate) const RETIRES_TAG: &str = ".retires";
 /// The tag in which a node offers its store: the id in hexadecimal, and the weight.
 pub(crate) const STORE_TAG: &str = ".store";
 

@@ -56,17 +56,29 @@ async fn fixture(seed: u64) -> (Network, Node, Node) {
     (network, owner, reader)
 }
 
-/// Lowers the limit of this node, and writes until no byte is left.
+/// Lowers the limit of this node, and offers services until they have no room left.
 async fn fill_state(node: &Node) {
     let mut config = Config::lan();
     config.state_bytes_max = 1 << 16;
     node.reconfigure(config).await.unwrap();
+
+    let fits = async |id: usize, bytes: usize| {
+        let mut ballast = Service::new("ballast", 1).id(id.to_string()).check("up");
+        ballast.checks[0].notes = "n".repeat(bytes);
+        node.services().replace(ballast).await.is_ok()
+    };
+    for id in 0..16 {
+        assert!(fits(id, 3900).await);
+    }
+
     let mut bytes = 0;
-    for step in (0..16).rev().map(|bit| 1 << bit) {
-        if node.keyspace("kv").set("ballast", vec![0; bytes + step]).await.is_ok() {
+    for step in (0..12).rev().map(|bit| 1 << bit) {
+        if fits(16, bytes + step).await {
             bytes += step;
         }
     }
+    assert!(!fits(16, bytes + 1).await && fits(16, bytes).await);
+    pass(40).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,6 +13,7 @@ mod dropped_start;
 mod edges;
 #[cfg(feature = "encryption")]
 mod keys;
+mod memory;
 mod queries;
 mod reads;
 #[cfg(feature = "encryption")]

@@ -27,9 +27,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/server/src",
-        "connections failure journal log os refused text < api children config < outbound < tls \
-         < audit backup launcher reload_socket verdict < checks < acl enrolment \
-         < handlers joining prepared",
+        "connections failure journal log os refused text < memory < api children config \
+         < outbound < tls < audit backup launcher reload_socket verdict < checks \
+         < acl enrolment < handlers joining prepared",
     ),
     ("crates/http/src", "server < kv ui < consul native"),
     (

@@ -26,8 +26,8 @@ use tidings_server::failure::{Failure, bind_reason};
 use tidings_server::handlers::Handlers;
 use tidings_server::joining::Joining;
 use tidings_server::log::{self, Log};
-use tidings_server::os;
 use tidings_server::tls::Tls;
+use tidings_server::{memory, os};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
@@ -251,6 +251,7 @@ async fn start(loaded: &mut Loaded) -> Result<(Node, Joining), Failure> {
         };
         if error.misuse() { Failure::Misuse(text) } else { Failure::Failed(text) }
     })?;
+    tokio::spawn(memory::keep_measuring(node.clone()));
     joining.follow(&loaded.settings, &node);
     Ok((node, joining))
 }

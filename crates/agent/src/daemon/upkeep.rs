@@ -1,5 +1,6 @@
 //! Runs reloads and renewals one after the other. A file that hangs keeps no signal from the agent.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -24,6 +25,8 @@ struct Shared {
 
 /// How long an agent that stops waits for a reload.
 const STOP_WAIT: Duration = Duration::from_secs(3);
+/// A reload that takes longer is a problem.
+const STUCK_AFTER: Duration = Duration::from_secs(10);
 
 impl Upkeep {
     pub(super) fn start(
@@ -72,14 +75,15 @@ async fn run(
             () = shared.hangup.notified() => {}
             Some(asked) = requests.recv() => request = Some(asked),
             expires_ms = renewal::due(&app.node) => {
-                renewal.look(&mut reloader.loaded.settings.signatures, &app, expires_ms).await;
+                let signatures = &mut reloader.loaded.settings.signatures;
+                watched(&app, renewal.look(signatures, &app, expires_ms)).await;
                 continue;
             }
         }
 
         let force = request.as_ref().is_some_and(|request| request.force);
         let result;
-        (reloader, result) = reloader.run(&app, force).await;
+        (reloader, result) = watched(&app, reloader.run(&app, force)).await;
 
         let leaves = reloader.loaded.settings.leave_on_terminate;
         shared.leaves_on_terminate.store(leaves, Ordering::Relaxed);
@@ -88,4 +92,17 @@ async fn run(
             let _ = request.answer.send(result); // who asked may have gone
         }
     }
+}
+
+/// Waits for work that reads files, and tells the verdict while it hangs.
+async fn watched<T>(app: &App, work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    if let Ok(done) = tokio::time::timeout(STUCK_AFTER, &mut work).await {
+        return done;
+    }
+
+    app.restart.facts.send_modify(|facts| facts.is_reload_stuck = true);
+    let done = work.await;
+    app.restart.facts.send_modify(|facts| facts.is_reload_stuck = false);
+    done
 }

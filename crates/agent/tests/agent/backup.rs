@@ -46,9 +46,13 @@ fn a_snapshot_of_version_1_restores_every_kind_of_record_in_a_new_cluster() {
     fs::copy(VERSION_1, new.dir.path().join("file")).unwrap();
     new.ok("kv restore file");
     old.ok("flag rollback theme"); // what becomes of a stopped stage
-    for read in ["kv backup -", "kv export", "keyspace list", "flag get theme"] {
+    for read in ["kv backup -", "kv export", "flag get theme"] {
         assert_eq!(new.ok(read), old.ok(read));
     }
+    // The further columns have the sizes and the writers.
+    let declaration = |line: &str| Vec::from_iter(line.split_whitespace().take(7)).join(" ");
+    let declared = |site: &Site| Vec::from_iter(site.ok("keyspace list").lines().map(declaration));
+    assert_eq!(declared(&new), declared(&old));
     assert_eq!(new.ok("kv get owner"), r#"["ann","bob"]"#);
     new.ok("flag set last done");
     let mut changes = (0..10).map(|_| flags.line()).take_while(|line| !line.contains("done"));

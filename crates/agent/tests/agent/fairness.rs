@@ -91,3 +91,25 @@ fn a_reload_whose_file_hangs_stops_neither_gossip_nor_the_end() {
     assert_eq!(agent.wait(), Some(0));
     assert!(agent.log().contains("still reading its files"), "{}", agent.log());
 }
+
+#[test]
+fn a_reload_is_a_problem_for_as_long_as_its_file_hangs() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("agent.toml");
+    std::fs::write(&file, "").unwrap();
+    let agent = Agent::start("a", &["--config", file.to_str().unwrap()]);
+    agent.wait_until_ready();
+    let is_stuck = || agent.get("/v1/tidings/verdict").text().contains("reload_stuck");
+
+    std::fs::remove_file(&file).unwrap();
+    assert!(Command::new("mkfifo").arg(&file).status().unwrap().success());
+    agent.signal("HUP");
+    let silent = std::fs::File::create(&file).unwrap();
+    eventually("the log names it", || agent.log().contains("reload_stuck").then_some(()));
+    assert!(is_stuck());
+
+    std::fs::remove_file(&file).unwrap();
+    std::fs::write(&file, "").unwrap();
+    drop(silent);
+    eventually("the problem ends", || (!is_stuck()).then_some(()));
+}

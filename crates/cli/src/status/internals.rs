@@ -1,13 +1,16 @@
 //! The lines of `tidings status --all`, about the workings of gossip.
 
+use std::cmp::Reverse;
+
 use tidings_server::api::status::{Broadcast, Pace, Quiet, StateGroups, Status, Tombstones};
+use tidings_server::memory::in_units;
 
 use super::{Line, list};
 use crate::counted;
 
 pub(super) fn lines(status: &Status) -> Vec<Line> {
     let Status { fingerprints, datagrams_per_s: rates, .. } = status;
-    vec![
+    let mut lines = vec![
         ("id", format!("{}  incarnation {}", status.id, status.incarnation)),
         ("tombstones", tombstones(&status.tombstones)),
         ("keyspaces", list(&status.keyspaces)),
@@ -24,7 +27,26 @@ pub(super) fn lines(status: &Status) -> Vec<Line> {
         ("datagrams/s", format!("{:.1} sent  {:.1} received", rates.sent, rates.received)),
         ("backlog", counted(status.updates_pending, "update")),
         ("drop counters", drops(status)),
-    ]
+    ];
+    lines.extend(memory(status).map(|text| ("memory", text)));
+    lines
+}
+
+/// The limits, and the largest keyspaces.
+fn memory(status: &Status) -> impl Iterator<Item = String> {
+    const KEYSPACES_SHOWN: usize = 8;
+
+    let limits = status.memory.as_ref().map(|memory| {
+        let [used, limit, entries] =
+            [memory.used_bytes, memory.limit_bytes, memory.entries_limit_bytes].map(in_units);
+        format!("{used} of {limit} in use; keys are refused once all entries take {entries}")
+    });
+
+    let mut largest = Vec::from_iter(&status.usage);
+    largest.sort_by_key(|(_, usage)| Reverse(usage.memory_bytes));
+    limits.into_iter().chain(largest.into_iter().take(KEYSPACES_SHOWN).map(|(name, usage)| {
+        format!("{name}: {}  writers {}", in_units(usage.memory_bytes), usage.busiest())
+    }))
 }
 
 /// How keys, services, events and tags travel, and why.

@@ -26,7 +26,13 @@ pub(super) async fn list(
 ) -> Result<Response, ApiError> {
     let mut all = app.node.keyspaces().await?;
     all.retain(|(name, _)| caller.sees_keyspace(name));
-    let records: Vec<_> = all.iter().map(|(name, policy)| Keyspace::of(name, *policy)).collect();
+
+    let mut usages = app.node.query(|view, _| super::room::usage(view)).await?;
+    let records = Vec::from_iter(all.iter().map(|(name, policy)| {
+        let mut usage = usages.remove(name).unwrap_or_default();
+        super::redaction::writers(&caller, &mut usage);
+        Keyspace { usage: Some(usage), ..Keyspace::of(name, *policy) }
+    }));
     json(&records, query.pretty())
 }
 

@@ -4,6 +4,7 @@
 #[cfg(feature = "sites")]
 mod sites;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use tidings_proto::convergence::delay::{BOUNDS, Delays, HOPS_MAX, TopicDelays, b
 use tidings_proto::node::PaceStatus;
 use tidings_server::acl::Resource;
 use tidings_server::api::deprecated;
+use tidings_server::api::keyspace::KeyspaceUsage;
 use tidings_server::config::tokens::wrong;
 use tidings_server::journal::AlarmRecord;
 use tidings_server::verdict::facts::Facts;
@@ -32,6 +34,8 @@ use crate::server::{ApiError, App, Caller};
 /// Unavailable services that get a series, by the order of their names. The others are only
 /// counted: every agent reports the same ones, so a large outage would overload Prometheus.
 const UNAVAILABLE_NAMED_MAX: usize = 100;
+/// For the same reason, only so many of the largest keyspaces get one.
+const KEYSPACES_NAMED_MAX: usize = 32;
 
 pub(super) async fn metrics(
     State(app): State<Arc<App>>,
@@ -52,6 +56,9 @@ pub(super) async fn metrics(
     let sees_all = caller.line().is_some();
     let sees_keyspace = |name: &str| sees_all || caller.sees_keyspace(name);
     delays.retain(|(topic, _)| topic.strip_prefix("kv/").is_none_or(sees_keyspace));
+    let mut usages = app.node.query(|view, _| super::room::usage(view)).await?;
+    usages.retain(|name, _| sees_keyspace(name));
+    page.keyspaces(&usages);
     page.services(&services, |name| sees_all || caller.sees(Resource::Service, name));
     page.verdict(&super::verdict::gather(&app, &services).await?);
     page.alarms(&app.journal.alarms());
@@ -113,6 +120,16 @@ fn gauges(view: &View<'_>) -> Vec<Gauge> {
             yes(view.writes_refused()),
         ),
     ];
+    if let Some(memory) = super::room::memory(view) {
+        let help = "Memory that the process may use.";
+        gauges.push(("tidings_memory_limit_bytes", help, memory.limit_bytes as f64));
+        let help = "Memory of all entries at which clients can add no keys.";
+        gauges.push((
+            "tidings_entries_memory_limit_bytes",
+            help,
+            memory.entries_limit_bytes as f64,
+        ));
+    }
     gauges.extend(view.pace_status().into_iter().flat_map(|paced| pace(&paced)));
     gauges
 }
@@ -200,6 +217,21 @@ impl Page {
             let lacking = "Live members that do not hold the key.";
             let name = format!("tidings_key_missing{{key=\"{key}\"}}");
             self.gauge(&name, lacking, missing.len() as f64);
+        }
+    }
+
+    fn keyspaces(&mut self, usages: &BTreeMap<String, KeyspaceUsage>) {
+        let mut largest = Vec::from_iter(usages.iter().map(|(name, usage)| (escaped(name), usage)));
+        largest.sort_by_key(|(_, usage)| Reverse(usage.memory_bytes));
+        largest.truncate(KEYSPACES_NAMED_MAX);
+
+        for (keyspace, usage) in &largest {
+            let name = format!("tidings_keyspace_bytes{{keyspace=\"{keyspace}\"}}");
+            self.gauge(&name, "Size of the keys and values of a keyspace.", usage.bytes as f64);
+        }
+        for (keyspace, usage) in &largest {
+            let name = format!("tidings_keyspace_memory_bytes{{keyspace=\"{keyspace}\"}}");
+            self.gauge(&name, "Memory that a keyspace takes.", usage.memory_bytes as f64);
         }
     }
 

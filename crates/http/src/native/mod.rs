@@ -27,6 +27,7 @@ mod reload;
 mod reports;
 #[cfg(feature = "store")]
 mod ring;
+mod room;
 mod rtt;
 mod service_counts;
 mod services;

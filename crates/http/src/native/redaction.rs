@@ -3,6 +3,7 @@
 //! A sentence cannot be filtered, so it is withheld whole. Levels and numbers stay.
 
 use tidings_server::acl::Resource;
+use tidings_server::api::keyspace::KeyspaceUsage;
 use tidings_server::api::overview::Overview;
 use tidings_server::api::signatures::Signatures;
 use tidings_server::api::status::{Alarm, Consensus, Status};
@@ -12,13 +13,15 @@ use crate::server::Caller;
 
 const WITHHELD: &str = "The details can name nodes, services or keys that this token may not read.";
 /// The alarms whose text has a key or a keyspace.
-const ABOUT_KEYS: [&str; 9] = [
+const ABOUT_KEYS: [&str; 11] = [
     "acl_delete_lost",
     "bit_rot",
     "bit_rot_mended",
     "consensus_hidden_key",
     "kept_prefix_behind",
+    "memory_low",
     "merge_hook",
+    "nearly_full",
     "policy_conflict",
     "two_values",
     "value_oversized",
@@ -82,6 +85,8 @@ pub(super) fn status(caller: &Caller, mut status: Status) -> Status {
     // With a hash, anybody could test guesses of a password.
     status.files.retain(|_, _| caller.rights().manages());
     status.keyspaces.retain(|name| caller.sees_keyspace(name));
+    status.usage.retain(|name, _| caller.sees_keyspace(name));
+    status.usage.values_mut().for_each(|usage| writers(caller, usage));
     status
         .delays
         .retain(|topic, _| topic.strip_prefix("kv/").is_none_or(|it| caller.sees_keyspace(it)));
@@ -96,6 +101,10 @@ pub(super) fn status(caller: &Caller, mut status: Status) -> Status {
             status.signatures.map(|it| Signatures { mode: it.mode, ..Signatures::default() });
     }
     status
+}
+
+pub(super) fn writers(caller: &Caller, usage: &mut KeyspaceUsage) {
+    usage.writers.retain(|writer| caller.sees(Resource::Node, &writer.name));
 }
 
 fn alarms(caller: &Caller, alarms: &mut [Alarm]) {

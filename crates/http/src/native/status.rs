@@ -85,6 +85,8 @@ fn of_node(view: &View<'_>, stats: &Stats) -> api::Status {
         status: me.status.as_str().to_owned(),
         incarnation: me.incarnation,
         tags: me.tags,
+        memory: super::room::memory(view),
+        usage: super::room::usage(view),
         members: api::MemberCounts { alive, failed, left, suppressed },
         entries: api::EntryCounts { live, deleted },
         tombstones: api::Tombstones {

@@ -85,8 +85,13 @@ pub(crate) async fn inquire<T: DeserializeOwned>(
 /// Those of the other members, by name.
 async fn problem_tags(node: &Node) -> Result<Vec<(String, String)>, Stopped> {
     let owned = |(name, tag): (&str, &str)| (name.to_owned(), tag.to_owned());
-    let tags =
-        node.query(move |view, _| Vec::from_iter(live_tags(view, announced::TAG).map(owned)));
+    let tags = node.query(move |view, _| {
+        // Where the tag may not fit, its absence says nothing, so that member is asked too.
+        let crowded = view.crowded_members(announced::RECORD_BYTES_MAX);
+        let silent = crowded.filter(|facts| !facts.tags.contains_key(announced::TAG));
+        let silent = silent.map(|facts| (&*facts.name, ""));
+        Vec::from_iter(live_tags(view, announced::TAG).chain(silent).map(owned))
+    });
 
     let mut tags = tags.await?;
     tags.retain(|(name, _)| name != node.name());

@@ -191,7 +191,7 @@ fn a_refused_registration_changes_nothing() {
 }
 
 #[test]
-fn maintenance_is_published_at_the_limit_of_the_state() {
+fn registrations_and_maintenance_are_published_at_the_limit_of_the_state() {
     let reader = Agent::start("a", &[]);
     let owner = Agent::start_with("b", "state_bytes_max = 65536", &["--join", &reader.gossip]);
     register(&owner, &json!({ "Name": "web" }));
@@ -199,7 +199,8 @@ fn maintenance_is_published_at_the_limit_of_the_state() {
     for bit in (0..16).rev() {
         owner.put(&format!("/v1/kv/{bit}"), &vec![0; 1 << bit]);
     }
-    assert_eq!(owner.put("/v1/agent/service/register", br#"{"Name": "db"}"#).status, 503);
+    assert_eq!(owner.put("/v1/agent/service/register", br#"{"Name": "db"}"#).status, 200);
+    sees(&reader, "db", &[("b", "passing")]);
     for path in ["/v1/agent/service/maintenance/web", "/v1/agent/maintenance"] {
         for (enable, status) in [(true, "critical"), (false, "passing")] {
             assert_eq!(owner.put(&format!("{path}?enable={enable}"), b"").status, 200);

@@ -5,6 +5,7 @@ mod acls;
 mod cluster;
 #[cfg(feature = "store")]
 mod quorums;
+mod room;
 mod signed;
 
 use std::time::Duration;

@@ -36,10 +36,27 @@ pub const SITE: &str = ".site";
 pub const BOOTSTRAPPED: &[u8] = b"bootstrapped";
 /// The tag in which a member says which of its entries in [`SERVICES`] are out of date.
 pub const CORRECTIONS_TAG: &str = ".stale";
+/// The tag by which a node says that it leaves for good.
+#[doc(hidden)]
+pub const RETIRES_TAG: &str = ".retires";
+/// The tag in which an agent names its problems.
+#[doc(hidden)]
+pub const PROBLEMS_TAG: &str = ".problems";
+/// The tag in which an agent shows the settings on which all should agree.
+#[doc(hidden)]
+pub const SETTINGS_TAG: &str = ".settings";
 
 /// Names that begin with a dot are reserved: users can read these keyspaces but not write to them.
 pub fn is_reserved(keyspace: &str) -> bool {
     keyspace.starts_with('.')
+}
+
+/// The keyspaces on which discovery, access control and the quorums depend. Each has the limits of
+/// the state for itself, so a client that writes keys cannot use up their room.
+pub(crate) const WITH_OWN_ROOM: [&str; 6] = [SERVICES, EXTERNALS, ACL, LOGS, RINGS, SITE];
+
+pub(crate) fn has_own_room(keyspace: &str) -> bool {
+    WITH_OWN_ROOM.contains(&keyspace)
 }
 
 /// The values that keys of a keyspace may hold.

@@ -42,7 +42,7 @@ impl Parcel {
     pub const FRAME_BYTES_MAX: usize = 1140;
 
     pub fn is_about_member(&self) -> bool {
-        self.topic < Topic::State
+        self.topic.is_about_member()
     }
 
     fn bytes(&self) -> usize {
@@ -162,12 +162,19 @@ impl Link {
         self.sent.unwrap_or(Time::ZERO)
     }
 
+    /// The updates about members and services that wait. They are ahead of all others.
+    pub fn urgent_waiting(&self) -> usize {
+        self.waiting.partition_point(|parcel| parcel.topic.is_urgent())
+    }
+
     pub fn push(&mut self, parcel: Parcel) {
         self.waiting_bytes += parcel.bytes();
         if parcel.is_about_member() {
             // Otherwise a backlog of writes would delay the verdict on a dead member.
             let place = self.waiting.partition_point(Parcel::is_about_member);
             self.waiting.insert(place, parcel);
+        } else if parcel.topic.is_urgent() {
+            self.waiting.insert(self.urgent_waiting(), parcel);
         } else {
             self.waiting.push_back(parcel);
         }

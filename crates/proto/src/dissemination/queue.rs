@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use super::trail::Provenance;
+use crate::base::policy::{EXTERNALS, SERVICES};
 use crate::base::slots::SlotIndex;
 use crate::base::time::Time;
 
@@ -22,11 +23,34 @@ use crate::base::time::Time;
 pub enum Topic {
     Accusation = 0,
     Member = 1,
-    State = 2,
-    Event = 3,
+    Service = 2,
+    State = 3,
+    Event = 4,
 }
 
-pub const TOPICS: [Topic; 4] = [Topic::Accusation, Topic::Member, Topic::State, Topic::Event];
+impl Topic {
+    pub fn of_keyspace(keyspace: &str) -> Topic {
+        if matches!(keyspace, SERVICES | EXTERNALS) { Topic::Service } else { Topic::State }
+    }
+
+    pub fn is_about_member(self) -> bool {
+        self <= Topic::Member
+    }
+
+    /// Whether lookups depend on it, so that it must not wait behind keys and events.
+    pub fn is_urgent(self) -> bool {
+        self <= Topic::Service
+    }
+}
+
+pub const TOPICS: [Topic; 5] =
+    [Topic::Accusation, Topic::Member, Topic::Service, Topic::State, Topic::Event];
+/// The orders in which the classes fill a packet. They take turns, but services always go before keys.
+const TURNS: [[Topic; 5]; 3] = [
+    TOPICS,
+    [Topic::Accusation, Topic::Service, Topic::State, Topic::Event, Topic::Member],
+    [Topic::Accusation, Topic::Event, Topic::Member, Topic::Service, Topic::State],
+];
 
 /// Highest number of sends with a list of its own. Updates with more sends share the last list.
 const SENDS_MAX: u32 = 512;
@@ -142,8 +166,8 @@ struct Slab {
 
 #[derive(Debug, Default)]
 pub struct UpdateQueue {
-    classes: [Slab; 4],
-    /// The class that goes first in the next packet, after accusations.
+    classes: [Slab; 5],
+    /// The last packet's place in [`TURNS`].
     turn: usize,
 }
 
@@ -211,7 +235,7 @@ impl UpdateQueue {
     /// An update with which the next packet may begin, accusations excepted: one of those that were
     /// sent least.
     pub fn first(&self) -> Option<(Topic, u64)> {
-        [Topic::State, Topic::Event, Topic::Member].into_iter().find_map(|topic| {
+        [Topic::Service, Topic::State, Topic::Event, Topic::Member].into_iter().find_map(|topic| {
             let class = &self.classes[topic as usize];
             let mut lists = class.lists.iter().skip(FRESH as usize);
             let least_sent = lists.find(|list| list.first != END)?;
@@ -285,23 +309,25 @@ impl UpdateQueue {
         end: usize,
         policy: RetransmitPolicy,
         mut encode: impl FnMut(Topic, u64, Provenance, &mut Vec<u8>) -> Encoded,
-    ) -> [usize; 4] {
-        let mut counts = [0; 4];
-        self.turn = (self.turn + 1) % 3;
-        for place in 0..4 {
-            let index = if place == 0 { 0 } else { 1 + (self.turn + place - 1) % 3 };
-            if index > policy.last as usize {
+    ) -> [usize; 5] {
+        let mut counts = [0; 5];
+        self.turn = (self.turn + 1) % TURNS.len();
+        let order = TURNS[self.turn];
+        for topic in order {
+            let index = topic as usize;
+            let leads = topic == order[1] || (order[1], topic) == (Topic::Service, Topic::State);
+            if topic > policy.last || self.classes[index].len == 0 {
                 continue;
             }
             // If other classes have updates, the first class leaves them a third of the space.
             let others = (1..=policy.last as usize).any(|i| i != index && self.classes[i].len > 0);
             let room = end.saturating_sub(out.len());
-            let until = if others && place == 1 { out.len() + room * 2 / 3 } else { end };
+            let until = if others && leads { out.len() + room * 2 / 3 } else { end };
             // The first update of the first class may use all of the space, so that large updates
             // are sent too.
-            let first = if place == 1 { end } else { until };
+            let first = if leads { end } else { until };
             let room = Room { first, end: until };
-            let encode = |key, trail, out: &mut Vec<u8>| encode(TOPICS[index], key, trail, out);
+            let encode = |key, trail, out: &mut Vec<u8>| encode(topic, key, trail, out);
             counts[index] = self.classes[index].fill(out, room, policy, encode);
         }
         counts
@@ -309,7 +335,7 @@ impl UpdateQueue {
 
     /// Records that the packet went to `copies` peers. Updates that reach the limit of their topic
     /// are dropped.
-    pub fn sent(&mut self, copies: u32, limits: [u32; 4]) {
+    pub fn sent(&mut self, copies: u32, limits: [u32; 5]) {
         for (class, limit) in self.classes.iter_mut().zip(limits) {
             class.sent(copies, limit);
         }
@@ -358,9 +384,6 @@ impl Slab {
         mut encode: impl FnMut(u64, Provenance, &mut Vec<u8>) -> Encoded,
     ) -> usize {
         const MISFITS_MAX: usize = 4;
-        if self.len == 0 {
-            return 0;
-        }
         let before = self.len_of(TAKEN);
         let (mut misfits, mut end) = (0, room.first);
         'lists: for list in FRESH..self.lists.len() as u16 {
@@ -575,7 +598,7 @@ mod tests {
             }
             let spread = sends.iter().max().unwrap() - sends.iter().min().unwrap();
             assert!(spread <= 3, "{sends:?}");
-            q.sent(3, [9; 4]);
+            q.sent(3, [9; 5]);
             if q.is_empty() {
                 break;
             }
@@ -589,7 +612,7 @@ mod tests {
         let sent_now = |q: &mut UpdateQueue| {
             let mut out = Vec::new();
             q.fill(&mut out, 100, POLICY, encode);
-            q.sent(1, [9; 4]);
+            q.sent(1, [9; 5]);
             out
         };
         let longest = [7; READY_BYTES_MAX];
@@ -617,16 +640,16 @@ mod tests {
         }
         q.push(Topic::State, 1, Provenance::NONE, 10_000);
         q.push(Topic::Member, 2, Provenance::NONE, 10_000);
-        let mut seen = [0; 4];
+        let mut seen = [0; 5];
         for _ in 0..3 {
             let mut out = Vec::new();
             let counts = q.fill(&mut out, 100, POLICY, encode);
-            q.sent(1, [100; 4]);
-            for i in 0..4 {
+            q.sent(1, [100; 5]);
+            for i in 0..5 {
                 seen[i] += counts[i];
             }
         }
-        assert!(seen[1] >= 1 && seen[2] >= 1 && seen[3] >= 9, "{seen:?}");
+        assert!(seen[1] >= 1 && seen[3] >= 1 && seen[4] >= 9, "{seen:?}");
     }
 
     #[test]
@@ -635,13 +658,13 @@ mod tests {
         q.push(Topic::State, 7, Provenance::NONE, 10_000);
         let mut out = Vec::new();
         q.fill(&mut out, 100, POLICY, encode);
-        assert_eq!(q.fill(&mut out, 100, POLICY, encode), [0; 4]);
-        q.sent(3, [5; 4]);
+        assert_eq!(q.fill(&mut out, 100, POLICY, encode), [0; 5]);
+        q.sent(3, [5; 5]);
         assert!(!q.has_fresh() && q.len() == 1);
         q.push(Topic::State, 7, Provenance::NONE, 10_000);
         assert!(q.has_fresh());
         q.fill(&mut out, 100, POLICY, encode);
-        q.sent(5, [5; 4]);
+        q.sent(5, [5; 5]);
         assert!(q.is_empty());
     }
 
@@ -653,7 +676,7 @@ mod tests {
         let mut out = Vec::new();
         (0..4).for_each(|key| assert!(!q.push(Topic::Event, key, Provenance::NONE, 6)));
         q.fill(&mut out, 20, POLICY, encode);
-        q.sent(1, [9; 4]);
+        q.sent(1, [9; 5]);
         let sent_now: Vec<u8> = out.chunks(10).map(|item| item[9]).collect();
         assert_eq!(sent_now.len(), 2);
         let shed = (4..10).filter(|&key| q.push(Topic::Event, key, Provenance::NONE, 6)).count();

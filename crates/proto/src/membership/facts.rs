@@ -9,7 +9,9 @@ use crate::base::clocks::Hlc;
 use crate::base::hash::content_address;
 use crate::base::id::NodeId;
 pub use crate::limits::PROTOCOL;
-use crate::limits::{FACTS_BYTES_MAX, NAME_BYTES_MAX, TAGS_MAX};
+use crate::limits::{
+    FACTS_BYTES_MAX, LONG_FACTS_BYTES_MAX, LONG_TAGS_MAX, NAME_BYTES_MAX, TAGS_MAX,
+};
 use crate::membership::table::name_hash;
 use crate::trust::proof::RecordProof;
 use crate::trust::verifier::Verifier;
@@ -66,12 +68,38 @@ pub const RANGES_SINCE: u8 = 5;
 pub const SIGNED_CHANGES_SINCE: u8 = 5;
 /// The first version whose members hold things only while their roll is confirmed.
 pub const CONFIRMATIONS_SINCE: u8 = 5;
+/// The first version whose members read records with the extra room for status tags.
+const LONG_FACTS_SINCE: u8 = 5;
 /// The bits of [`Facts::place`] that stand for the zone.
 pub const ZONE_OF_PLACE: u64 = !0 << 40;
 
 /// The lowest bit of the flags. The other bits hold the version of the protocol minus 1, because
 /// the first release leaves them 0.
 const HAS_REPLACES: u8 = 1;
+
+/// How large the facts of a member may be for their readers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RecordRoom {
+    Short,
+    Long,
+}
+
+impl RecordRoom {
+    pub(crate) fn of_reader(protocol: u8) -> RecordRoom {
+        if protocol >= LONG_FACTS_SINCE { RecordRoom::Long } else { RecordRoom::Short }
+    }
+
+    pub(crate) fn holds(self, bytes: usize, tags: usize) -> bool {
+        match self {
+            RecordRoom::Short => bytes <= FACTS_BYTES_MAX && tags <= TAGS_MAX,
+            RecordRoom::Long => bytes <= LONG_FACTS_BYTES_MAX && tags <= LONG_TAGS_MAX,
+        }
+    }
+
+    pub(crate) fn fits(self, facts: &Facts) -> bool {
+        self.holds(facts.bytes.len(), facts.tags.len())
+    }
+}
 
 impl Facts {
     /// Encodes the facts and decodes the result, so this node keeps exactly what peers will see.
@@ -122,7 +150,7 @@ impl Facts {
     }
 
     pub fn decode(bytes: &[u8]) -> Decoded<Facts> {
-        if bytes.len() > FACTS_BYTES_MAX {
+        if bytes.len() > LONG_FACTS_BYTES_MAX {
             return Err(DecodeError::TooLong("facts"));
         }
         let mut r = Reader::new(bytes);
@@ -143,7 +171,7 @@ impl Facts {
             return Err(DecodeError::Invalid("replaces"));
         }
         let mut tags = BTreeMap::<Box<str>, Box<str>>::new();
-        for _ in 0..r.count(TAGS_MAX, 2, "tags")? {
+        for _ in 0..r.count(LONG_TAGS_MAX, 2, "tags")? {
             let key = r.text(FACTS_BYTES_MAX, "tag")?;
             tags.insert(key.into(), r.text(FACTS_BYTES_MAX, "tag")?.into());
         }

@@ -5,7 +5,7 @@
 
 use crate::base::hash::{HashKey, domain};
 use crate::base::id::NodeId;
-use crate::limits::{ACCUSERS_MAX, FACTS_BYTES_MAX};
+use crate::limits::{ACCUSERS_MAX, LONG_FACTS_BYTES_MAX};
 use crate::trust::TaggedSignature;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_id, put_u64, put_varint};
 use crate::wire::frame::{kind, put_frame};
@@ -124,7 +124,7 @@ impl<'a> RecordHead<'a> {
         let incarnation = r.seq("incarnation")?;
         let standing = Standing::read(r.u8("standing")?)?;
         let sum = r.u64("record checksum")?;
-        let facts = r.bytes(FACTS_BYTES_MAX, "facts")?;
+        let facts = r.bytes(LONG_FACTS_BYTES_MAX, "facts")?;
         // The facts begin with the identity.
         let id = Reader::new(facts).id("member id")?;
         Ok(RecordHead { id, incarnation, standing, sum, facts, rest: r.rest() })
@@ -153,7 +153,7 @@ pub fn peek(body: &[u8]) -> Option<(u64, Precedence)> {
     let incarnation = r.seq("incarnation").ok()?;
     let standing = Standing::read(r.u8("standing").ok()?).ok()?;
     let sum = r.u64("record checksum").ok()?;
-    let facts = r.bytes(FACTS_BYTES_MAX, "facts").ok()?;
+    let facts = r.bytes(LONG_FACTS_BYTES_MAX, "facts").ok()?;
     let id = facts.first_chunk::<16>()?;
     Some((NodeId(*id).short(), Precedence::new(incarnation, standing, sum)))
 }

@@ -24,6 +24,7 @@
 //! | `requests`, `serving` | dispatches the responses to requests, and the requests of peers |
 //! | `long_responses` | carries a response in pieces if it is too long for one message |
 //! | `trusting` | takes certificates, and dispatches the commands for signed state |
+//! | `room` | takes the measured memory, and shows what uses it |
 //! | `view`, `signed_view` | read-only access for the library, HTTP and tests |
 
 mod acl;
@@ -43,6 +44,7 @@ mod receipts;
 pub mod renewal;
 mod replica;
 mod requests;
+mod room;
 mod serving;
 mod settings;
 mod signed;
@@ -84,6 +86,8 @@ use swim::Swim;
 pub use env::{Identity, Usage};
 pub use gossip::pace::PaceStatus;
 pub use majority::attendance::Majority;
+#[doc(hidden)]
+pub use room::KeyspaceUse;
 pub use swim::past::{Measurement, PastSuspicion};
 pub use swim::report::{Evidence, SuspicionLevel};
 pub use view::{Contact, EntryView, FlagView, View};
@@ -171,6 +175,7 @@ impl Node {
         let signed =
             swim::vetting::signed_facts(&env, &own, precedence.incarnation, Standing::Alive)?;
         let own = signed.unwrap_or(own);
+        swim::tags::check_short(&own)?;
         let sum = record_checksum(&key, precedence.incarnation, &own.bytes);
         let (config, precedence) = (&env.config, Precedence { sum, ..precedence });
         let mut node = Node {

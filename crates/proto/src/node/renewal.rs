@@ -7,6 +7,7 @@ use crate::base::id::NodeId;
 use crate::base::time::{Now, Time};
 use crate::io::{Alarm, CommandError};
 use crate::membership::facts::FactStore;
+use crate::node::swim::tags::is_status_tag;
 use crate::node::{Identity, Node, Snapshot};
 
 /// Decides when a node gets a new identity, and creates its successor.
@@ -81,7 +82,7 @@ impl Renewal {
             id: next.id,
             name: me.name,
             addr: me.addr,
-            tags: me.tags.into_iter().collect(),
+            tags: me.tags.into_iter().filter(|(name, _)| !is_status_tag(name)).collect(),
             boot: next.boot,
             replaces: Some(me.id),
             fresh: true,
@@ -94,7 +95,14 @@ impl Renewal {
             trust.revocations.extend(verifier.revocations().cloned());
         }
         // The certificate may have expired since the start. The node then waits for a renewed one.
-        Node::assemble(config, identity, next.seed, state, next.facts, now, trust, false)
+        let mut node =
+            Node::assemble(config, identity, next.seed, state, next.facts, now, trust, false)?;
+
+        node.swim.inherit_tags(&old.swim);
+        if let Some(budget) = old.view().memory_budget() {
+            node.set_memory(budget.process);
+        }
+        Ok(node)
     }
 }
 

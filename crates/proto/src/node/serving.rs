@@ -41,7 +41,7 @@ impl Node {
         }
         let member = self.swim.identify_sender(from, sealed_by, bytes, false);
         let payer = RateLimitKey::of(member, from, self.env.boot);
-        if !self.gossip().admits_request(payer) {
+        if !self.gossip().admits_request(payer, bytes) {
             self.env.stats.drop_limited += 1;
             self.env.alarm(Alarm::Flood { from });
             return;
@@ -192,7 +192,7 @@ impl Node {
                 kind::MEMBER => records.push((Record::decode(body)?, gone_for.take())),
                 kind::MEMBER_PUSH => {} // the records follow
                 kind::MEMBER_DIGEST => {
-                    self.swim().put_members_page(&MemberDigest::decode(body)?, response);
+                    self.swim().put_members_page(&MemberDigest::decode(body)?, sender, response);
                 }
                 _ => self.env.stats.frame_unknown += 1,
             }

@@ -16,6 +16,7 @@ use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::{Handover, MemberRange, TreeAck};
 use crate::membership::table::ME;
+use crate::state::entry::Entry;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind, put_frame};
 
@@ -112,7 +113,7 @@ impl Node {
         let parcel = Parcel {
             frame: Arc::from(frame),
             trail,
-            topic: topic_of(kind),
+            topic: topic_of(kind, body),
             mode: self.replica.mode_of(kind, body),
             range,
             since: self.env.now.mono,
@@ -153,10 +154,11 @@ fn with_update(usefulness: Usefulness, forwarding: Forwarding) -> Usefulness {
     }
 }
 
-fn topic_of(frame: u8) -> Topic {
+fn topic_of(frame: u8, body: &[u8]) -> Topic {
     match frame {
         kind::MEMBER => Topic::Member,
         kind::EVENT => Topic::Event,
+        kind::ENTRY => Entry::keyspace_in(body).map_or(Topic::State, Topic::of_keyspace),
         _ => Topic::State,
     }
 }

@@ -175,6 +175,9 @@ impl Store {
         }
         let mut joined = standing.clone();
         joined.set_merged(value);
+        if !self.has_memory_for(&joined) {
+            return None; // the whole value is then refused, like any other entry
+        }
         let dropped = joined.superseded.join(&delta.writes);
         (joined.timestamp, joined.dot) =
             (joined.timestamp, joined.dot).max((delta.timestamp, delta.dot));

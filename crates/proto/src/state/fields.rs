@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::causal::Causes;
+use super::memory::ALLOCATION_BYTES;
 use crate::base::time::{Now, Time};
 use crate::limits::{ENTRY_EXTRA_BYTES_MAX, LIFETIME_MS_MAX};
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_varint};
@@ -44,6 +45,12 @@ pub struct Lifetime {
 }
 
 impl Fields {
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.0
+            .as_ref()
+            .map_or(0, |parts| ALLOCATION_BYTES + size_of::<Parts>() + parts.unknown.len())
+    }
+
     pub fn lifetime(&self) -> Option<Lifetime> {
         self.0.as_ref().and_then(|parts| parts.lifetime)
     }

@@ -79,7 +79,7 @@ impl Store {
     ) -> MergeResult {
         let mut parts = self.staged.remove(&id).unwrap_or_default();
         self.staged_count -= parts.len();
-        if parts.iter().any(|e| !self.has_room(e)) {
+        if parts.iter().any(|e| !self.admits(e)) {
             return MergeResult::Full;
         }
         parts.sort_by_key(|e| e.dot.seq);

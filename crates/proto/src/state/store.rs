@@ -11,10 +11,11 @@ use super::census::Census;
 use super::disk;
 use super::entry::{Entry, Range, Superseded};
 use super::garbage::Agreed;
+use super::holdings::Holdings;
+use super::room::StateBounds;
 use crate::base::clocks::{Dot, VersionVector};
 use crate::base::hash::{Fingerprint, HashKey, domain};
 use crate::base::id::NodeId;
-use crate::base::policy::{ACL, SERVICES};
 use crate::base::time::Time;
 use crate::io::Conflict;
 use crate::limits::{CONFLICT_VALUE_BYTES_MAX, Limits, PRUNED_MAX};
@@ -59,25 +60,6 @@ pub enum MergeResult {
     Full,
 }
 
-/// Bytes of live keys and values that may be held.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Quota {
-    /// In all.
-    pub state: usize,
-    /// In a single keyspace.
-    pub keyspace: usize,
-}
-
-impl Quota {
-    pub const NONE: Quota = Quota { state: usize::MAX, keyspace: usize::MAX };
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct KeyspaceSize {
-    entries: usize,
-    bytes: usize,
-}
-
 #[derive(Debug)]
 pub struct Store {
     pub(super) key: HashKey,
@@ -93,15 +75,8 @@ pub struct Store {
     pub(super) vector: VersionVector,
     /// Increases whenever the version vector covers more writes.
     coverings: u64,
-    live: usize,
-    /// What each keyspace holds that has live entries.
-    live_in: BTreeMap<Arc<str>, KeyspaceSize>,
-    /// Bytes of all live entries.
-    bytes: usize,
-    quota: Quota,
-    /// The last entry that was refused because of the quota: its keyspace, and by how much it would
-    /// have grown.
-    refused: Option<(Arc<str>, usize)>,
+    pub(super) holdings: Holdings,
+    pub(super) bounds: StateBounds,
     /// Writes that lost to concurrent ones on this node and have not been reported yet.
     discarded: Vec<Conflict>,
     /// Deletes and cleared mergeable values.
@@ -153,11 +128,8 @@ impl Store {
             next_order: 1,
             vector: VersionVector::default(),
             coverings: 0,
-            live: 0,
-            live_in: BTreeMap::new(),
-            bytes: 0,
-            quota: Quota::NONE,
-            refused: None,
+            holdings: Holdings::default(),
+            bounds: StateBounds::default(),
             discarded: Vec::new(),
             losers: BTreeMap::new(),
             dead: BTreeSet::new(),
@@ -261,9 +233,7 @@ impl Store {
 
     /// Merges an entry that can become visible now.
     pub fn apply(&mut self, entry: Entry) -> MergeResult {
-        if !self.has_room(&entry) {
-            let bytes = self.growth(&entry);
-            self.refused = self.over_quota(&entry.keyspace, bytes).map(|_| (entry.keyspace, bytes));
+        if !self.admits(&entry) {
             return MergeResult::Full;
         }
         self.merge(entry)
@@ -504,6 +474,10 @@ impl Store {
         self.next_order - 1
     }
 
+    pub fn holdings(&self) -> &Holdings {
+        &self.holdings
+    }
+
     pub fn census(&self) -> &Census {
         &self.census
     }
@@ -519,21 +493,17 @@ impl Store {
 
     /// The number of live entries, and the number of all entries including deletes.
     pub fn counts(&self) -> (usize, usize) {
-        (self.live, self.held())
+        (self.holdings.all.live, self.holdings.all.held)
     }
 
     pub fn live_entries(&self, keyspace: &str) -> usize {
-        self.live_in.get(keyspace).map_or(0, |size| size.entries)
+        self.holdings.of(keyspace).live
     }
 
     /// The state fingerprint. It covers the live entries and the contiguous prefixes of the version
     /// vector. A delete that the prefixes do not show yet is included like a live entry.
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint(self.entry_fingerprint.0.wrapping_add(self.vector_fingerprint.0))
-    }
-
-    fn held(&self) -> usize {
-        self.entries.len() - self.vacant.len()
     }
 
     /// The part for live entries, and for deletes that the version vector does not show yet.
@@ -556,104 +526,14 @@ impl Store {
         self.keyspaces.contains_key(keyspace)
     }
 
-    /// A limit that has been reached, with its name.
-    pub fn shortage(&self) -> Option<(&'static str, usize)> {
-        // Including deletes, twice as many are allowed.
-        let keyspaces = self.live_in.len().max(self.keyspaces.len() / 2);
-        let held = [
-            ("keyspaces", keyspaces, self.limits.keyspaces),
-            ("entries", self.live.max(self.held() / 2), self.limits.entries),
-            ("writers", self.vector.len(), self.writers_max(true)),
-        ];
-        let full = held.into_iter().find(|(_, held, max)| held >= max);
-        let refused = self.refused.as_ref();
-        full.map(|(what, _, max)| (what, max))
-            .or_else(|| refused.and_then(|(keyspace, bytes)| self.over_quota(keyspace, *bytes)))
-    }
-
-    /// The limit of writers. The last quarter is reserved for writers that begin with a delete, so
-    /// that every member can free capacity.
-    pub fn writers_max(&self, with_value: bool) -> usize {
-        let most = self.limits.writers;
-        if with_value { most - most / 4 } else { most }
-    }
-
-    /// Whether the vector may take a writer that comes without an entry of its own. Each side of a
-    /// cut admits writers up to the limit, so together they would use up the reserve for deletes.
-    pub(super) fn has_room_for_writer(&self, origin: NodeId) -> bool {
-        self.vector.len() < self.writers_max(true) || self.vector.knows(origin)
-    }
-
-    pub fn has_room(&self, entry: &Entry) -> bool {
-        let kept = self.find(&entry.keyspace, &entry.key);
-        // An adoption frees writers, as a delete does.
-        let adopts = kept.is_some_and(|kept| entry.timestamp == kept.entry.timestamp.next());
-        let writers = self.writers_max(entry.is_live() && !adopts);
-        if self.vector.len() >= writers && !self.vector.knows(entry.dot.origin) {
-            return false;
-        }
-        let has_place = kept.is_some()
-            || self.held() < 2 * self.limits.entries
-                && (self.has_keyspace(&entry.keyspace)
-                    || self.keyspaces.len() < 2 * self.limits.keyspaces);
-        let is_counted = !entry.is_live() || kept.is_some_and(|kept| kept.entry.is_live());
-        let has_room = self.live < self.limits.entries
-            && (self.live_in.len() < self.limits.keyspaces || self.has_values(&entry.keyspace));
-        let fits = || self.over_quota(&entry.keyspace, self.growth(entry)).is_none();
-        has_place && ((is_counted || has_room) && fits() || self.is_urgent(entry, is_counted))
-    }
-
-    /// Whether an entry may exceed the limits because it can take a service out of use: it replaces
-    /// a service, or it has the checks of a node, whose key is only an identity. Services can grow
-    /// to twice the quota in this way.
-    fn is_urgent(&self, entry: &Entry, replaces: bool) -> bool {
-        let held = self.live_in.get(SERVICES).map_or(0, |usage| usage.bytes);
-        let is_of_node = || (*entry.key).try_into().is_ok_and(|id| entry.dot.is_from(NodeId(id)));
-        *entry.keyspace == *SERVICES
-            && (replaces || held > 0 && is_of_node())
-            && (held + self.growth(entry)) / 2 <= self.quota.state.min(self.quota.keyspace)
-    }
-
-    pub fn set_quota(&mut self, quota: Quota) {
-        self.quota = quota;
-    }
-
-    /// By how many bytes the live entries grow if this entry replaces the present one of its key.
-    pub fn growth(&self, entry: &Entry) -> usize {
-        let kept = self.find(&entry.keyspace, &entry.key);
-        let before = kept.filter(|kept| kept.entry.is_live()).map_or(0, |kept| kept.entry.bytes());
-        let after = if entry.is_live() { entry.bytes() } else { 0 };
-        after.saturating_sub(before)
-    }
-
-    /// The quota that so many more bytes in this keyspace exceed, and its limit.
-    pub fn over_quota(&self, keyspace: &str, bytes: usize) -> Option<(&'static str, usize)> {
-        if bytes == 0 {
-            return None;
-        }
-        let Quota { state, keyspace: most } = self.quota;
-        let held = self.live_in.get(keyspace).map_or(0, |usage| usage.bytes);
-        // A client that has filled the state must not prevent the deletion of its token.
-        let counted = if keyspace == ACL { held } else { self.bytes };
-        if counted + bytes > state {
-            return Some(("state bytes", state));
-        }
-        (held + bytes > most).then_some(("keyspace bytes", most))
-    }
-
     /// Bytes of all live keys and values.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.holdings.all.bytes
     }
 
     /// Whether the keyspace has live entries.
     pub fn has_values(&self, keyspace: &str) -> bool {
-        self.live_in.contains_key(keyspace)
-    }
-
-    /// Number of keyspaces with live entries.
-    pub fn live_keyspaces(&self) -> usize {
-        self.live_in.len()
+        self.live_entries(keyspace) > 0
     }
 
     // Private.
@@ -758,14 +638,8 @@ impl Store {
     /// Updates counters and fingerprint for a new entry, and returns the entry's fingerprint.
     pub(super) fn count_in(&mut self, slot: EntrySlot, entry: &Entry) -> u128 {
         let fingerprint = entry.fingerprint(&self.key);
-        if entry.is_live() {
-            self.live += 1;
-            let bytes = entry.bytes();
-            let usage = self.live_in.entry(entry.keyspace.clone()).or_default();
-            usage.entries += 1;
-            usage.bytes += bytes;
-            self.bytes += bytes;
-        } else {
+        self.holdings.add(slot, entry);
+        if !entry.is_live() {
             self.dead.insert(slot);
         }
         self.census.add(slot, entry, &self.limits);
@@ -787,17 +661,7 @@ impl Store {
 
     pub(super) fn count_out(&mut self, slot: EntrySlot, kept: &Kept) {
         let Kept { entry, fingerprint, .. } = kept;
-        if entry.is_live() {
-            self.live -= 1;
-            let bytes = entry.bytes();
-            self.bytes -= bytes;
-            let usage = self.live_in.get_mut(&entry.keyspace).expect("counted in");
-            usage.entries -= 1;
-            usage.bytes -= bytes;
-            if usage.entries == 0 {
-                self.live_in.remove(&entry.keyspace);
-            }
-        }
+        self.holdings.remove(slot, entry);
         self.dead.remove(&slot);
         self.census.remove(slot, entry);
         let held = self.by_origin.get_mut(&entry.dot.origin).expect("counted in");

@@ -105,6 +105,8 @@ pub mod kind {
     pub const UNIQUE_DATA_DIR: u8 = 77;
     pub const RANGES_REQUEST: u8 = 78;
     pub const RANGES_RESPONSE: u8 = 79;
+    /// Restricts the following `DELTA_REQUEST` to the keyspaces with room of their own.
+    pub const ESSENTIALS: u8 = 86;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

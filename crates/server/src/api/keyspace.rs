@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use tidings::kv::Policy;
+use tidings_proto::node::KeyspaceUse;
+
+use crate::memory::in_units;
 
 /// A declaration. Fields that the client omits keep their value.
 #[derive(Serialize, Deserialize)]
@@ -27,6 +30,46 @@ pub struct Keyspace {
     pub hot: bool,
     /// False: the defaults apply because nobody declared the keyspace.
     pub declared: bool,
+    /// Only in the list of keyspaces, and not from agents before 0.6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usage: Option<KeyspaceUsage>,
+}
+
+/// What a keyspace takes at the agent that answers.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeyspaceUsage {
+    /// Of its keys and values.
+    pub bytes: usize,
+    pub memory_bytes: usize,
+    /// Those whose writes take the most memory, in that order.
+    pub writers: Vec<BusyWriter>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct BusyWriter {
+    pub name: String,
+    pub memory_bytes: usize,
+}
+
+impl From<KeyspaceUse> for KeyspaceUsage {
+    fn from(KeyspaceUse { bytes, memory, writers }: KeyspaceUse) -> KeyspaceUsage {
+        let writers =
+            writers.into_iter().map(|(name, memory_bytes)| BusyWriter { name, memory_bytes });
+        KeyspaceUsage { bytes, memory_bytes: memory, writers: writers.collect() }
+    }
+}
+
+impl KeyspaceUsage {
+    /// Such as `a (1.5 MiB), b (2.0 KiB)`.
+    pub fn busiest(&self) -> String {
+        let named =
+            |writer: &BusyWriter| format!("{} ({})", writer.name, in_units(writer.memory_bytes));
+        match &self.writers[..] {
+            [] => "-".to_owned(),
+            writers => Vec::from_iter(writers.iter().map(named)).join(", "),
+        }
+    }
 }
 
 impl Keyspace {
@@ -40,6 +83,7 @@ impl Keyspace {
             mode: mode.as_str().to_owned(),
             hot,
             declared: policy.is_some(),
+            usage: None,
         }
     }
 }

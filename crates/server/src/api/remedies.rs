@@ -19,7 +19,7 @@ pub fn remedy(alarm: &str) -> &'static str {
             "free space on the disk. If the agent's log says that the directory was deleted or \
              replaced, restart the agent"
         }
-        "full" => "delete what you do not need; `tidings status` shows the numbers",
+        "full" => "delete what you do not need; `tidings keyspace list` shows sizes and writers",
         "two_values" => "look for a copied data directory, or a defective or foreign program",
         "policy_conflict" => "use the same settings on all nodes",
         "bit_rot" | "bit_rot_mended" => "replace the memory of the host if it happens again",

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::keyspace::KeyspaceUsage;
 use super::overview::Zone;
 use super::signatures::Signatures;
 use super::verdict::Verdict;
@@ -47,6 +48,11 @@ pub struct Status {
     pub pid: u32,
     pub uptime_ms: u64,
     pub resident_bytes: u64,
+    /// Missing if the system reports no limit, and before 0.6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory: Option<MemoryLimits>,
+    /// By keyspace, including the reserved ones.
+    pub usage: BTreeMap<String, KeyspaceUsage>,
     pub members: MemberCounts,
     /// As in the overview.
     pub zones: Vec<Zone>,
@@ -86,6 +92,15 @@ pub struct Status {
     pub alarms: Vec<Alarm>,
     /// What service files and registrations say that the agent does not use as it is written.
     pub warnings: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct MemoryLimits {
+    /// What the process may use, and how much of that it does.
+    pub limit_bytes: usize,
+    pub used_bytes: usize,
+    /// Once all entries take this much, clients can add no keys.
+    pub entries_limit_bytes: usize,
 }
 
 /// The version of the protocol that all members understand, and how many run an older release.

@@ -3,18 +3,22 @@
 //! It has only their names, such as `reload_refused !tls_expired`, where `!` marks a critical one. An
 //! agent without such problems has no tag.
 
+use tidings_proto::base::policy::PROBLEMS_TAG;
+
 use super::facts::Facts;
 use super::words::problem;
 use crate::api::verdict::{Level, Problem};
 
-pub const TAG: &str = ".problems";
-/// The least grave problems are left out beyond this, because the tag shares its room with all others.
+pub const TAG: &str = PROBLEMS_TAG;
+/// The least grave problems are left out beyond this, because the tag shares its room with others.
 const TAG_BYTES_MAX: usize = 96;
+/// The most that it takes of a member's record, with its name and both lengths.
+pub const RECORD_BYTES_MAX: usize = TAG.len() + TAG_BYTES_MAX + 2;
 
 /// Every member finds these by itself. If all announced them, one fault would change every record.
 const SEEN_BY_ALL: &str = "acl_duplicates acl_full acl_nearly_full alone flapping flood forged_accusation \
     gateways_lost incarnation_jump name_conflict no_majority older_release policy_conflict revoked \
-    many_revocations packet_loss stranger uncertified unreachable_address";
+    many_revocations nearly_full packet_loss stranger uncertified unreachable_address";
 /// These end by themselves within moments, or come from an agent that nobody hears.
 const PASSING: &str = "cut_off not_ready paused";
 

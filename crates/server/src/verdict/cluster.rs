@@ -17,7 +17,7 @@ pub struct Report {
 }
 
 /// The problems of each list have one cause, and the first that exists has the remedy.
-const CAUSES: [&[&str]; 6] = [
+const CAUSES: [&[&str]; 7] = [
     &[
         "gateway_off",
         "certificate_expired",
@@ -28,6 +28,7 @@ const CAUSES: [&[&str]; 6] = [
     ],
     &["reload_refused", "tls_files_refused"],
     &["disk_full", "store_full", "disk_failed"],
+    &["memory_low", "nearly_full", "full"],
     &["site_never_reached", "gateway_not_serving"],
     &["site_unreachable", "kept_prefix_behind"],
     &["consensus_not_founded", "store_no_layout"],

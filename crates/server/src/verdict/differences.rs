@@ -11,7 +11,7 @@ use crate::api::verdict::Level::Warning;
 use crate::api::verdict::Problem;
 
 /// Its value has words such as `datacenter=east`.
-pub const TAG: &str = ".settings";
+pub const TAG: &str = tidings_proto::base::policy::SETTINGS_TAG;
 
 /// A setting of this agent.
 pub struct Shared {

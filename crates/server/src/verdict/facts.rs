@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use tidings::signatures::growth::Fullness;
 use tidings::watch::Alarm;
+use tidings_proto::state::memory::ProcessMemory;
+use tidings_proto::state::room::Occupancy;
 
 use super::differences::Difference;
 use super::gaps::Gaps;
+use crate::api::keyspace::KeyspaceUsage;
 use crate::tls::Ending;
 
 #[derive(Default)]
@@ -52,6 +55,26 @@ pub struct Own {
     pub certificate_left: Option<Duration>,
     pub requires_signatures: bool,
     pub signed_lag: Option<SignedLag>,
+    pub room: Room,
+}
+
+/// The limits of which the agent uses four fifths or more.
+#[derive(Default)]
+pub struct Room {
+    /// The fullest of those that are the same at all members.
+    pub state: Option<Crowding>,
+    /// The memory that entries may take.
+    pub memory: Option<Crowding>,
+    pub process: Option<ProcessMemory>,
+    /// The reserved tags that did not fit beside those of the operator.
+    pub refused_tags: Vec<String>,
+}
+
+pub struct Crowding {
+    pub limit: Occupancy,
+    /// The largest one that meets this limit.
+    pub keyspace: String,
+    pub usage: KeyspaceUsage,
 }
 
 /// The agent has waited for signed changes for longer than a busy cluster explains.
@@ -89,6 +112,8 @@ pub struct Outnumbered {
 pub struct Settings {
     /// Why the last reload was refused.
     pub refusal: Option<String>,
+    /// A reload, or the reading of a renewed certificate, takes far too long.
+    pub is_reload_stuck: bool,
     /// The settings that have changed in its file, and need a restart.
     pub pending: Vec<String>,
     /// The default address of DNS, if another program has it.

@@ -6,12 +6,20 @@ use super::words::{listed, problem};
 use crate::api::verdict::Level::Warning;
 use crate::api::verdict::Problem;
 
-pub(super) fn problems(settings: &Settings) -> [Option<Problem>; 5] {
+pub(super) fn problems(settings: &Settings) -> [Option<Problem>; 6] {
     let refused = settings.refusal.as_ref().map(|why| {
         let what = format!("this agent has refused its last reload: {why}");
         let cost = "it runs with its earlier files, and may be unable to start again";
         let next = "correct the files on that host, and run `tidings reload` there";
         problem("reload_refused", Warning, &what, cost, next)
+    });
+
+    let stuck = settings.is_reload_stuck.then(|| {
+        let what = "this agent has begun to read its files again, and does not finish";
+        let cost =
+            "it takes no new settings, keys or certificates, and may be unable to start again";
+        let next = "look on that host for a mount that hangs, or for a pipe in place of a file";
+        problem("reload_stuck", Warning, what, cost, next)
     });
 
     let pending = (!settings.pending.is_empty()).then(|| {
@@ -37,5 +45,12 @@ pub(super) fn problems(settings: &Settings) -> [Option<Problem>; 5] {
         problem("gateway_off", Warning, what, cost, next)
     });
 
-    [refused, pending, without_dns, without_gateway, differences::problem_of(&settings.differences)]
+    [
+        refused,
+        stuck,
+        pending,
+        without_dns,
+        without_gateway,
+        differences::problem_of(&settings.differences),
+    ]
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tidings_consensus::cluster::{Cluster, Health, Lane, Later, Party, Peer, Stream, Trouble};
 use tidings_consensus::model::{Bytes, DecidedRing, Entry, LogId, VoterId};
+use tidings_proto::base::policy::RETIRES_TAG;
 use tidings_proto::io::{Alarm, Member, Status};
 use tidings_proto::membership::facts::STREAMS_SINCE;
 use tokio::runtime::Handle;
@@ -19,7 +20,7 @@ use crate::driver::WeakHandle;
 use crate::driver::mirror::Mirror;
 use crate::errors::{Error, Stopped};
 use crate::host::disk::{KNOWN_FILE, Remember};
-use crate::members::{RETIRES_TAG, VOTER_TAG};
+use crate::members::VOTER_TAG;
 use crate::services::{self, Catalog};
 use crate::signatures::Role;
 use crate::transport::lasting::{Streams, opening};

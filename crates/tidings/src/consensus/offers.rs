@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
+use tidings_proto::base::policy::RETIRES_TAG;
 use tidings_proto::io::Member;
 use tidings_proto::{NodeId, View};
 
-use crate::members::{RETIRES_TAG, VOTER_TAG};
+use crate::members::VOTER_TAG;
 use crate::mutex::locked;
 
 #[derive(Default)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tidings_proto::io::{Alarm, Command, CommandError, CommandId, Event, Input, Reply, Stats};
 use tidings_proto::limits::SEEDS_MAX;
+use tidings_proto::state::memory::ProcessMemory;
 use tidings_proto::{NodeId, View};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -45,6 +46,7 @@ pub(crate) enum DriverRequest {
         list: AllowList,
         reply: oneshot::Sender<()>,
     },
+    Memory(ProcessMemory),
     /// Replaces the seeds.
     Seeds(Box<Seeds>),
     /// Sends a request for an attachment of another node. Without an answer, `reply` is dropped.
@@ -152,6 +154,7 @@ impl Driver {
                 Some(DriverRequest::StopCountingAbsent(reply)) => {
                     let _ = reply.send(self.stop_counting_absent()); // nobody waits
                 }
+                Some(DriverRequest::Memory(process)) => self.core.set_memory(process),
                 Some(DriverRequest::Commit) => self.commit(),
                 Some(DriverRequest::Stop) | None => {
                     self.commit();

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use tidings_proto::Config;
 use tidings_proto::io::{Command, CommandError};
 use tidings_proto::limits::SEEDS_MAX;
+use tidings_proto::state::memory::ProcessMemory;
 use tokio::sync::oneshot;
 
 use super::{KeysFrom, Node, Options};
@@ -86,6 +87,12 @@ impl Node {
         let (reply, replied) = oneshot::channel();
         self.handle.send_request(DriverRequest::Keys(KeyRequest::Status(reply))).await?;
         replied.await.map_err(|_| Stopped)
+    }
+
+    /// Makes the node refuse entries for which the process lacks the memory. This exists for the agent.
+    #[doc(hidden)]
+    pub async fn set_memory(&self, process: ProcessMemory) -> Result<(), Stopped> {
+        self.handle.send_request(DriverRequest::Memory(process)).await
     }
 
     /// Replaces the list of seeds.

@@ -119,6 +119,7 @@ async fn own_facts(app: &App) -> Result<Facts, ApiError> {
         certificate_left: certificate_left(view),
         requires_signatures: view.trust().is_some_and(|trust| trust.requires),
         signed_lag: signed_lag(view),
+        room: super::room::facts(view),
         ..Own::default()
     });
 

@@ -191,7 +191,7 @@ impl Alarm {
                 write!(f, "{from} opens connections but proves no key ({connections} times)")
             }
             Alarm::Full { what, max } => {
-                write!(f, "limit of {max} {what} reached: further ones from peers are refused")
+                write!(f, "limit of {max} {what} reached: further ones are refused")
             }
             Alarm::StreamsBlocked { name } => put_streams_blocked(f, name),
             Alarm::TwoValues { keyspace, key, writer } => {

@@ -11,7 +11,9 @@ use crate::membership::record::Precedence;
 use crate::state::store::EntrySlot;
 
 /// Large entries fetched at the same time. A sync brings the others.
-pub(crate) const FETCHES_MAX: usize = 16;
+pub(crate) const FETCHES_MAX: usize = 24;
+/// Those among them that are kept free for services.
+pub(crate) const SERVICE_FETCHES: usize = 8;
 
 /// A request of ours that waits for a response.
 #[derive(Debug)]

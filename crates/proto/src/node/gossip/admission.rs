@@ -7,10 +7,12 @@ use std::time::Duration;
 use super::GossipCx;
 use super::rates::Limit;
 use crate::base::time::Time;
+use crate::dissemination::queue::Topic;
 use crate::flow::buckets::{Allowance, Buckets};
 use crate::limits::UNKNOWN_SENDERS_MAX;
 use crate::membership::table::Slot;
-use crate::wire::frame::kind;
+use crate::state::entry::Advert;
+use crate::wire::frame::{Frames, kind};
 use crate::wire::packet::HEADER_BYTES;
 
 /// The fixed cost of a packet, in bytes: receiving and answering it.
@@ -168,8 +170,10 @@ impl GossipCx<'_> {
     }
 
     /// Whether to serve a request.
-    pub(crate) fn admits_request(&mut self, payer: RateLimitKey) -> bool {
-        self.gossip.limits.try_take(Limit::Requests, payer.0, &self.env.config, self.env.now.mono)
+    pub(crate) fn admits_request(&mut self, payer: RateLimitKey, bytes: &[u8]) -> bool {
+        let now = self.env.now.mono;
+        let mut take = |limit| self.gossip.limits.try_take(limit, payer.0, &self.env.config, now);
+        take(Limit::Requests) || fetches_service(bytes) && take(Limit::ServiceFetches)
     }
 
     /// Charges for the work of a request, because a short request can cause a lot of it.
@@ -180,6 +184,12 @@ impl GossipCx<'_> {
             self.gossip.limits.take(Limit::Requests, payer.0, price, config, now);
         }
     }
+}
+
+fn fetches_service(request: &[u8]) -> bool {
+    let first = Frames::new(request.get(HEADER_BYTES..).unwrap_or_default()).next();
+    let Some(Ok((kind::FETCH, body))) = first else { return false };
+    Advert::decode(body).is_ok_and(|advert| Topic::of_keyspace(advert.keyspace).is_urgent())
 }
 
 /// Whether the first frame belongs to a probe or an answer to one. Updates may be piggybacked on it.

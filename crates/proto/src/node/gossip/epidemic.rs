@@ -27,10 +27,16 @@ impl GossipCx<'_> {
     /// How often an update of each topic is sent. Accusations are sent half as often, because each
     /// further accuser queues them again. So are updates about members in a surge: one sync then
     /// fetches the few that a node has missed.
-    pub(super) fn transmit_limits(&self) -> [u32; 4] {
+    pub(super) fn transmit_limits(&self) -> [u32; 5] {
         let limit = self.transmit_limit();
         let halved = |is_halved| if is_halved { limit.div_ceil(2) } else { limit };
-        [halved(!self.members.has_urgent_accusation(self.env)), halved(self.surges()), limit, limit]
+        [
+            halved(!self.members.has_urgent_accusation(self.env)),
+            halved(self.surges()),
+            limit,
+            limit,
+            limit,
+        ]
     }
 
     /// Without syncs, nothing would repair what fewer copies miss.
@@ -63,7 +69,7 @@ impl GossipCx<'_> {
             // Inlined, this would slow down the loop over the updates that are encoded already.
             #[inline(never)]
             |topic, key, trail, out| {
-                let owner = if topic < Topic::State { members } else { state };
+                let owner = if topic.is_about_member() { members } else { state };
                 let update = Update { topic, key, trail };
                 let mode = owner.mode(update);
                 // Peers that did not get this update within a tick will pull it.
@@ -88,7 +94,7 @@ impl GossipCx<'_> {
         for (topic, count) in TOPICS.into_iter().zip(counts) {
             count_copies(&mut self.env.stats, topic, count * peers);
         }
-        counts != [0; 4]
+        counts != [0; 5]
     }
 
     /// The lowest-priority topic that the byte budget allows now.
@@ -114,6 +120,7 @@ impl GossipCx<'_> {
         let now = self.env.now.mono;
         if self.table.live().is_empty() && self.env.config.anti_entropy {
             // Any future peer gets these by a sync. The backlog would flood it with duplicates.
+            self.gossip.queue.clear(Topic::Service);
             self.gossip.queue.clear(Topic::State);
             self.gossip.queue.clear(Topic::Event);
         }
@@ -292,7 +299,7 @@ impl GossipCx<'_> {
         let class = match self.gossip.queue.first_topic() {
             None | Some(Topic::Accusation) => return true,
             Some(Topic::Member) => Traffic::Members,
-            Some(Topic::State) => Traffic::State,
+            Some(Topic::Service | Topic::State) => Traffic::State,
             Some(Topic::Event) => Traffic::Events,
         };
         if self.gossip.budget_allows(class) {

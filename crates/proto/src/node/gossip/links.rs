@@ -6,11 +6,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::GossipCx;
+use super::relay::Urgency;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::dissemination::link::{Link, LinkHealth, LinkTerms, Parcel, Undelivered};
 use crate::dissemination::tree::{Branch, MemberRange, Order, TreeAck};
-use crate::limits::{LINK_BYTES_MAX, RELAY_BYTES_MAX};
+use crate::limits::{LINK_BYTES_MAX, LINK_URGENT_MAX, RELAY_BYTES_MAX};
 use crate::membership::record::Standing;
 use crate::membership::table::{ME, Slot, Table};
 use crate::node::env::BytesFor;
@@ -19,6 +20,8 @@ use crate::wire::packet::HEADER_BYTES;
 
 /// A link with more waiting bytes than this is backed up.
 const BACKLOG_BYTES: usize = LINK_BYTES_MAX / 16;
+/// For urgent updates, it also takes more of those than this.
+const URGENT_BACKLOG: usize = LINK_URGENT_MAX / 4;
 /// A link that has sent nothing for this long is forgotten.
 const IDLE_TIME: Duration = Duration::from_secs(600);
 /// Unanswered packets per minute to all members at one IP address that were never heard.
@@ -93,12 +96,18 @@ impl Links {
 
     /// Whether half of these members cannot keep up. A single slow member of many must not delay
     /// the others.
-    pub(super) fn is_backed_up(&self, members: &[Slot]) -> bool {
+    pub(super) fn is_backed_up(&self, members: &[Slot], lane: Urgency) -> bool {
         let is_slow = |child: &&Child| {
-            child.link.health() == LinkHealth::Answers && child.link.waiting_bytes() > BACKLOG_BYTES
+            child.link.health() == LinkHealth::Answers
+                && child.link.waiting_bytes() > BACKLOG_BYTES
+                && (lane == Urgency::Ordinary || child.link.urgent_waiting() > URGENT_BACKLOG)
         };
         let slow = members.iter().filter_map(|slot| self.children.get(slot)).filter(is_slow);
-        2 * slow.count() >= members.len().max(1) || self.waiting_bytes > RELAY_BYTES_MAX
+        let room = match lane {
+            Urgency::Urgent => RELAY_BYTES_MAX + RELAY_BYTES_MAX / 2,
+            Urgency::Ordinary => RELAY_BYTES_MAX,
+        };
+        2 * slow.count() >= members.len().max(1) || self.waiting_bytes > room
     }
 }
 
@@ -191,7 +200,9 @@ impl GossipCx<'_> {
             unproven: 0,
             counted: (Time::NEVER, 0),
         });
-        if child.link.has_room()
+        let has_own_room =
+            parcel.topic.is_urgent() && child.link.urgent_waiting() < LINK_URGENT_MAX;
+        if (has_own_room || child.link.has_room())
             && links.waiting_bytes + Parcel::FRAME_BYTES_MAX * 2 < 2 * RELAY_BYTES_MAX
         {
             child.link.push(parcel);

@@ -161,14 +161,14 @@ impl<'a> GossipCx<'a> {
     }
 
     fn owner_of(&self, topic: Topic) -> &'a dyn Updates {
-        if topic < Topic::State { self.members } else { self.state }
+        if topic.is_about_member() { self.members } else { self.state }
     }
 
     fn count_shed(&mut self, topic: Topic) {
         *match topic {
             Topic::Accusation => &mut self.env.stats.shed_accusations,
             Topic::Member => &mut self.env.stats.shed_members,
-            Topic::State => &mut self.env.stats.shed_state,
+            Topic::Service | Topic::State => &mut self.env.stats.shed_state,
             Topic::Event => &mut self.env.stats.shed_events,
         } += 1;
     }
@@ -313,9 +313,9 @@ impl Gossip {
         self.queue.len() + self.relay.unsent()
     }
 
-    /// The updates that were never sent: those of this topic, and all that wait for the tree.
+    /// The updates that were never sent: those of this topic, and all in its lane of the tree.
     pub(crate) fn never_sent(&self, topic: Topic) -> usize {
-        self.queue.never_sent(topic) + self.relay.unsent()
+        self.queue.never_sent(topic) + self.relay.unsent_with(topic)
     }
 
     /// Copies new updates to a member that this node has admitted, until the tree knows it.
@@ -389,7 +389,7 @@ impl Gossip {
 
     pub(crate) fn usage(&self, config: &Config) -> [Usage; 5] {
         [
-            Usage::of("queued updates", self.backlog(), config.queue_max * 5 + MEMBERS_MAX),
+            Usage::of("queued updates", self.backlog(), config.queue_max * 7 + MEMBERS_MAX),
             Usage::of("delay topics", self.delays.counts().0, delay::TOPICS_MAX + 1),
             Usage::of("write deliveries", self.delays.counts().1, delay::WAYS_MAX),
             Usage::of("bytes waiting in the tree", self.links.waiting_bytes(), 2 * RELAY_BYTES_MAX),
@@ -435,7 +435,7 @@ fn count_copies(stats: &mut Stats, topic: Topic, copies: usize) {
     match topic {
         Topic::Accusation => stats.accusations_sent += copies as u64,
         Topic::Member => stats.member_updates_sent += copies as u64,
-        Topic::State => stats.entry_updates_sent += copies as u64,
+        Topic::Service | Topic::State => stats.entry_updates_sent += copies as u64,
         Topic::Event => stats.event_updates_sent += copies as u64,
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::base::time::Time;
 use crate::config::Config;
+use crate::dissemination::queue::Topic;
 use crate::flow::buckets::{Allowance, Buckets};
 
 /// What is limited for each member.
@@ -9,8 +10,12 @@ use crate::flow::buckets::{Allowance, Buckets};
 pub(crate) enum Limit {
     /// Requests of a member that this node serves. Examining many entries costs extra.
     Requests,
+    /// Beyond those, its fetches of services that are too large for a packet.
+    ServiceFetches,
     /// New entries and events of a member that gossip delivers.
     Writes,
+    /// The same for its services, which its keys must not hold up.
+    ServiceWrites,
     /// Updates that this node sends along the tree. They stay below what its peers accept.
     OwnWrites,
     /// Forwarding a higher incarnation of a member, after a refutation or a change of tags.
@@ -23,12 +28,18 @@ pub(crate) enum Limit {
 const FLAPPING_PERIODS: f32 = 5.0;
 
 impl Limit {
+    pub(crate) fn of_writes(topic: Topic) -> Limit {
+        if topic == Topic::Service { Limit::ServiceWrites } else { Limit::Writes }
+    }
+
     /// The burst and the sustained rate.
     fn allowance(self, config: &Config) -> Allowance {
         let (capacity, per_second) = match self {
             // A sync of 13 GB stays within this.
-            Limit::Requests => (1000.0, 200.0),
-            Limit::Writes => (4.0 * config.peer_writes as f32, config.peer_writes as f32),
+            Limit::Requests | Limit::ServiceFetches => (1000.0, 200.0),
+            Limit::Writes | Limit::ServiceWrites => {
+                (4.0 * config.peer_writes as f32, config.peer_writes as f32)
+            }
             Limit::OwnWrites => (2.0 * config.peer_writes as f32, config.peer_writes as f32),
             Limit::Incarnations => (64.0, 1.0),
             Limit::FlappingReturns => {
@@ -41,7 +52,7 @@ impl Limit {
 
 /// What members have used of their limits. A member is its slot in the table.
 #[derive(Debug, Default)]
-pub(crate) struct RateLimits([Buckets; 5]);
+pub(crate) struct RateLimits([Buckets; 7]);
 
 impl RateLimits {
     pub(crate) fn allows(&self, limit: Limit, member: u32, config: &Config, now: Time) -> bool {

@@ -34,17 +34,37 @@ const PACED_STEP: Duration = Duration::from_millis(2);
 #[derive(Debug, Default)]
 pub(super) struct Relay {
     pub forwarded: Forwarded,
-    /// The updates of this node that are not in a link yet, oldest first.
-    own: VecDeque<(Topic, u64)>,
+    /// The updates of this node that are not in a link yet, by [`Urgency`].
+    own: [OwnLane; 2],
     own_details: BTreeMap<(Topic, u64), OwnUpdate>,
     /// The end of their batch.
     own_at: Time,
-    /// Until then, they wait for the rate limit. `NEVER` while they wait for acknowledgements.
-    own_held_until: Time,
     /// The members to which the last of them went.
     roots: Vec<Slot>,
     /// Until then, the byte budget keeps all links from sending.
     blocked_until: Time,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Urgency {
+    Urgent,
+    Ordinary,
+}
+
+impl Urgency {
+    const ALL: [Urgency; 2] = [Urgency::Urgent, Urgency::Ordinary];
+
+    fn of(topic: Topic) -> Urgency {
+        if topic.is_urgent() { Urgency::Urgent } else { Urgency::Ordinary }
+    }
+}
+
+#[derive(Debug, Default)]
+struct OwnLane {
+    /// The oldest first.
+    updates: VecDeque<(Topic, u64)>,
+    /// Until then, they wait for the rate limit. `NEVER` while they wait for acknowledgements.
+    held_until: Time,
 }
 
 #[derive(Debug)]
@@ -57,12 +77,14 @@ struct OwnUpdate {
 impl Relay {
     #[inline]
     pub(super) fn next_deadline(&self, links: Time) -> Time {
-        let own = match self.own.len() {
+        let own = match self.unsent() {
             0 => Time::NEVER,
             1..BATCH_UPDATES => self.own_at,
             _ => Time::ZERO,
         };
-        links.min(own.max(self.own_held_until)).max(self.blocked_until)
+        let waiting = self.own.iter().filter(|lane| !lane.updates.is_empty());
+        let held_until = waiting.map(|lane| lane.held_until).fold(Time::NEVER, Time::min);
+        links.min(own.max(held_until)).max(self.blocked_until)
     }
 
     pub(super) fn is_queued(&self, topic: Topic, key: u64) -> bool {
@@ -71,11 +93,16 @@ impl Relay {
 
     /// The updates of this node that were not sent yet.
     pub(super) fn unsent(&self) -> usize {
-        self.own.len()
+        self.own_details.len()
+    }
+
+    /// Those that wait in the same lane as this topic.
+    pub(super) fn unsent_with(&self, topic: Topic) -> usize {
+        self.own[Urgency::of(topic) as usize].updates.len()
     }
 
     pub(super) fn drop_unsent(&mut self, topic: Topic) {
-        self.own.retain(|it| it.0 != topic);
+        self.own[Urgency::of(topic) as usize].updates.retain(|update| update.0 != topic);
         self.own_details.retain(|it, _| it.0 != topic);
     }
 }
@@ -105,11 +132,12 @@ impl GossipCx<'_> {
             return self.broadcast(topic, key, Provenance::here(now));
         }
         let own = OwnUpdate { written: now, readers: Vec::new() };
+        let lane = &mut relay.own[Urgency::of(topic) as usize].updates;
         if relay.own_details.insert((topic, key), own).is_none() {
-            relay.own.push_back((topic, key));
+            lane.push_back((topic, key));
         }
-        if relay.own.len() > self.env.config.queue_max
-            && let Some(oldest) = relay.own.pop_front()
+        if lane.len() > self.env.config.queue_max
+            && let Some(oldest) = lane.pop_front()
         {
             relay.own_details.remove(&oldest);
             self.count_shed(oldest.0);
@@ -164,30 +192,39 @@ impl GossipCx<'_> {
                 false => self.send_own_updates(),
             }
             let Gossip { relay, links, .. } = self.gossip;
-            if relay.own_held_until == Time::NEVER && !links.is_backed_up(&relay.roots) {
-                relay.own_held_until = now;
+            for (lane, urgency) in relay.own.iter_mut().zip(Urgency::ALL) {
+                if lane.held_until == Time::NEVER && !links.is_backed_up(&relay.roots, urgency) {
+                    lane.held_until = now;
+                }
             }
         }
     }
 
     fn send_own_updates(&mut self) {
+        self.gossip.relay.own_at = self.env.now.mono + self.env.requested.batch;
+
+        // The lanes share one rate limit, because members before 0.6 count them together.
+        Urgency::ALL.into_iter().for_each(|urgency| self.send_lane(urgency));
+    }
+
+    fn send_lane(&mut self, urgency: Urgency) {
         let now = self.env.now.mono;
-        self.gossip.relay.own_at = now + self.env.requested.batch;
-        while let Some(&(topic, key)) = self.gossip.relay.own.front() {
+        let lane = urgency as usize;
+        while let Some(&(topic, key)) = self.gossip.relay.own[lane].updates.front() {
             let (Gossip { relay, links, limits, .. }, config) =
                 (&mut *self.gossip, &self.env.config);
             let is_old = config.anti_entropy
                 && now.since(relay.own_details[&(topic, key)].written) > WAIT_MAX;
-            if !is_old && links.is_backed_up(&relay.roots) {
-                relay.own_held_until = Time::NEVER;
+            if !is_old && links.is_backed_up(&relay.roots, urgency) {
+                relay.own[lane].held_until = Time::NEVER;
                 return;
             }
             if !is_old && !limits.try_take(Limit::OwnWrites, ME, config, now) {
-                relay.own_held_until =
+                relay.own[lane].held_until =
                     now + (Duration::from_secs(1) / config.peer_writes).max(PACED_STEP);
                 return;
             }
-            relay.own.pop_front();
+            relay.own[lane].updates.pop_front();
             let own = relay.own_details.remove(&(topic, key)).expect("each update has details");
             if is_old {
                 self.count_shed(topic);
@@ -198,7 +235,7 @@ impl GossipCx<'_> {
                 );
             }
         }
-        self.gossip.relay.own.shrink_to(BATCH_UPDATES);
+        self.gossip.relay.own[lane].updates.shrink_to(BATCH_UPDATES);
     }
 
     pub(super) fn send_own(&mut self, update: Update, readers: Vec<Slot>) {

@@ -52,10 +52,16 @@ impl ReplicaCx<'_> {
         examined: &mut usize,
     ) -> Result<(), DecodeError> {
         let (mut exchange, mut given) = (None, Vec::new());
+        let only_essentials = body.first() == Some(&kind::ESSENTIALS);
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
             match kind {
                 kind::VECTOR_REQUEST => self.put_vectors(body, sender, response)?,
+                kind::ESSENTIALS => {}
+                kind::DELTA_REQUEST if only_essentials => {
+                    *examined +=
+                        self.put_essentials(&DeltaRequest::decode(body)?, sender, response);
+                }
                 kind::DELTA_REQUEST => {
                     let request = DeltaRequest::decode(body)?;
                     *examined += self.put_delta_page(&request, sender, in_sync, response);

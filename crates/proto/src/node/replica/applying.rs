@@ -81,7 +81,8 @@ impl ReplicaCx<'_> {
             return Applied::Ignored;
         }
         let writer = entry.dot.origin;
-        if by_gossip && !self.is_within_write_limit(writer) {
+        let topic = Topic::of_keyspace(&entry.keyspace);
+        if by_gossip && !self.is_within_write_limit(writer, topic) {
             self.overrun();
             return Applied::Limited;
         }
@@ -109,7 +110,7 @@ impl ReplicaCx<'_> {
             MergeResult::Stale => {
                 self.env.stats.entries_stale += 1;
                 if let Some(slot) = known {
-                    self.gossip().on_duplicate(Topic::State, u64::from(slot), via);
+                    self.gossip().on_duplicate(topic, u64::from(slot), via);
                 }
             }
             MergeResult::Full => self.on_entry_refused(by_gossip),
@@ -118,7 +119,7 @@ impl ReplicaCx<'_> {
             MergeResult::Staged => {}
         }
         if by_gossip && !matches!(applied, MergeResult::Stale | MergeResult::Full) {
-            self.count_write(writer);
+            self.count_write(writer, topic);
         }
         for slot in won {
             self.entry_won(slot, None, via);
@@ -219,7 +220,9 @@ impl ReplicaCx<'_> {
         self.gossip.on_entry_learned(entry, via, self.env.now);
         let (writer, written) = (entry.dot.origin, entry.timestamp);
         let is_missed = via == Source::Sync && !self.gossip().has_overtaken(via, written);
-        if via.is_pushed() || is_missed && self.may_broadcast_from_sync(writer) {
+        if via.is_pushed()
+            || is_missed && self.may_broadcast_from_sync(writer, self.replica.topic_of(slot))
+        {
             self.broadcast_entry(slot, via);
         }
     }

@@ -70,7 +70,7 @@ impl ReplicaCx<'_> {
             self.env.stats.events_duplicate += 1;
             return Applied::Stale;
         }
-        if via.sender().is_some() && !self.is_within_write_limit(written.0) {
+        if via.sender().is_some() && !self.is_within_write_limit(written.0, Topic::Event) {
             self.overrun();
             return Applied::Limited;
         }
@@ -90,7 +90,7 @@ impl ReplicaCx<'_> {
             Received::Deliver(due) => due,
         };
         if !complete {
-            self.count_write(written.0);
+            self.count_write(written.0, Topic::Event);
         }
         let number = self.replica.events.newest_number();
         self.gossip.on_learned(Topic::Event, via, now);

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::dissemination::interest::Interest;
-use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::flow::budget::Traffic;
 use crate::io::{CommandError, Reply};
@@ -104,13 +103,14 @@ impl ReplicaCx<'_> {
 
     /// Sends a hot key to its readers: together with the tree, or in the next rounds of gossip.
     pub(crate) fn on_hot_write(&mut self, slot: EntrySlot, via: Source) {
+        let topic = self.replica.topic_of(slot);
         let (config, now, hot) =
             (&self.env.config, self.env.now.mono, &mut self.replica.interests.hot);
         let on = config.gossip && config.hot_bias > 0.0 && !matches!(via, Source::Tree(..));
         if !on || !hot.written(slot, config.hot_window, now) {
             return;
         }
-        match self.gossip.readers_of(Topic::State, u64::from(slot)) {
+        match self.gossip.readers_of(topic, u64::from(slot)) {
             // The tree has reached the other readers before a second group could leave.
             Some(readers) => {
                 hot.take_first(slot, hot::share(config.hot_bias, config.eager_fanout), readers);

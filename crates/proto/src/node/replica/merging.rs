@@ -18,6 +18,7 @@ use crate::node::replica::applying::Applied;
 use crate::state::crdt::Merged;
 use crate::state::delta::EntryDelta;
 use crate::state::entry::Advert;
+use crate::state::room::Growth;
 use crate::state::store::{EntrySlot, MergeResult};
 
 /// A missing base is forgotten after this many ticks. The next change may just arrive out of order
@@ -162,7 +163,11 @@ impl ReplicaCx<'_> {
         }
 
         let held = self.replica.store.find(keyspace, key).map_or(0, |kept| kept.entry.bytes());
-        self.replica.fits_quota(keyspace, bytes.saturating_sub(held))
+        let before =
+            self.replica.store.find(keyspace, key).map_or(0, |kept| kept.entry.value_bytes());
+        let memory =
+            if is_allowed_at_any_size(operation) { 0 } else { bytes.saturating_sub(before) };
+        self.replica.fits_quota(keyspace, Growth { bytes: bytes.saturating_sub(held), memory })
     }
 
     /// An update builds on the data of its keyspace. Like any write, the first one creates it.
@@ -181,7 +186,7 @@ impl ReplicaCx<'_> {
             self.replica.writes.deltas.kept.remove(&slot);
             return;
         };
-        let queued = self.gossip.is_queued(Topic::State, u64::from(slot));
+        let queued = self.gossip.is_queued(self.replica.topic_of(slot), u64::from(slot));
         let since = if queued { now - self.swim.spread_time(&self.env.config) } else { now };
         self.replica.writes.deltas.keep(slot, delta, since, now);
     }
@@ -223,7 +228,7 @@ impl ReplicaCx<'_> {
             return Applied::Ignored;
         }
         let writer = delta.dot.origin;
-        if !self.is_within_write_limit(writer) {
+        if !self.is_within_write_limit(writer, Topic::of_keyspace(&delta.keyspace)) {
             self.overrun();
             return Applied::Limited;
         }
@@ -244,10 +249,11 @@ impl ReplicaCx<'_> {
 
     /// Returns `None` if the base of the change is missing.
     fn merge_delta(&mut self, delta: &EntryDelta, via: Source) -> Option<Applied> {
+        let topic = Topic::of_keyspace(&delta.keyspace);
         let mut won = Vec::new();
         let applied = match self.replica.store.receive_delta(delta, &mut |slot| won.push(slot))? {
             MergeResult::Won(_) => {
-                self.count_write(delta.dot.origin);
+                self.count_write(delta.dot.origin, topic);
                 self.env.stats.entries_applied += 1;
                 self.env.stats.deltas_applied += 1;
                 Applied::New
@@ -255,7 +261,7 @@ impl ReplicaCx<'_> {
             _ => {
                 self.env.stats.entries_stale += 1;
                 if let Some(slot) = self.known_write(&delta.keyspace, &delta.key, delta.dot) {
-                    self.gossip().on_duplicate(Topic::State, u64::from(slot), via);
+                    self.gossip().on_duplicate(topic, u64::from(slot), via);
                 }
                 Applied::Stale
             }

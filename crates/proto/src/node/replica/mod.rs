@@ -14,6 +14,7 @@
 //! | `readers` | reads that wait until this node has caught up with a client session |
 //! | `conflicts`, `divergence` | lists the writes that have lost; notices a difference that lasts |
 //! | `refusals`, `oversized` | handles entries that a limit rejects; values that have merged beyond their limit |
+//! | `essentials` | repairs the services of a node that has no room for keys |
 //! | `updates`, `report` | encodes updates for gossip; answers what operators ask |
 
 pub(crate) mod answering;
@@ -25,6 +26,7 @@ mod divergence;
 mod downloads;
 mod durability;
 pub(crate) mod epoch_checks;
+mod essentials;
 mod events;
 mod flags;
 mod interest;
@@ -74,7 +76,9 @@ use crate::node::replica::writes::Writes;
 use crate::node::swim::{Replicated, Swim};
 use crate::state::disk::{self, Recovered};
 use crate::state::entry::Entry;
-use crate::state::store::{Quota, Store};
+use crate::state::memory::ProcessMemory;
+use crate::state::room::Quota;
+use crate::state::store::Store;
 use crate::wire::codec::put_u64;
 use crate::wire::frame::{kind, put_frame};
 
@@ -168,6 +172,10 @@ impl Replica {
 
     pub(crate) fn store(&self) -> &Store {
         &self.store
+    }
+
+    pub(crate) fn set_memory(&mut self, process: ProcessMemory) {
+        self.store.set_memory(process);
     }
 
     /// Local writes that are not on disk yet.

@@ -10,7 +10,6 @@ use crate::base::clocks::Dot;
 use crate::base::policy::{Mode, POLICIES, Policy};
 use crate::base::time::Time;
 use crate::dissemination::pull::{Pull, RecentUpdate, RecentUpdates};
-use crate::dissemination::queue::Topic;
 use crate::flow;
 use crate::flow::budget::Traffic;
 use crate::node::env::BytesFor;
@@ -97,7 +96,8 @@ impl ReplicaCx<'_> {
             );
         }
         if mode.pushes() {
-            self.gossip().spread(Topic::State, u64::from(slot), via);
+            let topic = self.replica.topic_of(slot);
+            self.gossip().spread(topic, u64::from(slot), via);
         }
         if self.replica.pulling.is_hot(&self.replica.store.kept(slot).entry.keyspace) {
             self.on_hot_write(slot, via);

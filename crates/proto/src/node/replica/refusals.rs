@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::dissemination::queue::Topic;
 use crate::io::Alarm;
 use crate::limits::CURSORS_MAX;
 use crate::node::gossip::admission::STRANGER;
@@ -28,7 +29,9 @@ pub(crate) struct Refusals {
     /// Until then, syncs skip rejected entries. Zero if there are none.
     until: Time,
     /// A limit was reached, and there has been no capacity since.
-    full: bool,
+    pub(super) full: bool,
+    /// When a full node may next ask for the keyspaces with room of their own.
+    pub(super) next_essentials: Time,
     /// When syncs last began to request rejected entries again.
     asked_again: Time,
     /// Fingerprints of peers whose entries were all examined. A peer with the same fingerprint has
@@ -138,15 +141,15 @@ impl ReplicaCx<'_> {
 
 impl ReplicaCx<'_> {
     /// Whether the rate limit allows another entry or event of this member by gossip.
-    pub(crate) fn is_within_write_limit(&self, writer: NodeId) -> bool {
-        self.gossip.allows(Limit::Writes, self.writer_key(writer), self.env)
+    pub(crate) fn is_within_write_limit(&self, writer: NodeId, topic: Topic) -> bool {
+        self.gossip.allows(Limit::of_writes(topic), self.writer_key(writer), self.env)
     }
 
     /// Counts a new entry or event of this member.
-    pub(crate) fn count_write(&mut self, writer: NodeId) {
+    pub(crate) fn count_write(&mut self, writer: NodeId, topic: Topic) {
         let (key, config, now) = (self.writer_key(writer), &self.env.config, self.env.now.mono);
         self.replica.sync.updated = now;
-        self.gossip.limits().take(Limit::Writes, key, 1.0, config, now);
+        self.gossip.limits().take(Limit::of_writes(topic), key, 1.0, config, now);
     }
 
     /// Records that a member exceeded its rate limit. Syncs deliver the rest.
@@ -156,10 +159,10 @@ impl ReplicaCx<'_> {
     }
 
     /// Whether to broadcast an entry of this member that a sync has delivered.
-    pub(crate) fn may_broadcast_from_sync(&mut self, writer: NodeId) -> bool {
-        let allowed = self.is_within_write_limit(writer);
+    pub(crate) fn may_broadcast_from_sync(&mut self, writer: NodeId, topic: Topic) -> bool {
+        let allowed = self.is_within_write_limit(writer, topic);
         if allowed {
-            self.count_write(writer);
+            self.count_write(writer, topic);
         }
         allowed
     }

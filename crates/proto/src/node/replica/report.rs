@@ -43,19 +43,21 @@ impl Replica {
     pub(crate) fn usage(&self, config: &Config) -> Vec<Usage> {
         let (waiting, kept, recent) = self.events.counts();
         let (store, most) = (&self.store, config.limits);
+        let rooms = 1 + store.keyspaces().count() - store.held_keyspaces();
+        let pending_max = limits::PENDING_WRITES_MAX + limits::PENDING_RESERVE;
         vec![
             Usage::of("hot keys", self.interests.hot.counts().0, limits::HOT_KEYS_MAX),
             Usage::of("waiting readers", self.readers.waiting(), limits::READERS_WAITING_MAX),
             Usage::of("entries held back", store.held_back(), limits::HELD_MAX),
             Usage::of("cursors", self.sync.cursors.len(), limits::CURSORS_MAX),
-            Usage::of("entries", store.counts().1, 2 * most.entries),
+            Usage::of("entries", store.counts().1, 2 * most.entries * rooms),
             Usage::of("keyspaces", store.live_keyspaces(), most.keyspaces),
             Usage::of("writers", store.vector().len(), most.writers),
             Usage::of("prepared collections", self.gc.confirmed(), CONFIRMED_MAX),
             Usage::of("dropped writers", store.dropped_writers(), limits::PRUNED_MAX),
             Usage::of("conflicts", self.conflicts.listed().len(), limits::CONFLICTS_MAX),
             Usage::of("staged entries", store.staged(), STAGED_MAX),
-            Usage::of("writes under way", self.writes.in_flight(), limits::PENDING_WRITES_MAX),
+            Usage::of("writes under way", self.writes.in_flight(), pending_max),
             Usage::of("flags reported", self.flags.counts().0, limits::FLAGS_MAX),
             Usage::of("stages watched", self.flags.counts().1, limits::STAGES_WATCHED_MAX),
             Usage::of("event senders", self.events.origins(), limits::EVENT_ORIGINS_MAX),

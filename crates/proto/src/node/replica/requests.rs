@@ -22,6 +22,8 @@ pub(crate) enum SyncRequest {
     Vectors,
     /// A page of the entries that this node's version vectors do not cover.
     Delta(SyncProgress),
+    /// The same for the keyspaces with room of their own, after so many pages.
+    Essentials { pages: u32 },
     /// How much the live entries differ.
     Compare {
         /// The request carries data to estimate the difference by.
@@ -138,6 +140,7 @@ impl ReplicaCx<'_> {
         match request {
             SyncRequest::Vectors => self.on_vectors_response(peer, addr, body),
             SyncRequest::Delta(pages) => self.on_delta_response(peer, addr, pages, body),
+            SyncRequest::Essentials { pages } => self.on_essentials(peer, addr, pages, body),
             SyncRequest::Compare { hinted, turn } => {
                 self.on_compare_response(peer, addr, (hinted, turn), body)
             }

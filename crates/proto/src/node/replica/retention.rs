@@ -20,8 +20,9 @@ impl ReplicaCx<'_> {
     pub(super) fn is_over_budget(&self) -> bool {
         let (store, config) = (&self.replica.store, &self.env.config);
         store.census().tombstone_bytes > config.tombstone_bytes_max
+            || store.has_too_many_tombstones()
             || store.tombstones() > config.limits.entries / 2
-            || store.keyspaces().count() - store.live_keyspaces() > config.limits.keyspaces / 2
+            || store.held_keyspaces() - store.live_keyspaces() > config.limits.keyspaces / 2
             || store.tombstones() > 0 && store.vector().len() > config.limits.writers * 5 / 8
     }
 

@@ -23,6 +23,7 @@ use crate::node::env::Source;
 use crate::node::env::requests::FETCHES_MAX;
 use crate::node::env::requests::PendingRequest;
 use crate::node::env::requests::RequestKind;
+use crate::node::env::requests::SERVICE_FETCHES;
 use crate::node::replica::ReplicaCx;
 use crate::node::replica::applying::Applied;
 use crate::node::replica::downloads::Bookmark;
@@ -137,6 +138,9 @@ impl ReplicaCx<'_> {
                 self.replica.divergence.on_equal();
                 if self.gossip.backlog() > LONG_BACKLOG && !self.is_gossip_due() {
                     self.gossip.withdraw_all(Topic::State);
+                    if self.gossip.backlog() > LONG_BACKLOG {
+                        self.gossip.withdraw_all(Topic::Service);
+                    }
                 }
             }
             FingerprintState::Late => {}
@@ -150,6 +154,7 @@ impl ReplicaCx<'_> {
                     let pinged = matches!(report, PeerReport::Ping(_));
                     return self.start_state_sync(peer, addr, pinged, theirs, summary);
                 }
+                self.repair_essentials(peer, addr, theirs.state);
             }
         }
         None
@@ -564,7 +569,9 @@ impl ReplicaCx<'_> {
     pub(crate) fn advertised(&mut self, advert: &Advert<'_>, via: Source, from: SocketAddr) {
         let known = self.replica.store.vector().covers(advert.dot)
             || self.env.fetches().any(|dot| dot == advert.dot);
-        if known || self.env.fetches().count() >= FETCHES_MAX {
+        let kept_free =
+            if Topic::of_keyspace(advert.keyspace).is_urgent() { 0 } else { SERVICE_FETCHES };
+        if known || self.env.fetches().count() + kept_free >= FETCHES_MAX {
             return;
         }
         let start = self.env.begin();

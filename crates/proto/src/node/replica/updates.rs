@@ -13,6 +13,12 @@ use crate::state::entry::{Advert, Entry};
 use crate::state::store::EntrySlot;
 use crate::wire::frame::{Frames, kind};
 
+impl Replica {
+    pub(super) fn topic_of(&self, slot: EntrySlot) -> Topic {
+        Topic::of_keyspace(&self.store.kept(slot).entry.keyspace)
+    }
+}
+
 impl Updates for Replica {
     fn encode(&self, update: Update, env: &Env, out: &mut Vec<u8>) -> Encoded {
         let (Update { topic, key, trail }, now) = (update, env.now.mono);
@@ -51,7 +57,7 @@ impl Updates for Replica {
     }
 
     fn mode(&self, update: Update) -> Option<Mode> {
-        let kept = self.store.get(update.key as EntrySlot).filter(|_| update.topic == Topic::State);
+        let kept = self.store.get(update.key as EntrySlot).filter(|_| update.topic != Topic::Event);
         kept.map(|kept| self.pulling.mode(&kept.entry.keyspace))
     }
 }

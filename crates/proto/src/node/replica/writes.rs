@@ -8,13 +8,13 @@ use std::time::Duration;
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
 use crate::base::operation::{Kind, Operation};
-use crate::base::policy::{ACL, Consistency, Policy, SERVICES};
+use crate::base::policy::{ACL, Consistency, Policy, SERVICES, WITH_OWN_ROOM, has_own_room};
 use crate::base::time::Time;
 use crate::dissemination::queue::Topic;
-use crate::io::{CommandError, CommandId, DELETED_KIND, Reply};
+use crate::io::{Alarm, CommandError, CommandId, DELETED_KIND, Reply};
 use crate::limits::{
-    KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, LIFETIME_MS_MAX, Limits, PENDING_WRITES_MAX,
-    VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX,
+    KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, LIFETIME_MS_MAX, Limits, PENDING_RESERVE,
+    PENDING_WRITES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX,
 };
 use crate::node::env::INTERNAL;
 use crate::node::env::Source;
@@ -27,6 +27,9 @@ use crate::state::delta::EntryDelta;
 use crate::state::disk::{self, DiskChange, Reserved};
 use crate::state::entry::{Entry, Superseded};
 use crate::state::fields::Lifetime;
+use crate::state::holdings::Amount;
+use crate::state::memory;
+use crate::state::room::{Applicant, Growth};
 use crate::state::store::{MergeResult, Store};
 
 /// Local writes that are not durable yet, and the sequence numbers.
@@ -97,6 +100,12 @@ impl Writes {
         self.pending.iter().flat_map(|pending| &pending.entries)
     }
 
+    /// Those that take the room which a write to this keyspace needs.
+    fn competing_with(&self, keyspace: &str) -> impl Iterator<Item = &Entry> {
+        let is_apart = has_own_room(keyspace);
+        self.waiting().filter(move |entry| !is_apart || *entry.keyspace == *keyspace)
+    }
+
     /// The first and the last number of this writer that were used, but that the store lacks.
     pub(crate) fn ahead(&self, writer: NodeId) -> Option<(u64, u64)> {
         let pending = self.pending.iter().flat_map(|it| &it.entries).map(|entry| &entry.dot);
@@ -150,17 +159,39 @@ impl Replica {
         }
     }
 
-    /// Whether a local write may add this many bytes, in addition to the writes that are not on
-    /// disk yet.
-    pub(crate) fn fits_quota(&self, keyspace: &str, bytes: usize) -> Result<(), CommandError> {
-        if bytes == 0 {
+    /// Whether a local write may add this much, in addition to the writes that are not on disk yet.
+    pub(crate) fn fits_quota(&self, keyspace: &str, growth: Growth) -> Result<(), CommandError> {
+        if growth == Growth::default() {
             return Ok(());
         }
-        let pending: usize = self.writes.waiting().map(Entry::bytes).sum();
-        match self.store.over_quota(keyspace, bytes + pending) {
+
+        let mut total = growth;
+        for entry in self.writes.competing_with(keyspace) {
+            total.bytes += if growth.bytes > 0 { entry.bytes() } else { 0 };
+            total.memory += memory::of_plain(entry.bytes());
+        }
+        match self.store.over_quota(keyspace, total, Applicant::Client) {
             Some((what, max)) => Err(CommandError::Full { what, max }),
             None => Ok(()),
         }
+    }
+
+    fn growth_by(&self, keyspace: &str, writes: &[(Vec<u8>, Option<Vec<u8>>)]) -> Growth {
+        let mut growth = Growth::default();
+        for (key, value) in writes {
+            let stored = self.store.find(keyspace, key).map(|kept| &kept.entry);
+            let before = stored.filter(|entry| entry.is_live());
+            if let Some(value) = value {
+                let bytes =
+                    (key.len() + value.len()).saturating_sub(before.map_or(0, Entry::bytes));
+                growth.bytes += bytes;
+                growth.memory += before.map_or(memory::of_plain(bytes), |_| bytes);
+            } else if stored.is_none() && self.store.has_too_many_tombstones() {
+                // Otherwise a loop that deletes keys which never existed would take all memory.
+                growth.memory += memory::of_plain(key.len());
+            }
+        }
+        growth
     }
 }
 
@@ -255,6 +286,9 @@ impl ReplicaCx<'_> {
         self.env.stats.writes_refused += 1;
         let overloaded = matches!(error, CommandError::Overloaded { .. });
         self.env.stats.overloaded += u64::from(overloaded);
+        if let CommandError::Full { what, max } = *error {
+            self.env.alarm(Alarm::Full { what, max });
+        }
     }
 
     /// Publishes writes now or, with a data directory, once they are on disk.
@@ -332,12 +366,13 @@ impl ReplicaCx<'_> {
         if !self.swim.is_synced() {
             return Err(self.swim.not_synced_error());
         }
-        if self.replica.writes.pending.len() >= PENDING_WRITES_MAX {
+        let reserve = if has_own_room(keyspace) { PENDING_RESERVE } else { 0 };
+        if self.replica.writes.pending.len() >= PENDING_WRITES_MAX + reserve {
             return Err(CommandError::Busy);
         }
         // A client that keeps the backlog full must not prevent the deletion of its token.
         if keyspace != ACL || writes.iter().all(|(_, value)| value.is_some()) {
-            self.check_backlog(Topic::State)?;
+            self.check_backlog(Topic::of_keyspace(keyspace))?;
         }
         for (key, _) in writes {
             let Some(kept) = self.replica.store.find(keyspace, key) else { continue };
@@ -348,12 +383,7 @@ impl ReplicaCx<'_> {
                 return Err(CommandError::TimestampAhead { by });
             }
         }
-        let growth = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| {
-            let before = self.replica.store.find(keyspace, key).filter(|k| k.entry.is_live());
-            let after = value.as_ref().map_or(0, |value| key.len() + value.len());
-            after.saturating_sub(before.map_or(0, |kept| kept.entry.bytes()))
-        };
-        self.replica.fits_quota(keyspace, writes.iter().map(growth).sum())?;
+        self.replica.fits_quota(keyspace, self.replica.growth_by(keyspace, writes))?;
         let Limits { keyspaces, entries, .. } = self.env.config.limits;
         if self.exceeds_entries(keyspace, writes) {
             return Err(CommandError::Full { what: "entries", max: entries });
@@ -385,13 +415,18 @@ impl ReplicaCx<'_> {
             return false;
         }
         let most = self.env.config.limits.entries;
-        let (mut live, mut held) = self.replica.store.counts();
+        let holdings = self.replica.store.holdings();
+        let Amount { mut live, mut held, .. } =
+            if has_own_room(keyspace) { holdings.of(keyspace) } else { holdings.all };
         let in_flight: usize = self.replica.writes.pending.iter().map(|p| p.entries.len()).sum();
         if held + in_flight + writes.len() <= most {
             return false;
         }
-        let in_flight =
-            self.replica.writes.waiting().map(|e| ((&*e.keyspace, &*e.key), e.is_live()));
+        let in_flight = self
+            .replica
+            .writes
+            .competing_with(keyspace)
+            .map(|e| ((&*e.keyspace, &*e.key), e.is_live()));
         let new = writes.iter().map(|(key, value)| ((keyspace, &**key), value.is_some()));
         let last: BTreeMap<(&str, &[u8]), bool> = in_flight.chain(new).collect();
         for ((keyspace, key), value) in last {
@@ -409,12 +444,14 @@ impl ReplicaCx<'_> {
             true => store.has_values(name),
             false => store.has_keyspace(name),
         };
-        if is_open(keyspace) {
+        if is_open(keyspace) || has_own_room(keyspace) {
             return false;
         }
         let most = self.env.config.limits.keyspaces;
+        // Members before 0.6 count these too.
+        let apart = WITH_OWN_ROOM.iter().filter(|name| is_open(name)).count();
         let (open, most) = match with_value {
-            true => (store.live_keyspaces(), most),
+            true => (store.live_keyspaces() + apart, most),
             false => (store.keyspaces().count(), 2 * most),
         };
         let in_flight = self.replica.writes.waiting().filter(|e| e.is_live() || !with_value);

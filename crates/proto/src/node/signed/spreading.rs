@@ -104,10 +104,11 @@ impl SignedCx<'_> {
 
         let frames = spreading.frames.get(&root.print).or_else(|| spreading.frames.get(&held?));
         let since = self.env.now.mono;
+        let topic = Topic::of_keyspace(root.keyspace());
         let mut forwarding = Forwarding::Declined;
         for frame in frames.cloned().into_iter().flatten() {
             let trail = Provenance::NONE;
-            let parcel = Parcel { frame, trail, topic: Topic::State, mode: None, range, since };
+            let parcel = Parcel { frame, trail, topic, mode: None, range, since };
             forwarding = self.gossip().forward(parcel, true);
         }
         forwarding

@@ -100,7 +100,7 @@ impl SwimCx<'_> {
         if is_new && self.swim.synced {
             self.list_unmet(); // the joiner has no disk that names them
         }
-        self.put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, response);
+        self.put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, joiner, response);
         Ok(None)
     }
 

@@ -72,13 +72,13 @@ impl SwimCx<'_> {
 
     fn announce_loss(&mut self) {
         let is_heavy = self.swim.loss.level() == LossLevel::Heavy;
-        let announced = match (is_heavy, self.swim.me().tags.contains_key(LOSSY_TAG)) {
+        let announced = match (is_heavy, self.swim.own_tags.status.contains_key(LOSSY_TAG)) {
             (true, false) => self.set_tags(vec![(LOSSY_TAG.to_owned(), String::new())], Vec::new()),
             (false, true) => self.set_tags(Vec::new(), vec![LOSSY_TAG.to_owned()]),
             _ => return,
         };
 
-        // The tags may be full, or the disk may have failed. The next period tries again.
+        // The disk may have failed. The next period tries again.
         self.env.stats.record_limit += u64::from(announced.is_err());
     }
 }

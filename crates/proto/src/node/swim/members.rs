@@ -9,7 +9,6 @@ use std::time::Duration;
 use crate::anti_entropy::digest::MembersEnd;
 use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
-use crate::base::policy::CORRECTIONS_TAG;
 use crate::config::{SplitPolicy, Zones};
 use crate::detection::judge::Finding;
 use crate::detection::message::put_accusation;
@@ -17,13 +16,13 @@ use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::io::{Alarm, CommandError, Event, Member, MemberChange, Status};
 use crate::limits::{
-    FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, SAME_NAME_MAX, SIGNED_PAGE_BYTES, TAGS_MAX,
+    FACTS_BYTES_MAX, LONG_TAGS_MAX, MEMBERS_MAX, NAME_BYTES_MAX, SAME_NAME_MAX, SIGNED_PAGE_BYTES,
+    TAGS_MAX,
 };
 use crate::membership::call::read_age;
 use crate::membership::facts::Facts;
 use crate::membership::record::{
-    Accusers, Cause, Precedence, Record, RecordHead, SPARE_INCARNATIONS, Standing, put_record,
-    record_checksum,
+    Accusers, Cause, Precedence, Record, RecordHead, Standing, put_record, record_checksum,
 };
 use crate::membership::retention::{RETENTION_TAG, parse_retention};
 use crate::membership::table::{ME, Slot};
@@ -595,9 +594,11 @@ impl SwimCx<'_> {
     fn change_own_facts(&mut self, change: impl FnOnce(&mut Facts)) -> Result<(), CommandError> {
         let mut me = Facts::clone(self.swim.me());
         change(&mut me);
-        let Facts { protocol, id, addr, boot, accepted, replaces, .. } = me;
-        let facts = own_facts(protocol, id, &me.name, addr, boot, accepted, replaces, &me.tags)?;
-        let facts = signed_facts(self.env, &facts, 0, Standing::Alive)?.unwrap_or(facts);
+        let facts = self.fitted(me, &self.swim.own_tags.status)?;
+        self.install_own_facts(facts)
+    }
+
+    pub(super) fn install_own_facts(&mut self, facts: Facts) -> Result<(), CommandError> {
         if self.env.incarnations_after(self.swim.incarnation) == 0 {
             return Err(CommandError::DiskFailed);
         }
@@ -693,35 +694,6 @@ impl SwimCx<'_> {
         }
         self.env.out.event(Event::Member { change, member });
     }
-
-    /// Changes the tags of this node. Returns whether they differ from before.
-    pub(crate) fn set_tags(
-        &mut self,
-        set: Vec<(String, String)>,
-        unset: Vec<String>,
-    ) -> Result<bool, CommandError> {
-        check_tags(&set, &self.env.config.zones)?;
-        let me = self.swim.me().clone();
-        let mut tags = me.tags.clone();
-        for key in &unset {
-            tags.remove(key.as_str());
-        }
-        tags.extend(set.into_iter().map(|(k, v)| (k.into(), v.into())));
-        if tags == me.tags {
-            return Ok(false);
-        }
-        let corrects = tags.get(CORRECTIONS_TAG) != me.tags.get(CORRECTIONS_TAG);
-        let left = self.env.incarnations_after(self.swim.incarnation);
-        if left <= SPARE_INCARNATIONS && !corrects {
-            return Err(CommandError::DiskFailed);
-        }
-        self.change_own_facts(|facts| facts.tags = tags)?;
-        self.update_own_record(Standing::Alive);
-        self.gossip().publish(Topic::Member, u64::from(ME));
-        self.env.reserve(self.swim.incarnation);
-        self.member_event(MemberChange::Update, ME);
-        Ok(true)
-    }
 }
 
 /// The state of a member before a record changed it.
@@ -756,12 +728,12 @@ pub(crate) fn own_facts(
     replaces: Option<NodeId>,
     tags: &BTreeMap<Box<str>, Box<str>>,
 ) -> Result<Facts, CommandError> {
-    if tags.len() > TAGS_MAX {
+    if tags.len() > LONG_TAGS_MAX {
         return Err(CommandError::Full { what: "tags", max: TAGS_MAX });
     }
     let bytes = name.len() + tags.iter().map(|(k, v)| k.len() + v.len() + 4).sum::<usize>();
     let too_long = || CommandError::FactsLength { bytes };
-    if name.is_empty() || name.len() > NAME_BYTES_MAX || bytes > FACTS_BYTES_MAX {
+    if name.is_empty() || name.len() > NAME_BYTES_MAX {
         return Err(too_long());
     }
     Facts::of_version(protocol, id, name, addr, boot, accepted, replaces, tags)

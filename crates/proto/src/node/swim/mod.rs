@@ -10,6 +10,7 @@
 //! | `naming` | resolves name conflicts; retires identities that a new one replaces |
 //! | `probing`, `acks` | probes members directly, through helpers and over streams |
 //! | `indirect` | chooses the helpers of a probe, and handles their answers |
+//! | `tags` | changes the tags of this node, and finds room for those that report its condition |
 //! | `diagnosing`, `lossy` | tells a closed UDP port, a cut link and lost packets apart |
 //! | `sweep` | checks all members together on the small side of a cut |
 //! | `recontact` | contacts lost members |
@@ -62,6 +63,7 @@ pub(crate) mod strangers;
 mod streams;
 mod sweep;
 mod sync;
+pub(crate) mod tags;
 mod timing;
 mod unconfirmed;
 mod unreachable;
@@ -143,6 +145,7 @@ pub(crate) struct Swim {
     loss: LossMeter,
     /// The live peers that announce heavy loss.
     lossy: BTreeSet<NodeId>,
+    own_tags: tags::OwnTags,
     partitions: Partitions,
     past: Box<Past>,
     flaps: Flaps,
@@ -255,6 +258,7 @@ impl Swim {
             detours: Detours::default(),
             loss: LossMeter::default(),
             lossy: BTreeSet::new(),
+            own_tags: tags::OwnTags::default(),
             partitions: Partitions::new(),
             past: Box::default(),
             flaps: Flaps::default(),

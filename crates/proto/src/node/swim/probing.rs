@@ -60,6 +60,7 @@ impl SwimCx<'_> {
             self.contact_seed();
             self.review_obstacles();
             self.review_loss();
+            self.review_tags();
         }
     }
 

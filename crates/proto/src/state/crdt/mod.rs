@@ -36,6 +36,12 @@ pub struct Merged {
 const FOLDED: u8 = 0x80;
 
 impl Merged {
+    /// The memory of the decoded value.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let context = self.context.writers() * size_of::<ShortDot>();
+        size_of::<Merged>() + context + self.survivors.memory_bytes()
+    }
+
     #[doc(hidden)]
     pub fn new(kind: Kind) -> Merged {
         Merged {

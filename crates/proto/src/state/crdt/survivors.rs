@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::events::Events;
 use crate::base::context::{Context, ShortDot};
 use crate::base::operation::Kind;
+use crate::state::memory::ALLOCATION_BYTES;
 
 /// The events that one side of a merge has seen. If it has seen an event that it does not have, it
 /// removed the event.
@@ -42,6 +43,25 @@ pub(super) enum Survivors {
 }
 
 impl Survivors {
+    pub(super) fn memory_bytes(&self) -> usize {
+        const EVENT_BYTES: usize = size_of::<(ShortDot, Arc<[u8]>)>() + ALLOCATION_BYTES;
+        const PLACE_BYTES: usize = size_of::<(Arc<[u8]>, Survivors)>();
+
+        match self {
+            Survivors::Events(events) => {
+                events.iter().map(|(_, bytes)| EVENT_BYTES + bytes.len()).sum()
+            }
+            Survivors::Named(named) => {
+                // A node of the tree has eleven places, of which about half are in use.
+                let places = (2 * named.len()).max(11);
+                let contents = named
+                    .iter()
+                    .map(|(name, inner)| ALLOCATION_BYTES + name.len() + inner.memory_bytes());
+                places * PLACE_BYTES + contents.sum::<usize>()
+            }
+        }
+    }
+
     pub(super) fn nothing(kind: Kind) -> Survivors {
         match kind {
             Kind::Set | Kind::Map => Survivors::Named(BTreeMap::new()),

@@ -1,0 +1,114 @@
+//! Lets a full node repair its *essentials*: services, and the other keyspaces with room of their own.
+//!
+//! Its ordinary syncs crawl through the keys that it has to refuse, and may never get to a service
+//! that it has missed.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::ReplicaCx;
+use super::answering::lacks;
+use super::requests::SyncRequest;
+use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, InSync};
+use crate::base::id::NodeId;
+use crate::base::policy::WITH_OWN_ROOM;
+use crate::flow::budget::Traffic;
+use crate::limits::PAGE_BYTES;
+use crate::node::env::Source;
+use crate::wire::codec::DecodeError;
+use crate::wire::frame::{kind, put_frame};
+
+/// The first version of the protocol that answers such a request.
+const ESSENTIALS_SINCE: u8 = 5;
+const INTERVAL: Duration = Duration::from_secs(10);
+/// A full node's vector has gaps, so known entries come again. This limits them to 10 kB a second.
+const WAIT_PER_BYTE: Duration = Duration::from_micros(100);
+/// The cursor of the last page. No entry has this position.
+const DONE: u64 = 0;
+/// A peer that never ends its answer gets no further request after so many pages.
+const PAGES_MAX: u32 = 4096;
+
+impl ReplicaCx<'_> {
+    /// Called when the state of a peer differs.
+    pub(super) fn repair_essentials(&mut self, peer: NodeId, addr: SocketAddr, fingerprint: u64) {
+        let now = self.env.now.mono;
+        let table = self.swim.table();
+        let protocol = table.find(peer).map_or(0, |slot| table.facts(slot).protocol);
+        let refusals = &self.replica.sync.refusals;
+        if !refusals.full
+            || now < refusals.next_essentials
+            || protocol.min(self.swim.me().protocol) < ESSENTIALS_SINCE
+            || self.was_examined(fingerprint)
+            || self.env.syncs() >= self.env.config.syncs_max
+            || !self.gossip.budget_allows(Traffic::Syncs)
+        {
+            return;
+        }
+
+        self.replica.sync.refusals.next_essentials = now + INTERVAL;
+        self.request_essentials(peer, addr, (0, 0), 0);
+    }
+
+    /// The version vector of the peer is not taken over, because most entries were left out.
+    pub(super) fn on_essentials(
+        &mut self,
+        peer: NodeId,
+        addr: SocketAddr,
+        pages: u32,
+        body: &[u8],
+    ) -> Result<(), DecodeError> {
+        let page = self.take_entry_page(body, Source::Sync, |replica, entry| match entry {
+            Some(entry) => _ = replica.apply_entry(entry, Source::Sync, false),
+            None => replica.env.stats.entry_checksum += 1,
+        })?;
+
+        let next = &mut self.replica.sync.refusals.next_essentials;
+        *next = self.env.now.mono.max(*next) + WAIT_PER_BYTE * body.len() as u32;
+        if page.end.cursor != DONE && pages < PAGES_MAX {
+            self.request_essentials(peer, addr, (page.end.boot, page.end.cursor), pages + 1);
+        }
+        Ok(())
+    }
+
+    /// Answers with one page, and returns the number of entries that it has examined.
+    pub(super) fn put_essentials(
+        &mut self,
+        request: &DeltaRequest,
+        sender: NodeId,
+        out: &mut Vec<u8>,
+    ) -> usize {
+        let after = if request.boot == self.env.boot { request.cursor } else { 0 };
+        let store = &self.replica.store;
+        let mut wanted =
+            Vec::from_iter(WITH_OWN_ROOM.iter().flat_map(|name| store.with_prefix(name, b"")));
+        let examined = wanted.len();
+        wanted.retain(|kept| kept.applied > after && lacks(&request.have.entries, &kept.entry));
+        wanted.sort_unstable_by_key(|kept| kept.applied);
+
+        let mut cursor = DONE;
+        for kept in wanted {
+            self.put_entry_for(sender, &kept.entry, out);
+            self.env.stats.sync_entries_sent += 1;
+            if out.len() >= PAGE_BYTES {
+                cursor = kept.applied;
+                break;
+            }
+        }
+        DeltaEnd { boot: self.env.boot, cursor, closed: None, in_sync: InSync::Yes }.put(out);
+        examined
+    }
+
+    fn request_essentials(
+        &mut self,
+        peer: NodeId,
+        addr: SocketAddr,
+        (boot, cursor): (u64, u64),
+        pages: u32,
+    ) {
+        let start = self.env.begin();
+        put_frame(&mut self.env.out.bytes, kind::ESSENTIALS, |_| {});
+        DeltaRequest { boot, cursor, full: false, have: self.replica.vectors() }
+            .put(&mut self.env.out.bytes);
+        self.send_request(start, SyncRequest::Essentials { pages }, peer, addr);
+    }
+}

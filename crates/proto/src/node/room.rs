@@ -1,0 +1,91 @@
+//! Takes the measurements of the process's memory, and shows what uses the room of a node.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{Node, View};
+use crate::membership::facts::Facts;
+use crate::state::memory::{MemoryBudget, ProcessMemory, of_plain};
+use crate::state::room::Occupancy;
+
+/// What one keyspace takes on this node.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct KeyspaceUse {
+    /// Of its live keys and values.
+    pub bytes: usize,
+    pub memory: usize,
+    /// The names of the members whose writes take the most memory, each with that memory.
+    pub writers: Vec<(String, usize)>,
+}
+
+impl Node {
+    /// From now on, the node refuses entries for which the process lacks the memory.
+    #[doc(hidden)]
+    pub fn set_memory(&mut self, process: ProcessMemory) {
+        self.replica.set_memory(process);
+    }
+}
+
+#[doc(hidden)]
+impl<'a> View<'a> {
+    pub fn memory_budget(&self) -> Option<MemoryBudget> {
+        self.node.replica.store().memory_budget()
+    }
+
+    /// The limits that clients meet in each keyspace. The one with the most memory comes first.
+    pub fn occupancies(&self) -> impl Iterator<Item = (&'a str, Occupancy)> + use<'a> {
+        let store = self.node.replica.store();
+        let mut keyspaces = Vec::from_iter(&store.holdings().keyspaces);
+        keyspaces.sort_by_key(|(_, holding)| Reverse(holding.amount.memory));
+
+        let names = keyspaces.into_iter().map(|(name, _)| &**name);
+        names.flat_map(move |name| store.occupancies(name).map(move |limit| (name, limit)))
+    }
+
+    pub fn keyspace_uses(&self) -> BTreeMap<Arc<str>, KeyspaceUse> {
+        let swim = &self.node.swim;
+        let mut found = BTreeMap::<Arc<str>, (usize, BTreeMap<String, usize>)>::new();
+        for (keyspace, holding) in &self.node.replica.store().holdings().keyspaces {
+            let (bytes, writers) = found.entry(keyspace.clone()).or_default();
+            *bytes += holding.amount.bytes;
+            for (&writer, memory) in &holding.writers {
+                *writers.entry(swim.name_of(swim.author_of(writer))).or_default() += memory;
+            }
+        }
+
+        for document in self.documents() {
+            let content = &document.content;
+            let (bytes, writers) = found.entry(document.root.keyspace().clone()).or_default();
+            *bytes += content.bytes();
+            *writers.entry(document.root.subject.author.to_string()).or_default() +=
+                content.bytes() + content.key_count() * of_plain(0);
+        }
+
+        let summed = found.into_iter().map(|(keyspace, (bytes, mut writers))| {
+            let memory = writers.values().sum();
+            writers.remove(""); // a protected keyspace has no single author
+            let mut writers = Vec::from_iter(writers);
+            writers.sort_by_key(|(_, memory)| Reverse(*memory));
+            writers.truncate(WRITERS_NAMED);
+            (keyspace, KeyspaceUse { bytes, memory, writers })
+        });
+        summed.collect()
+    }
+
+    /// The reserved tags that this node has refused for lack of room.
+    pub fn refused_tags(&self) -> Vec<String> {
+        self.node.swim.refused_tags().map(str::to_owned).collect()
+    }
+
+    /// The other live members whose records may lack the room for a status tag of so many bytes.
+    pub fn crowded_members(&self, bytes: usize) -> impl Iterator<Item = &'a Facts> + use<'a> {
+        let table = self.node.swim.table();
+        let room = self.node.swim.record_room();
+        let others = table.live().iter().map(|&slot| &**table.facts(slot));
+        others.filter(move |facts| !room.holds(facts.bytes.len() + bytes, facts.tags.len() + 1))
+    }
+}
+
+const WRITERS_NAMED: usize = 3;

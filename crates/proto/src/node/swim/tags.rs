@@ -1,0 +1,189 @@
+//! Changes the tags of this node, and gives room of their own to those that report its condition.
+//!
+//! The record without these *status tags* stays within what every release reads. With them it may be
+//! longer, unless some member could not read that. Those that do not fit wait for room.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::members::{check_tags, own_facts};
+use super::vetting::signed_facts;
+use super::{Swim, SwimCx};
+use crate::base::id::NodeId;
+use crate::base::policy::{CORRECTIONS_TAG, PROBLEMS_TAG, RETIRES_TAG, SETTINGS_TAG, is_reserved};
+use crate::detection::loss::LOSSY_TAG;
+use crate::dissemination::queue::Topic;
+use crate::io::{CommandError, MemberChange};
+use crate::limits::TAGS_MAX;
+use crate::membership::facts::{Facts, RecordRoom};
+use crate::membership::record::{SPARE_INCARNATIONS, Standing};
+use crate::membership::table::{ME, Slot};
+use crate::node::env::Phase;
+
+type TagValues = BTreeMap<Box<str>, Box<str>>;
+
+/// In the order in which they get room.
+const STATUS_TAGS: [&str; 5] =
+    [CORRECTIONS_TAG, RETIRES_TAG, LOSSY_TAG, PROBLEMS_TAG, SETTINGS_TAG];
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct OwnTags {
+    /// The status tags that this node wants to show.
+    pub status: TagValues,
+    /// The other reserved tags whose last change did not fit.
+    refused: BTreeSet<String>,
+}
+
+pub(crate) fn is_status_tag(name: &str) -> bool {
+    STATUS_TAGS.contains(&name)
+}
+
+/// Refuses facts that some release cannot read.
+pub(crate) fn check_short(facts: &Facts) -> Result<(), CommandError> {
+    let bytes = facts.bytes.len();
+    match facts.proof {
+        _ if RecordRoom::Short.fits(facts) => Ok(()),
+        _ if facts.tags.len() > TAGS_MAX => Err(CommandError::Full { what: "tags", max: TAGS_MAX }),
+        Some(_) => Err(CommandError::SignedFactsLength { bytes }),
+        None => Err(CommandError::FactsLength { bytes }),
+    }
+}
+
+impl Swim {
+    pub(crate) fn refused_tags(&self) -> impl Iterator<Item = &str> {
+        self.own_tags.refused.iter().map(String::as_str)
+    }
+
+    /// A new identity shows the status tags of the old one from its first probe period on.
+    pub(crate) fn inherit_tags(&mut self, old: &Swim) {
+        self.own_tags.clone_from(&old.own_tags);
+    }
+
+    /// What all members can read, including the absent ones.
+    pub(crate) fn record_room(&self) -> RecordRoom {
+        let live = self.table.live().iter().map(|&slot| &**self.table.facts(slot));
+        let others = live.chain(self.absent().map(|(facts, _)| facts));
+        match others.map(|facts| facts.protocol).min() {
+            Some(oldest) if self.synced => RecordRoom::of_reader(oldest.min(self.me().protocol)),
+            // This node may be about to join members of any release.
+            _ => RecordRoom::Short,
+        }
+    }
+
+    /// An older member would drop a whole page for one long record, and so could never join.
+    pub(super) fn is_readable_by(&self, record: Slot, reader: NodeId) -> bool {
+        let facts = self.table.facts(record);
+        let reads = |slot| RecordRoom::of_reader(self.table.facts(slot).protocol).fits(facts);
+        RecordRoom::Short.fits(facts) || self.table.find(reader).is_some_and(reads)
+    }
+}
+
+impl SwimCx<'_> {
+    /// Changes the tags of this node. Returns whether its record differs from before.
+    pub(crate) fn set_tags(
+        &mut self,
+        set: Vec<(String, String)>,
+        unset: Vec<String>,
+    ) -> Result<bool, CommandError> {
+        check_tags(&set, &self.env.config.zones)?;
+
+        let mut wanted = Facts::clone(self.swim.me());
+        let mut status = self.swim.own_tags.status.clone();
+        let mut reserved = Vec::new();
+        let removals = unset.into_iter().map(|name| (name, None));
+        for (name, value) in
+            removals.chain(set.into_iter().map(|(name, value)| (name, Some(value))))
+        {
+            let tags = if is_status_tag(&name) { &mut status } else { &mut wanted.tags };
+            match value {
+                Some(value) => tags.insert(name.as_str().into(), value.into()),
+                None => tags.remove(name.as_str()),
+            };
+            if is_reserved(&name) && !is_status_tag(&name) {
+                self.swim.own_tags.refused.remove(&name);
+                reserved.push(name);
+            }
+        }
+
+        let facts = self.fitted(wanted, &status).inspect_err(|_| {
+            let refused = &mut self.swim.own_tags.refused;
+            refused.extend(reserved.into_iter().take(TAGS_MAX - refused.len()));
+        })?;
+
+        // Corrections cannot wait. After an error, their author tries shorter ones.
+        if let Some(corrections) = status.get(CORRECTIONS_TAG)
+            && !facts.tags.contains_key(CORRECTIONS_TAG)
+            && (self.swim.me().tags.contains_key(CORRECTIONS_TAG)
+                || self.swim.own_tags.status.get(CORRECTIONS_TAG) != Some(corrections))
+        {
+            return Err(CommandError::FactsLength { bytes: facts.bytes.len() + corrections.len() });
+        }
+
+        let differs = facts.tags != self.swim.me().tags;
+        if differs {
+            self.publish_tags(facts)?;
+        }
+        self.swim.own_tags.status = status;
+        Ok(differs)
+    }
+
+    /// Runs once in a probe period, because the room changes as older members come and go.
+    pub(super) fn review_tags(&mut self) {
+        let me = self.swim.me();
+        let is_waiting = self.swim.own_tags.status.keys().any(|name| !me.tags.contains_key(name));
+        let is_too_long = !RecordRoom::Short.fits(me) && !self.swim.record_room().fits(me);
+        if self.env.phase != Phase::Running || !(is_waiting || is_too_long) {
+            return;
+        }
+
+        let reviewed = match self.fitted(Facts::clone(me), &self.swim.own_tags.status) {
+            Ok(facts) if facts.tags == me.tags => return,
+            fitted => fitted.and_then(|facts| self.publish_tags(facts)),
+        };
+        // The disk may have failed. The next period tries again.
+        self.env.stats.record_limit += u64::from(reviewed.is_err());
+    }
+
+    /// Encodes these facts with as many of the status tags as there is room for.
+    pub(super) fn fitted(
+        &self,
+        mut wanted: Facts,
+        status: &TagValues,
+    ) -> Result<Facts, CommandError> {
+        wanted.tags.retain(|name, _| !is_status_tag(name));
+        let mut facts = self.encoded(&wanted)?;
+        check_short(&facts)?;
+
+        for (name, value) in STATUS_TAGS.iter().filter_map(|name| status.get_key_value(*name)) {
+            let mut longer = facts.clone();
+            longer.tags.insert(name.clone(), value.clone());
+            if let Ok(longer) = self.encoded(&longer)
+                && self.swim.record_room().fits(&longer)
+            {
+                facts = longer;
+            }
+        }
+        Ok(facts)
+    }
+
+    fn encoded(&self, wanted: &Facts) -> Result<Facts, CommandError> {
+        let Facts { protocol, id, ref name, addr, boot, accepted, replaces, ref tags, .. } =
+            *wanted;
+        let facts = own_facts(protocol, id, name, addr, boot, accepted, replaces, tags)?;
+        Ok(signed_facts(self.env, &facts, 0, Standing::Alive)?.unwrap_or(facts))
+    }
+
+    fn publish_tags(&mut self, facts: Facts) -> Result<(), CommandError> {
+        let corrects = facts.tags.get(CORRECTIONS_TAG) != self.swim.me().tags.get(CORRECTIONS_TAG);
+        let left = self.env.incarnations_after(self.swim.incarnation);
+        if left <= SPARE_INCARNATIONS && !corrects {
+            return Err(CommandError::DiskFailed);
+        }
+
+        self.install_own_facts(facts)?;
+        self.update_own_record(Standing::Alive);
+        self.gossip().publish(Topic::Member, u64::from(ME));
+        self.env.reserve(self.swim.incarnation);
+        self.member_event(MemberChange::Update, ME);
+        Ok(())
+    }
+}

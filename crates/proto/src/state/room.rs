@@ -1,0 +1,236 @@
+//! Decides whether the store has room for an entry.
+//!
+//! Ordinary keyspaces share the limits. Those with room of their own, such as that of services, have
+//! them once more each.
+
+use std::sync::Arc;
+
+use super::entry::Entry;
+use super::memory::{self, MemoryBudget, ProcessMemory};
+use super::store::Store;
+use crate::base::id::NodeId;
+use crate::base::policy::{SERVICES, WITH_OWN_ROOM, has_own_room};
+
+/// The name of the limit that follows from the memory of the process.
+pub const MEMORY: &str = "bytes of memory";
+
+/// Bytes of live keys and values that may be held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Quota {
+    /// In all.
+    pub state: usize,
+    /// In a single keyspace.
+    pub keyspace: usize,
+}
+
+/// What a write adds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Growth {
+    pub bytes: usize,
+    pub memory: usize,
+}
+
+/// Who wants to add something.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Applicant {
+    Client,
+    Peer,
+}
+
+/// How much of one limit is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Occupancy {
+    pub what: &'static str,
+    pub used: usize,
+    pub max: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct StateBounds {
+    quota: Quota,
+    /// `None` unless the caller measures the process.
+    memory: Option<MemoryBudget>,
+    /// The keyspace and the growth of the last entry that was refused.
+    refused: Option<(Arc<str>, Growth)>,
+}
+
+impl Default for StateBounds {
+    fn default() -> StateBounds {
+        let quota = Quota { state: usize::MAX, keyspace: usize::MAX };
+        StateBounds { quota, memory: None, refused: None }
+    }
+}
+
+impl Store {
+    pub fn set_quota(&mut self, quota: Quota) {
+        self.bounds.quota = quota;
+    }
+
+    pub fn set_memory(&mut self, process: ProcessMemory) {
+        let taken = self.holdings.all.memory;
+        self.bounds.memory = Some(MemoryBudget::after(self.bounds.memory, process, taken));
+    }
+
+    pub fn memory_budget(&self) -> Option<MemoryBudget> {
+        self.bounds.memory
+    }
+
+    pub fn has_too_many_tombstones(&self) -> bool {
+        let taken = self.census().tombstone_bytes;
+        self.bounds.memory.is_some_and(|budget| taken > budget.for_tombstones())
+    }
+
+    /// The ordinary keyspaces that have live entries.
+    pub fn live_keyspaces(&self) -> usize {
+        self.holdings.shared_keyspaces
+    }
+
+    /// Those, and the ones with only deletes.
+    pub fn held_keyspaces(&self) -> usize {
+        self.keyspaces.len() - WITH_OWN_ROOM.iter().filter(|name| self.has_keyspace(name)).count()
+    }
+
+    /// A limit that has been reached, with its name.
+    pub fn shortage(&self) -> Option<(&'static str, usize)> {
+        let refused = self.bounds.refused.as_ref();
+        let room = refused.map_or(self.holdings.shared, |(name, _)| self.holdings.in_room_of(name));
+
+        // Including deletes, twice as many are allowed.
+        let keyspaces = self.live_keyspaces().max(self.held_keyspaces() / 2);
+        let held = [
+            ("keyspaces", keyspaces, self.limits.keyspaces),
+            ("entries", room.live.max(room.held / 2), self.limits.entries),
+            ("writers", self.vector.len(), self.writers_max(true)),
+        ];
+        let full = held.into_iter().find(|(_, held, max)| held >= max);
+        full.map(|(what, _, max)| (what, max)).or_else(|| {
+            let (keyspace, growth) = refused?;
+            self.over_quota(keyspace, *growth, Applicant::Peer)
+        })
+    }
+
+    /// The limit of writers. The last quarter is reserved for writers that begin with a delete, so
+    /// that every member can free capacity.
+    pub fn writers_max(&self, with_value: bool) -> usize {
+        let most = self.limits.writers;
+        if with_value { most - most / 4 } else { most }
+    }
+
+    /// Whether the vector may take a writer that comes without an entry of its own. Each side of a
+    /// cut admits writers up to the limit, so together they would use up the reserve for deletes.
+    pub(super) fn has_room_for_writer(&self, origin: NodeId) -> bool {
+        self.vector.len() < self.writers_max(true) || self.vector.knows(origin)
+    }
+
+    /// The limit that this growth of a keyspace exceeds, with its name.
+    pub fn over_quota(
+        &self,
+        keyspace: &str,
+        growth: Growth,
+        applicant: Applicant,
+    ) -> Option<(&'static str, usize)> {
+        let added = [growth.bytes, growth.bytes, growth.memory];
+        let mut limits = self.sizes(keyspace, applicant).into_iter().zip(added);
+        let (exceeded, _) =
+            limits.find(|(limit, added)| *added > 0 && limit.used + added > limit.max)?;
+        Some((exceeded.what, exceeded.max))
+    }
+
+    /// The limits that a client meets who writes to this keyspace.
+    pub fn occupancies(&self, keyspace: &str) -> impl Iterator<Item = Occupancy> {
+        let entries = self.holdings.in_room_of(keyspace).live;
+        let keyspaces = if has_own_room(keyspace) { 0 } else { self.live_keyspaces() };
+        self.sizes(keyspace, Applicant::Client).into_iter().chain([
+            Occupancy { what: "entries", used: entries, max: self.limits.entries },
+            Occupancy { what: "keyspaces", used: keyspaces, max: self.limits.keyspaces },
+        ])
+    }
+
+    /// Whether there is room for a received entry. If not, [`Store::shortage`] says why.
+    pub(super) fn admits(&mut self, entry: &Entry) -> bool {
+        let has_room = self.has_room(entry);
+        if !has_room {
+            self.bounds.refused = Some((entry.keyspace.clone(), self.growth(entry)));
+        }
+        has_room
+    }
+
+    pub(super) fn has_memory_for(&self, entry: &Entry) -> bool {
+        let growth = Growth { bytes: 0, ..self.growth(entry) };
+        self.over_quota(&entry.keyspace, growth, Applicant::Peer).is_none()
+    }
+
+    pub fn has_room(&self, entry: &Entry) -> bool {
+        let keyspace = &*entry.keyspace;
+        let kept = self.find(keyspace, &entry.key);
+        // An adoption frees writers, as a delete does.
+        let adopts = kept.is_some_and(|kept| entry.timestamp == kept.entry.timestamp.next());
+        let writers = self.writers_max(entry.is_live() && !adopts);
+        if self.vector.len() >= writers && !self.vector.knows(entry.dot.origin) {
+            return false;
+        }
+
+        let room = self.holdings.in_room_of(keyspace);
+        let is_apart = has_own_room(keyspace);
+        let has_place = kept.is_some()
+            || room.held < 2 * self.limits.entries
+                && (is_apart
+                    || self.has_keyspace(keyspace)
+                    || self.held_keyspaces() < 2 * self.limits.keyspaces);
+        let is_counted = !entry.is_live() || kept.is_some_and(|kept| kept.entry.is_live());
+        let has_room = room.live < self.limits.entries
+            && (is_apart
+                || self.live_keyspaces() < self.limits.keyspaces
+                || self.has_values(keyspace));
+        let fits = || self.over_quota(keyspace, self.growth(entry), Applicant::Peer).is_none();
+        has_place && ((is_counted || has_room) && fits() || self.is_urgent(entry, is_counted))
+    }
+
+    /// Whether an entry may exceed the limits because it can take a service out of use: it replaces
+    /// a service, or it has the checks of a node, whose key is only an identity. Services can grow
+    /// to twice the quota in this way.
+    fn is_urgent(&self, entry: &Entry, replaces: bool) -> bool {
+        let Quota { state, keyspace } = self.bounds.quota;
+        let held = self.holdings.of(SERVICES).bytes;
+        let is_of_node = || (*entry.key).try_into().is_ok_and(|id| entry.dot.is_from(NodeId(id)));
+        *entry.keyspace == *SERVICES
+            && (replaces || held > 0 && is_of_node())
+            && (held + self.growth(entry).bytes) / 2 <= state.min(keyspace)
+    }
+
+    /// What the live entries gain if this one replaces the present one of its key.
+    fn growth(&self, entry: &Entry) -> Growth {
+        if !entry.is_live() {
+            return Growth::default();
+        }
+
+        let stored = self.find(&entry.keyspace, &entry.key).map(|kept| &kept.entry);
+        let before = stored.filter(|stored| stored.is_live());
+        let bytes = entry.bytes().saturating_sub(before.map_or(0, Entry::bytes));
+        // Of a value that merges, the decoded part is counted once it is stored.
+        Growth { bytes, memory: before.map_or(memory::of_plain(bytes), |_| bytes) }
+    }
+
+    fn sizes(&self, keyspace: &str, applicant: Applicant) -> [Occupancy; 3] {
+        let StateBounds { quota, memory, .. } = self.bounds;
+        let all = self.holdings.all;
+        let own = self.holdings.of(keyspace);
+        let shared = self.holdings.shared;
+
+        let (bytes, taken, allowed) = match applicant {
+            _ if has_own_room(keyspace) => {
+                let others = all.memory - own.memory;
+                (own.bytes, own.memory, memory.map(|budget| budget.for_own_room(others)))
+            }
+            // Members before 0.6 count everything, and would refuse what goes beyond that.
+            Applicant::Client => (all.bytes, all.memory, memory.map(MemoryBudget::for_clients)),
+            // If services counted here, a newcomer that gets them first would refuse the last keys.
+            Applicant::Peer => (shared.bytes, all.memory, memory.map(MemoryBudget::for_peers)),
+        };
+        [
+            Occupancy { what: "state bytes", used: bytes, max: quota.state },
+            Occupancy { what: "keyspace bytes", used: own.bytes, max: quota.keyspace },
+            Occupancy { what: MEMORY, used: taken, max: allowed.unwrap_or(usize::MAX) },
+        ]
+    }
+}

@@ -1,0 +1,124 @@
+//! Tells the node how much memory the process may use, and how much it uses. Only Linux reports that.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::process::{Resource, getrlimit};
+use tidings::{Node, Stopped};
+use tidings_proto::state::memory::ProcessMemory;
+
+use crate::os::number_after;
+
+/// Runs until the node stops.
+pub async fn keep_measuring(node: Node) -> Result<(), Stopped> {
+    loop {
+        // A container can be resized while it runs.
+        let ceilings = ceilings();
+        for _ in 0..MEASUREMENTS_PER_REVIEW {
+            // This fails while the process has no file left. The last measurement serves meanwhile.
+            let status = fs::read_to_string("/proc/self/status").ok();
+            if let Some(process) = status.and_then(|status| measure(&ceilings, &status)) {
+                node.set_memory(process).await?;
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+}
+
+/// Such as `1.5 MiB`.
+pub fn in_units(bytes: usize) -> String {
+    match bytes as f64 / 1024.0 {
+        kib @ ..1024.0 => format!("{kib:.1} KiB"),
+        kib => format!("{:.1} MiB", kib / 1024.0),
+    }
+}
+
+/// A limit in bytes, and the line of the process's status that counts towards it.
+type Ceiling = (u64, &'static str);
+
+fn ceilings() -> Vec<Ceiling> {
+    let read = |path| fs::read_to_string(path).ok();
+    let host = read("/proc/meminfo").and_then(|text| number_after("MemTotal:", &text));
+    let group =
+        read("/proc/self/cgroup").and_then(|text| of_groups(&text, Path::new("/sys/fs/cgroup")));
+
+    // The pages of files do not count, because the kernel can drop them.
+    let limits = [
+        (host.map(|kib| kib * 1024), "RssAnon:"),
+        (group, "RssAnon:"),
+        (getrlimit(Resource::Data).current, "VmData:"),
+        (getrlimit(Resource::As).current, "VmSize:"),
+    ];
+    limits.into_iter().filter_map(|(limit, field)| Some((limit?, field))).collect()
+}
+
+/// The lowest limit of these control groups and their parents.
+fn of_groups(memberships: &str, root: &Path) -> Option<u64> {
+    let mut files = Vec::new();
+    for line in memberships.lines() {
+        let (mount, names, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
+            [_, "", group] => ("", &["memory.max", "memory.high"][..], group),
+            [_, "memory", group] => ("memory", &["memory.limit_in_bytes"][..], group),
+            _ => continue,
+        };
+
+        // In a container, the root is its own group, and the folders below may not exist.
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            files.extend(names.iter().map(|name| root.join(mount).join(group).join(name)));
+        }
+    }
+    files.iter().filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).min()
+}
+
+/// The lowest limit, of which only as much counts as free as every other one leaves too.
+fn measure(ceilings: &[Ceiling], status: &str) -> Option<ProcessMemory> {
+    let left = |&(limit, field): &Ceiling| {
+        // Some sandboxes report only the whole resident memory.
+        let kib = number_after(field, status).or_else(|| number_after("VmRSS:", status))?;
+        Some(limit.saturating_sub(kib * 1024))
+    };
+
+    let limit = ceilings.iter().map(|(limit, _)| *limit).min()?;
+    let used = limit.saturating_sub(ceilings.iter().filter_map(left).min()?);
+    Some(ProcessMemory { limit: limit.try_into().ok()?, used: used.try_into().ok()? })
+}
+
+const INTERVAL: Duration = Duration::from_secs(3);
+const MEASUREMENTS_PER_REVIEW: u32 = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_of_a_group_and_its_parents_counts() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, limit) in [
+            ("slice/memory.max", "700\n"),
+            ("slice/unit/memory.max", "max\n"),
+            ("slice/other/memory.high", "300\n"),
+            ("memory/memory.limit_in_bytes", "500\n"),
+        ] {
+            let file = root.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, limit).unwrap();
+        }
+
+        for (memberships, limit) in [
+            ("0::/slice/unit\n", Some(700)),
+            ("0::/slice/other\n", Some(300)),
+            ("5:cpu:/slice/other\n4:memory:/docker/hidden\n0::/\n", Some(500)),
+            ("0::/\nnonsense", None),
+        ] {
+            assert_eq!(of_groups(memberships, root.path()), limit, "{memberships}");
+        }
+    }
+
+    #[test]
+    fn a_higher_limit_counts_if_less_is_left_of_it() {
+        let ceilings = [(10_240, "RssAnon:"), (20_480, "VmSize:")];
+        let measured = measure(&ceilings, "VmSize:\t 19 kB\nRssAnon:\t 2 kB\n");
+        assert_eq!(measured, Some(ProcessMemory { limit: 10_240, used: 9216 }));
+    }
+}
