@@ -17,7 +17,7 @@ from pathlib import Path
 from tests.harness import CHECKOUT, Agent, Cluster, Failed, isolation, request, require, wait
 
 MIB = 1 << 20
-CAP = 512 * MIB
+CAP = int(os.environ.get("CAP_MIB", "512")) * MIB
 CONNECTIONS = 64
 SECONDS_WHILE_FULL = 10
 SECONDS_MAX = 400

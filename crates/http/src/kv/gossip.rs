@@ -95,6 +95,9 @@ pub(super) async fn write(
     });
     let lifetime = lifetime.transpose()?;
     let value = body_within(body, VALUE_BYTES_MAX, "value").await?;
+
+    let room = app.values_under_way.acquire_many(value.len() as u32);
+    let _room = room.await.expect("the semaphore is never closed");
     let set = app.node.keyspace(keyspace).set(key, value).flags(flags);
     Ok(match lifetime {
         None => set.await?,

@@ -22,7 +22,7 @@ use tidings_server::os;
 use tidings_server::prepared::Queries;
 use tidings_server::tls::Tls;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
 use super::answers::Answers;
@@ -34,6 +34,9 @@ use super::reported::Reported;
 use super::restart::Restart;
 use super::samples::Samples;
 use super::{Caller, feed, keys, listing};
+
+/// Further values wait here, because a registration has to wait for all that the disk got before.
+const UNDER_WAY_BYTES_MAX: usize = 2 * tidings_proto::limits::VALUE_BYTES_MAX;
 
 /// What the routes need from files. It is read first, so that a bad file starts no node.
 pub struct Setup {
@@ -104,6 +107,8 @@ pub struct App {
     pub(crate) reported: Reported,
     pub restart: Restart,
     pub(crate) free_space: FreeSpace,
+    /// One permit for each byte of the gossip values that are on their way to the disk.
+    pub(crate) values_under_way: Semaphore,
     /// Signalled when a leave over HTTP is done.
     pub leaving: Notify,
     pub(crate) reloads: mpsc::Sender<ReloadRequest>,
@@ -184,6 +189,7 @@ impl App {
             reported: Reported::default(),
             restart: Restart::default(),
             free_space: FreeSpace::new(data_dir),
+            values_under_way: Semaphore::new(UNDER_WAY_BYTES_MAX),
             node,
             about,
             tokens: watch::Sender::new(guard.tokens()),

@@ -95,3 +95,22 @@ fn a_role_whose_tag_does_not_fit_is_a_problem() {
     announce().unwrap();
     expect_calm(&agent);
 }
+
+#[test]
+fn a_registration_overtakes_large_values_that_wait_for_the_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    let agent = Agent::start("a", &["--data-dir", folder.path().to_str().unwrap()]);
+    let begun = || block_on(agent.app().node.query(|_, stats| stats.writes)).unwrap();
+    let before = begun();
+
+    agent.network().stall_disk("a");
+    let value = vec![0; MIB / 2];
+    let writes = [1, 2, 3, 4].map(|key| agent.begin("PUT", &format!("/v1/kv/{key}"), &value));
+    sleep(Duration::from_millis(100));
+    drop(agent.app().node.services().replace(tidings::Service::new("web", 80)));
+    sleep(Duration::from_millis(100));
+    assert_eq!(begun() - before, 3, "two values and the service");
+
+    agent.network().repair_disk("a");
+    assert_eq!(writes.map(|write| write.answer().status), [200; 4]);
+}
