@@ -48,7 +48,8 @@ pub(crate) enum Flag {
     },
     /// Roll out a new value to a percentage of the nodes. Run it again to change the percentage.
     ///
-    /// The stage stops by itself when a node that has the new value fails.
+    /// The stage stops by itself when a node that has the new value fails, unless --tolerate
+    /// allows that.
     #[command(mut_arg("patterns", |it| it.help("Only zone=NAME, which is the same as --zone")))]
     Stage {
         /// The name of the flag.
@@ -59,6 +60,10 @@ pub(crate) enum Flag {
         /// Share of the nodes, which are selected by name.
         #[arg(long, value_name = "PERCENT", default_value_t = 100.0, value_parser = percent)]
         percent: f64,
+        /// Go on until more than this share of the selected nodes have failed, at most 50
+        /// [default: 0].
+        #[arg(long, value_name = "PERCENT", value_parser = tolerance)]
+        tolerate: Option<f64>,
         #[command(flatten)]
         selector: Selector,
         #[command(flatten)]
@@ -122,13 +127,13 @@ pub(crate) fn run(agent: &Client, command: Flag) -> Result<(), Failure> {
             let asked = to_json(&SetRequest { r#type: kind, value: value.into() })?;
             send_change(agent, (Method::PUT, &path(&name, "")), asked, &wait)
         }
-        Flag::Stage { name, value, percent, selector, wait } => {
+        Flag::Stage { name, value, percent, tolerate, selector, wait } => {
             if !(0.01..=100.0).contains(&percent) {
                 let text = format!("--percent {percent}: expected 0.01 to 100");
                 return Err(Failure::Misuse(text));
             }
             let zone = selector.only_zone()?;
-            let asked = to_json(&StageRequest { value: value.into(), percent, zone })?;
+            let asked = to_json(&StageRequest { value: value.into(), percent, zone, tolerate })?;
             send_change(agent, (Method::PUT, &path(&name, "/stage")), asked, &wait)?;
             report_stage(agent, &name)
         }
@@ -185,6 +190,11 @@ fn percent(typed: &str) -> Result<f64, &'static str> {
     number.trim().parse().map_err(|_| "expected a percentage from 0.01 to 100")
 }
 
+fn tolerance(typed: &str) -> Result<f64, &'static str> {
+    let share = percent(typed).ok().filter(|share| (0.0..=50.0).contains(share));
+    share.ok_or("expected a percentage from 0 to 50")
+}
+
 fn get(agent: &Client, name: &str, json: bool) -> Result<(), Failure> {
     let answer = block_on(agent.get(&path(name, "")))?;
     if json {
@@ -227,7 +237,9 @@ fn describe_stage(stage: &Stage) -> String {
     let zone = stage.zone.as_ref().map_or(String::new(), |zone| format!(" of zone {zone}"));
     let counts = stage.members.zip(stage.members_total);
     let members = counts.map_or(String::new(), |(some, all)| format!(" ({some} of {all} members)"));
-    let text = format!("{} at {} %{zone}{members}", shown(&stage.value), stage.percent);
+    let tolerance =
+        stage.tolerate.map_or(String::new(), |share| format!(", of which {share} % may fail"));
+    let text = format!("{} at {} %{zone}{members}{tolerance}", shown(&stage.value), stage.percent);
     match &stage.stopped {
         Some(reasons) => plain(&format!("stopped ({}): {text}", reasons.join("; "))),
         None => plain(&text),

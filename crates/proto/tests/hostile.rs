@@ -1052,7 +1052,7 @@ fn a_flood_of_members_with_one_name_ends_at_the_limit() {
 #[test]
 fn a_member_whose_slot_is_given_away_at_once_counts_as_failed() {
     let mut rig = Rig::new();
-    let share = Share { basis_points: Share::ALL_POINTS, zone: Some("a".to_owned()) };
+    let share = Share::percent(100.0).in_zone("a");
     let set = FlagChange::Set { kind: ValueType::Integer, value: "1".to_owned() };
     for change in [set, FlagChange::Stage { value: "2".to_owned(), share }] {
         let command = Command::Flag { name: "limit".to_owned(), change };

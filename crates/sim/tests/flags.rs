@@ -37,7 +37,7 @@ fn set(value: &str) -> FlagChange {
 }
 
 fn stage(value: &str, basis_points: u16, zone: Option<&str>) -> FlagChange {
-    let share = Share { basis_points, zone: zone.map(str::to_owned) };
+    let share = Share { basis_points, zone: zone.map(str::to_owned), tolerated_points: 0 };
     FlagChange::Stage { value: value.to_owned(), share }
 }
 
@@ -241,4 +241,69 @@ fn flags_survive_a_restart() {
     settle(&mut world, SETTLED);
     assert_eq!(value(&world, 3).as_deref(), Some("2"));
     assert_eq!(reported(&world, 3).len(), before, "its users see no change");
+}
+
+fn tolerant_stage(percent: f64, tolerated: f64) -> FlagChange {
+    let share = Share::percent(percent).tolerating(tolerated);
+    FlagChange::Stage { value: "2".to_owned(), share }
+}
+
+fn staged_cluster(stage: FlagChange) -> World {
+    let mut world = joined(11, WorldConfig::default(), 20, &Config::lan());
+    done(&mut world, 0, set("1"));
+    done(&mut world, 0, stage);
+    settle(&mut world, SETTLED);
+    world
+}
+
+#[test]
+fn a_tolerant_stage_counts_each_of_its_failed_members_once_even_if_they_return() {
+    let mut world = staged_cluster(tolerant_stage(60.0, 25.0));
+    let staged = having(&world, "2");
+    let outsider = having(&world, "1").pop().unwrap();
+    let (others, tolerated) = staged.split_at(staged.len() - staged.len() / 4);
+    assert!(tolerated.len() >= 2, "{staged:?}");
+
+    for &host in tolerated.iter().chain([&tolerated[0], &outsider]) {
+        let id = world.id(host);
+        world.crash(host);
+        world.run_for(SETTLED);
+        assert!(!world.view(0).is_live(id));
+
+        world.restart(host);
+        world.run_for(SETTLED);
+        assert_eq!(having(&world, "2"), staged);
+    }
+
+    world.crash(others[1]);
+    world.run_for(SETTLED);
+    assert_eq!(having(&world, "1").len(), 19);
+    let reason = format!("{} of {} members failed", tolerated.len() + 1, staged.len());
+    assert!(world.view(0).flag("limit").unwrap().flag.stops[0].starts_with(&reason));
+}
+
+#[test]
+fn the_most_tolerant_stage_stops_when_most_members_and_its_writer_crash_at_once() {
+    for (crashed, value) in [(10, "2"), (11, "1"), (17, "1")] {
+        let mut world = staged_cluster(tolerant_stage(100.0, 50.0));
+        (0..crashed).for_each(|host| world.crash(host));
+        world.run_for(4 * SETTLED);
+
+        assert_eq!(having(&world, value).len(), 20 - crashed, "{crashed} crashed");
+    }
+}
+
+#[test]
+fn a_tolerance_is_refused_if_it_is_too_high_or_a_member_would_ignore_it() {
+    let error = |refused| CommandError::Flag { name: "limit".to_owned(), refused };
+    let mut world = joined(12, WorldConfig::default(), 2, &Config::lan());
+    done(&mut world, 0, set("1"));
+    assert_eq!(refused(&mut world, 0, tolerant_stage(10.0, 51.0)), error(FlagRefused::Tolerance));
+
+    let mut older = Config::lan();
+    older.limits.protocol = 4;
+    world.add_node_with("older", older, &[], &[0]);
+    world.run_for(SETTLED);
+    assert_eq!(refused(&mut world, 0, tolerant_stage(10.0, 5.0)), error(FlagRefused::OlderMember));
+    done(&mut world, 0, tolerant_stage(10.0, 0.0));
 }

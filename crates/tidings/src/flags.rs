@@ -69,7 +69,8 @@ impl Flags {
     }
 
     /// Gives another value to a share of the members. Call it again to change the share. The stage
-    /// stops by itself when a member that has the new value fails.
+    /// stops by itself when a member that has the new value fails, unless the share is
+    /// [`tolerating`](Share::tolerating) that.
     pub async fn stage(
         &self,
         name: impl Into<String>,

@@ -69,7 +69,12 @@ fn a_full_session_is_refused_before_its_write() {
     for _ in 0..34 {
         let mut agent = Agent::start("a", &["--data-dir", data.to_str().unwrap()]);
         agent.wait_until_ready();
-        accepted += usize::from(run_with(&agent, &add).status.success());
+        let added = run_with(&agent, &add);
+        if added.status.success() {
+            accepted += 1;
+        } else {
+            assert!(one_line_failure(&added, 1).contains("send its writes to fewer nodes"));
+        }
         assert_eq!(agent.get("/v1/kv/hits?raw").text(), accepted.to_string());
         agent.kill();
     }

@@ -142,8 +142,12 @@ pub(super) fn parse_stage(body: &[u8], held: Option<ValueType>) -> Result<FlagCh
         let percent = asked.percent;
         return Err(ApiError::bad(format!("percent {percent}: expected 0.01 to 100")));
     }
+    let tolerate = asked.tolerate.unwrap_or(0.0);
+    if !(0.0..=f64::from(Share::TOLERATED_POINTS_MAX)).contains(&(tolerate * 100.0)) {
+        return Err(ApiError::bad(format!("tolerate {tolerate}: expected 0 to 50")));
+    }
     let value = text_of(&asked.value, held.unwrap_or_else(|| natural(&asked.value)))?;
-    let share = Share { basis_points: basis_points as u16, zone: asked.zone };
+    let share = Share { zone: asked.zone, ..Share::percent(asked.percent).tolerating(tolerate) };
     Ok(FlagChange::Stage { value, share })
 }
 
@@ -203,10 +207,12 @@ fn record(
         if !caller.sees_all(Resource::Node) {
             stops.iter_mut().for_each(redaction::withhold);
         }
+        let tolerated_points = stage.share.tolerated_points;
         api::Stage {
             value: shown(&stage.value),
             percent: f64::from(stage.share.basis_points) / 100.0,
             zone: stage.share.zone.clone(),
+            tolerate: (tolerated_points > 0).then(|| f64::from(tolerated_points) / 100.0),
             here: stage.here,
             members: Some(roster.selected(&flag.name, &stage.share, &app.stages)),
             members_total: Some(roster.total()),

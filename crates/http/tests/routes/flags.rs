@@ -19,6 +19,8 @@ fn a_wrong_request_is_refused_with_a_reason() {
         ("on", json!({ "value": "{", "type": "json" }), 400, "expected a JSON document"),
         ("on", json!({ "valu": 1 }), 400, "valu"),
         ("on/stage", json!({ "value": false, "percent": 0 }), 400, "expected 0.01 to 100"),
+        ("on/stage", json!({ "value": false, "percent": 1, "tolerate": 51 }), 400, "0 to 50"),
+        ("on/stage", json!({ "value": false, "percent": 1, "tolerate": -1 }), 400, "0 to 50"),
         ("off/stage", json!({ "value": false, "percent": 1 }), 404, "not set"),
         ("on/alarm", json!({ "reason": "x" }), 409, "no stage is under way"),
     ] {

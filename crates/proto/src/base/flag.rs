@@ -71,21 +71,33 @@ pub struct Share {
     pub basis_points: u16,
     /// If set, only members whose tag `zone` has this value are included.
     pub zone: Option<String>,
+    /// The share of the included members that may fail without stopping the stage, in hundredths of
+    /// a percent: 0 to 5,000.
+    pub tolerated_points: u16,
 }
 
 impl Share {
     /// The `basis_points` of a share that includes all members.
     pub const ALL_POINTS: u16 = 10_000;
+    /// The highest `tolerated_points`. The members that remain have to confirm the failures.
+    pub const TOLERATED_POINTS_MAX: u16 = 5_000;
 
     /// This percentage of all members. A stage is refused unless it is between 0.01 and 100.
     pub fn percent(percent: f64) -> Share {
-        Share { basis_points: (percent * 100.0).round() as u16, zone: None }
+        Share { basis_points: (percent * 100.0).round() as u16, zone: None, tolerated_points: 0 }
     }
 
     /// Restricts the share to the members of one zone.
     #[must_use]
     pub fn in_zone(self, zone: impl Into<String>) -> Share {
         Share { zone: Some(zone.into()), ..self }
+    }
+
+    /// Lets the stage go on until more than this percentage of its members have failed. A member
+    /// counts once, also if it returns. A stage is refused if this exceeds 50.
+    #[must_use]
+    pub fn tolerating(self, percent: f64) -> Share {
+        Share { tolerated_points: (percent * 100.0).round() as u16, ..self }
     }
 }
 
@@ -143,4 +155,9 @@ pub enum FlagRefused {
     Share,
     /// The reason is empty or longer than 256 bytes.
     Reason,
+    /// The stage would tolerate the failure of more than half of its members.
+    Tolerance,
+    /// The stage would tolerate failures, but a live member runs a release that stops it at the
+    /// first one.
+    OlderMember,
 }

@@ -21,8 +21,7 @@ pub struct Session {
     used_ms: u64,
 }
 
-/// Writers that a session can hold. A read or write that would add another is refused, and the
-/// client has to start a new session.
+/// Writers that a session can hold. A read or write that would add another is refused.
 pub const SESSION_WRITERS_MAX: usize = 32;
 /// A session expires when it has not been used for a day, because the cluster may no longer know
 /// its writers.

@@ -279,6 +279,10 @@ const NOT_COLLECTED: &str = "the deleted key had another kind: upgrade all membe
 const OUTCOME_UNKNOWN: &str = "outcome unknown: the data directory does not accept writes, but this \
     one may be stored and take effect after a restart";
 
+const SESSION_FULL: &str = "a session can follow at most 32 writers: send its writes to fewer \
+    nodes, and read what many nodes have written without a session; a new session helps only if \
+    earlier requests have filled this one";
+
 impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&one_line(fmt::from_fn(|f| self.describe(f))))
@@ -334,7 +338,7 @@ impl CommandError {
             }
             CommandError::Stale { missing } => put_missing(f, missing),
             CommandError::SessionExpired => f.write_str("session expired: start a new one"),
-            CommandError::SessionFull => f.write_str("the session has 32 writers: start a new one"),
+            CommandError::SessionFull => f.write_str(SESSION_FULL),
             CommandError::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
             CommandError::DiskFailed => f.write_str("the data directory does not accept writes"),
             CommandError::NotSynced => f.write_str("not yet synchronised with the cluster"),
@@ -511,6 +515,11 @@ impl fmt::Display for FlagRefused {
             FlagRefused::Share => {
                 f.write_str("share: expected 0.01 to 100 %, a zone of 1 to 128 bytes")
             }
+            FlagRefused::Tolerance => f.write_str("tolerated failures: expected 0 to 50 %"),
+            FlagRefused::OlderMember => f.write_str(
+                "a member of a release before 0.6 would stop the stage at the first failure: \
+                 upgrade all members, or tolerate no failures",
+            ),
             FlagRefused::Reason => {
                 write!(f, "reason: expected 1 to {FLAG_REASON_BYTES_MAX} bytes")
             }

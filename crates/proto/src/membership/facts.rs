@@ -64,6 +64,10 @@ pub const CHANGES_IN_TREE_SINCE: u8 = 4;
 pub const PIECES_SINCE: u8 = 5;
 /// The first version that answers a comparison by ranges of keys.
 pub const RANGES_SINCE: u8 = 5;
+/// The first version whose members read batches.
+pub const BATCHES_SINCE: u8 = 5;
+/// The first version whose members let the stage of a flag tolerate failures.
+pub const TOLERANCE_SINCE: u8 = 5;
 /// The first version that reads signed changes, compares by spans, and forgets signed services.
 pub const SIGNED_CHANGES_SINCE: u8 = 5;
 /// The first version whose members hold things only while their roll is confirmed.

@@ -19,6 +19,8 @@ pub const KEYSPACE: &str = "flags";
 
 const DOCUMENT: &[u8] = b"document";
 const STOPS: &[u8] = b"stops";
+/// The tag of the field that may follow the stage in a document.
+const TOLERANCE: u8 = 1;
 
 /// Everything about a flag except its stops.
 #[derive(Clone, Debug, PartialEq)]
@@ -108,6 +110,10 @@ impl Share {
     }
 
     pub(crate) fn check(&self) -> Result<(), FlagRefused> {
+        if self.tolerated_points > Share::TOLERATED_POINTS_MAX {
+            return Err(FlagRefused::Tolerance);
+        }
+
         let fits = (1..=Share::ALL_POINTS).contains(&self.basis_points);
         let zone_fits = self.zone.as_ref().is_none_or(|z| (1..=128).contains(&z.len()));
         if fits && zone_fits { Ok(()) } else { Err(FlagRefused::Share) }
@@ -126,6 +132,12 @@ impl Document {
             put_bytes(out, stage.value.as_bytes());
             put_u16(out, stage.share.basis_points);
             put_bytes(out, stage.share.zone.as_deref().unwrap_or_default().as_bytes());
+            if stage.share.tolerated_points > 0 {
+                out.push(TOLERANCE);
+                put_u64(out, stage.id.writer);
+                put_varint(out, stage.id.seq);
+                put_u16(out, stage.share.tolerated_points);
+            }
         }
         out.extend_from_slice(&self.extra);
     }
@@ -136,11 +148,14 @@ impl Document {
         let kind = r.u8("flag type")?;
         let kind = ValueType::from_code(kind).ok_or(DecodeError::Invalid("flag type"))?;
         let value = r.text(FLAG_VALUE_BYTES_MAX, "flag value")?.into();
-        let stage = match r.u8("stage mark")? {
+        let mut stage = match r.u8("stage mark")? {
             0 => None,
             1 => Some(read_stage(&mut r)?),
             _ => return Err(DecodeError::Invalid("stage mark")),
         };
+        if r.rest().first() == Some(&TOLERANCE) {
+            read_tolerance(&mut r, stage.as_mut())?;
+        }
         Ok(Document { revision, kind, value, stage, extra: r.rest().to_vec() })
     }
 
@@ -175,9 +190,22 @@ fn read_stage(r: &mut Reader<'_>) -> Decoded<Stage> {
     let value = r.text(FLAG_VALUE_BYTES_MAX, "staged value")?.into();
     let basis_points = r.u16("share")?;
     let zone = r.text(128, "zone")?;
-    let share = Share { basis_points, zone: (!zone.is_empty()).then(|| zone.to_owned()) };
+    let zone = (!zone.is_empty()).then(|| zone.to_owned());
+    let share = Share { basis_points, zone, tolerated_points: 0 };
     share.check().map_err(|_| DecodeError::Invalid("share"))?;
     Ok(Stage { id, value, share })
+}
+
+/// The field names its stage, because an older release keeps it when it begins another stage.
+fn read_tolerance(r: &mut Reader<'_>, stage: Option<&mut Stage>) -> Decoded<()> {
+    r.u8("field tag")?;
+    let id = ShortDot { writer: r.u64("stage writer")?, seq: r.seq("stage number")? };
+    let points = r.u16("tolerance")?;
+
+    if let Some(stage) = stage.filter(|stage| stage.id == id) {
+        stage.share.tolerated_points = points.min(Share::TOLERATED_POINTS_MAX);
+    }
+    Ok(())
 }
 
 fn reason_for(stage: ShortDot, element: &[u8]) -> Option<Arc<str>> {
@@ -192,7 +220,8 @@ mod tests {
     use super::*;
 
     fn document(points: u16) -> Document {
-        let share = Share { basis_points: points, zone: Some("eu".to_owned()) };
+        let share =
+            Share { basis_points: points, zone: Some("eu".to_owned()), tolerated_points: 0 };
         let id = ShortDot { writer: 7, seq: 9 };
         Document {
             revision: 3,
@@ -217,9 +246,27 @@ mod tests {
     }
 
     #[test]
+    fn a_tolerance_that_an_older_release_has_kept_applies_only_to_its_stage() {
+        let encoded = |document: &Document| {
+            let mut bytes = Vec::new();
+            document.put(&mut bytes);
+            bytes
+        };
+        let strict = Document { extra: Vec::new(), ..document(100) };
+        let mut tolerant = strict.clone();
+        tolerant.stage.as_mut().unwrap().share.tolerated_points = 500;
+        assert_eq!(Document::decode(&encoded(&tolerant)).as_ref(), Ok(&tolerant));
+
+        let field = encoded(&tolerant).strip_prefix(&*encoded(&strict)).unwrap().to_vec();
+        let mut next = strict;
+        next.stage.as_mut().unwrap().id.seq += 1;
+        assert_eq!(Document::decode(&[encoded(&next), field].concat()), Ok(next));
+    }
+
+    #[test]
     fn a_share_grows_by_adding_members_and_has_about_its_size() {
         let key = HashKey::for_cluster("c");
-        let share = |basis_points| Share { basis_points, zone: None };
+        let share = |basis_points| Share { basis_points, zone: None, tolerated_points: 0 };
         let names: Vec<String> = (0..10_000).map(|i| format!("n{i}")).collect();
         let members = |points: u16, flag: &[u8]| -> Vec<bool> {
             names.iter().map(|n| share(points).includes(&key, flag, n, None)).collect()

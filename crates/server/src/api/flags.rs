@@ -26,6 +26,9 @@ pub struct Stage {
     pub value: Value,
     pub percent: f64,
     pub zone: Option<String>,
+    /// The percentage of its members that may fail, if any may.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tolerate: Option<f64>,
     pub here: bool,
     /// The live members that the stage selects, and all live members. Older agents omit them.
     pub members: Option<usize>,
@@ -48,6 +51,9 @@ pub struct StageRequest {
     pub value: Value,
     pub percent: f64,
     pub zone: Option<String>,
+    /// Omitted unless it is set, because older agents refuse it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tolerate: Option<f64>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -68,6 +68,8 @@ pub(crate) struct StageRecord {
     pub(crate) value: String,
     pub(crate) basis_points: u16,
     pub(crate) zone: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tolerated_points: Option<u16>,
     /// Why the stage was stopped. Empty while it runs.
     pub(crate) stops: Vec<String>,
 }
@@ -177,6 +179,7 @@ impl FlagRecord {
                 value: stage.value.to_string(),
                 basis_points: stage.share.basis_points,
                 zone: stage.share.zone.clone(),
+                tolerated_points: Some(stage.share.tolerated_points).filter(|&points| points > 0),
                 stops: flag.stops.iter().map(ToString::to_string).collect(),
             }),
         }
@@ -197,6 +200,11 @@ impl FlagRecord {
         let Some(stage) = &self.stage else { return Ok(()) };
         if !(1..=Share::ALL_POINTS).contains(&stage.basis_points) {
             return Err(format!("basis_points {}: expected 1 to 10000", stage.basis_points));
+        }
+        if let Some(points) = stage.tolerated_points
+            && points > Share::TOLERATED_POINTS_MAX
+        {
+            return Err(format!("tolerated_points {points}: expected 0 to 5000"));
         }
         stage
             .zone

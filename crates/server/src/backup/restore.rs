@@ -223,7 +223,11 @@ async fn write_flag(node: &Node, record: &FlagRecord) -> Result<(), Unwritten> {
     patiently(|| flags.set(&record.name, kind, &record.value)).await?;
     // To be stopped again, a stage would first have to give members the value that was withdrawn.
     if let Some(stage) = record.stage.as_ref().filter(|stage| stage.stops.is_empty()) {
-        let share = Share { basis_points: stage.basis_points, zone: stage.zone.clone() };
+        let share = Share {
+            basis_points: stage.basis_points,
+            zone: stage.zone.clone(),
+            tolerated_points: stage.tolerated_points.unwrap_or(0),
+        };
         patiently(|| flags.stage(&record.name, &stage.value, share.clone())).await?;
     }
     Ok(())

@@ -42,8 +42,7 @@ impl Run<'_> {
                 Command::Flag { name, change }
             }
             5 => {
-                let change =
-                    FlagChange::Stage { value, share: Share { basis_points: 5000, zone: None } };
+                let change = FlagChange::Stage { value, share: Share::percent(50.0) };
                 Command::Flag { name, change }
             }
             6 => Command::Flag { name, change: FlagChange::Promote },

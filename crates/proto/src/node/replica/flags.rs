@@ -1,12 +1,12 @@
 //! Feature flags: changes them, reports their values to this node's users, and stops a rollout
-//! stage when a member that has the staged value fails.
+//! stage when too many of the members that have the staged value fail.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::context::ShortDot;
-use crate::base::flag::{FlagChange, FlagRefused, ValueType};
+use crate::base::flag::{FlagChange, FlagRefused, Share, ValueType};
 use crate::base::hash::{HashKey, domain};
 use crate::base::operation::{Kind, Operation};
 use crate::base::time::Time;
@@ -14,7 +14,8 @@ use crate::io::{CommandError, CommandId, Event};
 use crate::limits::{
     FLAG_NAME_BYTES_MAX, FLAG_REASON_BYTES_MAX, FLAG_VALUE_BYTES_MAX, FLAGS_MAX, STAGES_WATCHED_MAX,
 };
-use crate::membership::facts::Facts;
+use crate::membership::facts::{Facts, TOLERANCE_SINCE};
+use crate::membership::table::{ME, Slot, Table};
 use crate::node::env::INTERNAL;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::state::flag::{self, Document, Flag, KEYSPACE, Stage};
@@ -36,6 +37,37 @@ struct Watched {
     /// When this node stops the stage, unless another node does so before.
     stop_at: Time,
     reason: String,
+    /// Its members that have failed, by name. Those that return stay here, or a value that crashes
+    /// one member after the other would never be stopped.
+    failed: BTreeMap<Box<str>, Arc<Facts>>,
+}
+
+impl Watched {
+    /// Counts the failure of a member of the stage. Returns why to stop, if it is one too many.
+    fn count_failure(
+        &mut self,
+        member: &Arc<Facts>,
+        tolerated_points: u16,
+        table: &Table,
+        is_staged: impl Fn(&Facts) -> bool,
+    ) -> Option<String> {
+        if tolerated_points == 0 {
+            return Some(format!("{} failed", member.name));
+        }
+
+        self.failed.insert(member.name.clone(), Arc::clone(member));
+        // The share may have changed since the earlier failures.
+        self.failed.retain(|_, facts| is_staged(facts));
+
+        let live = table.live().iter().chain([&ME]).map(|&slot| table.facts(slot));
+        let sound = live.filter(|facts| is_staged(facts) && !self.failed.contains_key(&facts.name));
+        let failed = self.failed.len();
+        let all = failed + sound.count();
+
+        let tolerated = all * usize::from(tolerated_points) / usize::from(Share::ALL_POINTS);
+        (failed > tolerated)
+            .then(|| format!("{failed} of {all} members failed, last {}", member.name))
+    }
 }
 
 impl Flags {
@@ -60,7 +92,12 @@ impl Flags {
         let known = self.watched.get(name).map(|watched| watched.stage);
         let room = known.is_some() || self.watched.len() < STAGES_WATCHED_MAX;
         if room && known != Some(stage.id) {
-            let watched = Watched { stage: stage.id, stop_at: Time::NEVER, reason: String::new() };
+            let watched = Watched {
+                stage: stage.id,
+                stop_at: Time::NEVER,
+                reason: String::new(),
+                failed: BTreeMap::new(),
+            };
             self.watched.insert(name.clone(), watched);
         }
     }
@@ -179,6 +216,15 @@ impl ReplicaCx<'_> {
         if flag.is_none() && self.replica.flags.reported.len() >= FLAGS_MAX {
             return Err(CommandError::Full { what: "flags", max: FLAGS_MAX });
         }
+
+        let table = self.swim.table();
+        let is_older = |&slot: &Slot| table.facts(slot).protocol < TOLERANCE_SINCE;
+        if matches!(&change, FlagChange::Stage { share, .. } if share.tolerated_points > 0)
+            && table.live().iter().any(is_older)
+        {
+            return Err(refuse(FlagRefused::OlderMember));
+        }
+
         let id = ShortDot { writer: self.env.writer.short(), seq: self.replica.writes.next_seq() };
         operations(flag, change, id).map_err(refuse)
     }
@@ -240,17 +286,27 @@ impl ReplicaCx<'_> {
         }
     }
 
-    /// Schedules a stop of all stages that include the failed member. The node that started a stage
-    /// stops it at once. The others wait for a random time and only act if that did not happen, so
-    /// that not every node writes a stop.
-    pub(crate) fn on_member_failed(&mut self, facts: &Facts) {
+    /// Schedules a stop of the stages that cannot tolerate this failure. The node that started a
+    /// stage stops it at once. The others wait for a random time and only act if that did not
+    /// happen, so that not every node writes a stop.
+    pub(crate) fn on_member_failed(&mut self, facts: &Arc<Facts>) {
         let writer = self.env.writer.short();
         for (name, watched) in &mut self.replica.flags.watched {
             let entry =
                 self.replica.store.find(KEYSPACE, name).and_then(|kept| kept.entry.merged.as_ref());
             let Some(flag) = entry.and_then(|merged| Flag::of(merged)) else { continue };
-            let has = flag.is_staged_at(&self.env.key, name, &facts.name, facts.zone());
-            if has && watched.stop_at == Time::NEVER {
+            let Some(Stage { share, .. }) = &flag.document.stage else { continue };
+            let is_staged = |member: &Facts| {
+                flag.is_staged_at(&self.env.key, name, &member.name, member.zone())
+            };
+            if !is_staged(facts) || watched.stop_at != Time::NEVER {
+                continue;
+            }
+
+            let table = self.swim.table();
+            if let Some(reason) =
+                watched.count_failure(facts, share.tolerated_points, table, is_staged)
+            {
                 let wait = if watched.stage.writer == writer {
                     Duration::ZERO
                 } else {
@@ -259,7 +315,7 @@ impl ReplicaCx<'_> {
                     self.env.config.probe_period.mul_f64(part)
                 };
                 watched.stop_at = self.env.now.mono + wait;
-                watched.reason = format!("{} failed", facts.name);
+                watched.reason = reason;
                 self.replica.flags.next = self.replica.flags.next.min(watched.stop_at);
             }
         }

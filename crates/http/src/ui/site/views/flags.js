@@ -39,13 +39,14 @@ function row({ name, type, value, base, stage, concurrent, at_ms }, now) {
   <//>`;
 }
 
-function rollout(name, { value, percent, zone, stopped, members, members_total }, here) {
+function rollout(name, { value, percent, zone, tolerate, stopped, members, members_total }, here) {
   const where = zone == null ? "all members" : html`zone <${Text} of=${zone} />`;
   const reached = stopped ? 0 : members;
   return html`
     <span class="line">
       <${Value} of=${value} /> for ${percent} % of ${where}:${" "}
       ${count(reached)} of ${many(members_total, "member")} now. This agent has <${Value} of=${here} />.
+      ${tolerate && ` It stops if more than ${tolerate} % of its members fail.`}
     </span>
     <div class="bar">
       <span class="warn" style=${{ flexGrow: reached }} />
