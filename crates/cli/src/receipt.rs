@@ -13,7 +13,7 @@ use tidings_server::failure::Failure;
 
 use super::client::{Client, refused, segment, segment_of_bytes};
 use super::flags::timeout;
-use super::{block_on, counted, plain, print_json, print_line, read_json, table, warn};
+use super::{block_on, counted, plain, print_json, print_line, read_json, table, timestamp, warn};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Trace {
@@ -54,11 +54,25 @@ pub(crate) fn trace(agent: &Client, flags: &Trace) -> Result<(), Failure> {
     let keyspace = segment(&flags.keyspace);
     let timeout = timeout_of(flags.timeout);
     let url = format!("/v1/tidings/trace/{key}?keyspace={keyspace}&{timeout}");
-    let api::Trace { receipt, failed } =
-        ask(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
-    if flags.json {
-        return Ok(());
+    let Waited::<api::Trace> { answer, error } =
+        wait_for(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
+
+    if !flags.json {
+        if error.is_none() && answer.receipt.writes.is_some() {
+            print_members(&answer)?;
+        }
+        // The agent knows these by itself, so a silent member must not hide them.
+        answer.deletes.iter().try_for_each(print_delete)?;
     }
+    error.map_or(Ok(()), |error| Err(Failure::Failed(error)))
+}
+
+fn print_delete(delete: &api::TracedDelete) -> Result<(), Failure> {
+    let member = plain(delete.name.as_ref().unwrap_or(&delete.dot.by.node));
+    print_line(&format!("deleted by {member} at {:.0}", timestamp(delete.at_ms)))
+}
+
+fn print_members(api::Trace { receipt, failed, .. }: &api::Trace) -> Result<(), Failure> {
     let mut rows: Vec<Vec<String>> = receipt.have.iter().map(row).collect();
     rows.sort();
     let missing = receipt.missing.iter().map(|missing| (&missing.name, missing.why.as_str()));
@@ -113,6 +127,19 @@ fn ask<T: DeserializeOwned>(
     body: Bytes,
     json: bool,
 ) -> Result<T, Failure> {
+    let Waited { answer, error } = wait_for(agent, timeout, method, url, body, json)?;
+    error.map_or(Ok(answer), |error| Err(Failure::Failed(error)))
+}
+
+/// Like [`ask`], but also returns the answer after a timeout.
+fn wait_for<T: DeserializeOwned>(
+    agent: &Client,
+    timeout: Option<Duration>,
+    method: Method,
+    url: &str,
+    body: Bytes,
+    json: bool,
+) -> Result<Waited<T>, Failure> {
     let answer = block_on(agent.with_extra_timeout(timeout).answer(method, url, body))?;
     let timed_out = answer.status == StatusCode::GATEWAY_TIMEOUT;
     if !answer.status.is_success() && !timed_out {
@@ -121,8 +148,7 @@ fn ask<T: DeserializeOwned>(
     if json {
         print_json(&answer.body)?;
     }
-    let Waited { answer, error } = read_json(&answer.body)?;
-    error.map_or(Ok(answer), |error| Err(Failure::Failed(error)))
+    read_json(&answer.body)
 }
 
 fn row(holder: &Holder) -> Vec<String> {

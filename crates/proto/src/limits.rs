@@ -194,12 +194,16 @@ pub const PENDING_RESERVE: usize = 256;
 /// it again.
 pub const EVENTS_WAITING_MAX: usize = 512;
 /// Bytes of updates that wait to be sent to one member along the broadcast tree. Further ones are
-/// left to syncs, and the member is bypassed.
+/// left to syncs, and the member is bypassed. Of updates that pack well, four times as many may wait.
 pub const LINK_BYTES_MAX: usize = 1 << 20;
 /// Updates about members and services for which such a link has room even then.
 pub const LINK_URGENT_MAX: usize = 1024;
 /// Packets to one member that wait for their acknowledgements. Further updates wait.
 pub const LINK_PACKETS_MAX: usize = 64;
+/// Bytes of the frames that one packet of the tree unpacks to. A packet with more is dropped.
+pub const BATCH_BYTES_MAX: usize = 64 * 1024;
+/// Updates in such a packet. Further ones take the next.
+pub const BATCH_UPDATES_MAX: usize = 128;
 /// Bytes that wait for all members together. Beyond it a node declines to forward, and its own
 /// updates wait. Beyond twice as many, updates are left to syncs.
 pub const RELAY_BYTES_MAX: usize = 16 << 20;
@@ -274,6 +278,11 @@ pub const APPLIED_RUNS_MAX: usize = 8192;
 /// Writes that lost against concurrent ones and that a node can still show. A further one replaces
 /// the oldest.
 pub const CONFLICTS_MAX: usize = 1024;
+/// Deletes whose author a node can still name, about 200 bytes each. A further one replaces the
+/// oldest.
+pub const DELETES_MAX: usize = 8192;
+/// Bytes of their keys. Beyond it, the oldest are dropped too.
+pub const DELETED_KEY_BYTES_MAX: usize = 1 << 20;
 /// Bytes kept of the value of such a write. A longer one is cut, and its full length is kept.
 pub const CONFLICT_VALUE_BYTES_MAX: usize = 4096;
 /// Bytes of an aggregate's name. A longer one is refused.

@@ -278,7 +278,22 @@ fn deleting_everything_asks_first_on_a_terminal() {
         let Ok(output) = script.output() else { return skip("no program `script`") };
         assert_eq!(String::from_utf8_lossy(&output.stdout).contains("(1 key)? [y/N]"), asks);
         assert_eq!(site.ok("kv list"), left);
+        let has_count = String::from_utf8_lossy(&output.stdout).contains("deleted 1 key with");
+        assert_eq!(has_count, left.is_empty());
+        assert_eq!(site.ok("trace k").contains("\ndeleted by a at 2"), left.is_empty());
     }
+}
+
+#[test]
+fn a_restored_stage_tolerates_what_the_saved_one_did() {
+    let site = Site::start("a", &[]);
+    site.ok("flag set limit 1");
+    site.ok("flag stage limit 2 --tolerate 2.5%");
+    site.ok("kv backup saved");
+    site.ok("flag delete limit");
+
+    site.ok("kv restore saved");
+    assert!(site.ok("flag list").contains("of which 2.5 % may fail"));
 }
 
 fn many_keys(count: usize) -> String {

@@ -42,8 +42,7 @@ pub(super) async fn all(space: &Space, prefix: &OsStr, yes: bool) -> Result<(), 
     let holders = consent(&space.agent, &entries, yes).await?;
     Progress::new().during(&format!("deleting {keys}"), space.delete_under(prefix)).await?;
     warn_of(holders);
-    let count = count.map_or(String::new(), |count| format!(" ({count})"));
-    confirm(&format!("deleted all keys that start with {}{count}", shown(prefix.as_bytes())))
+    confirm(&format!("deleted {keys} with the prefix {}", shown(prefix.as_bytes())))
 }
 
 /// The entries at a path that a session holds.

@@ -7,12 +7,15 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use tidings::errors::CommandError;
 use tidings::kv::{Hlc, Run};
 use tidings::receipt::{Receipt, Version};
-use tidings::{Member, Status};
+use tidings::{Error, Member, Status};
 use tidings_proto::membership::facts::SIGNED_CHANGES_SINCE;
+use tidings_proto::state::deletes::RecentDelete;
 use tidings_server::acl::Resource;
-use tidings_server::api::receipt::{Agreement, Trace, Waited};
+use tidings_server::api::receipt::{Agreement, Trace, TracedDelete, Waited};
+use tidings_server::api::writers::Writers;
 
 use super::ready::ready;
 use crate::server::keys::Scope;
@@ -75,7 +78,7 @@ pub(super) async fn agreement(
     respond(&Waited { answer: Agreement { receipt, warning }, error }, query.pretty())
 }
 
-/// How the latest write of a key reached each member.
+/// How the latest write of a key reached each member, and who has deleted the key lately.
 pub(super) async fn trace(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -96,8 +99,21 @@ pub(super) async fn trace(
             format!("keyspace {keyspace:?}: {advice}"),
         ));
     }
-    let traced = app.node.trace(keyspace, key, timeout(&query)?).await;
-    let Waited { answer: receipt, error } = outcome(traced, &mut app.writers(&caller))?;
+
+    let traced = app.node.trace(&keyspace, &key, timeout(&query)?).await;
+    let deletes = app.node.query(move |view, _| view.recent_deletes(&keyspace, &key)).await?;
+    let mut writers = app.writers(&caller);
+    let deletes =
+        Vec::from_iter(deletes.into_iter().map(|delete| traced_delete(delete, &mut writers)));
+
+    let is_gone = matches!(traced, Err(Error::Refused(CommandError::UnknownKey { .. })));
+    if is_gone && !deletes.is_empty() {
+        // The tombstone was collected, so there is no write to ask the members about.
+        let answer = Trace { receipt: Default::default(), failed: Vec::new(), deletes };
+        return respond(&Waited { answer, error: None }, query.pretty());
+    }
+
+    let Waited { answer: receipt, error } = outcome(traced, &mut writers)?;
     // A member that has come back with a new identity has not failed.
     let members = app.node.members();
     let is_latest =
@@ -105,5 +121,14 @@ pub(super) async fn trace(
     let failed = members.iter().filter(|member| member.status == Status::Failed).filter(is_latest);
     let failed =
         failed.map(|it| it.name.clone()).filter(|it| caller.sees(Resource::Node, it)).collect();
-    respond(&Waited { answer: Trace { receipt, failed }, error }, query.pretty())
+    respond(&Waited { answer: Trace { receipt, failed, deletes }, error }, query.pretty())
+}
+
+fn traced_delete(delete: RecentDelete, writers: &mut Writers) -> TracedDelete {
+    let name = delete.member.map(String::from).or_else(|| writers.name(delete.dot.origin));
+    TracedDelete {
+        name: name.filter(|name| writers.shows(name)),
+        dot: writers.dot(delete.dot),
+        at_ms: delete.timestamp.wall_ms(),
+    }
 }

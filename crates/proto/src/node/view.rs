@@ -35,6 +35,7 @@ use crate::membership::facts::Facts;
 use crate::membership::record::Standing;
 use crate::membership::table::{ME, Slot};
 use crate::state::crdt::Merged;
+use crate::state::deletes::RecentDelete;
 use crate::state::flag::{self, Flag};
 use crate::state::store::Kept;
 use crate::{flow, limits};
@@ -487,6 +488,13 @@ impl<'a> View<'a> {
     /// [`CONFLICTS_MAX`](limits::CONFLICTS_MAX) are kept.
     pub fn conflicts(&self) -> impl Iterator<Item = Arc<Conflict>> + 'a {
         self.node.replica.conflicts()
+    }
+
+    /// The last deletes of a key that this process has applied, newest first. Of all keys together,
+    /// only the last [`DELETES_MAX`](limits::DELETES_MAX) are kept.
+    #[doc(hidden)]
+    pub fn recent_deletes(&self, keyspace: &str, key: &[u8]) -> Vec<RecentDelete> {
+        self.node.replica.deletes().of(keyspace, key)
     }
 
     /// The numbers of live entries and of tombstones.

@@ -6,6 +6,7 @@ pub mod census;
 pub mod conflict;
 pub mod corruption;
 pub mod crdt;
+pub mod deletes;
 pub mod delta;
 pub mod disk;
 pub mod entry;

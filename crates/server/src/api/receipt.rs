@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::writers::Author;
+use super::writers::{Author, Dot};
 
 /// The answer after a wait for members. If they did not all answer in time, `error` names them.
 #[derive(Serialize, Deserialize)]
@@ -14,7 +14,7 @@ pub struct Waited<T> {
 }
 
 /// Which members applied a write, and why the others did not.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Receipt {
     pub writes: Option<Writes>,
     pub applied: usize,
@@ -44,6 +44,19 @@ pub struct Trace {
     /// The members that have failed, and so cannot answer.
     #[serde(default)]
     pub failed: Vec<String>,
+    /// The deletes of the key that this agent remembers, newest first.
+    #[serde(default)]
+    pub deletes: Vec<TracedDelete>,
+}
+
+/// Who deleted a key, and when.
+#[derive(Serialize, Deserialize)]
+pub struct TracedDelete {
+    /// The name of the member, unless it is unknown or hidden from the caller.
+    pub name: Option<String>,
+    #[serde(flatten)]
+    pub dot: Dot,
+    pub at_ms: u64,
 }
 
 /// Consecutive writes of one writer.

@@ -217,6 +217,11 @@ impl ReplicaCx<'_> {
         }
         self.keep_delta(slot, delta);
         let entry = &self.replica.store.kept(slot).entry;
+        if !entry.is_live() {
+            let member = self.swim.member_of(entry.dot.origin);
+            let name = member.map(|slot| self.swim.table().facts(slot).name.clone());
+            self.replica.deletes.note(entry, name);
+        }
         self.gossip.on_entry_learned(entry, via, self.env.now);
         let (writer, written) = (entry.dot.origin, entry.timestamp);
         let is_missed = via == Source::Sync && !self.gossip().has_overtaken(via, written);

@@ -74,6 +74,7 @@ use crate::node::replica::scrub::Scrub;
 use crate::node::replica::sync::Syncs;
 use crate::node::replica::writes::Writes;
 use crate::node::swim::{Replicated, Swim};
+use crate::state::deletes::RecentDeletes;
 use crate::state::disk::{self, Recovered};
 use crate::state::entry::Entry;
 use crate::state::memory::ProcessMemory;
@@ -91,6 +92,7 @@ pub(crate) struct Replica {
     gc: GarbageCollection,
     flags: Flags,
     conflicts: Conflicts,
+    deletes: RecentDeletes,
     /// Whether an entry has changed that signed state mirrors.
     has_shadowed_change: bool,
     readers: Readers,
@@ -128,6 +130,7 @@ impl Replica {
             gc: GarbageCollection::new(disk.epochs.clone(), seed),
             flags: Flags::new(),
             conflicts: Conflicts::default(),
+            deletes: RecentDeletes::default(),
             has_shadowed_change: false,
             readers: Readers::default(),
             pulling: Pulling::new(),
@@ -176,6 +179,10 @@ impl Replica {
 
     pub(crate) fn set_memory(&mut self, process: ProcessMemory) {
         self.store.set_memory(process);
+    }
+
+    pub(crate) fn deletes(&self) -> &RecentDeletes {
+        &self.deletes
     }
 
     /// Local writes that are not on disk yet.

@@ -3,7 +3,7 @@
 import { usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import { Lanes } from "../lanes.js";
-import { Answer, Card, Empty, List, PAGE, Row, State, html } from "../parts.js";
+import { Answer, Card, Empty, List, PAGE, Row, State, Text, html } from "../parts.js";
 import { link } from "../route.js";
 import { clock, contains, count, duration, many } from "../text.js";
 import { keyspaceFlag } from "./keys.js";
@@ -18,9 +18,13 @@ export function Spread({ place: { keyspace, bytes, url }, version, members, sear
   return html`<${Card} title="Spread of the last write" action=${action} wide>
     ${found.error?.status === 404
       ? html`<${Empty}>This agent knows no write of this key.<//>`
-      : html`<${Answer} of=${found} show=${(trace) => spread(trace, search)} />`}
+      : html`<${Answer} of=${found} show=${(trace) => [trace.writes && spread(trace, search), trace.deletes?.map(deleted)]} />`}
     <${Command} line=${command("trace", [bytes], keyspaceFlag(keyspace))} />
   <//>`;
+}
+
+function deleted({ name, node, at_ms }) {
+  return html`<p>Deleted by <${Text} of=${name ?? node} /> at ${new Date(at_ms).toLocaleString()}.</p>`;
 }
 
 function spread({ have, missing, unreachable, failed = [] }, search) {
