@@ -35,6 +35,7 @@ use tidings_proto::state::epochs::Epochs;
 use tidings_proto::state::garbage::{CUT_MAX, CollectRequest, CollectResponse};
 use tidings_proto::state::store::Store;
 use tidings_proto::state::write_set::WriteSet;
+use tidings_proto::wire::batch::{PackedFrames, unpack};
 use tidings_proto::wire::codec::Reader;
 use tidings_proto::wire::compression::{compress, decompress};
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
@@ -230,6 +231,21 @@ pub fn roll(data: &[u8]) {
         register.put(&mut again);
         assert_eq!(Register::read(&mut Reader::new(&again)), Ok(register));
     }
+}
+
+pub fn batch(data: &[u8]) {
+    const BYTES_MAX: usize = 8 * 1024;
+    let Ok(frames) = unpack(data, BYTES_MAX) else { return };
+    assert!(frames.len() <= BYTES_MAX);
+
+    let repack = |frames: &[u8]| {
+        let packed = PackedFrames::new(frames).expect("a batch holds whole frames");
+        unpack(&body(|out| packed.put(out)), BYTES_MAX).expect("what was packed unpacks")
+    };
+    // The first pass may shorten numbers that were padded.
+    let again = repack(&frames);
+    assert_eq!(Frames::new(&again).count(), Frames::new(&frames).count());
+    assert_eq!(repack(&again), again);
 }
 
 pub fn compressed(data: &[u8]) {

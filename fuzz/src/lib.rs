@@ -23,7 +23,7 @@ const fn target(name: &'static str, run: fn(&[u8]), samples: fn() -> Vec<Vec<u8>
     Target { name, run, samples }
 }
 
-pub const TARGETS: [Target; 33] = [
+pub const TARGETS: [Target; 34] = [
     target("packet", decoders::packet, samples::packets),
     target("frames", decoders::frames, samples::frames),
     target("facts", decoders::facts, samples::facts),
@@ -38,6 +38,7 @@ pub const TARGETS: [Target; 33] = [
     target("member_digest", decoders::member_digest, samples::member_digests),
     target("roll", decoders::roll, samples::rolls),
     target("conflict", decoders::conflict, samples::conflicts),
+    target("batch", decoders::batch, samples::batches),
     target("compressed", decoders::compressed, samples::compressed_blocks),
     target("pieces", decoders::pieces, samples::pieces),
     target("vectors", decoders::vectors, samples::vectors),

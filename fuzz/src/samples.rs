@@ -47,6 +47,7 @@ use tidings_proto::state::epochs::Epochs;
 use tidings_proto::state::fields::{Fields, Lifetime};
 use tidings_proto::state::garbage::{COMMIT_ROUND, CollectRequest, CollectResponse};
 use tidings_proto::state::write_set::WriteSet;
+use tidings_proto::wire::batch::PackedFrames;
 use tidings_proto::wire::codec;
 use tidings_proto::wire::codec::SEQ_MAX;
 use tidings_proto::wire::compression::compress;
@@ -367,6 +368,27 @@ pub fn rolls() -> Samples {
     let mut stored = Vec::new();
     register.put(&mut stored);
     [roll_calls(), vec![body(|out| answer.put(out)), stored]].concat()
+}
+
+/// Each kind of entry and of other frames, with and without compression.
+pub fn batches() -> Samples {
+    let mut plain = Vec::from_iter(frames().pop());
+    for entry in entries() {
+        let mut update = Vec::new();
+        Provenance::here(Time::ZERO).put(&mut update, Time::from_millis(3));
+        put_frame(&mut update, kind::ENTRY, |out| out.extend(entry));
+        plain.push(update.repeat(6));
+    }
+
+    let mut samples = Samples::new();
+    for frames in plain {
+        let mut packed = PackedFrames::new(&frames).expect("whole frames");
+        samples.push(body(|out| packed.put(out)));
+        if packed.compress() {
+            samples.push(body(|out| packed.put(out)));
+        }
+    }
+    samples
 }
 
 pub fn compressed_blocks() -> Samples {

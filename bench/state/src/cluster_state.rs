@@ -41,6 +41,14 @@ pub fn instances(rng: &mut Rng, count: usize) -> Pairs {
     (0..count).map(instance).collect()
 }
 
+/// The state of a shard, as about 60 bytes of JSON.
+pub fn shard(rng: &mut Rng, round: usize) -> String {
+    let state = any(rng, &["serving", "loading", "closing"]);
+    let offset = rng.index(1_000_000);
+    let load = rng.index(100);
+    format!(r#"{{"state":"{state}","offset":{offset},"load":0.{load:02},"round":{round}}}"#)
+}
+
 /// Random letters and digits, which compress to three quarters at best.
 pub fn random_text(rng: &mut Rng, bytes: usize) -> String {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+-";

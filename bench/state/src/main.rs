@@ -4,6 +4,7 @@ mod cluster_state;
 mod joins;
 mod measure;
 mod ours;
+mod rewrites;
 mod rows;
 mod scuttlebutt;
 mod search_tree;

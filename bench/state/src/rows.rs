@@ -10,7 +10,7 @@ use tidings_proto::base::rng::Rng;
 use crate::joins::{self, Joins};
 use crate::measure::repeat;
 use crate::ours::{Link, Pairs, idle};
-use crate::{cluster_state, scuttlebutt, search_tree};
+use crate::{cluster_state, rewrites, scuttlebutt, search_tree};
 
 struct Scale {
     curve: &'static [usize],
@@ -45,8 +45,8 @@ const PAGE: usize = 2 * 1024 * 1024;
 const SYMBOLS: u64 = 1000;
 
 /// Parts that can be measured separately.
-pub const PARTS: [&str; 7] =
-    ["idle", "taken", "joins", "curve", "differences", "symbols", "writes"];
+pub const PARTS: [&str; 8] =
+    ["idle", "taken", "joins", "rewrites", "curve", "differences", "symbols", "writes"];
 
 pub fn measure(part: &str, quick: bool, give: &mut dyn FnMut(Row)) {
     let scale = if quick { &QUICK } else { &FULL };
@@ -54,6 +54,7 @@ pub fn measure(part: &str, quick: bool, give: &mut dyn FnMut(Row)) {
         "idle" => scale.nodes.iter().for_each(|&nodes| at_rest(nodes, scale.repeats, give)),
         "taken" => scale.taken.iter().for_each(|&keys| taken_in(keys, scale.repeats, give)),
         "joins" => joins::measure(scale.taken[0], scale.repeats * 3, give),
+        "rewrites" => rewrites::measure(scale.taken[0] / 10, give),
         "curve" => curve(scale, give),
         "differences" => differences(scale, give),
         "symbols" => sketches(scale, give),

@@ -523,7 +523,7 @@ pub struct Config {
 
     /// Whether different fingerprints on probes start a sync. If off, only gossip spreads changes.
     pub anti_entropy: bool,
-    /// Whether this node compresses the syncs, large values and copies for other sites that it sends.
+    /// Whether this node compresses its batches of updates, syncs, large values and copies for sites.
     /// Their lengths can then reveal something about their content, despite encryption.
     pub compression: bool,
     /// Whether gossip carries updates. If off, only syncs spread changes.

@@ -1,5 +1,6 @@
 //! Tests of the whole core. They are one program, because each further one takes seconds to build.
 
+mod batches;
 mod by_hand;
 mod corpus;
 mod hostile;

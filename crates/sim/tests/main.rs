@@ -6,6 +6,7 @@ mod aggregates;
 mod avoiding;
 mod bad_links;
 mod basics;
+mod batches;
 mod chitchat;
 mod choice_of_peers;
 mod churn;

@@ -13,7 +13,7 @@ use tidings_proto::limits::Limits;
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
 use tidings_proto::wire::packet;
 use tidings_sim::network::Transport;
-use tidings_sim::setup::{settle, spread};
+use tidings_sim::setup::{noise, settle, spread};
 use tidings_sim::wire_version::OLDER_PROTOCOL;
 use tidings_sim::{Topic, World, WorldConfig};
 use tidings_sweep::sized;
@@ -156,7 +156,8 @@ fn slow_members_pace_the_writer_unless_they_are_few() {
         slow.for_each(|host| world.set_service_time(host, ms(4)));
         let mut refused = 0;
         for n in 0..4000 {
-            let write = world.set(0, format!("k{n}"), [7; 200]);
+            // The members are slow for each packet, so the values must not compress.
+            let write = world.set(0, format!("k{n}"), noise(n, 200));
             let reply = world.reply_to(write);
             refused += usize::from(matches!(reply, Some(Err(CommandError::Overloaded { .. }))));
             world.run_for(Duration::from_micros(250));

@@ -84,13 +84,14 @@ const BANNED: [(&str, &str); 8] = [
 /// An exception: this file controls how tests run, not how the simulated world behaves.
 const ALLOWED: [(&str, &str); 1] = [("crates/sim/src/script.rs", "std::env")];
 
-const PROTO_DEPENDENCIES: [&str; 8] = [
+const PROTO_DEPENDENCIES: [&str; 9] = [
     "rand",
     "siphasher",
     "xxhash-rust",
     "blake3",
     "libm",
     "lz4_flex",
+    "miniz_oxide",
     "immutable-chunkmap",
     "serde",
 ];

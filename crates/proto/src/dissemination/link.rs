@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::packing::{Packer, Packing};
 use super::queue::Topic;
 use super::trail::Provenance;
 use super::tree::{Handover, MemberRange, PacketName, TreeAck};
@@ -19,6 +20,10 @@ const BYPASS_AFTER: u8 = 3;
 /// From this attempt on, each wait is twice as long as the last, up to a tick.
 const BACK_OFF_FROM: u8 = 5;
 const ATTEMPTS: u8 = 12;
+/// About the least that an entry takes in a plain packet.
+const SMALL_UPDATE_BYTES: usize = 64;
+/// How many times [`LINK_BYTES_MAX`] may wait if the updates pack that well.
+const PACKED_BACKLOG_MAX: usize = 4;
 /// An update that could not leave for this long is left to syncs. Its frame states how long its
 /// entry still lives, so it must not get old.
 pub const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -43,6 +48,11 @@ impl Parcel {
 
     pub fn is_about_member(&self) -> bool {
         self.topic.is_about_member()
+    }
+
+    /// Members go before services, and those before all else.
+    fn priority(&self) -> u8 {
+        u8::from(self.is_about_member()) + u8::from(self.topic.is_urgent())
     }
 
     fn bytes(&self) -> usize {
@@ -76,19 +86,38 @@ pub enum LinkHealth {
 pub struct Flight {
     pub name: PacketName,
     pub parcels: Vec<Parcel>,
+    /// The packet after its header, as it was last sent.
+    pub frames: Vec<u8>,
     first_sent: Time,
     last_sent: Time,
     due: Time,
 }
 
 impl Flight {
-    /// Appends the frames of the packet.
-    pub fn put(&self, out: &mut Vec<u8>, now: Time) {
-        for run in self.parcels.chunk_by(|a, b| a.range == b.range) {
-            Handover { packet: self.name, range: run[0].range }.put(out);
+    /// Encodes as many parcels as fit into `room`, and returns the others.
+    fn pack(&mut self, packer: &mut Packer, room: usize, now: Time) -> Vec<Parcel> {
+        let mut count = self.parcels.len();
+        loop {
+            self.encode_plain(count, now);
+            packer.shorten(&mut self.frames, count);
+
+            let plain = self.parcels[..count].iter().map(Parcel::bytes).sum();
+            packer.learn(plain, self.frames.len(), room);
+            if self.frames.len() <= room || count == 1 {
+                self.frames.shrink_to(room);
+                return self.parcels.split_off(count);
+            }
+            count = (count * (room - room / 32) / self.frames.len()).max(1);
+        }
+    }
+
+    fn encode_plain(&mut self, count: usize, now: Time) {
+        self.frames.clear();
+        for run in self.parcels[..count].chunk_by(|a, b| a.range == b.range) {
+            Handover { packet: self.name, range: run[0].range }.put(&mut self.frames);
             for parcel in run {
-                parcel.trail.put(out, now);
-                out.extend_from_slice(&parcel.frame);
+                parcel.trail.put(&mut self.frames, now);
+                self.frames.extend_from_slice(&parcel.frame);
             }
         }
     }
@@ -117,6 +146,8 @@ pub struct Link {
     health: LinkHealth,
     waiting: VecDeque<Parcel>,
     waiting_bytes: usize,
+    waiting_bytes_max: usize,
+    packer: Packer,
     flights: VecDeque<Flight>,
     number: u16,
     /// Grows with each acknowledgement and halves with each loss.
@@ -136,6 +167,8 @@ impl Link {
             health: LinkHealth::Answers,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            waiting_bytes_max: LINK_BYTES_MAX,
+            packer: Packer::default(),
             flights: VecDeque::new(),
             number: 0,
             window: 0,
@@ -144,6 +177,10 @@ impl Link {
             sent: None,
             answered: None,
         }
+    }
+
+    pub fn set_packing(&mut self, packing: Packing) {
+        self.packer.set_packing(packing);
     }
 
     pub fn health(&self) -> LinkHealth {
@@ -155,7 +192,7 @@ impl Link {
     }
 
     pub fn has_room(&self) -> bool {
-        self.waiting_bytes < LINK_BYTES_MAX
+        self.waiting_bytes < self.waiting_bytes_max
     }
 
     pub fn last_sent(&self) -> Time {
@@ -169,12 +206,10 @@ impl Link {
 
     pub fn push(&mut self, parcel: Parcel) {
         self.waiting_bytes += parcel.bytes();
-        if parcel.is_about_member() {
+        if parcel.topic.is_urgent() {
             // Otherwise a backlog of writes would delay the verdict on a dead member.
-            let place = self.waiting.partition_point(Parcel::is_about_member);
+            let place = self.waiting.partition_point(|other| other.priority() >= parcel.priority());
             self.waiting.insert(place, parcel);
-        } else if parcel.topic.is_urgent() {
-            self.waiting.insert(self.urgent_waiting(), parcel);
         } else {
             self.waiting.push_back(parcel);
         }
@@ -197,7 +232,7 @@ impl Link {
         while let Some(at) = self.flights.iter().position(|flight| flight.due <= now) {
             self.flights[at].parcels.retain(|it| !is_outdated(it));
             if self.on_timeout(at, now, terms, left) {
-                return self.flights.get(at);
+                return Some(self.pack_flight(at, now, terms));
             }
             self.flights.remove(at);
         }
@@ -245,7 +280,15 @@ impl Link {
         if self.waiting.is_empty() || self.flights.len() >= window {
             return Time::NEVER;
         }
-        let is_full = self.waiting_bytes + Handover::BYTES_MAX > terms.room;
+
+        // A window of batches must not keep the receiver busier than one of plain packets can.
+        let flying: usize = self.flights.iter().map(|flight| flight.parcels.len()).sum();
+        if flying >= LINK_PACKETS_MAX * terms.room / SMALL_UPDATE_BYTES {
+            return Time::NEVER;
+        }
+
+        let is_full = self.waiting_bytes + Handover::BYTES_MAX > self.packer.capacity(terms.room)
+            || self.waiting.len() >= self.packer.updates_max();
         let busy_since = self.sent.filter(|_| !is_full);
         busy_since.map_or(Time::ZERO, |sent| sent + terms.batch.max(self.round_trip.0 / 4))
     }
@@ -255,7 +298,9 @@ impl Link {
         while let Some(next) = self.waiting.front() {
             let continues = parcels.last().is_some_and(|last| last.range == next.range);
             bytes += next.bytes() + if continues { 0 } else { Handover::BYTES_MAX };
-            if bytes > terms.room && !parcels.is_empty() {
+            let is_full = bytes > self.packer.capacity(terms.room)
+                || parcels.len() == self.packer.updates_max();
+            if is_full && !parcels.is_empty() {
                 break;
             }
             self.waiting_bytes -= next.bytes();
@@ -268,8 +313,29 @@ impl Link {
         (self.sent, self.window) = (Some(now), self.window.max(terms.window));
         let name = PacketName { number: self.number, attempt: 0 };
         let due = now + self.timeout(0, terms);
-        self.flights.push_back(Flight { name, parcels, first_sent: now, last_sent: now, due });
-        &self.flights[self.flights.len() - 1]
+        let frames = Vec::with_capacity(bytes);
+        let flight = Flight { name, parcels, frames, first_sent: now, last_sent: now, due };
+        self.flights.push_back(flight);
+        self.pack_flight(self.flights.len() - 1, now, terms)
+    }
+
+    /// Encodes a packet. Its length is only known then, and can grow when it is repeated, so what
+    /// does not fit returns to the front of the queue.
+    fn pack_flight(&mut self, at: usize, now: Time, terms: LinkTerms) -> &Flight {
+        let surplus = self.flights[at].pack(&mut self.packer, terms.room, now);
+        for parcel in surplus.into_iter().rev() {
+            let place = self.waiting.partition_point(|other| other.priority() > parcel.priority());
+            self.waiting_bytes += parcel.bytes();
+            self.waiting.insert(place, parcel);
+        }
+
+        // A relay gets the batches of all writers at once, and would leave most of them to syncs.
+        let gain = match self.health {
+            LinkHealth::Answers => self.packer.capacity(terms.room) / terms.room,
+            LinkHealth::Late | LinkHealth::Silent => 1,
+        };
+        self.waiting_bytes_max = LINK_BYTES_MAX * gain.min(PACKED_BACKLOG_MAX);
+        &self.flights[at]
     }
 
     /// Returns whether the packet is sent again.

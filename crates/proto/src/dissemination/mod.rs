@@ -5,6 +5,7 @@ pub mod events;
 pub mod forwarded;
 pub mod interest;
 pub mod link;
+pub mod packing;
 pub mod pull;
 pub mod queue;
 pub mod rounds;

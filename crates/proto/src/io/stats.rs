@@ -62,7 +62,7 @@ counters! {
     bytes_mode_push_pull: "Bytes sent for keyspaces in push-pull mode.",
 
     // Input that was not used.
-    bytes_duplicate: "Bytes of received updates that this node had already.",
+    bytes_duplicate: "Bytes of received updates that this node had already, once unpacked.",
     drop_truncated: "Packets dropped because they were too short.",
     drop_version: "Packets dropped because of an unknown version.",
     drop_foreign_cluster: "Packets dropped because they belong to another cluster.",

@@ -17,6 +17,7 @@ use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::{Handover, MemberRange, TreeAck};
 use crate::membership::table::ME;
 use crate::state::entry::Entry;
+use crate::wire::batch::unpacked_frames;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind, put_frame};
 
@@ -36,7 +37,7 @@ impl Node {
         let (now, transit) = (self.env.now.mono, self.swim.one_way_delay(sender));
         let (mut handover, mut trail) = (None::<Handover>, Provenance::NONE);
         let (mut usefulness, mut declined) = (Usefulness::Nothing, false);
-        for next in Frames::new(body) {
+        for next in Frames::new(&unpacked_frames(body)?) {
             let (kind, body) = next?;
             match kind {
                 kind::HANDOVER => handover = Some(Handover::decode(body)?),

@@ -97,6 +97,9 @@ pub mod kind {
     pub const PIECE: u8 = 72;
     pub const PIECE_REQUEST: u8 = 73;
 
+    /// Only for version 5 of the protocol: the frames after a handover, packed.
+    pub const BATCH: u8 = 83;
+
     // Only for members that sign, and have version 5 of the protocol.
     pub const SIGNED_CHANGE: u8 = 74;
     pub const SIGNED_SPANS: u8 = 75;
@@ -117,6 +120,11 @@ pub struct Frames<'a> {
 impl<'a> Frames<'a> {
     pub fn new(body: &'a [u8]) -> Frames<'a> {
         Frames { reader: Reader::new(body) }
+    }
+
+    /// The frames that were not read yet.
+    pub fn rest(&self) -> &'a [u8] {
+        self.reader.rest()
     }
 
     #[inline(always)] // once for each update in a packet

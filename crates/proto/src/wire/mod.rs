@@ -3,6 +3,7 @@
 //! This layer knows only kind, length and bytes of a frame. Each message is defined in the module
 //! that owns its meaning.
 
+pub mod batch;
 pub mod codec;
 pub mod compression;
 pub mod frame;

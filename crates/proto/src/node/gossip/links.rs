@@ -10,11 +10,13 @@ use super::relay::Urgency;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::dissemination::link::{Link, LinkHealth, LinkTerms, Parcel, Undelivered};
+use crate::dissemination::packing::Packing;
 use crate::dissemination::tree::{Branch, MemberRange, Order, TreeAck};
 use crate::limits::{LINK_BYTES_MAX, LINK_URGENT_MAX, RELAY_BYTES_MAX};
+use crate::membership::facts::BATCHES_SINCE;
 use crate::membership::record::Standing;
 use crate::membership::table::{ME, Slot, Table};
-use crate::node::env::BytesFor;
+use crate::node::env::{BytesFor, Env};
 use crate::peers::unheard::UnheardPeers;
 use crate::wire::packet::HEADER_BYTES;
 
@@ -224,6 +226,7 @@ impl GossipCx<'_> {
             links.remove(slot, &mut left);
             return self.take_back(left);
         };
+        child.link.set_packing(packing_for(slot, self.table, self.env));
         let (mut start, state) = (None, self.state);
         let is_outdated = |parcel: &Parcel| state.is_outdated(&parcel.frame, self.env);
         // Somebody may have invented this member to direct traffic at its address.
@@ -234,12 +237,14 @@ impl GossipCx<'_> {
             let is_unheard = self.table.last_heard(slot).is_none();
             child.unproven = child.unproven.saturating_add(is_unheard.into());
             start = Some(self.env.begin());
-            flight.put(&mut self.env.out.bytes, now);
+            self.env.out.bytes.extend_from_slice(&flight.frames);
             self.env.stats.branches_retransmitted += u64::from(flight.name.attempt > 0);
+            let plain: usize = flight.parcels.iter().map(|parcel| parcel.frame.len()).sum();
             for parcel in &flight.parcels {
                 super::count_copies(&mut self.env.stats, parcel.topic, 1);
                 if let Some(mode) = parcel.mode {
-                    super::count_mode(&mut self.env.stats, mode, parcel.frame.len());
+                    let sent = parcel.frame.len() * flight.frames.len().min(plain) / plain;
+                    super::count_mode(&mut self.env.stats, mode, sent);
                 }
             }
         }
@@ -267,5 +272,16 @@ impl GossipCx<'_> {
         let config = &self.env.requested;
         let (room, window) = (config.datagram_bytes - HEADER_BYTES, config.burst_packets);
         LinkTerms { batch: config.batch, tick: config.tick, room, window }
+    }
+}
+
+/// Each relay packs anew, so only the two ends of a link need to know batches.
+fn packing_for(member: Slot, table: &Table, env: &Env) -> Packing {
+    if [ME, member].iter().any(|&slot| table.facts(slot).protocol < BATCHES_SINCE) {
+        Packing::Plain
+    } else if env.config.compression {
+        Packing::Compressed
+    } else {
+        Packing::Shared
     }
 }
