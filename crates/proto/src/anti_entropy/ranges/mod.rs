@@ -98,6 +98,12 @@ impl RangeWalk {
                 Some(RangeAnswer::Differs) if !is_listed => {
                     self.open.push_back((part.range, part.size.div_ceil(PARTS).max(LISTED_MAX)));
                 }
+                // Otherwise a peer could make the walk grow without end.
+                Some(RangeAnswer::Listed { rest: Some(rest), .. })
+                    if !part.is_divided_by(&rest) =>
+                {
+                    return Err(DecodeError::Invalid("rest of a range"));
+                }
                 Some(RangeAnswer::Listed { shared, rest }) if is_listed => {
                     self.on_listed(part, shared, rest, held);
                 }
@@ -151,6 +157,10 @@ impl RangeWalk {
 impl AskedRange {
     fn is_listed(&self) -> bool {
         self.size <= LISTED_MAX
+    }
+
+    fn is_divided_by(&self, bound: &KeyBound) -> bool {
+        self.range.start < *bound && self.range.end.as_ref().is_none_or(|end| bound < end)
     }
 
     fn content(&self) -> RangeContent {

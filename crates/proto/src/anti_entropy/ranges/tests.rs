@@ -42,6 +42,17 @@ fn a_second_walk_does_not_pay_for_known_differences() {
 }
 
 #[test]
+fn a_peer_cannot_rewind_a_walk() {
+    let mut ranges = RangeWalk::default();
+    ranges.begin();
+    ranges.next_request(&store_of(&BTreeSet::new()), 0);
+
+    let answer = RangeAnswer::Listed { shared: 0, rest: Some(KeyBound::default()) };
+    let outcome = ranges.on_answers(vec![answer], &mut PeerEntries::new());
+    assert_eq!(outcome, Err(DecodeError::Invalid("rest of a range")));
+}
+
+#[test]
 fn damaged_messages_cause_no_panic() {
     let store = store_of(&(1..=20).collect());
     let mut rng = Rng::from_u64(1);

@@ -42,7 +42,8 @@ impl Replica {
     }
 
     pub(super) fn set_bookmark(&mut self, peer: NodeId, at: (u64, u64)) {
-        if !self.has_skipped(peer) {
+        // A full store may have dropped an entry that waited for its causes.
+        if !self.has_skipped(peer) && self.store.shortage().is_none() {
             self.sync.bookmark = Some(Bookmark { peer, at, was_retried: false });
         }
     }

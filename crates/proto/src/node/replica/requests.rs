@@ -58,7 +58,7 @@ pub(crate) enum SyncPurpose {
     Joining,
     /// The version vectors are equal but the entries differ, so all entries are compared.
     Full,
-    /// A client session has seen a write that this node lacks.
+    /// Perhaps only this peer has a write: a client session has seen it, or the peer is about to go.
     Reader,
 }
 

@@ -2,12 +2,12 @@
 //! holds at one moment. The peer's version vector then shows which of the member's other entries
 //! were deleted; those that the peer has never seen are kept.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use crate::anti_entropy::digest::{DeltaRequest, InSync, Vectors};
 use crate::anti_entropy::ranges::RangeWalk;
-use crate::anti_entropy::ranges::message::RangesResponse;
+use crate::anti_entropy::ranges::message::{KeyBound, RangesResponse};
 use crate::base::clocks::Run;
 use crate::base::id::NodeId;
 use crate::io::Event;
@@ -22,7 +22,7 @@ use crate::state::entry::Entry;
 use crate::state::epochs::Epochs;
 use crate::state::flag;
 use crate::state::garbage::PeerEntries;
-use crate::state::store::Store;
+use crate::state::store::{Kept, Store};
 use crate::state::write_set::WriteSet;
 use crate::wire::codec::{DecodeError, put_u64};
 use crate::wire::frame::{Frames, kind, put_frame};
@@ -37,7 +37,7 @@ pub(crate) struct Resync {
     walk: RangeWalk,
     held: PeerEntries,
     /// Entries of the peer that have no slot here yet, because they wait for their causes.
-    early: Vec<Entry>,
+    early: BTreeMap<KeyBound, Entry>,
     /// The peer has collected again, so `held` may name entries that it has dropped.
     is_outdated: bool,
     epochs: Epochs,
@@ -55,7 +55,7 @@ enum ResyncStep {
     /// Reads the entries that this node's version vector lacks, as an ordinary sync does.
     #[default]
     CatchingUp,
-    /// Asks only for the end of the peer's apply order, because reading it has brought nothing new.
+    /// Asks only for the end of the peer's apply order, because reading it repeats many entries.
     Skipping,
     /// Compares ranges of keys, and gets the entries in which the peer differs.
     Comparing,
@@ -87,9 +87,9 @@ impl Resync {
 
     /// Without this, an entry that its causes have released since would count as deleted.
     fn place_early_entries(&mut self, store: &Store) {
-        for entry in self.early.drain(..).rev() {
+        for entry in std::mem::take(&mut self.early).into_values() {
             if let Some(slot) = store.slot(&entry.keyspace, &entry.key) {
-                self.held.entry(slot).or_insert_with(|| Some(Box::new(entry)));
+                self.held.entry(slot).or_insert_with(|| unless_it_stands(entry, store.kept(slot)));
             }
         }
     }
@@ -216,7 +216,9 @@ impl ReplicaCx<'_> {
         body: &[u8],
     ) -> Result<Option<Box<Resync>>, DecodeError> {
         let head_before = self.replica.store.head();
+        let mut received = 0;
         let page = self.take_entry_page(body, Source::Sync, |replica, entry| {
+            received += 1;
             replica.apply_resynced(entry, &mut resync);
         })?;
         if resync.has_lost_peer(page.end.boot) {
@@ -231,9 +233,11 @@ impl ReplicaCx<'_> {
             self.replica.set_bookmark(peer, at);
         }
 
-        // The download has begun at another peer, and the version vector does not show its entries.
-        let is_wasted = body.len() > PAGE_BYTES / 2 && self.replica.store.head() == head_before;
-        if is_catching_up && is_wasted {
+        // The version vector does not show the entries of a download that has broken off. Only a
+        // joiner may take the rest in the order of keys, which tears atomic groups apart.
+        let fresh = self.replica.store.head() - head_before;
+        let is_wasteful = body.len() > PAGE_BYTES / 2 && fresh < received - received / 8;
+        if is_catching_up && is_wasteful && !self.swim.is_synced() {
             resync.step = ResyncStep::Skipping;
         }
 
@@ -283,11 +287,10 @@ impl ReplicaCx<'_> {
             resync.refused.join(&over.chain([theirs.dot.into()]).collect());
         }
         if let Some(slot) = self.replica.store.slot(&theirs.keyspace, &theirs.key) {
-            let stands =
-                self.replica.store.kept(slot).entry.dot == theirs.dot && theirs.merged.is_none();
-            resync.held.insert(slot, (taken && !stands).then(|| Box::new(theirs)));
+            let differing = unless_it_stands(theirs, self.replica.store.kept(slot));
+            resync.held.insert(slot, differing.filter(|_| taken));
         } else if applied == Applied::Held {
-            resync.early.push(theirs);
+            resync.early.insert(KeyBound::of(&theirs), theirs);
         }
     }
 
@@ -338,4 +341,9 @@ impl ReplicaCx<'_> {
         let no_groups = BTreeSet::new();
         self.finish_delta_sync(peer, resync.at, &theirs, &applied, &no_groups, in_sync);
     }
+}
+
+fn unless_it_stands(theirs: Entry, ours: &Kept) -> Option<Box<Entry>> {
+    let stands = ours.entry.dot == theirs.dot && theirs.merged.is_none();
+    (!stands).then(|| Box::new(theirs))
 }

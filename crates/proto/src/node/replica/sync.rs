@@ -297,8 +297,9 @@ impl ReplicaCx<'_> {
     pub(crate) fn take_over_writes(&mut self, record: &Record<'_>) {
         let Ok(facts) = self.swim.decode_facts(record.facts) else { return };
         let fetched = self.replica.sync.cursors.get(&facts.id).is_some_and(|at| at.0 == facts.boot);
-        if !fetched && !self.is_syncing_from(facts.id) {
-            self.start_delta_sync(facts.id, facts.addr, SyncPurpose::Repair);
+        let has_room = self.env.syncs() < self.env.config.syncs_max;
+        if !fetched && has_room && !self.is_syncing_from(facts.id) {
+            self.start_delta_sync(facts.id, facts.addr, SyncPurpose::Reader);
         }
     }
 
@@ -457,6 +458,9 @@ impl ReplicaCx<'_> {
         groups: &BTreeSet<(NodeId, u64)>,
         in_sync: InSync,
     ) {
+        // If a limit refuses a held entry below, the next sync has to read it again.
+        self.replica.sync.bookmark = None;
+
         let last = vectors.entries.iter().copied().chain(beyond.runs().map(|r| (r.origin, r.to)));
         if self.is_cloned(last.map(|(origin, seq)| Dot { origin, seq }), None) {
             return;
@@ -494,7 +498,6 @@ impl ReplicaCx<'_> {
             self.on_entry_refused(false);
         }
         self.keep_cursor(peer, at);
-        self.replica.sync.bookmark = None;
         self.replica.taken.push((peer, in_sync));
     }
 
@@ -532,15 +535,16 @@ impl ReplicaCx<'_> {
     ) -> Result<(), DecodeError> {
         let EntryPage { end, beyond, .. } = page;
         let (at, in_sync) = ((end.boot, end.cursor), end.in_sync);
+        let needs_this_peer = pages.purpose == SyncPurpose::Reader && self.swim.is_synced();
         match end.closed {
             None if pages.count >= PAGES_MAX => return Err(DecodeError::TooLong("session")),
             None if wasted => self.skip_refused(peer, at),
             // The other download brings the same entries.
-            None if self.replica.has_long_download() => {}
+            None if self.replica.has_long_download() && !needs_this_peer => {}
             None => {
                 pages.count += 1;
                 pages.groups.retain(|&group| self.replica.store.is_staged(group));
-                if pages.has_stored_all() {
+                if pages.has_stored_all() && !needs_this_peer {
                     self.replica.set_bookmark(peer, at);
                 }
                 self.request_delta(peer, addr, at, pages);
