@@ -1,7 +1,7 @@
 """Joins network namespaces through tun devices, delays every packet, and counts the bytes."""
 
-import collections
 import fcntl
+import heapq
 import multiprocessing
 import os
 import select
@@ -40,19 +40,24 @@ class DelayLine:
         self.process.kill()
         self.process.join()
 
+    def arrival(self, _source: int, _packet: bytes, /) -> float | None:
+        """When a packet that is sent now arrives, unless it is lost."""
+        return time.monotonic() + self.round_trip / 2
+
     def carry(self) -> None:
         os.nice(-5)
         sites = {device: site for site, device in enumerate(self.devices)}
-        on_the_way: collections.deque[tuple[float, bytes]] = collections.deque()
+        on_the_way: list[tuple[float, bytes]] = []
         while True:
             pause = max(0, on_the_way[0][0] - time.monotonic()) if on_the_way else None
             for device in select.select(self.devices, [], [], pause)[0]:
                 packet = os.read(device, 2048)
                 if packet[0] >> 4 == 4:  # the kernel also looks for IPv6 routers
                     self.counters[sites[device]] += len(packet)
-                    on_the_way.append((time.monotonic() + self.round_trip / 2, packet))
+                    if arrival := self.arrival(sites[device], packet):
+                        heapq.heappush(on_the_way, (arrival, packet))
             while on_the_way and on_the_way[0][0] <= time.monotonic():
-                packet = on_the_way.popleft()[1]
+                packet = heapq.heappop(on_the_way)[1]
                 os.write(self.devices[packet[SITE_OF_DESTINATION]], packet)
 
 

@@ -284,7 +284,7 @@ groups:
         expr: |
           count by (job, alarm) ((
             tidings_alarm_age_seconds{alarm=~"(datagrams|streams)_blocked|unreachable_address"}
-            or tidings_alarm_age_seconds{alarm=~"packet_loss|link_cut"}
+            or tidings_alarm_age_seconds{alarm=~"packet_loss|link_cut|transfer_slow"}
             or tidings_alarm_age_seconds{alarm=~"foreign_cluster|stranger|unknown_key|flapping"}
             or tidings_alarm_age_seconds{alarm=~"broken_packet|unproven_connection|flood"}
             or tidings_alarm_age_seconds{alarm=~"uncertified|certificate_refused|network_refused"}

@@ -149,7 +149,8 @@ pub trait Sender: Send {
 
 /// After an error or a cancelled call, the stream is useless.
 pub trait Receiver: Send {
-    fn receive(&mut self) -> Later<'_, io::Result<Vec<u8>>>;
+    /// The next message, or `None` a few times a second while a slow one is arriving.
+    fn receive(&mut self) -> Later<'_, io::Result<Option<Vec<u8>>>>;
 }
 
 /// What the node reports as an alarm.

@@ -90,6 +90,8 @@ pub enum Output {
         bytes: Range<usize>,
     },
     /// Send this over a stream, and return the response, or an error after `timeout`.
+    ///
+    /// A long message may take longer on a slow link, so extend the time while its bytes move.
     Request {
         to: SocketAddr,
         id: RequestId,
@@ -139,7 +141,7 @@ impl Outbox {
 pub enum Command {
     /// Exchange members with these addresses. The command succeeds after a complete exchange with
     /// one of them. With `retry` the node never gives up; otherwise an error comes within four
-    /// seconds.
+    /// seconds, unless the members are still arriving over a slow link.
     Join { addrs: Vec<SocketAddr>, retry: bool },
     /// Announce that this node leaves. The reply comes when enough peers have received the
     /// announcement.

@@ -113,6 +113,8 @@ pub const STREAM_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Bytes of the responses that a node sends in pieces at one time, and of those that it receives.
 /// A further one is left to a later sync. A single one may be longer.
 pub const LONG_RESPONSES_BYTES_MAX: usize = 64 << 20;
+/// How often a part of a transfer is repeated before the earlier parts are given up.
+pub const REPEATS_MAX: u32 = 3;
 /// Bytes after which a reply of records or entries is cut and continued in another one.
 pub const PAGE_BYTES: usize = 256 * 1024;
 /// The same for a page whose signatures the receiver checks.

@@ -32,6 +32,7 @@
 //! | [`work`] | runs independent simulations on all cores |
 //! | [`statistics`] | means, errors and quantiles |
 
+pub mod bandwidth;
 pub mod check;
 pub mod choice;
 pub mod clock;

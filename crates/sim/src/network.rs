@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tidings_proto::base::rng::Rng;
 
+use crate::bandwidth::{NarrowLinks, time_of};
 use crate::choice::Choices;
 use crate::firewall::{FirewallRule, FirewallRuleId};
 use crate::region::Regions;
@@ -117,6 +118,7 @@ pub(crate) struct Delivery {
 #[derive(Clone, Debug)]
 pub struct Network {
     pub conditions: Conditions,
+    pub narrow: NarrowLinks,
     links: BTreeMap<(usize, usize), Conditions>,
     cuts: BTreeSet<(usize, usize)>,
     blocked: BTreeSet<(usize, usize, bool)>,
@@ -141,6 +143,7 @@ impl Network {
     pub fn new(conditions: Conditions) -> Network {
         Network {
             conditions,
+            narrow: NarrowLinks::default(),
             links: BTreeMap::new(),
             cuts: BTreeSet::new(),
             blocked: BTreeSet::new(),
@@ -249,6 +252,7 @@ impl Network {
         self.links.clear();
         self.lossy.clear();
         self.mtus.clear();
+        self.narrow = NarrowLinks::default();
         self.conditions.loss = 0.0;
         self.conditions.duplication = 0.0;
         self.conditions.reordering = 0.0;
@@ -335,8 +339,8 @@ impl Network {
             return None;
         }
         let on = self.link(from, to);
-        let carried = bytes as u64 * 1_000_000_000 / on.stream_bytes_per_second.max(1);
-        let mut delay = self.delay(from, to, on, rng) + Duration::from_nanos(carried);
+        let carried = time_of(bytes, on.stream_bytes_per_second);
+        let mut delay = self.delay(from, to, on, rng) + carried;
         let mut retransmit = Duration::from_millis(200);
         for _ in 0..8 {
             if !self.lost(from, to, on, rng) {
@@ -374,7 +378,7 @@ impl Network {
         passes < 1.0 && rng.chance(1.0 - passes)
     }
 
-    fn link(&self, from: usize, to: usize) -> &Conditions {
+    pub(crate) fn link(&self, from: usize, to: usize) -> &Conditions {
         if self.links.is_empty() {
             return &self.conditions;
         }

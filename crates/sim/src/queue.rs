@@ -42,6 +42,11 @@ pub(crate) enum Scheduled {
         call: u64,
         result: Result<Arc<[u8]>, RequestError>,
     },
+    /// So many further bytes of a slow message have passed the link.
+    Segment {
+        call: u64,
+        bytes: usize,
+    },
     CallTimeout {
         call: u64,
     },

@@ -1,16 +1,21 @@
 //! Simulates requests over streams: a round trip to connect, the request, and the response. They
-//! are refused if no process listens, and time out if nothing comes back.
+//! are refused if no process listens, and time out if nothing comes back. A slow message travels
+//! in segments, each of which postpones the timeout as in the library.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidings_proto::base::time::Time;
+use tidings_proto::flow::transfer::{REPORT_INTERVAL, TransferDeadline};
 use tidings_proto::io::{RequestError, RequestId};
 use tidings_proto::limits::STREAM_BYTES_MAX;
 
+use crate::bandwidth::time_of;
 use crate::host::Waiting;
 use crate::lying::Overheard;
+use crate::network::Transport;
 use crate::queue::Scheduled;
 use crate::world::World;
 
@@ -25,6 +30,20 @@ pub(crate) struct Call {
     /// The process that received the request.
     served_by: Option<(usize, u64)>,
     bytes: Arc<[u8]>,
+    began: Time,
+    deadline: TransferDeadline,
+    slow_message: Option<Passage>,
+}
+
+/// A request or a response on its way from one host to another.
+#[derive(Debug)]
+struct Passage {
+    from: usize,
+    to: usize,
+    bytes: usize,
+    passed: usize,
+    /// What happens after the last byte.
+    arrival: Scheduled,
 }
 
 #[derive(Debug, Default)]
@@ -51,7 +70,18 @@ impl World {
         host.traffic.stream_bytes_sent += bytes.len() as u64;
         let (from_life, from_addr) = (host.life, host.addr);
         let sent = bytes.len();
-        let opened = Call { from, from_life, from_addr, id, to, served_by: None, bytes };
+        let opened = Call {
+            from,
+            from_life,
+            from_addr,
+            id,
+            to,
+            served_by: None,
+            bytes,
+            began: self.now,
+            deadline: TransferDeadline::new(timeout),
+            slow_message: None,
+        };
         self.calls.open.insert(call, opened);
         self.queue.push(self.now + timeout, Scheduled::CallTimeout { call });
         let Some(target) = self.host_at(to) else { return };
@@ -71,8 +101,70 @@ impl World {
             self.queue.push(self.now + back, Scheduled::Response { call, result });
             return;
         }
-        if let Some(there) = self.net.stream_leg(from, target, bytes, &mut self.net_rng) {
-            self.queue.push(self.now + back + there, Scheduled::Request { call });
+        let arrival = Scheduled::Request { call };
+        self.carry(call, Passage { from, to: target, bytes, passed: 0, arrival }, self.now + back);
+    }
+
+    fn carry(&mut self, call: u64, message: Passage, start: Time) {
+        let Passage { from, to, bytes, .. } = message;
+        let is_slow = self.net.narrow.rate(from, to).is_some()
+            || time_of(bytes, self.net.link(from, to).stream_bytes_per_second) > REPORT_INTERVAL;
+
+        if is_slow && !self.net.exceeds_mtu(from, to, bytes) {
+            self.calls.open.get_mut(&call).expect("the call is open").slow_message = Some(message);
+            self.queue.push(start, Scheduled::Segment { call, bytes: 0 });
+        } else if let Some(delay) = self.net.stream_leg(from, to, bytes, &mut self.net_rng) {
+            self.queue.push(start + delay, message.arrival);
+        }
+    }
+
+    /// Counts a segment, and sends the next. A cut stops the message for good.
+    pub(crate) fn segment_passed(&mut self, call: u64, bytes: usize) {
+        let Some(open) = self.calls.open.get_mut(&call) else { return };
+        let Some(mut message) = open.slow_message.take() else { return };
+        let Passage { from, to, .. } = message;
+        if !self.net.open(from, to, Transport::Stream) {
+            return;
+        }
+
+        message.passed += bytes;
+        open.deadline.on_bytes(bytes, self.now.since(open.began));
+        if message.passed == message.bytes {
+            if let Some(delay) = self.net.stream_leg(from, to, 0, &mut self.net_rng) {
+                self.queue.push(self.now + delay, message.arrival);
+            }
+            return;
+        }
+
+        let asker = &mut self.hosts[open.from];
+        if to == open.from
+            && asker.paused.is_none()
+            && let Some(node) = &mut asker.node
+            && node
+                .on_response_progress(asker.clock.mono(self.now), open.id, message.passed)
+                .is_break()
+        {
+            return self.close_call(call, Err(RequestError::Broken));
+        }
+
+        let own_rate = self.net.link(from, to).stream_bytes_per_second;
+        let rate = self.net.narrow.rate(from, to).map_or(own_rate, |shared| shared.min(own_rate));
+        let segment_bytes = (rate as f64 * REPORT_INTERVAL.as_secs_f64()) as usize;
+        let bytes = segment_bytes.clamp(1, SEGMENT_BYTES_MAX).min(message.bytes - message.passed);
+        let passed = self.net.narrow.pass(from, to, bytes, self.now);
+
+        open.slow_message = Some(message);
+        self.queue
+            .push(passed.max(self.now + time_of(bytes, rate)), Scheduled::Segment { call, bytes });
+    }
+
+    pub(crate) fn check_call_deadline(&mut self, call: u64) {
+        let Some(open) = self.calls.open.get(&call) else { return };
+        let deadline = open.began + open.deadline.at();
+        if deadline > self.now {
+            self.queue.push(deadline, Scheduled::CallTimeout { call });
+        } else {
+            self.close_call(call, Err(RequestError::Timeout));
         }
     }
 
@@ -122,9 +214,9 @@ impl World {
         }
         self.count_cross_region_bytes(by, to, bytes.len());
         let bytes = self.rewrite_sent(by, bytes, STREAM_BYTES_MAX);
-        if let Some(delay) = self.net.stream_leg(by, to, bytes.len(), &mut self.net_rng) {
-            self.queue.push(self.now + delay, Scheduled::Response { call, result: Ok(bytes) });
-        }
+        let length = bytes.len();
+        let arrival = Scheduled::Response { call, result: Ok(bytes) };
+        self.carry(call, Passage { from: by, to, bytes: length, passed: 0, arrival }, self.now);
     }
 
     pub(crate) fn close_call(&mut self, call: u64, result: Result<Arc<[u8]>, RequestError>) {
@@ -157,7 +249,8 @@ impl World {
     }
 
     fn break_call(&mut self, call: u64, target: usize) {
-        let Some(open) = self.calls.open.get(&call) else { return };
+        let Some(open) = self.calls.open.get_mut(&call) else { return };
+        open.slow_message = None;
         if let Some(delay) = self.net.stream_leg(target, open.from, 0, &mut self.net_rng) {
             let result = Err(RequestError::Broken);
             self.queue.push(self.now + delay, Scheduled::Response { call, result });
@@ -169,3 +262,6 @@ impl World {
         self.calls.open.values().filter(|c| c.from == host).count()
     }
 }
+
+/// What one stream keeps in the queue of a narrow link.
+const SEGMENT_BYTES_MAX: usize = 8000;

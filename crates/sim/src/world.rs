@@ -10,8 +10,7 @@ use std::time::Duration;
 use tidings_proto::base::clocks::Hlc;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::{
-    CommandError, CommandId, Event, Input, MemberChange, Outbox, Output, Reply, RequestError,
-    RequestId,
+    CommandError, CommandId, Event, Input, MemberChange, Outbox, Output, Reply, RequestId,
 };
 use tidings_proto::membership::facts::{FactStore, Facts};
 use tidings_proto::membership::known::Known;
@@ -441,7 +440,8 @@ impl World {
             Scheduled::Connect { call } => self.connect(call),
             Scheduled::Request { call } => self.request_arrives(call),
             Scheduled::Response { call, result } => self.close_call(call, result),
-            Scheduled::CallTimeout { call } => self.close_call(call, Err(RequestError::Timeout)),
+            Scheduled::CallTimeout { call } => self.check_call_deadline(call),
+            Scheduled::Segment { call, bytes } => self.segment_passed(call, bytes),
             Scheduled::Disk { host, life } => self.disk_done(host, life),
             Scheduled::Serve { host, life } => self.serve(host, life),
         }
@@ -692,12 +692,16 @@ impl World {
         if self.net.exceeds_mtu(host, target, bytes.len()) {
             return;
         }
+        let Some(passed) = self.net.narrow.pass_datagram(host, target, bytes.len(), self.now)
+        else {
+            return;
+        };
         let fate = self.net.datagram(host, target, &mut self.net_rng);
         self.damaged |= fate.corrupted;
         let bytes = if fate.corrupted { self.flip_a_bit(&bytes) } else { bytes };
         for delay in fate.copies.into_iter().flatten() {
             let (seal, bytes) = (seal.map(Box::new), Arc::clone(&bytes));
-            self.queue.push(self.now + delay, Scheduled::Datagram { from, to, seal, bytes });
+            self.queue.push(passed + delay, Scheduled::Datagram { from, to, seal, bytes });
         }
     }
 

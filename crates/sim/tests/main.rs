@@ -57,6 +57,7 @@ mod sessions;
 mod sets;
 mod settings;
 mod signatures;
+mod slow_links;
 mod small_sides;
 mod soak;
 mod state;

@@ -73,6 +73,10 @@ pub enum Input<'a> {
     Broken {
         peer: &'a str,
     },
+    /// A slow packet of this node has made progress. The driver says so a few times a second.
+    Arriving {
+        peer: &'a str,
+    },
     /// What gossip knows about a node. Until then, the store takes it to be alive.
     Peer {
         name: &'a str,

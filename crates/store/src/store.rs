@@ -68,6 +68,7 @@ impl Store {
             Input::Restricted(packet, rights) => node.take_packet(packet, rights),
             Input::SpreadsRings(spreads) => node.spreads_rings = spreads,
             Input::Broken { peer } => node.lose_calls_to(peer),
+            Input::Arriving { peer } => node.peers.note_arriving(peer, now.mono),
             Input::Peer { name, is_alive, rtt } => {
                 if !is_alive && !node.peers.health(name).has_failed {
                     node.note_failure(name);

@@ -11,6 +11,7 @@ pub(crate) mod disk;
 mod files;
 #[cfg(feature = "testing")]
 pub(crate) mod memory;
+pub(crate) mod meter;
 pub(crate) mod network;
 pub(crate) mod rate_limited;
 #[cfg(target_os = "linux")]

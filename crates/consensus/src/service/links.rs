@@ -6,10 +6,11 @@ use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use tidings_proto::flow::transfer::STALL_MAX;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::messages::{Kind, Reply, Request};
+use super::messages::{ARRIVING, Kind, Reply, Request};
 use super::rights::screen;
 use crate::cluster::{Lane, Later, Party, Receiver, Sender, Stream};
 use crate::limits::STATE_BYTES_MAX;
@@ -66,6 +67,8 @@ struct Calls {
     signals: Vec<Vec<u8>>,
     /// When this node began to wait for a sign of life, and the bytes that it has sent since.
     unanswered: Option<(Instant, usize)>,
+    /// When a slow message last made progress, in either direction.
+    moved_at: Option<Instant>,
 }
 
 struct Waiting {
@@ -151,7 +154,9 @@ impl Links {
             }
             if let Some((since, bytes)) = calls.unanswered {
                 let transfer = self.heartbeat * (bytes / BYTES_PER_BEAT_MIN) as u32;
-                if since.elapsed() > self.heartbeat * SILENCE_BEATS + transfer {
+                if since.elapsed() > self.heartbeat * SILENCE_BEATS + transfer
+                    && !calls.has_moved_within(STALL_MAX)
+                {
                     return io::ErrorKind::TimedOut.into();
                 }
             }
@@ -188,10 +193,17 @@ impl Link {
     async fn receive(&self, mut receiver: Box<dyn Receiver>) -> io::Result<()> {
         let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
         loop {
-            let frame = receiver.receive().await?;
+            let Some(frame) = receiver.receive().await? else {
+                locked(&self.calls).moved_at = Some(Instant::now());
+                continue;
+            };
+
             let (kind, number, part) = Kind::split(&frame).map_err(|e| invalid(e.to_string()))?;
             let mut calls = locked(&self.calls);
             calls.unanswered = None;
+            if kind == Kind::Ping && number == ARRIVING {
+                calls.moved_at = Some(Instant::now());
+            }
             let is_reply = matches!(kind, Kind::Part | Kind::LastPart) && number < calls.unsent;
             let Some(call) = calls.waiting.get_mut(&number).filter(|_| is_reply) else { continue };
             if call.bytes.len() + part.len() > REPLY_BYTES_MAX {
@@ -208,6 +220,10 @@ impl Link {
 }
 
 impl Calls {
+    fn has_moved_within(&self, time: Duration) -> bool {
+        self.moved_at.is_some_and(|at| at.elapsed() < time)
+    }
+
     /// From here on, these calls count as sent.
     fn take_frames(&mut self) -> Vec<Vec<u8>> {
         let (mut frames, mut bytes) = (std::mem::take(&mut self.signals), 0);
@@ -242,6 +258,18 @@ impl Call {
         match timeout(limit, self.reply()).await {
             Ok(reply) => reply,
             Err(_) => Err(self.cancel()),
+        }
+    }
+
+    /// As [`Call::within`], but the time in which the stream carries a slow message does not count.
+    pub(super) async fn unless_stalled(mut self, limit: Duration) -> Result<Reply, Lost> {
+        loop {
+            if let Ok(reply) = timeout(limit, self.reply()).await {
+                return reply;
+            }
+            if !locked(&self.link.calls).has_moved_within(limit.max(STALL_MAX)) {
+                return Err(self.cancel());
+            }
         }
     }
 

@@ -221,11 +221,15 @@ pub(super) enum Kind {
     Call = 1,
     Cancel = 2,
     /// Asks for a sign of life, which is a frame of the same kind.
+    /// With the number [`ARRIVING`], it comes unasked.
     Ping = 3,
     /// A part of a reply. Parts of several replies may alternate.
     Part = 4,
     LastPart = 5,
 }
+
+/// The number of a ping which says that a slow call is arriving. Older members ignore the number.
+pub(super) const ARRIVING: u64 = 1;
 
 impl Kind {
     /// The content follows this.

@@ -401,7 +401,7 @@ impl Peers for RaftPeers {
         let to = voters.find(|voter| voter.id == to.id).unwrap_or(to);
         let call = self.links.call(&to.name, lane, &request);
         Box::pin(async move {
-            match call.within(limit).await {
+            match call.unless_stalled(limit).await {
                 Ok(Ok(Answer::Bytes(answer))) => Some(answer.to_vec()),
                 _ => None,
             }

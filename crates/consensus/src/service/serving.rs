@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::links::IDLE_BEATS;
-use super::messages::{Kind, Reply, Request};
+use super::messages::{ARRIVING, Kind, Reply, Request};
 use crate::Error;
 use crate::cluster::{Receiver, Sender, Stream};
 use tidings_proto::wire::record::Wire;
@@ -56,6 +56,12 @@ async fn receive<F: Future<Output = Reply>>(
             }
             Some(frame) = incoming.next(), if load < LOAD_BYTES_MAX => frame?,
         };
+        let Some(frame) = frame else {
+            // The caller cannot see through the buffers of the network how far its call has come.
+            drop(frames.try_send(Kind::Ping.head(ARRIVING)));
+            continue;
+        };
+
         let (kind, number, content) = Kind::split(&frame)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
         match kind {

@@ -71,6 +71,9 @@ pub(super) fn why_outside(view: &View<'_>) -> Option<String> {
         return Some(format!("no peer accepts this node, and {peer} refuses it because {flaw}"));
     }
     match view.why_not_synced() {
+        Some(CommandError::NotSynced) if let Some(bytes) = view.bytes_fetched() => {
+            Some(format!("not yet synchronised: fetching the state, {} kB so far", bytes / 1000))
+        }
         Some(CommandError::NotSynced) if view.awaited_author().is_some() => {
             Some("not yet synchronised: still fetching signed state over TCP".to_owned())
         }

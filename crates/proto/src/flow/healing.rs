@@ -8,8 +8,8 @@ use super::budget::DEBT_MAX;
 use super::{spread_time, suspicion_min};
 use crate::config::{Config, Detector};
 
-/// Timeout of a sync request. A request that began before the end of a fault can occupy one of the
-/// `syncs_max` syncs for this long.
+/// Timeout of a sync request without progress. A request that began before the end of a fault can
+/// occupy one of the `syncs_max` syncs for this long.
 pub const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which a failed disk is tried again: first with a small write, then with everything
 /// in memory.

@@ -6,6 +6,7 @@ pub mod budget;
 pub mod forecast;
 mod healing;
 pub mod pace;
+pub mod transfer;
 
 use std::time::Duration;
 

@@ -9,8 +9,9 @@ use super::replica::requests::SyncRequest;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
-use crate::io::{Alarm, RequestId};
-use crate::limits::LONG_RESPONSES_BYTES_MAX;
+use crate::flow::transfer::longest_time;
+use crate::io::{Alarm, RequestError, RequestId};
+use crate::limits::{LONG_RESPONSES_BYTES_MAX, PAGE_BYTES, REPEATS_MAX};
 use crate::wire::codec::Decoded;
 use crate::wire::packet::HEADER_BYTES;
 use crate::wire::pieces::{Assembled, Assembly, LongResponses, Piece, PieceRequest, has_room};
@@ -19,18 +20,30 @@ use crate::wire::pieces::{Assembled, Assembly, LongResponses, Piece, PieceReques
 pub(super) struct Transfers {
     outgoing: LongResponses,
     /// By the request for their next piece.
-    incoming: BTreeMap<RequestId, Assembly>,
+    incoming: BTreeMap<RequestId, EarlierPieces>,
+}
+
+#[derive(Debug)]
+pub(super) struct EarlierPieces {
+    pub(super) assembly: Assembly,
+    pub(super) peer: NodeId,
+    /// How often the request for the next piece has failed.
+    pub(super) repeats: u32,
 }
 
 impl Transfers {
     /// Ends a request. Returns the earlier pieces, if it has asked for a further one.
-    pub(super) fn end_request(&mut self, id: RequestId) -> Option<Assembly> {
+    pub(super) fn end_request(&mut self, id: RequestId) -> Option<EarlierPieces> {
         self.incoming.remove(&id)
+    }
+
+    pub(super) fn earlier_bytes(&self, id: RequestId) -> usize {
+        self.incoming.get(&id).map_or(0, |earlier| earlier.assembly.next_request().offset as usize)
     }
 
     /// A peer has given up if the time for one piece and for the next request has passed.
     pub(super) fn drop_abandoned(&mut self, now: Time) {
-        self.outgoing.drop_idle(now - 2 * SYNC_TIMEOUT);
+        self.outgoing.drop_idle(now - 2 * SYNC_TIMEOUT - longest_time(PAGE_BYTES));
     }
 }
 
@@ -44,9 +57,12 @@ impl Node {
         }
 
         let now = self.env.now.mono;
-        self.transfers.drop_abandoned(now);
-
         let outgoing = &mut self.transfers.outgoing;
+        // A very slow peer keeps its room only while no other needs it.
+        if !outgoing.has_room_for(response.len()) {
+            outgoing.drop_idle(now - 2 * SYNC_TIMEOUT);
+        }
+
         if let Some(first) = outgoing.keep(peer, response.split_off(HEADER_BYTES), now) {
             outgoing.put_piece(peer, first, limits.piece_bytes(), now, response);
         }
@@ -76,22 +92,36 @@ impl Node {
         assembled.ok()
     }
 
+    /// The earlier pieces, if the one that has failed is worth another request.
+    pub(super) fn resumable(
+        &self,
+        earlier: Option<EarlierPieces>,
+        error: RequestError,
+    ) -> Option<EarlierPieces> {
+        let earlier = earlier?;
+        let table = self.swim.table();
+        let is_live = table.find(earlier.peer).is_some_and(|slot| table.is_live(slot));
+        let may_pass = matches!(error, RequestError::Timeout | RequestError::Broken);
+
+        (is_live && may_pass && earlier.repeats < REPEATS_MAX)
+            .then_some(EarlierPieces { repeats: earlier.repeats + 1, ..earlier })
+    }
+
     /// The request takes the place of the one that the long response answers.
     pub(super) fn request_piece(
         &mut self,
-        assembly: Assembly,
-        peer: NodeId,
+        earlier: EarlierPieces,
         asked: PendingRequest,
         sync: Option<SyncRequest>,
     ) {
         let start = self.env.begin();
-        assembly.next_request().put(&mut self.env.out.bytes);
+        earlier.assembly.next_request().put(&mut self.env.out.bytes);
         let Some(id) = self.gossip().ask(start, asked, SYNC_TIMEOUT) else { return };
 
-        self.transfers.incoming.insert(id, assembly);
         if let Some(sync) = sync {
-            self.replica.continue_request(id, peer, sync);
+            self.replica.continue_request(id, earlier.peer, sync);
         }
+        self.transfers.incoming.insert(id, earlier);
     }
 
     fn begin_assembly(&mut self, first: &Piece<'_>) -> Option<Assembly> {
@@ -102,7 +132,8 @@ impl Node {
             return None;
         }
 
-        let used_bytes = self.transfers.incoming.values().map(Assembly::total_bytes).sum();
+        let others = self.transfers.incoming.values();
+        let used_bytes = others.map(|earlier| earlier.assembly.total_bytes()).sum();
         has_room(used_bytes, first.total_bytes).then(|| Assembly::of(first))
     }
 }

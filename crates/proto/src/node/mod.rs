@@ -40,6 +40,7 @@ mod long_responses;
 mod majority;
 mod packets;
 mod probes;
+mod progress;
 mod receipts;
 pub mod renewal;
 mod replica;

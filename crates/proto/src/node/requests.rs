@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use super::Node;
 use super::env::Source;
 use super::env::requests::{PendingRequest, RequestKind};
+use super::long_responses::EarlierPieces;
 use super::packets::Dropped;
 use super::replica::requests::SyncRequest;
 use crate::base::id::NodeId;
@@ -22,7 +23,7 @@ impl Node {
         };
         let sync = self.replica.end_request(id);
         let earlier_pieces = self.transfers.end_request(id);
-        self.swim().note_stream(&asked, result.err());
+        self.swim().note_stream(id, &asked, result.err());
         if matches!(result, Err(RequestError::Refused)) {
             self.swim.on_closed_port(asked.addr, &self.env);
         }
@@ -32,13 +33,12 @@ impl Node {
                 self.env.stats.drop_oversized += 1;
                 return self.on_request_failed(id, asked, RequestError::Broken);
             }
-            Err(error) => return self.on_request_failed(id, asked, error),
+            Err(error) => match self.resumable(earlier_pieces, error) {
+                Some(earlier) => return self.request_piece(earlier, asked, sync),
+                None => return self.on_request_failed(id, asked, error),
+            },
         };
-        self.env.stats.stream_bytes_received += bytes.len() as u64;
-        if asked.ask.is_sync() {
-            self.env.stats.sync_bytes += bytes.len() as u64;
-            self.gossip.on_sync_received(bytes.len());
-        }
+        self.count_response(&asked, bytes);
         let (sender, body) = match (self.open_packet(bytes, None, asked.addr), &asked.ask) {
             (Ok(opened), _) => opened,
             (Err(Dropped::Foreign), &RequestKind::Join { attempt, .. }) => {
@@ -63,7 +63,7 @@ impl Node {
             }
             Ok(None) => None, // the peer has dropped the rest
             Ok(Some(piece)) if asked.ask.asks_for_entries() => {
-                self.take_piece(&piece, earlier_pieces)
+                self.take_piece(&piece, earlier_pieces.map(|earlier| earlier.assembly))
             }
             Ok(Some(_)) | Err(_) => {
                 self.env.stats.drop_malformed += 1;
@@ -72,8 +72,20 @@ impl Node {
         };
         match assembled {
             Some(Assembled::Whole(body)) => self.on_whole_response(id, asked, sync, sender, &body),
-            Some(Assembled::Partial(assembly)) => self.request_piece(assembly, sender, asked, sync),
+            Some(Assembled::Partial(assembly)) => {
+                let earlier = EarlierPieces { assembly, peer: sender, repeats: 0 };
+                self.request_piece(earlier, asked, sync);
+            }
             None => self.on_request_failed(id, asked, RequestError::Broken),
+        }
+    }
+
+    fn count_response(&mut self, asked: &PendingRequest, bytes: &[u8]) {
+        self.env.response_bytes += bytes.len() as u64;
+        self.env.stats.stream_bytes_received += bytes.len() as u64;
+        if asked.ask.is_sync() {
+            self.env.stats.sync_bytes += bytes.len() as u64;
+            self.gossip.on_sync_received(bytes.len());
         }
     }
 

@@ -600,6 +600,12 @@ impl<'a> View<'a> {
         self.node.swim.is_synced() && self.node.env.phase != Phase::Starting && has_signed
     }
 
+    /// The bytes of all responses since the start, while a long transfer is under way.
+    #[doc(hidden)]
+    pub fn bytes_fetched(&self) -> Option<u64> {
+        self.node.env.bytes_fetched()
+    }
+
     /// Why this node is not synced, if it is not.
     pub fn why_not_synced(&self) -> Option<CommandError> {
         (!self.synced()).then(|| self.node.swim.not_synced_error())

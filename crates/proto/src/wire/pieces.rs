@@ -10,7 +10,7 @@ use super::frame::{Frames, kind, put_frame};
 use crate::base::hash::content_address;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::limits::LONG_RESPONSES_BYTES_MAX;
+use crate::limits::{LONG_RESPONSES_BYTES_MAX, REPEATS_MAX};
 
 /// A part of a long response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,9 +38,18 @@ pub struct LongResponses {
 #[derive(Debug)]
 struct LongResponse {
     bytes: Vec<u8>,
-    /// Each transfer with its peer and its next offset. Equal responses share their bytes.
-    transfers: Vec<(NodeId, u64)>,
+    /// Equal responses share their bytes.
+    transfers: Vec<PieceCursor>,
     last_sent: Time,
+}
+
+/// How far one transfer has come.
+#[derive(Debug)]
+struct PieceCursor {
+    peer: NodeId,
+    next: u64,
+    /// How often the piece before `next` was sent again.
+    repeats: u32,
 }
 
 /// The pieces of one response that have arrived.
@@ -108,11 +117,14 @@ impl PieceRequest {
 }
 
 impl LongResponses {
+    pub fn has_room_for(&self, bytes: usize) -> bool {
+        has_room(self.kept.values().map(|kept| kept.bytes.len() as u64).sum(), bytes as u64)
+    }
+
     /// Keeps a response for a peer, and names its first piece. `None` if there is no room now.
     pub fn keep(&mut self, peer: NodeId, bytes: Vec<u8>, now: Time) -> Option<PieceRequest> {
         let response = content_address(&bytes) as u64;
-        let used_bytes = self.kept.values().map(|kept| kept.bytes.len() as u64).sum();
-        if !self.kept.contains_key(&response) && !has_room(used_bytes, bytes.len() as u64) {
+        if !self.kept.contains_key(&response) && !self.has_room_for(bytes.len()) {
             return None;
         }
 
@@ -122,12 +134,12 @@ impl LongResponses {
             return None;
         }
 
-        transfers.push((peer, 0));
+        transfers.push(PieceCursor { peer, next: 0, repeats: 0 });
         Some(PieceRequest { response, offset: 0 })
     }
 
-    /// Appends the next piece of a transfer, or nothing if the request continues none. No piece is
-    /// sent twice, so a transfer cannot hold its room for good.
+    /// Appends the next piece of a transfer, or nothing if the request continues none. Only the
+    /// latest piece is repeated, a few times, so none holds its room for good.
     pub fn put_piece(
         &mut self,
         peer: NodeId,
@@ -137,8 +149,17 @@ impl LongResponses {
         out: &mut Vec<u8>,
     ) {
         let Some(kept) = self.kept.get_mut(&response) else { return };
-        let transfer = kept.transfers.iter().position(|&transfer| transfer == (peer, offset));
-        let Some(transfer) = transfer else { return };
+        let find = |next: u64| {
+            kept.transfers.iter().position(|cursor| cursor.peer == peer && cursor.next == next)
+        };
+        let (transfer, repeats) =
+            match (find(offset), find(offset.saturating_add(piece_bytes as u64))) {
+                (Some(transfer), _) => (transfer, 0),
+                (None, Some(transfer)) if kept.transfers[transfer].repeats < REPEATS_MAX => {
+                    (transfer, kept.transfers[transfer].repeats + 1)
+                }
+                (None, _) => return,
+            };
 
         let end = kept.bytes.len().min(offset as usize + piece_bytes);
         let bytes = &kept.bytes[offset as usize..end];
@@ -147,7 +168,7 @@ impl LongResponses {
 
         kept.transfers.swap_remove(transfer);
         if end < kept.bytes.len() {
-            kept.transfers.push((peer, end as u64));
+            kept.transfers.push(PieceCursor { peer, next: end as u64, repeats });
         } else if kept.transfers.is_empty() {
             self.kept.remove(&response);
         }
@@ -271,6 +292,18 @@ mod tests {
             }
         }
         assert!(refused > 1000, "{refused}");
+    }
+
+    #[test]
+    fn a_lost_piece_is_sent_again_but_not_without_end() {
+        let mut responses = LongResponses::default();
+        let first = responses.keep(peer(1), vec![0; 70], Time::ZERO).unwrap();
+        let answered = (0..10).filter(|_| {
+            let mut message = Vec::new();
+            responses.put_piece(peer(1), first, PIECE_BYTES, Time::ZERO, &mut message);
+            !message.is_empty()
+        });
+        assert_eq!(answered.count() as u32, 1 + REPEATS_MAX);
     }
 
     #[test]

@@ -84,6 +84,7 @@ fn of_network(alarm: &str) -> &'static str {
             "remove parts of that value, assign a shorter one, or delete the key. Then spread such \
              data over several keys"
         }
+        "transfer_slow" => "give the link to that member more bandwidth, or repair its losses",
         "packet_loss" => {
             "check the link, the network card and the load of the host that the alarm names. If \
              many agents name themselves, check the network between them"

@@ -49,6 +49,7 @@ fn cost(alarm: &str) -> &'static str {
         "datagrams_blocked" | "streams_blocked" | "unreachable_address" | "flapping" | "flood" => {
             "updates to and from that member may be late"
         }
+        "transfer_slow" => "joins, large values and repairs over that link are late or fail",
         "packet_loss" => "requests over that link may be slow or fail",
         "link_cut" => "lookups give instances that clients on this side may be unable to reach",
         "events_missed" => "handlers and watchers at this agent never get those events",

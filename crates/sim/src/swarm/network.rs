@@ -100,7 +100,7 @@ pub(super) fn draw(seed: u64) -> Options {
         (options.network.loss, options.network.corruption) = (0.0, 0.0);
         options.safety_ms /= 2;
     }
-    options
+    options.with_drawn_link()
 }
 
 /// Draws the settings. Many scenarios use the profile unchanged; in the others about one in six
@@ -150,6 +150,7 @@ fn draw_network_options(timeout_us: u64, rng: &mut Rng) -> NetworkOptions {
         places: if rng.chance(0.8) { 1 } else { 2 + rng.index(3) },
         between_places_us: rng.below(timeout_us / 8 + 1),
         stream_bytes_per_second: if rng.chance(0.8) { 100_000_000 } else { 200_000 },
+        narrow_link: None,
     }
 }
 

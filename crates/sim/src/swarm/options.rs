@@ -115,6 +115,9 @@ pub struct NetworkOptions {
     pub places: usize,
     pub between_places_us: u64,
     pub stream_bytes_per_second: u64,
+    /// A host and the bytes per second of all its streams, until the faults end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub narrow_link: Option<(usize, u64)>,
 }
 
 /// [`Latency`] in microseconds.
@@ -152,6 +155,18 @@ pub struct Scenario {
 }
 
 impl Options {
+    /// Gives some scenarios a narrow link. Like their latency, its rate fits their probes: it is
+    /// 256 kbit/s or 1 Mbit/s for a period of a second.
+    pub(super) fn with_drawn_link(mut self) -> Options {
+        let mut rng = Rng::fork(&Rng::from_u64(self.seed).bytes32(), "narrow link");
+        let period = self.config(0).expect("drawn settings are valid").probe_period;
+        let rate = [32_000.0, 128_000.0][rng.index(2)] / period.as_secs_f64();
+
+        let link = (rng.index(self.nodes), rate as u64);
+        self.network.narrow_link = rng.chance(0.15).then_some(link);
+        self
+    }
+
     /// The options of a seed.
     pub fn draw(workload: Workload, seed: u64) -> Options {
         let mut options = match workload {

@@ -17,6 +17,7 @@ use tidings_proto::{Config, Time};
 use super::action::Action;
 use super::run::Run;
 use crate::fault::Backup;
+use crate::setup::noise;
 
 /// What a run must remember about its processes.
 #[derive(Default)]
@@ -88,10 +89,7 @@ impl Run<'_> {
                 }
             }
             Action::Burst { host, keys, bytes } if self.is_running(host) => {
-                self.values += 1;
-                for i in 0..keys {
-                    self.world.set(host, format!("b{}-{i}", self.values), vec![b'v'; bytes]);
-                }
+                self.write_burst(host, keys, bytes);
             }
             Action::Contest { key, times } => self.write_contended_key(key, times),
             Action::CountStarts { host, times, every_ms } if self.is_running(host) => {
@@ -114,6 +112,18 @@ impl Run<'_> {
             _ => {}
         }
         Ok(())
+    }
+
+    fn write_burst(&mut self, host: usize, keys: u64, bytes: usize) {
+        self.values += 1;
+        for i in 0..keys {
+            // Values that can be compressed would not fill a narrow link.
+            let value = match self.options.network.narrow_link {
+                Some(_) => noise(i, bytes),
+                None => vec![b'v'; bytes],
+            };
+            self.world.set(host, format!("b{}-{i}", self.values), value);
+        }
     }
 
     /// Stops the process with SIGTERM. It ends when it has left.

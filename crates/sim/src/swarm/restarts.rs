@@ -73,7 +73,7 @@ pub(super) fn draw(seed: u64) -> Options {
     let weight = |rng: &mut Rng, (_, least, more): &(&str, u64, u64)| {
         least + if rng.chance(0.5) { 0 } else { rng.below(more + 1) }
     };
-    Options {
+    let options = Options {
         workload: Workload::Restarts,
         seed,
         nodes,
@@ -105,7 +105,8 @@ pub(super) fn draw(seed: u64) -> Options {
             .filter(|&(_, p)| !large && rng.chance(p))
             .map(|l| l.0)
             .collect(),
-    }
+    };
+    options.with_drawn_link()
 }
 
 /// The options of `overload`: the lowest rate limit for peers. Its bursts fill whole packets.
@@ -131,6 +132,7 @@ fn draw_network_options(rng: &mut Rng) -> NetworkOptions {
         places: 1,
         between_places_us: 0,
         stream_bytes_per_second: 100_000_000,
+        narrow_link: None,
     }
 }
 

@@ -210,6 +210,9 @@ impl<'a> Run<'a> {
         if self.options.network.places > 1 {
             self.world.net.regions = Some(self.options.network.regions(hosts));
         }
+        if let Some((host, bytes_per_second)) = self.options.network.narrow_link {
+            self.world.net.narrow.limit_streams(host, bytes_per_second);
+        }
     }
 
     fn await_cluster(&mut self) -> Result<(), String> {

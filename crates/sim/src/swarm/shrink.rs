@@ -132,7 +132,7 @@ impl Search<'_> {
             candidate.options.settings.remove(&name);
             self.fails(candidate);
         }
-        let changes: [fn(&mut Scenario); 15] = [
+        let changes: [fn(&mut Scenario); 16] = [
             |s| s.options.strangers = 0,
             |s| s.options.liar = None,
             |s| s.options.limits = None,
@@ -146,6 +146,7 @@ impl Search<'_> {
             |s| s.options.older = false,
             |s| s.options.network.latency = Delay::Constant(1000),
             |s| s.options.network.stream_bytes_per_second = 100_000_000,
+            |s| s.options.network.narrow_link = None,
             |s| s.options.disks = Disks::None,
             |s| s.options.calm_start = true,
         ];

@@ -16,6 +16,7 @@ mod liar;
 mod mirroring;
 mod scenario;
 mod scheme;
+mod slow_links;
 mod steps;
 mod streams;
 

@@ -1,7 +1,7 @@
 //! Calls between nodes: their timeouts, the epochs and fences that they carry, and the wait for the
 //! disk before an answer. A call to this node takes the same way, without a packet.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,6 +47,8 @@ pub(crate) struct Caller {
 pub(super) struct Calls {
     first_id: u64,
     open: VecDeque<Option<Open>>,
+    /// Transfers that have outlasted that timeout, by their ids.
+    prolonged: BTreeMap<u64, Open>,
 }
 
 struct Open {
@@ -54,6 +56,7 @@ struct Open {
     peer: Arc<str>,
     deadline: Time,
     scope: Option<Scope>,
+    is_transfer: bool,
     /// What to remember if the call fails.
     hint: Option<(StoreId, Written)>,
 }
@@ -71,14 +74,43 @@ pub(super) type Waiting = Vec<(u64, Caller, Outcome)>;
 impl Calls {
     /// Ids begin at random, so that the answers to an earlier process match no call.
     pub(super) fn new(first_id: u64) -> Calls {
-        Calls { first_id, open: VecDeque::new() }
+        Calls { first_id, open: VecDeque::new(), prolonged: BTreeMap::new() }
     }
 
     pub(super) fn next_deadline(&self) -> Time {
-        self.open.front().and_then(Option::as_ref).map_or(Time::NEVER, |open| open.deadline)
+        let calls = self.open.front().into_iter().flatten().chain(self.prolonged.values());
+        calls.map(|open| open.deadline).min().unwrap_or(Time::NEVER)
+    }
+
+    pub(super) fn next_id(&self) -> u64 {
+        self.first_id + self.open.len() as u64
+    }
+
+    pub(super) fn mark_transfers_from(&mut self, id: u64) {
+        let place = id.saturating_sub(self.first_id) as usize;
+        self.open.range_mut(place..).flatten().for_each(|open| open.is_transfer = true);
+    }
+
+    fn next_expired(&self, now: Time) -> Option<(u64, &Open)> {
+        let oldest = self.open.front().into_iter().flatten().map(|open| (self.first_id, open));
+        let prolonged = self.prolonged.iter().map(|(&id, open)| (id, open));
+        oldest.chain(prolonged).find(|(_, open)| open.deadline <= now)
+    }
+
+    /// Whether this is a transfer whose usual timeout ends before that time.
+    fn is_transfer_due_by(&self, id: u64, time: Time) -> bool {
+        let Some(place) = id.checked_sub(self.first_id) else {
+            return self.prolonged.contains_key(&id);
+        };
+        let open = self.open.get(place as usize).and_then(Option::as_ref);
+        open.is_some_and(|open| open.is_transfer && open.deadline < time)
     }
 
     fn close(&mut self, id: u64, peer: &str) -> Option<Open> {
+        if self.prolonged.get(&id).is_some_and(|open| &*open.peer == peer) {
+            return self.prolonged.remove(&id);
+        }
+
         let place = usize::try_from(id.checked_sub(self.first_id)?).ok()?;
         let open = self.open.get_mut(place)?.take_if(|open| &*open.peer == peer)?;
         while self.open.pop_front_if(|open| open.is_none()).is_some() {
@@ -123,9 +155,16 @@ impl Node {
             }
             _ => None,
         };
-        let (id, deadline) = (self.calls.first_id + self.calls.open.len() as u64, self.now.mono);
+        let (id, deadline) = (self.calls.next_id(), self.now.mono);
         let (peer, deadline) = (Arc::clone(&to.name), deadline + self.config.timeout);
-        self.calls.open.push_back(Some(Open { address, peer, deadline, scope, hint }));
+        self.calls.open.push_back(Some(Open {
+            address,
+            peer,
+            deadline,
+            scope,
+            is_transfer: false,
+            hint,
+        }));
         let scope = scope.map(|Scope { partition, promised }| {
             (partition, Fence { promised, ..self.fence(partition) })
         });
@@ -152,6 +191,9 @@ impl Node {
         let (sender, mut messages) = message::open(packet)?;
         let sender: Arc<str> = sender.into();
         self.peers.note_heard(&sender);
+        if messages.is_empty() {
+            self.peers.note_progress(&sender, self.now.mono);
+        }
         while !messages.is_empty() {
             match Message::read(&mut messages)? {
                 Message::Call(call) => self.serve(Some(Arc::clone(&sender)), rights, call),
@@ -173,6 +215,10 @@ impl Node {
                 }
                 Message::Reply { id, epoch, fence, result, wall_ms } => {
                     self.heartbeats.remove(&sender);
+                    // Many short answers can fill a link as well as one long one.
+                    if self.calls.is_transfer_due_by(id, self.now.mono + self.config.timeout / 2) {
+                        self.peers.note_progress(&sender, self.now.mono);
+                    }
                     if let Some(sent) = self.sent_at(id, &sender) {
                         self.peers.note_answer_time(&sender, self.now.mono.since(sent));
                         if let Some(wall_ms) = wall_ms.0 {
@@ -201,12 +247,17 @@ impl Node {
     }
 
     pub(crate) fn run_timers(&mut self) {
-        while let Some(Some(open)) = self.calls.open.front()
-            && open.deadline <= self.now.mono
-        {
+        while let Some((id, open)) = self.calls.next_expired(self.now.mono) {
             let peer = Arc::clone(&open.peer);
+            let deadline = self.peers.health(&peer).moves_until;
+            if open.is_transfer && deadline > self.now.mono {
+                let open = self.calls.close(id, &peer).expect("the call is open");
+                self.calls.prolonged.insert(id, Open { deadline, ..open });
+                continue;
+            }
+
             self.peers.note_silent(&peer, self.now.mono);
-            self.close(self.calls.first_id, &peer, None, Err(Refusal::Silent));
+            self.close(id, &peer, None, Err(Refusal::Silent));
         }
         self.search_interruptions();
         self.tasks.run_timers(self.now.mono);
@@ -214,7 +265,8 @@ impl Node {
 
     pub(crate) fn lose_calls_to(&mut self, peer: &str) {
         self.peers.note_silent(peer, self.now.mono);
-        let ids = self.calls.first_id..self.calls.first_id + self.calls.open.len() as u64;
+        let prolonged = Vec::from_iter(self.calls.prolonged.keys().copied());
+        let ids = prolonged.into_iter().chain(self.calls.first_id..self.calls.next_id());
         ids.for_each(|id| self.close(id, peer, None, Err(Refusal::Silent)));
     }
 

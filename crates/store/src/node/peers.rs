@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::Time;
+use tidings_proto::flow::transfer::STALL_MAX;
 use tidings_proto::wire::record::Wire;
 
 use crate::io::Output;
@@ -31,6 +32,8 @@ pub(crate) struct Health {
     pub(crate) is_slow: bool,
     /// A call has failed shortly before this time.
     silent_until: Time,
+    /// A slow transfer in either direction has made progress shortly before this time.
+    pub(super) moves_until: Time,
 }
 
 /// A packet takes no further message once it has this size.
@@ -86,6 +89,18 @@ impl Peers {
     pub(super) fn note_heard(&mut self, name: &str) {
         if let Some(health) = self.health.get_mut(name) {
             (health.is_slow, health.silent_until) = (false, Time::ZERO);
+        }
+    }
+
+    /// The sender of a slow packet cannot see its progress, so it gets an empty one as a receipt.
+    pub(crate) fn note_arriving(&mut self, name: &str, now: Time) {
+        self.note_progress(name, now);
+        self.full.push(sending((name.into(), message::begin(&self.name))));
+    }
+
+    pub(super) fn note_progress(&mut self, name: &str, now: Time) {
+        if let Some(health) = self.health.get_mut(name) {
+            health.moves_until = now + STALL_MAX;
         }
     }
 

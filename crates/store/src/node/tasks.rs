@@ -131,10 +131,29 @@ impl Task {
 
     /// The outcome of each call by that time, in the order of the calls.
     pub(crate) async fn ask_all(&self, asks: Vec<Ask<'_>>, until: Time) -> Vec<Outcome> {
+        let count = self.call_all(asks);
+        self.outcomes(count, until).await
+    }
+
+    /// As [`Task::ask_all`], for upkeep that moves records. No client waits for these, so they
+    /// go on beyond `Config::timeout` while a slow link to their peer makes progress.
+    pub(crate) async fn transfer_all(&self, asks: Vec<Ask<'_>>) -> Vec<Outcome> {
+        let first_id = self.node().calls.next_id();
+        let count = self.call_all(asks);
+        self.node().calls.mark_transfers_from(first_id);
+        self.outcomes(count, Time::NEVER).await
+    }
+
+    fn call_all(&self, asks: Vec<Ask<'_>>) -> usize {
         self.begin_round();
-        let mut outcomes: Vec<Outcome> = asks.iter().map(|_| Err(Refusal::Silent)).collect();
+        let count = asks.len();
         asks.into_iter().enumerate().for_each(|(tag, ask)| self.call(tag, ask));
-        for _ in 0..outcomes.len() {
+        count
+    }
+
+    async fn outcomes(&self, count: usize, until: Time) -> Vec<Outcome> {
+        let mut outcomes: Vec<Outcome> = (0..count).map(|_| Err(Refusal::Silent)).collect();
+        for _ in 0..count {
             let Some((tag, outcome)) = self.next(until).await else { break };
             outcomes[tag] = outcome;
         }

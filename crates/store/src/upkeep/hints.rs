@@ -1,6 +1,5 @@
 //! Sends owners the current records of the keys whose writes they have missed.
 
-use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
 use super::{BREATH, INTERVAL, is_down};
@@ -51,7 +50,7 @@ async fn send_batch(task: &Task, ring: &Ring, to: &Member) -> bool {
         }
     }
     let mut writes = Vec::new();
-    for ((key, scope), outcome) in keys.into_iter().zip(task.ask_all(reads, Time::NEVER).await) {
+    for ((key, scope), outcome) in keys.into_iter().zip(task.transfer_all(reads).await) {
         match outcome {
             Ok(Answer::Record { record: Some(record), .. }) => {
                 let (is_repair, intent) = (true.into(), Default::default());
@@ -65,7 +64,7 @@ async fn send_batch(task: &Task, ring: &Ring, to: &Member) -> bool {
             }
         }
     }
-    let outcomes = task.ask_all(writes, Time::NEVER).await;
+    let outcomes = task.transfer_all(writes).await;
     let sent = outcomes.iter().filter(|outcome| outcome.is_ok()).count();
     task.node().stats.hints_sent += sent as u64;
     goes_on && sent == outcomes.len()

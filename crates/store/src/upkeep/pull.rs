@@ -79,7 +79,8 @@ impl Source<'_> {
     }
 
     pub(super) async fn ask(&self, scope: Option<Scope>, question: Question) -> Outcome {
-        self.task.ask(Ask { to: self.member, epoch: self.epoch, scope, question }).await
+        let ask = Ask { to: self.member, epoch: self.epoch, scope, question };
+        self.task.transfer_all(vec![ask]).await.swap_remove(0)
     }
 
     /// Takes the promise and the pending batch of the source, where they are higher.

@@ -74,7 +74,7 @@ async fn deliver(
                 Ask { to, epoch: ring.epoch, scope: Some(scope), question }
             })
         });
-        let outcomes = task.ask_all(asks.collect(), Time::NEVER).await;
+        let outcomes = task.transfer_all(asks.collect()).await;
 
         let mut refused = BTreeSet::new();
         for (found, outcome) in page.records.iter().cycle().zip(outcomes) {

@@ -49,7 +49,7 @@ impl cluster::Sender for Sender {
 }
 
 impl cluster::Receiver for Receiver {
-    fn receive(&mut self) -> Later<'_, io::Result<Vec<u8>>> {
-        Box::pin(Receiver::receive(self))
+    fn receive(&mut self) -> Later<'_, io::Result<Option<Vec<u8>>>> {
+        Box::pin(self.advance())
     }
 }

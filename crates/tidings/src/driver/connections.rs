@@ -1,6 +1,8 @@
 //! Limits the connections that are served at once. At the limit, a new one replaces one that has not
 //! proven that it has a key. It is one of the address with most of them, and silent if possible. So
 //! hosts without a key push out their own connections, and not those of members.
+//!
+//! Only half of the places are for slow connections, so slow peers cannot keep others waiting.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -8,19 +10,28 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
+use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::timeout;
 
 use crate::transport::source_network;
-use crate::transport::stream::{CONNECTIONS_MAX, Progress, Unserved};
+use crate::transport::stream::{CONNECTIONS_MAX, Progress, SERVE_LIMIT, Unserved};
 
 /// Why a peer was refused, and its address.
 pub(super) type Refused = (Unserved, SocketAddr);
 
-#[derive(Default)]
 pub(super) struct Connections {
     tasks: JoinSet<Option<Refused>>,
     /// In the order of their arrival.
     served: VecDeque<Connection>,
+    slow_places: Arc<Semaphore>,
+}
+
+impl Default for Connections {
+    fn default() -> Connections {
+        let slow_places = Arc::new(Semaphore::new(CONNECTIONS_MAX / 2));
+        Connections { tasks: JoinSet::new(), served: VecDeque::new(), slow_places }
+    }
 }
 
 struct Connection {
@@ -59,7 +70,20 @@ impl Connections {
             false => None,
         };
         let progress = Arc::new(Progress::default());
-        let task = self.tasks.spawn(serve(progress.clone()));
+        let mut serving = Box::pin(serve(progress.clone()));
+        let slow_places = Arc::clone(&self.slow_places);
+        let task = self.tasks.spawn(async move {
+            if let Ok(refused) = timeout(SERVE_LIMIT, &mut serving).await {
+                return refused;
+            }
+
+            // Earlier ones keep their places, because none would end if they took turns.
+            let Ok(_place) = slow_places.try_acquire() else {
+                tracing::debug!(%from, "stream closed: too many others are slow");
+                return None;
+            };
+            serving.await
+        });
         self.served.push_back(Connection { from, progress, task });
         expendable.map(|connection| {
             connection.task.abort();
@@ -98,7 +122,24 @@ impl Connection {
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_connections_leave_half_of_the_places_to_others() {
+        let mut connections = Connections::default();
+        for _ in 0..CONNECTIONS_MAX {
+            connections.add(SocketAddr::from(([10, 0, 0, 1], 7946)), |progress| {
+                progress.trusted.store(true, Ordering::Relaxed);
+                std::future::pending()
+            });
+        }
+        assert!(!connections.has_capacity());
+
+        while timeout(2 * SERVE_LIMIT, poll_fn(|cx| connections.poll_ended(cx))).await.is_ok() {}
+        assert_eq!(connections.served.len(), CONNECTIONS_MAX / 2);
+    }
 
     #[tokio::test]
     async fn a_busy_address_pushes_out_only_its_own_connections() {

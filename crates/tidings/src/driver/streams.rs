@@ -8,8 +8,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tidings_proto::io::{Input, RequestError, RequestId};
+use tidings_proto::limits::REQUESTS_MAX;
 use tidings_proto::trust::Flaw;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -41,6 +42,8 @@ pub(super) struct Exchanges {
     incoming_tx: mpsc::Sender<Incoming>,
     pub(super) answers: BTreeMap<RequestId, oneshot::Sender<Vec<u8>>>,
     pub(super) requests: JoinSet<(RequestId, Result<Received, Unanswered>)>,
+    progress: mpsc::Receiver<ResponseProgress>,
+    progress_tx: mpsc::Sender<ResponseProgress>,
     /// The requests of subsystems. They end with this node.
     asking: JoinSet<()>,
     /// Requests that were not sent, because they would give a loopback address to another host, or
@@ -48,9 +51,17 @@ pub(super) struct Exchanges {
     pub(super) withheld: Vec<(RequestId, SocketAddr)>,
 }
 
+/// How much of a slow response has arrived.
+struct ResponseProgress {
+    id: RequestId,
+    bytes: usize,
+    give_up: Arc<Notify>,
+}
+
 impl Exchanges {
     pub(super) fn new(listener: Box<dyn Listener>, lasting: Arc<Streams>) -> Exchanges {
         let (incoming_tx, incoming) = mpsc::channel(INCOMING_WAITING_MAX);
+        let (progress_tx, progress) = mpsc::channel(REQUESTS_MAX);
         Exchanges {
             listener,
             accept_after: None,
@@ -60,6 +71,8 @@ impl Exchanges {
             incoming_tx,
             answers: BTreeMap::new(),
             requests: JoinSet::new(),
+            progress,
+            progress_tx,
             asking: JoinSet::new(),
             withheld: Vec::new(),
         }
@@ -91,8 +104,20 @@ impl Driver {
         let message = bytes[range].to_vec();
         let streams = self.exchanges.lasting.0.clone();
         let keys = self.security.streams.clone();
+        let progress = self.exchanges.progress_tx.clone();
         self.exchanges.requests.spawn(async move {
-            (id, stream::exchange(&streams, (None, to), message, keys, timeout).await)
+            let give_up = Arc::new(Notify::new());
+            let report = |bytes| {
+                let report = ResponseProgress { id, bytes, give_up: Arc::clone(&give_up) };
+                let _ = progress.try_send(report); // the next one includes these bytes
+            };
+
+            let result = tokio::select! {
+                biased;
+                result = stream::transfer(&streams, to, message, keys, timeout, report) => result,
+                () = give_up.notified() => Err(RequestError::Broken.into()),
+            };
+            (id, result)
         });
     }
 
@@ -103,6 +128,13 @@ impl Driver {
                 self.find_address_for(to);
             }
             self.feed(Input::Response { id, result: Err(RequestError::Broken) });
+        }
+        while let Poll::Ready(Some(ResponseProgress { id, bytes, give_up })) =
+            self.exchanges.progress.poll_recv(cx)
+        {
+            if self.core.on_response_progress(self.clock.now().mono, id, bytes).is_break() {
+                give_up.notify_one();
+            }
         }
         for _ in 0..STREAMS_PER_TURN {
             let Poll::Ready(Some(done)) = self.exchanges.requests.poll_join_next(cx) else { break };

@@ -24,8 +24,9 @@ pub trait Transport: Send + Sync + 'static {
     /// Opens a new stream to the node at this address.
     ///
     /// Many calls run at once, also for the same address. You need no timeout and no retries: the
-    /// node drops the future when it has waited long enough, which is about ten seconds for a
-    /// join, and tries again later.
+    /// node drops the future when it has waited long enough, and tries again later. It waits three
+    /// seconds for a seed at first, and then ten, as for a sync. The store waits three seconds,
+    /// and consensus ten heartbeats.
     ///
     /// # Errors
     ///

@@ -115,6 +115,18 @@ pub(super) fn make_lasting(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_keepalive(&probes)
 }
 
+/// Makes writes wait for the link, so that they show its progress.
+#[cfg(target_os = "linux")]
+pub(super) fn limit_unsent(stream: &TcpStream) {
+    if let Err(error) = SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX as u32) {
+        tracing::debug!("cannot limit the unsent bytes of a connection: {error}");
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn limit_unsent(_: &TcpStream) {}
+
+pub(super) const UNSENT_BYTES_MAX: usize = 32 * 1024;
 const PORT_TRIES: usize = 32;
 const BACKLOG: i32 = 1024;
 const RECEIVE_BUFFER_BYTES: usize = 4 * 1024 * 1024;

@@ -2,12 +2,13 @@
 
 use std::any::Any;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::meter::Meter;
 use super::sockets;
 
 /// Carries bytes in both directions, in order and without loss, as a TCP connection does.
@@ -20,7 +21,10 @@ use super::sockets;
 /// - **Streams are independent.** One whose reader has stopped must not hold up the others.
 /// - **Some stay open for days**, and are often idle. If the peer's host vanishes, let them fail
 ///   within about 30 seconds, for example with keepalives, or they keep their resources.
-pub struct Stream(Box<dyn Duplex>);
+pub struct Stream {
+    inner: Box<dyn Duplex>,
+    meter: Option<Meter>,
+}
 
 trait Duplex: AsyncRead + AsyncWrite + Any + Send + Unpin {}
 
@@ -31,11 +35,22 @@ impl Stream {
     ///
     /// If it is a plain [`TcpStream`] that stays open, the node sets its keepalives.
     pub fn new(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Stream {
-        Stream(Box::new(stream))
+        Stream { inner: Box::new(stream), meter: None }
+    }
+
+    /// Counts the bytes from now on, or stops that.
+    pub(crate) fn set_meter(&mut self, meter: Option<Meter>) {
+        self.meter = meter;
     }
 
     /// Writes a whole message, and leaves none of it in a buffer.
     pub(crate) async fn send(&mut self, message: &[u8]) -> io::Result<()> {
+        if message.len() > sockets::UNSENT_BYTES_MAX
+            && let Some(socket) = self.as_tcp()
+        {
+            sockets::limit_unsent(socket);
+        }
+
         self.write_all(message).await?;
         self.flush().await
     }
@@ -53,13 +68,13 @@ impl Stream {
             return Ok(self);
         }
 
-        let stream: Box<dyn Any> = self.0;
+        let stream: Box<dyn Any> = self.inner;
         let socket = stream.downcast::<TcpStream>().expect("checked above");
         TcpStream::from_std(socket.into_std()?).map(Stream::new)
     }
 
     pub(crate) fn as_tcp(&self) -> Option<&TcpStream> {
-        let stream: &dyn Any = &*self.0;
+        let stream: &dyn Any = &*self.inner;
         stream.downcast_ref()
     }
 }
@@ -70,7 +85,12 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buffer)
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.inner).poll_read(cx, buffer))?;
+        if let Some(meter) = &self.meter {
+            meter.on_received(buffer.filled().len() - before);
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -80,15 +100,19 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes)
+        let written = ready!(Pin::new(&mut self.inner).poll_write(cx, bytes))?;
+        if let Some(meter) = &self.meter {
+            meter.on_sent(written);
+        }
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
+        Pin::new(&mut self.inner).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        Pin::new(&mut self.inner).poll_shutdown(cx)
     }
 }
 

@@ -84,7 +84,7 @@ pub(super) async fn subscribe(
     }
     loop {
         let message = match is_midway {
-            true => timeout(PART_WAIT, channel.receive()).await.ok().and_then(Result::ok),
+            true => channel.receive_within(PART_WAIT).await.ok(),
             false => channel.receive().await.ok(),
         };
         let Some(message) = message else { return ended() };
@@ -133,5 +133,5 @@ fn complete(feed: &Feed, items: &Items, condition: Condition, link: &Link) {
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// After a copy was too large or unreadable, each further try costs a whole snapshot.
 const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(120);
-/// How long the next part of a version may take.
+/// How long the next part of a version may take without progress.
 const PART_WAIT: Duration = Duration::from_secs(30);

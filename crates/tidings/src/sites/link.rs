@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidings_proto::flow::transfer::{STALL_MAX, longest_time};
 use tidings_proto::wire::compression::{compress, decompress};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::{coop, yield_now};
@@ -28,6 +29,8 @@ pub(super) struct Link {
     channels: Mutex<Option<Channels>>,
     heard: Mutex<(Instant, Counts)>,
     peer_decompresses: AtomicBool,
+    /// When a piece was last seen to arrive slowly.
+    slow_at: Mutex<Option<Instant>>,
 }
 
 /// Moves the messages of a link. The link ends when this is dropped.
@@ -87,6 +90,7 @@ impl Link {
             channels: Mutex::new(Some(Channels::default())),
             heard: Mutex::new((Instant::now(), counts)),
             peer_decompresses: AtomicBool::new(false),
+            slow_at: Mutex::new(None),
         });
         (Arc::clone(&link), Pump { link, outgoing })
     }
@@ -119,6 +123,17 @@ impl Link {
         locked(&self.heard).1
     }
 
+    fn is_slow(&self) -> bool {
+        locked(&self.slow_at).is_some_and(|at| at.elapsed() < STALL_MAX)
+    }
+
+    /// What has arrived of the next message of a channel.
+    fn unfinished_bytes(&self, id: u64) -> usize {
+        let channels = locked(&self.channels);
+        let channel = channels.as_ref().and_then(|channels| channels.open.get(&id));
+        channel.map_or(0, |(partial, _)| partial.bytes.len())
+    }
+
     async fn read(
         self: &Arc<Link>,
         receiver: &mut Receiver,
@@ -126,8 +141,15 @@ impl Link {
         accept: &mut Accept<'_>,
     ) -> io::Result<()> {
         loop {
+            // On a full link, TCP can take longer to repair a loss than a heartbeat may.
+            let patience = if self.is_slow() { silence_max.max(STALL_MAX) } else { silence_max };
             let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "it has fallen silent");
-            let message = timeout(silence_max, receiver.receive()).await.map_err(silent)??;
+            let Some(message) = timeout(patience, receiver.advance()).await.map_err(silent)??
+            else {
+                *locked(&self.slow_at) = Some(Instant::now());
+                continue;
+            };
+
             let message = decompressed(message)?;
             locked(&self.heard).0 = Instant::now();
             match Frame::decode(&message).map_err(unreadable)? {
@@ -229,7 +251,8 @@ impl Pump {
             if compresses && self.link.peer_decompresses.load(Ordering::Relaxed) {
                 frames = frames.into_iter().map(compressed).collect();
             }
-            timeout(WRITE_STALL_MAX, sender.send(&frames)).await??;
+            let limit = WRITE_STALL_MAX + longest_time(frames.iter().map(Vec::len).sum());
+            timeout(limit, sender.send(&frames)).await??;
         }
     }
 }
@@ -258,6 +281,21 @@ impl Channel {
     /// A cancelled call loses nothing.
     pub(super) async fn receive(&mut self) -> Result<Vec<u8>, Closed> {
         self.incoming.recv().await.map(|message| message.bytes).ok_or(Closed)
+    }
+
+    /// Gives up after `patience`, unless the message is arriving, or waits its turn on a slow link.
+    pub(super) async fn receive_within(&mut self, patience: Duration) -> Result<Vec<u8>, Closed> {
+        loop {
+            let before = self.link.unfinished_bytes(self.id);
+            if let Ok(received) = timeout(patience, self.receive()).await {
+                return received;
+            }
+
+            let arrived = self.link.unfinished_bytes(self.id).saturating_sub(before);
+            if longest_time(arrived) < patience && !self.link.is_slow() {
+                return Err(Closed);
+            }
+        }
     }
 
     /// Waits for the end. Further messages are ignored, so none runs a request again.
@@ -318,7 +356,7 @@ const CHANNELS_MAX: usize = 16_384;
 const WINDOW: usize = 8;
 /// What a piece costs besides its bytes, so that empty ones cannot fill the memory.
 const PIECE_OVERHEAD_BYTES: usize = 128;
-/// A peer that reads nothing for this long loses its link.
+/// A peer that reads nothing for this long, besides the time for the bytes, loses its link.
 const WRITE_STALL_MAX: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

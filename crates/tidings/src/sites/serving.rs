@@ -147,7 +147,7 @@ impl Port {
 
 impl Peer {
     async fn serve(&self, mut channel: Channel) -> Result<(), Closed> {
-        let request = timeout(REQUEST_WAIT, channel.receive()).await.map_err(|_| Closed)??;
+        let request = channel.receive_within(REQUEST_WAIT).await?;
         let (decoded, bytes) = (Request::decode(&request), request.len());
         drop(request);
         // A request that waits for long, such as a blocking read, stays in memory.
@@ -248,7 +248,7 @@ async fn pass_on(copy: &CopyReader, channel: &mut Channel) -> Result<(), Closed>
 const NO_RULES: &str = "it does not know what other sites may read";
 const BEAT_PERIOD: Duration = Duration::from_secs(1);
 const HELLO_WAIT: Duration = Duration::from_secs(10);
-/// Time from the first piece of a request to its last.
+/// Time from the first piece of a request to its last, without progress.
 const REQUEST_WAIT: Duration = Duration::from_secs(60);
 /// The channels of one side. Further ones are refused.
 const CHANNELS_MAX: usize = 131_072;

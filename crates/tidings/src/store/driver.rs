@@ -180,6 +180,7 @@ impl Driver {
             }
             Arrival::Stream(halves) => self.links.accept(*halves),
             Arrival::Linked(peer, link) => self.links.add(peer, link),
+            Arrival::Progress(peer) => self.store.handle(now, Input::Arriving { peer: &peer }),
             Arrival::Broken(peer, link) => {
                 link.into_iter().for_each(|link| self.links.remove(&peer, link));
                 self.store.handle(now, Input::Broken { peer: &peer });

@@ -35,6 +35,8 @@ pub(super) enum Arrival {
     Stream(Box<(Sender, Receiver)>),
     /// The first packet of that stream has named its peer.
     Linked(Arc<str>, Link),
+    /// A slow packet of this peer has made progress.
+    Progress(Arc<str>),
     /// Packets were lost, with the link of this number or for want of one.
     Broken(Arc<str>, Option<u64>),
 }

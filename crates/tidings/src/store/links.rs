@@ -211,7 +211,11 @@ impl Network {
 
     async fn serve(&self, (sender, mut receiver): (Sender, Receiver)) -> io::Result<()> {
         receiver.move_here()?;
-        let first = timeout(FIRST_PACKET_LIMIT, receiver.receive()).await??;
+        let first = loop {
+            if let Some(packet) = timeout(FIRST_PACKET_LIMIT, receiver.advance()).await?? {
+                break packet;
+            }
+        };
         let peer: Arc<str> = sender_of(&first).ok_or(io::ErrorKind::InvalidData)?.into();
         let (rights, (link, outgoing)) =
             (self.rights(&receiver.peer(), &peer, &first)?, self.link());
@@ -264,7 +268,11 @@ impl Network {
     async fn read(&self, receiver: &mut Receiver, name: &str) -> io::Result<()> {
         let peer = receiver.peer();
         loop {
-            let packet = receiver.receive().await?;
+            let Some(packet) = receiver.advance().await? else {
+                self.attached.inbox.push(Arrival::Progress(name.into()));
+                continue;
+            };
+
             let rights = self.rights(&peer, name, &packet)?;
             self.deliver(packet, rights).await;
         }

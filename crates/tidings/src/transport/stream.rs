@@ -1,8 +1,9 @@
 //! Requests and responses on streams: one exchange for each, unless it opens a lasting stream.
-//! Each message starts with its length (4 bytes, little-endian), and its size and time are limited.
+//! Each message starts with its length (4 bytes, little-endian), and its size is limited.
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,13 +13,14 @@ use tidings_proto::limits::STREAM_BYTES_MAX;
 use tidings_proto::trust::Flaw;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use super::Losses;
 use super::certified::{self, Distrust};
 use super::lasting::Streams;
 use super::lasting::opening::Verdict;
 use crate::host::Host;
+use crate::host::meter::Meter;
 use crate::host::stream::Stream;
 use crate::transport::secure::StreamKeys;
 use crate::transport::secure::credentials;
@@ -96,7 +98,23 @@ pub(crate) async fn exchange(
     keys: StreamKeys,
     limit: Duration,
 ) -> Result<Received, Unanswered> {
-    let asked = timeout(limit, ask(streams, to, &message, &keys)).await;
+    let asked = timeout(limit, ask(streams, to, &message, &keys, None)).await;
+    asked.unwrap_or(Err(RequestError::Timeout.into())).map(|(_, response, _)| response)
+}
+
+/// As [`exchange`], but goes on beyond `limit` while it makes progress. `report` gets the bytes
+/// that have arrived meanwhile.
+pub(crate) async fn transfer(
+    streams: &Streams,
+    to: SocketAddr,
+    message: Vec<u8>,
+    keys: StreamKeys,
+    limit: Duration,
+    report: impl Fn(usize),
+) -> Result<Received, Unanswered> {
+    let meter = Meter::start(limit);
+    let asking = pin!(ask(streams, (None, to), &message, &keys, Some(&meter)));
+    let asked = meter.watch(asking, report).await;
     asked.unwrap_or(Err(RequestError::Timeout.into())).map(|(_, response, _)| response)
 }
 
@@ -106,11 +124,13 @@ pub(super) async fn ask(
     (name, to): (Option<&str>, SocketAddr),
     message: &[u8],
     keys: &StreamKeys,
+    meter: Option<&Meter>,
 ) -> Result<(Stream, Received, Option<Agreed>), Unanswered> {
     if !keys.allowed.allows(to) {
         return Err(RequestError::Broken.into());
     }
     let mut stream = connect_to(streams, to).await?;
+    stream.set_meter(meter.cloned());
     if !keys.ring.keys.is_empty() {
         let challenge = ask_for_challenge(&mut stream).await.map_err(broken)?;
         if let Some(key) = challenge.shared_key(&keys.ring).cloned() {
@@ -133,6 +153,7 @@ pub(super) async fn ask(
             });
         }
         stream = connect_to(streams, to).await?;
+        stream.set_meter(meter.cloned());
     }
     let bytes = exchange_plain(&mut stream, message).await?;
     Ok((stream, Received::plain(to, bytes), None))
@@ -327,7 +348,8 @@ pub(crate) async fn serve(
     losses: Arc<Losses>,
     progress: Arc<Progress>,
 ) -> Option<(Unserved, SocketAddr)> {
-    let deadline = Instant::now() + SERVE_LIMIT;
+    let meter = Meter::start(SERVE_LIMIT);
+    stream.set_meter(Some(meter.clone()));
     let from = SocketAddr::new(from.ip().to_canonical(), from.port());
     let whole = async {
         // Credentials take another round trip.
@@ -343,6 +365,7 @@ pub(crate) async fn serve(
             }
             stream.send(&opening.wrap(&verdict, &keys)).await?;
             let Ok(admission) = admission else { return Ok(stream.shutdown().await?) };
+            stream.set_meter(None);
             return Ok(lasting.serve(
                 (stream, from),
                 opening.agreed(),
@@ -354,6 +377,7 @@ pub(crate) async fn serve(
         let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
         requests.send(Incoming { message, answer }).await.map_err(|_| gone())?;
         let response = answered.await.map_err(|_| gone())?;
+        meter.grant(response.len());
         stream.send(&opening.wrap(&response, &keys)).await?;
         Ok(stream.shutdown().await?)
     };
@@ -362,21 +386,21 @@ pub(crate) async fn serve(
         progress.trusted.load(Ordering::Relaxed)
             || !(timed_out || progress.began.load(Ordering::Relaxed))
     };
-    let timed_out = match timeout_at(deadline, whole).await {
-        Ok(Ok(())) => false,
-        Ok(Err(Fault::Oversized(len))) => {
+    let timed_out = match meter.watch(pin!(whole), |_| {}).await {
+        Some(Ok(())) => false,
+        Some(Err(Fault::Oversized(len))) => {
             losses.streams_oversized.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(%from, "message of {len} bytes: expected at most {MESSAGE_BYTES_MAX}");
             false
         }
-        Ok(Err(Fault::Dropped(why))) => return Some((Unserved::Dropped(why), from)),
-        Ok(Err(Fault::Refused { flaw, .. })) => return Some((Unserved::Refused(flaw), from)),
-        Ok(Err(Fault::Io(e))) => {
+        Some(Err(Fault::Dropped(why))) => return Some((Unserved::Dropped(why), from)),
+        Some(Err(Fault::Refused { flaw, .. })) => return Some((Unserved::Refused(flaw), from)),
+        Some(Err(Fault::Io(e))) => {
             tracing::trace!(%from, "stream broke: {e}");
             e.kind() == io::ErrorKind::TimedOut
         }
-        Err(_) => {
-            tracing::debug!(%from, "stream closed: no whole exchange in {SERVE_LIMIT:?}");
+        None => {
+            tracing::debug!(%from, "stream closed: it has stalled, or is too slow");
             true
         }
     };
@@ -449,7 +473,7 @@ const LENGTH_BYTES: usize = 4;
 /// The core limits the content of a message; this adds room for the header.
 pub(super) const MESSAGE_BYTES_MAX: usize = STREAM_BYTES_MAX + 1024;
 const FIRST_READ_BYTES: usize = 16 * 1024;
-/// Time from accepting a connection to the last byte of the response.
-const SERVE_LIMIT: Duration = Duration::from_secs(10);
+/// Time from accepting a connection to the last byte of the response, without progress.
+pub(crate) const SERVE_LIMIT: Duration = Duration::from_secs(10);
 /// Time from accepting a connection to the proof of a key, or to the length of a plaintext request.
 const PROOF_LIMIT: Duration = Duration::from_secs(2);

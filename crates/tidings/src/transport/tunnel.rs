@@ -135,7 +135,7 @@ impl Origin {
         queued: &mut mpsc::Receiver<Vec<u8>>,
     ) -> io::Result<()> {
         let opening = Box::pin(self.streams.connect_to_any(to, PROTOCOL));
-        let (mut sender, mut receipts) = timeout(STALL_LIMIT, opening).await??;
+        let (mut sender, mut receipts) = opening.await?;
         let own_addr = self.addr.borrow_and_update().to_string();
         timeout(STALL_LIMIT, sender.send(&[own_addr.into_bytes(), first])).await??;
 
@@ -193,7 +193,7 @@ async fn serve(
 const PEERS_MAX: usize = 2048;
 /// Datagrams that wait for one peer; more are lost. As many wait for the loop; more are not read.
 const WAITING_MAX: usize = 256;
-/// A stream is given up if its opening, a write or a receipt takes longer.
+/// A stream is given up if a write or a receipt takes longer.
 const STALL_LIMIT: Duration = Duration::from_secs(4);
 const RECEIPT_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_LIMIT: Duration = Duration::from_secs(300);

@@ -13,5 +13,6 @@ mod replacing;
 mod restores;
 mod ring;
 mod sessions;
+mod slow_links;
 mod store;
 mod voters;

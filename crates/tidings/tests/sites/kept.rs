@@ -7,6 +7,7 @@ use tidings_sweep::sized;
 use tokio::time::sleep;
 
 use crate::sites::world::{World, call, seconds, within};
+use crate::support::noise;
 
 async fn kept(world: &World, name: &str) -> Option<Vec<u8>> {
     let call = Call { kept_key: Some(b"config/".to_vec()), ..call(false, "forwarded") };
@@ -15,6 +16,20 @@ async fn kept(world: &World, name: &str) -> Option<Vec<u8>> {
 
 async fn set(world: &World, key: &str, value: &str) {
     world.node("w3").keyspace("kv").set(key, value).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_value_crosses_a_slow_link_between_sites() {
+    let world = World::of_two(1, |gateway| gateway.keep("west", "config/")).await;
+    for gateway in ["e1.east", "e2.east"] {
+        world.network.set_bandwidth(gateway, 8000);
+    }
+
+    // Its bytes take 38 s, and each of its pieces takes longer than a gateway may be silent.
+    let value = noise(1, 300_000);
+    world.node("w3").keyspace("kv").set("config/a", value.clone()).await.unwrap();
+    sleep(seconds(45)).await;
+    assert!(kept(&world, "e1").await == Some(value));
 }
 
 /// The cut lasts some minutes, or with `SOAK=1` a week.

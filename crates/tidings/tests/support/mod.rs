@@ -55,3 +55,11 @@ pub(crate) async fn next<T>(watch: &mut Watch, pick: impl Fn(&Change) -> Option<
     };
     timeout(LIMIT, search).await.expect("a change in time")
 }
+
+/// Bytes that cannot be compressed.
+pub(crate) fn noise(seed: u64, bytes: usize) -> Vec<u8> {
+    let mut rng = tidings_proto::base::rng::Rng::from_u64(seed);
+    let mut noise = vec![0; bytes];
+    noise.chunks_mut(32).for_each(|chunk| chunk.copy_from_slice(&rng.bytes32()[..chunk.len()]));
+    noise
+}

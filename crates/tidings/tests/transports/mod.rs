@@ -4,4 +4,5 @@ mod axum_port;
 mod conformance;
 mod cuttable;
 mod five;
+mod slow;
 mod streams_only;

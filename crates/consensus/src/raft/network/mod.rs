@@ -23,6 +23,7 @@ pub(super) use sending::Links;
 pub(crate) trait Peers: Send + Sync + 'static {
     /// `None`: there was no answer in time, or the node is not this voter of this log any more. A
     /// message has at most `MESSAGE_BYTES_MAX` less 1,024 bytes. Calls may overtake each other.
+    /// The limit is extended while a slow message makes progress.
     fn call<'a>(
         &'a self,
         to: &'a Voter,

@@ -8,10 +8,12 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{
     AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
+use tidings_proto::flow::transfer::longest_time;
 use tokio::time::Instant;
 
 use super::heartbeats::Heartbeats;
 use super::message::{Append, Candidacy, ENTRIES_BYTES_MAX, Part, Reply, Request, agree};
+use super::sending::PART_BYTES;
 use crate::machine::locked;
 use crate::raft::format::{Checksum, EntryId, Format, Snapshot, SnapshotParts, Vote};
 use crate::raft::freshness::Freshness;
@@ -89,8 +91,9 @@ impl Inbox {
         self.installed.load(Ordering::Relaxed)
     }
 
-    /// Frees a snapshot of which no part has arrived for this long.
-    pub(crate) fn expire(&self, limit: Duration) {
+    /// Frees a snapshot of which no part has arrived for this long, besides the time for its bytes.
+    pub(crate) fn expire(&self, pause: Duration) {
+        let limit = pause + longest_time(PART_BYTES);
         locked(&self.arriving).take_if(|arriving| arriving.last_part.elapsed() > limit);
     }
 
@@ -150,6 +153,10 @@ impl Inbox {
         }
         let arriving = slot.as_mut().ok_or(())?;
         let expected = (arriving.from, arriving.checksum, arriving.parts.len() as u64);
+        // The leader repeats a part whose reply was lost.
+        if part.offset > 0 && expected == (from, checksum, part.offset + part.bytes.len() as u64) {
+            return Ok(None);
+        }
         if expected != (from, checksum, part.offset) {
             return Err(());
         }

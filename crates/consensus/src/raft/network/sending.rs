@@ -16,6 +16,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
+use tidings_proto::limits::REPEATS_MAX;
 
 use super::Peers;
 use super::message::{Append, Candidacy, ENTRIES_BYTES_MAX, Part, Reply, Request};
@@ -299,11 +300,32 @@ impl Link {
         let sent = self.send_parts(vote, snapshot).await;
         if sent.is_err() {
             // Openraft loads the snapshot for each attempt, so the next waits for a sign of life.
-            while self.append(Append::empty(vote)).await.is_err() {
-                tokio::time::sleep(self.links.heartbeat).await;
-            }
+            self.wait_for_follower(vote).await;
         }
         sent
+    }
+
+    async fn wait_for_follower(&mut self, vote: Vote) {
+        while self.append(Append::empty(vote)).await.is_err() {
+            tokio::time::sleep(self.links.heartbeat).await;
+        }
+    }
+
+    /// Repeats a part after a short outage, so that the earlier ones need not travel again.
+    async fn send_part(&mut self, part: Part, extra: u32) -> Sent<Reply> {
+        let mut repeats_left = if part.offset > 0 { REPEATS_MAX } else { 0 };
+        loop {
+            let reply = self.call(Lane::Replication, Request::Snapshot(part.clone()), extra).await;
+            if !self.is_silent || repeats_left == 0 {
+                return reply;
+            }
+
+            repeats_left -= 1;
+            let patience = self.links.heartbeat * OUTAGE_MAX;
+            if tokio::time::timeout(patience, self.wait_for_follower(part.vote)).await.is_err() {
+                return reply;
+            }
+        }
     }
 
     async fn send_parts(&mut self, vote: Vote, snapshot: Snapshot) -> Sent<Vote> {
@@ -322,7 +344,7 @@ impl Link {
             // The follower installs the snapshot before it answers the last part.
             let extra =
                 if end == length { INSTALLING + length / BYTES_PER_HEARTBEAT_MIN } else { 0 };
-            match self.call(Lane::Replication, Request::Snapshot(part), extra as u32).await? {
+            match self.send_part(part, extra as u32).await? {
                 Reply::Accepted => {}
                 reply => return superseding(&vote, reply),
             }
@@ -389,12 +411,14 @@ fn unreachable(reason: &str) -> RPCError<Types> {
 }
 
 /// The bytes of a part of a snapshot, and of a batch of entries.
-const PART_BYTES: usize = ENTRIES_BYTES_MAX / 4;
+pub(super) const PART_BYTES: usize = ENTRIES_BYTES_MAX / 4;
 /// The heartbeats that a reply may take, which includes a flush.
 const PATIENCE: u32 = 20;
+/// The heartbeats for which a half-sent snapshot stays in memory for a silent follower.
+const OUTAGE_MAX: u32 = 600;
 /// The further heartbeats that the installation of a small snapshot may take.
 const INSTALLING: usize = 30;
-/// The slowest network or disk for which deadlines leave time.
+/// The slowest disk for which deadlines leave time, or network to an older follower.
 const BYTES_PER_HEARTBEAT_MIN: usize = 32 * 1024;
 /// The entries that a follower compares before a leader builds on its log.
 const OVERLAP: u64 = 8;

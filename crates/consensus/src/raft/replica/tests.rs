@@ -168,6 +168,36 @@ async fn large_entries_and_a_snapshot_arrive_in_parts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_snapshot_resumes_at_the_part_whose_reply_was_lost() {
+    let rig = Rig::found(7, 2).await;
+    let leader = rig.leader().await;
+    let absent = others(leader)[0];
+    rig.crash(absent);
+    for key in 0..12 {
+        rig.write(&key.to_string(), &vec![7; 200_000]).await;
+    }
+    sleep(HEARTBEAT * 20).await;
+    rig.take_sent();
+
+    let new_parts = || rig.take_sent().into_iter().filter(|sent| sent.message[0] == 4).count();
+    let mut parts = 0;
+    rig.start(absent).await;
+    for _ in 0..10_000 {
+        parts += new_parts();
+        if parts >= 3 {
+            break;
+        }
+        sleep(HEARTBEAT / 100).await;
+    }
+    rig.cut(absent, leader);
+    sleep(HEARTBEAT * 100).await;
+    rig.heal();
+
+    until(|| rig.read(absent, "11").is_some()).await;
+    assert_eq!((parts, new_parts()), (3, 3), "of five parts, only the third is repeated");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_command_that_fits_in_no_message_is_refused() {
     let rig = Rig::found(8, NO_SNAPSHOTS).await;
     let refused = rig.replica(rig.leader().await).propose(set("key", &[0; 3_000_000])).await;

@@ -54,8 +54,8 @@ impl Sender for Out {
 }
 
 impl Receiver for In {
-    fn receive(&mut self) -> Later<'_, io::Result<Vec<u8>>> {
-        Box::pin(async { self.0.recv().await.ok_or(io::ErrorKind::UnexpectedEof.into()) })
+    fn receive(&mut self) -> Later<'_, io::Result<Option<Vec<u8>>>> {
+        Box::pin(async { self.0.recv().await.map(Some).ok_or(io::ErrorKind::UnexpectedEof.into()) })
     }
 }
 

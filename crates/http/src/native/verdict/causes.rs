@@ -65,7 +65,9 @@ fn in_gossip(alarm: &Alarm, view: &View<'_>) -> Cause {
                 false => Cause::Gone,
             }
         }
-        Alarm::PacketLoss { name: Some(name) } | Alarm::LinkCut { name, zones: None }
+        Alarm::PacketLoss { name: Some(name) }
+        | Alarm::LinkCut { name, zones: None }
+        | Alarm::TransferSlow { name }
             if !view.member(name).is_some_and(|member| view.is_live(member.id)) =>
         {
             Cause::Gone

@@ -450,11 +450,16 @@ pub enum Alarm {
         /// The zone of this node and that of the member, if the cut is between these zones.
         zones: Option<(String, String)>,
     },
+    /// A response of this live member began to arrive, but stalled or fell below 1 KiB a second.
+    TransferSlow {
+        /// The name of the member.
+        name: String,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 67;
+    pub const KINDS: usize = 68;
 
     /// An alarm that is not raised again for this long has ended, unless its cause is known to last.
     #[doc(hidden)]
@@ -544,4 +549,5 @@ number_kinds! {
     Alarm::ValueOversized { .. } => 64,
     Alarm::PacketLoss { .. } => 65,
     Alarm::LinkCut { .. } => 66,
+    Alarm::TransferSlow { .. } => 67,
 }

@@ -81,6 +81,7 @@ impl Alarm {
         "value_oversized",
         "packet_loss",
         "link_cut",
+        "transfer_slow",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -218,6 +219,9 @@ impl Alarm {
             Alarm::PacketLoss { name: None } => {
                 f.write_str("many packets between this node and the others are lost: ")?;
                 f.write_str("check its link and the network")
+            }
+            Alarm::TransferSlow { name } => {
+                write!(f, "a transfer from {name} has stalled, or was slower than 1 KiB a second")
             }
             Alarm::LinkCut { zones: Some((own, other)), .. } => {
                 write!(f, "the link between the zones {own:?} and {other:?} is cut: ")?;

@@ -4,6 +4,7 @@
 pub(crate) mod guard;
 pub(crate) mod journal;
 pub(crate) mod requests;
+mod slow_responses;
 mod source;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use crate::wire::packet;
 use guard::Guard;
 use journal::Journal;
 use requests::PendingRequest;
+use slow_responses::SlowResponses;
 
 pub(crate) use source::{Handled, Source};
 
@@ -101,6 +103,9 @@ pub(crate) struct Env {
     /// When an alarm of each kind may be raised again. The limit is one per probe period.
     alarms: [Time; Alarm::KINDS],
     pub asked: BTreeMap<RequestId, PendingRequest>,
+    pub slow_responses: SlowResponses,
+    /// The bytes of the responses that have ended, as the progress of a join.
+    pub response_bytes: u64,
     pub next_request: u64,
     /// When the input that is being handled arrived.
     pub now: Now,
@@ -134,6 +139,8 @@ impl Env {
             phase: if config.durable { Phase::Starting } else { Phase::Running },
             alarms: [Time::ZERO; Alarm::KINDS],
             asked: BTreeMap::new(),
+            slow_responses: SlowResponses::default(),
+            response_bytes: 0,
             next_request: 0,
             now,
             out: Outbox::default(),

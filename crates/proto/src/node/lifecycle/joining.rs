@@ -24,7 +24,7 @@ use crate::state::disk;
 use crate::wire::codec::{DecodeError, Reader, put_id};
 use crate::wire::frame::{Frames, kind, put_frame};
 
-/// A join command without `retry` is answered within this time.
+/// A join command without `retry` is answered within this time, unless members are arriving.
 const JOIN_DEADLINE: Duration = Duration::from_millis(3800);
 /// A longer probe period replaces this timeout, because it means that the network is slow.
 const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
@@ -199,12 +199,30 @@ impl LifecycleCx<'_> {
         self.swim.put_member(ME, &mut self.env.out.bytes);
         let asked =
             PendingRequest { ask: RequestKind::Join { attempt: id, cursor: 0 }, peer: None, addr };
-        let timeout = JOIN_REQUEST_TIMEOUT.max(self.env.config.probe_period);
+        let timeout = self.join_timeout(id, addr);
         let sent = self.gossip().ask(start, asked, timeout).is_some();
         if let Some(attempt) = self.lifecycle.joins.get(id) {
             attempt.pending += usize::from(sent);
         } else if let (Some(search), false) = (&mut self.lifecycle.joins.search, sent) {
             search.failed(addr, JoinFailure::Timeout);
+        }
+    }
+
+    /// The first request to a seed is brief, because a start may wait for its failure. Later ones
+    /// leave time for a transport that is slow to connect.
+    fn join_timeout(&self, id: u64, addr: SocketAddr) -> Duration {
+        let timeout = match &self.lifecycle.joins.search {
+            _ if id != SEARCH => JOIN_DEADLINE,
+            Some(search) if search.has_seed_timed_out(addr) => flow::SYNC_TIMEOUT,
+            _ => JOIN_REQUEST_TIMEOUT,
+        };
+        timeout.max(self.env.config.probe_period)
+    }
+
+    /// A page of members is arriving slowly.
+    pub(crate) fn on_join_progress(&mut self, id: u64, now: Time) {
+        if let Some(attempt) = self.lifecycle.joins.get(id) {
+            attempt.deadline = now + flow::transfer::STALL_MAX;
         }
     }
 
@@ -297,7 +315,7 @@ impl LifecycleCx<'_> {
         MemberDigest { cursor: next, fingerprints: vec![0] }.put(&mut self.env.out.bytes);
         let ask = RequestKind::Join { attempt, cursor: next };
         let asked = PendingRequest { ask, peer: Some(peer), addr };
-        let timeout = JOIN_REQUEST_TIMEOUT.max(self.env.config.probe_period);
+        let timeout = flow::SYNC_TIMEOUT.max(self.env.config.probe_period);
         if self.gossip().ask(start, asked, timeout).is_none() {
             self.on_join_failed(attempt, addr, JoinFailure::Timeout);
         }

@@ -111,6 +111,14 @@ impl SeedSearch {
         self.candidates.iter().any(|candidate| candidate.addr == addr && candidate.remembered)
     }
 
+    pub(crate) fn has_seed_timed_out(&self, addr: SocketAddr) -> bool {
+        self.candidates.iter().any(|candidate| {
+            candidate.addr == addr
+                && !candidate.remembered
+                && matches!(candidate.last_result, SeedState::Failure(JoinFailure::Timeout))
+        })
+    }
+
     /// The answer from this address decided nothing.
     pub(crate) fn ask_again(&mut self, addr: SocketAddr) {
         if let Some(candidate) = self.candidate(addr) {

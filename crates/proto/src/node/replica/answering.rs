@@ -148,7 +148,7 @@ impl ReplicaCx<'_> {
             return Compared::Busy.put(response);
         }
         // The peer would send the entries that this node is downloading.
-        if self.replica.is_asking_for_state() {
+        if self.replica.is_asking_for_state() || self.env.expects_large_entries() {
             return Compared::Busy.put(response);
         }
         if let Some(slot) = self.replica.live.get(ours.entries.wrapping_sub(theirs.entries)) {

@@ -190,6 +190,7 @@ impl ReplicaCx<'_> {
             SyncState::AwaitingGossip { gap, .. } if self.covers(&gap.vectors) => {
                 self.replica.divergence.on_progress();
             }
+            SyncState::AwaitingGossip { .. } if self.env.is_receiving_entries() => {}
             SyncState::AwaitingGossip { gap, .. } if gap.compared => {
                 self.start_delta_sync(gap.peer, gap.addr, SyncPurpose::Repair);
             }
@@ -216,6 +217,7 @@ impl ReplicaCx<'_> {
         if self.env.syncs() >= self.env.config.syncs_max
             || self.replica.is_asking_for_state()
             || !self.gossip.budget_allows(Traffic::Syncs)
+            || self.env.is_receiving_entries()
         {
             return None;
         }

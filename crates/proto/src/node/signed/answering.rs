@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::base::id::NodeId;
 use crate::dissemination::link::Parcel;
 use crate::flow::SYNC_TIMEOUT;
+use crate::flow::transfer::longest_time;
 use crate::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES};
 use crate::membership::table::name_hash;
 use crate::node::signed::SignedCx;
@@ -115,7 +116,8 @@ impl SignedCx<'_> {
             let leaves_follow = hashes == [top.hash] && !top.children().is_empty();
             if sent < hashes.len() || sent == BLOBS_ASKED_MAX || leaves_follow {
                 // This response and the next request may each take until their timeout.
-                self.signed.retained.pin(fetcher, version, self.env.now.mono + 2 * SYNC_TIMEOUT);
+                let longest = 2 * SYNC_TIMEOUT + longest_time(out.len());
+                self.signed.retained.pin(fetcher, version, self.env.now.mono + longest);
             }
         }
 

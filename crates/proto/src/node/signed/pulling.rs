@@ -10,16 +10,17 @@ use std::time::Duration;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
-use crate::limits::SIGNED_PAGE_BYTES;
+use crate::flow::transfer::longest_time;
+use crate::limits::{PAGE_BYTES, REPEATS_MAX, SIGNED_PAGE_BYTES};
 use crate::membership::facts::Facts;
 use crate::membership::table::{ME, Slot, name_hash};
 use crate::node::env::requests::{PendingRequest, PullCause, PullLane, RequestKind};
-use crate::node::signed::SignedCx;
 use crate::node::signed::answering::{BLOBS_ASKED_MAX, checked_top, put_blob_request, read_root};
 use crate::node::signed::holding::{CONTENT, Learned, MISMATCH};
 use crate::node::signed::offers::{Offer, Offers};
 use crate::node::signed::older::put_digest;
 use crate::node::signed::spreading::reads_changes;
+use crate::node::signed::{Signed, SignedCx};
 use crate::signed::Subject;
 use crate::signed::comparison::{PAGE_ITEMS_MAX, SignedComparison};
 use crate::signed::content::{Blob, BlobHash, Blobs};
@@ -71,6 +72,8 @@ struct SignedPull {
     asked_at: Time,
     /// How often the peer has named a later version in place of the first wanted one.
     restarts: u32,
+    /// How many requests in a row have failed.
+    failures: u32,
     /// Those that have arrived, for any of the wanted roots.
     blobs: BTreeMap<BlobHash, Arc<[u8]>>,
     bytes: usize,
@@ -149,6 +152,7 @@ impl SignedPull {
             asked: Vec::new(),
             asked_at: now,
             restarts: 0,
+            failures: 0,
             blobs: Blobs::new(),
             bytes: 0,
             is_useful: false,
@@ -195,6 +199,13 @@ impl SignedPull {
     fn add_blob(&mut self, blob: Blob) {
         self.bytes += blob.bytes.len();
         self.blobs.insert(blob.hash, blob.bytes);
+    }
+}
+
+impl Signed {
+    /// The bytes that a pull holds of unfinished documents.
+    pub(crate) fn pulled_bytes(&self, lane: PullLane) -> usize {
+        self.pulls.running.get(&lane).map_or(0, |pull| pull.bytes)
     }
 }
 
@@ -307,10 +318,15 @@ impl SignedCx<'_> {
     /// Handles the response to the request of a pull. `None` if the request has failed.
     pub(crate) fn on_response(&mut self, lane: PullLane, body: Option<&[u8]>) -> Decoded<()> {
         let Some(mut pull) = self.signed.pulls.running.remove(&lane) else { return Ok(()) };
+        pull.failures = if body.is_some() { 0 } else { pull.failures + 1 };
         let read = match body {
             Some(body) if pull.asked.is_empty() => self.read_roots(&mut pull, body),
             Some(body) => self.read_blobs(&mut pull, body),
-            None => Ok(false),
+            // The pages of a large document that have arrived would be lost with the pull.
+            None => {
+                pull.asked.clear();
+                Ok(pull.bytes >= PAGE_BYTES && pull.failures <= REPEATS_MAX)
+            }
         };
         if read == Ok(true) {
             self.go_on(lane, pull);
@@ -410,7 +426,12 @@ impl SignedCx<'_> {
     fn go_on(&mut self, lane: PullLane, mut pull: SignedPull) {
         let now = self.env.now.mono;
         self.install_complete(&mut pull);
-        if now.since(pull.began_at) >= PULL_TIME_MAX || pull.bytes > PULL_BYTES_MAX {
+        let is_late = now.since(pull.began_at) >= PULL_TIME_MAX + longest_time(pull.bytes);
+        let gives_way = !self.signed.is_synced()
+            && lane.cause == PullCause::Comparison
+            && pull.bytes < PAGE_BYTES
+            && self.awaits_slow_comparison(pull.began_at);
+        if is_late || gives_way || pull.bytes > PULL_BYTES_MAX {
             return self.end_pull(lane, &pull);
         }
 
@@ -441,6 +462,29 @@ impl SignedCx<'_> {
         }
     }
 
+    /// Whether a node that joins leaves its link to the comparisons that began before this time.
+    pub(super) fn awaits_slow_comparison(&self, before: Time) -> bool {
+        self.signed.pulls.running_for(PullCause::Comparison).any(|pull| {
+            pull.began_at < before
+                && self.is_slow(pull)
+                && self.env.slow_responses.may_wait_since(pull.began_at, self.env.now.mono)
+        })
+    }
+
+    /// Whether another pull is receiving this document over a link without room for two. That it
+    /// is slow is not enough, or a single member could hold a document back.
+    fn is_on_its_way(&self, subject: &Subject) -> bool {
+        self.env.slow_responses.is_crowded(self.env.now.mono)
+            && self.signed.pulls.running.values().any(|pull| {
+                pull.wanted.front().is_some_and(|root| root.subject == *subject)
+                    && self.is_slow(pull)
+            })
+    }
+
+    fn is_slow(&self, pull: &SignedPull) -> bool {
+        self.env.slow_responses.is_worth_waiting_for(pull.addr, self.env.now.mono)
+    }
+
     /// Goes through the wanted roots until one lacks blobs.
     fn install_complete(&mut self, pull: &mut SignedPull) {
         while let Some(root) = pull.wanted.front().cloned() {
@@ -456,6 +500,10 @@ impl SignedCx<'_> {
                         let learned = if was_pushed { Learned::Root } else { Learned::Comparison };
                         pull.is_useful |= self.complete(root, top, &pull.blobs, learned);
                         self.advance(&subject);
+                    }
+                    Err(_) if pull.bytes < PAGE_BYTES && self.is_on_its_way(&subject) => {
+                        pull.is_useful |= pull.occasion == Occasion::Push;
+                        pull.search = Search::BrokenOff;
                     }
                     Err(missing) => {
                         pull.asked = missing;
@@ -508,7 +556,7 @@ const RESTARTS_MAX: u32 = 3;
 const OFFERS_INTERVAL: Duration = Duration::from_millis(100);
 /// Further leaves in a page of roots are requested later.
 const UNASKED_BLOBS_MAX: usize = 1024;
-/// A pull ends at these limits, which allow for the largest document twice.
+/// A pull ends at these limits, which allow for the largest document twice. Its bytes add time.
 const PULL_TIME_MAX: Duration = Duration::from_secs(120);
 const PULL_BYTES_MAX: usize = 40 << 20;
 const BARREN_PERIODS_MAX: u32 = 60;

@@ -160,7 +160,9 @@ impl SignedCx<'_> {
         }
 
         // A second pull beside one that is under way would fetch everything again.
-        let is_fetching = !is_synced && self.signed.pulls.has_young_comparison(now, period);
+        let is_fetching = !is_synced
+            && (self.signed.pulls.has_young_comparison(now, period)
+                || self.awaits_slow_comparison(now));
         if let Some(&slot) = unasked.first().filter(|_| !is_fetching) {
             self.compare_with(slot, Extent::All, Occasion::Timer);
         }

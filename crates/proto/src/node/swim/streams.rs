@@ -1,6 +1,8 @@
 //! Finds live members that answer datagrams, but no requests over streams.
 
-use crate::io::{Alarm, Event, RequestError};
+use std::net::SocketAddr;
+
+use crate::io::{Alarm, Event, RequestError, RequestId};
 use crate::limits::CURSORS_MAX;
 use crate::membership::table::Slot;
 use crate::node::env::requests::{PendingRequest, RequestKind};
@@ -13,7 +15,12 @@ pub(super) const BLOCKED_AFTER: u32 = 3;
 impl SwimCx<'_> {
     /// Counts consecutive stream requests that a live member does not answer. Only datagrams decide
     /// whether it is alive.
-    pub(crate) fn note_stream(&mut self, asked: &PendingRequest, error: Option<RequestError>) {
+    pub(crate) fn note_stream(
+        &mut self,
+        id: RequestId,
+        asked: &PendingRequest,
+        error: Option<RequestError>,
+    ) {
         // Probes, roll calls and farewells do not count, because they go to members that may be dead.
         let silent = matches!(error, Some(RequestError::Timeout | RequestError::Refused));
         let is_probe = matches!(
@@ -23,12 +30,21 @@ impl SwimCx<'_> {
         if error.is_some() && (!silent || is_probe) {
             return;
         }
+        // Neither of these is a closed port.
+        if error == Some(RequestError::Timeout) {
+            if self.env.slow_responses.get(id).is_some() {
+                return self.report_slow_transfer(asked.addr);
+            }
+            if self.env.slow_responses.is_any_moving(self.env.now.mono) {
+                return;
+            }
+        }
+
         let before = self.swim.unanswered.remove(&asked.addr).unwrap_or(0);
         if error.is_none() && before < BLOCKED_AFTER {
             return;
         }
-        let is_there = |&&slot: &&Slot| self.swim.table.addr(slot) == asked.addr;
-        let Some(&slot) = self.swim.table.live().iter().find(is_there) else { return };
+        let Some(slot) = self.live_member_at(asked.addr) else { return };
         let name = self.swim.table.facts(slot).name.to_string();
         if error.is_none() {
             return self.env.out.event(Event::Alarm(Alarm::StreamsRestored { name }));
@@ -44,5 +60,18 @@ impl SwimCx<'_> {
             self.env.stats.streams_blocked += 1;
             self.env.alarm(Alarm::StreamsBlocked { name });
         }
+    }
+
+    fn report_slow_transfer(&mut self, from: SocketAddr) {
+        if let Some(slot) = self.live_member_at(from)
+            && !self.swim.table.is_suspect(slot)
+        {
+            let name = self.swim.table.facts(slot).name.to_string();
+            self.env.alarm(Alarm::TransferSlow { name });
+        }
+    }
+
+    fn live_member_at(&self, addr: SocketAddr) -> Option<Slot> {
+        self.swim.table.live().iter().copied().find(|&slot| self.swim.table.addr(slot) == addr)
     }
 }

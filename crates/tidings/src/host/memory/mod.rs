@@ -73,6 +73,8 @@ struct MachineState {
     /// How far its wall clock is ahead.
     clock_error_ms: i64,
     paused: bool,
+    /// The bytes per second that its streams receive together, and until when they use the link.
+    narrow_link: Option<(u32, Instant)>,
     running: Option<Running>,
     disks: BTreeMap<PathBuf, Arc<Mutex<Files>>>,
     disk_condition: Arc<Mutex<Condition>>,
@@ -165,6 +167,15 @@ impl Network {
         let valid = !delay.is_empty() && *delay.end() <= Duration::from_secs(3600);
         assert!(valid, "delay {delay:?}: expected a rising range up to one hour");
         self.lock().delay = delay;
+    }
+
+    /// Limits what the streams of this machine receive together. Datagrams are not affected.
+    #[doc(hidden)]
+    #[track_caller]
+    pub fn set_bandwidth(&self, machine: &str, bytes_per_second: u32) {
+        assert!(bytes_per_second > 0, "bandwidth 0: expected at least 1");
+        let link = Some((bytes_per_second, Instant::now()));
+        self.lock().named(machine).for_each(|machine| machine.narrow_link = link);
     }
 
     /// Ends the node on this machine at once, as `kill -9` does. Its disk keeps everything that the
@@ -313,6 +324,7 @@ impl State {
             side: 0,
             clock_error_ms: 0,
             paused: false,
+            narrow_link: None,
             running: None,
             disks: BTreeMap::new(),
             disk_condition: Arc::default(),
@@ -372,6 +384,13 @@ impl State {
             pause *= 2;
         }
         delay
+    }
+
+    /// Queues bytes at the narrow link of a machine, if it has one, and returns when they arrive.
+    fn pass_narrow_link(&mut self, to: usize, bytes: usize) -> Option<Instant> {
+        let (rate, busy_until) = self.machines[to].narrow_link.as_mut()?;
+        *busy_until = Instant::now().max(*busy_until) + Duration::from_secs(bytes as u64) / *rate;
+        Some(*busy_until)
     }
 
     /// The machine with this address.

@@ -23,6 +23,8 @@ pub(crate) struct Pipe {
     outgoing: Arc<Mutex<Flow>>,
     /// Wakes the reader when the next bytes arrive.
     arrival: Option<Pin<Box<Sleep>>>,
+    /// How many of the next bytes have had their turn at a narrow link.
+    admitted: Option<usize>,
 }
 
 /// The bytes on their way in one direction.
@@ -44,6 +46,7 @@ pub(super) fn connect(network: &Network, from: usize, to: usize) -> (Pipe, Pipe)
         incoming: Arc::clone(incoming),
         outgoing: Arc::clone(outgoing),
         arrival: None,
+        admitted: None,
     };
     (pipe(from, to, &back, &there), pipe(to, from, &there, &back))
 }
@@ -72,7 +75,8 @@ impl AsyncRead for Pipe {
         let this = self.get_mut();
         loop {
             let now = Instant::now();
-            let connected = this.network.lock().connects(this.there, this.here);
+            let mut network = this.network.lock();
+            let connected = network.connects(this.there, this.here);
             let mut flow = locked(&this.incoming);
             let Some((arrives, bytes)) = flow.parts.front_mut() else {
                 flow.reader = Some(cx.waker().clone());
@@ -81,8 +85,18 @@ impl AsyncRead for Pipe {
             if *arrives <= now && !connected {
                 *arrives = now + RETRANSMITTED_AFTER;
             }
+            let segment = bytes.len().min(buffer.remaining()).min(SEGMENT_BYTES);
+            if *arrives <= now
+                && this.admitted.is_none()
+                && let Some(passed) = network.pass_narrow_link(this.here, segment)
+            {
+                *arrives = passed;
+                this.admitted = Some(segment);
+            }
+            drop(network);
+
             if *arrives <= now {
-                let read = bytes.len().min(buffer.remaining());
+                let read = this.admitted.take().unwrap_or(bytes.len()).min(buffer.remaining());
                 buffer.put_slice(&bytes[..read]);
                 bytes.drain(..read);
                 if bytes.is_empty() && read > 0 {
@@ -125,3 +139,6 @@ impl Drop for Pipe {
         locked(&self.outgoing).end();
     }
 }
+
+/// Streams take turns at a narrow link with so many bytes.
+const SEGMENT_BYTES: usize = 2048;

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use tidings_proto::flow::transfer::{REPORT_INTERVAL, TransferDeadline};
 use tokio::io::ReadBuf;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::framing::{Codec, Decoder, Encoder};
 use super::peer::StreamPeer;
@@ -25,6 +26,13 @@ pub(crate) struct Receiver {
     socket: Arc<Socket>,
     peer: StreamPeer,
     decoder: Decoder,
+    unfinished: Option<UnfinishedMessage>,
+}
+
+struct UnfinishedMessage {
+    began: Instant,
+    reported: Instant,
+    deadline: TransferDeadline,
 }
 
 pub(super) fn split(
@@ -33,7 +41,7 @@ pub(super) fn split(
     Codec { encoder, decoder }: Codec,
 ) -> (Sender, Receiver) {
     let sender = Sender { socket: socket.clone(), encoder, writing: false };
-    (sender, Receiver { socket, peer, decoder })
+    (sender, Receiver { socket, peer, decoder, unfinished: None })
 }
 
 impl Sender {
@@ -75,19 +83,47 @@ impl Receiver {
     /// The next message. The end of the stream is an error, because nothing proves who ended it. A
     /// cancelled call loses nothing.
     pub(crate) async fn receive(&mut self) -> io::Result<Vec<u8>> {
+        loop {
+            if let Some(message) = self.advance().await? {
+                return Ok(message);
+            }
+        }
+    }
+
+    /// As [`Receiver::receive`], but returns `None` a few times a second while a slow message is
+    /// arriving. So a timeout around this call measures silence, and not the length of a message.
+    pub(crate) async fn advance(&mut self) -> io::Result<Option<Vec<u8>>> {
         self.read().await.inspect_err(|_| self.socket.close())
     }
 
-    async fn read(&mut self) -> io::Result<Vec<u8>> {
+    async fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
         // What was buffered under a key that is removed by now must not be delivered.
         self.socket.check_open()?;
+        let mut has_grown = false;
         loop {
             if let Some(message) = self.decoder.next()? {
-                return Ok(message);
+                self.unfinished = None;
+                return Ok(Some(message));
             }
-            let is_idle = self.decoder.is_empty();
-            let filled = poll_fn(|cx| self.poll_fill(cx));
-            if is_idle { filled.await? } else { timeout(STALL_LIMIT, filled).await?? }
+            if self.decoder.is_empty() {
+                poll_fn(|cx| self.poll_fill(cx)).await?;
+                continue;
+            }
+
+            let now = Instant::now();
+            let message = self.unfinished.get_or_insert(UnfinishedMessage {
+                began: now,
+                reported: now,
+                deadline: TransferDeadline::new(STALL_LIMIT),
+            });
+            if has_grown && now >= message.reported + REPORT_INTERVAL {
+                message.reported = now;
+                return Ok(None);
+            }
+
+            let deadline = message.began + message.deadline.at();
+            timeout_at(deadline, poll_fn(|cx| self.poll_fill(cx))).await??;
+            has_grown = true;
         }
     }
 
@@ -101,10 +137,13 @@ impl Receiver {
             return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
         }
         self.decoder.extend(buffer.filled());
+        if let Some(message) = &mut self.unfinished {
+            message.deadline.on_bytes(buffer.filled().len(), message.began.elapsed());
+        }
         Poll::Ready(Ok(()))
     }
 }
 
 const READ_BYTES: usize = 64 * 1024;
-/// A peer that stops for this long in the middle of a message loses its stream.
+/// A peer that stops for this long in the middle of a message, or is too slow, loses its stream.
 pub(super) const STALL_LIMIT: Duration = Duration::from_secs(30);

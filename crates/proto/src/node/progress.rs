@@ -1,0 +1,84 @@
+//! Follows arriving responses. Of several that crawl over one narrow link, only one goes on:
+//! the others mostly bring the same data, and together they would leave no room for probes.
+
+use std::cmp::Reverse;
+use std::ops::ControlFlow;
+
+use super::Node;
+use super::env::requests::RequestKind;
+use crate::base::time::Time;
+use crate::flow::transfer::SHORT_BYTES;
+use crate::io::RequestId;
+use crate::limits::PAGE_BYTES;
+
+impl Node {
+    /// Notes how many bytes of an unfinished response have arrived. A driver calls this at each
+    /// [`REPORT_INTERVAL`](crate::flow::transfer::REPORT_INTERVAL) in which there are more. After
+    /// `Break`, it closes the connection and reports the request as broken.
+    #[doc(hidden)]
+    pub fn on_response_progress(
+        &mut self,
+        now: Time,
+        id: RequestId,
+        bytes: usize,
+    ) -> ControlFlow<()> {
+        let Some(asked) = self.env.asked.get(&id).filter(|_| bytes > SHORT_BYTES) else {
+            return ControlFlow::Continue(());
+        };
+        self.env.slow_responses.note(id, asked.addr, bytes, now);
+
+        if let RequestKind::Join { attempt, .. } = asked.ask {
+            self.lifecycle().on_join_progress(attempt, now);
+        } else if self.gives_way(id, now) {
+            self.env.slow_responses.on_given_up(id, now);
+            self.env.response_bytes += bytes as u64;
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn gives_way(&self, id: RequestId, now: Time) -> bool {
+        let responses = &self.env.slow_responses;
+        let own = responses.get(id).expect("its progress was just noted");
+        if self.earlier_bytes(id) >= PAGE_BYTES {
+            return false;
+        }
+
+        let kind = &self.env.asked[&id].ask;
+        let rivals = self.env.asked.iter().filter(|(_, asked)| are_rivals(kind, &asked.ask));
+        let arriving = rivals.filter_map(|(&rival, _)| Some((rival, responses.get(rival)?)));
+        let moving = Vec::from_iter(arriving.filter(|(_, response)| response.is_moving(now)));
+
+        moving.iter().any(|&(rival, response)| {
+            let is_narrow =
+                own.is_crawling(now) || moving.len() > CROWD && response.is_crawling(now);
+            // A much slower one has a narrow link of its own, and must not hold up this one.
+            is_narrow
+                && 2.0 * response.rate(now) >= own.rate(now)
+                && self.rank(rival, response.bytes) > self.rank(id, own.bytes)
+        })
+    }
+
+    /// The sync of a node that joins comes first, and then what has come furthest.
+    fn rank(&self, id: RequestId, bytes: usize) -> (bool, usize, Reverse<RequestId>) {
+        let joins = !self.swim.is_synced()
+            && matches!(self.env.asked[&id].ask, RequestKind::Sync { compares: false });
+        (joins, self.earlier_bytes(id) + bytes, Reverse(id))
+    }
+
+    /// What has arrived before this response, and is of no use without it.
+    fn earlier_bytes(&self, id: RequestId) -> usize {
+        match (&self.env.asked[&id].ask, &self.signed) {
+            (RequestKind::Signed { lane }, Some(signed)) => signed.pulled_bytes(*lane),
+            _ => self.transfers.earlier_bytes(id),
+        }
+    }
+}
+
+fn are_rivals(one: &RequestKind, other: &RequestKind) -> bool {
+    one.asks_for_entries() && other.asks_for_entries()
+        || matches!((one, other), (RequestKind::Signed { .. }, RequestKind::Signed { .. }))
+}
+
+/// Among more responses than this, probes cannot wait until the rate of each is known.
+const CROWD: usize = 3;
