@@ -6,6 +6,7 @@ use tidings_proto::Config;
 use tidings_proto::membership::facts::RANGES_SINCE;
 use tidings_sim::network::Transport;
 use tidings_sim::setup::{joined, noise, settle};
+use tidings_sim::wire_version::WireVersion;
 use tidings_sim::{Conditions, World, WorldConfig};
 use tidings_sweep::{seeds, sized};
 
@@ -30,6 +31,14 @@ fn older_members_resync_by_reading_everything() {
     let mut world = filled(1, 100, &config);
 
     assert!(bytes_after_a_missed_delete(&mut world) > (99 * VALUE_BYTES) as f64);
+}
+
+#[test]
+fn a_resync_skips_the_unknown_frames_of_a_later_release() {
+    let mut world = filled(1, 10, &collecting());
+    world.set_wire_versions(vec![Some(WireVersion::Newer); AWAY]);
+
+    assert!(bytes_after_a_missed_delete(&mut world) < VALUE_BYTES as f64);
 }
 
 #[test]

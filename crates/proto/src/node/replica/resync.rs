@@ -183,10 +183,8 @@ impl ReplicaCx<'_> {
         mut resync: Box<Resync>,
         body: &[u8],
     ) -> Result<Option<Box<Resync>>, DecodeError> {
-        let mut frames = Frames::new(body);
-        let Some((kind::RANGES_RESPONSE, answers)) = frames.next().transpose()? else {
-            return Err(DecodeError::Truncated("answers for ranges"));
-        };
+        let answers = Frames::new(body).flatten().find(|&(kind, _)| kind == kind::RANGES_RESPONSE);
+        let (_, answers) = answers.ok_or(DecodeError::Truncated("answers for ranges"))?;
         let response = RangesResponse::decode(answers)?;
         if resync.has_lost_peer(response.boot) {
             return Ok(None);
@@ -197,13 +195,15 @@ impl ReplicaCx<'_> {
             resync.step = ResyncStep::Closing;
         }
 
-        for frame in frames {
-            let (kind::ENTRY, encoded) = frame? else {
-                self.env.stats.frame_unknown += 1;
-                continue;
-            };
-            let entry = Entry::decode(encoded, &self.env.key, self.env.now)?;
-            self.apply_resynced(entry, &mut resync);
+        for frame in Frames::new(body) {
+            match frame? {
+                (kind::ENTRY, encoded) => {
+                    let entry = Entry::decode(encoded, &self.env.key, self.env.now)?;
+                    self.apply_resynced(entry, &mut resync);
+                }
+                (kind::RANGES_RESPONSE, _) => {}
+                _ => self.env.stats.frame_unknown += 1,
+            }
         }
         Ok(Some(resync))
     }
