@@ -178,3 +178,16 @@ fn status_tags_exceed_a_full_record_only_while_all_members_can_read_that() {
     world.run_for(30 * SECOND);
     assert!(has_tag(&world, 2, ".problems"));
 }
+
+#[test]
+fn corrections_that_lose_their_room_take_all_services_out_of_use() {
+    let mut world = distant(2, &Config::lan());
+    assert!((0..6).all(|number| set_tag(&mut world, &format!("t{number}"), 100)));
+    assert!(set_tag(&mut world, ".stale", 200));
+
+    let limits = Limits { protocol: 4, ..Limits::default() };
+    join(&mut world, "older", Config { limits, ..Config::lan() });
+    world.run_for(10 * SECOND);
+
+    assert_eq!(&*world.view(1).facts(world.id(0)).unwrap().tags[".stale"], "0c");
+}

@@ -67,6 +67,21 @@ fn a_burst_of_large_values_leaves_room_for_probes() {
 }
 
 #[test]
+fn a_large_value_that_keeps_changing_does_not_stop_the_repair_of_others() {
+    let mut world = cluster(1, 4);
+    slow_down(&mut world, RATE);
+
+    for round in 0..80 {
+        world.set(0, "busy", noise(round, 200_000));
+        world.run_for(2 * SECOND);
+        if round == 10 {
+            world.set(1, "other", noise(round, 200_000));
+        }
+    }
+    assert!(world.entry(FAR, "other").is_some());
+}
+
+#[test]
 fn the_value_of_a_slow_member_arrives_and_holds_up_no_other() {
     for seed in seeds(sized(2, 6, 200)) {
         let mut world = cluster(seed, 4);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidings::flags::ValueType;
 use tidings::testing::Network;
 use tidings::{Node, Service};
 use tidings_proto::state::memory::ProcessMemory;
@@ -67,4 +68,32 @@ async fn deletes_of_keys_that_never_existed_cannot_take_all_memory() {
     }
     assert!((100..500).contains(&accepted), "{accepted}");
     keyspace.delete("real").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_parts_fit_only_one_by_one_is_refused_whole() {
+    let network = Network::seeded(1);
+    let writer = start(&network, "writer", 4 * LIMIT).await;
+    let small = start(&network, "small", LIMIT).await;
+
+    let part = |key: &str| (key.into(), Some(vec![1; LIMIT / 4]));
+    writer.keyspace("kv").write(vec![part("a"), part("b")]).await.unwrap();
+    sleep(30 * SECOND).await;
+    assert_eq!(keys(&small).await, 0);
+
+    small.set_memory(ProcessMemory { limit: 4 * LIMIT, used: 0 }).await.unwrap();
+    sleep(600 * SECOND).await;
+    assert_eq!(keys(&small).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn flags_change_although_keys_have_taken_their_memory() {
+    let network = Network::seeded(1);
+    let writer = start(&network, "writer", 2 * LIMIT).await;
+    let small = start(&network, "small", LIMIT).await;
+    fill(&writer).await;
+
+    writer.flags().set("checkout", ValueType::Bool, false).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(small.flags().get_bool("checkout"), Some(false));
 }

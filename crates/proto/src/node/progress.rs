@@ -55,15 +55,18 @@ impl Node {
             // A much slower one has a narrow link of its own, and must not hold up this one.
             is_narrow
                 && 2.0 * response.rate(now) >= own.rate(now)
-                && self.rank(rival, response.bytes) > self.rank(id, own.bytes)
+                && self.rank(rival, response.bytes, now) > self.rank(id, own.bytes, now)
         })
     }
 
-    /// The sync of a node that joins comes first, and then what has come furthest.
-    fn rank(&self, id: RequestId, bytes: usize) -> (bool, usize, Reverse<RequestId>) {
-        let joins = !self.swim.is_synced()
-            && matches!(self.env.asked[&id].ask, RequestKind::Sync { compares: false });
-        (joins, self.earlier_bytes(id) + bytes, Reverse(id))
+    /// A sync that is overdue or belongs to a join comes first, and then what has come furthest.
+    fn rank(&self, id: RequestId, bytes: usize, now: Time) -> (bool, usize, Reverse<RequestId>) {
+        let is_urgent = match self.env.asked[&id].ask {
+            RequestKind::Sync { compares } if !self.swim.is_synced() => !compares,
+            RequestKind::Sync { .. } => self.env.slow_responses.is_sync_overdue(now),
+            _ => false,
+        };
+        (is_urgent, self.earlier_bytes(id) + bytes, Reverse(id))
     }
 
     /// What has arrived before this response, and is of no use without it.

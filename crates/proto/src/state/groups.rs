@@ -79,19 +79,23 @@ impl Store {
     ) -> MergeResult {
         let mut parts = self.staged.remove(&id).unwrap_or_default();
         self.staged_count -= parts.len();
-        if parts.iter().any(|e| !self.admits(e)) {
+        if !self.admits_group(&parts) {
             return MergeResult::Full;
         }
         parts.sort_by_key(|e| e.dot.seq);
         let covered: Vec<_> = parts.iter().flat_map(|e| e.superseded.ranges()).collect();
         let mut last = MergeResult::Stale;
+        let mut has_refused = false;
         for part in parts {
             last = self.apply(part);
+            has_refused |= last == MergeResult::Full;
             if let MergeResult::Won(slot) = last {
                 won(slot);
             }
         }
         self.release_superseded(&covered, won);
-        last
+
+        // Otherwise a sync would count the refused part as applied.
+        if has_refused { MergeResult::Full } else { last }
     }
 }

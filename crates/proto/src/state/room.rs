@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use super::entry::Entry;
+use super::flag;
 use super::memory::{self, MemoryBudget, ProcessMemory};
 use super::store::Store;
 use crate::base::id::NodeId;
-use crate::base::policy::{SERVICES, WITH_OWN_ROOM, has_own_room};
+use crate::base::policy::{DEFAULT_KEYSPACE, SERVICES, WITH_OWN_ROOM, has_own_room};
 
 /// The name of the limit that follows from the memory of the process.
 pub const MEMORY: &str = "bytes of memory";
@@ -155,6 +156,36 @@ impl Store {
         has_room
     }
 
+    /// The same for an atomic group, whose parts have to fit together.
+    pub(super) fn admits_group(&mut self, parts: &[Entry]) -> bool {
+        let mut total = Growth::default();
+        for part in parts {
+            if !self.admits(part) {
+                return false;
+            }
+
+            let growth = self.growth(part);
+            total.bytes += growth.bytes;
+            total.memory += growth.memory;
+
+            // Changes of services may exceed the limits, and `admits` has judged those.
+            let exceeded = self.over_quota(&part.keyspace, total, Applicant::Peer);
+            if exceeded.is_some() && *part.keyspace != *SERVICES {
+                self.bounds.refused = Some((part.keyspace.clone(), total));
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Whether what is stored explains a refusal at this limit, and not just the size of a request.
+    pub fn is_short_of(&self, what: &str) -> bool {
+        let keyspaces = self.keyspaces().map(|name| &**name).chain([DEFAULT_KEYSPACE]);
+        let mut limits = keyspaces.flat_map(|name| self.occupancies(name));
+        self.shortage().is_some()
+            || limits.any(|limit| limit.what == what && limit.used >= limit.max / 2)
+    }
+
     pub(super) fn has_memory_for(&self, entry: &Entry) -> bool {
         let growth = Growth { bytes: 0, ..self.growth(entry) };
         self.over_quota(&entry.keyspace, growth, Applicant::Peer).is_none()
@@ -217,16 +248,24 @@ impl Store {
         let own = self.holdings.of(keyspace);
         let shared = self.holdings.shared;
 
-        let (bytes, taken, allowed) = match applicant {
-            _ if has_own_room(keyspace) => {
-                let others = all.memory - own.memory;
-                (own.bytes, own.memory, memory.map(|budget| budget.for_own_room(others)))
-            }
+        let bytes = match applicant {
+            _ if has_own_room(keyspace) => own.bytes,
             // Members before 0.6 count everything, and would refuse what goes beyond that.
-            Applicant::Client => (all.bytes, all.memory, memory.map(MemoryBudget::for_clients)),
+            Applicant::Client => all.bytes,
             // If services counted here, a newcomer that gets them first would refuse the last keys.
-            Applicant::Peer => (shared.bytes, all.memory, memory.map(MemoryBudget::for_peers)),
+            Applicant::Peer => shared.bytes,
         };
+
+        let (taken, allowed) = match applicant {
+            // A member with little memory must still learn that a rollout has stopped.
+            _ if has_own_room(keyspace) || keyspace == flag::KEYSPACE => {
+                let others = all.memory - own.memory;
+                (own.memory, memory.map(|budget| budget.for_own_room(others)))
+            }
+            Applicant::Client => (all.memory, memory.map(MemoryBudget::for_clients)),
+            Applicant::Peer => (all.memory, memory.map(MemoryBudget::for_peers)),
+        };
+
         [
             Occupancy { what: "state bytes", used: bytes, max: quota.state },
             Occupancy { what: "keyspace bytes", used: own.bytes, max: quota.keyspace },

@@ -18,6 +18,8 @@ pub(crate) struct SlowResponses {
     recent: BTreeMap<RequestId, SlowResponse>,
     /// When a response gave way to another, which shows that they share a narrow link.
     crowded_at: Option<Time>,
+    /// Since when slow responses have been arriving without a pause.
+    busy_since: Time,
 }
 
 #[derive(Debug)]
@@ -46,6 +48,9 @@ impl SlowResponse {
 impl SlowResponses {
     /// `bytes` is all that has arrived of this response.
     pub(crate) fn note(&mut self, id: RequestId, from: SocketAddr, bytes: usize, now: Time) {
+        if !self.is_any_moving(now) {
+            self.busy_since = now;
+        }
         self.recent.retain(|_, response| now.since(response.moved_at) < 2 * STALL_MAX);
 
         let began_at = self.get(id).map_or(now, |response| response.began_at);
@@ -67,6 +72,11 @@ impl SlowResponses {
 
     pub(crate) fn is_crowded(&self, now: Time) -> bool {
         self.crowded_at.is_some_and(|at| now.since(at) < WAIT_MAX)
+    }
+
+    /// Large values that keep coming would otherwise put off the repair of all else for good.
+    pub(crate) fn is_sync_overdue(&self, now: Time) -> bool {
+        now.since(self.busy_since) >= 2 * WAIT_MAX
     }
 
     pub(crate) fn is_any_moving(&self, now: Time) -> bool {
@@ -92,8 +102,10 @@ impl SlowResponses {
 impl Env {
     /// Whether entries are arriving slowly. A further sync would bring them a second time.
     pub(crate) fn is_receiving_entries(&self) -> bool {
+        let waits_for_fetches = !self.slow_responses.is_sync_overdue(self.now.mono);
         self.asked.values().any(|asked| {
             asked.ask.asks_for_entries()
+                && (waits_for_fetches || matches!(asked.ask, RequestKind::Sync { .. }))
                 && self.slow_responses.is_worth_waiting_for(asked.addr, self.now.mono)
         })
     }

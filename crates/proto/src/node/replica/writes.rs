@@ -286,7 +286,9 @@ impl ReplicaCx<'_> {
         self.env.stats.writes_refused += 1;
         let overloaded = matches!(error, CommandError::Overloaded { .. });
         self.env.stats.overloaded += u64::from(overloaded);
-        if let CommandError::Full { what, max } = *error {
+        if let CommandError::Full { what, max } = *error
+            && self.replica.store.is_short_of(what)
+        {
             self.env.alarm(Alarm::Full { what, max });
         }
     }

@@ -25,6 +25,9 @@ type TagValues = BTreeMap<Box<str>, Box<str>>;
 const STATUS_TAGS: [&str; 5] =
     [CORRECTIONS_TAG, RETIRES_TAG, LOSSY_TAG, PROBLEMS_TAG, SETTINGS_TAG];
 
+/// The shortest value of [`CORRECTIONS_TAG`].
+const ALL_SERVICES_CRITICAL: &str = "0c";
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct OwnTags {
     /// The status tags that this node wants to show.
@@ -135,12 +138,27 @@ impl SwimCx<'_> {
             return;
         }
 
+        if is_too_long {
+            self.shorten_corrections();
+        }
+
+        let me = self.swim.me();
         let reviewed = match self.fitted(Facts::clone(me), &self.swim.own_tags.status) {
             Ok(facts) if facts.tags == me.tags => return,
             fitted => fitted.and_then(|facts| self.publish_tags(facts)),
         };
         // The disk may have failed. The next period tries again.
         self.env.stats.record_limit += u64::from(reviewed.is_err());
+    }
+
+    /// If corrections just lost their room, failed services would come back into use.
+    fn shorten_corrections(&mut self) {
+        let fitted = self.fitted(Facts::clone(self.swim.me()), &self.swim.own_tags.status);
+        if fitted.is_ok_and(|facts| !facts.tags.contains_key(CORRECTIONS_TAG))
+            && let Some(corrections) = self.swim.own_tags.status.get_mut(CORRECTIONS_TAG)
+        {
+            *corrections = ALL_SERVICES_CRITICAL.into();
+        }
     }
 
     /// Encodes these facts with as many of the status tags as there is room for.
