@@ -58,7 +58,7 @@ fn means_and_tails_are_those_of_the_packet_simulator() {
     let lan = gossiping(Config::lan());
     let cases: [(usize, &Config, f64, usize); 5] = [
         (50, &lan, 0.0, 2000),
-        (50, &lan, 0.1, 1000),
+        (50, &lan, 0.1, 3000),
         (50, &local, 0.0, 1000),
         (100, &lan, 0.0, 700),
         (1000, &lan, 0.0, 75),

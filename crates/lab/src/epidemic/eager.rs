@@ -52,7 +52,7 @@ enum Arrival {
     Update { to: u32 },
     Ping { from: u32, to: u32, word: Content },
     Ack { to: u32, word: Content },
-    PingRequest { helper: u32, target: u32, word: Content },
+    PingRequest { asker: u32, helper: u32, target: u32, word: Content },
 }
 
 /// What a datagram of a probe contains about the update.
@@ -195,10 +195,15 @@ impl EagerSpread<'_, '_> {
                 self.receive(to, word);
             }
             Arrival::Ack { to, word } => self.receive(to, word),
-            Arrival::PingRequest { helper, target, word } => {
+            Arrival::PingRequest { asker, helper, target, word } => {
                 self.ping(helper, target);
 
-                // A request has no fingerprint.
+                // The request and the helper's answer have no fingerprint.
+                if self.content_of(helper) == Content::Update
+                    && let Some(delay) = self.carried()
+                {
+                    self.after(delay, Arrival::Update { to: asker });
+                }
                 if word == Content::Update {
                     self.learn(helper);
                 }
@@ -272,7 +277,7 @@ impl EagerSpread<'_, '_> {
             let helper = self.other_than(node);
             let word = self.content_of(node);
             if let Some(delay) = self.carried() {
-                self.after(delay, Arrival::PingRequest { helper, target, word });
+                self.after(delay, Arrival::PingRequest { asker: node, helper, target, word });
             }
         }
     }
