@@ -136,7 +136,7 @@ pub(super) fn parse_set(body: &[u8], held: Option<ValueType>) -> Result<FlagChan
 }
 
 pub(super) fn parse_stage(body: &[u8], held: Option<ValueType>) -> Result<FlagChange, ApiError> {
-    let asked: StageRequest = parse(body, "{\"value\":…,\"percent\":…,\"zone\":…}")?;
+    let asked: StageRequest = parse(body, "{\"value\":…,\"percent\":…,\"zone\":…,\"tolerate\":…}")?;
     let basis_points = (asked.percent * 100.0).round();
     if !(1.0..=10_000.0).contains(&basis_points) {
         let percent = asked.percent;

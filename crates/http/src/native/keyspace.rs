@@ -31,7 +31,10 @@ pub(super) async fn list(
     let records = Vec::from_iter(all.iter().map(|(name, policy)| {
         let mut usage = usages.remove(name).unwrap_or_default();
         super::redaction::writers(&caller, &mut usage);
-        Keyspace { usage: Some(usage), ..Keyspace::of(name, *policy) }
+        Keyspace {
+            usage: caller.sees_size_of(name).then_some(usage),
+            ..Keyspace::of(name, *policy)
+        }
     }));
     json(&records, query.pretty())
 }

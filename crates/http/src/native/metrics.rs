@@ -57,7 +57,7 @@ pub(super) async fn metrics(
     let sees_keyspace = |name: &str| sees_all || caller.sees_keyspace(name);
     delays.retain(|(topic, _)| topic.strip_prefix("kv/").is_none_or(sees_keyspace));
     let mut usages = app.node.query(|view, _| super::room::usage(view)).await?;
-    usages.retain(|name, _| sees_keyspace(name));
+    usages.retain(|name, _| sees_all || caller.sees_size_of(name));
     page.keyspaces(&usages);
     page.services(&services, |name| sees_all || caller.sees(Resource::Service, name));
     page.verdict(&super::verdict::gather(&app, &services).await?);

@@ -85,7 +85,7 @@ pub(super) fn status(caller: &Caller, mut status: Status) -> Status {
     // With a hash, anybody could test guesses of a password.
     status.files.retain(|_, _| caller.rights().manages());
     status.keyspaces.retain(|name| caller.sees_keyspace(name));
-    status.usage.retain(|name, _| caller.sees_keyspace(name));
+    status.usage.retain(|name, _| caller.sees_size_of(name));
     status.usage.values_mut().for_each(|usage| writers(caller, usage));
     status
         .delays

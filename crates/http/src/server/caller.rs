@@ -187,6 +187,12 @@ impl Caller {
         self.rights().may_read_tree(resource, "")
     }
 
+    /// A size would show when keys are written that the caller may not read.
+    pub(crate) fn sees_size_of(&self, keyspace: &str) -> bool {
+        self.sees_keyspace(keyspace)
+            && (keyspace != DEFAULT_KEYSPACE || self.sees_all(Resource::Key))
+    }
+
     pub(crate) fn sees_catalog(&self) -> bool {
         self.sees_all(Resource::Node) && self.sees_all(Resource::Service)
     }

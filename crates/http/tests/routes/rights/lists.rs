@@ -187,3 +187,19 @@ fn the_default_allow_admits_no_foreign_page_or_proxy() {
     assert_eq!(status("Host: localhost\r\nOrigin: https://evil.example"), 403);
     assert_eq!(status("Host: localhost\r\nX-Forwarded-For: 192.0.2.1"), 403);
 }
+
+#[test]
+fn the_size_of_the_keys_needs_the_right_to_all_of_them() {
+    let agent = Agent::start_with_acl("a", "deny", &[]);
+    assert_eq!(agent.put("/v1/kv/secret", b"value").status, 200);
+
+    for (prefix, is_shown) in [("app/", false), ("*", true)] {
+        let token = agent.token_with(&rules(&format!("key_prefix {prefix} read, agent a read")));
+        let get = |path| agent.request_as(&token, "GET", path, b"").json();
+
+        let listed = get("/v1/tidings/keyspace");
+        let has_size = listed.as_array().unwrap().iter().any(|space| space["usage"].is_object());
+        assert_eq!(has_size, is_shown, "{listed}");
+        assert_eq!(get("/v1/tidings/status")["usage"]["kv"].is_object(), is_shown);
+    }
+}
