@@ -30,6 +30,8 @@ pub const ACL: &str = ".acl";
 /// The keyspace whose keys identify a cluster among other sites. Only gateways write it.
 #[doc(hidden)]
 pub const SITE: &str = ".site";
+/// The keyspace of feature flags. It has room of its own, so that a bad rollout can always stop.
+pub(crate) const FLAGS: &str = "flags";
 /// The key in [`ACL`] that says that a management token has existed. It gives no right and has to
 /// outlast every administrator, so it is never signed.
 #[doc(hidden)]
@@ -53,7 +55,7 @@ pub fn is_reserved(keyspace: &str) -> bool {
 
 /// The keyspaces on which discovery, access control and the quorums depend. Each has the limits of
 /// the state for itself, so a client that writes keys cannot use up their room.
-pub(crate) const WITH_OWN_ROOM: [&str; 6] = [SERVICES, EXTERNALS, ACL, LOGS, RINGS, SITE];
+pub(crate) const WITH_OWN_ROOM: [&str; 7] = [SERVICES, EXTERNALS, FLAGS, ACL, LOGS, RINGS, SITE];
 
 pub(crate) fn has_own_room(keyspace: &str) -> bool {
     WITH_OWN_ROOM.contains(&keyspace)

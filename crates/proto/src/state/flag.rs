@@ -15,7 +15,7 @@ use crate::limits::{FLAG_REASON_BYTES_MAX, FLAG_VALUE_BYTES_MAX};
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_u16, put_u64, put_varint};
 
 /// The keyspace of flags. Only the flag commands write to it.
-pub const KEYSPACE: &str = "flags";
+pub const KEYSPACE: &str = crate::base::policy::FLAGS;
 
 const DOCUMENT: &[u8] = b"document";
 const STOPS: &[u8] = b"stops";

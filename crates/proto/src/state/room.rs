@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use super::entry::Entry;
-use super::flag;
 use super::memory::{self, MemoryBudget, ProcessMemory};
 use super::store::Store;
 use crate::base::id::NodeId;
@@ -248,24 +247,16 @@ impl Store {
         let own = self.holdings.of(keyspace);
         let shared = self.holdings.shared;
 
-        let bytes = match applicant {
-            _ if has_own_room(keyspace) => own.bytes,
-            // Members before 0.6 count everything, and would refuse what goes beyond that.
-            Applicant::Client => all.bytes,
-            // If services counted here, a newcomer that gets them first would refuse the last keys.
-            Applicant::Peer => shared.bytes,
-        };
-
-        let (taken, allowed) = match applicant {
-            // A member with little memory must still learn that a rollout has stopped.
-            _ if has_own_room(keyspace) || keyspace == flag::KEYSPACE => {
+        let (bytes, taken, allowed) = match applicant {
+            _ if has_own_room(keyspace) => {
                 let others = all.memory - own.memory;
-                (own.memory, memory.map(|budget| budget.for_own_room(others)))
+                (own.bytes, own.memory, memory.map(|budget| budget.for_own_room(others)))
             }
-            Applicant::Client => (all.memory, memory.map(MemoryBudget::for_clients)),
-            Applicant::Peer => (all.memory, memory.map(MemoryBudget::for_peers)),
+            // Members before 0.6 count everything, and would refuse what goes beyond that.
+            Applicant::Client => (all.bytes, all.memory, memory.map(MemoryBudget::for_clients)),
+            // If services counted here, a newcomer that gets them first would refuse the last keys.
+            Applicant::Peer => (shared.bytes, all.memory, memory.map(MemoryBudget::for_peers)),
         };
-
         [
             Occupancy { what: "state bytes", used: bytes, max: quota.state },
             Occupancy { what: "keyspace bytes", used: own.bytes, max: quota.keyspace },
