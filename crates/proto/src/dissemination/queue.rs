@@ -685,7 +685,8 @@ mod tests {
         assert!(!q.push(Topic::State, 1, Provenance::NONE, 6), "another class has capacity");
         out.clear();
         q.fill(&mut out, 10_000, POLICY, encode);
-        let left: Vec<u8> = out.chunks(10).filter(|i| i[0] == 3).map(|i| i[9]).collect();
+        let left: Vec<u8> =
+            out.chunks(10).filter(|i| i[0] == Topic::Event as u8).map(|i| i[9]).collect();
         assert_eq!(left.len(), 6);
         assert!(sent_now.iter().all(|key| !left.contains(key)), "{sent_now:?} {left:?}");
     }

@@ -39,7 +39,7 @@ fn sent(world: &World, host: usize) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::setup::joined;
+    use crate::setup::{joined, noise};
     use crate::world::WorldConfig;
     use tidings_proto::Config;
 
@@ -50,7 +50,7 @@ mod tests {
         world.run_for(Duration::from_secs(60));
         assert_eq!(becomes_idle(&mut world, 20), Ok(()));
         for i in 0..100 {
-            world.set(1, format!("k{i}"), vec![b'v'; 500]);
+            world.set(1, format!("k{i}"), noise(i, 500));
         }
         let found = becomes_idle(&mut world, 20).unwrap_err();
         assert!(found.starts_with("rule 14: n"), "{found}");
