@@ -8,7 +8,7 @@ use crate::limits::Limits;
 
 /// How this node comes to suspect a member. All nodes of a cluster should use the same detector. A
 /// member that sends no heartbeats is judged by probes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Detector {
     /// A probe that receives no answer. The cost does not depend on the size of the cluster.
@@ -20,7 +20,7 @@ pub enum Detector {
 }
 
 /// The distribution of intervals between heartbeats that phi assumes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum PhiForm {
     /// A fixed period with normal jitter and some lost heartbeats. Stays accurate under loss.
@@ -59,7 +59,7 @@ impl FromStr for Detector {
 }
 
 /// How a node chooses the member that it probes in a period. The nodes of a cluster may differ.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum ProbeOrder {
     /// From the member list and the time of day, so that every member is probed in every period.
@@ -88,7 +88,7 @@ impl FromStr for ProbeOrder {
 }
 
 /// Whether lookups of services leave out a silent member before it is declared failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Avoidance {
     /// Only while `pause_tolerated` is at most five probe periods.
@@ -118,7 +118,7 @@ impl FromStr for Avoidance {
 }
 
 /// How a sync finds the differences between the states of two nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Reconciliation {
     /// The method that needs the fewest bytes for the estimated number of differences.
@@ -155,7 +155,7 @@ impl FromStr for Reconciliation {
 }
 
 /// How a node chooses the live members to which it sends in a round of gossip.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum PeerChoice {
     /// At random.
@@ -229,7 +229,7 @@ impl FromStr for Zones {
 
 /// When a node stops sending an update (Demers et al. 1987, section 1.4). It sends it at most as
 /// often as `transmit_factor` allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Damping {
     /// After a number of sends, whether or not the receivers knew the update (blind counter).
@@ -266,7 +266,7 @@ impl FromStr for Damping {
 }
 
 /// How keys, services, events and tags reach all members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Broadcast {
     /// By gossip to random members. Each member receives several copies.
@@ -295,7 +295,7 @@ impl FromStr for Broadcast {
 
 /// Which side of a network split may continue to own resources that need a single owner. Membership
 /// does not depend on it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum SplitPolicy {
     /// Every side.

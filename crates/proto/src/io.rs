@@ -345,7 +345,7 @@ pub struct Missing {
 }
 
 /// Why a member does not count for a receipt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum MissingReason {
     /// It has not answered yet.
@@ -373,8 +373,14 @@ impl MissingReason {
     }
 }
 
+impl fmt::Display for MissingReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
 /// How a member received a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Path {
     /// The write was made there.
@@ -493,7 +499,7 @@ pub struct TakeOver {
 }
 
 /// A member whose things another one may take over.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct FreeMember {
     /// Its identity.
@@ -503,7 +509,7 @@ pub struct FreeMember {
 }
 
 /// Whether this side of a network split may own resources that need a single owner.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Ownership {
     /// No member is missing, or this side continues. It may take over what the lost members owned.
@@ -525,8 +531,14 @@ impl Ownership {
     }
 }
 
+impl fmt::Display for Ownership {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
 /// Several losses reported as one. An [`Event::Member`] has already reported each of them.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Partition {
     /// The lost members, sorted by identity, with their last known records.
@@ -538,7 +550,7 @@ pub struct Partition {
 /// A write that lost to a concurrent one. Only the node where the two writes first met reports it.
 /// The node that has accepted the losing write also lists it, without an event.
 /// The keys of a published version that has lost are reported by each node that had that version.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Conflict {
     /// The name of the keyspace.
@@ -558,7 +570,7 @@ pub struct Conflict {
 }
 
 /// What has happened to a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum MemberChange {
     /// It has joined, or has returned.
@@ -600,7 +612,7 @@ impl fmt::Display for MemberChange {
 
 /// The status of a member as users see it. If [`Member::confirmed`] is false, `Failed` is only the
 /// opinion of this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Status {
     /// It answers probes.
@@ -635,7 +647,7 @@ impl fmt::Display for Status {
 }
 
 /// A member as users see it: an immutable snapshot of its record.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Member {
     /// The identity of the member.
@@ -666,7 +678,7 @@ impl Member {
 }
 
 /// A user event. Each node delivers it exactly once, and in order for each sender.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct UserEvent {
     /// The identity of the sender.

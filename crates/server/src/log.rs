@@ -53,7 +53,10 @@ pub fn start(level: LevelFilter) -> Log {
         .with_writer(Lines { queue: queue.clone() });
     // Openraft reports every lost message, and its details name keys. Alarms say what matters.
     let without_raft = filter_fn(|line| !line.target().starts_with("openraft"));
-    let subscriber = tracing_subscriber::registry().with(filter).with(without_raft).with(format);
+    // An agent has a log of its own, so its name would only lengthen each line.
+    let without_name = filter_fn(|line| !(line.is_span() && line.target() == "tidings"));
+    let filtered = tracing_subscriber::registry().with(filter).with(without_raft);
+    let subscriber = filtered.with(without_name).with(format);
     let _ = tracing::subscriber::set_global_default(subscriber);
     FILTER.get_or_init(|| handle);
     let log = Log { queue };

@@ -4,6 +4,7 @@ mod advertised;
 mod attempt;
 #[cfg(feature = "consensus")]
 mod consensus;
+mod hosting;
 mod network;
 mod signing;
 #[cfg(feature = "sites")]
@@ -14,6 +15,7 @@ mod store;
 mod subsystems;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -64,6 +66,7 @@ pub struct Builder {
     acl_tag: Option<String>,
     config: Config,
     cluster: Option<String>,
+    wants_thread: bool,
     watch_buffer: usize,
     keyspaces: Vec<(String, Policy)>,
     merges: BTreeMap<String, (Hook, Vec<Vec<u8>>)>,
@@ -105,6 +108,7 @@ impl Builder {
             acl_tag: None,
             config: Config::lan(),
             cluster: None,
+            wants_thread: false,
             watch_buffer: WATCH_BUFFER,
             keyspaces: Vec::new(),
             merges: BTreeMap::new(),
@@ -243,6 +247,9 @@ impl Builder {
     /// Merges concurrent writes to a keyspace with the program's own function, whenever this node
     /// reads or writes a key. The keyspace is declared to hold registers. The start fails if the
     /// function breaks one of the [laws](crate::merge::Law) for the samples or for merges of them.
+    ///
+    /// Each write sends the whole merged value to every member, so give each row of a table
+    /// [a key of its own](crate::merge#what-it-costs).
     pub fn merge<S: AsRef<[u8]>>(
         mut self,
         keyspace: impl Into<String>,
@@ -255,6 +262,22 @@ impl Builder {
         self.keyspaces.push((keyspace.clone(), registers));
         self.merges.insert(keyspace, (Arc::new(rule), samples));
         self
+    }
+}
+
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Builder")
+            .field("name", &self.name)
+            .field("cluster", &self.cluster_name())
+            .field("bind", &self.bind)
+            .field("advertise", &self.advertise)
+            .field("seeds", &self.seeds)
+            .field("tags", &self.tags)
+            .field("data_dir", &self.data_dir)
+            .field("keyring", &self.keyring.as_ref().map(KeySource::to_string))
+            .field("own_thread", &self.wants_thread)
+            .finish_non_exhaustive()
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) mod rate_limited;
 #[cfg(target_os = "linux")]
 mod refusals;
 pub(crate) mod route;
+pub(crate) mod runtime;
 pub(crate) mod sockets;
 pub(crate) mod stream;
 pub(crate) mod timer;

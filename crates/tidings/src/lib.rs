@@ -34,7 +34,9 @@
 //! | more data than one node holds, such as sessions and carts | the module `store` |
 //! | the services of another cluster | the module `sites` |
 //!
-//! A node uses UDP and TCP, unless you give it a [`transport`] of your own.
+//! A node uses UDP and TCP, unless you give it a [`transport`] of your own. With
+//! [`Builder::own_thread`], it works beside any executor or none, and a busy program does not delay
+//! it. It logs through `tracing`, in a span `node` that has its name.
 //!
 //! # Tests
 //!
@@ -82,7 +84,7 @@
 //! | plain types | `mutex`, [`members`], [`merge`] | what needs no node |
 //! | | [`errors`], [`watch`] | what all layers report |
 //! | | `threads` | where blocking work runs |
-//! | host | `host` | the clock, sockets, timer and disk, real or in memory |
+//! | host | `host` | the runtime, clock, sockets, timer and disk, real or in memory |
 //! | transport | [`transport`] | encryption, certificates, requests and lasting streams |
 //! | driver | `driver` | the loop that runs the core, the trait `Attachment`, and `Handle` |
 //! | subsystems | [`aggregate`], [`questions`], [`receipt`] | those that need only a handle |
@@ -95,7 +97,7 @@
 //! | | `builder` | [`Builder`], which attaches and starts them |
 //! | | `testing`, `targets` | nodes on a network in memory; the list of fuzz targets |
 
-#![warn(missing_docs)]
+#![warn(missing_docs, missing_debug_implementations)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[doc(hidden)]

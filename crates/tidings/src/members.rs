@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 pub use tidings_proto::NodeId;
+pub use tidings_proto::base::id::InvalidNodeId;
 pub use tidings_proto::detection::coordinates::RoundTrip;
 pub use tidings_proto::io::{
     FreeMember, Member, MemberChange, Ownership, Partition, Status, TakeOver,
@@ -28,13 +29,13 @@ use tidings_proto::membership::facts::PROTOCOL;
 /// assert_eq!(members.get("b").and_then(|member| member.tag("load")), Some("0.25"));
 /// # Ok(()) }
 /// ```
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Members(Arc<Vec<Arc<Member>>>);
 
 impl Members {
     /// All members, whatever their status.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Member> + DoubleEndedIterator + Clone {
-        self.0.iter().map(|member| &**member)
+        self.into_iter()
     }
 
     /// The members that are alive and not suspected: the ones to send requests to.
@@ -82,6 +83,40 @@ impl Members {
         }
     }
 }
+
+/// The iterator of `for member in &members`.
+#[derive(Clone, Debug)]
+pub struct Iter<'a>(std::slice::Iter<'a, Arc<Member>>);
+
+impl<'a> IntoIterator for &'a Members {
+    type Item = &'a Member;
+    type IntoIter = Iter<'a>;
+
+    fn into_iter(self) -> Iter<'a> {
+        Iter(self.0.iter())
+    }
+}
+
+impl<'a> Iterator for Iter<'a> {
+    type Item = &'a Member;
+
+    #[inline]
+    fn next(&mut self) -> Option<&'a Member> {
+        self.0.next().map(Arc::as_ref)
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.0.size_hint()
+    }
+}
+
+impl DoubleEndedIterator for Iter<'_> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.0.next_back().map(Arc::as_ref)
+    }
+}
+
+impl ExactSizeIterator for Iter<'_> {}
 
 #[cfg(feature = "serde")]
 impl serde::Serialize for Members {

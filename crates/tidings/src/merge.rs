@@ -26,6 +26,19 @@
 //! No node stores a merged value by itself. So it does not matter which nodes have the function or
 //! read first: equal siblings give equal values. A write merges the new value with the known
 //! siblings and replaces only those; later siblings remain.
+//!
+//! ## What it costs
+//!
+//! Each write sends the whole merged value to every member, however little it changes. If each
+//! member renews its row in one table, as in a hash ring, a member's traffic grows with the square
+//! of their number. With rows of 528 bytes every 5 s, each of 60 members sends about 390 kB/s.
+//!
+//! So write one ordinary key for each row, such as `ring/web-1`, and read the table with
+//! [`Keyspace::list`](crate::Keyspace::list). That costs about 8 kB/s, and a row with one writer
+//! needs no merge. Keep your function for small values that several nodes change.
+//!
+//! Read those with [`Keyspace::get`](crate::Keyspace::get). The values in `list` and in
+//! [`Event::Key`](crate::Event::Key) are the encoded siblings.
 
 mod laws;
 

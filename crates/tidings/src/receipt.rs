@@ -72,7 +72,7 @@ impl IntoFuture for Waiting {
 }
 
 /// The version of a key to wait for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Version {
     /// This write, or one that replaced it.

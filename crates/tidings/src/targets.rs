@@ -10,6 +10,7 @@ use crate::transport::lasting::trials as lasting;
 use crate::transport::secure::{specimens, trials as secure};
 
 /// A fuzz target. `run` panics if the input violates an invariant.
+#[derive(Debug)]
 pub struct Target {
     pub name: &'static str,
     pub run: fn(&[u8]),

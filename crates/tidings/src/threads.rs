@@ -37,9 +37,10 @@ pub async fn run_or<T: Send + 'static>(
 ) -> T {
     let place = PLACES.with(Arc::clone).acquire_owned().await;
     let runtime = Handle::current();
+    let span = tracing::Span::current();
     let (done, result) = oneshot::channel();
     let job = Box::new(move || {
-        let _held = (place, runtime.enter());
+        let _held = (place, runtime.enter(), span.enter());
         drop(done.send(catch_unwind(AssertUnwindSafe(work)))); // the caller may have given up
     });
 

@@ -11,6 +11,7 @@ mod corrections;
 mod data_dir;
 mod dropped_start;
 mod edges;
+mod hosting;
 #[cfg(feature = "encryption")]
 mod keys;
 mod memory;
@@ -26,4 +27,5 @@ mod spectrum;
 mod strong;
 mod support;
 mod testing;
+mod traits;
 mod transports;

@@ -1,6 +1,7 @@
 //! Checks the sources and the manual as text, so nothing else has to be compiled first.
 
 mod failures;
+mod hosting;
 mod manual;
 mod names;
 mod readme;

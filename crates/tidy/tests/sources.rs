@@ -20,7 +20,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/tidings/src",
-        "mutex members merge < errors threads watch < host < transport < driver \
+        "mutex members merge < errors owners threads watch < host < transport < driver \
          < aggregate questions receipt < acl kv < flags services session signatures \
          < consensus queries sites < relay < store strong < node < builder < targets testing \
          < lib < deprecated",
@@ -170,15 +170,15 @@ const DIRECTION: [(&str, &[&str]); 17] = [
 const EMPTY_NAMES: [&str; 7] = ["util", "utils", "common", "manager", "helper", "helpers", "misc"];
 
 /// One source file.
-struct Source {
+pub(crate) struct Source {
     /// Path from the root of the repository.
-    path: String,
-    text: String,
+    pub(crate) path: String,
+    pub(crate) text: String,
 }
 
 impl Source {
     /// Numbered lines of code, without comments and without the tests at the end of the file.
-    fn code(&self) -> impl Iterator<Item = (usize, &str)> {
+    pub(crate) fn code(&self) -> impl Iterator<Item = (usize, &str)> {
         let lines = self.text.lines().enumerate().map(|(n, line)| (n + 1, line));
         // A module of tests in another file is declared at the top, and code follows it.
         let starts_tests =
@@ -204,7 +204,7 @@ fn uncommented(line: &str) -> &str {
 }
 
 /// All Rust files below a folder of the repository, sorted; none if the folder does not exist.
-fn sources(folder: &str) -> Vec<Source> {
+pub(crate) fn sources(folder: &str) -> Vec<Source> {
     let mut found = Vec::new();
     let mut folders = vec![root().join(folder)];
     while let Some(folder) = folders.pop() {
@@ -231,7 +231,7 @@ fn all_sources() -> Vec<Source> {
         .collect()
 }
 
-fn report(rule: &str, findings: Vec<String>) {
+pub(crate) fn report(rule: &str, findings: Vec<String>) {
     assert!(findings.is_empty(), "{rule}:\n{}\n", findings.join("\n"));
 }
 
@@ -320,7 +320,7 @@ fn first_segments(text: &str) -> Vec<&str> {
     found
 }
 
-fn first_word(text: &str) -> &str {
+pub(crate) fn first_word(text: &str) -> &str {
     text.split(|c: char| c != '_' && !c.is_ascii_alphanumeric()).next().unwrap_or_default()
 }
 
@@ -481,7 +481,7 @@ fn functions_fit_a_screen() {
     report("a function has at most 70 lines", findings);
 }
 
-fn is_function(line: &str) -> bool {
+pub(crate) fn is_function(line: &str) -> bool {
     let words = line.split_whitespace().take(6);
     let mut before = words.take_while(|word| *word != "fn");
     line.contains("fn ")

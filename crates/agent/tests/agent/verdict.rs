@@ -16,6 +16,7 @@ fn the_check_exits_with_the_verdict_and_the_log_has_each_change() {
     // With the short probes of `local`, a busy machine would raise the alarm `paused`.
     let mut a = Agent::start("a", &["--profile", "wan"]);
     a.wait_until_ready();
+    assert_eq!(a.put("/v1/tidings/tags", br#"{"zone":"eu"}"#).status, 200);
     let service = br#"{"Name":"web","Check":{"TTL":"1h"}}"#;
     assert_eq!(a.put("/v1/agent/service/register", service).status, 200);
     for (report, health, code, first) in [
@@ -34,8 +35,7 @@ fn the_check_exits_with_the_verdict_and_the_log_has_each_change() {
         wait_for_line(&a, &format!("check is {health} check=\"service:web\" service=\"web\""));
     }
     assert_eq!(a.log().matches(r#"output="one\ntwo""#).count(), 3, "{}", a.log());
-    assert_eq!(a.put("/v1/tidings/tags", br#"{"zone":"eu"}"#).status, 200);
-    wait_for_line(&a, r#"update: tag "zone" is "eu""#);
+    assert!(!a.log().contains("update: tag") && !a.log().contains("node{"), "{}", a.log());
     assert!(!a.log().contains("update name="), "{}", a.log());
     a.kill();
     one_line_failure(&run(&["status", "--check", "--http-addr", &a.http]), 3);

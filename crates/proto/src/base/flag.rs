@@ -2,7 +2,7 @@
 //! be made to them.
 
 /// The type of a flag's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum ValueType {
     /// `true` or `false`.
@@ -62,8 +62,14 @@ impl ValueType {
     }
 }
 
+impl std::fmt::Display for ValueType {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
 /// The members that receive a staged value.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Share {
     /// The share of the members in the zone, or of all members, in hundredths of a percent: 1 to
@@ -135,7 +141,7 @@ pub enum FlagChange {
 }
 
 /// Why a change to a flag was refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum FlagRefused {
     /// The flag does not exist; set it first.

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::str::FromStr;
 
 /// Identity of a node. It stays the same as long as the data directory does; a node without one
 /// draws a new identity at each start.
@@ -62,8 +63,28 @@ impl fmt::Display for NodeId {
     }
 }
 
+impl FromStr for NodeId {
+    type Err = InvalidNodeId;
+
+    fn from_str(text: &str) -> Result<NodeId, InvalidNodeId> {
+        NodeId::parse(text).ok_or_else(|| InvalidNodeId(text.to_owned()))
+    }
+}
+
 impl fmt::Debug for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:08x}", self.short() >> 32)
     }
 }
+
+/// A text that is not a [`NodeId`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InvalidNodeId(String);
+
+impl fmt::Display for InvalidNodeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node id {:?}: expected 32 hexadecimal digits", self.0)
+    }
+}
+
+impl std::error::Error for InvalidNodeId {}

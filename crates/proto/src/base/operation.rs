@@ -3,7 +3,7 @@
 use super::context::Context;
 
 /// The kind of a mergeable value (a CRDT).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Kind {
     /// Keeps every concurrent write as a sibling (dotted version vectors, Preguiça et al. 2012).
@@ -56,6 +56,12 @@ impl Kind {
     }
 }
 
+impl std::fmt::Display for Kind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
 /// An operation that a user applies to a value.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
@@ -104,7 +110,7 @@ pub enum Operation {
 }
 
 /// Why an operation was refused. The value has not changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum OperationError {
     /// The key holds another kind of value.

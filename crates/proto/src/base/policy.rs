@@ -62,7 +62,7 @@ pub(crate) fn has_own_room(keyspace: &str) -> bool {
 }
 
 /// The values that keys of a keyspace may hold.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Values {
     /// Any value. The first write of a key decides its kind.
@@ -104,8 +104,14 @@ impl Values {
     }
 }
 
+impl fmt::Display for Values {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
 /// The consistency that readers of a keyspace have without a session.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Consistency {
     /// All replicas become equal once writes stop.
@@ -125,8 +131,14 @@ impl Consistency {
     }
 }
 
+impl fmt::Display for Consistency {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
 /// How updates of a keyspace spread (Demers et al. 1987, section 1.4).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Mode {
     /// Nodes send new updates to peers unasked. This is fast, and each node receives several
@@ -180,7 +192,7 @@ impl Mode {
 /// // transfer_funds: two balances, moved in one step, never below zero.
 /// let policy = Policy::default().consistency(Consistency::Linearizable);
 /// ```
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Policy {
     /// The values that keys may hold.
     pub values: Values,

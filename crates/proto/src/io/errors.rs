@@ -225,7 +225,7 @@ pub enum CommandError {
 }
 
 /// Why a node could not join through an address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum JoinFailure {
     /// The list of addresses is empty.

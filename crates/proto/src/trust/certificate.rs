@@ -15,7 +15,7 @@ pub const SERVICES_BYTES_MAX: usize = 256;
 pub const CERTIFICATE_BYTES_MAX: usize = 128 + NAME_BYTES_MAX + SERVICES_BYTES_MAX;
 
 /// What a node may do beyond speaking for itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Role {
     /// It takes part in Raft, and signs what gossip spreads about the log and the ring.

@@ -34,7 +34,7 @@ pub trait Signer: fmt::Debug + Send + Sync + RefUnwindSafe {
 }
 
 /// Whether a node signs what it says, and what it does about members that do not.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Signatures {
     /// It signs nothing and checks nothing.
@@ -66,7 +66,7 @@ pub struct Trust {
 }
 
 /// Why a certificate, or something that was signed with it, does not count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Flaw {
     /// There is no certificate.

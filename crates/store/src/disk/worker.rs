@@ -43,7 +43,8 @@ impl Worker {
         };
         work.walk()?;
         let builder = std::thread::Builder::new().name("tidings-tables".into());
-        let thread = Some(builder.spawn(move || work.run(&nudged))?);
+        let span = tracing::Span::current();
+        let thread = Some(builder.spawn(move || span.in_scope(|| work.run(&nudged)))?);
         Ok(Worker { engine, nudges, thread })
     }
 

@@ -29,6 +29,7 @@ pub struct AclReplica(pub(crate) Handle);
 
 /// What has changed since the reader looked last.
 #[derive(Default)]
+#[allow(missing_debug_implementations, reason = "it holds the records of tokens")]
 pub struct AclChanges {
     /// `None`: the key is gone.
     pub values: BTreeMap<Arc<[u8]>, Option<Arc<[u8]>>>,

@@ -86,7 +86,8 @@ impl Builder {
             builder.network.clone_from(&self.network);
             builder.sites.beside = Some(home.shared().host.clone());
         }
-        let pool = builder.start_node(attempt).await?;
+        let runtime = home.handle.runtime().for_node(&builder.name);
+        let pool = runtime.hosted(builder.start_node(&runtime, attempt)).await?;
         if !gateway.seeds.is_empty() {
             // A node that is one of its own seeds starts a cluster if the others are silent.
             let seeds = gateway.seeds.iter().cloned().chain([pool.addr().to_string()]);

@@ -18,6 +18,7 @@ use crate::driver::storage::{Starting, Storage};
 use crate::driver::{Launch, Parts};
 use crate::errors::StartError;
 use crate::host::disk::{Disk, LastKey, Recovered};
+use crate::host::runtime::{Runtime, node_span};
 use crate::host::{Bound, Host};
 use crate::node::{KeysFrom, Node, Options, check_tag_name};
 use crate::transport::allowed::AllowList;
@@ -27,11 +28,22 @@ use crate::transport::secure::keyring::Keyring;
 use crate::transport::secure::keys::KeySource;
 
 impl Builder {
-    /// Starts the node on the current tokio runtime, which needs time and I/O enabled. The node
-    /// then looks for its cluster; [`Node::joined`] waits for that.
+    /// Starts the node. It then looks for its cluster; [`Node::joined`] waits for that.
+    ///
+    /// Outside tokio, and with [`Builder::own_thread`], the node gets a thread of its own. Otherwise
+    /// it runs on the current runtime, which needs time and I/O enabled.
     pub async fn start(self) -> Result<Node, StartError> {
+        let span = node_span(&self.name);
+        let hold = self.choose_runtime(&span)?;
+        let runtime = hold.runtime(span);
+
+        // In a task, a dropped start would end too late for the next one to wait for its files.
+        runtime.hosted(self.start_on(&runtime)).await
+    }
+
+    async fn start_on(&self, runtime: &Runtime) -> Result<Node, StartError> {
         let mut attempt = Attempt::begin(self.data_dir.as_deref()).await;
-        let node = self.start_node(&mut attempt).await?;
+        let node = self.start_node(runtime, &mut attempt).await?;
         #[cfg(feature = "sites")]
         if let Err(error) = Box::pin(self.start_gateway(&node, &mut attempt)).await {
             node.stop().await;
@@ -43,8 +55,12 @@ impl Builder {
     }
 
     /// A gateway starts two nodes.
-    pub(super) async fn start_node(&self, attempt: &mut Attempt) -> Result<Node, StartError> {
-        let (node, starting, known) = self.launch(attempt).await?;
+    pub(super) async fn start_node(
+        &self,
+        runtime: &Runtime,
+        attempt: &mut Attempt,
+    ) -> Result<Node, StartError> {
+        let (node, starting, known) = self.launch(runtime, attempt).await?;
         #[cfg(feature = "consensus")]
         attempt.include(crate::consensus::file_users(&node.handle));
 
@@ -58,6 +74,7 @@ impl Builder {
     /// Starts the node's task. Also returns what the data directory knows about the Raft log.
     async fn launch(
         &self,
+        runtime: &Runtime,
         attempt: &mut Attempt,
     ) -> Result<(Node, Starting, Option<Vec<u8>>), StartError> {
         let (host, prepared) = self.prepare().await?;
@@ -85,7 +102,8 @@ impl Builder {
             seeds,
             storage,
         };
-        let mut launch = Launch::new(parts).map_err(|refused| self.refused(refused))?;
+        let mut launch =
+            Launch::new(parts, runtime.clone()).map_err(|refused| self.refused(refused))?;
         let publisher = self.attach_subsystems(&mut launch, &seed);
         launch.join(self.keyspaces.clone());
         publisher.start(&mut launch, before);

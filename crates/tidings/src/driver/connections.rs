@@ -13,6 +13,7 @@ use std::task::{Context, Poll, ready};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
+use tracing::Instrument;
 
 use crate::transport::source_network;
 use crate::transport::stream::{CONNECTIONS_MAX, Progress, SERVE_LIMIT, Unserved};
@@ -72,7 +73,7 @@ impl Connections {
         let progress = Arc::new(Progress::default());
         let mut serving = Box::pin(serve(progress.clone()));
         let slow_places = Arc::clone(&self.slow_places);
-        let task = self.tasks.spawn(async move {
+        let limited = async move {
             if let Ok(refused) = timeout(SERVE_LIMIT, &mut serving).await {
                 return refused;
             }
@@ -83,7 +84,8 @@ impl Connections {
                 return None;
             };
             serving.await
-        });
+        };
+        let task = self.tasks.spawn(limited.in_current_span());
         self.served.push_back(Connection { from, progress, task });
         expendable.map(|connection| {
             connection.task.abort();

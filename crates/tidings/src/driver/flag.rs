@@ -7,7 +7,7 @@ use tidings_proto::base::flag::{Share, ValueType};
 use tidings_proto::node::FlagView;
 
 /// A flag as one node knows it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Flag {
     /// The name of the flag.
@@ -31,7 +31,7 @@ pub struct Flag {
 }
 
 /// The rollout of a value to a share of the members.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stage {
     /// The new value, as text.

@@ -17,6 +17,7 @@ use super::weak::{RENEWAL_PAUSE, is_renewing, set_tag};
 use super::{DriverRequest, WeakHandle};
 use crate::errors::{Error, JoinError, Stopped};
 use crate::host::Host;
+use crate::host::runtime::{Hosted, Runtime};
 use crate::members::Members;
 use crate::transport::Losses;
 use crate::transport::lasting::Streams;
@@ -33,6 +34,7 @@ pub(crate) struct Shared {
     pub(crate) name: String,
     pub(super) addr: watch::Receiver<SocketAddr>,
     pub(crate) host: Host,
+    pub(crate) runtime: Runtime,
     pub(crate) id: watch::Receiver<NodeId>,
     pub(crate) driver_requests: mpsc::Sender<DriverRequest>,
     pub(crate) mirror: Arc<Mirror>,
@@ -78,6 +80,15 @@ impl Handle {
 
     pub(crate) fn shared(&self) -> &Shared {
         &self.shared
+    }
+
+    pub(crate) fn runtime(&self) -> &Runtime {
+        &self.shared.runtime
+    }
+
+    /// See [`Runtime::hosted`].
+    pub(crate) fn hosted<F: Future>(&self, work: F) -> Hosted<F> {
+        self.runtime().hosted(work)
     }
 
     pub(crate) fn id(&self) -> NodeId {
@@ -127,6 +138,10 @@ impl Handle {
     }
 
     pub(crate) async fn joined_within(&self, limit: Duration) -> Result<(), JoinError> {
+        self.hosted(self.joined_or_cause(limit)).await
+    }
+
+    async fn joined_or_cause(&self, limit: Duration) -> Result<(), JoinError> {
         if let Ok(joined) = tokio::time::timeout(limit, self.joined()).await {
             return joined;
         }
@@ -175,7 +190,7 @@ impl Handle {
             return result;
         }
         let (node, tag) = (self.shared.downgrade(), tag.to_owned());
-        tokio::spawn(async move {
+        self.runtime().spawn(async move {
             tokio::time::sleep(RENEWAL_PAUSE).await;
             node.announce(&tag, Some(value)).await.unwrap_or_else(failed);
         });

@@ -17,10 +17,6 @@ pub(super) fn log_update(old: &Member, new: &Member) {
     if old.addr != new.addr {
         changes.push(format!("moved from {}", old.addr));
     }
-    let set = new.tags.iter().filter(|(key, value)| old.tags.get(*key) != Some(value));
-    changes.extend(set.map(|(key, value)| format!("tag {key:?} is {value:?}")));
-    let removed = old.tags.keys().filter(|key| !new.tags.contains_key(*key));
-    changes.extend(removed.map(|key| format!("tag {key:?} is removed")));
     if old.protocol != new.protocol {
         changes.push(format!("speaks protocol {}", new.protocol));
     }
@@ -30,4 +26,17 @@ pub(super) fn log_update(old: &Member, new: &Member) {
     if !changes.is_empty() {
         tracing::info!(name = new.name, addr = %new.addr, "update: {}", changes.join(", "));
     }
+
+    // A tag may carry a load, which changes all the time on every member.
+    if old.tags != new.tags {
+        tracing::debug!(name = new.name, addr = %new.addr, "update: {}", tag_changes(old, new));
+    }
+}
+
+fn tag_changes(old: &Member, new: &Member) -> String {
+    let set = new.tags.iter().filter(|(key, value)| old.tags.get(*key) != Some(value));
+    let mut changes = Vec::from_iter(set.map(|(key, value)| format!("tag {key:?} is {value:?}")));
+    let removed = old.tags.keys().filter(|key| !new.tags.contains_key(*key));
+    changes.extend(removed.map(|key| format!("tag {key:?} is removed")));
+    changes.join(", ")
 }

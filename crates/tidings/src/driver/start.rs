@@ -24,6 +24,7 @@ use super::{Attachment, Driver, DriverRequest, Ended, Handle, Shared};
 use crate::host::clock::Clock;
 use crate::host::disk::LastKey;
 use crate::host::rate_limited::RateLimitedLog;
+use crate::host::runtime::Runtime;
 use crate::host::udp::DATAGRAM_BYTES_MAX;
 use crate::host::{Bound, Host};
 use crate::transport::Listening;
@@ -62,12 +63,12 @@ pub(crate) struct Launch {
 }
 
 impl Launch {
-    pub(crate) fn new(parts: Parts) -> Result<Launch, CommandError> {
+    pub(crate) fn new(parts: Parts, runtime: Runtime) -> Result<Launch, CommandError> {
         let (callers, requests) = Callers::new();
         let (readers, registry) = Readers::new(parts.identity.id);
         let driver = Driver::new(parts, callers, readers)?;
         let (ended, has_ended) = watch::channel(None);
-        let shared = driver.share(requests, registry, has_ended);
+        let shared = driver.share(runtime, requests, registry, has_ended);
         Ok(Launch { driver, shared, ended })
     }
 
@@ -104,9 +105,16 @@ impl Launch {
 
     /// Spawns the task of the node.
     pub(crate) fn spawn(self) -> Handle {
-        let task = tokio::spawn(self.driver.run(self.ended)).abort_handle();
+        let runtime = &self.shared.runtime;
+        let hold = runtime.hold().expect("the start holds the runtime");
+        let running = Box::pin(self.driver.run(self.ended));
+        let task = runtime.spawn(async move {
+            let _hold = hold;
+            running.await;
+        });
+
         let handles = self.shared.driver_requests.downgrade();
-        self.shared.host.runs(task, move || handles.strong_count() == 0);
+        self.shared.host.runs(task.abort_handle(), move || handles.strong_count() == 0);
         Handle::new(self.shared)
     }
 }
@@ -173,6 +181,7 @@ impl Driver {
     /// The handles' side of this loop.
     fn share(
         &self,
+        runtime: Runtime,
         driver_requests: mpsc::Sender<DriverRequest>,
         registry: Arc<Registry>,
         ended: watch::Receiver<Option<Ended>>,
@@ -181,6 +190,7 @@ impl Driver {
             name: self.identity.name.clone(),
             addr: self.address.shown.subscribe(),
             host: self.host.clone(),
+            runtime,
             id: self.readers.id.subscribe(),
             driver_requests,
             mirror: self.readers.mirror.shared.clone(),

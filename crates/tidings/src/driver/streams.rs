@@ -13,6 +13,7 @@ use tidings_proto::trust::Flaw;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use tracing::Instrument;
 
 use super::Driver;
 use super::connections::Connections;
@@ -105,7 +106,7 @@ impl Driver {
         let streams = self.exchanges.lasting.0.clone();
         let keys = self.security.streams.clone();
         let progress = self.exchanges.progress_tx.clone();
-        self.exchanges.requests.spawn(async move {
+        let exchanging = async move {
             let give_up = Arc::new(Notify::new());
             let report = |bytes| {
                 let report = ResponseProgress { id, bytes, give_up: Arc::clone(&give_up) };
@@ -118,7 +119,8 @@ impl Driver {
                 () = give_up.notified() => Err(RequestError::Broken.into()),
             };
             (id, result)
-        });
+        };
+        self.exchanges.requests.spawn(exchanging.in_current_span());
     }
 
     pub(super) fn poll_responses(&mut self, cx: &mut Context<'_>) -> bool {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tokio::runtime;
 use tokio::task::JoinSet;
+use tracing::Instrument;
 
 use super::network::{Listening, Transport};
 use super::rate_limited::RateLimitedLog;
@@ -41,7 +42,8 @@ impl AnyTransport {
         // The set ends the task if the caller gives up.
         let mut task = JoinSet::new();
         let transport = self.transport.clone();
-        task.spawn_on(async move { transport.connect_boxed(to).await }, runtime);
+        let connecting = async move { transport.connect_boxed(to).await };
+        task.spawn_on(connecting.in_current_span(), runtime);
         let connected = task.join_next().await.expect("one task was spawned")?;
 
         // The protocol learns only that the stream has failed, so a cause such as an expired

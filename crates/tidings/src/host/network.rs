@@ -11,8 +11,11 @@ use super::stream::Stream;
 /// Carries streams between nodes, and datagrams if it has them.
 ///
 /// Give it to [`Builder::transport`](crate::Builder::transport). [The module](crate::transport) has
-/// a complete example. You can write both methods as `async fn`. They run on the runtime on which
-/// the node was started, so they may spawn tasks, and must not block.
+/// a complete example. You can write both methods as `async fn`. They run on the node's tokio runtime,
+/// so they may spawn tasks, and must not block.
+///
+/// With [`Builder::own_thread`](crate::Builder::own_thread), those tasks end with the node. Open
+/// your sockets in these methods, because one that the program has opened waits for its runtime.
 pub trait Transport: Send + Sync + 'static {
     /// Begins to accept streams and datagrams.
     ///

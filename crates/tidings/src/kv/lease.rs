@@ -58,7 +58,7 @@ impl Keyspace {
         let token = self.set(&key, &value).ttl(ttl).await?;
         let (held, dropped) = oneshot::channel();
         let renewer = Renewer { space: self.clone(), key, ttl, last: token.dots[0] };
-        let renewing = tokio::spawn(renewer.run(value, dropped));
+        let renewing = self.node.runtime().spawn(renewer.run(value, dropped));
         Ok(Lease { held: Some(held), renewing })
     }
 }

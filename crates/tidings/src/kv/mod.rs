@@ -212,7 +212,7 @@ impl Keyspace {
             if started.elapsed() + *retry_after > self.patience {
                 return result;
             }
-            tokio::time::sleep(*retry_after).await;
+            self.node.hosted(async { tokio::time::sleep(*retry_after).await }).await;
         }
     }
 

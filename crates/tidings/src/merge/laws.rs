@@ -15,7 +15,7 @@ const POOL: usize = 48;
 const TRIPLES: usize = 20_000;
 
 /// A property that a merge function must have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Law {
     /// The same two values always give the same result.
@@ -40,6 +40,12 @@ impl Law {
             Law::Idempotent => "idempotent: a + a is not a",
             Law::Total => "total: it panicked, or gave more than 524288 bytes",
         }
+    }
+}
+
+impl fmt::Display for Law {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
     }
 }
 

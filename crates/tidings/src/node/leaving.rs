@@ -20,6 +20,10 @@ impl Node {
     /// Announces that this node leaves, and stops gossiping. Releases the node's leases
     /// first. Call [`Node::stop`] afterwards. Further calls wait for the result of the first one.
     pub async fn leave(&self) -> Result<(), Error> {
+        self.handle.hosted(self.depart()).await
+    }
+
+    async fn depart(&self) -> Result<(), Error> {
         #[cfg(feature = "sites")]
         crate::sites::State::of(self.shared()).leave().await;
         // The node leaves even if a lease cannot be released.
@@ -44,7 +48,7 @@ impl Node {
     /// The node leaves even if that costs a quorum. A member of the store stays in the ring.
     pub async fn retire(&self) -> Result<(), Error> {
         #[cfg(feature = "consensus")]
-        if let Err(error) = self.consensus().retire().await {
+        if let Err(error) = self.handle.hosted(self.consensus().retire()).await {
             tracing::warn!("no spare has taken this voter's place: {error}");
         }
         self.leave().await
@@ -80,7 +84,7 @@ impl Node {
         let name = name.into();
         self.handle.command(Command::ForceLeave { name: name.clone(), prune }).await?;
         #[cfg(feature = "consensus")]
-        self.consensus().replace_removed(name).await;
+        self.handle.hosted(self.consensus().replace_removed(name)).await;
         Ok(())
     }
 
@@ -105,7 +109,7 @@ impl Node {
 
         #[cfg(feature = "consensus")]
         for name in &removed {
-            self.consensus().replace_removed(name.clone()).await;
+            self.handle.hosted(self.consensus().replace_removed(name.clone())).await;
         }
         Ok(removed)
     }
@@ -114,7 +118,7 @@ impl Node {
     /// directory is free and holds what the node had received.
     pub async fn stop(&self) {
         #[cfg(feature = "consensus")]
-        self.stop_serving().await;
+        self.handle.hosted(self.stop_serving()).await;
         let _ = self.shared().driver_requests.send(DriverRequest::Stop).await; // refused: it has ended
         self.stopped().await;
     }

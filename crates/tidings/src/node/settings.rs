@@ -113,7 +113,8 @@ impl Node {
         if seeds.len() > SEEDS_MAX {
             return Err(Error::Refused(CommandError::Full { what: "seeds", max: SEEDS_MAX }));
         }
-        let seeds = Seeds::resolve(&self.shared().host, seeds, lacks_some).await;
+        let seeds =
+            self.handle.hosted(Seeds::resolve(&self.shared().host, seeds, lacks_some)).await;
         Ok(self.handle.send_request(DriverRequest::Seeds(Box::new(seeds))).await?)
     }
 

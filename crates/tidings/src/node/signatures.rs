@@ -24,15 +24,16 @@ impl Node {
         signing: &Signing,
         force: bool,
     ) -> Result<(), SigningError> {
-        signing.reload(&self.handle, force).await
+        self.handle.hosted(signing.reload(&self.handle, force)).await
     }
 
     /// The mode and the certificate of this node, and what it knows about those of others.
     pub async fn signatures(&self) -> Result<SignatureStatus, Stopped> {
         let mut status = self.signatures_without_revoked().await?;
         if let Some(verifier) = self.query(|view, _| view.verifier().cloned()).await? {
-            status.revoked =
-                aside_if_large(listed_bytes(&verifier), move || revoked_names(&verifier)).await;
+            let bytes = listed_bytes(&verifier);
+            let list = move || revoked_names(&verifier);
+            status.revoked = self.handle.hosted(aside_if_large(bytes, list)).await;
         }
         Ok(status)
     }
@@ -54,7 +55,7 @@ impl Node {
     /// Takes only the revocations from the file of authorities, and only those of the authorities
     /// that this node trusts already. So a reload that is refused holds up no revocation.
     pub async fn reload_revocations(&self, signing: &Signing) -> Result<(), SigningError> {
-        signing.reload_revocations(&self.handle).await
+        self.handle.hosted(signing.reload_revocations(&self.handle)).await
     }
 
     /// The live members whose name is revoked, but whose certificate is from the future. A revocation

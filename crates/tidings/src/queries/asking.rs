@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::Instrument;
 
 use super::answering::{Answering, Delivery};
 use super::message::{Asked, Reply};
@@ -20,6 +21,7 @@ use crate::driver::Ended;
 use crate::driver::Shared;
 use crate::driver::mirror::Mirror;
 use crate::host::Host;
+use crate::host::runtime::Hold;
 use crate::members::{Member, Status};
 use crate::transport::lasting::{Receiver, Sender, Streams};
 
@@ -61,6 +63,8 @@ pub(super) struct Asking {
     answering: Arc<Answering>,
     mirror: Arc<Mirror>,
     ended: watch::Receiver<Option<Ended>>,
+    /// Without it, a stop would cancel the tasks, and their members would get no response.
+    _hold: Arc<Hold>,
 }
 
 type Outcome = Result<Vec<u8>, Reason>;
@@ -75,6 +79,9 @@ impl Asking {
         let budget = state.budget.get_or_init(|| Budget::new(streams_max(&node.host)).into());
         let place = budget.queries.clone().try_acquire_owned();
         let place = place.map_err(|_| QueryError::TooManyOpen)?;
+
+        let hold = node.runtime.hold().ok_or(QueryError::Stopped)?;
+        let _runtime = node.runtime.handle().enter();
         let (began, me, mut tasks) = (Instant::now(), *node.id.borrow(), JoinSet::new());
         let asking = Arc::new(Asking {
             asked: Asked { name, from: node.name.clone(), time_left: timeout, payload },
@@ -85,6 +92,7 @@ impl Asking {
             answering: state.answering.clone(),
             mirror: node.mirror.clone(),
             ended: node.ended.clone(),
+            _hold: hold,
         });
         for member in &chosen {
             let route = match member.status {
@@ -93,7 +101,8 @@ impl Asking {
                 _ if member.protocol < PROTOCOL_WITH_STREAMS => Route::None(Reason::OlderRelease),
                 _ => Route::To(member.addr),
             };
-            tasks.spawn(asking.clone().response_of(member.name.clone(), route));
+            let response = asking.clone().response_of(member.name.clone(), route);
+            tasks.spawn(response.instrument(node.runtime.span().clone()));
         }
         Ok(Responses::new(tasks, chosen.iter().map(|it| it.name.clone()).collect(), place))
     }

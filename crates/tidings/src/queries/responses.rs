@@ -37,7 +37,7 @@ pub struct Response {
 }
 
 /// Why a member has not answered.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Reason {
     /// Its program has no handler for this query.

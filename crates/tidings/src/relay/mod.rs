@@ -35,6 +35,7 @@ use crate::signatures::Role;
 use crate::transport::lasting::{Protocol, StreamPeer, Streams};
 
 /// How a relay runs.
+#[allow(missing_debug_implementations, reason = "only the agent uses it")]
 pub struct Setup {
     /// Runs the streams and `answer`.
     pub runtime: runtime::Handle,
@@ -45,6 +46,7 @@ pub struct Setup {
 }
 
 /// Sends requests to the other members that have a relay.
+#[allow(missing_debug_implementations, reason = "only the agent uses it")]
 pub struct Relay {
     network: Arc<Network>,
     attached: Arc<Attached>,
@@ -54,7 +56,7 @@ pub struct Relay {
 }
 
 /// What has come back for a request.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Answers {
     /// Those that have come in time.
     pub given: Vec<Answer>,

@@ -10,6 +10,7 @@ use tidings_proto::membership::record::SPARE_INCARNATIONS;
 use tidings_proto::{NodeId, View};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::Instrument;
 
 use super::corrections::{Corrections, NODE};
 use super::packed::PackedService;
@@ -58,7 +59,7 @@ impl Corrector {
         let (announced, corrected) = Default::default();
         let corrector = Corrector { link, offered, written, announced, corrected, refused: false };
         let (sender, published) = watch::channel(Published::default());
-        tokio::spawn(corrector.run(sender));
+        tokio::spawn(corrector.run(sender).in_current_span());
         published
     }
 

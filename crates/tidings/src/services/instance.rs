@@ -11,7 +11,7 @@ use super::last_known::BehindCut;
 use super::record::{Check, Health, Service, worst};
 
 /// A node that offers services.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Host {
     /// The identity of the member.
@@ -61,7 +61,7 @@ impl Host {
 }
 
 /// One node's offer of a service.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Instance {
     /// The node that offers it.
@@ -104,7 +104,7 @@ pub(super) fn avoid<T>(
 }
 
 /// All instances of one service, by node and id.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Listing {
     /// Rises with every change of this service, and with no other. Never 0. It is the time of the
@@ -116,7 +116,7 @@ pub struct Listing {
 }
 
 /// The names of all services with the tags of their instances.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Names {
     /// Rises when a name or a tag appears or disappears.

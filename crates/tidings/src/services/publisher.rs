@@ -12,6 +12,7 @@ use tidings_proto::node::EntryView;
 use tidings_proto::{NodeId, View};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tracing::Instrument;
 
 use super::catalog::Catalog;
 use super::corrector::{Corrector, Published};
@@ -157,7 +158,7 @@ impl Publisher {
         let [written, followed] = progress.each_ref().map(watch::Sender::subscribe);
         let catalog = self.catalog.clone();
         let published = Corrector::start(self.link.clone(), offered.clone(), followed);
-        tokio::spawn(self.run(offered, progress));
+        tokio::spawn(self.run(offered, progress).in_current_span());
         launch.keep(Own { catalog, offers, written, published });
     }
 

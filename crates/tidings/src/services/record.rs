@@ -10,7 +10,7 @@ use super::corrections::NODE;
 use crate::errors::Error;
 
 /// A service that a node offers. Each node can offer many, and several instances of one service.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Service {
     /// Unique on its node. By default, the name of the service.
@@ -44,7 +44,7 @@ pub struct Service {
 }
 
 /// The share of requests that an instance should get, compared with others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Weights {
     /// The weight while all checks pass.
@@ -66,7 +66,7 @@ impl Default for Weights {
 }
 
 /// The result of a health check, as all nodes see it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Check {
     /// Unique on its node.
@@ -121,6 +121,12 @@ impl Health {
             1 => Health::Warning,
             _ => Health::Critical,
         })
+    }
+}
+
+impl std::fmt::Display for Health {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.pad(self.as_str())
     }
 }
 

@@ -34,7 +34,7 @@ pub struct Authority {
 }
 
 /// The result of [`Authority::issued`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Issued {
     /// The certificates in the order of their issue, each with whether it is revoked.
@@ -44,7 +44,7 @@ pub struct Issued {
 }
 
 /// What a certificate allows. By default it lasts for a year, and has no service and no role.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Terms {
     name: String,

@@ -14,7 +14,7 @@ use super::issued::List;
 use super::{Authority, CertificateStatus, FileError};
 
 /// The last certificate of a name.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Latest {
     /// What it states.
     pub certificate: CertificateStatus,

@@ -50,6 +50,7 @@ pub struct Held {
 }
 
 /// Keeps a copy alive. This exists for the agent, so any release may change it.
+#[allow(missing_debug_implementations, reason = "only the agent uses it")]
 pub struct CopyReader(Arc<Copy>);
 
 /// The side of a copy that its task has. Dropping it frees the copy's share of the memory.

@@ -59,6 +59,10 @@ impl SiteDiscovery {
     ///
     /// Fails while the site is unreachable. So an empty list always means that it has no instance.
     pub async fn instances(&self) -> Result<Vec<Arc<Instance>>, SiteError> {
+        self.state.tasks.runtime.hosted(self.read()).await
+    }
+
+    async fn read(&self) -> Result<Vec<Arc<Instance>>, SiteError> {
         match self.state.is_own(&self.site) {
             true => Ok(self.local.instances()),
             false => self.select(&self.open()?.settled().await),
@@ -85,6 +89,11 @@ impl SiteWatch {
     /// The instances after the next change, or why they are unknown now. The watch goes on after an
     /// error. `None` once the node has stopped.
     pub async fn next(&mut self) -> Option<Result<Vec<Arc<Instance>>, SiteError>> {
+        let runtime = self.discovery.state.tasks.runtime.clone();
+        runtime.hosted(self.next_news()).await
+    }
+
+    async fn next_news(&mut self) -> Option<Result<Vec<Arc<Instance>>, SiteError>> {
         loop {
             let next = self.look().await?;
             if next.as_ref().is_err_and(|error| error.fault == Fault::Stopped) {

@@ -15,7 +15,7 @@ pub struct SiteError {
 }
 
 /// The kind of a [`SiteError`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Fault {
     /// No gateway answers, here or there. A write was not sent.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use crate::signatures::Signing;
 
 /// The settings of a node's part in the pool; see [`Builder::gateway`](crate::Builder::gateway).
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 #[must_use]
 pub struct Gateway {
     pub(crate) bind: String,

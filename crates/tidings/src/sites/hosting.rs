@@ -12,6 +12,7 @@ use super::shown::Shown;
 use crate::mutex::locked;
 
 /// What other sites may see of the catalog.
+#[allow(missing_debug_implementations, reason = "only the agent uses it")]
 pub struct Visibility {
     pub(super) service: Box<dyn Fn(&str) -> bool + Send + Sync>,
     pub(super) node: Box<dyn Fn(&str) -> bool + Send + Sync>,
@@ -19,6 +20,7 @@ pub struct Visibility {
 }
 
 /// A request for the program on a gateway.
+#[allow(missing_debug_implementations, reason = "a call may carry a token")]
 pub enum Inquiry {
     /// The bytes of a [`Call`](super::Call).
     Call {
@@ -39,6 +41,7 @@ pub enum Inquiry {
 }
 
 /// Where a call comes from.
+#[allow(missing_debug_implementations, reason = "only the agent uses it")]
 pub enum Origin {
     /// From the gateway of this name, for this site.
     Pool(String),

@@ -120,13 +120,13 @@ impl Sites {
     /// All sites, also unreachable ones: this one first, then the others by their round trip. Only a
     /// gateway of this site is asked.
     pub async fn list(&self) -> Result<Vec<Site>, SiteError> {
-        self.state().list(false).await
+        self.node.hosted(self.state().list(false)).await
     }
 
     /// The same, but each site is asked for its members. This takes at most three seconds, however
     /// many sites are silent.
     pub async fn survey(&self) -> Result<Vec<Site>, SiteError> {
-        self.state().list(true).await
+        self.node.hosted(self.state().list(true)).await
     }
 
     /// Makes all sites forget this one and their copies of it, so another cluster can take its name.
@@ -135,8 +135,13 @@ impl Sites {
     ///
     /// Fails unless this node is a gateway, and while a gateway of that site is alive.
     pub async fn remove(&self, site: &str) -> Result<(), SiteError> {
+        if self.node.shared().driver_requests.is_closed() {
+            return Err(SiteError::stopped(site));
+        }
+
         let elsewhere = || SiteError::new(site, Fault::Refused, "only a gateway can remove a site");
-        self.state().pool().ok_or_else(elsewhere)?.remove(&site.to_ascii_lowercase()).await
+        let pool = self.state().pool().ok_or_else(elsewhere)?;
+        self.node.hosted(pool.remove(&site.to_ascii_lowercase())).await
     }
 
     fn state(&self) -> &Arc<State> {

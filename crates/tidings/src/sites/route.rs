@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
+use tracing::Instrument;
 
 use super::link::{End, Link, PROTOCOL, unreadable};
 use super::listing::Counts;
@@ -332,11 +333,12 @@ impl Keeper {
         }
         let Some(next) = ranked.iter().find(|it| self.is_due(it, now)).cloned() else { return };
         let (route, reports, to) = (Arc::clone(&self.route), self.reports.clone(), next.clone());
-        let task = self.tasks.spawn(gated(route.dialer.tasks.host.clone(), async move {
+        let dialling = gated(route.dialer.tasks.host.clone(), async move {
             // The keeper ends this task when it ends itself, so it gets every report.
             let report = |result| drop(reports.send((to.clone(), result)));
             report(Err(route.attempt(&to, |link| report(Ok(link))).await));
-        }));
+        });
+        let task = self.tasks.spawn(dialling.in_current_span());
         self.attempts.insert(next, Attempt { task, link: None });
         self.dial_at = now + DIAL_PAUSE;
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tracing::Instrument;
 
 use super::copies::{CopyReader, Held};
 use super::error::{Fault, SiteError};
@@ -100,11 +101,12 @@ impl Port {
             };
             let peer = Arc::clone(&peer);
             reap(&mut channels);
-            channels.spawn(async move {
+            let serving = async move {
                 // A closed channel leaves nobody to tell.
                 let _ = peer.serve(channel).await;
                 drop(place);
-            });
+            };
+            channels.spawn(serving.in_current_span());
             Ok(())
         };
         let silence_max = 4 * route::BEAT_PERIOD;

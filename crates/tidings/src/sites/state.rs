@@ -91,7 +91,8 @@ impl State {
         site: Option<&str>,
         gateway: Option<&Gateway>,
     ) -> State {
-        let (tasks, roster) = (Arc::new(Tasks::new(node.host.clone())), Arc::<Roster>::default());
+        let tasks = Arc::new(Tasks::new(node.host.clone(), node.runtime.clone()));
+        let roster = Arc::<Roster>::default();
         let (known, own) = (Arc::clone(&roster), site.map(str::to_owned));
         let candidates = Box::new(move || {
             let is_own = |it: &Announced| own.as_ref().is_none_or(|own| is_same(own, &it.site));

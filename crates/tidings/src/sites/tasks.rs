@@ -5,23 +5,24 @@ use std::pin::pin;
 use std::sync::Mutex;
 use std::task::ready;
 
-use tokio::runtime;
 use tokio::task::{AbortHandle, JoinSet};
+use tracing::Instrument;
 
 use crate::host::Host;
+use crate::host::runtime::Runtime;
 use crate::mutex::locked;
 
 pub(super) struct Tasks {
     pub(super) host: Host,
-    runtime: runtime::Handle,
+    pub(super) runtime: Runtime,
     /// `None` once the node has ended.
     running: Mutex<Option<JoinSet<()>>>,
 }
 
 impl Tasks {
-    pub(super) fn new(host: Host) -> Tasks {
+    pub(super) fn new(host: Host, runtime: Runtime) -> Tasks {
         let running = Mutex::new(Some(JoinSet::new()));
-        Tasks { host, runtime: runtime::Handle::current(), running }
+        Tasks { host, runtime, running }
     }
 
     /// `None` if the node has ended.
@@ -29,11 +30,11 @@ impl Tasks {
         &self,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> Option<AbortHandle> {
-        let task = gated(self.host.clone(), task);
+        let task = gated(self.host.clone(), task).instrument(self.runtime.span().clone());
         let mut running = locked(&self.running);
         let running = running.as_mut()?;
         reap(running);
-        Some(running.spawn_on(task, &self.runtime))
+        Some(running.spawn_on(task, self.runtime.handle()))
     }
 
     pub(super) fn close(&self) {

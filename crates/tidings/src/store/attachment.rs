@@ -29,7 +29,6 @@ pub(crate) struct Attached {
     pub(super) seed: [u8; 32],
     /// Set at the start of the node.
     pub(super) config: OnceLock<Config>,
-    pub(super) node_runtime: Handle,
     /// Empty until the store has been started.
     pub(super) runtime: OnceLock<Handle>,
     /// Closes when the store's thread has released its files.
@@ -48,7 +47,6 @@ pub(crate) fn attach(launch: &mut Launch, core_seed: &[u8; 32]) {
         inbox: Inbox::default(),
         seed: blake3::derive_key("tidings 2026 store seed", core_seed),
         config: OnceLock::new(),
-        node_runtime: Handle::current(),
         runtime: OnceLock::new(),
         ended: Mutex::default(),
         shown: Mutex::default(),

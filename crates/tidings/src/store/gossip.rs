@@ -10,6 +10,7 @@ use tidings_proto::io::{Alarm, CommandError, Member};
 use tidings_store::io::{Overstep, Room, Trouble};
 use tidings_store::ring::{self, Ring, StoreId};
 use tokio::time::sleep;
+use tracing::Instrument;
 
 use super::Attached;
 use super::deciding::for_the_log;
@@ -45,7 +46,7 @@ impl Gossip {
 
     pub(super) fn offer(&self, id: StoreId) {
         let (link, Some(weight)) = (self.link.clone(), self.weight) else { return };
-        self.tasks.spawn(async move {
+        let offering = async move {
             loop {
                 match link
                     .announce(STORE_TAG, Some(format!("{id} {weight} {DATABASES} {ORDERING}")))
@@ -56,13 +57,14 @@ impl Gossip {
                 }
                 sleep(REFUSAL_PAUSE).await;
             }
-        });
+        };
+        self.tasks.spawn(offering.in_current_span());
     }
 
     /// The leader of the log spreads each ring. This is for a log that was lost before it could.
     pub(super) fn spread(&self, ring: Arc<Ring>) {
         let (link, Some(_)) = (self.link.clone(), self.weight) else { return };
-        self.tasks.spawn(async move {
+        let spreading = async move {
             sleep(SPREADING_TIME).await;
             while let Err(error) = publish_ring(&link, for_the_log(&ring)).await {
                 if matches!(error, Error::Refused(CommandError::Role { .. })) {
@@ -71,7 +73,8 @@ impl Gossip {
                 tracing::debug!("the ring is not spread yet: {error}");
                 sleep(SPREADING_TIME).await;
             }
-        });
+        };
+        self.tasks.spawn(spreading.in_current_span());
     }
 
     pub(super) fn report(&self, trouble: Trouble) {

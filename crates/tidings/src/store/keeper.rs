@@ -40,8 +40,9 @@ impl Thread {
         let slow = format!("{}: the check of its files is still running", path.display());
         let keeper = Keeper { path, attached, start: Some(start), running: ended };
         let handle = std::thread::Builder::new().name("tidings-commits".into());
-        let thread =
-            Thread { running: Some(running), handle: Some(handle.spawn(|| keeper.run())?) };
+        let span = tracing::Span::current();
+        let body = move || span.in_scope(|| keeper.run());
+        let thread = Thread { running: Some(running), handle: Some(handle.spawn(body)?) };
         match started.recv_timeout(START_WAIT) {
             Ok(Err(error)) if is_refusal(&error) => Err(error),
             Ok(opened) => Ok((thread, opened.map_err(|error| error.to_string()))),

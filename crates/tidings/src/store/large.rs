@@ -55,7 +55,7 @@ impl Store {
             pages.push(value);
             if excerpt.next >= PIECES {
                 // The caller may be on the thread of the store, and sorting can take a second.
-                let value = crate::threads::run(move || joined(pages)).await;
+                let value = self.node.hosted(crate::threads::run(move || joined(pages))).await;
                 return Ok((value.parts() > 0).then_some(Entry {
                     value,
                     deadline_ms,

@@ -19,6 +19,7 @@ use tidings_store::sender_of;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::Instrument;
 
 use super::Attached;
 use super::inbox::Arrival;
@@ -93,7 +94,8 @@ impl Links {
                 (self.network.link(), self.network.clone(), to.clone());
             peer.links.push(link);
             while self.tasks.try_join_next().is_some() {}
-            self.tasks.spawn(async move { network.carry(&to, outgoing, network.open(&to)).await });
+            let carrying = async move { network.carry(&to, outgoing, network.open(&to)).await };
+            self.tasks.spawn(carrying.in_current_span());
         }
         let link = peer.links.last();
         if !link.is_some_and(|link| link.queue(packet)) {
@@ -104,11 +106,12 @@ impl Links {
     pub(super) fn accept(&mut self, halves: (Sender, Receiver)) {
         let network = self.network.clone();
         while self.tasks.try_join_next().is_some() {}
-        self.tasks.spawn(async move {
+        let carrying = async move {
             if let Err(error) = network.serve(halves).await {
                 tracing::debug!("a stream of the store has ended before its first packet: {error}");
             }
-        });
+        };
+        self.tasks.spawn(carrying.in_current_span());
     }
 
     pub(super) fn add(&mut self, peer: Arc<str>, link: Link) {
@@ -173,10 +176,10 @@ impl Link {
 impl Network {
     pub(super) fn new(node: &Shared) -> Network {
         let attached = Attached::of(node);
-        let _clock = attached.node_runtime.enter();
+        let _clock = node.runtime.handle().enter();
         Network {
             streams: node.streams.clone(),
-            rejections: Arc::new(Rejections::new(node, attached.node_runtime.clone())),
+            rejections: Arc::new(Rejections::new(node, node.runtime.handle().clone())),
             mirror: node.mirror.clone(),
             attached: attached.clone(),
             room: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),

@@ -71,8 +71,8 @@ impl Ring {
         if !shared.host.is_real() {
             return work();
         }
-        Attached::of(shared)
-            .node_runtime
+        self.node
+            .runtime()
             .spawn(crate::threads::run(work))
             .await
             .map_err(|error| unavailable(&error))?
@@ -95,7 +95,7 @@ impl Ring {
         let mut epoch = plan.epoch;
         let mut next = plan.next_ring()?;
         if let (Some(change), Some(ring)) = (&plan.after_batches, current) {
-            epoch = self.end_linearizable(&ring).await?;
+            epoch = self.node.hosted(self.end_linearizable(&ring)).await?;
 
             // The ring has moved on, and the last batches may have split a value.
             let rest = self.plan(change.clone()).await?;
@@ -106,7 +106,7 @@ impl Ring {
         }
 
         match next {
-            Some(ring) => self.decide(ring).await,
+            Some(ring) => self.node.hosted(self.decide(ring)).await,
             None => Ok(epoch),
         }
     }

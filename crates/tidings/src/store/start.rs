@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tidings_store::Config;
 use tokio::runtime;
 use tokio::sync::oneshot;
+use tracing::Instrument;
 
 use super::driver::{Driver, Parts};
 use super::inbox::Arrival;
@@ -14,6 +15,7 @@ use super::links::PROTOCOL;
 use super::{Attached, Options};
 use crate::driver::Handle;
 use crate::errors::{DataDirFault, StartError};
+use crate::host::runtime::run_on_thread;
 use crate::mutex::locked;
 use crate::transport::lasting::{Handler, Protocol};
 
@@ -64,17 +66,17 @@ fn launch(
     let runtime = attached.runtime.get_or_init(|| {
         let (held, released) = oneshot::channel();
         is_first = Some(held);
-        match node.shared().host.is_real().then(|| own_thread(attached, released)) {
+        match node.shared().host.is_real().then(|| own_thread(node, released)) {
             Some(Ok(runtime)) => return runtime,
             Some(Err(error)) => tracing::error!("the store gets no thread of its own: {error}"),
             None => {}
         }
-        attached.node_runtime.clone()
+        node.runtime().handle().clone()
     });
     // From here on the loop passes on all changes, so the driver misses none after its first look.
     if let Some(held) = is_first {
         let parts = Parts::new(node, offer);
-        runtime.spawn(async move {
+        let driving = async move {
             let _held: oneshot::Sender<()> = held;
             match Driver::open(parts) {
                 Ok(driver) => {
@@ -83,25 +85,16 @@ fn launch(
                 }
                 Err(error) => drop(report.send(Err(error))),
             }
-        });
+        };
+        runtime.spawn(driving.instrument(node.runtime().span().clone()));
     }
     runtime
 }
 
 /// A runtime that runs until the sender of `released` is dropped.
-fn own_thread(attached: &Attached, released: oneshot::Receiver<()>) -> io::Result<runtime::Handle> {
-    let ((give, given), (ending, ended)) = (std::sync::mpsc::channel(), oneshot::channel::<()>());
-    std::thread::Builder::new().name("tidings-store".into()).spawn(move || {
-        match runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => {
-                let _ = give.send(Ok(runtime.handle().clone())); // the caller waits for it
-                let _ = runtime.block_on(released); // nothing is ever sent
-                runtime.shutdown_background();
-            }
-            Err(error) => drop(give.send(Err(error))),
-        }
-        drop(ending);
-    })?;
-    *locked(&attached.ended) = Some(ended);
-    given.recv().map_err(io::Error::other)?
+fn own_thread(node: &Handle, released: oneshot::Receiver<()>) -> io::Result<runtime::Handle> {
+    let (ending, ended) = oneshot::channel::<()>();
+    let (runtime, _) = run_on_thread("tidings-store", node.runtime().span(), released, ending)?;
+    *locked(&Attached::of(node.shared()).ended) = Some(ended);
+    Ok(runtime)
 }

@@ -40,7 +40,7 @@ pub struct Impasse {
 }
 
 /// How far a change has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Step {
     /// The new owners copy their partitions, and the old ones serve reads.

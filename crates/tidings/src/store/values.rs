@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidings_store::{io, record};
 
 /// The value of a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Value {
     /// Plain bytes, or a counter as its number in decimal.

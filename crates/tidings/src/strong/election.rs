@@ -30,7 +30,7 @@ pub struct Election {
 }
 
 /// The winner of an [`Election`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Leader {
     /// What it gave to [`Election::campaign`], unless the key was set since.

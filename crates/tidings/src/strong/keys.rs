@@ -6,7 +6,7 @@ use tidings_consensus::service::Consistency;
 use super::{Error, Strong};
 
 /// A strong key with its value.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Entry {
     /// The whole key, with its prefix.
@@ -76,8 +76,9 @@ impl Strong {
     }
 
     async fn read(&self, scope: Scope) -> Result<Vec<Entry>, Error> {
-        let listing = self.consensus().read(scope, Consistency::Linearizable, None).await;
-        Ok(listing.map_err(Error::of)?.entries.iter().map(|entry| Entry::of(entry)).collect())
+        let listing =
+            self.hosted(self.consensus().read(scope, Consistency::Linearizable, None)).await;
+        Ok(listing?.entries.iter().map(|entry| Entry::of(entry)).collect())
     }
 }
 

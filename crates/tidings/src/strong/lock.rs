@@ -101,7 +101,7 @@ impl Lock {
         {
             return released;
         }
-        self.strong.consensus().destroy_session(self.holder.session).await.map_err(Error::of)
+        self.strong.hosted(self.strong.consensus().destroy_session(self.holder.session)).await
     }
 }
 

@@ -71,6 +71,15 @@ impl Strong {
         Strong { node }
     }
 
+    /// Keeps the node's runtime for the timers of a request, even if the node stops meanwhile.
+    fn hosted<T>(
+        &self,
+        request: impl Future<Output = Result<T, tidings_consensus::Error>>,
+    ) -> impl Future<Output = Result<T, Error>> {
+        let hosted = self.node.hosted(request);
+        async { hosted.await.map_err(Error::of) }
+    }
+
     fn consensus(&self) -> &Consensus {
         crate::consensus::of(&self.node)
     }

@@ -48,7 +48,7 @@ pub struct Voter {
 }
 
 /// What a [`Voter`] does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Role {
     /// It orders all writes.
@@ -96,7 +96,7 @@ impl Strong {
     async fn found(&self, voters: Vec<String>, import: bool) -> Result<Status, Error> {
         let joined = self.node.joined_within(JOIN_WAIT).await;
         joined.map_err(|error| Error::Blocked { reason: error.to_string() })?;
-        self.consensus().init(voters, import).await.map(Status::of).map_err(Error::of)
+        self.hosted(self.consensus().init(voters, import)).await.map(Status::of)
     }
 
     /// Asks all voters, so it works without a quorum too.
@@ -114,7 +114,7 @@ impl Strong {
     /// # Ok(()) }
     /// ```
     pub async fn status(&self) -> Result<Status, Error> {
-        self.consensus().status().await.map(Status::of).map_err(Error::of)
+        self.hosted(self.consensus().status()).await.map(Status::of)
     }
 
     /// Makes exactly the nodes of these names the voters. Each was started with
@@ -124,7 +124,7 @@ impl Strong {
         voters: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<Status, Error> {
         let voters = voters.into_iter().map(Into::into).collect();
-        self.consensus().set_voters(voters).await.map(Status::of).map_err(Error::of)
+        self.hosted(self.consensus().set_voters(voters)).await.map(Status::of)
     }
 
     /// Replaces a log that all its voters have lost by an empty one with these voters and the same
@@ -137,25 +137,25 @@ impl Strong {
         voters: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<Status, Error> {
         let voters = voters.into_iter().map(Into::into).collect();
-        let recovered = self.consensus().recover_empty(voters, false).await;
-        recovered.map(|recovered| Status::of(recovered.status)).map_err(Error::of)
+        let recovered = self.hosted(self.consensus().recover_empty(voters, false)).await;
+        recovered.map(|recovered| Status::of(recovered.status))
     }
 
     /// Makes the keys under a prefix strong, for good. All members must confirm it. This fails if
     /// the keyspace `kv` has keys there: then use [`Strong::import_prefix`].
     pub async fn add_prefix(&self, prefix: &str) -> Result<(), Error> {
-        self.consensus().add_prefix(parse(prefix)?, false).await.map(drop).map_err(Error::of)
+        self.hosted(self.consensus().add_prefix(parse(prefix)?, false)).await.map(drop)
     }
 
     /// As [`Strong::add_prefix`], but moves the keys of the keyspace `kv` under this prefix into the
     /// log. Returns their number.
     pub async fn import_prefix(&self, prefix: &str) -> Result<u64, Error> {
-        self.consensus().add_prefix(parse(prefix)?, true).await.map_err(Error::of)
+        self.hosted(self.consensus().add_prefix(parse(prefix)?, true)).await
     }
 
     /// Takes back the addition of a prefix that has not opened.
     pub async fn cancel_prefix(&self, prefix: &str) -> Result<(), Error> {
-        self.consensus().cancel_prefix(parse(prefix)?).await.map_err(Error::of)
+        self.hosted(self.consensus().cancel_prefix(parse(prefix)?)).await
     }
 }
 

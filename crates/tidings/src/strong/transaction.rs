@@ -97,8 +97,9 @@ impl Transaction {
     /// Runs the transaction. One that only reads writes nothing to the log.
     pub async fn commit(self) -> Result<Committed, Error> {
         let operations = [self.conditions, self.steps].concat();
-        let transacted = self.strong.consensus().transact(operations.clone()).await;
-        let (index, results) = match transacted.map_err(Error::of)? {
+        let transacted =
+            self.strong.hosted(self.strong.consensus().transact(operations.clone())).await;
+        let (index, results) = match transacted? {
             Transacted::Done { index, results } => (index, results),
             Transacted::Failed(failed) => return Err(refusal(&operations, &failed)),
         };

@@ -78,6 +78,11 @@ impl Follower {
     }
 
     pub(super) async fn next(&mut self) -> Result<Vec<Arc<model::Entry>>, Error> {
+        let runtime = self.strong.node.runtime().clone();
+        runtime.hosted(self.next_listing()).await
+    }
+
+    async fn next_listing(&mut self) -> Result<Vec<Arc<model::Entry>>, Error> {
         if self.has_failed {
             tokio::time::sleep(RETRY_AFTER).await;
             self.has_failed = false;

@@ -18,6 +18,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::Instrument;
 
 use super::lasting::{Handler, Protocol, Receiver, Sender, Streams};
 use crate::host::network::Datagrams;
@@ -80,7 +81,7 @@ impl Tunnels {
         }
 
         let (queue, queued) = mpsc::channel(WAITING_MAX);
-        self.tasks.spawn(self.origin.clone().deliver(to, queued));
+        self.tasks.spawn(self.origin.clone().deliver(to, queued).in_current_span());
         self.peers.insert(to, Peer { queue, used: Instant::now() });
     }
 }

@@ -16,6 +16,7 @@ use rand::rngs::ChaCha8Rng;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{AbortHandle, JoinHandle};
+use tracing::Span;
 
 use crate::machine::locked;
 pub(crate) use adapter::Runtime;
@@ -28,6 +29,8 @@ pub struct Tasks(Arc<Shared>);
 
 struct Shared {
     runtime: Handle,
+    /// It names the node in the log.
+    span: Span,
     gate: Option<Gate>,
     random: Mutex<ChaCha8Rng>,
     ended: AtomicBool,
@@ -59,6 +62,7 @@ impl Tasks {
     pub fn new(seed: [u8; 32], gate: Option<Gate>) -> Tasks {
         Tasks(Arc::new(Shared {
             runtime: Handle::current(),
+            span: Span::current(),
             gate,
             random: Mutex::new(ChaCha8Rng::from_seed(seed)),
             ended: AtomicBool::new(false),
@@ -143,7 +147,7 @@ impl Tasks {
                 return Poll::Pending; // until it is aborted
             }
             ready!(tasks.poll_gate(context));
-            future.as_mut().poll(context)
+            tasks.0.span.in_scope(|| future.as_mut().poll(context))
         }));
         if let Some(handle) = locked(&self.0.running).handles.get_mut(&number) {
             *handle = Some(task.abort_handle());

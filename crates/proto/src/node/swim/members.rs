@@ -744,7 +744,7 @@ pub(crate) fn check_tags(tags: &[(String, String)], zones: &Zones) -> Result<(),
     for (key, value) in tags {
         let in_zone = key == "zone";
         let expected = if key.is_empty() || key.len() > 128 {
-            "a name of 1 to 128 bytes".into()
+            format!("a name of 1 to 128 bytes, not {}", key.len()).into()
         } else if in_zone && !(1..=128).contains(&value.len()) {
             format!("a zone of 1 to 128 bytes, not {value:?}").into()
         } else if in_zone && !zones.allow(value) {
@@ -752,7 +752,8 @@ pub(crate) fn check_tags(tags: &[(String, String)], zones: &Zones) -> Result<(),
         } else if key == RETENTION_TAG && parse_retention(value).is_none() {
             format!("a time such as 90s, 5m or 2h, not {value:?}").into()
         } else if value.len() > FACTS_BYTES_MAX {
-            "a value that fits the limit of all tags together".into()
+            let bytes = value.len();
+            format!("at most {FACTS_BYTES_MAX} bytes for the name and all tags, not {bytes}").into()
         } else {
             continue;
         };

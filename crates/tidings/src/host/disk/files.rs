@@ -76,9 +76,10 @@ impl DataDir {
             writer.run();
             drop((end, in_use)); // the files are closed and the lock is free
         };
+        let span = tracing::Span::current();
         std::thread::Builder::new()
             .name("tidings-disk".to_owned())
-            .spawn(body)
+            .spawn(move || span.in_scope(body))
             .map_err(|source| StartError::System { what: "a thread for the disk", source })?;
 
         // Its `Drop` ends the thread, also if this future is dropped.

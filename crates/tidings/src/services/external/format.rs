@@ -13,7 +13,7 @@ use crate::services::instance::Host;
 use crate::services::record::{Check, count, text};
 
 /// A node that runs no Tidings, such as a managed database.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct ExternalNode {
     /// Unique in any letter case.

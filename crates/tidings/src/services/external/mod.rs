@@ -53,7 +53,7 @@ pub struct ExternalServices {
 }
 
 /// An external node, with a service and checks to add to it or to replace.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Registration {
     node: ExternalNode,

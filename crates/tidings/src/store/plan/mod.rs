@@ -76,7 +76,7 @@ pub struct PlannedMember {
 }
 
 /// Whether a member joins, leaves or stays.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Fate {
     /// It is a member before and after.

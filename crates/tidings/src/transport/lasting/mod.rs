@@ -37,6 +37,7 @@ use tidings_proto::trust::certificate::{self, NodeCertificate};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tracing::Instrument;
 
 use self::framing::{Codec, Role};
 pub(crate) use self::halves::{Receiver, Sender};
@@ -258,7 +259,7 @@ impl Streams {
                 _ => &mut state.serving,
             };
             while tasks.try_join_next().is_some() {}
-            tasks.spawn(served);
+            tasks.spawn(served.in_current_span());
         }
         Ok(())
     }

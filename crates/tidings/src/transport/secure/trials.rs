@@ -104,6 +104,7 @@ pub(crate) fn handshakes() -> Vec<Vec<u8>> {
 }
 
 /// An attacker that encrypts packets with a stolen key.
+#[allow(missing_debug_implementations, reason = "it holds keys")]
 pub struct Thief {
     ring: Keyring,
     number: u64,

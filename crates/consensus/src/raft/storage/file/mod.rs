@@ -167,7 +167,8 @@ impl FileDisk {
 }
 
 fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, String> {
-    let spawned = thread::Builder::new().name(name.to_owned()).spawn(body);
+    let span = tracing::Span::current();
+    let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || span.in_scope(body));
     spawned.map_err(|error| format!("cannot start a thread for the Raft log: {error}"))
 }
 
