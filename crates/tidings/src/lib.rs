@@ -26,6 +26,7 @@
 //! | where a service is, and whether it is healthy | [`Node::services`], [`Node::discover`] |
 //! | data that any instance may change | keys: [`Node::keyspace`] |
 //! | a key that disappears with its holder | [`Keyspace::lease`] |
+//! | the work on many keys or shards | [`Owners`] |
 //! | a setting of the whole cluster | [`Node::flags`] |
 //! | a number over all instances, such as a sum or a quantile | [`Node::aggregate`] |
 //! | something that happened | events: [`Node::emit`], [`Node::watch`] |
@@ -83,6 +84,7 @@
 //! |---|---|---|
 //! | plain types | `mutex`, [`members`], [`merge`] | what needs no node |
 //! | | [`errors`], [`watch`] | what all layers report |
+//! | | [`owners`] | which members own a key |
 //! | | `threads` | where blocking work runs |
 //! | host | `host` | the runtime, clock, sockets, timer and disk, real or in memory |
 //! | transport | [`transport`] | encryption, certificates, requests and lasting streams |
@@ -111,6 +113,7 @@ pub mod flags;
 pub mod kv;
 pub mod members;
 pub mod merge;
+pub mod owners;
 pub mod queries;
 pub mod questions;
 pub mod receipt;
@@ -165,6 +168,7 @@ pub use {
     kv::Keyspace,
     members::{Member, Members, NodeId, Status},
     node::Node,
+    owners::Owners,
     services::Service,
     watch::{Event, Watch},
 };

@@ -15,6 +15,7 @@ mod hosting;
 #[cfg(feature = "encryption")]
 mod keys;
 mod memory;
+mod owners;
 mod queries;
 mod reads;
 #[cfg(feature = "encryption")]
