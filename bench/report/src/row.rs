@@ -58,7 +58,8 @@ impl Row {
     pub(crate) fn markdown(&self, by: Statistic) -> String {
         let (name, ours) = (&self.name, self.cell(&self.ours, by));
         let peer = self.peer.as_ref().map_or(String::new(), |peer| self.cell(peer, by));
-        let ratio = self.ratio(by).map_or(String::new(), |ratio| format!("{ratio:.4}"));
+        let ratio = self.ratio(by).filter(|ratio| ratio.is_finite()); // a peer may have 0
+        let ratio = ratio.map_or(String::new(), |ratio| format!("{ratio:.4}"));
         format!("| {name} | {ours} | {peer} | {ratio} |\n")
     }
 

@@ -1,5 +1,6 @@
 //! Runs the comparison with chitchat and merkle-search-tree.
 
+mod busy;
 mod cluster_state;
 mod joins;
 mod measure;

@@ -1,5 +1,7 @@
 //! The rows of the comparison, with their sizes and limits.
 
+use std::time::Duration;
+
 use chitchat::ProtocolVersion::{self, V0, V1};
 use tidings_bench_report::{Bar, Row, Sample};
 use tidings_proto::anti_entropy::merkle::{self, HashRange, Page, TreeWalk};
@@ -10,7 +12,7 @@ use tidings_proto::base::rng::Rng;
 use crate::joins::{self, Joins};
 use crate::measure::repeat;
 use crate::ours::{Link, Pairs, idle};
-use crate::{cluster_state, rewrites, scuttlebutt, search_tree};
+use crate::{busy, cluster_state, rewrites, scuttlebutt, search_tree};
 
 struct Scale {
     curve: &'static [usize],
@@ -19,6 +21,8 @@ struct Scale {
     elements: usize,
     differences: usize,
     repeats: usize,
+    busy: &'static [usize],
+    busy_time: Duration,
 }
 
 const FULL: Scale = Scale {
@@ -28,6 +32,8 @@ const FULL: Scale = Scale {
     elements: 1_000_000,
     differences: 1000,
     repeats: 5,
+    busy: &[10, 100],
+    busy_time: Duration::from_secs(40),
 };
 /// Checks that everything runs. The figures mean little.
 const QUICK: Scale = Scale {
@@ -37,6 +43,8 @@ const QUICK: Scale = Scale {
     elements: 20_000,
     differences: 100,
     repeats: 2,
+    busy: &[5],
+    busy_time: Duration::from_secs(4),
 };
 
 const KEYS_PER_NODE: usize = 10;
@@ -45,8 +53,8 @@ const PAGE: usize = 2 * 1024 * 1024;
 const SYMBOLS: u64 = 1000;
 
 /// Parts that can be measured separately.
-pub const PARTS: [&str; 8] =
-    ["idle", "taken", "joins", "rewrites", "curve", "differences", "symbols", "writes"];
+pub const PARTS: [&str; 9] =
+    ["idle", "taken", "joins", "rewrites", "curve", "differences", "symbols", "writes", "busy"];
 
 pub fn measure(part: &str, quick: bool, give: &mut dyn FnMut(Row)) {
     let scale = if quick { &QUICK } else { &FULL };
@@ -59,6 +67,7 @@ pub fn measure(part: &str, quick: bool, give: &mut dyn FnMut(Row)) {
         "differences" => differences(scale, give),
         "symbols" => sketches(scale, give),
         "writes" => writes(scale, give),
+        "busy" => scale.busy.iter().for_each(|&nodes| busy::measure(nodes, scale.busy_time, give)),
         other => unreachable!("{other:?} is no part"),
     }
 }

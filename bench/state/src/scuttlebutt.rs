@@ -30,7 +30,12 @@ fn carry(
 
 pub fn node(i: usize, keys: Vec<(String, String)>, version: ProtocolVersion) -> Chitchat {
     let addr = SocketAddr::from(([10, 0, (i / 250) as u8, (i % 250) as u8], 7280));
-    let config = ChitchatConfig {
+    let config = config(i, addr, version);
+    Chitchat::with_chitchat_id_and_seeds(config, watch::channel(HashSet::new()).1, keys)
+}
+
+pub fn config(i: usize, addr: SocketAddr, version: ProtocolVersion) -> ChitchatConfig {
+    ChitchatConfig {
         chitchat_id: ChitchatId::new(format!("node-{i:05}"), 1_700_000_000 + i as u64, addr),
         cluster_id: "bench".to_owned(),
         gossip_interval: Duration::from_secs(1),
@@ -41,8 +46,7 @@ pub fn node(i: usize, keys: Vec<(String, String)>, version: ProtocolVersion) -> 
         catchup_callback: None,
         extra_liveness_predicate: None,
         protocol_version: version,
-    };
-    Chitchat::with_chitchat_id_and_seeds(config, watch::channel(HashSet::new()).1, keys)
+    }
 }
 
 /// Two nodes that know all members of a cluster of `n` and their keys.
