@@ -17,7 +17,7 @@ pub(crate) enum Event {
     Send {
         /// The name of the event, by which handlers select it.
         name: String,
-        /// At most 700 bytes; "-" reads standard input.
+        /// At most 8 KiB; "-" reads standard input.
         #[arg(default_value = "")]
         payload: OsString,
         #[command(flatten)]

@@ -538,6 +538,7 @@ pub struct Config {
     /// How long events are kept for members that join later.
     pub event_window: Duration,
     /// Events of one sender that are kept at most.
+    /// Together they have at most 1 MiB, or 2 KiB for each if that is more.
     pub events_per_origin: usize,
     /// How far the local clock follows received timestamps beyond wall time.
     pub clock_bound: Duration,

@@ -689,7 +689,7 @@ pub struct UserEvent {
     pub seq: u64,
     /// The name that the sender chose, at most 128 bytes.
     pub name: String,
-    /// The content, at most 700 bytes.
+    /// The content, at most 8 KiB.
     pub payload: Vec<u8>,
     /// When it was sent.
     pub timestamp: Hlc,

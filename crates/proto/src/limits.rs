@@ -103,8 +103,19 @@ pub const LONG_FACTS_BYTES_MAX: usize = FACTS_BYTES_MAX + 192;
 pub const LONG_TAGS_MAX: usize = TAGS_MAX + 8;
 /// Bytes of a user event's name. A longer one is refused.
 pub const EVENT_NAME_BYTES_MAX: usize = 128;
-/// Bytes of a user event's payload, so that the event fits one datagram. A longer one is refused.
-pub const EVENT_PAYLOAD_BYTES_MAX: usize = 700;
+/// Bytes of a user event's payload. A longer one is refused.
+pub const EVENT_PAYLOAD_BYTES_MAX: usize = 8 * 1024;
+/// Bytes of a payload that fits one datagram. A longer one travels in parts, and is refused while
+/// some member is before version 5 of the protocol.
+pub const SMALL_EVENT_BYTES_MAX: usize = 700;
+/// Parts of one event. A packet that names more is malformed.
+pub const EVENT_PARTS_MAX: u8 = 9;
+/// Events of which only some parts have arrived. Further ones are left to syncs.
+pub const EVENTS_INCOMPLETE_MAX: usize = 1024;
+/// Bytes of a node's own events that some member has not confirmed. Further ones wait.
+pub const EVENT_LEAD_BYTES_MAX: usize = 512 * 1024;
+/// Bytes of the events that wait so. A further one is refused as overloaded.
+pub const EMITS_WAITING_BYTES_MAX: usize = 16 << 20;
 /// Bytes of an entry's frame that gossip carries. A larger entry is advertised, and peers fetch it
 /// over a stream.
 pub const GOSSIP_BYTES_MAX: usize = 1000;
@@ -229,8 +240,12 @@ pub const REMOVED_EVENT_ORIGINS_MAX: usize = 4096;
 /// Writers in a version vector, 19 bytes each in every sync. Entries of further ones are holes.
 /// From half of it on, departed writers are removed early.
 pub const VECTOR_ORIGINS_MAX: usize = 65_536;
-/// Events in all windows together. Further ones are dropped and counted.
+/// Events in all windows together, and their bytes. Beyond it, the longest windows are shortened.
 pub const EVENTS_KEPT_MAX: usize = 131_072;
+pub const EVENTS_KEPT_BYTES_MAX: usize = 128 << 20;
+/// Bytes of one sender's window, for each of its `events_per_origin`, but for at least 512. Beyond
+/// it, the oldest events are dropped.
+pub const WINDOW_BYTES_PER_EVENT: usize = 2048;
 /// Senders with a partly used allowance, 12 bytes for each and each kind of allowance. Further ones
 /// share one.
 pub const BUCKETS_MAX: usize = 65_536;

@@ -21,6 +21,7 @@ mod cuts;
 mod detection;
 mod detectors;
 mod downloads;
+mod events;
 mod flags;
 mod flapping;
 mod floods;

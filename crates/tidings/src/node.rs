@@ -1,5 +1,6 @@
 //! A running node as programs see it.
 
+pub(crate) mod events;
 mod leaving;
 mod settings;
 mod signatures;
@@ -201,24 +202,6 @@ impl Node {
     /// for one loss after the other. [`Node::watch`] reports each change.
     pub async fn take_over(&self) -> Result<TakeOver, Stopped> {
         self.query(|view, _| view.take_over().clone()).await
-    }
-
-    /// Sends an event to all members, and returns its number. Each member receives it once, in the
-    /// order of its sender.
-    ///
-    /// A member that is cut off gets only the last `events_per_origin` events of each sender (512),
-    /// and none that are older than `event_window` (5 min). It then raises
-    /// [`Alarm::EventsMissed`](crate::watch::Alarm::EventsMissed), which its watchers see.
-    pub async fn emit(
-        &self,
-        name: impl Into<String>,
-        payload: impl Into<Vec<u8>>,
-    ) -> Result<u64, Error> {
-        let command = Command::Emit { name: name.into(), payload: payload.into() };
-        match self.handle.command(command).await? {
-            Reply::Sent { seq } => Ok(seq),
-            other => unreachable!("an event is answered by its number, not {other:?}"),
-        }
     }
 
     /// Waits until this node has the data of its cluster, or has started a new cluster. Only then

@@ -11,12 +11,14 @@ mod corrections;
 mod data_dir;
 mod dropped_start;
 mod edges;
+mod events;
 mod hosting;
 #[cfg(feature = "encryption")]
 mod keys;
 mod memory;
 mod owners;
 mod queries;
+mod questions;
 mod reads;
 #[cfg(feature = "encryption")]
 mod secure;

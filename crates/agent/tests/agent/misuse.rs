@@ -144,7 +144,7 @@ fn exceeding_a_limit_is_a_usage_error_with_and_without_an_agent() {
         assert!(line.contains("expected at most 524288 bytes"), "{line}");
     }
     let at = |args: &[&str]| run(&[args, &["--http-addr", &agent.http]].concat());
-    let payload = "p".repeat(800);
+    let payload = "p".repeat(8193);
     one_line_failure(&at(&["event", "send", "e", &payload]), 2);
     one_line_failure(&at(&["monitor", "--types", "nonsense"]), 2);
     one_line_failure(&at(&["tags", "set", &format!("t={}", "v".repeat(5000))]), 2);

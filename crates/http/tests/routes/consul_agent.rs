@@ -92,7 +92,8 @@ fn an_event_with_a_filter_is_listed_only_where_it_fits() {
     for wrong in ["e?tag=v1", "e?node=(", "e?node=(a%7B999%7D)%7B999%7D", ""] {
         assert_eq!(a.put(&format!("/v1/event/fire/{wrong}"), b"").status, 400, "{wrong}");
     }
-    let large = a.put("/v1/event/fire/e?node=a", &[b'x'; 700]);
+    assert_eq!(a.put("/v1/event/fire/e", &[b'x'; 8192]).status, 200);
+    let large = a.put("/v1/event/fire/e?node=a", &[b'x'; 8192]);
     assert!(large.status == 413 && large.text().contains("filters"), "{large:?}");
 }
 

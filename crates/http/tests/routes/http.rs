@@ -80,7 +80,7 @@ fn events_are_fired_and_listed_with_an_index() {
     let listed = agent.get("/v1/event/list?name=deploy");
     assert_eq!(listed.json(), json!([fired]));
     assert!(listed.index() > empty.index());
-    let large = agent.put("/v1/event/fire/deploy", &[b'x'; 801]);
+    let large = agent.put("/v1/event/fire/deploy", &[b'x'; 8193]);
     assert_eq!(large.status, 413, "{}", large.text());
 }
 

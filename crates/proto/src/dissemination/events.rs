@@ -6,13 +6,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::event_parts::{EventPart, PART_BYTES_MAX};
 use crate::base::clocks::Hlc;
 use crate::base::hash::{Fingerprint, HashKey, domain};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::limits::{
-    EVENT_NAME_BYTES_MAX, EVENT_ORIGINS_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX,
-    EVENTS_WAITING_MAX, NAME_BYTES_MAX, REMOVED_EVENT_ORIGINS_MAX,
+    EVENT_NAME_BYTES_MAX, EVENT_ORIGINS_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_BYTES_MAX,
+    EVENTS_KEPT_MAX, EVENTS_WAITING_MAX, NAME_BYTES_MAX, REMOVED_EVENT_ORIGINS_MAX,
+    SMALL_EVENT_BYTES_MAX, WINDOW_BYTES_PER_EVENT,
 };
 use crate::wire::codec::{
     DecodeError, Decoded, Reader, put_bytes, put_id, put_u32, put_u64, put_varint,
@@ -37,17 +39,36 @@ pub struct StoredEvent {
 
 impl StoredEvent {
     pub fn put(&self, out: &mut Vec<u8>, key: &HashKey, now: Time) {
-        put_frame(out, kind::EVENT, |out| {
-            put_id(out, self.origin);
-            put_varint(out, self.seq);
-            put_varint(out, self.previous);
-            put_u64(out, self.timestamp.0);
-            put_varint(out, now.since(self.born).as_millis() as u64);
-            put_u32(out, self.checksum(key));
-            put_bytes(out, self.from.as_bytes());
-            put_bytes(out, self.name.as_bytes());
-            put_bytes(out, &self.payload);
-        });
+        put_frame(out, kind::EVENT, |out| self.put_body(out, key, now.since(self.born)));
+    }
+
+    /// Appends one of the event's [`StoredEvent::parts`].
+    pub fn put_part(&self, index: u8, out: &mut Vec<u8>, key: &HashKey, now: Time) {
+        if !self.is_large() {
+            return self.put(out, key, now);
+        }
+
+        let mut body = Vec::new();
+        self.put_body(&mut body, key, Duration::ZERO);
+
+        let count = self.parts();
+        let mut slices = body.chunks(body.len().div_ceil(usize::from(count)));
+        let bytes = slices.nth(usize::from(index)).expect("a body is far longer than its count");
+        let age = now.since(self.born);
+        EventPart { origin: self.origin, seq: self.seq, age, index, count, bytes }.put(out);
+    }
+
+    /// The number of frames in which datagrams carry it.
+    pub fn parts(&self) -> u8 {
+        if !self.is_large() {
+            return 1;
+        }
+        (FIELDS_BYTES_MAX + self.from.len() + self.bytes()).div_ceil(PART_BYTES_MAX) as u8
+    }
+
+    /// Whether members before version 5 of the protocol cannot read it.
+    pub fn is_large(&self) -> bool {
+        self.payload.len() > SMALL_EVENT_BYTES_MAX
     }
 
     /// Returns `None` if the event's own checksum is wrong.
@@ -73,6 +94,22 @@ impl StoredEvent {
             payload: r.bytes(EVENT_PAYLOAD_BYTES_MAX, "event payload")?.into(),
         };
         Ok((event.checksum(key) == sum).then_some(event))
+    }
+
+    fn bytes(&self) -> usize {
+        self.name.len() + self.payload.len()
+    }
+
+    fn put_body(&self, out: &mut Vec<u8>, key: &HashKey, age: Duration) {
+        put_id(out, self.origin);
+        put_varint(out, self.seq);
+        put_varint(out, self.previous);
+        put_u64(out, self.timestamp.0);
+        put_varint(out, age.as_millis() as u64);
+        put_u32(out, self.checksum(key));
+        put_bytes(out, self.from.as_bytes());
+        put_bytes(out, self.name.as_bytes());
+        put_bytes(out, &self.payload);
     }
 
     fn checksum(&self, key: &HashKey) -> u32 {
@@ -103,10 +140,10 @@ pub struct EventLog {
     /// Fingerprint of the last delivered event of each sender. It is part of the state fingerprint.
     fingerprint: Fingerprint,
     waiting: usize,
-    /// Number of events in all windows.
-    kept: usize,
-    /// The latest arrivals. Their numbers are their keys in the gossip queue.
-    recent: VecDeque<Arc<StoredEvent>>,
+    /// What all windows hold.
+    kept: WindowSize,
+    /// The parts of the latest arrivals. Their numbers are their keys in the gossip queue.
+    recent: VecDeque<(Arc<StoredEvent>, u8)>,
     recent_base: u64,
     /// The senders of events that were skipped since the last call of `take_gaps`.
     gaps: Vec<NodeId>,
@@ -114,13 +151,44 @@ pub struct EventLog {
 
 /// Arrivals that gossip can still send. Older ones are left to syncs.
 pub const RECENT_MAX: usize = 8192;
+/// The bytes of a body with the age 0, without its names and its payload.
+const FIELDS_BYTES_MAX: usize = 56;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct WindowSize {
+    events: usize,
+    bytes: usize,
+}
 
 #[derive(Debug, Default)]
 struct Origin {
     /// The last delivered event.
     head: u64,
     window: VecDeque<Arc<StoredEvent>>,
+    window_bytes: usize,
     waiting: BTreeMap<u64, Arc<StoredEvent>>,
+}
+
+impl Origin {
+    fn keep(&mut self, event: Arc<StoredEvent>, total: &mut WindowSize) {
+        self.window_bytes += event.bytes();
+        total.bytes += event.bytes();
+        total.events += 1;
+        self.window.push_back(event);
+    }
+
+    fn drop_oldest(&mut self, total: &mut WindowSize) {
+        let event = self.window.pop_front().expect("the window is not empty");
+        self.window_bytes -= event.bytes();
+        total.bytes -= event.bytes();
+        total.events -= 1;
+    }
+
+    fn shorten(&mut self, most: WindowSize, total: &mut WindowSize) {
+        while self.window.len() > most.events || self.window_bytes > most.bytes {
+            self.drop_oldest(total);
+        }
+    }
 }
 
 /// The result of receiving an event.
@@ -145,7 +213,7 @@ impl EventLog {
             removed: VecDeque::new(),
             fingerprint: Fingerprint::default(),
             waiting: 0,
-            kept: 0,
+            kept: WindowSize::default(),
             recent: VecDeque::new(),
             recent_base: 0,
             gaps: Vec::new(),
@@ -158,27 +226,29 @@ impl EventLog {
         (self.window, self.per_origin) = (window, per_origin);
     }
 
-    /// The number of the latest arrival, which is its key in the gossip queue.
+    /// The number of the last part of the latest arrival, which is its key in the gossip queue.
     pub fn newest_number(&self) -> u64 {
         self.recent_base + self.recent.len() as u64 - 1
     }
 
-    pub fn by_number(&self, number: u64) -> Option<&Arc<StoredEvent>> {
+    pub fn by_number(&self, number: u64) -> Option<&(Arc<StoredEvent>, u8)> {
         self.recent.get(number.checked_sub(self.recent_base)? as usize)
     }
 
-    /// The number of an event if it is among the latest arrivals.
-    pub fn number_of(&self, (origin, seq): (NodeId, u64)) -> Option<u64> {
+    /// The number of a part of an event if that is among the latest arrivals.
+    pub fn number_of(&self, (origin, seq): (NodeId, u64), part: u8) -> Option<u64> {
         const LATEST: usize = 64;
         let first = self.recent.len().saturating_sub(LATEST);
-        let at = self.recent.range(first..).rposition(|e| (e.origin, e.seq) == (origin, seq))?;
+        let mut latest = self.recent.range(first..);
+        let at = latest
+            .rposition(|(event, index)| (event.origin, event.seq, *index) == (origin, seq, part))?;
         Some(self.recent_base + (first + at) as u64)
     }
 
     /// Whether a limit has been reached, so that events of this sender are refused.
     pub fn is_full_for(&self, origin: NodeId) -> bool {
         let known = self.origins.contains_key(&origin);
-        self.kept >= EVENTS_KEPT_MAX || !known && self.origins.len() >= EVENT_ORIGINS_MAX
+        !known && self.origins.len() >= EVENT_ORIGINS_MAX
     }
 
     /// Handles a received event. `complete` means that the peer has no earlier undelivered event of
@@ -203,8 +273,8 @@ impl EventLog {
         if origin.waiting.insert(event.seq, event.clone()).is_none() {
             self.waiting += 1;
         }
-        self.recent.push_back(event);
-        if self.recent.len() > RECENT_MAX {
+        self.recent.extend((0..event.parts()).map(|index| (event.clone(), index)));
+        while self.recent.len() > RECENT_MAX {
             self.recent.pop_front();
             self.recent_base += 1;
         }
@@ -228,7 +298,11 @@ impl EventLog {
     /// The numbers of events that wait for an earlier one, that are in the windows, and that gossip
     /// can still send.
     pub fn counts(&self) -> (usize, usize, usize) {
-        (self.waiting, self.kept, self.recent.len())
+        (self.waiting, self.kept.events, self.recent.len())
+    }
+
+    pub fn kept_bytes(&self) -> usize {
+        self.kept.bytes
     }
 
     /// Number of known senders.
@@ -268,14 +342,13 @@ impl EventLog {
     /// Removes expired events. The last delivered number of a sender stays, so nothing is delivered
     /// twice.
     pub fn expire(&mut self, now: Time) {
-        while self.recent.front().is_some_and(|e| now.since(e.born) > self.window) {
+        while self.recent.front().is_some_and(|(e, _)| now.since(e.born) > self.window) {
             self.recent.pop_front();
             self.recent_base += 1;
         }
         for origin in self.origins.values_mut() {
             while origin.window.front().is_some_and(|e| now.since(e.born) > self.window) {
-                origin.window.pop_front();
-                self.kept -= 1;
+                origin.drop_oldest(&mut self.kept);
             }
         }
     }
@@ -328,6 +401,8 @@ impl EventLog {
     /// whose predecessor has been delivered.
     fn deliver(&mut self, id: NodeId, skip_to: u64) -> Vec<Arc<StoredEvent>> {
         let origin = self.origins.entry(id).or_default();
+        let bytes = self.per_origin.max(EVENTS_WAITING_MAX) * WINDOW_BYTES_PER_EVENT;
+        let most = WindowSize { events: self.per_origin, bytes };
         let before = origin.head;
         let mut delivered = Vec::new();
         let mut has_gap = false;
@@ -340,12 +415,8 @@ impl EventLog {
             self.waiting -= 1;
             has_gap |= event.previous > origin.head;
             origin.head = event.seq;
-            origin.window.push_back(event.clone());
-            self.kept += 1;
-            if origin.window.len() > self.per_origin {
-                origin.window.pop_front();
-                self.kept -= 1;
-            }
+            origin.keep(event.clone(), &mut self.kept);
+            origin.shorten(most, &mut self.kept);
             delivered.push(event);
         }
         if (has_gap || skip_to > origin.head) && !self.gaps.contains(&id) {
@@ -358,7 +429,24 @@ impl EventLog {
             }
             self.fingerprint += fingerprint_of(&self.key, id, origin.head);
         }
+        self.make_room();
         delivered
+    }
+
+    /// Frees half of a limit that the windows exceed together. Refusing new events instead would
+    /// let old ones, which nearly all members have, keep them out for minutes.
+    fn make_room(&mut self) {
+        if self.kept.events <= EVENTS_KEPT_MAX && self.kept.bytes <= EVENTS_KEPT_BYTES_MAX {
+            return;
+        }
+
+        let windows = self.origins.values().filter(|origin| !origin.window.is_empty()).count();
+        let share = |used, max| if used > max { max / 2 / windows } else { max };
+        let most = WindowSize {
+            events: share(self.kept.events, EVENTS_KEPT_MAX),
+            bytes: share(self.kept.bytes, EVENTS_KEPT_BYTES_MAX),
+        };
+        self.origins.values_mut().for_each(|origin| origin.shorten(most, &mut self.kept));
     }
 }
 
@@ -370,6 +458,8 @@ fn fingerprint_of(key: &HashKey, origin: NodeId, head: u64) -> u128 {
 mod tests {
     use super::*;
     use crate::base::rng::Rng;
+    use crate::dissemination::event_parts::{IncompleteEvents, PartOutcome};
+    use crate::limits::GOSSIP_BYTES_MAX;
 
     fn event(seq: u64) -> StoredEvent {
         StoredEvent {
@@ -442,6 +532,50 @@ mod tests {
         a.abandon(NodeId::from_u128(1));
         assert_eq!(a.receive(event(2), false), Received::Duplicate);
         assert_eq!(a.fingerprint(), b.fingerprint());
+    }
+
+    #[test]
+    fn windows_are_bounded_in_bytes_and_make_room_for_new_events() {
+        let mut log = log();
+        for sender in 1..=130 {
+            let origin = NodeId::from_u128(sender);
+            for seq in 1..=130 {
+                let payload = vec![0; EVENT_PAYLOAD_BYTES_MAX].into();
+                log.receive(StoredEvent { origin, payload, ..event(seq) }, false);
+            }
+
+            assert!(log.find(origin, 130).is_some() && log.find(origin, 2).is_none());
+            assert!(log.kept_bytes() <= EVENTS_KEPT_BYTES_MAX);
+        }
+
+        log.expire(Time::from_secs(1000));
+        assert_eq!(log.kept_bytes(), 0);
+    }
+
+    #[test]
+    fn the_parts_of_any_large_event_fit_gossip_and_join_in_any_order() {
+        let key = HashKey::for_cluster("e");
+        for bytes in (SMALL_EVENT_BYTES_MAX + 1..=EVENT_PAYLOAD_BYTES_MAX).rev().step_by(8) {
+            let large = StoredEvent {
+                from: "f".repeat(NAME_BYTES_MAX).into(),
+                name: "n".repeat(EVENT_NAME_BYTES_MAX).into(),
+                payload: (0..bytes).map(|at| at as u8).collect(),
+                ..event(1 << 47)
+            };
+
+            let mut incomplete = IncompleteEvents::default();
+            let mut outcome = PartOutcome::Kept;
+            for index in (0..large.parts()).rev() {
+                let now = Time::from_secs(80_000 + u64::from(index));
+                let mut frame = Vec::new();
+                large.put_part(index, &mut frame, &key, now);
+                assert!(frame.len() <= GOSSIP_BYTES_MAX);
+                outcome = incomplete.add(&EventPart::decode(&frame[3..]).unwrap(), now);
+            }
+
+            let PartOutcome::Completes(body) = outcome else { panic!("{bytes}: {outcome:?}") };
+            assert_eq!(StoredEvent::decode(&body, &key, large.born), Ok(Some(large)));
+        }
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Gossip: which updates a packet carries, when packets are sent, which updates peers can pull, the
 //! order of user events, and the path that an update has taken.
 
+pub mod audience;
+pub mod event_parts;
 pub mod events;
 pub mod forwarded;
 pub mod interest;

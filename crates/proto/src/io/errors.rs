@@ -168,9 +168,9 @@ pub enum CommandError {
     },
     /// This node has left or is leaving.
     Left,
-    /// This node has left, but no live member received all of its entries in time.
+    /// This node has left, but no live member received all of its entries and events in time.
     NotHandedOver {
-        /// The number of entries that may be lost.
+        /// The number of entries and events that may be lost.
         entries: usize,
     },
     /// The deadline passed before enough members met the condition.
@@ -312,7 +312,7 @@ impl CommandError {
             ),
             CommandError::Tag { key, expected } => write!(f, "tag {key:?}: expected {expected}"),
             CommandError::EventLength { what, bytes, max } => {
-                write!(f, "event {what} of {bytes} bytes: expected at most {max}")
+                put_event_length(f, what, *bytes, *max)
             }
             CommandError::UnknownMember { name } => write!(f, "no member is named {name:?}"),
             CommandError::MemberAlive { name } => {
@@ -428,11 +428,24 @@ fn put_not_admitted(f: &mut fmt::Formatter<'_>, reason: JoinFailure) -> fmt::Res
     )
 }
 
+fn put_event_length(
+    f: &mut fmt::Formatter<'_>,
+    what: &str,
+    bytes: usize,
+    max: usize,
+) -> fmt::Result {
+    write!(f, "event {what} of {bytes} bytes: expected at most {max}")?;
+    if max == SMALL_EVENT_BYTES_MAX {
+        f.write_str(" while a live or failed member has a release before 0.6")?;
+    }
+    Ok(())
+}
+
 fn put_not_handed_over(f: &mut fmt::Formatter<'_>, entries: usize) -> fmt::Result {
     write!(
         f,
-        "this node has left, but {entries} of its entries are on no other member: they are lost, \
-         unless it has a data directory and you start it again"
+        "this node has left, but {entries} of its entries and events are on no other member: they \
+         are lost, but the entries return if it has a data directory and you start it again"
     )
 }
 

@@ -199,6 +199,8 @@ counters! {
     aggregate_exchanges: "Exchanges about aggregates that were answered.",
     aggregate_limit: "Exchanges refused because there were too many aggregates.",
     events_sent: "User events that this node emitted.",
+    events_delayed: "User events of this node that had to wait for members or for the disk.",
+    event_stragglers: "Times that this node's events stopped waiting for a slow or silent member.",
     events_delivered: "User events delivered on this node.",
     events_duplicate: "User events received more than once.",
     events_expired: "User events that expired before they arrived.",

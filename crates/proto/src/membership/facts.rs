@@ -66,6 +66,12 @@ pub const PIECES_SINCE: u8 = 5;
 pub const RANGES_SINCE: u8 = 5;
 /// The first version whose members read batches.
 pub const BATCHES_SINCE: u8 = 5;
+/// The first version whose members say in a datagram how far they have delivered events.
+pub const EVENT_CHECKS_SINCE: u8 = 5;
+/// The first version whose members read events that are too large for a datagram.
+pub const LARGE_EVENTS_SINCE: u8 = 5;
+/// The first version whose members take the questions of programs on a lasting stream.
+pub const QUESTION_STREAMS_SINCE: u8 = 5;
 /// The first version whose members let the stage of a flag tolerate failures.
 pub const TOLERANCE_SINCE: u8 = 5;
 /// The first version that reads signed changes, compares by spans, and forgets signed services.

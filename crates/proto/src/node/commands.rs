@@ -70,7 +70,7 @@ impl Node {
                 Ok(Reply::Done)
             }
             Command::SetTags { set, unset } => self.set_tags(set, unset),
-            Command::Emit { name, payload } => self.replica().emit(name, payload),
+            Command::Emit { name, payload } => return self.replica().emit(id, name, payload),
             Command::SetSeeds { addrs } => self.lifecycle().set_seeds(addrs),
             Command::AwaitSeeds => self.lifecycle().await_seeds(),
             Command::Configure { config } => self.configure(*config),

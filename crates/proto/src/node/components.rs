@@ -99,6 +99,7 @@ impl Node {
             Phase::Starting => return self.replica().retry_disk(),
             Phase::Left => {
                 self.majority().run_ownership();
+                self.replica().cancel_emits();
                 return self.replica().cancel_readers();
             }
             Phase::Running | Phase::Leaving => {}

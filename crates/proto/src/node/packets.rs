@@ -13,6 +13,7 @@ use crate::base::id::NodeId;
 use crate::config::Damping;
 use crate::convergence::message::{Answer, ReceiptRequest};
 use crate::detection::message::{Accusation, Ack, Ping, PingReq, Refutation, decode_answer};
+use crate::dissemination::event_parts::EventPart;
 use crate::dissemination::events::StoredEvent;
 use crate::dissemination::forwarded::Forwarding;
 use crate::dissemination::interest::Interest;
@@ -308,6 +309,8 @@ impl Node {
                 self.receipts().on_receipt_request(ReceiptRequest::decode(body)?, sender, from);
             }
             kind::ANSWER => self.receipts().on_receipt_answer(Answer::decode(body)?, sender),
+            kind::EVENT_CHECK => self.replica().on_event_check(body, sender, from)?,
+            kind::EVENT_HEAD => self.replica().on_event_head(body, sender)?,
             kind::AGGREGATE => {
                 self.aggregates().on_exchange_request(AverageExchange::decode(body)?, sender, from);
             }
@@ -382,6 +385,9 @@ impl Node {
                 .map(|delta| self.replica().apply_delta(delta, via, from).into()),
             kind::EVENT => StoredEvent::decode(body, &key, now.mono)?
                 .map(|event| self.replica().apply_event(event, via).into()),
+            kind::EVENT_PART => {
+                self.replica().apply_event_part(&EventPart::decode(body)?, via)?.map(Handled::from)
+            }
             kind::ADVERT => {
                 self.replica().advertised(&Advert::decode(body)?, via, from);
                 Some(Handled::Fresh)
@@ -400,8 +406,11 @@ impl Node {
 /// Whether the answer to a frame can be larger than the frame. A datagram has one such frame at
 /// most, so that no packet causes many times its own size.
 fn can_amplify(frame: u8) -> bool {
-    use kind::{ASK, GC_REQUEST, PING, PING_REQ, PULL, ROLL_CALL, SHORT_PING};
-    matches!(frame, PING | SHORT_PING | PING_REQ | PULL | ASK | GC_REQUEST | ROLL_CALL)
+    use kind::{ASK, EVENT_CHECK, GC_REQUEST, PING, PING_REQ, PULL, ROLL_CALL, SHORT_PING};
+    matches!(
+        frame,
+        PING | SHORT_PING | PING_REQ | PULL | ASK | GC_REQUEST | ROLL_CALL | EVENT_CHECK
+    )
 }
 
 /// Whether this node would send something in return that can be larger than the frame or goes to a
@@ -415,6 +424,6 @@ fn needs_member(frame: u8) -> bool {
 /// Whether a frame can bring in members or data. From an unknown sender it is dropped: it may be
 /// meant for a member of another cluster that had this address before.
 fn adds_state(frame: u8) -> bool {
-    use kind::{ENTRY, ENTRY_DELTA, EVENT, MEMBER, SIGNED_CHANGE, SIGNED_ROOT};
-    matches!(frame, MEMBER | ENTRY | ENTRY_DELTA | EVENT | SIGNED_ROOT | SIGNED_CHANGE)
+    use kind::{ENTRY, ENTRY_DELTA, EVENT, EVENT_PART, MEMBER, SIGNED_CHANGE, SIGNED_ROOT};
+    matches!(frame, MEMBER | ENTRY | ENTRY_DELTA | EVENT | EVENT_PART | SIGNED_ROOT | SIGNED_CHANGE)
 }

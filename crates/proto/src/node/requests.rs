@@ -163,6 +163,7 @@ impl Node {
                 self.replica().on_response(request, peer, asked.addr, body)
             }
             RequestKind::Handover => self.lifecycle().on_handover_response(Some(body)),
+            RequestKind::EventCheck => self.replica().on_event_vectors(body, peer),
             RequestKind::Farewell => {
                 self.lifecycle().on_farewell_confirmed();
                 Ok(())
@@ -219,6 +220,7 @@ impl Node {
             | RequestKind::RollCall
             | RequestKind::Roll
             | RequestKind::Push
+            | RequestKind::EventCheck
             | RequestKind::Occupant
             | RequestKind::Fetch { .. }
             | RequestKind::Repair { .. } => {}

@@ -42,7 +42,12 @@ impl Node {
             match kind {
                 kind::HANDOVER => handover = Some(Handover::decode(body)?),
                 kind::TRAIL => trail = Provenance::decode(body, now, transit)?,
-                kind::ACCUSATION | kind::MEMBER | kind::ENTRY | kind::ENTRY_DELTA | kind::EVENT => {
+                kind::ACCUSATION
+                | kind::MEMBER
+                | kind::ENTRY
+                | kind::ENTRY_DELTA
+                | kind::EVENT
+                | kind::EVENT_PART => {
                     let trail = std::mem::replace(&mut trail, Provenance::NONE);
                     let handled =
                         self.apply_relayed(kind, body, Source::Tree(sender, trail), from)?;
@@ -158,7 +163,7 @@ fn with_update(usefulness: Usefulness, forwarding: Forwarding) -> Usefulness {
 fn topic_of(frame: u8, body: &[u8]) -> Topic {
     match frame {
         kind::MEMBER => Topic::Member,
-        kind::EVENT => Topic::Event,
+        kind::EVENT | kind::EVENT_PART => Topic::Event,
         kind::ENTRY => Entry::keyspace_in(body).map_or(Topic::State, Topic::of_keyspace),
         _ => Topic::State,
     }

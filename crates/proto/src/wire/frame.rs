@@ -97,6 +97,12 @@ pub mod kind {
     pub const PIECE: u8 = 72;
     pub const PIECE_REQUEST: u8 = 73;
 
+    // Only for version 5 of the protocol: how far a member has delivered the sender's events, and
+    // events that are too large for a datagram.
+    pub const EVENT_CHECK: u8 = 80;
+    pub const EVENT_HEAD: u8 = 81;
+    pub const EVENT_PART: u8 = 82;
+
     /// Only for version 5 of the protocol: the frames after a handover, packed.
     pub const BATCH: u8 = 83;
 

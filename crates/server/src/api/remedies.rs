@@ -73,8 +73,8 @@ fn of_network(alarm: &str) -> &'static str {
         "broken_packet" => "look for a defective network card, or for the program that sends them",
         "unproven_connection" => "stop the program that does that, or close TCP port 7946 for it",
         "events_missed" => {
-            "repeat what the events should have caused. To cover longer cuts, raise \
-             `events_per_origin` and `event_window` on all members"
+            "repeat what the events should have caused. To cover longer cuts or a slow agent, \
+             raise `events_per_origin` and `event_window` on all members"
         }
         "diverged" => {
             "check that long TCP packets pass between the hosts: a tunnel with a wrong MTU drops \

@@ -231,7 +231,7 @@ fn draw_user(kind: &str, host: usize, other: usize, run: &Run<'_>, rng: &mut Rng
             let (set, deleted): (Vec<u64>, Vec<u64>) = (some(rng), some(rng));
             Action::Group { host, keyspace: rng.below(3), set, deleted }
         }
-        "emit" => Action::Emit { host, key, times: 1 + rng.index(100) },
+        "emit" => Action::Emit { host, key, times: 1 + rng.index(500) },
         "tag" => Action::Tag { host, key, unset: rng.chance(0.3) },
         "join" => Action::Join { host, other },
         "leave" if run.has_left(host) => Action::Return { host },

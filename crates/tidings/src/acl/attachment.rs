@@ -11,7 +11,7 @@ use super::AclChanges;
 use super::peers::{FORWARDED, Inquiry, PREFIX};
 use crate::driver::{Attachment, Handle, Launch, WeakHandle};
 use crate::mutex::locked;
-use crate::questions::{self, Question};
+use crate::questions::{Question, single};
 use crate::transport::stream::Incoming;
 
 #[derive(Default)]
@@ -78,22 +78,23 @@ impl Attachment for Follower {
     }
 
     fn claim(&self, view: &View<'_>, request: &[u8]) -> Option<Vec<u8>> {
-        Some(questions::open(request, &view.settings().cluster)?.strip_prefix(PREFIX)?.to_vec())
+        single::open(request, &view.settings().cluster, PREFIX)
     }
 
     /// In all other cases the connection closes without an answer, and the peer asks another member.
-    fn serve(&self, Incoming { message, answer }: Incoming) {
+    fn serve(&self, request: Incoming) {
+        let Some(question) = single::question_in(request) else { return };
         if let ([FORWARDED, text @ ..], Some(reader)) =
-            (&message.bytes[..], self.attached.forwarded.get())
+            (&question.text[..], self.attached.forwarded.get())
         {
-            let _ = reader.try_send(Question { from: message.from, text: text.to_vec(), answer });
-        } else if let Some(inquiry) = Inquiry::decode(&message.bytes)
+            let _ = reader.try_send(Question { text: text.to_vec(), ..question });
+        } else if let Some(inquiry) = Inquiry::decode(&question.text)
             && let Some(node) = self.attached.node.get().cloned()
             && let Ok(permit) = Arc::clone(&self.inquiries).try_acquire_owned()
         {
             tokio::spawn(async move {
                 if let Some(is_so) = inquiry.answer(&node).await {
-                    let _ = answer.send([PREFIX, &[u8::from(is_so)]].concat()); // the peer gave up
+                    question.answer([PREFIX, &[u8::from(is_so)]].concat());
                 }
                 drop(permit);
             });

@@ -76,7 +76,11 @@ impl AclReplica {
             return inquiry.answer(&self.0.shared().downgrade()).await;
         }
         let text = [PREFIX, &inquiry.encode()].concat();
-        match questions::ask(&self.0, member, text, ANSWER_TIME).await.ok()?.strip_prefix(PREFIX)? {
+        match questions::ask_subsystem(&self.0, member, text, ANSWER_TIME)
+            .await
+            .ok()?
+            .strip_prefix(PREFIX)?
+        {
             [0] => Some(false),
             [1] => Some(true),
             _ => None,
@@ -90,7 +94,7 @@ impl AclReplica {
         text: &[u8],
         limit: Duration,
     ) -> Result<Vec<u8>, Error> {
-        questions::ask(&self.0, to, [PREFIX, &[FORWARDED], text].concat(), limit).await
+        questions::ask_subsystem(&self.0, to, [PREFIX, &[FORWARDED], text].concat(), limit).await
     }
 }
 

@@ -6,6 +6,7 @@ use crate::consensus;
 use crate::driver::{Handle, Launch};
 use crate::errors::StartError;
 use crate::kv::Hooks;
+use crate::node::events::EmitPlaces;
 #[cfg(feature = "store")]
 use crate::relay;
 use crate::services::Publisher;
@@ -23,6 +24,7 @@ impl Builder {
         let publisher = Publisher::attach(launch);
         acl::attach(launch);
         questions::attach(launch);
+        launch.keep(EmitPlaces::default());
         launch.keep(queries::State::default());
         #[cfg(feature = "consensus")]
         consensus::attach(launch, seed);

@@ -1,7 +1,6 @@
 //! The loop's work for handles: it takes their requests, and replies to their commands.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -49,13 +48,6 @@ pub(crate) enum DriverRequest {
     Memory(ProcessMemory),
     /// Replaces the seeds.
     Seeds(Box<Seeds>),
-    /// Sends a request for an attachment of another node. Without an answer, `reply` is dropped.
-    Ask {
-        to: (String, SocketAddr),
-        message: Vec<u8>,
-        limit: Duration,
-        reply: oneshot::Sender<Vec<u8>>,
-    },
     /// Fetches the records of access control from this member.
     SyncAcl(NodeId),
     /// Stops counting the members that are not live, and names the failed ones.
@@ -144,9 +136,6 @@ impl Driver {
                     if !self.renewal.is_storing() {
                         self.on_seeds_resolved(&before.found);
                     }
-                }
-                Some(DriverRequest::Ask { to, message, limit, reply }) => {
-                    self.ask(to, message, limit, reply);
                 }
                 Some(DriverRequest::SyncAcl(_) | DriverRequest::Commit)
                     if self.renewal.is_storing() => {}

@@ -45,8 +45,6 @@ pub(super) struct Exchanges {
     pub(super) requests: JoinSet<(RequestId, Result<Received, Unanswered>)>,
     progress: mpsc::Receiver<ResponseProgress>,
     progress_tx: mpsc::Sender<ResponseProgress>,
-    /// The requests of subsystems. They end with this node.
-    asking: JoinSet<()>,
     /// Requests that were not sent, because they would give a loopback address to another host, or
     /// because the allow list lacks their address.
     pub(super) withheld: Vec<(RequestId, SocketAddr)>,
@@ -74,7 +72,6 @@ impl Exchanges {
             requests: JoinSet::new(),
             progress,
             progress_tx,
-            asking: JoinSet::new(),
             withheld: Vec::new(),
         }
     }
@@ -83,7 +80,6 @@ impl Exchanges {
         self.connections.shutdown().await;
         self.lasting.0.close().shutdown().await;
         self.requests.shutdown().await;
-        self.asking.shutdown().await;
     }
 }
 
@@ -213,24 +209,6 @@ impl Driver {
         incoming.message.bytes = content;
         attachment.serve(incoming);
         None
-    }
-
-    pub(super) fn ask(
-        &mut self,
-        (name, to): (String, SocketAddr),
-        message: Vec<u8>,
-        limit: Duration,
-        reply: oneshot::Sender<Vec<u8>>,
-    ) {
-        while self.exchanges.asking.try_join_next().is_some() {}
-        let streams = self.exchanges.lasting.0.clone();
-        let keys = self.security.streams.clone();
-        self.exchanges.asking.spawn(async move {
-            let to = (Some(&*name), to);
-            if let Ok(answer) = stream::exchange(&streams, to, message, keys, limit).await {
-                let _ = reply.send(answer.bytes); // the caller gave up
-            }
-        });
     }
 
     /// Accepts at most one connection. Its peer has proven nothing yet and costs as much as many

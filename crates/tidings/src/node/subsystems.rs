@@ -15,7 +15,7 @@ use crate::errors::Error;
 use crate::flags::Flags;
 use crate::kv::{Hooks, KeyChanges, Keyspace};
 use crate::queries::Queries;
-use crate::questions::{self, Question};
+use crate::questions::{self, AskError, Question};
 use crate::receipt::{Receipt, Receipted, Waiting, receipted};
 #[cfg(feature = "store")]
 use crate::relay::{self, Relay};
@@ -95,17 +95,32 @@ impl Node {
         receipted(self.handle.command(Command::Trace { keyspace, key, timeout }).await?)
     }
 
-    /// Asks the program on another node and waits for its answer, for `limit` but at most for 10 s.
+    /// Asks the program on a member, and waits for its answer for at most `limit`. Any number of
+    /// [`questions`] can be open at once. Dropping the future withdraws one that still waits.
+    ///
+    /// With a member before release 0.6, 16 questions are open at a time, each for at most 10 s.
+    pub async fn ask_member(
+        &self,
+        member: NodeId,
+        text: impl Into<Vec<u8>>,
+        limit: Duration,
+    ) -> Result<Vec<u8>, AskError> {
+        questions::ask(&self.handle, member, text.into(), limit).await
+    }
+
+    /// As [`Node::ask_member`], but a running node reports every cause as [`Error::NoAnswer`].
     pub async fn ask(
         &self,
         member: NodeId,
         text: Vec<u8>,
         limit: Duration,
     ) -> Result<Vec<u8>, Error> {
-        questions::ask(&self.handle, member, text, limit).await
+        let answer = self.ask_member(member, text, limit).await;
+        answer.map_err(|error| error.without_cause(&self.handle, member))
     }
 
     /// The questions that other nodes ask this program. Only the first call returns them.
+    /// Questions wait until the program reads them; if it drops the receiver, they fail at once.
     pub fn questions(&self) -> Option<mpsc::Receiver<Question>> {
         questions::take(&self.handle)
     }

@@ -89,21 +89,8 @@ impl From<Fault> for Unanswered {
     }
 }
 
-/// Sends a request and reads the response within `limit`. Under `require`, the node at the address
-/// must have the name, if there is one.
-pub(crate) async fn exchange(
-    streams: &Streams,
-    to: (Option<&str>, SocketAddr),
-    message: Vec<u8>,
-    keys: StreamKeys,
-    limit: Duration,
-) -> Result<Received, Unanswered> {
-    let asked = timeout(limit, ask(streams, to, &message, &keys, None)).await;
-    asked.unwrap_or(Err(RequestError::Timeout.into())).map(|(_, response, _)| response)
-}
-
-/// As [`exchange`], but goes on beyond `limit` while it makes progress. `report` gets the bytes
-/// that have arrived meanwhile.
+/// Sends a request and reads the response. It goes on beyond `limit` while it makes progress, and
+/// `report` gets the bytes that have arrived meanwhile.
 pub(crate) async fn transfer(
     streams: &Streams,
     to: SocketAddr,
@@ -118,7 +105,8 @@ pub(crate) async fn transfer(
     asked.unwrap_or(Err(RequestError::Timeout.into())).map(|(_, response, _)| response)
 }
 
-/// Makes an exchange, and also returns its connection, with its key if it is encrypted.
+/// Makes an exchange, and also returns its connection, with its key if it is encrypted. Under
+/// `require`, the node at the address must have the name, if there is one.
 pub(super) async fn ask(
     streams: &Streams,
     (name, to): (Option<&str>, SocketAddr),

@@ -128,6 +128,7 @@ fn questions_and_queries() {
     });
     in_both_phases(&b, |phase| {
         phase.works(b.ask(a.id(), "well?".into(), LIMIT));
+        phase.works(b.ask_member(a.id(), "well?", LIMIT));
         phase.works(async { ask() });
     });
 }

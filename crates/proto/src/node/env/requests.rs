@@ -59,6 +59,8 @@ pub(crate) enum RequestKind {
     Handover,
     /// This node is leaving: it sends its own record.
     Farewell,
+    /// Asks how far the peer has delivered the events of this node.
+    EventCheck,
     Fetch {
         dot: Dot,
         /// How the announcement of the entry arrived.
@@ -104,6 +106,7 @@ impl RequestKind {
             | RequestKind::Roll
             | RequestKind::Conflicts
             | RequestKind::Handover
+            | RequestKind::EventCheck
             | RequestKind::Signed { .. }
             | RequestKind::Fetch { .. }
             | RequestKind::Repair { .. } => BytesFor::Digest,

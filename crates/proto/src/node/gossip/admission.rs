@@ -210,7 +210,11 @@ pub(crate) fn is_update(frame: u8) -> bool {
         MEMBER | ACCUSATION | ENTRY | ADVERT | EVENT | VERDICT | REFUTATION | ENTRY_DELTA
     ) || matches!(
         frame,
-        kind::SIGNED_ROOT | kind::SIGNED_CHANGE | kind::REVOCATION | kind::DELEGATION
+        kind::EVENT_PART
+            | kind::SIGNED_ROOT
+            | kind::SIGNED_CHANGE
+            | kind::REVOCATION
+            | kind::DELEGATION
     )
 }
 

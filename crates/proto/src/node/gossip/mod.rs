@@ -406,6 +406,11 @@ impl Gossip {
         }
     }
 
+    /// Lets this node forward so many further frames of what it has just learned.
+    pub(crate) fn expect_relayed(&mut self, frames: u8, now: Time) {
+        (0..frames).for_each(|_| self.relay.forwarded.earn(now));
+    }
+
     /// Records that an entry has won on this node.
     pub(crate) fn on_entry_learned(&mut self, entry: &Entry, via: Source, now: Now) {
         let way = self.delivery(via, Some(entry.timestamp), now);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::anti_entropy::digest::Vectors;
+use crate::anti_entropy::digest::{Pairs, Vectors};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, CommandId, Event, Reply};
@@ -27,6 +27,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Leaving {
     command: CommandId,
+    began: Time,
     /// The earliest end: by then all members know that this node is leaving, and have its vote.
     announced_at: Time,
     deadline: Time,
@@ -34,8 +35,8 @@ pub(crate) struct Leaving {
     ask_at: Time,
     /// The member that takes over our data.
     successor: Option<NodeId>,
-    /// The number of entries that the successor lacked when it last answered. `None` if it was not asked
-    /// yet.
+    /// The number of entries and events that the successor lacked when it last answered. `None` if
+    /// it was not asked yet.
     lacking: Option<usize>,
 }
 
@@ -58,8 +59,10 @@ impl LifecycleCx<'_> {
         let now = self.env.now.mono;
         self.swim().announce(Standing::Leaving);
         self.env.phase = Phase::Leaving;
+        self.replica().cancel_emits();
         self.lifecycle.leaving = Some(Leaving {
             command,
+            began: now,
             announced_at: now + self.swim.spread_time(&self.env.config),
             deadline: now + HANDOVER_MAX.max(self.swim.spread_time(&self.env.config)),
             ask_at: now,
@@ -137,12 +140,19 @@ impl LifecycleCx<'_> {
                 let held = self.replica.store().since(0).map(|kept| &kept.entry);
                 // Writes that wait for the disk will be acknowledged, so they must be handed over too.
                 let waiting = self.replica.unpublished().count();
-                leaving.lacking = Some(held.filter(lacking).count() + waiting);
+                let events = self.events_to_hand_over(leaving, &theirs.events);
+                leaving.lacking = Some(held.filter(lacking).count() + waiting + events);
             }
             _ => leaving.successor = None,
         }
         self.lifecycle.leaving = Some(leaving);
         Ok(())
+    }
+
+    /// Later events have a sender that stays, and a stream of them would keep this node for good.
+    fn events_to_hand_over(&self, leaving: Leaving, heads: &Pairs) -> usize {
+        let oldest = self.env.now.mono - self.env.config.event_window;
+        self.replica.events_lacked_by(heads, oldest..=leaving.began)
     }
 
     fn finish_leaving(&mut self, leaving: Leaving, successors: bool) {
@@ -154,7 +164,9 @@ impl LifecycleCx<'_> {
         let unacknowledged = self.replica.unpublished().count();
         let lacking = match leaving.lacking {
             Some(lacking) => lacking.saturating_sub(unacknowledged),
-            None => self.replica.store().counts().1,
+            None => {
+                self.replica.store().counts().1 + self.events_to_hand_over(leaving, &Vec::new())
+            }
         };
         let result = match lacking {
             _ if !successors => Ok(Reply::Done),

@@ -91,8 +91,9 @@ impl ReplicaCx<'_> {
         Ok(())
     }
 
-    /// Answers a request for our version vectors. A leaving member sends its own vectors along; if
-    /// it has data that this node lacks, this node fetches it at once, unless it is leaving too.
+    /// Answers a request for our version vectors. A member that leaves or whose events wait sends
+    /// its own along. If it has data that this node lacks, this node fetches it at once, unless it
+    /// is leaving itself.
     fn put_vectors(
         &mut self,
         body: &[u8],
@@ -329,7 +330,7 @@ impl ReplicaCx<'_> {
         }
         self.env.stats.sync_entries_sent += sent as u64;
         if closed {
-            for event in self.replica.events.after(|origin| upto(&request.have.events, origin)) {
+            for event in self.events_for(sender, &request.have.events) {
                 if out.len() - longest >= PAGE_BYTES {
                     closed = false;
                     break;
@@ -376,6 +377,6 @@ pub(crate) fn lacks(have: &Pairs, entry: &Entry) -> bool {
 }
 
 /// Looks an origin up. Pairs are sorted by origin unless the peer is malicious.
-fn upto(pairs: &Pairs, origin: NodeId) -> u64 {
+pub(super) fn upto(pairs: &Pairs, origin: NodeId) -> u64 {
     pairs.binary_search_by_key(&origin, |&(id, _)| id).map_or(0, |at| pairs[at].1)
 }

@@ -1,50 +1,45 @@
-//! Sends user events, and delivers and forwards those of other members.
+//! Delivers and forwards user events.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use crate::base::clocks::Hlc;
+use crate::anti_entropy::digest::Pairs;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::dissemination::event_parts::{EventPart, PartOutcome};
 use crate::dissemination::events::{Received, StoredEvent};
 use crate::dissemination::queue::Topic;
-use crate::io::{Alarm, CommandError, Event, Reply, UserEvent};
-use crate::limits::{EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX};
+use crate::io::{Alarm, Event, UserEvent};
+use crate::membership::facts::LARGE_EVENTS_SINCE;
 use crate::node::env::Source;
-use crate::node::replica::ReplicaCx;
+use crate::node::replica::answering::upto;
 use crate::node::replica::applying::Applied;
+use crate::node::replica::{Replica, ReplicaCx};
+use crate::wire::codec::Decoded;
+
+impl Replica {
+    /// How many of the events that were sent in this time a member with these heads lacks.
+    pub(crate) fn events_lacked_by(&self, heads: &Pairs, sent: RangeInclusive<Time>) -> usize {
+        let lacked = self.events.after(|origin| upto(heads, origin));
+        lacked.filter(|event| sent.contains(&event.born)).count()
+    }
+}
 
 impl ReplicaCx<'_> {
-    pub(crate) fn emit(&mut self, name: String, payload: Vec<u8>) -> Result<Reply, CommandError> {
-        let now = self.env.now;
-        let limit = |what, bytes, max| {
-            if bytes > max { Err(CommandError::EventLength { what, bytes, max }) } else { Ok(()) }
-        };
-        limit("name", name.len(), EVENT_NAME_BYTES_MAX)?;
-        limit("payload", payload.len(), EVENT_PAYLOAD_BYTES_MAX)?;
-        if self.replica.events.is_full_for(self.env.id) {
-            return Err(CommandError::Full { what: "events", max: EVENTS_KEPT_MAX });
-        }
-        self.check_backlog(Topic::Event).inspect_err(|_| self.env.stats.overloaded += 1)?;
-        let seq = self.replica.writes.next_event;
-        if self.env.config.durable && seq > self.env.journal.durable.event {
-            return Err(CommandError::DiskFailed);
-        }
-        let event = StoredEvent {
-            origin: self.env.id,
-            seq,
-            // After a restart this is the last event of the earlier process, as far as other
-            // members know it.
-            previous: self.replica.writes.last_event.max(self.replica.events.head(self.env.id)),
-            timestamp: self.replica.clock.timestamp(now.wall_ms, Hlc(0)),
-            from: self.swim.me().name.clone(),
-            name: name.into(),
-            payload: payload.into(),
-            born: now.mono,
-        };
-        self.replica.writes.next_event += 1;
-        self.replica.writes.last_event = seq;
-        self.env.stats.events_sent += 1;
-        self.apply_event(event, Source::Own);
-        self.env.reserve_events(self.replica.writes.next_event);
-        Ok(Reply::Sent { seq })
+    /// What a sync sends to a peer with these heads. The events of this node come first, because it
+    /// may be waiting for that peer, which then fetches from other senders at the same time.
+    pub(super) fn events_for<'a>(
+        &'a self,
+        peer: NodeId,
+        heads: &'a Pairs,
+    ) -> impl Iterator<Item = &'a Arc<StoredEvent>> {
+        let lacked = || self.replica.events.after(|origin| upto(heads, origin));
+        let own = lacked().filter(|event| event.origin == self.env.id);
+        let others = lacked().filter(|event| event.origin != self.env.id);
+
+        // An older member would reject the whole page. So it skips the event, and reports that.
+        let is_older = self.protocol_of(peer).is_some_and(|known| known < LARGE_EVENTS_SINCE);
+        own.chain(others).filter(move |event| !(is_older && event.is_large()))
     }
 
     /// Continues after the last own event that peers know, which a restored disk may not.
@@ -74,14 +69,10 @@ impl ReplicaCx<'_> {
             self.overrun();
             return Applied::Limited;
         }
+        let parts = event.parts();
+        let is_large = event.is_large();
         let due = match self.replica.events.receive(event, complete) {
-            Received::Duplicate => {
-                self.env.stats.events_duplicate += 1;
-                if let (false, Some(number)) = (complete, self.replica.events.number_of(written)) {
-                    self.gossip().on_duplicate(Topic::Event, number, via);
-                }
-                return Applied::Stale;
-            }
+            Received::Duplicate => return self.on_duplicate_event(written, 0, via),
             Received::Full => {
                 self.env.stats.event_limit += 1;
                 return Applied::Full;
@@ -92,14 +83,67 @@ impl ReplicaCx<'_> {
         if !complete {
             self.count_write(written.0, Topic::Event);
         }
-        let number = self.replica.events.newest_number();
         self.gossip.on_learned(Topic::Event, via, now);
-        if !self.gossip().has_overtaken(via, timestamp) {
-            self.gossip().spread(Topic::Event, number, via);
+        self.gossip.expect_relayed(parts - 1, now.mono);
+        self.replica.incomplete_events.remove(written.0, written.1);
+
+        // Gossip would multiply a large event that nearly all members have.
+        let is_large_repair = is_large && complete;
+        if !is_large_repair && !self.gossip().has_overtaken(via, timestamp) {
+            let end = self.replica.events.newest_number() + 1;
+            for number in end - u64::from(parts)..end {
+                self.gossip().spread(Topic::Event, number, via);
+            }
         }
+
         let applied = if due.is_empty() { Applied::Held } else { Applied::New };
         self.deliver(due);
         applied
+    }
+
+    /// Returns `None` if the part completes an event whose checksum is wrong.
+    pub(crate) fn apply_event_part(
+        &mut self,
+        part: &EventPart<'_>,
+        via: Source,
+    ) -> Decoded<Option<Applied>> {
+        let now = self.env.now.mono;
+        let EventPart { origin, seq, index, .. } = *part;
+        let events = &self.replica.events;
+        if seq <= events.head(origin) || events.find(origin, seq).is_some() {
+            return Ok(Some(self.on_duplicate_event((origin, seq), index, via)));
+        }
+        if !self.is_within_write_limit(origin, Topic::Event) {
+            self.overrun();
+            return Ok(Some(Applied::Limited));
+        }
+
+        Ok(match self.replica.incomplete_events.add(part, now) {
+            PartOutcome::Completes(body) => {
+                let event = StoredEvent::decode(&body, &self.env.key, now - part.age)?;
+                event.map(|event| self.apply_event(event, via))
+            }
+            PartOutcome::Kept => {
+                self.count_write(origin, Topic::Event);
+                Some(Applied::Held)
+            }
+            PartOutcome::Duplicate => Some(Applied::Stale),
+            PartOutcome::Full => {
+                self.count_write(origin, Topic::Event);
+                self.env.stats.event_limit += 1;
+                Some(Applied::Full)
+            }
+        })
+    }
+
+    fn on_duplicate_event(&mut self, event: (NodeId, u64), part: u8, via: Source) -> Applied {
+        self.env.stats.events_duplicate += u64::from(part == 0);
+        if via.is_pushed()
+            && let Some(number) = self.replica.events.number_of(event, part)
+        {
+            self.gossip().on_duplicate(Topic::Event, number, via);
+        }
+        Applied::Stale
     }
 
     /// Raises an alarm if events were skipped that this node should have received.

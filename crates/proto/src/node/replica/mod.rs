@@ -2,7 +2,8 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `writes`, `applying`, `events` | own writes; entries from other members; user events |
+//! | `writes`, `applying` | own writes; entries from other members |
+//! | `emitting`, `events` | sends user events at the pace of the members; delivers them |
 //! | `merging`, `flags`, `policies` | values that merge; feature flags; declared policies of keyspaces |
 //! | `durability`, `scrub` | writes to disk; finds corrupted values in memory |
 //! | `pulling`, `interest` | keyspaces that are pulled; hot keys |
@@ -25,6 +26,7 @@ mod departed;
 mod divergence;
 mod downloads;
 mod durability;
+mod emitting;
 pub(crate) mod epoch_checks;
 mod essentials;
 mod events;
@@ -55,6 +57,7 @@ use crate::base::hash::HashKey;
 use crate::base::id::NodeId;
 use crate::base::time::{Now, Time};
 use crate::config::Config;
+use crate::dissemination::event_parts::IncompleteEvents;
 use crate::dissemination::events::EventLog;
 use crate::dissemination::queue::Topic;
 use crate::flow;
@@ -66,6 +69,7 @@ use crate::node::majority::Majorities;
 use crate::node::replica::collecting::GarbageCollection;
 use crate::node::replica::conflicts::Conflicts;
 use crate::node::replica::divergence::Divergence;
+use crate::node::replica::emitting::Emitter;
 use crate::node::replica::flags::Flags;
 use crate::node::replica::interest::Interests;
 use crate::node::replica::pulling::Pulling;
@@ -106,6 +110,8 @@ pub(crate) struct Replica {
     taken: Vec<(NodeId, InSync)>,
     /// User events.
     events: EventLog,
+    incomplete_events: IncompleteEvents,
+    emitter: Emitter,
 }
 
 impl Replica {
@@ -145,6 +151,8 @@ impl Replica {
                 config.event_window,
                 config.events_per_origin,
             ),
+            incomplete_events: IncompleteEvents::default(),
+            emitter: Emitter::default(),
             store,
         }
     }
@@ -165,6 +173,7 @@ impl Replica {
             .min(self.flags.next_deadline())
             .min(self.store.next_expiry())
             .min(self.pulling.next_deadline())
+            .min(self.emitter.next_deadline())
             .min(self.writes.retry_at)
     }
 
@@ -298,6 +307,7 @@ impl ReplicaCx<'_> {
             self.run_sync_timers();
             self.run_flags();
             self.expire_entries();
+            self.run_emitter();
         }
         self.run_policies();
         self.run_readers();
@@ -314,6 +324,8 @@ impl ReplicaCx<'_> {
     /// Does what needs no exact time.
     pub(crate) fn keep_house(&mut self) {
         self.replica.events.expire(self.env.now.mono);
+        self.replica.incomplete_events.expire(self.env.now.mono);
+        self.replica.emitter.audience.forget_idle(self.env.now.mono);
         self.find_departed_writers();
         self.tell_writers();
         self.report_oversized();

@@ -63,6 +63,13 @@ impl Replica {
             Usage::of("event senders", self.events.origins(), limits::EVENT_ORIGINS_MAX),
             Usage::of("events waiting", waiting, 9 * limits::EVENTS_WAITING_MAX),
             Usage::of("events kept", kept, limits::EVENTS_KEPT_MAX),
+            Usage::of("bytes of events", self.events.kept_bytes(), limits::EVENTS_KEPT_BYTES_MAX),
+            Usage::of(
+                "incomplete events",
+                self.incomplete_events.count(),
+                limits::EVENTS_INCOMPLETE_MAX,
+            ),
+            Usage::of("bytes to emit", self.emitter.waiting_bytes, limits::EMITS_WAITING_BYTES_MAX),
             Usage::of("recent events", recent, RECENT_MAX),
         ]
     }

@@ -23,9 +23,9 @@ impl Updates for Replica {
     fn encode(&self, update: Update, env: &Env, out: &mut Vec<u8>) -> Encoded {
         let (Update { topic, key, trail }, now) = (update, env.now.mono);
         if topic == Topic::Event {
-            let Some(event) = self.events.by_number(key) else { return Encoded::Gone };
+            let Some((event, part)) = self.events.by_number(key) else { return Encoded::Gone };
             trail.put(out, now);
-            event.put(out, &env.key, now);
+            event.put_part(*part, out, &env.key, now);
             return Encoded::Yes;
         }
         let Some(kept) = self.store.get(key as EntrySlot) else { return Encoded::Gone };

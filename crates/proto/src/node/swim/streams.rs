@@ -21,11 +21,14 @@ impl SwimCx<'_> {
         asked: &PendingRequest,
         error: Option<RequestError>,
     ) {
-        // Probes, roll calls and farewells do not count, because they go to members that may be dead.
+        // These do not count, because they go to members that may be dead.
         let silent = matches!(error, Some(RequestError::Timeout | RequestError::Refused));
         let is_probe = matches!(
             asked.ask,
-            RequestKind::StreamProbe | RequestKind::RollCall | RequestKind::Farewell
+            RequestKind::StreamProbe
+                | RequestKind::RollCall
+                | RequestKind::Farewell
+                | RequestKind::EventCheck
         );
         if error.is_some() && (!silent || is_probe) {
             return;

@@ -174,7 +174,7 @@ impl ColumnReader<'_> {
 /// hold those too, so only the kinds that are named here are compressed.
 fn may_compress(kind: u8, body: &[u8]) -> bool {
     let keyspace_at = match kind {
-        kind::EVENT | kind::HANDOVER => return true,
+        kind::EVENT | kind::EVENT_PART | kind::HANDOVER => return true,
         kind::ENTRY => 1 + size_of::<u32>(),
         kind::ENTRY_DELTA => size_of::<u32>(),
         _ => return false,

@@ -57,7 +57,7 @@ async fn is_served(from: &Node, keys: StreamKeys, sender: NodeId, to: &Node) -> 
     let (streams, mut request) = (&from.shared().streams, Vec::new());
     packet::begin(&mut request, &streams.cluster, sender);
     packet::seal(&mut request, 0, &streams.cluster);
-    stream::exchange(streams, (None, to.addr()), request, keys, OPENING_LIMIT).await.is_ok()
+    stream::transfer(streams, to.addr(), request, keys, OPENING_LIMIT, drop).await.is_ok()
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -24,6 +25,7 @@ pub(crate) struct Sender {
 
 pub(crate) struct Receiver {
     socket: Arc<Socket>,
+    addr: SocketAddr,
     peer: StreamPeer,
     decoder: Decoder,
     unfinished: Option<UnfinishedMessage>,
@@ -37,11 +39,12 @@ struct UnfinishedMessage {
 
 pub(super) fn split(
     socket: Arc<Socket>,
+    addr: SocketAddr,
     peer: StreamPeer,
     Codec { encoder, decoder }: Codec,
 ) -> (Sender, Receiver) {
     let sender = Sender { socket: socket.clone(), encoder, writing: false };
-    (sender, Receiver { socket, peer, decoder, unfinished: None })
+    (sender, Receiver { socket, addr, peer, decoder, unfinished: None })
 }
 
 impl Sender {
@@ -70,6 +73,10 @@ impl Sender {
 }
 
 impl Receiver {
+    pub(crate) fn addr(&self) -> SocketAddr {
+        self.addr
+    }
+
     pub(crate) fn peer(&self) -> StreamPeer {
         self.peer.clone()
     }

@@ -74,7 +74,7 @@ struct State {
     protocols: BTreeMap<u8, Served>,
     open: Vec<OpenStream>,
     serving: JoinSet<()>,
-    serving_tunnels: JoinSet<()>,
+    serving_to_the_end: JoinSet<()>,
 }
 
 /// What decides whether a stream may stay open.
@@ -94,8 +94,8 @@ enum Phase {
     /// The protocols are not known yet.
     Starting,
     Running,
-    /// The subsystems have stopped, but the node still gossips that it leaves.
-    OnlyTunnels,
+    /// The subsystems have stopped, but the node still gossips, and its program still answers.
+    Leaving,
     Closed,
 }
 
@@ -144,7 +144,7 @@ impl Streams {
             protocols: BTreeMap::new(),
             open: Vec::new(),
             serving: JoinSet::new(),
-            serving_tunnels: JoinSet::new(),
+            serving_to_the_end: JoinSet::new(),
         });
         let (name, cluster) = (name.to_owned(), HashKey::for_cluster(cluster));
         let (expires_ms, traffic) = (AtomicU64::new(u64::MAX), Arc::default());
@@ -170,7 +170,7 @@ impl Streams {
     }
 
     /// Accepts streams of this protocol even before [`Streams::start`].
-    pub(super) fn accept_at_once(&self, protocol: Protocol, handler: Handler) {
+    pub(crate) fn accept_at_once(&self, protocol: Protocol, handler: Handler) {
         locked(&self.state).protocols.insert(protocol.number, Served::new(protocol, handler));
     }
 
@@ -183,6 +183,17 @@ impl Streams {
         lane: u8,
     ) -> io::Result<(Sender, Receiver)> {
         self.open((Some(name), to), protocol, lane).await
+    }
+
+    /// Sends one request on a connection of its own, and returns the response.
+    pub(crate) async fn exchange(
+        &self,
+        (name, to): (&str, SocketAddr),
+        request: &[u8],
+    ) -> io::Result<Vec<u8>> {
+        let keys = locked(&self.state).keys.clone();
+        let asked = stream::ask(self, (Some(name), to), request, &keys, None).await;
+        asked.map(|(_, response, _)| response.bytes).map_err(io_error)
     }
 
     /// Opens a stream to whichever node has this address.
@@ -255,7 +266,7 @@ impl Streams {
         let mut state = locked(&self.state);
         if state.phase.allows(protocol.number) {
             let tasks = match protocol.number {
-                TUNNEL => &mut state.serving_tunnels,
+                TUNNEL | QUESTIONS => &mut state.serving_to_the_end,
                 _ => &mut state.serving,
             };
             while tasks.try_join_next().is_some() {}
@@ -310,13 +321,13 @@ impl Streams {
     pub(crate) fn close(&self) -> JoinSet<()> {
         let serving = self.close_subsystems();
         self.enter(Phase::Closed);
-        let _tunnels = std::mem::take(&mut locked(&self.state).serving_tunnels);
+        let _last = std::mem::take(&mut locked(&self.state).serving_to_the_end);
         serving
     }
 
-    /// As [`Streams::close`], but keeps the streams that carry datagrams.
+    /// As [`Streams::close`], but keeps the streams that carry datagrams and questions.
     pub(crate) fn close_subsystems(&self) -> JoinSet<()> {
-        self.enter(Phase::OnlyTunnels);
+        self.enter(Phase::Leaving);
         std::mem::take(&mut locked(&self.state).serving)
     }
 
@@ -373,7 +384,7 @@ impl Streams {
         self.expires_ms.fetch_min(open.expires_ms(), Ordering::Relaxed);
         state.open.push(open);
         let requires = state.keys.gate.as_ref().map(|gate| gate.requires.clone());
-        Ok(halves::split(socket, StreamPeer { requires, certificate }, codec))
+        Ok(halves::split(socket, addr, StreamPeer { requires, certificate }, codec))
     }
 }
 
@@ -381,7 +392,7 @@ impl Phase {
     fn allows(self, protocol: u8) -> bool {
         match self {
             Phase::Starting | Phase::Running => true,
-            Phase::OnlyTunnels => protocol == TUNNEL,
+            Phase::Leaving => matches!(protocol, TUNNEL | QUESTIONS),
             Phase::Closed => false,
         }
     }
@@ -449,6 +460,8 @@ fn io_error(unanswered: Unanswered) -> io::Error {
     }
 }
 
+/// The number of the protocol for the questions of programs.
+pub(crate) const QUESTIONS: u8 = 7;
 const TUNNEL: u8 = tunnel::PROTOCOL.number;
 /// Time from the first packet of a stream to its verdict.
 const OPENING_LIMIT: Duration = Duration::from_secs(10);

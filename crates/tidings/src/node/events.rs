@@ -1,0 +1,48 @@
+//! The method with which a program sends events.
+
+use tidings_proto::io::{Command, Reply};
+use tokio::sync::Semaphore;
+
+use super::Node;
+use crate::errors::Error;
+
+/// Keeps waiting events from taking all of the loop's places for commands.
+pub(crate) struct EmitPlaces(Semaphore);
+
+impl Default for EmitPlaces {
+    fn default() -> EmitPlaces {
+        EmitPlaces(Semaphore::new(EMITS_AT_ONCE))
+    }
+}
+
+impl Node {
+    /// Sends an event to all members, and returns its number. Each member receives it once, in the
+    /// order of its sender. The name has at most 128 bytes and the payload 8 KiB, or 700 bytes
+    /// while some member has a release before 0.6.
+    ///
+    /// This waits while a member is 512 events or 512 KiB behind, so a loop goes at the pace of the
+    /// cluster. It stops waiting for a member that is silent for 2 s, or lags that far behind most
+    /// others. A call that is cancelled while it waits may still send its event.
+    ///
+    /// Such a member, or one that is cut off, gets only the last `events_per_origin` events of each
+    /// sender (512, or 1 MiB), and none that are older than `event_window` (5 min). It then raises
+    /// [`Alarm::EventsMissed`](crate::watch::Alarm::EventsMissed), which its watchers see.
+    ///
+    /// Events are only in memory. [`Node::leave`] hands them over, and [`Node::stop`] does not.
+    pub async fn emit(
+        &self,
+        name: impl Into<String>,
+        payload: impl Into<Vec<u8>>,
+    ) -> Result<u64, Error> {
+        let command = Command::Emit { name: name.into(), payload: payload.into() };
+        let places = &self.shared().state::<EmitPlaces>().0;
+        let _place = places.acquire().await.expect("it is never closed");
+
+        match self.handle.command(command).await? {
+            Reply::Sent { seq } => Ok(seq),
+            other => unreachable!("an event is answered by its number, not {other:?}"),
+        }
+    }
+}
+
+const EMITS_AT_ONCE: usize = 1024;

@@ -1,0 +1,183 @@
+//! Serves a member's stream of questions: hands them to the program, and returns its answers.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::task::{AbortHandle, JoinSet};
+
+use super::message::{NoteKind, PIECE_BYTES, QuestionNote, malformed};
+use super::outgoing::OutgoingNotes;
+use super::{OPEN_MAX, Question, TEXT_BYTES_MAX};
+use crate::transport::lasting::{Handler, Receiver, Sender};
+
+/// What the streams of all members share.
+#[derive(Clone)]
+struct Reception {
+    program: mpsc::Sender<Question>,
+    /// Bytes of questions that the program has not taken. Long ones cannot crowd out short ones.
+    short_room: Arc<Semaphore>,
+    long_room: Arc<Semaphore>,
+}
+
+/// What the questions of one stream share.
+struct Desk {
+    reception: Reception,
+    outgoing: OutgoingNotes,
+    /// One question of each stream queues for the program, so that members take turns.
+    turn: Mutex<()>,
+}
+
+struct ServedQuestions {
+    desk: Arc<Desk>,
+    receiver: Receiver,
+    arriving: BTreeMap<u64, ArrivingQuestion>,
+    open: BTreeMap<u64, AbortHandle>,
+    tasks: JoinSet<u64>,
+}
+
+struct ArrivingQuestion {
+    body: Vec<u8>,
+    total: usize,
+    room: OwnedSemaphorePermit,
+}
+
+pub(super) fn handler(program: mpsc::Sender<Question>) -> Handler {
+    let room = || Arc::new(Semaphore::new(WAITING_BYTES_MAX));
+    let reception = Reception { program, short_room: room(), long_room: room() };
+    Arc::new(move |sender, receiver| Box::pin(serve(reception.clone(), sender, receiver)))
+}
+
+async fn serve(reception: Reception, sender: Sender, receiver: Receiver) {
+    let from = receiver.addr();
+    let desk =
+        Arc::new(Desk { reception, outgoing: OutgoingNotes::default(), turn: Mutex::new(()) });
+    let mut served = ServedQuestions {
+        desk: Arc::clone(&desk),
+        receiver,
+        arriving: BTreeMap::new(),
+        open: BTreeMap::new(),
+        tasks: JoinSet::new(),
+    };
+
+    // The writer is last, because a long answer could use up each turn of this task.
+    let ended = tokio::select! {
+        biased;
+        ended = served.read() => ended,
+        ended = desk.outgoing.send_on(sender) => ended,
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%from, "a stream of questions has ended: {error}");
+    }
+}
+
+impl ServedQuestions {
+    async fn read(&mut self) -> io::Result<()> {
+        loop {
+            let message = self.receiver.receive().await?;
+            while let Some(ended) = self.tasks.try_join_next() {
+                // The others were withdrawn.
+                if let Ok(number) = ended {
+                    self.open.remove(&number);
+                }
+            }
+
+            let note = QuestionNote::decode(&message)?;
+            self.desk.outgoing.on_received(note);
+            match note.kind {
+                NoteKind::Received => {}
+                NoteKind::Begin => self.begin(note)?,
+                NoteKind::Continue => self.append(note)?,
+                NoteKind::Withdrawn => self.withdraw(note.number),
+                _ => return Err(malformed()),
+            }
+        }
+    }
+
+    fn begin(&mut self, note: QuestionNote<'_>) -> io::Result<()> {
+        let Desk { reception, outgoing, .. } = &*self.desk;
+
+        // An asker stays below this, although an answer can count twice and a withdrawal be late.
+        let held = self.arriving.len() + self.open.len() + outgoing.count();
+        if held > 4 * OPEN_MAX || self.open.contains_key(&note.number) {
+            return Err(malformed());
+        }
+
+        let room =
+            if note.total > PIECE_BYTES { &reception.long_room } else { &reception.short_room };
+        let bytes = (note.total + OVERHEAD_BYTES) as u32;
+        let Ok(room) = Arc::clone(room).try_acquire_many_owned(bytes) else {
+            outgoing.push(QuestionNote::bare(NoteKind::NoRoom, note.number));
+            return Ok(());
+        };
+
+        let arriving = ArrivingQuestion { body: Vec::new(), total: note.total, room };
+        self.arriving.insert(note.number, arriving);
+        self.append(note)
+    }
+
+    fn append(&mut self, note: QuestionNote<'_>) -> io::Result<()> {
+        let number = note.number;
+        // The pieces of a refused question keep coming for a round trip.
+        let Some(mut arriving) = self.arriving.remove(&number) else { return Ok(()) };
+        if note.total != arriving.total {
+            return Err(malformed());
+        }
+        if !note.append_to(&mut arriving.body)? {
+            self.arriving.insert(number, arriving);
+            return Ok(());
+        }
+
+        let ArrivingQuestion { body, room, .. } = arriving;
+        let (answer, answered) = oneshot::channel();
+        let question =
+            Question::read(body, self.receiver.addr(), self.receiver.peer().name(), answer);
+        let question = question.ok_or_else(malformed)?;
+
+        let desk = Arc::clone(&self.desk);
+        let task = self.tasks.spawn(async move {
+            if desk.hand_over(question, room).await {
+                desk.reply(number, answered.await.ok());
+            } else {
+                desk.outgoing.push(QuestionNote::bare(NoteKind::NotListening, number));
+            }
+            number
+        });
+        self.open.insert(number, task);
+        Ok(())
+    }
+
+    fn withdraw(&mut self, number: u64) {
+        self.arriving.remove(&number);
+        if let Some(task) = self.open.remove(&number) {
+            task.abort();
+        }
+        self.desk.outgoing.take_back(number);
+    }
+}
+
+impl Desk {
+    /// Returns whether the program takes questions.
+    async fn hand_over(&self, question: Question, _room: OwnedSemaphorePermit) -> bool {
+        let _turn = self.turn.lock().await;
+        self.outgoing.room().await;
+        self.reception.program.send(question).await.is_ok()
+    }
+
+    fn reply(&self, number: u64, answer: Option<Vec<u8>>) {
+        match answer {
+            Some(text) if text.len() <= TEXT_BYTES_MAX => self.outgoing.push_text(number, text),
+            Some(text) => {
+                let refusal = QuestionNote::bare(NoteKind::AnswerTooLong, number);
+                self.outgoing.push(QuestionNote { total: text.len(), ..refusal });
+            }
+            None => self.outgoing.push(QuestionNote::bare(NoteKind::Dropped, number)),
+        }
+    }
+}
+
+/// Of short questions, and again of long ones. The askers of further ones try again.
+const WAITING_BYTES_MAX: usize = 32 << 20;
+/// About what a waiting question costs besides its text.
+const OVERHEAD_BYTES: usize = 1024;

@@ -1,0 +1,107 @@
+//! Questions between the programs on two nodes: one message each way, of at most 2 MiB.
+//!
+//! All questions to a member share one connection, and each is answered in its own time. A question
+//! waits until the program there takes it, or until its limit has passed. It is never delivered
+//! twice, and questions that are open at the same time arrive in any order.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let network = tidings::testing::Network::seeded(1);
+//! # let (a, b) = (network.node("a").start().await?, network.node("b").start().await?);
+//! # b.joined().await?;
+//! let mut questions = a.questions().expect("this is the first call");
+//! tokio::spawn(async move {
+//!     while let Some(question) = questions.recv().await {
+//!         question.answer(b"pong".to_vec());
+//!     }
+//! });
+//! let limit = std::time::Duration::from_secs(1);
+//! assert_eq!(b.ask_member(a.id(), "ping", limit).await?, b"pong");
+//! # Ok(()) }
+//! ```
+
+mod answering;
+mod asking;
+mod error;
+mod line;
+mod message;
+mod outgoing;
+pub(crate) mod single;
+
+use std::net::SocketAddr;
+use std::sync::Mutex;
+
+use tidings_proto::NodeId;
+use tidings_proto::limits::STREAM_BYTES_MAX;
+use tidings_proto::trust::is_bound;
+use tokio::sync::{mpsc, oneshot};
+
+pub(crate) use self::asking::{ask, ask_subsystem};
+pub use self::error::AskError;
+use crate::driver::{Handle, Launch};
+use crate::mutex::locked;
+use crate::transport::lasting::{Protocol, QUESTIONS};
+
+/// A question that another node has asked this program.
+#[derive(Debug)]
+pub struct Question {
+    /// The member that asks. It has proven this only if this node requires signatures.
+    pub member: NodeId,
+    /// The address of the sender's connection.
+    pub from: SocketAddr,
+    /// The question, in any encoding that the two programs share.
+    pub text: Vec<u8>,
+    pub(crate) answer: oneshot::Sender<Vec<u8>>,
+}
+
+impl Question {
+    /// Sends the answer, from any thread. If the question is dropped instead, the other node gets
+    /// [`AskError::Dropped`].
+    pub fn answer(self, text: Vec<u8>) {
+        let _ = self.answer.send(text); // the other node no longer waits
+    }
+
+    /// `body` is the id of the member and its text. `None` if the id is missing, or does not belong
+    /// to the name that the sender has proven.
+    fn read(
+        mut body: Vec<u8>,
+        from: SocketAddr,
+        proven: Option<&str>,
+        answer: oneshot::Sender<Vec<u8>>,
+    ) -> Option<Question> {
+        let member = NodeId(*body.first_chunk()?);
+        body.drain(..size_of::<NodeId>());
+
+        let is_genuine = proven.is_none_or(|name| is_bound(member, name));
+        is_genuine.then_some(Question { member, from, text: body, answer })
+    }
+}
+
+/// The handles' side, until the program takes it.
+struct Untaken(Mutex<Option<mpsc::Receiver<Question>>>);
+
+pub(crate) fn attach(launch: &mut Launch) {
+    let (program, questions) = mpsc::channel(OFFERED_MAX);
+    launch.shared().streams.accept_at_once(PROTOCOL, answering::handler(program.clone()));
+    launch.attach(single::Recipient(program));
+    launch.keep(Untaken(Mutex::new(Some(questions))));
+    launch.keep(asking::AskedMembers::default());
+}
+
+pub(crate) fn take(node: &Handle) -> Option<mpsc::Receiver<Question>> {
+    locked(&node.shared().state::<Untaken>().0).take()
+}
+
+const PROTOCOL: Protocol = Protocol {
+    number: QUESTIONS,
+    budgets: &[4096],
+    roles: &[],
+    message_bytes_max: message::PIECE_BYTES + 64,
+};
+/// Bytes of a question or an answer.
+const TEXT_BYTES_MAX: usize = STREAM_BYTES_MAX;
+/// Questions in the program's channel. The others wait where their askers can still withdraw them.
+const OFFERED_MAX: usize = 16;
+/// Unanswered questions on one stream. Further ones wait at the asker.
+const OPEN_MAX: usize = 4096;

@@ -1,0 +1,115 @@
+//! A question on a connection of its own, as releases before 0.6 and access control send it.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+
+use tidings_proto::base::hash::HashKey;
+use tidings_proto::wire::packet;
+use tidings_proto::{NodeId, View};
+use tokio::sync::mpsc;
+
+use super::{AskError, Question};
+use crate::driver::{Attachment, Handle};
+use crate::transport::stream::Incoming;
+
+/// The loop's side.
+pub(super) struct Recipient(pub(super) mpsc::Sender<Question>);
+
+impl Attachment for Recipient {
+    fn claim(&self, view: &View<'_>, request: &[u8]) -> Option<Vec<u8>> {
+        open(request, &view.settings().cluster, b"")
+    }
+
+    fn serve(&self, request: Incoming) {
+        let Some(mut question) = question_in(request) else { return };
+        let program = self.0.clone();
+
+        // The task ends with its connection, and the number of those is limited.
+        tokio::spawn(async move {
+            let place = tokio::select! {
+                biased;
+                () = question.answer.closed() => return,
+                place = program.reserve() => place,
+            };
+            // If the program takes no questions, the connection closes without an answer.
+            if let Ok(place) = place {
+                place.send(question);
+            }
+        });
+    }
+}
+
+pub(super) async fn ask(
+    node: &Handle,
+    to: (&str, SocketAddr),
+    text: &[u8],
+) -> Result<Vec<u8>, AskError> {
+    let cluster = node.query(|view, _| view.settings().cluster.clone()).await?;
+    let message = seal(text, &cluster, node.id());
+
+    let answer = tokio::select! {
+        biased;
+        _ = node.stopped() => Err(io::Error::other("this node has stopped")),
+        answer = node.shared().streams.exchange(to, &message) => answer,
+    };
+    answer.map_err(|error| {
+        let name = to.0.to_owned();
+        let reason = error.to_string();
+        match error.kind() {
+            ErrorKind::ConnectionRefused | ErrorKind::NotFound | ErrorKind::TimedOut => {
+                AskError::Unreachable { name, reason }
+            }
+            _ => AskError::Broken { name, reason },
+        }
+    })
+}
+
+/// The content for [`question_in`], if the message is a question whose text has this prefix.
+pub(crate) fn open(message: &[u8], cluster: &str, prefix: &[u8]) -> Option<Vec<u8>> {
+    let sealed = message.strip_prefix(&[MARK])?;
+    let (sender, text) = packet::open(sealed, &HashKey::for_cluster(cluster)).ok()?;
+    Some([&sender.0, text.strip_prefix(prefix)?].concat())
+}
+
+/// `None` if the sender claims to be another member.
+pub(crate) fn question_in(Incoming { message, answer }: Incoming) -> Option<Question> {
+    let proven = message.peer.as_ref().map(|peer| peer.certificate.name());
+    Question::read(message.bytes, message.from, proven, answer)
+}
+
+/// Marks a question as one of this cluster. No packet of the core begins with this byte.
+fn seal(text: &[u8], cluster: &str, me: NodeId) -> Vec<u8> {
+    let (key, mut message) = (HashKey::for_cluster(cluster), vec![MARK]);
+    let start = packet::begin(&mut message, &key, me);
+    message.extend_from_slice(text);
+    packet::seal(&mut message, start, &key);
+    message
+}
+
+const MARK: u8 = b'?';
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn questions_of_other_clusters_are_not_read() {
+        let message = seal(b"how are you?", "one", NodeId::from_u128(1));
+        assert!(open(&message, "one", b"").unwrap().ends_with(b"how are you?"));
+        assert_eq!(open(&message, "two", b""), None);
+        assert_eq!(open(&message[1..], "one", b""), None);
+    }
+
+    #[test]
+    fn a_member_with_a_certificate_cannot_ask_as_another() {
+        let member = NodeId::from_u128(1);
+        let body = open(&seal(b"", "one", member), "one", b"").unwrap();
+        let from = SocketAddr::from(([10, 0, 0, 1], 7946));
+        let read = |proven| Question::read(body.clone(), from, proven, oneshot::channel().0);
+
+        assert_eq!(read(None).unwrap().member, member);
+        assert!(read(Some("other")).is_none());
+    }
+}

@@ -1,0 +1,69 @@
+//! `emit` waits for members and for the disk, and `leave` hands its events over.
+
+use std::time::Duration;
+
+use tidings::Node;
+use tidings::testing::Network;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::support::{noise, until};
+
+async fn start(builder: tidings::Builder) -> Node {
+    let node = builder.start().await.unwrap();
+    node.joined().await.unwrap();
+    node
+}
+
+async fn await_events(node: &Node, expected: u64) {
+    let delivered = || node.query(|_, stats| stats.events_delivered);
+    until("all events arrive", || async { delivered().await.unwrap() == expected }).await;
+}
+
+/// Emits small and large events in a loop, and leaves at once.
+pub(crate) async fn emit_and_leave(sender: &Node, others: &[Node], events: u64) {
+    for number in 0..events {
+        let bytes = if number % 100 == 99 { 8192 } else { 100 };
+        sender.emit("change", noise(number, bytes)).await.unwrap();
+    }
+    sender.leave().await.unwrap();
+    sender.stop().await;
+
+    for node in others {
+        await_events(node, events).await;
+        let kept = node.query(|view, _| view.events()).await.unwrap();
+        assert_eq!(kept.last().unwrap().payload, noise(events - 1, 8192));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_behind_many_keys_outlive_their_sender() {
+    let network = Network::seeded(1);
+    let a = start(network.node("a")).await;
+    let others = [start(network.node("b")).await, start(network.node("c")).await];
+    network.set_loss(0.01);
+
+    for number in 0..2000 {
+        a.keyspace("kv").set(format!("key-{number}"), noise(number, 100)).await.unwrap();
+    }
+    emit_and_leave(&a, &others, 2000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_tasks_wait_for_a_slow_disk_and_leave_room_for_other_commands() {
+    let network = Network::seeded(1);
+    let a = start(network.node("a").data_dir("data")).await;
+    network.stall_disk("a");
+
+    let mut emits = JoinSet::new();
+    for _ in 0..10_000 {
+        let a = a.clone();
+        emits.spawn(async move { a.emit("change", "").await.unwrap() });
+    }
+    sleep(Duration::from_secs(1)).await;
+    a.set_tag("state", "busy").await.unwrap();
+
+    network.repair_disk("a");
+    emits.join_all().await;
+    await_events(&a, 10_000).await;
+}
