@@ -53,6 +53,7 @@ pub const TARGETS: [Target; 34] = [
     target("certificate", signed::certificate, signed::certificates),
     target("revocation", signed::revocation, signed::revocations),
     target("signed_facts", signed::facts, signed::signed_facts),
+    target("run_root", signed::run_root, signed::run_roots),
     target("signed_root", signed::root, signed::roots),
     target("content", signed::content, signed::contents),
     target("signed_change", signed::change, signed::changes),

@@ -5,16 +5,19 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use tidings_proto::NodeId;
 use tidings_proto::base::clocks::Hlc;
 use tidings_proto::base::policy::{EXTERNALS, SERVICES};
 use tidings_proto::base::time::{Now, Time};
 use tidings_proto::membership::facts::Facts;
 use tidings_proto::signed::change::SignedChange;
+use tidings_proto::signed::collection::Collection;
 use tidings_proto::signed::comparison::{PAGE_ITEMS_MAX, SignedComparison, answer_spans};
 use tidings_proto::signed::content::{Blob, Content, SignedItem};
 use tidings_proto::signed::fingerprint::PeerSums;
 use tidings_proto::signed::inventory::{Extent, Inventory, Statement};
 use tidings_proto::signed::root::SignedRoot;
+use tidings_proto::signed::run::MemberRun;
 use tidings_proto::trust::certificate::{AuthorityId, Grant, NodeCertificate, Role};
 use tidings_proto::trust::pretend::{PretendKey, verify};
 use tidings_proto::trust::revocation::Revocation;
@@ -144,6 +147,25 @@ pub fn root(data: &[u8]) {
     assert_genuine(data, read.check(&verifier, NOW_MS).is_ok(), &GENUINE);
 }
 
+pub fn run_roots() -> Samples {
+    let run = MemberRun { id: NodeId([7; 16]), boot: 8, key: None };
+    let signed = trusts().map(|trust| run.root(NOW_MS, &[7; 32], Some((&trust, &verifier()))));
+    signed.into_iter().chain([run.root(NOW_MS, &[7; 32], None)]).collect()
+}
+
+pub fn run_root(data: &[u8]) {
+    static GENUINE: LazyLock<Samples> = LazyLock::new(run_roots);
+    static TRUSTS: LazyLock<[Trust; 3]> = LazyLock::new(trusts);
+    let Ok(read) = SignedRoot::decode_in(Collection::MemberKeys, data) else { return };
+    assert!(SignedRoot::decode(data).is_err(), "a root belongs to one collection");
+
+    let run = read.run().expect("its author is a run");
+    let is_known = |trust: &Trust| run.key == Some(trust.certificate.key);
+    if TRUSTS.iter().any(is_known) {
+        assert_genuine(data, run.has_signed(data, &verifier()), &GENUINE);
+    }
+}
+
 /// Each sample is a list of leaves.
 pub fn contents() -> Samples {
     let leaf = |keys: &str| {
@@ -211,7 +233,9 @@ pub fn changes() -> Samples {
 /// Accepted records make a document that peers can read, and that can be changed back.
 pub fn change(data: &[u8]) {
     static BEFORE: LazyLock<Content> = LazyLock::new(document);
-    let Ok(edits) = SignedChange::decode(data).and_then(|(_, change)| change.edits()) else {
+    let read = SignedChange::decode(Collection::SignedState, data)
+        .or_else(|_| SignedChange::decode(Collection::MemberKeys, data));
+    let Ok(edits) = read.and_then(|(_, change)| change.edits()) else {
         return;
     };
 

@@ -587,6 +587,9 @@ pub enum MemberChange {
     Leave,
     /// It was removed from the member list.
     Reap,
+    /// It has restarted before this node noticed that it was gone. An `Update` follows. After a longer
+    /// break, or without a data directory, it joins instead. [`Member::run`] changes in all cases.
+    Restart,
 }
 
 impl MemberChange {
@@ -595,6 +598,7 @@ impl MemberChange {
         match self {
             MemberChange::Join => "join",
             MemberChange::Update => "update",
+            MemberChange::Restart => "restart",
             MemberChange::Suspect => "suspect",
             MemberChange::Refute => "refute",
             MemberChange::Failed => "failed",
@@ -668,6 +672,8 @@ pub struct Member {
     pub suppressed: bool,
     /// The newest version of the protocol that it understands.
     pub protocol: u8,
+    /// A random number that it draws at each start. With a data directory, `id` stays the same.
+    pub run: u64,
 }
 
 impl Member {

@@ -85,6 +85,15 @@ impl World {
         id
     }
 
+    /// Sets keys of a node's own.
+    pub fn set_own_keys(&mut self, host: usize, keys: Vec<(Vec<u8>, Vec<u8>)>) {
+        let writes = keys.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        self.drive(host, |node, now, out| {
+            node.write_own_keys(writes).expect("a running node, and keys within the limits");
+            node.handle(now, tidings_proto::io::Input::Tick, out);
+        });
+    }
+
     /// Calls a function of a node that is no input.
     pub(crate) fn drive<R>(
         &mut self,

@@ -9,8 +9,10 @@ pub(crate) mod changes;
 pub(crate) mod departure;
 pub(crate) mod flag;
 mod handle;
+pub(crate) mod member_keys;
 mod member_log;
 pub(crate) mod mirror;
+pub(crate) mod prefixes;
 mod weak;
 
 // The parts of the loop.

@@ -23,13 +23,14 @@
 //! | you want to share | use |
 //! |---|---|
 //! | what an instance is or does, such as its zone or load | tags: [`Node::set_tag`] |
+//! | what an instance holds, such as its shards, and whether it is ready | [`member_keys`] |
 //! | where a service is, and whether it is healthy | [`Node::services`], [`Node::discover`] |
-//! | data that any instance may change | keys: [`Node::keyspace`] |
-//! | a key that disappears with its holder | [`Keyspace::lease`] |
+//! | data that any instance may change | keys: [`Node::keyspace`], [`Keyspace::watch`] |
+//! | a shared key that disappears with its holder | [`Keyspace::lease`] |
 //! | the work on many keys or shards | [`Owners`] |
 //! | a setting of the whole cluster | [`Node::flags`] |
 //! | a number over all instances, such as a sum or a quantile | [`Node::aggregate`] |
-//! | something that happened | events: [`Node::emit`], [`Node::watch`] |
+//! | something that happened | events: [`Node::emit`], [`Node::watch_events`] |
 //! | a question to many instances, and their answers | [`Node::queries`] |
 //! | a lock, a leader, or keys with compare-and-set and transactions | the module `strong` |
 //! | more data than one node holds, such as sessions and carts | the module `store` |
@@ -52,7 +53,7 @@
 //! - **A write may still happen** after its future was dropped. So a timeout does not mean that
 //!   nothing was written. This concerns keys, tags, flags, events and leases; the key of a lease
 //!   expires after its lifetime. A request for a lock leaves no lock behind.
-//! - [`Watch::next`] and [`services::InstanceWatch::next`] lose no change: the next call returns it.
+//! - [`Watch::next`] and the `next` of all other watches lose no change: the next call returns it.
 //! - Reads and waits, such as [`Keyspace::get`] and [`kv::Token::receipt`], have no effect.
 //! - [`Node::leave`] and [`Node::stop`] may still take effect. Call them again to wait for the end.
 //!
@@ -89,7 +90,7 @@
 //! | host | `host` | the runtime, clock, sockets, timer and disk, real or in memory |
 //! | transport | [`transport`] | encryption, certificates, requests and lasting streams |
 //! | driver | `driver` | the loop that runs the core, the trait `Attachment`, and `Handle` |
-//! | subsystems | [`aggregate`], [`questions`], [`receipt`] | those that need only a handle |
+//! | subsystems | [`aggregate`], [`member_keys`], [`questions`], [`receipt`] | those that need only a handle |
 //! | | `acl`, [`kv`] | replicated keys |
 //! | | [`flags`], [`services`], [`session`], [`signatures`] | those that build on keys |
 //! | | `consensus`, [`queries`], `sites` | those that read the catalog of services |
@@ -111,6 +112,7 @@ pub mod consensus;
 pub mod errors;
 pub mod flags;
 pub mod kv;
+pub mod member_keys;
 pub mod members;
 pub mod merge;
 pub mod owners;

@@ -45,9 +45,13 @@ impl Members {
 
     /// The member with this name. If several have had the name, a live one is preferred.
     pub fn get(&self, name: &str) -> Option<&Member> {
+        self.shared(name).map(|member| &**member)
+    }
+
+    pub(crate) fn shared(&self, name: &str) -> Option<&Arc<Member>> {
         let first = self.0.partition_point(|member| *member.name < *name);
         let namesakes = self.0[first..].iter().take_while(|member| member.name == name);
-        namesakes.min_by_key(|member| member.status).map(|member| &**member)
+        namesakes.min_by_key(|member| member.status)
     }
 
     /// The number of members, whatever their status.

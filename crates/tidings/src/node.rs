@@ -21,7 +21,7 @@ use tokio::sync::{oneshot, watch};
 use crate::driver::{DriverRequest, Handle, Shared};
 use crate::errors::{Error, JoinError, Stopped};
 use crate::members::{Members, is_reserved_tag};
-use crate::watch::{Indexes, Watch};
+use crate::watch::{EventWatch, Indexes, Selection, Watch};
 
 /// A running node of a cluster: a handle that is cheap to clone. The node ends at [`Node::stop`] or
 /// when the last handle is dropped; the other members then see a failure. Call [`Node::leave`]
@@ -251,7 +251,7 @@ impl Node {
 
     /// Follows all changes that this node sees, beginning with a snapshot of the members.
     pub fn watch(&self) -> Watch {
-        self.shared().registry.watch(false, self.shared().state::<Options>().watch_buffer)
+        self.shared().registry.watch(Selection::All, self.shared().state::<Options>().watch_buffer)
     }
 
     /// The first alarms of this node. This exists for the agent, so any release may change it.
@@ -275,7 +275,16 @@ impl Node {
 
     /// Follows all changes of members, beginning with a snapshot.
     pub fn watch_members(&self) -> Watch {
-        self.shared().registry.watch(true, self.shared().state::<Options>().watch_buffer)
+        self.shared()
+            .registry
+            .watch(Selection::Members, self.shared().state::<Options>().watch_buffer)
+    }
+
+    /// The events with this name that arrive from now on, those of this node included.
+    pub fn watch_events(&self, name: impl Into<String>) -> EventWatch {
+        let selection = Selection::UserEvents { name: name.into() };
+        let capacity = self.shared().state::<Options>().watch_buffer;
+        EventWatch(self.shared().registry.watch(selection, capacity))
     }
 
     /// Counters that rise with every change. Wait for them instead of polling.

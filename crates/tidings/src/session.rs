@@ -57,7 +57,7 @@ impl InSession<'_> {
     /// Reads a key, as [`Keyspace::get`] does.
     pub async fn get(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
         let Some(entry) = self.entry(key).await? else { return Ok(None) };
-        self.keyspace.value_of(&entry).await
+        self.keyspace.value_of(&entry)
     }
 
     /// Reads a value that merges, as [`Keyspace::merged`] does.

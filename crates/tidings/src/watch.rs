@@ -1,6 +1,11 @@
 //! Changes as they happen: a snapshot of the members, then every event in order.
 //!
 //! A reader that falls behind gets a notice and a new snapshot. No reader can delay the node.
+//!
+//! To follow keys, use [`Keyspace::watch`](crate::Keyspace::watch) or
+//! [`MemberKeys::watch`](crate::member_keys::MemberKeys::watch), which never fall behind.
+
+mod events;
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -10,6 +15,7 @@ use std::task::{Context, Poll, Waker};
 pub use tidings_proto::io::{Alarm, Event, UserEvent};
 use tokio::sync::mpsc;
 
+pub use self::events::{EventWatch, Lagged};
 use crate::members::Members;
 use crate::mutex::locked;
 
@@ -123,6 +129,26 @@ impl Drop for Watch {
     }
 }
 
+/// The events that a watch gets.
+#[derive(Debug)]
+pub(crate) enum Selection {
+    All,
+    Members,
+    UserEvents { name: String },
+}
+
+impl Selection {
+    fn includes(&self, what: &What) -> bool {
+        match (self, what) {
+            (Selection::All, _) | (Selection::Members, What::Event(Event::Member { .. })) => true,
+            (Selection::UserEvents { name }, What::Event(Event::User(event))) => {
+                event.name == *name
+            }
+            _ => false,
+        }
+    }
+}
+
 /// New watches that the loop has not seen yet. The lock is held only for a push or a take.
 #[derive(Debug)]
 pub(crate) struct Registry {
@@ -150,8 +176,8 @@ impl Registry {
         (Arc::new(registry), rings)
     }
 
-    pub(crate) fn watch(&self, members_only: bool, capacity: usize) -> Watch {
-        let mailbox = Arc::new(Mailbox { members_only, capacity, inbox: Mutex::default() });
+    pub(crate) fn watch(&self, selection: Selection, capacity: usize) -> Watch {
+        let mailbox = Arc::new(Mailbox { selection, capacity, inbox: Mutex::default() });
         let mut new_subscribers = locked(&self.new_subscribers);
         if new_subscribers.closed {
             mailbox.inbox().closed = true;
@@ -195,9 +221,13 @@ impl Subscribers {
         if self.mailboxes.is_empty() {
             return;
         }
-        let of_members = matches!(event, Event::Member { .. });
         let change = Change { seq: self.seq, at_ms, what: What::Event(event) };
-        self.mailboxes.retain(|m| (m.members_only && !of_members) || m.offer(&change));
+        self.mailboxes
+            .retain(|mailbox| !mailbox.selection.includes(&change.what) || mailbox.offer(&change));
+    }
+
+    pub(crate) fn has_new(&self) -> bool {
+        !locked(&self.registry.new_subscribers).mailboxes.is_empty()
     }
 
     /// Adds new readers. Returns whether any reader waits for a snapshot.
@@ -251,7 +281,7 @@ impl Drop for Subscribers {
 /// The unread changes of one reader. The lock is held only for one push or pop.
 #[derive(Debug)]
 struct Mailbox {
-    members_only: bool,
+    selection: Selection,
     capacity: usize,
     inbox: Mutex<Inbox>,
 }
@@ -317,7 +347,9 @@ impl Mailbox {
             let what = What::Lagged { missed };
             inbox.queue.push_back(Change { seq: snapshot.seq, at_ms: snapshot.at_ms, what });
         }
-        inbox.queue.push_back(snapshot.clone());
+        if !matches!(self.selection, Selection::UserEvents { .. }) {
+            inbox.queue.push_back(snapshot.clone());
+        }
         inbox.phase = Phase::Live;
         let waker = inbox.waker.take();
         drop(inbox);
@@ -387,7 +419,7 @@ mod tests {
     fn a_lagging_reader_is_notified_of_missed_events() {
         let (registry, _bell) = Registry::new();
         let mut subscribers = Subscribers::new(registry.clone());
-        let mut watch = registry.watch(false, 4);
+        let mut watch = registry.watch(Selection::All, 4);
         subscribers.publish(event(), 0);
         assert_eq!(drain(&mut watch), "");
         assert!(synchronise(&mut subscribers));
@@ -407,7 +439,7 @@ mod tests {
     fn large_values_do_not_accumulate_for_a_stalled_reader() {
         let (registry, _bell) = Registry::new();
         let mut subscribers = Subscribers::new(registry.clone());
-        let mut watch = registry.watch(false, 1000);
+        let mut watch = registry.watch(Selection::All, 1000);
         synchronise(&mut subscribers);
         let value: Arc<[u8]> = vec![0; QUEUE_BYTES_MAX / 4].into();
         let event = || Event::Key {
@@ -429,20 +461,21 @@ mod tests {
     fn filters_restarts_and_ends() {
         let (registry, _bell) = Registry::new();
         let mut subscribers = Subscribers::new(registry.clone());
-        let (mut all, mut members) = (registry.watch(false, 4), registry.watch(true, 4));
+        let (mut all, mut members) =
+            (registry.watch(Selection::All, 4), registry.watch(Selection::Members, 4));
         synchronise(&mut subscribers);
         subscribers.publish(event(), 0);
         assert_eq!((drain(&mut all), drain(&mut members)), ("S0 1 ".into(), "S0 ".into()));
         subscribers.restart();
-        let mut new = registry.watch(false, 4);
+        let mut new = registry.watch(Selection::All, 4);
         assert!(synchronise(&mut subscribers));
         assert_eq!((drain(&mut all), drain(&mut new)), ("L0 S1 ".into(), "S1 ".into()));
         drop(new);
         subscribers.publish(event(), 0);
         assert_eq!(subscribers.mailboxes.len(), 2);
-        let mut late = registry.watch(false, 4);
+        let mut late = registry.watch(Selection::All, 4);
         subscribers.close();
-        let mut later = registry.watch(false, 4);
+        let mut later = registry.watch(Selection::All, 4);
         assert_eq!((drain(&mut all), drain(&mut late)), ("2 end".into(), "end".into()));
         assert_eq!(drain(&mut later), "end");
     }

@@ -15,6 +15,7 @@ mod events;
 mod hosting;
 #[cfg(feature = "encryption")]
 mod keys;
+mod member_keys;
 mod memory;
 mod owners;
 mod queries;
@@ -32,3 +33,4 @@ mod support;
 mod testing;
 mod traits;
 mod transports;
+mod watches;

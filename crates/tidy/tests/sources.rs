@@ -21,7 +21,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "crates/tidings/src",
         "mutex members merge < errors owners threads watch < host < transport < driver \
-         < aggregate questions receipt < acl kv < flags services session signatures \
+         < aggregate member_keys questions receipt < acl kv < flags services session signatures \
          < consensus queries sites < relay < store strong < node < builder < targets testing \
          < lib < deprecated",
     ),

@@ -14,6 +14,8 @@ pub const POLICIES: &str = ".keyspaces";
 /// The keyspace that holds the services that nodes offer. Each key begins with the identity of its
 /// owner.
 pub const SERVICES: &str = ".services";
+/// Stands for the keys that members have of their own. It has documents, but no entries.
+pub const MEMBER_KEYS: &str = ".members";
 /// The keyspace that says which Raft logs exist, with one key for each. Only the library writes it.
 pub const LOGS: &str = ".consensus";
 /// The keyspace that spreads the ring of the store, under its epoch. Only the library writes it.

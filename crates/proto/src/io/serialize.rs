@@ -19,9 +19,19 @@ as_text!(NodeId, Status, MemberChange);
 
 impl Serialize for Member {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Member { id, name, addr, tags, status, incarnation, confirmed, suppressed, protocol } =
-            self;
-        let mut member = serializer.serialize_struct("Member", 9)?;
+        let Member {
+            id,
+            name,
+            addr,
+            tags,
+            status,
+            incarnation,
+            confirmed,
+            suppressed,
+            protocol,
+            run,
+        } = self;
+        let mut member = serializer.serialize_struct("Member", 10)?;
         member.serialize_field("name", name)?;
         member.serialize_field("status", status)?;
         member.serialize_field("id", id)?;
@@ -31,6 +41,8 @@ impl Serialize for Member {
         member.serialize_field("suppressed", suppressed)?;
         member.serialize_field("protocol", protocol)?;
         member.serialize_field("tags", tags)?;
+        // Readers of JSON would round a number of this size.
+        member.serialize_field("run", &format!("{run:016x}"))?;
         member.end()
     }
 }

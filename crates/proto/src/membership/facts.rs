@@ -76,6 +76,8 @@ pub const QUESTION_STREAMS_SINCE: u8 = 5;
 pub const TOLERANCE_SINCE: u8 = 5;
 /// The first version that reads signed changes, compares by spans, and forgets signed services.
 pub const SIGNED_CHANGES_SINCE: u8 = 5;
+/// The first version whose members hold the keys of other members.
+pub const MEMBER_KEYS_SINCE: u8 = 5;
 /// The first version whose members hold things only while their roll is confirmed.
 pub const CONFIRMATIONS_SINCE: u8 = 5;
 /// The first version whose members read records with the extra room for status tags.

@@ -7,10 +7,11 @@ use super::lifecycle::LifecycleCx;
 use super::majority::MajorityCx;
 use super::receipts::ReceiptsCx;
 use super::replica::ReplicaCx;
-use super::signed::SignedCx;
+use super::signed::{Signed, SignedCx};
 use super::swim::{MemberNotice, SwimCx};
 use super::{Node, housekeeping_interval};
 use crate::base::time::Time;
+use crate::signed::collection::Collection;
 
 impl Node {
     pub(super) fn gossip(&mut self) -> GossipCx<'_> {
@@ -33,8 +34,28 @@ impl Node {
     }
 
     pub(super) fn signed(&mut self) -> Option<SignedCx<'_>> {
-        let Node { env, gossip, swim, majority, replica, signed, .. } = self;
-        Some(SignedCx { signed: signed.as_mut()?, env, gossip, swim, majority, replica })
+        self.documents(Collection::SignedState)
+    }
+
+    pub(super) fn documents(&mut self, collection: Collection) -> Option<SignedCx<'_>> {
+        let Node { env, gossip, swim, majority, replica, signed, member_keys, .. } = self;
+        let signed = match collection {
+            Collection::SignedState => signed.as_mut()?,
+            Collection::MemberKeys => member_keys.as_mut()?,
+        };
+        Some(SignedCx { env, gossip, swim, majority, replica, signed })
+    }
+
+    pub(super) fn has_documents(&self) -> bool {
+        self.signed.is_some() || self.member_keys.is_some()
+    }
+
+    /// Runs this for each collection that the node holds.
+    pub(super) fn with_documents(&mut self, run: impl Fn(&mut SignedCx<'_>)) {
+        self.with_signed(&run);
+        if let Some(mut keys) = self.documents(Collection::MemberKeys) {
+            run(&mut keys);
+        }
     }
 
     pub(super) fn with_signed(&mut self, run: impl FnOnce(&mut SignedCx<'_>)) {
@@ -77,15 +98,17 @@ impl Node {
             Phase::Starting => self.replica.next_disk_retry(),
             Phase::Left => Time::NEVER,
             Phase::Running | Phase::Leaving => {
+                let of_documents = |documents: Option<&Signed>| {
+                    documents.map_or(Time::NEVER, Signed::next_deadline).max(self.env.now.mono)
+                };
                 (self.swim.next_deadline())
                     .min(self.majority.next_deadline())
                     .min(self.lifecycle.next_deadline())
                     .min(self.replica.next_deadline())
                     .min(self.receipts.next_deadline())
                     .min(self.aggregates.next_deadline())
-                    .min(self.signed.as_ref().map_or(Time::NEVER, |signed| {
-                        signed.next_deadline().max(self.env.now.mono)
-                    }))
+                    .min(of_documents(self.signed.as_deref()))
+                    .min(of_documents(self.member_keys.as_deref()))
                     .min(self.housekeeping)
                     .min(self.gossip.next_deadline())
             }
@@ -122,9 +145,9 @@ impl Node {
             self.signed.iter_mut().for_each(|signed| signed.review_soon());
             self.deliver_notices();
         }
-        if self.signed.is_some() {
+        if self.has_documents() {
             self.deliver_notices();
-            self.with_signed(|signed| signed.run_timers());
+            self.with_documents(|documents| documents.run_timers());
             self.deliver_notices();
         }
         // It follows all that can fail a member, so that no caller sees the failure beside a `yes`.
@@ -144,6 +167,9 @@ impl Node {
     pub(super) fn deliver_notices(&mut self) {
         if self.replica.has_notices() || self.swim.has_notices() {
             self.deliver_pending_notices();
+        }
+        if let Some(keys) = &mut self.member_keys {
+            keys.on_cluster(self.swim.is_synced());
         }
         if let Some(signed) = &mut self.signed {
             signed.on_cluster(self.swim.is_synced());

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `lifecycle` | starting, joining and leaving |
 //! | `receipts`, `aggregates` | proofs of which members applied a write; values over all members |
-//! | `signed` | signed documents and revocations, if signatures are on |
+//! | `signed` | signed documents and revocations, if signatures are on; the keys of members |
 //! | `replica` | replicated keys and user events: writes, the disk, sync, garbage collection |
 //! | `majority` | the roll of the members that count, and what this node may own |
 //! | `swim` | the member table, probes, suspicions, failure verdicts |
@@ -24,6 +24,7 @@
 //! | `requests`, `serving` | dispatches the responses to requests, and the requests of peers |
 //! | `long_responses` | carries a response in pieces if it is too long for one message |
 //! | `trusting` | takes certificates, and dispatches the commands for signed state |
+//! | `member_keys` | creates the component for the keys of members, and shows them |
 //! | `room` | takes the measured memory, and shows what uses it |
 //! | `view`, `signed_view` | read-only access for the library, HTTP and tests |
 
@@ -38,6 +39,7 @@ mod gossip;
 mod lifecycle;
 mod long_responses;
 mod majority;
+mod member_keys;
 mod packets;
 mod probes;
 mod progress;
@@ -67,6 +69,7 @@ use crate::io::{Alarm, CommandError, Event, Input, Outbox, Stats};
 use crate::membership::facts::{FactStore, Facts};
 use crate::membership::known::Known;
 use crate::membership::record::{Precedence, Standing, record_checksum};
+use crate::signed::collection::Collection;
 use crate::state::disk::{self, Reserved};
 use crate::state::store::Store;
 use crate::trust::Trust;
@@ -110,6 +113,7 @@ pub struct Node {
     majority: Majorities,
     replica: Replica,
     signed: Option<Box<Signed>>,
+    member_keys: Option<Box<Signed>>,
     aggregates: Aggregates,
     receipts: Receipts,
     lifecycle: Lifecycle,
@@ -184,7 +188,10 @@ impl Node {
             swim: Swim::new(config, identity.id, &seed, (facts, own, precedence), now.mono),
             majority: Majorities::new(&env),
             replica: Replica::new(config, env.writer, &seed, store, &disk, now),
-            signed: trust.as_ref().map(|_| Box::new(Signed::new(now.mono))),
+            signed: trust
+                .as_ref()
+                .map(|_| Box::new(Signed::new(Collection::SignedState, now.mono))),
+            member_keys: None,
             aggregates: Aggregates::new(&seed),
             receipts: Receipts::new(&seed),
             lifecycle: Lifecycle::default(),
@@ -240,14 +247,14 @@ impl Node {
             Input::Command { id, command } => self.on_command(id, command),
         }
         self.deliver_notices();
-        self.with_signed(|signed| signed.follow_members());
+        self.with_documents(|documents| documents.follow_members());
         let has_work = self.has_work();
         if has_work {
             self.run_timers();
         }
         let is_urgent = !is_push || !self.receipts.is_idle() || self.env.phase != Phase::Running;
         self.replica().end_input(is_urgent);
-        if has_work || self.env.config.durable || self.signed.is_some() {
+        if has_work || self.env.config.durable || self.has_documents() {
             self.deadline = self.compute_deadline();
         }
         self.swim.note_fingerprint(now.mono);

@@ -25,6 +25,7 @@ use crate::limits::STREAM_BYTES_MAX;
 use crate::membership::call::{self, Call};
 use crate::membership::record::{self, Precedence, Record, RecordHead};
 use crate::membership::table::{ME, Slot};
+use crate::signed::collection::Collection;
 use crate::state::delta::EntryDelta;
 use crate::state::entry::{Advert, Entry};
 use crate::state::garbage::{CollectRequest, CollectResponse};
@@ -175,7 +176,8 @@ impl Node {
                 known_bytes += body.len() as u64;
                 continue;
             }
-            has_updates |= is_update(kind);
+            let (_, (inner, _)) = Collection::open((kind, body))?;
+            has_updates |= is_update(inner);
             probing |= matches!(kind, kind::PING | kind::SHORT_PING | kind::PING_REQ | kind::ACK);
             let decode =
                 |it| Provenance::decode(it, self.env.now.mono, self.swim.one_way_delay(sender));
@@ -185,7 +187,7 @@ impl Node {
                 Some(handled) => handled,
                 None => self.on_frame(kind, body, via, sender, from)?,
             };
-            new |= is_update(kind) && matches!(handled, Handled::Fresh | Handled::Ignored);
+            new |= is_update(inner) && matches!(handled, Handled::Fresh | Handled::Ignored);
             if handled == Handled::Duplicate {
                 self.env.stats.bytes_duplicate += body.len() as u64;
             }
@@ -334,6 +336,7 @@ impl Node {
             | kind::SIGNED_SUM => {
                 handled = self.on_signed_frame(kind, body, sender)?;
             }
+            kind::MEMBER_KEYS => handled = self.on_keys_frame(body, sender)?,
             kind::NAME_CLAIM => self.swim().on_name_claim(Record::decode(body)?),
             _ => handled = self.on_update_frame(kind, body, via, from)?,
         }
@@ -350,17 +353,36 @@ impl Node {
         let Some(mut signed) = self.signed() else { return Ok(Handled::Fresh) };
         Ok(match kind {
             kind::SIGNED_ROOT | kind::SIGNED_CHANGE => {
-                match signed.on_pushed((kind, body), sender, Route::Random)? {
-                    Forwarding::Due => Handled::Fresh,
-                    Forwarding::Done => Handled::Duplicate,
-                    Forwarding::Declined => Handled::Ignored,
-                }
+                handled_as(signed.on_pushed((kind, body), sender, Route::Random)?)
             }
             kind::REVOCATION if signed.on_revocation(body)? => Handled::Fresh,
             kind::DELEGATION if signed.on_delegation(body)? => Handled::Fresh,
             kind::REVOCATION | kind::DELEGATION => Handled::Duplicate,
             _ => self.on_signed_sum(body, sender).map(|()| Handled::Fresh)?,
         })
+    }
+
+    pub(super) fn on_keys_frame(
+        &mut self,
+        body: &[u8],
+        sender: NodeId,
+    ) -> Result<Handled, DecodeError> {
+        let (collection, (kind, body)) = Collection::open((kind::MEMBER_KEYS, body))?;
+        if !self.swim.knows(sender) {
+            self.env.stats.drop_unproven += 1;
+            return Ok(Handled::Fresh);
+        }
+
+        match (kind, self.receiver_in(collection)) {
+            (kind::SIGNED_ROOT | kind::SIGNED_CHANGE, Some(mut keys)) => {
+                keys.on_pushed((kind, body), sender, Route::Random).map(handled_as)
+            }
+            (kind::SIGNED_SUM, Some(mut keys)) => keys.on_sum(body, sender).map(|_| Handled::Fresh),
+            _ => {
+                self.env.stats.frame_unknown += 1;
+                Ok(Handled::Fresh)
+            }
+        }
     }
 
     /// Handles a frame that carries an update. Unknown kinds are skipped.
@@ -400,6 +422,14 @@ impl Node {
         self.env.stats.entry_checksum += u64::from(handled.is_none());
         self.deliver_notices();
         Ok(handled.unwrap_or(Handled::Ignored))
+    }
+}
+
+fn handled_as(forwarding: Forwarding) -> Handled {
+    match forwarding {
+        Forwarding::Due => Handled::Fresh,
+        Forwarding::Done => Handled::Duplicate,
+        Forwarding::Declined => Handled::Ignored,
     }
 }
 

@@ -71,10 +71,11 @@ impl Node {
 
     /// What has arrived before this response, and is of no use without it.
     fn earlier_bytes(&self, id: RequestId) -> usize {
-        match (&self.env.asked[&id].ask, &self.signed) {
-            (RequestKind::Signed { lane }, Some(signed)) => signed.pulled_bytes(*lane),
-            _ => self.transfers.earlier_bytes(id),
-        }
+        let RequestKind::Signed { lane } = self.env.asked[&id].ask else {
+            return self.transfers.earlier_bytes(id);
+        };
+        let collections = self.signed.iter().chain(&self.member_keys);
+        collections.map(|documents| documents.pulled_bytes(lane)).sum()
     }
 }
 

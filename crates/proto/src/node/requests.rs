@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 
 use super::Node;
 use super::env::Source;
-use super::env::requests::{PendingRequest, RequestKind};
+use super::env::requests::{PendingRequest, PullLane, RequestKind};
 use super::long_responses::EarlierPieces;
 use super::packets::Dropped;
 use super::replica::requests::SyncRequest;
 use crate::base::id::NodeId;
 use crate::io::{JoinFailure, RequestError, RequestId};
 use crate::limits::STREAM_BYTES_MAX;
+use crate::signed::collection::Collection;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
 use crate::wire::pieces::{Assembled, Piece};
@@ -131,11 +132,14 @@ impl Node {
                 self.on_stream_frame(body, Source::stream(peer), asked.addr)
             }
             RequestKind::Join { attempt, cursor } => {
+                let has_keys = self.expect_member_keys(body);
                 let result = self.majority().on_roll_response(body, peer).and_then(|()| {
                     self.lifecycle().on_join_response(attempt, cursor, peer, asked.addr, body)
                 });
                 if result.is_err() {
                     self.lifecycle().on_join_failed(attempt, asked.addr, JoinFailure::Broken);
+                } else if has_keys && let Some(mut keys) = self.documents(Collection::MemberKeys) {
+                    keys.compare_with_seed(peer);
                 }
                 result
             }
@@ -168,14 +172,17 @@ impl Node {
                 self.lifecycle().on_farewell_confirmed();
                 Ok(())
             }
-            RequestKind::Signed { lane } => {
-                self.signed().map_or(Ok(()), |mut signed| signed.on_response(lane, Some(body)))
-            }
+            RequestKind::Signed { lane } => self.on_pull_response(lane, Some(body)),
             RequestKind::Repair { slot } => self.replica().on_repair_answer(slot, body),
             RequestKind::Fetch { trail, .. } => {
                 self.on_stream_frame(body, Source::Gossip(peer, trail), asked.addr)
             }
         }
+    }
+
+    fn on_pull_response(&mut self, lane: PullLane, body: Option<&[u8]>) -> Result<(), DecodeError> {
+        let documents = self.receiver_in(lane.collection);
+        documents.map_or(Ok(()), |mut documents| documents.on_response(lane, body))
     }
 
     fn on_stream_frame(
@@ -213,9 +220,9 @@ impl Node {
                 self.lifecycle().on_handover_response(None).expect("nothing to read");
             }
             RequestKind::Farewell => self.lifecycle().say_farewell(),
-            RequestKind::Signed { lane } => self.with_signed(|signed| {
-                signed.on_response(lane, None).expect("nothing to read");
-            }),
+            RequestKind::Signed { lane } => {
+                self.on_pull_response(lane, None).expect("nothing to read")
+            }
             RequestKind::Members { .. }
             | RequestKind::RollCall
             | RequestKind::Roll

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Node, View};
+use crate::base::policy::MEMBER_KEYS;
 use crate::membership::facts::Facts;
 use crate::state::memory::{MemoryBudget, ProcessMemory, of_plain};
 use crate::state::room::Occupancy;
@@ -61,6 +62,13 @@ impl<'a> View<'a> {
             *bytes += content.bytes();
             *writers.entry(document.root.subject.author.to_string()).or_default() +=
                 content.bytes() + content.key_count() * of_plain(0);
+        }
+
+        for member in self.member_keys_since(0) {
+            let Some(keys) = self.member_keys(member.id) else { continue };
+            let (bytes, writers) = found.entry(MEMBER_KEYS.into()).or_default();
+            *bytes += keys.bytes();
+            *writers.entry(member.name.to_string()).or_default() += keys.memory_bytes();
         }
 
         let summed = found.into_iter().map(|(keyspace, (bytes, mut writers))| {

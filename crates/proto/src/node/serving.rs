@@ -18,6 +18,7 @@ use crate::io::{Alarm, RequestId};
 use crate::limits::STREAM_BYTES_MAX;
 use crate::membership::call::{Call, read_age};
 use crate::membership::record::Record;
+use crate::signed::collection::Collection;
 use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{Frames, kind};
 
@@ -129,6 +130,9 @@ impl Node {
         } else if question.is_some_and(is_for_signed) {
             *examined +=
                 self.signed().map_or(Ok(0), |mut signed| signed.serve(sender, body, response))?;
+        } else if let Some(Ok((kind::MEMBER_KEYS, request))) = Frames::new(body).next() {
+            let keys = self.receiver_in(Collection::MemberKeys);
+            *examined += keys.map_or(Ok(0), |mut keys| keys.serve(sender, request, response))?;
         } else if matches!(Frames::new(body).next(), Some(Ok((kind::CONFLICT, _)))) {
             self.replica().take_conflicts(body)?;
         } else if let Some(Ok((kind::PIECE_REQUEST, request))) = Frames::new(body).next() {
@@ -164,6 +168,9 @@ impl Node {
                     self.swim.put_accusations_for_stream(response);
                 }
                 kind::SIGNED_SUM => self.on_signed_sum(body, sender)?,
+                kind::MEMBER_KEYS => {
+                    self.on_keys_frame(body, sender)?;
+                }
                 kind::ROLL_CALL => {
                     self.majority().serve_roll_call(&Call::decode(body)?, sender, response);
                 }
@@ -186,6 +193,7 @@ impl Node {
                         self.replica().take_over_writes(&record);
                     } else if refusal.is_none() && response.len() > before {
                         self.majority().put_roll(response);
+                        self.announce_member_keys(response);
                     }
                 }
                 kind::GONE_FOR => gone_for = Some(read_age(&mut Reader::new(body))?),

@@ -94,7 +94,7 @@ impl<'a> View<'a> {
 
     /// The author of the version for which this node has waited longest.
     pub fn awaited_author(&self) -> Option<&'a str> {
-        Some(self.node.signed.as_ref()?.longest_missing()?.certificate.name())
+        Some(self.node.signed.as_ref()?.longest_missing()?.certificate().name())
     }
 
     /// The document of an author that this node holds.

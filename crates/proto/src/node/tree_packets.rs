@@ -16,6 +16,7 @@ use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::{Handover, MemberRange, TreeAck};
 use crate::membership::table::ME;
+use crate::signed::collection::Collection;
 use crate::state::entry::Entry;
 use crate::wire::batch::unpacked_frames;
 use crate::wire::codec::DecodeError;
@@ -66,11 +67,12 @@ impl Node {
                         range.is_some() && (!can_forward || forwarding == Forwarding::Declined);
                     usefulness = with_update(usefulness, forwarding);
                 }
-                kind::SIGNED_CHANGE | kind::SIGNED_ROOT => {
+                kind::SIGNED_CHANGE | kind::SIGNED_ROOT | kind::MEMBER_KEYS => {
+                    let (collection, frame) = Collection::open((kind, body))?;
                     let range = handover.and_then(|handover| handover.range);
                     let route = Route::Tree(range.filter(|_| can_forward));
-                    let forwarding = match self.signed() {
-                        Some(mut signed) => signed.on_pushed((kind, body), sender, route)?,
+                    let forwarding = match self.receiver_in(collection) {
+                        Some(mut documents) => documents.on_pushed(frame, sender, route)?,
                         None => Forwarding::Declined,
                     };
 

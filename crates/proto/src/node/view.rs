@@ -596,8 +596,9 @@ impl<'a> View<'a> {
     /// Whether this node has synced with its cluster, or started it. Only then does it acknowledge
     /// writes.
     pub fn synced(&self) -> bool {
-        let has_signed = self.node.signed.as_ref().is_none_or(|signed| signed.is_synced());
-        self.node.swim.is_synced() && self.node.env.phase != Phase::Starting && has_signed
+        let mut collections = self.node.signed.iter().chain(&self.node.member_keys);
+        let has_documents = collections.all(|documents| documents.is_synced());
+        self.node.swim.is_synced() && self.node.env.phase != Phase::Starting && has_documents
     }
 
     /// The bytes of all responses since the start, while a long transfer is under way.

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::collection::Collection;
 use super::content::{Content, Edits, SignedItem};
 use super::root::{ROOT_BYTES_MAX, SignedRoot};
 use crate::dissemination::link::Parcel;
@@ -32,7 +33,7 @@ impl SignedChange {
         parts_max: usize,
     ) -> Option<Vec<Arc<[u8]>>> {
         assert!(parts_max <= PARTS_MAX, "peers would refuse the change");
-        let room = Parcel::FRAME_BYTES_MAX - root.bytes().len() - OTHER_BYTES;
+        let room = root.collection().frame_room() - root.bytes().len() - OTHER_BYTES;
 
         let mut records = Vec::new();
         for (key, edit) in edits {
@@ -47,11 +48,13 @@ impl SignedChange {
         let count = records.len().div_ceil(room).max(1);
         let frame_of = |number: usize| {
             let mut frame = Vec::new();
-            put_frame(&mut frame, kind::SIGNED_CHANGE, |out| {
-                put_bytes(out, root.bytes());
-                out.extend_from_slice(&base.top.hash[..BASE_BYTES]);
-                out.extend([number as u8, count as u8]);
-                put_bytes(out, records.chunks(room).nth(number).unwrap_or_default());
+            root.collection().put(&mut frame, |out| {
+                put_frame(out, kind::SIGNED_CHANGE, |out| {
+                    put_bytes(out, root.bytes());
+                    out.extend_from_slice(&base.top.hash[..BASE_BYTES]);
+                    out.extend([number as u8, count as u8]);
+                    put_bytes(out, records.chunks(room).nth(number).unwrap_or_default());
+                });
             });
             Arc::from(frame)
         };
@@ -59,9 +62,9 @@ impl SignedChange {
     }
 
     /// Reads one part. Does not check the signatures.
-    pub fn decode(body: &[u8]) -> Decoded<(SignedRoot, SignedChange)> {
+    pub fn decode(collection: Collection, body: &[u8]) -> Decoded<(SignedRoot, SignedChange)> {
         let mut r = Reader::new(body);
-        let root = SignedRoot::decode(r.bytes(ROOT_BYTES_MAX, "root")?)?;
+        let root = SignedRoot::decode_in(collection, r.bytes(ROOT_BYTES_MAX, "root")?)?;
         let base = r.array("base")?;
         let number = usize::from(r.u8("part")?);
         let count = usize::from(r.u8("parts")?);
@@ -167,7 +170,8 @@ mod tests {
 
     fn part_in(frame: &[u8]) -> SignedChange {
         assert!(frame.len() <= Parcel::FRAME_BYTES_MAX);
-        SignedChange::decode(Frames::new(frame).next().unwrap().unwrap().1).unwrap().1
+        let body = Frames::new(frame).next().unwrap().unwrap().1;
+        SignedChange::decode(Collection::SignedState, body).unwrap().1
     }
 
     proptest! {

@@ -208,6 +208,11 @@ impl Content {
         self.bytes
     }
 
+    /// About how much memory it takes: the leaves as they travel, and their items.
+    pub fn memory_bytes(&self) -> usize {
+        2 * self.bytes + self.keys * ITEM_OVERHEAD_BYTES
+    }
+
     /// The top, and then the leaves below it.
     pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
         let below = self.leaves.iter().take(self.top.children().len());
@@ -317,6 +322,8 @@ impl Cutter {
     }
 }
 
+/// The place of an item in its leaf, and its two allocations.
+const ITEM_OVERHEAD_BYTES: usize = 100;
 const LEAF: u8 = 0;
 const BRANCH: u8 = 1;
 /// A document below this size is one leaf, which can travel in a datagram with its root.

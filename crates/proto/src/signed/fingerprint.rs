@@ -53,6 +53,10 @@ impl SignedFingerprint {
         }
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.present.all == 0
+    }
+
     /// The lowest cut that undoes nothing.
     pub fn newest(&self) -> u64 {
         self.recent.iter().map(|step| step.version).max().unwrap_or(0)

@@ -1,14 +1,18 @@
 //! Signed state. It consists of *documents*: complete sets of keys and values, each with a version
 //! and a Merkle root that its author has signed. Documents have no version vectors and no garbage
 //! collection, so nothing that is unsigned can cover or remove one.
+//!
+//! The keys of members are documents too. They have a signature only if their member signs.
 
 pub mod change;
+pub mod collection;
 pub mod comparison;
 pub mod content;
 pub mod fingerprint;
 pub mod inventory;
 pub mod retained;
 pub mod root;
+pub mod run;
 
 use std::sync::Arc;
 
@@ -30,6 +34,8 @@ pub enum Authorship {
     Shared(Role),
     /// There is one document, which any publisher can replace.
     Publishers,
+    /// Each run of a member has a document, whose keys stay apart from all others.
+    Runs,
 }
 
 /// What a later version of a document replaces.
@@ -63,17 +69,22 @@ impl Authorship {
 
     pub fn role(self) -> Option<Role> {
         match self {
-            Authorship::Owners => None,
+            Authorship::Owners | Authorship::Runs => None,
             Authorship::Shared(role) => Some(role),
             Authorship::Publishers => Some(Role::Publisher),
         }
+    }
+
+    /// Whether documents change so often that they take the broadcast tree.
+    pub fn takes_tree(self) -> bool {
+        matches!(self, Authorship::Owners | Authorship::Runs)
     }
 
     /// The most keys and bytes in a document. Its author's write beyond that is refused, and so is
     /// such a document from a peer.
     pub fn limits(self) -> (usize, usize) {
         match self {
-            Authorship::Owners => (16_384, 4 << 20),
+            Authorship::Owners | Authorship::Runs => (16_384, 4 << 20),
             Authorship::Shared(_) | Authorship::Publishers => (100_000, 16 << 20),
         }
     }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use super::collection::Collection;
 use super::content::BlobHash;
+use super::run::MemberRun;
 use super::{Authorship, Subject};
 use crate::base::hash::content_address;
 use crate::limits::KEYSPACE_BYTES_MAX;
@@ -20,10 +22,16 @@ pub struct SignedRoot {
     /// The time of the signature in milliseconds, or one more than the version before it.
     pub version: u64,
     pub hash: BlobHash,
-    pub certificate: NodeCertificate,
+    author: RootAuthor,
     /// A hash of all of this, which stands for it in fingerprints.
     pub print: u128,
     bytes: Box<[u8]>,
+}
+
+#[derive(Debug)]
+enum RootAuthor {
+    Certified(NodeCertificate),
+    Run(MemberRun),
 }
 
 impl SignedRoot {
@@ -63,10 +71,51 @@ impl SignedRoot {
             authorship,
             version,
             hash,
-            certificate,
+            author: RootAuthor::Certified(certificate),
             print,
             bytes: bytes.into(),
         })
+    }
+
+    /// Refuses a root of the other collection.
+    pub fn decode_in(collection: Collection, bytes: &[u8]) -> Decoded<SignedRoot> {
+        if collection == Collection::SignedState {
+            return SignedRoot::decode(bytes);
+        }
+
+        let (run, version, hash) = MemberRun::read_root(bytes)?;
+        Ok(SignedRoot {
+            subject: run.subject(),
+            authorship: Authorship::Runs,
+            version,
+            hash,
+            author: RootAuthor::Run(run),
+            print: content_address(bytes),
+            bytes: bytes.into(),
+        })
+    }
+
+    pub fn collection(&self) -> Collection {
+        match self.author {
+            RootAuthor::Certified(_) => Collection::SignedState,
+            RootAuthor::Run(_) => Collection::MemberKeys,
+        }
+    }
+
+    /// Only for a root of signed state.
+    pub fn certificate(&self) -> &NodeCertificate {
+        match &self.author {
+            RootAuthor::Certified(certificate) => certificate,
+            RootAuthor::Run(_) => panic!("the keys of a member have no certificate"),
+        }
+    }
+
+    /// The author, if this is the root of a member's keys.
+    pub fn run(&self) -> Option<MemberRun> {
+        match self.author {
+            RootAuthor::Certified(_) => None,
+            RootAuthor::Run(run) => Some(run),
+        }
     }
 
     pub fn bytes(&self) -> &[u8] {
@@ -85,18 +134,18 @@ impl SignedRoot {
     /// The checks that need no signature. Services end with the certificate of their node. Other
     /// documents outlast it, so that the cluster's configuration does not expire.
     pub fn screen(&self, verifier: &Verifier, wall_ms: u64) -> Result<(), Flaw> {
-        verifier.screen(&self.certificate, self.counts_at(wall_ms))
+        verifier.screen(self.certificate(), self.counts_at(wall_ms))
     }
 
     pub fn has_role(&self) -> bool {
-        self.authorship.role().is_none_or(|role| self.certificate.has(role))
+        self.authorship.role().is_none_or(|role| self.certificate().has(role))
     }
 
     /// Checks the certificate and the signature, but not the role.
     pub fn check(&self, verifier: &Verifier, wall_ms: u64) -> Result<(), Flaw> {
-        verifier.check(&self.certificate, self.counts_at(wall_ms))?;
+        verifier.check(self.certificate(), self.counts_at(wall_ms))?;
         let (body, signature) = split_signed(&self.bytes).map_err(|_| Flaw::Forged)?;
-        let is_signed = verifier.is_signed(&self.certificate.key, PURPOSE, body, signature);
+        let is_signed = verifier.is_signed(&self.certificate().key, PURPOSE, body, signature);
         if is_signed { Ok(()) } else { Err(Flaw::Forged) }
     }
 

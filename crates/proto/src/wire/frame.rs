@@ -105,6 +105,10 @@ pub mod kind {
 
     /// Only for version 5 of the protocol: the frames after a handover, packed.
     pub const BATCH: u8 = 83;
+    /// Holds one frame about documents, which concerns the keys of members and not signed state.
+    pub const MEMBER_KEYS: u8 = 84;
+    /// In the response to a join, if any member has keys.
+    pub const HAS_MEMBER_KEYS: u8 = 85;
 
     // Only for members that sign, and have version 5 of the protocol.
     pub const SIGNED_CHANGE: u8 = 74;

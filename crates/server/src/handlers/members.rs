@@ -93,6 +93,7 @@ pub(super) mod tests {
             incarnation: 1,
             confirmed: true,
             suppressed: false,
+            run: 1,
             protocol: 1,
         })
     }

@@ -29,6 +29,7 @@ pub(super) fn member(change: MemberChange, id: u128, incarnation: u64) -> Event 
         incarnation,
         confirmed: true,
         suppressed: false,
+        run: 1,
     };
     Event::Member { change, member: Arc::new(member) }
 }

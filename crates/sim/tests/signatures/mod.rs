@@ -13,6 +13,7 @@ mod forgery;
 mod forgetting;
 mod history;
 mod liar;
+mod member_keys;
 mod mirroring;
 mod scenario;
 mod scheme;

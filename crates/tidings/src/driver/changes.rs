@@ -123,7 +123,7 @@ fn entries_of(view: &View<'_>, name: Arc<str>) -> Vec<((Arc<str>, Arc<[u8]>), Op
     view.entries(&name, b"").map(named).collect()
 }
 
-fn changed_key(output: &Output) -> Option<(&Arc<str>, &Arc<[u8]>)> {
+pub(super) fn changed_key(output: &Output) -> Option<(&Arc<str>, &Arc<[u8]>)> {
     match output {
         Output::Event(
             Event::Key { keyspace, key, .. } | Event::Alarm(Alarm::BitRotMended { keyspace, key }),

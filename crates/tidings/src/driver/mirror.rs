@@ -1,4 +1,4 @@
-//! Copies of the members and the flags, which programs read without waiting for the node's task.
+//! Copies of members, flags and keys, which programs read without waiting for the node's task.
 //!
 //! The loop updates them after each input, before it sends any reply or event. So a program that
 //! has made a change, or has been notified of one, finds it here.
@@ -16,6 +16,8 @@ use tidings_proto::{NodeId, View};
 use super::Attachment;
 use super::changes::ChangeQueue;
 use super::flag::Flag;
+use super::member_keys::MemberKeysCopy;
+use super::prefixes::WatchedPrefixes;
 use crate::members::{Members, hide_reserved_tags};
 use crate::mutex::locked;
 
@@ -25,6 +27,8 @@ pub(crate) struct Mirror {
     members: Mutex<Members>,
     flags: Mutex<BTreeMap<String, Arc<Flag>>>,
     pub(crate) keys: ChangeQueue,
+    pub(crate) prefixes: Arc<WatchedPrefixes>,
+    pub(crate) member_keys: MemberKeysCopy,
     /// The certificate of this node, if it requires signatures.
     pub(crate) certificate: Mutex<Option<Arc<NodeCertificate>>>,
     /// The certificates of the members that have a role.
@@ -81,6 +85,9 @@ pub(crate) struct MirrorWriter {
     /// The member in each slot of the core's table, when the table had the index `member_index`.
     slots: Vec<Option<Arc<Member>>>,
     member_index: u64,
+    member_keys_index: u64,
+    /// The members whose keys are copied at the end of this input.
+    changed_names: Vec<Arc<str>>,
     /// The zone of this node, which decides whether it is in the stage of a flag.
     zone: Option<String>,
 }
@@ -94,7 +101,12 @@ impl MirrorWriter {
         *locked(&self.shared.members) = members;
         self.copy_all_flags(view);
         self.shared.keys.restart(view);
+        self.shared.prefixes.restart(view);
         self.copy_certificate(view);
+
+        self.member_keys_index = 0;
+        self.changed_names.extend(self.shared.member_keys.runs().keys().cloned());
+        self.copy_member_keys(view);
     }
 
     pub(crate) fn copy_certificate(&self, view: &View<'_>) {
@@ -115,7 +127,9 @@ impl MirrorWriter {
             let updated = self.copy_members(view, &mut locked(&shared.members), attachments);
             updated.iter().for_each(|(old, new)| super::member_log::log_update(old, new));
         }
+        self.copy_member_keys(view);
         self.shared.keys.update(view, outputs);
+        self.shared.prefixes.update(view, outputs);
         for output in outputs {
             match output {
                 Output::Event(Event::Key { keyspace, key, .. })
@@ -150,6 +164,10 @@ impl MirrorWriter {
             #[cfg(feature = "consensus")]
             self.shared.copy_roles(view, [self.slots[slot].as_deref(), member.as_ref()]);
             member.iter_mut().for_each(hide_reserved_tags);
+            if view.member_keys_index() > 0 {
+                let both = self.slots[slot].as_deref().into_iter().chain(&member);
+                self.changed_names.extend(both.map(|member| Arc::from(&*member.name)));
+            }
             if self.slots[slot].as_deref() != member.as_ref() {
                 let old = std::mem::replace(&mut self.slots[slot], member.map(Arc::new));
                 members.replace(old.as_ref(), self.slots[slot].clone());
@@ -158,6 +176,17 @@ impl MirrorWriter {
         }
         self.member_index = view.member_index();
         updated
+    }
+
+    fn copy_member_keys(&mut self, view: &View<'_>) {
+        let copied = std::mem::replace(&mut self.member_keys_index, view.member_keys_index());
+        if copied == self.member_keys_index && self.changed_names.is_empty() {
+            return;
+        }
+
+        let mut names = std::mem::take(&mut self.changed_names);
+        names.extend(view.member_keys_since(copied).map(|member| Arc::from(&*member.name)));
+        self.shared.member_keys.update(view, &self.shared.members(), names);
     }
 
     fn copy_flag(&self, view: &View<'_>, name: &str) {
@@ -171,5 +200,13 @@ impl MirrorWriter {
         self.zone = view.me().tags.remove("zone");
         let flags = view.flags().into_iter().map(|flag| (flag.name.clone(), Flag::new(flag)));
         *locked(&self.shared.flags) = flags.collect();
+    }
+}
+
+impl Drop for MirrorWriter {
+    /// Watches end even if the task of the node was cancelled or panicked.
+    fn drop(&mut self) {
+        self.shared.prefixes.close();
+        self.shared.member_keys.close();
     }
 }

@@ -66,6 +66,11 @@ impl Driver {
                 {
                     return;
                 }
+
+                // No snapshot has this event, so a watch that has just begun would lose it.
+                if self.readers.subscribers.has_new() {
+                    self.send_member_snapshots();
+                }
             }
             Event::Conflict(lost) if self.core.view().is_signed(&lost.keyspace) => {
                 let (keyspace, version) = (&lost.keyspace, lost.discarded.0.seq);

@@ -32,6 +32,8 @@ pub(crate) enum DriverRequest {
         reply: oneshot::Sender<Result<Reply, CommandError>>,
     },
     Query(Box<dyn for<'a> FnOnce(&View<'a>, &Stats) + Send>),
+    /// Writes keys of this node's run.
+    OwnKeys(Vec<(Vec<u8>, Option<Vec<u8>>)>, oneshot::Sender<Result<(), CommandError>>),
     /// Reports an alarm from outside the core.
     Report(Alarm),
     /// Logs the end of an alarm.
@@ -115,6 +117,7 @@ impl Driver {
                     }
                 }
                 Some(DriverRequest::Query(question)) => self.answer(question),
+                Some(DriverRequest::OwnKeys(writes, reply)) => self.write_own_keys(writes, reply),
                 Some(DriverRequest::ReportEnd(alarm)) => self.readers.alarms.end(&alarm),
                 Some(DriverRequest::Report(alarm)) => {
                     let now = self.clock.now();
@@ -153,6 +156,21 @@ impl Driver {
             }
         }
         busy
+    }
+
+    fn write_own_keys(
+        &mut self,
+        writes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+        reply: oneshot::Sender<Result<(), CommandError>>,
+    ) {
+        let written = self.core.write_own_keys(writes);
+        if self.renewal.is_storing() {
+            // The next core inherits the keys and sends them, but readers see them now.
+            self.dispatch_outbox(self.clock.now());
+        } else {
+            self.feed(Input::Tick);
+        }
+        let _ = reply.send(written); // nobody waits
     }
 
     fn sync_acl(&mut self, peer: NodeId) {

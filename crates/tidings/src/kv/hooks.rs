@@ -43,7 +43,7 @@ impl Keyspace {
     }
 
     /// Merges all siblings into one value. Without a merge function, returns the value as it is.
-    pub(crate) async fn resolved(
+    pub(crate) fn resolved(
         &self,
         hook: &Hook,
         key: &[u8],
@@ -55,7 +55,7 @@ impl Keyspace {
         let mut value = first.to_vec();
         for sibling in siblings {
             // Concurrent writes have no common limit, and all of them must be readable.
-            value = self.merge(hook, key, &value, sibling, usize::MAX).await?;
+            value = self.merge(hook, key, &value, sibling, usize::MAX)?;
         }
         Ok(Some(value))
     }
@@ -70,8 +70,8 @@ impl Keyspace {
         let name = (self.name.clone(), key.to_vec());
         let here = self.node.query(move |view, _| view.entry(&name.0, &name.1)).await?;
         let merged = here.and_then(|entry| entry.merged);
-        let value = match self.resolved(hook, key, merged.as_deref()).await? {
-            Some(here) => self.merge(hook, key, &here, &value, VALUE_BYTES_MAX).await?,
+        let value = match self.resolved(hook, key, merged.as_deref())? {
+            Some(here) => self.merge(hook, key, &here, &value, VALUE_BYTES_MAX)?,
             None => value,
         };
         let read = Some(merged.map(|merged| merged.context().clone()).unwrap_or_default());
@@ -85,7 +85,7 @@ impl Keyspace {
     }
 
     /// Calls the merge function. Reports and counts its failures.
-    async fn merge(
+    fn merge(
         &self,
         hook: &Hook,
         key: &[u8],
@@ -110,7 +110,8 @@ impl Keyspace {
             key: key.into(),
             reason: reason.as_str().into(),
         };
-        self.node.send_request(DriverRequest::Report(alarm)).await?;
+        // A view cannot wait for a full queue. The error and the count still report the failure.
+        let _ = self.node.shared().driver_requests.try_send(DriverRequest::Report(alarm));
         Err(Error::Merge { keyspace: self.name.clone(), key: key.to_vec(), reason })
     }
 }

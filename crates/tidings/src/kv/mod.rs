@@ -10,6 +10,7 @@ mod lease;
 mod stored;
 #[cfg(feature = "serde")]
 mod typed;
+mod watch;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -32,6 +33,7 @@ pub use self::lease::Lease;
 pub use self::stored::{read_directory, read_unsigned};
 #[cfg(feature = "serde")]
 pub use self::typed::TypedKeyspace;
+pub use self::watch::{KeyChange, KeyspaceView, KeyspaceWatch};
 #[cfg(doc)]
 use crate::Node;
 use crate::driver::Handle;
@@ -231,13 +233,13 @@ impl Keyspace {
     /// The value as this node knows it now, or `None` if the key does not exist.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
         let Some(entry) = self.entry(key).await? else { return Ok(None) };
-        self.value_of(&entry).await
+        self.value_of(&entry)
     }
 
     /// The value of an entry, after the program's own merge function if there is one.
-    pub(crate) async fn value_of(&self, entry: &EntryView) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn value_of(&self, entry: &EntryView) -> Result<Option<Vec<u8>>, Error> {
         match self.hook() {
-            Some(hook) => self.resolved(hook, &entry.key, entry.merged.as_deref()).await,
+            Some(hook) => self.resolved(hook, &entry.key, entry.merged.as_deref()),
             None => Ok(entry.value.as_deref().map(<[u8]>::to_vec)),
         }
     }

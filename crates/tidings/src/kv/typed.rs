@@ -54,7 +54,7 @@ impl<T: Serialize + DeserializeOwned> TypedKeyspace<T> {
     pub async fn list(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<(Vec<u8>, T)>, Error> {
         let mut pairs = Vec::new();
         for entry in self.space.list(prefix).await? {
-            if let Some(value) = self.space.value_of(&entry).await? {
+            if let Some(value) = self.space.value_of(&entry)? {
                 pairs.push((entry.key.to_vec(), self.decode(&entry.key, &value)?));
             }
         }

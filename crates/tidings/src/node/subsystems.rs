@@ -14,6 +14,7 @@ use crate::aggregate::Aggregate;
 use crate::errors::Error;
 use crate::flags::Flags;
 use crate::kv::{Hooks, KeyChanges, Keyspace};
+use crate::member_keys::MemberKeys;
 use crate::queries::Queries;
 use crate::questions::{self, AskError, Question};
 use crate::receipt::{Receipt, Receipted, Waiting, receipted};
@@ -31,6 +32,11 @@ impl Node {
     /// A named group of replicated keys. The first write creates it.
     pub fn keyspace(&self, name: impl Into<String>) -> Keyspace {
         Keyspace::new(self.handle.clone(), name.into())
+    }
+
+    /// The keys that each member has of its own, such as its shards and whether it is ready.
+    pub fn member_keys(&self) -> MemberKeys {
+        MemberKeys::new(self.handle.clone())
     }
 
     /// The services that this node offers to the cluster.

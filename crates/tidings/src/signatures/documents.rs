@@ -15,8 +15,8 @@ impl Document {
     fn of(SignedDocument { root, .. }: &SignedDocument) -> Document {
         Document {
             keyspace: root.keyspace().to_string(),
-            author: root.certificate.name().to_owned(),
-            authority: root.certificate.authority.to_string(),
+            author: root.certificate().name().to_owned(),
+            authority: root.certificate().authority.to_string(),
         }
     }
 }

@@ -123,7 +123,8 @@ impl Signing {
 impl Before {
     fn of(view: &View<'_>) -> Option<Before> {
         let members = view.members().map(|member| member.name);
-        let authors = view.documents().map(|document| document.root.certificate.name().to_owned());
+        let authors =
+            view.documents().map(|document| document.root.certificate().name().to_owned());
         Some(Before {
             trust: view.trust()?.clone(),
             verifier: Verifier::clone(view.verifier()?),

@@ -106,7 +106,7 @@ impl SignatureStatus {
         members.sort_by(|a, b| a.1.name.cmp(&b.1.name));
         let published = |name: &String| {
             let version = view.published(name).map(|(root, is_withdrawn)| {
-                let publisher = root.certificate.name().to_owned();
+                let publisher = root.certificate().name().to_owned();
                 Published { version: root.version, publisher, root: root.hash, is_withdrawn }
             });
             (name.clone(), version)

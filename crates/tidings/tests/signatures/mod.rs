@@ -7,6 +7,7 @@ mod expiry;
 mod files;
 pub(crate) mod fixture;
 mod issuers;
+mod member_keys;
 mod messages;
 mod publishers;
 mod pubsub;

@@ -18,6 +18,7 @@ use crate::base::time::{Now, Time};
 use crate::base::writer;
 use crate::config::Config;
 use crate::io::{Alarm, CommandError, CommandId, Event, Outbox, Output, Reply, RequestId, Stats};
+use crate::signed::fingerprint::SignedFingerprint;
 use crate::state::disk;
 use crate::wire::packet;
 use guard::Guard;
@@ -116,6 +117,8 @@ pub(crate) struct Env {
     pub timer_rng: Rng,
     /// `None` if signatures are off.
     pub guard: Option<Box<Guard>>,
+    /// The fingerprint of the members' keys, for pings.
+    pub keys_fingerprint: SignedFingerprint,
 }
 
 impl Env {
@@ -146,6 +149,7 @@ impl Env {
             out: Outbox::default(),
             timer_rng: Rng::fork(seed, "pace"),
             guard: None,
+            keys_fingerprint: SignedFingerprint::default(),
             journal: Journal::new(recovered),
             requested: Box::new(config.clone()),
             config,

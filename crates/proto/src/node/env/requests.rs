@@ -8,6 +8,7 @@ use crate::base::clocks::Dot;
 use crate::base::id::NodeId;
 use crate::dissemination::trail::Provenance;
 use crate::membership::record::Precedence;
+use crate::signed::collection::Collection;
 use crate::state::store::EntrySlot;
 
 /// Large entries fetched at the same time. A sync brings the others.
@@ -80,6 +81,7 @@ pub(crate) enum RequestKind {
 /// cannot keep a node from comparing, nor a long comparison delay what is pushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PullLane {
+    pub collection: Collection,
     pub cause: PullCause,
     /// The hash of the peer's name, so that a member gains nothing by having many identities.
     pub name: u64,

@@ -58,7 +58,7 @@ impl SignedCx<'_> {
         for (subject, held) in &self.signed.documents {
             let Some(ahead) = held.ahead else { continue };
             roots.push(held.document.root.clone());
-            let is_own = held.document.root.certificate.name() == &*self.swim.me().name;
+            let is_own = held.document.root.certificate().name() == &*self.swim.me().name;
             if is_own && agreed_at > ahead.since && self.signed.is_stray(held) {
                 unwanted.push(subject.clone());
             }
@@ -74,10 +74,14 @@ impl SignedCx<'_> {
 
     /// The member that has the name of the author, if there is one.
     pub(super) fn author_of(&self, root: &SignedRoot) -> NodeId {
+        if let Some(run) = root.run() {
+            return run.id;
+        }
+
         let table = self.swim.table();
-        let mut author = table.find_name(root.certificate.name());
+        let mut author = table.find_name(root.certificate().name());
         // A removed member is not found by its name.
-        table.each_named(root.certificate.name(), |slot| author = author.or(Some(slot)));
+        table.each_named(root.certificate().name(), |slot| author = author.or(Some(slot)));
         author.map(|slot| table.id(slot)).unwrap_or_default()
     }
 }

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use crate::base::id::NodeId;
-use crate::dissemination::link::Parcel;
 use crate::flow::SYNC_TIMEOUT;
 use crate::flow::transfer::longest_time;
 use crate::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES};
 use crate::membership::table::name_hash;
 use crate::node::signed::SignedCx;
 use crate::node::signed::older::answer_digest;
+use crate::signed::collection::Collection;
 use crate::signed::comparison::answer_spans;
 use crate::signed::content::{Blob, BlobHash};
 use crate::signed::inventory::{Statement, Thing};
@@ -44,7 +44,8 @@ pub(super) fn put_root(
 /// The same for a datagram.
 pub(super) fn root_frame(document: &SignedDocument) -> Arc<[u8]> {
     let mut frame = Vec::new();
-    put_root(&mut frame, document, Parcel::FRAME_BYTES_MAX);
+    let collection = document.root.collection();
+    collection.put(&mut frame, |out| put_root(out, document, collection.frame_room()));
     frame.into()
 }
 
@@ -52,9 +53,12 @@ pub(super) fn put_statement(out: &mut Vec<u8>, statement: &Statement) {
     put_frame(out, statement.kind, |out| out.extend_from_slice(&statement.bytes));
 }
 
-pub(super) fn read_root(body: &[u8]) -> Decoded<(Arc<SignedRoot>, Option<&[u8]>)> {
+pub(super) fn read_root(
+    collection: Collection,
+    body: &[u8],
+) -> Decoded<(Arc<SignedRoot>, Option<&[u8]>)> {
     let mut r = Reader::new(body);
-    let root = SignedRoot::decode(r.bytes(ROOT_BYTES_MAX, "root")?)?;
+    let root = SignedRoot::decode_in(collection, r.bytes(ROOT_BYTES_MAX, "root")?)?;
     Ok((Arc::new(root), Some(r.rest()).filter(|top| !top.is_empty())))
 }
 

@@ -16,10 +16,11 @@ use crate::dissemination::tree::MemberRange;
 use crate::node::signed::SignedCx;
 use crate::node::signed::answering::read_root;
 use crate::node::signed::holding::{CONTENT, Learned, MISMATCH};
+use crate::signed::Subject;
 use crate::signed::change::SignedChange;
+use crate::signed::collection::Collection;
 use crate::signed::content::{Blob, Blobs, Content};
 use crate::signed::root::SignedRoot;
-use crate::signed::{Authorship, Subject};
 use crate::wire::codec::Decoded;
 use crate::wire::frame::kind;
 
@@ -135,9 +136,9 @@ impl SignedCx<'_> {
         sender: NodeId,
         route: Route,
     ) -> Decoded<Forwarding> {
-        let (root, payload) = read_push(frame, body)?;
-        // A sender must not take the redundant paths from anything but services.
-        let route = if root.authorship == Authorship::Owners { route } else { Route::Random };
+        let (root, payload) = read_push(self.signed.collection, frame, body)?;
+        // A sender must not take the redundant paths from what needs them.
+        let route = if root.authorship.takes_tree() { route } else { Route::Random };
         if !self.lacks(&root) {
             return Ok(self.relay(&root, route));
         }
@@ -257,6 +258,10 @@ impl SignedCx<'_> {
 
     /// A change may be applied during the packet of another member, who is not to blame for it.
     pub(super) fn blaming(&mut self, sender: NodeId, run: impl FnOnce(&mut Self)) {
+        if self.env.guard.is_none() {
+            return run(self);
+        }
+
         let Some(slot) = self.swim.table().find(sender) else { return };
         let facts = self.swim.table().facts(slot);
         let blamed = (Some(Arc::clone(facts)), facts.addr);
@@ -267,13 +272,17 @@ impl SignedCx<'_> {
     }
 }
 
-fn read_push(frame: u8, body: &[u8]) -> Decoded<(Arc<SignedRoot>, Payload)> {
+fn read_push(
+    collection: Collection,
+    frame: u8,
+    body: &[u8],
+) -> Decoded<(Arc<SignedRoot>, Payload)> {
     if frame == kind::SIGNED_CHANGE {
-        let (root, change) = SignedChange::decode(body)?;
+        let (root, change) = SignedChange::decode(collection, body)?;
         return Ok((Arc::new(root), Payload::Change(change)));
     }
 
-    let (root, top) = read_root(body)?;
+    let (root, top) = read_root(collection, body)?;
     Ok((root, top.map_or(Payload::Nothing, |top| Payload::Top(Blob::new(top)))))
 }
 

@@ -21,7 +21,7 @@ use crate::signed::{Authorship, SignedDocument, Subject};
 
 #[derive(Default)]
 pub(super) struct ForgottenServices {
-    /// The last version of the services that were dropped, by the hash of the name.
+    /// The last version of each dropped document, by the hash of its author.
     versions: BTreeMap<u64, u64>,
     order: VecDeque<u64>,
     /// The changes of the member table that were followed.
@@ -47,9 +47,13 @@ impl ForgottenServices {
         self.sign_at.unwrap_or(Time::NEVER)
     }
 
-    fn remember(&mut self, name: &str, version: u64) {
-        if self.versions.insert(name_hash(name), version).is_none() {
-            self.order.push_back(name_hash(name));
+    pub(super) fn last_version(&self, author: u64) -> Option<u64> {
+        self.versions.get(&author).copied()
+    }
+
+    pub(super) fn remember(&mut self, author: u64, version: u64) {
+        if self.versions.insert(author, version).is_none() {
+            self.order.push_back(author);
         }
         if self.order.len() > REMOVED_MEMBERS_MAX
             && let Some(oldest) = self.order.pop_front()
@@ -61,7 +65,7 @@ impl ForgottenServices {
 
 impl SignedCx<'_> {
     /// Files the services of the members that have changed.
-    pub(crate) fn follow_members(&mut self) {
+    pub(super) fn follow_services(&mut self) {
         let table = self.swim.table();
         let followed = std::mem::replace(&mut self.signed.forgotten.table_index, table.index());
         if followed == table.index() {
@@ -79,6 +83,9 @@ impl SignedCx<'_> {
     /// `None` if this node does not pass the document on. Newcomers do not learn of members that have
     /// left, so they would refuse their services.
     pub(super) fn extent_of(&self, root: &SignedRoot) -> Option<Extent> {
+        if let Some(run) = root.run() {
+            return self.slot_of_run(run).map(|_| Extent::Live);
+        }
         if root.authorship != Authorship::Owners {
             return Some(Extent::Live);
         }
@@ -96,7 +103,10 @@ impl SignedCx<'_> {
 
     /// Whether this node takes the version only after a record of its author.
     pub(super) fn awaits_author(&self, root: &SignedRoot) -> bool {
-        self.is_orphan(root) && self.forgets()
+        match root.run() {
+            Some(run) => self.slot_of_run(run).is_none(),
+            None => self.is_orphan(root) && self.forgets(),
+        }
     }
 
     /// Whether this node has dropped that version of services, or a later one.
@@ -127,13 +137,13 @@ impl SignedCx<'_> {
 
         // After a restart, the members that this node has yet to meet again are not in its table.
         let absent = BTreeSet::from_iter(self.swim.absent().map(|(facts, _)| &*facts.name));
-        orphans.retain(|root| !absent.contains(root.certificate.name()));
+        orphans.retain(|root| !absent.contains(root.certificate().name()));
 
         for root in &orphans {
             // An author whose record is merely late has no reason to sign anew.
             if self.signed.documents[&root.subject].was_author_known {
                 let version = root.version.min(self.env.now.wall_ms);
-                self.signed.forgotten.remember(root.certificate.name(), version);
+                self.signed.forgotten.remember(name_hash(root.certificate().name()), version);
             }
         }
         orphans.iter().map(|root| root.subject.clone()).collect()
@@ -210,7 +220,7 @@ impl SignedCx<'_> {
     fn author(&self, root: &SignedRoot) -> Author {
         let table = self.swim.table();
         let mut author = Author::Unknown;
-        table.each_named(root.certificate.name(), |slot| {
+        table.each_named(root.certificate().name(), |slot| {
             let identity = match table.standing(slot) {
                 _ if table.is_live(slot) => Author::Live { since: table.since(slot) },
                 Standing::Left | Standing::Retired => Author::Left,

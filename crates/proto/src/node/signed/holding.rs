@@ -59,6 +59,9 @@ impl Signed {
 
 impl SignedCx<'_> {
     pub(super) fn lacks(&self, root: &SignedRoot) -> bool {
+        if let Some(run) = root.run() {
+            return self.lacks_keys(root, run);
+        }
         if self.is_revoked(root) {
             return self.signed.revoked.awaits(root, self.env.now.mono);
         }
@@ -84,6 +87,9 @@ impl SignedCx<'_> {
         if !self.lacks(root) || self.signed.is_rejected(root) {
             return false;
         }
+        if let Some(run) = root.run() {
+            return self.accepts_keys(root, run);
+        }
         let verifier = match self.is_revoked(root) {
             true => Arc::new(self.guard().verifier.without_revocations()),
             false => Arc::clone(&self.guard().verifier),
@@ -91,7 +97,7 @@ impl SignedCx<'_> {
         if let Err(flaw) = root.screen(&verifier, now) {
             // Peers learn of a revocation or of the time a little earlier or later.
             if flaw == Flaw::Foreign {
-                self.env.report_foreign(root.certificate.name());
+                self.env.report_foreign(root.certificate().name());
             }
             return false;
         }
@@ -121,13 +127,13 @@ impl SignedCx<'_> {
 
     fn reuse_certificate_check(&self, root: &SignedRoot) {
         if let Some(held) = self.signed.document(&root.subject) {
-            root.certificate.inherit_check(&held.root.certificate);
+            root.certificate().inherit_check(held.root.certificate());
         }
 
         let table = self.swim.table();
-        let author = table.find_name(root.certificate.name());
+        let author = table.find_name(root.certificate().name());
         if let Some(proof) = author.and_then(|slot| table.facts(slot).proof.as_ref()) {
-            root.certificate.inherit_check(&proof.certificate);
+            root.certificate().inherit_check(&proof.certificate);
         }
     }
 
@@ -156,9 +162,13 @@ impl SignedCx<'_> {
     ) -> bool {
         self.signed.lag.on_content(&root);
 
-        // A revocation may have arrived since the root.
+        // A revocation or another record may have arrived since the root.
         let is_revoked = self.is_revoked(&root);
-        if !is_revoked && root.screen(&self.guard().verifier, self.env.now.wall_ms).is_err() {
+        let counts = match root.run() {
+            Some(run) => self.slot_of_run(run).is_some(),
+            None => root.screen(&self.guard().verifier, self.env.now.wall_ms).is_ok(),
+        };
+        if !is_revoked && !counts {
             return false;
         }
 
@@ -195,7 +205,7 @@ impl SignedCx<'_> {
         let subject = new.root.subject.clone();
         let now = self.env.now;
         let period = self.env.config.probe_period;
-        let sum_before = self.guard().fingerprint.present.all;
+        let sum_before = self.fingerprint().present.all;
 
         let held = Held::new(new.clone(), now.mono, self.rest_after(&new, learned));
         let old = self.take_document(&subject);
@@ -204,7 +214,7 @@ impl SignedCx<'_> {
         self.signed.lag.on_content(&new.root);
         self.env.stats.documents_installed += 1;
 
-        let fingerprint = &mut self.guard_mut().fingerprint;
+        let fingerprint = self.fingerprint();
         let added = fingerprint.present.all.wrapping_sub(sum_before);
         fingerprint.on_version(new.root.version, added, now, period);
 
@@ -218,7 +228,10 @@ impl SignedCx<'_> {
 
         let before = old.map(|old| old.content);
         self.spread(before.as_deref().unwrap_or(Content::empty()), &new, learned);
-        self.show_when_stored(new.root, before, Some(new.content));
+        match new.root.run() {
+            Some(run) => self.show_keys(run, new.content),
+            None => self.show_when_stored(new.root, before, Some(new.content)),
+        }
     }
 
     /// No author can make the others take more than 200 versions or a megabyte a second.
@@ -238,7 +251,7 @@ impl SignedCx<'_> {
         }
     }
 
-    fn take_document(&mut self, subject: &Subject) -> Option<SignedDocument> {
+    pub(super) fn take_document(&mut self, subject: &Subject) -> Option<SignedDocument> {
         let held = self.signed.documents.remove(subject)?;
         if held.filed.is_some() {
             self.change_inventory(|inventory| inventory.remove_document(&held.document.root));
@@ -263,10 +276,9 @@ impl SignedCx<'_> {
         }
     }
 
-    /// Pings read the sums from the guard.
     pub(super) fn change_inventory(&mut self, change: impl FnOnce(&mut Inventory)) {
         change(&mut self.signed.inventory);
-        self.guard_mut().fingerprint.present = self.signed.inventory.sums();
+        self.fingerprint().present = self.signed.inventory.sums();
     }
 
     /// Drops the documents whose certificate no longer counts, and the services of forgotten names.
@@ -308,7 +320,7 @@ pub(super) fn has_own_keys(root: &SignedRoot, content: &Content, before: &Conten
     root.authorship != Authorship::Owners
         || content.edits_since(before).keys().all(|key| {
             let Some(owner) = key.first_chunk().map(|id| NodeId(*id)) else { return false };
-            checked.replace(owner) == Some(owner) || is_bound(owner, root.certificate.name())
+            checked.replace(owner) == Some(owner) || is_bound(owner, root.certificate().name())
         })
 }
 

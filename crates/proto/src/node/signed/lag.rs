@@ -89,7 +89,7 @@ impl SignedCx<'_> {
     pub(super) fn on_agreement(&mut self, agreeing: Slot) {
         let table = self.swim.table();
         let may_come = |missing: &MissingVersion| {
-            let author = table.find_name(missing.root.certificate.name());
+            let author = table.find_name(missing.root.certificate().name());
             author.is_some_and(|slot| table.is_live(slot) && slot != agreeing && slot != ME)
         };
 

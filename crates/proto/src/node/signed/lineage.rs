@@ -69,7 +69,7 @@ fn is_unaware(new: &SignedDocument, old: &SignedDocument) -> bool {
 
 /// The mark that stands for a version. Signing it again after a renewal does not change that.
 fn own_mark(document: &SignedDocument) -> (Arc<[u8]>, u64) {
-    let key = mark_key(document.root.certificate.name());
+    let key = mark_key(document.root.certificate().name());
     let marked = document.content.get(&key).filter(|item| item.value.is_none());
     (key, marked.map_or(document.root.version, |item| item.written_ms))
 }

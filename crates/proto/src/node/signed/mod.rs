@@ -1,6 +1,9 @@
 //! Holds the signed state of a node that signs, and keeps it equal to that of its peers. A node with
 //! signatures off does not have this component.
 //!
+//! A second instance holds the keys of members, once any member has some. It spreads, compares and
+//! fetches documents in the same way. Its rules are in `runs` and `own_keys`, and it stores nothing.
+//!
 //! | file | what it does |
 //! |---|---|
 //! | `holding` | takes in documents, and drops those that no longer count |
@@ -18,6 +21,7 @@
 //! | `mirroring` | copies between signed and unsigned entries while members are in `warn` |
 //! | `countersigning` | signs what other administrators have written |
 //! | `revoked` | keeps the deletes that only a revoked administrator has signed |
+//! | `runs`, `own_keys` | lets the keys of members follow their records; writes those of this node |
 
 mod ahead;
 mod answering;
@@ -30,10 +34,12 @@ mod lineage;
 mod mirroring;
 mod offers;
 mod older;
+mod own_keys;
 mod pulling;
 mod pushing;
 mod repairing;
 mod revoked;
+mod runs;
 mod shown;
 mod spreading;
 mod statements;
@@ -45,13 +51,17 @@ use std::time::Duration;
 
 use crate::base::time::Time;
 use crate::io::Alarm;
+use crate::membership::facts::MEMBER_KEYS_SINCE;
+use crate::membership::table::Slot;
 use crate::node::env::Env;
 use crate::node::env::guard::Guard;
 use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::majority::Majorities;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Swim, SwimCx};
+use crate::signed::collection::Collection;
 use crate::signed::content::Content;
+use crate::signed::fingerprint::SignedFingerprint;
 use crate::signed::inventory::{Extent, Inventory};
 use crate::signed::retained::Retained;
 use crate::signed::{SignedDocument, Subject};
@@ -63,10 +73,12 @@ pub(crate) use arriving::Route;
 use countersigning::Countersigning;
 use forgetting::ForgottenServices;
 use lag::Lag;
+use own_keys::OwnKeys;
 use pulling::Pulls;
 use pushing::Fresh;
 use repairing::SignedRepair;
 use revoked::Revoked;
+use runs::HeldRuns;
 use shown::Shown;
 pub(crate) use shown::{ShownItem, is_signed_write};
 use spreading::Spreading;
@@ -76,6 +88,7 @@ use writing::OwnWrites;
 
 /// The state of the component.
 pub(crate) struct Signed {
+    collection: Collection,
     documents: BTreeMap<Subject, Held>,
     inventory: Inventory,
     /// The authorities whose statements are in the inventory.
@@ -95,6 +108,8 @@ pub(crate) struct Signed {
     unstored: Unstored,
     countersigning: Countersigning,
     revoked: Revoked,
+    runs: HeldRuns,
+    own_keys: OwnKeys,
     /// When to look for members and documents whose certificate no longer counts.
     review_at: Time,
     /// The wall clock at the last review.
@@ -147,8 +162,9 @@ pub(crate) struct SignedCx<'a> {
 }
 
 impl Signed {
-    pub(crate) fn new(now: Time) -> Signed {
+    pub(crate) fn new(collection: Collection, now: Time) -> Signed {
         Signed {
+            collection,
             documents: BTreeMap::new(),
             inventory: Inventory::default(),
             filed_authorities: Vec::new(),
@@ -166,6 +182,8 @@ impl Signed {
             unstored: Unstored::default(),
             countersigning: Countersigning::default(),
             revoked: Revoked::default(),
+            runs: HeldRuns::default(),
+            own_keys: OwnKeys::default(),
             review_at: now,
             reviewed_ms: 0,
             agreed_at: Time::ZERO,
@@ -176,15 +194,18 @@ impl Signed {
     }
 
     pub(crate) fn next_deadline(&self) -> Time {
-        (self.review_at.min(self.mirror_at))
-            .min(self.writes.next_deadline())
-            .min(self.forgotten.next_deadline())
-            .min(self.arrivals.next_deadline())
+        let own = match self.collection {
+            Collection::SignedState => (self.review_at.min(self.mirror_at))
+                .min(self.writes.next_deadline())
+                .min(self.forgotten.next_deadline())
+                .min(self.unstored.next_deadline()),
+            Collection::MemberKeys => self.own_keys.next_deadline(),
+        };
+        own.min(self.arrivals.next_deadline())
             .min(self.spreading.next_deadline())
             .min(self.repair.next_deadline())
             .min(self.fresh.next_deadline())
             .min(self.pulls.next_deadline())
-            .min(self.unstored.next_deadline())
     }
 
     /// Has the next input review all certificates.
@@ -215,7 +236,7 @@ impl Signed {
 impl SignedCx<'_> {
     pub(crate) fn run_timers(&mut self) {
         let now = self.env.now.mono;
-        if self.signed.review_at <= now {
+        if self.signed.collection == Collection::SignedState && self.signed.review_at <= now {
             let (wall_ms, grant) = (self.env.now.wall_ms, &self.guard().trust.certificate.grant);
             // This node gives up what it owns at the moment at which its certificate ends.
             let left = Duration::from_millis(grant.expires_ms.saturating_sub(wall_ms));
@@ -230,18 +251,39 @@ impl SignedCx<'_> {
             self.warn_of_expiry();
         }
         self.signed.retained.expire(now);
-        self.guard_mut().fingerprint.expire(now);
+        self.fingerprint().expire(now);
         self.follow_members();
 
         self.run_arrivals();
         self.run_pulls();
         self.run_repair();
-        self.run_return();
-        self.run_mirror();
-        self.run_writes();
-        self.run_storing();
+        match self.signed.collection {
+            Collection::SignedState => {
+                self.run_return();
+                self.run_mirror();
+                self.run_writes();
+                self.run_storing();
+            }
+            Collection::MemberKeys => self.run_own_keys(),
+        }
         self.run_spreading();
         self.run_pushing();
+    }
+
+    /// Files the documents of the members that have changed.
+    pub(crate) fn follow_members(&mut self) {
+        match self.signed.collection {
+            Collection::SignedState => self.follow_services(),
+            Collection::MemberKeys => self.follow_runs(),
+        }
+    }
+
+    /// Pings read it from `env`.
+    fn fingerprint(&mut self) -> &mut SignedFingerprint {
+        match self.signed.collection {
+            Collection::SignedState => &mut self.guard_mut().fingerprint,
+            Collection::MemberKeys => &mut self.env.keys_fingerprint,
+        }
     }
 
     /// Warns once an hour while the certificate is due for renewal.
@@ -293,6 +335,14 @@ impl SignedCx<'_> {
             majority: self.majority,
             replica: self.replica,
         }
+    }
+}
+
+/// Whether a member holds this collection too.
+fn takes_part(collection: Collection, slot: Slot, swim: &Swim, env: &Env) -> bool {
+    match collection {
+        Collection::SignedState => swim.is_certified(slot, env),
+        Collection::MemberKeys => swim.table().facts(slot).protocol >= MEMBER_KEYS_SINCE,
     }
 }
 

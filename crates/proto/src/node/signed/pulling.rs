@@ -22,6 +22,7 @@ use crate::node::signed::older::put_digest;
 use crate::node::signed::spreading::reads_changes;
 use crate::node::signed::{Signed, SignedCx};
 use crate::signed::Subject;
+use crate::signed::collection::Collection;
 use crate::signed::comparison::{PAGE_ITEMS_MAX, SignedComparison};
 use crate::signed::content::{Blob, BlobHash, Blobs};
 use crate::signed::inventory::Extent;
@@ -252,7 +253,11 @@ impl SignedCx<'_> {
     }
 
     fn lane_to(&self, slot: Slot, cause: PullCause) -> PullLane {
-        PullLane { cause, name: name_hash(&self.swim.table().facts(slot).name) }
+        self.lane(cause, name_hash(&self.swim.table().facts(slot).name))
+    }
+
+    fn lane(&self, cause: PullCause, name: u64) -> PullLane {
+        PullLane { collection: self.signed.collection, cause, name }
     }
 
     /// Takes a pushed root, whose content is then fetched from its sender or from another.
@@ -284,7 +289,7 @@ impl SignedCx<'_> {
             let mut pull = SignedPull::new(self.swim.table().facts(slot), now);
             pull.wanted.push_back(offer.root);
             offer.top.into_iter().for_each(|top| pull.add_blob(top));
-            self.go_on(PullLane { cause: PullCause::Push, name: offer.name }, pull);
+            self.go_on(self.lane(PullCause::Push, offer.name), pull);
         }
 
         let pulls = &mut self.signed.pulls;
@@ -299,7 +304,7 @@ impl SignedCx<'_> {
         }
 
         let can_begin = |offer: &&Offer| {
-            pulls.is_free(PullLane { cause: PullCause::Push, name: offer.name }, now)
+            pulls.is_free(self.lane(PullCause::Push, offer.name), now)
                 && !pulls.is_arriving(&offer.root.subject, now - self.env.config.probe_period)
                 && !self.rests(&offer.root.subject)
         };
@@ -344,10 +349,12 @@ impl SignedCx<'_> {
         let mut has_orphan = false;
         for frame in Frames::new(body) {
             match (frame?, &mut pull.search) {
+                ((kind::DELEGATION | kind::REVOCATION, _), _)
+                    if self.signed.collection == Collection::MemberKeys => {}
                 ((kind::DELEGATION, body), _) => pull.is_useful |= self.on_delegation(body)?,
                 ((kind::REVOCATION, body), _) => pull.is_useful |= self.on_revocation(body)?,
                 ((kind::SIGNED_ROOT, body), _) => {
-                    let (root, top) = read_root(body)?;
+                    let (root, top) = read_root(self.signed.collection, body)?;
                     let is_orphan = self.awaits_author(&root);
                     has_orphan |= is_orphan;
                     is_wanted = !is_orphan && self.wants(&root);
@@ -367,8 +374,10 @@ impl SignedCx<'_> {
                     let mut r = Reader::new(body);
                     pull.end_page(r.varint("position")?, is_full)?;
                     pull.is_peer_synced |= r.rest().first() == Some(&1);
+                    let has_deferred =
+                        self.env.guard.as_ref().is_some_and(|guard| guard.has_deferred);
                     // A node that is still joining does not know all authors yet.
-                    if self.guard().has_deferred || !self.swim.is_synced() && has_orphan {
+                    if has_deferred || !self.swim.is_synced() && has_orphan {
                         pull.search = Search::BrokenOff;
                     }
                     return Ok(true);
@@ -388,7 +397,7 @@ impl SignedCx<'_> {
         for frame in Frames::new(body) {
             match frame? {
                 (kind::SIGNED_ROOT, body) => {
-                    let (root, top) = read_root(body)?;
+                    let (root, top) = read_root(self.signed.collection, body)?;
                     if root.subject == fetched.subject
                         && root.replaces(&fetched)
                         && self.wants(&root)
@@ -452,7 +461,7 @@ impl SignedCx<'_> {
         }
 
         let start = self.env.begin();
-        self.env.out.bytes.append(&mut request);
+        lane.collection.put(&mut self.env.out.bytes, |out| out.append(&mut request));
         let (ask, peer) = (RequestKind::Signed { lane }, Some(pull.peer));
         let asked = PendingRequest { ask, peer, addr: pull.addr };
         if self.gossip().ask(start, asked, SYNC_TIMEOUT).is_some() {

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use crate::base::time::Time;
 use crate::node::env::BytesFor;
-use crate::node::signed::SignedCx;
 use crate::node::signed::answering::{put_statement, root_frame};
 use crate::node::signed::spreading::reads_changes;
+use crate::node::signed::{SignedCx, takes_part};
 use crate::peers;
+use crate::signed::collection::Collection;
 use crate::signed::inventory::Statement;
 use crate::signed::{SignedDocument, Subject};
 use crate::wire::packet::HEADER_BYTES;
@@ -83,8 +84,8 @@ impl SignedCx<'_> {
     /// Pushes the frames of a change. Each member gets many copies, so a large change or a backlog
     /// goes as the latest root instead, and is fetched once.
     pub(super) fn push_version(&mut self, document: &SignedDocument, frames: Vec<Arc<[u8]>>) {
-        let is_understood =
-            self.live_facts().all(|facts| facts.proof.is_none() || reads_changes(facts));
+        let is_understood = self.signed.collection == Collection::MemberKeys
+            || self.live_facts().all(|facts| facts.proof.is_none() || reads_changes(facts));
         let Some(waiting) = self.signed.fresh.frames_of(&document.root.subject) else { return };
 
         if is_understood && frames.len() <= PUSHED_PARTS_MAX && waiting.len() < BACKLOG_MAX {
@@ -114,8 +115,8 @@ impl SignedCx<'_> {
 
     fn push(&mut self, frames: &[u8], copies: usize) {
         let (swim, env, mut chosen) = (&*self.swim, &*self.env, Vec::new());
-        let is_unsigned = |slot| !swim.is_certified(slot, env);
-        peers::uniform(swim.table(), copies, self.gossip.peer_rng(), is_unsigned, &mut chosen);
+        let is_skipped = |slot| !takes_part(self.signed.collection, slot, swim, env);
+        peers::uniform(swim.table(), copies, self.gossip.peer_rng(), is_skipped, &mut chosen);
         for slot in chosen {
             let (start, to) = (self.env.begin(), self.swim.table().addr(slot));
             self.env.out.bytes.extend_from_slice(frames);

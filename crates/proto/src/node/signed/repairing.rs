@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::config::Detector;
 use crate::membership::table::{Slot, name_hash};
 use crate::node::signed::pulling::Occasion;
 use crate::node::signed::spreading::reads_changes;
-use crate::node::signed::{Signed, SignedCx};
+use crate::node::signed::{Signed, SignedCx, takes_part};
 use crate::peers;
+use crate::signed::collection::Collection;
 use crate::signed::fingerprint::{PeerSums, UNDO_PERIODS};
 use crate::signed::inventory::Extent;
 use crate::wire::codec::Decoded;
@@ -91,7 +93,7 @@ impl SignedCx<'_> {
         let theirs = PeerSums::decode(body, self.env.now, period)?;
         let Some(slot) = self.swim.slot_of(sender) else { return Ok(0) };
 
-        let fingerprint = &mut self.guard_mut().fingerprint;
+        let fingerprint = self.fingerprint();
         fingerprint.expire(now);
         let ours = fingerprint.as_of(theirs.cut_ms);
         let is_equal = theirs.present == fingerprint.present.all;
@@ -143,9 +145,16 @@ impl SignedCx<'_> {
         self.signed.repair.unasked_at =
             now + if is_synced { period * UNPINGED_PERIODS } else { period / 4 };
 
+        // Pings have no sum once the last keys are gone, and this node would go on asking for good.
+        let is_unused =
+            self.signed.collection == Collection::MemberKeys && self.fingerprint().is_empty();
+        if is_synced && is_unused && self.env.config.detector == Detector::Swim {
+            return;
+        }
+
         let table = self.swim.table();
         let is_skipped = |slot: Slot| {
-            !self.swim.is_certified(slot, self.env)
+            !takes_part(self.signed.collection, slot, self.swim, self.env)
                 || self.signed.repair.sources.contains_key(&name_hash(&table.facts(slot).name))
         };
         let mut unasked = Vec::new();
@@ -176,12 +185,16 @@ impl SignedCx<'_> {
         let has_waited = |&(since, _): &(Time, bool)| self.env.now.mono.since(since) >= patience;
         let gives_up = sources.len() >= SOURCES_MAX || sources.values().any(has_waited);
 
-        sources.values().filter(|(_, is_synced)| *is_synced).count() >= 2
+        let needed = match self.signed.collection {
+            Collection::SignedState => 2,
+            Collection::MemberKeys => 1, // a run has no earlier document
+        };
+        sources.values().filter(|(_, is_synced)| *is_synced).count() >= needed
             || gives_up && !self.signed.pulls.has_fruitful_comparison()
             || has_asked_all && (sources.is_empty() || !self.swim.is_searching())
     }
 
-    fn set_synced(&mut self) {
+    pub(crate) fn set_synced(&mut self) {
         let now = self.env.now.mono;
         let repair = &mut self.signed.repair;
         repair.is_synced = true;

@@ -45,7 +45,7 @@ impl Revoked {
 
     /// Whether this node would take that version of a revoked author.
     pub(super) fn awaits(&self, root: &SignedRoot, now: Time) -> bool {
-        self.recent.contains(root.certificate.name())
+        self.recent.contains(root.certificate().name())
             && self.recent_until.is_none_or(|until| now < until)
             && self.documents.get(&root.subject).is_none_or(|held| root.replaces(&held.root))
     }

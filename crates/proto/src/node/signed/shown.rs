@@ -125,7 +125,7 @@ impl SignedCx<'_> {
             self.signed.countersigning.note_change(&keyspace, &key);
             let item = match root.authorship {
                 Authorship::Shared(_) => self.signed.latest(&keyspace, &key),
-                Authorship::Owners => new.get(&key),
+                Authorship::Owners | Authorship::Runs => new.get(&key),
                 // Its only deletes are the marks of its lineage.
                 Authorship::Publishers => new.get(&key).filter(|item| item.value.is_some()),
             };

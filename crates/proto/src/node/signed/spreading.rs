@@ -1,8 +1,8 @@
 //! Decides how a new version goes on to other members.
 //!
-//! Services change often, so they take the broadcast tree, which costs one copy for each member and
-//! enters each zone once. All else is pushed to random peers, and so are services that the tree has
-//! failed to bring.
+//! Services and the keys of members change often, so they take the broadcast tree, which costs one
+//! copy for each member and enters each zone once. All else is pushed to random peers, and so is what
+//! the tree has failed to bring.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,9 +21,10 @@ use crate::node::signed::answering::root_frame;
 use crate::node::signed::arriving::Route;
 use crate::node::signed::holding::Learned;
 use crate::signed::change::{PARTS_MAX, SignedChange};
+use crate::signed::collection::Collection;
 use crate::signed::content::Content;
 use crate::signed::root::SignedRoot;
-use crate::signed::{Authorship, SignedDocument, Subject};
+use crate::signed::{SignedDocument, Subject};
 
 #[derive(Default)]
 pub(super) struct Spreading {
@@ -70,8 +71,8 @@ impl SignedCx<'_> {
         }
 
         let frames = frames_of(old, new);
-        let is_services = root.authorship == Authorship::Owners;
-        if is_services {
+        let takes_tree = root.authorship.takes_tree();
+        if takes_tree {
             self.signed.spreading.keep(root.print, frames.clone(), now.mono);
         }
 
@@ -81,11 +82,11 @@ impl SignedCx<'_> {
         }
 
         match learned {
-            Learned::Own if is_services && self.may_use_tree() => {
+            Learned::Own if takes_tree && self.may_use_tree() => {
                 self.relay(root, Route::Tree(Some(MemberRange::ALL)));
             }
             // If the comparison has only overtaken the tree, pushes would race it to all members.
-            Learned::Comparison if is_services && routes.is_empty() => {
+            Learned::Comparison if takes_tree && routes.is_empty() => {
                 let push_at = now.mono + 2 * self.env.requested.tick;
                 self.signed.spreading.repaired.push_back((push_at, root.subject.clone()));
             }
@@ -137,7 +138,10 @@ impl SignedCx<'_> {
     fn may_use_tree(&mut self) -> bool {
         uses_tree(self.env, self.swim.table())
             && self.gossip().can_forward()
-            && self.live_facts().all(|facts| facts.proof.is_some() && reads_changes(facts))
+            && self.live_facts().all(|facts| {
+                let signs = facts.proof.is_some();
+                reads_changes(facts) && (signs || self.signed.collection == Collection::MemberKeys)
+            })
     }
 }
 

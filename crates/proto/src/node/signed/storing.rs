@@ -10,6 +10,7 @@ use crate::base::time::Time;
 use crate::io::{CommandError, CommandId, Reply};
 use crate::node::signed::revoked::{REVOKED_MARK, stored_as};
 use crate::node::signed::{Held, Signed, SignedCx};
+use crate::signed::collection::Collection;
 use crate::signed::content::{Blob, BlobHash, Content};
 use crate::signed::inventory::Extent;
 use crate::signed::root::SignedRoot;
@@ -116,7 +117,7 @@ impl SignedCx<'_> {
         old: Option<&SignedDocument>,
         new: Option<&SignedDocument>,
     ) {
-        if self.env.config.durable {
+        if self.env.config.durable && self.signed.collection == Collection::SignedState {
             let unstored = &mut self.signed.unstored;
             unstored.documents.entry(of.clone()).or_insert_with(|| [old.cloned(), None])[1] =
                 new.cloned();

@@ -244,7 +244,7 @@ impl SignedCx<'_> {
         let root =
             SignedRoot::sign(&guard.trust, &guard.verifier, keyspace, version, &content.top.hash);
         let root = root.map_err(|_| ahead)?;
-        let valid = guard.verifier.screen(&root.certificate, now.max(version));
+        let valid = guard.verifier.screen(root.certificate(), now.max(version));
         valid.map_err(|flaw| CommandError::Certificate { reason: flaw.to_string() })?;
         if let Some((what, max)) = self.signed.limit_for(&root) {
             return Err(CommandError::Full { what, max });
@@ -264,7 +264,7 @@ impl SignedCx<'_> {
             others.filter_map(|document| document.content.get(key))
         };
         match of {
-            Authorship::Publishers => true,
+            Authorship::Publishers | Authorship::Runs => true,
             Authorship::Owners => item.value.is_some() && key.starts_with(&self.env.id.0),
             // A node that lacked the later write would otherwise show none of the two.
             Authorship::Shared(_) if others().any(|it| it > item && age_of(it) >= HOUR) => false,
@@ -284,7 +284,7 @@ impl SignedCx<'_> {
     pub(super) fn renew_own_documents(&mut self) {
         let own = Arc::clone(&self.guard().trust.certificate);
         let is_outdated = |document: &&SignedDocument| {
-            let signer = &document.root.certificate;
+            let signer = document.root.certificate();
             // The times of two certificates can come from different clocks.
             signer.name() == own.name() && *signer != *own
         };
@@ -316,7 +316,7 @@ fn within_limits(content: Content, authorship: Authorship) -> Result<Content, Co
     Ok(content)
 }
 
-fn check_sizes<'a>(
+pub(super) fn check_sizes<'a>(
     mut writes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
 ) -> Result<(), CommandError> {
     writes.try_for_each(|(key, value)| match (key.len(), value.map_or(0, <[u8]>::len)) {

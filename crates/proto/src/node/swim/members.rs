@@ -79,6 +79,7 @@ impl Swim {
             confirmed: !self.table.is_unconfirmed(slot),
             suppressed: self.is_suppressed(slot, env),
             protocol: facts.protocol,
+            run: facts.boot,
         }
     }
 }
@@ -402,8 +403,13 @@ impl SwimCx<'_> {
         let damped = was.leaving || another;
         self.overrule_suspicion(slot, precedence, renewed);
         let flap = returns.then(|| self.swim.flap_of_return(slot, another, self.env)).flatten();
+        let run_before = self.swim.table.facts(slot).boot;
         self.update_record(slot, facts, precedence);
         let change = change_of(precedence.standing, was, renewed);
+        if change == Some(MemberChange::Update) && self.swim.table.facts(slot).boot != run_before {
+            let member = Arc::new(self.swim.member(slot, self.env));
+            self.env.out.event(Event::Member { change: MemberChange::Restart, member });
+        }
         if let Some(change) = change {
             self.member_event(change, slot);
         }

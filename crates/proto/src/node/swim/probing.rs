@@ -12,6 +12,7 @@ use crate::detection::probe::{Probe, Purpose, StreamUse, Timer, direct_timeout, 
 use crate::detection::reach::{Datagrams, Terrain};
 use crate::flow::RECALLS_MAX;
 use crate::io::{RequestId, Status};
+use crate::membership::facts::MEMBER_KEYS_SINCE;
 use crate::membership::record::Cause;
 use crate::membership::table::{ME, Slot, Table};
 use crate::node::env::BytesFor;
@@ -20,6 +21,7 @@ use crate::node::env::requests::RequestKind;
 use crate::node::swim::SwimCx;
 use crate::node::swim::strangers::Belongs;
 use crate::node::swim::streams::BLOCKED_AFTER;
+use crate::signed::collection::Collection;
 use crate::wire::codec::Decoded;
 use crate::wire::frame::{kind, put_frame};
 
@@ -228,7 +230,7 @@ impl SwimCx<'_> {
         self.send_probe(spent, start, (target, addr));
     }
 
-    /// Lets the receiver of a ping see whether it lacks anything signed.
+    /// Lets the receiver of a ping see whether it lacks anything signed, or keys of members.
     fn put_signed_sum(&mut self, target: NodeId) {
         let signs = |slot| self.swim.table.facts(slot).proof.is_some();
         if let Some(guard) = &self.env.guard
@@ -236,6 +238,16 @@ impl SwimCx<'_> {
         {
             put_frame(&mut self.env.out.bytes, kind::SIGNED_SUM, |out| {
                 guard.fingerprint.put(out, self.env.now, self.env.config.probe_period);
+            });
+        }
+
+        let holds_keys = |slot| self.swim.table.facts(slot).protocol >= MEMBER_KEYS_SINCE;
+        let keys = &self.env.keys_fingerprint;
+        if !keys.is_empty() && self.swim.table.find(target).is_some_and(holds_keys) {
+            Collection::MemberKeys.put(&mut self.env.out.bytes, |out| {
+                put_frame(out, kind::SIGNED_SUM, |out| {
+                    keys.put(out, self.env.now, self.env.config.probe_period);
+                });
             });
         }
     }

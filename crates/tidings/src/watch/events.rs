@@ -1,0 +1,50 @@
+//! Follows the user events of one name.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use super::{Event, UserEvent, Watch, What};
+
+/// Reads the events of one name, from [`Node::watch_events`](crate::Node::watch_events). Only those
+/// take room in its queue. It does not keep the node running.
+#[derive(Debug)]
+pub struct EventWatch(pub(crate) Watch);
+
+/// The reader of an [`EventWatch`] has fallen behind by more than
+/// [`Builder::watch_buffer`](crate::Builder::watch_buffer) events. The watch goes on after the gap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a slow reader has missed {missed} events: read faster, or raise `watch_buffer`")]
+#[non_exhaustive]
+pub struct Lagged {
+    /// The number of lost events.
+    pub missed: u64,
+}
+
+impl EventWatch {
+    /// The next event, or `None` once the node has stopped and everything was read.
+    pub async fn next(&mut self) -> Option<Result<Arc<UserEvent>, Lagged>> {
+        std::future::poll_fn(|cx| self.poll_event(cx)).await
+    }
+
+    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Arc<UserEvent>, Lagged>>> {
+        while let Some(change) = ready!(self.0.poll_change(cx)) {
+            match change.what {
+                What::Event(Event::User(event)) => return Poll::Ready(Some(Ok(event))),
+                What::Lagged { missed: missed @ 1.. } => {
+                    return Poll::Ready(Some(Err(Lagged { missed })));
+                }
+                _ => {}
+            }
+        }
+        Poll::Ready(None)
+    }
+}
+
+impl futures_core::Stream for EventWatch {
+    type Item = Result<Arc<UserEvent>, Lagged>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().poll_event(cx)
+    }
+}
