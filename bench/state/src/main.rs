@@ -1,12 +1,13 @@
 //! Runs the comparison with chitchat and merkle-search-tree.
 
-mod busy;
 mod cluster_state;
 mod joins;
 mod measure;
 mod ours;
+mod own_keys;
 mod rewrites;
 mod rows;
+mod running;
 mod scuttlebutt;
 mod search_tree;
 

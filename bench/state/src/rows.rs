@@ -12,7 +12,7 @@ use tidings_proto::base::rng::Rng;
 use crate::joins::{self, Joins};
 use crate::measure::repeat;
 use crate::ours::{Link, Pairs, idle};
-use crate::{busy, cluster_state, rewrites, scuttlebutt, search_tree};
+use crate::{cluster_state, own_keys, rewrites, scuttlebutt, search_tree};
 
 struct Scale {
     curve: &'static [usize],
@@ -21,7 +21,7 @@ struct Scale {
     elements: usize,
     differences: usize,
     repeats: usize,
-    busy: &'static [usize],
+    clusters: &'static [usize],
     busy_time: Duration,
 }
 
@@ -32,7 +32,7 @@ const FULL: Scale = Scale {
     elements: 1_000_000,
     differences: 1000,
     repeats: 5,
-    busy: &[10, 100],
+    clusters: &[10, 100],
     busy_time: Duration::from_secs(40),
 };
 /// Checks that everything runs. The figures mean little.
@@ -43,7 +43,7 @@ const QUICK: Scale = Scale {
     elements: 20_000,
     differences: 100,
     repeats: 2,
-    busy: &[5],
+    clusters: &[5],
     busy_time: Duration::from_secs(4),
 };
 
@@ -54,7 +54,7 @@ const SYMBOLS: u64 = 1000;
 
 /// Parts that can be measured separately.
 pub const PARTS: [&str; 9] =
-    ["idle", "taken", "joins", "rewrites", "curve", "differences", "symbols", "writes", "busy"];
+    ["idle", "taken", "joins", "rewrites", "curve", "differences", "symbols", "writes", "own-keys"];
 
 pub fn measure(part: &str, quick: bool, give: &mut dyn FnMut(Row)) {
     let scale = if quick { &QUICK } else { &FULL };
@@ -67,7 +67,11 @@ pub fn measure(part: &str, quick: bool, give: &mut dyn FnMut(Row)) {
         "differences" => differences(scale, give),
         "symbols" => sketches(scale, give),
         "writes" => writes(scale, give),
-        "busy" => scale.busy.iter().for_each(|&nodes| busy::measure(nodes, scale.busy_time, give)),
+        "own-keys" => {
+            for &nodes in scale.clusters {
+                own_keys::measure(nodes, scale.busy_time, give);
+            }
+        }
         other => unreachable!("{other:?} is no part"),
     }
 }
