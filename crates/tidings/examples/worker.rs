@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::{env, io};
 
-use tidings::{Config, Members, Node, Status};
+use tidings::{Config, Node, Owners};
 
 const SHARDS: u32 = 8;
 
@@ -11,13 +11,14 @@ const SHARDS: u32 = 8;
 async fn main() -> Result<(), Box<dyn Error>> {
     let number: u16 = env::args().nth(1).ok_or("expected the number of this worker")?.parse()?;
     let node = Node::builder(format!("worker-{number}"))
+        .own_thread()
         .config(Config::local())
         .bind(format!("127.0.0.1:{}", 7010 + number))
         .join(["127.0.0.1:7011", "127.0.0.1:7012", "127.0.0.1:7013"])
         .start()
         .await?;
     node.joined().await?;
-    node.set_tag("ready", "yes").await?;
+    node.member_keys().set("ready", "yes").await?;
 
     tokio::select! {
         () = work(&node) => return Err("the node has stopped".into()),
@@ -29,29 +30,20 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Finds the shards of this worker whenever the members change.
+/// Finds the shards of this worker whenever a ready member comes or goes.
 async fn work(node: &Node) {
-    let mut changes = node.watch_members();
-    let mut current = Vec::new();
+    let mut changes = node.member_keys().watch("ready");
     while changes.next().await.is_some() {
-        let members = node.members();
-        let own = (0..SHARDS).filter(|&shard| owner(&members, shard) == Some(node.name()));
-        let own: Vec<u32> = own.collect();
-        if own != current {
-            println!("{} works on {own:?}", node.name());
-            current = own;
-        }
+        println!("{} works on {:?}", node.name(), shards_of(node));
     }
 }
 
-/// Each shard goes to the ready member whose name has the highest hash for it.
-fn owner(members: &Members, shard: u32) -> Option<&str> {
-    members
-        .iter()
-        .filter(|member| matches!(member.status, Status::Alive | Status::Suspect))
-        .filter(|member| member.tag("ready") == Some("yes"))
-        .map(|member| member.name.as_str())
-        .max_by_key(|name| *blake3::hash(format!("{shard} {name}").as_bytes()).as_bytes())
+fn shards_of(node: &Node) -> Vec<u32> {
+    let keys = node.member_keys().snapshot();
+    let owners = Owners::among(keys.having("ready").map(|(member, _)| member));
+    let is_own =
+        |shard: &u32| owners.of(shard.to_string()).iter().any(|owner| owner.id == node.id());
+    (0..SHARDS).filter(is_own).collect()
 }
 
 /// Waits for Ctrl-C, or for SIGTERM, which systemd and Kubernetes send.
@@ -76,18 +68,19 @@ async fn only_the_shards_of_a_crashed_worker_move() {
     use tokio::time::{Duration, sleep};
 
     let network = tidings::testing::Network::seeded(1);
-    let start = async |name| network.node(name).tag("ready", "yes").start().await.unwrap();
-    let [a, _b, c] = [start("a").await, start("b").await, start("c").await];
+    let start = async |name| network.node(name).start().await.unwrap();
+    let [a, b, c] = [start("a").await, start("b").await, start("c").await];
+    for worker in [&a, &b, &c] {
+        worker.member_keys().set("ready", "yes").await.unwrap();
+    }
     sleep(Duration::from_secs(2)).await;
-    let before = a.members();
-    assert!((0..SHARDS).any(|shard| owner(&before, shard) == Some("b")));
+    let before = shards_of(&a);
+    assert!(!before.is_empty() && !shards_of(&b).is_empty());
 
     network.crash("b");
     sleep(Duration::from_secs(10)).await;
-    let after = a.members();
+    assert!(before.iter().all(|shard| shards_of(&a).contains(shard)));
     for shard in 0..SHARDS {
-        let has_moved = owner(&after, shard) != owner(&before, shard);
-        assert_eq!(has_moved, owner(&before, shard) == Some("b"));
-        assert_eq!(owner(&after, shard), owner(&c.members(), shard));
+        assert_ne!(shards_of(&a).contains(&shard), shards_of(&c).contains(&shard));
     }
 }

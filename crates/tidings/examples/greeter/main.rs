@@ -12,6 +12,7 @@ use tokio::net::TcpListener;
 async fn main() -> Result<(), Box<dyn Error>> {
     let number: u16 = env::args().nth(1).ok_or("expected the number of this instance")?.parse()?;
     let node = Node::builder(format!("greeter-{number}"))
+        .own_thread()
         .bind(format!("127.0.0.1:{}", 7000 + number))
         .join(["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"]);
     let (node, routes) = service::start(node, 8000 + number).await?;

@@ -24,7 +24,7 @@ pub struct MemberKeyWatch {
 }
 
 /// A key of a member has come, has changed or has gone.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberKeyChange {
     /// The member that has the key. If all its keys have gone, this is the member as the watch last

@@ -66,6 +66,8 @@ fn keys_receipts_flags_and_aggregates() {
         phase.works(kv.entry("k"));
         phase.works(kv.count_read("k"));
         phase.works(kv.list(""));
+        phase.works(kv.watch(""));
+        phase.works(b.member_keys().set("ready", "yes"));
         phase.works(kv.delete("k"));
         phase.works(kv.update("n", Kind::Counter, Operation::Add(1)));
         phase.works(kv.merged("n"));

@@ -1,0 +1,95 @@
+//! Decides which shards this node holds, and routes each request to a node that holds its shard.
+//!
+//! A node publishes the key `shard/N` for each shard that it has loaded, and then `ready`. Each side
+//! of a partition loads all shards, which is safe because requests only read.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tidings::member_keys::MemberKeySnapshot;
+use tidings::{Error, Node, Owners};
+use tokio::sync::Mutex;
+
+use crate::shard::{SHARDS, Shard, shard_of};
+
+pub(crate) const COPIES: usize = 2;
+const ANSWER_LIMIT: Duration = Duration::from_millis(500);
+
+type Loaded = Mutex<BTreeMap<u16, Shard>>;
+
+/// Runs until the node stops. Call it once the node has joined.
+pub(crate) async fn hold_shards(node: &Node) -> Result<(), Error> {
+    let loaded = Loaded::default();
+    tokio::try_join!(follow_members(node, &loaded), answer_requests(node, &loaded))?;
+    Ok(())
+}
+
+/// Asks one holder of the shard after the other. The error is that of the last one.
+pub(crate) async fn route(node: &Node, number: u16) -> Result<String, String> {
+    let key = key_of(shard_of(number));
+    let keys = node.member_keys().snapshot();
+    let holders = Owners::among(keys.having(&key).map(|(member, _)| member)).copies(usize::MAX);
+
+    let mut cause = format!("no node holds {key}");
+    for holder in holders.of(&key) {
+        match node.ask_member(holder.id, number.to_be_bytes(), ANSWER_LIMIT).await {
+            Ok(answer) => return Ok(String::from_utf8_lossy(&answer).into_owned()),
+            Err(error) => cause = format!("{}: {error}", holder.name),
+        }
+    }
+    Err(cause)
+}
+
+pub(crate) fn key_of(shard: u16) -> String {
+    format!("shard/{shard}")
+}
+
+async fn follow_members(node: &Node, loaded: &Loaded) -> Result<(), Error> {
+    let own_keys = node.member_keys();
+    let mut changes = own_keys.watch("");
+    while changes.next().await.is_some() {
+        rebalance(node, &own_keys.snapshot(), loaded).await?;
+
+        // Whoever sees this key also sees the shards that were published before it.
+        own_keys.set("ready", "yes").await?;
+    }
+    Ok(())
+}
+
+async fn rebalance(node: &Node, keys: &MemberKeySnapshot, loaded: &Loaded) -> Result<(), Error> {
+    // A new node counts itself, so it loads its share before the others count on it.
+    let members = node.members();
+    let ready = keys.having("ready").map(|(member, _)| member);
+    let candidates = ready.chain(members.get(node.name()));
+    let placement = Owners::among(candidates).copies(COPIES).zones("zone");
+
+    for shard in 0..SHARDS {
+        let key = key_of(shard);
+        let owners = placement.of(&key);
+        let holds = |name: &str| keys.get(name, &key).is_some();
+        let is_owner = owners.iter().any(|owner| owner.name == node.name());
+        let is_handed_over = !is_owner && owners.iter().all(|owner| holds(&owner.name));
+
+        if is_owner && !holds(node.name()) {
+            let data = Shard::load(shard).await;
+            loaded.lock().await.insert(shard, data);
+            node.member_keys().set(&key, "loaded").await?;
+        } else if is_handed_over && holds(node.name()) {
+            node.member_keys().delete(&key).await?;
+            loaded.lock().await.remove(&shard);
+        }
+    }
+    Ok(())
+}
+
+/// A question that is dropped fails at once, and its sender asks the next holder.
+async fn answer_requests(node: &Node, loaded: &Loaded) -> Result<(), Error> {
+    let mut questions = node.questions().expect("only this function takes the questions");
+    while let Some(question) = questions.recv().await {
+        let Ok(number) = question.text[..].try_into().map(u16::from_be_bytes) else { continue };
+        if let Some(shard) = loaded.lock().await.get(&shard_of(number)) {
+            question.answer(shard.look_up(number).into_bytes());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,50 @@
+//! A sharded service that says whether a number is prime. Run `shards 1`, `shards 2` and `shards 3`,
+//! and ask any of them: `curl 127.0.0.1:8021/7919`.
+
+mod cluster;
+mod shard;
+#[cfg(test)]
+mod tests;
+
+use std::env;
+use std::error::Error;
+
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::routing::get;
+use tidings::Node;
+use tokio::net::TcpListener;
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let number: u16 = env::args().nth(1).ok_or("expected the number of this instance")?.parse()?;
+    let listener = TcpListener::bind(("127.0.0.1", 8020 + number)).await?;
+    let node = Node::builder(format!("shards-{number}"))
+        .own_thread()
+        .tag("zone", ["east", "west"][usize::from(number % 2)])
+        .bind(format!("127.0.0.1:{}", 7020 + number))
+        .join(["127.0.0.1:7021", "127.0.0.1:7022", "127.0.0.1:7023"])
+        .start()
+        .await?;
+    node.joined().await?;
+
+    println!("{} listens on {}", node.name(), listener.local_addr()?);
+    let routes = Router::new().route("/{number}", get(look_up)).with_state(node.clone());
+    tokio::select! {
+        held = cluster::hold_shards(&node) => held?,
+        served = axum::serve(listener, routes) => served?,
+        interrupted = tokio::signal::ctrl_c() => interrupted?,
+    }
+
+    node.leave().await?;
+    node.stop().await;
+    Ok(())
+}
+
+async fn look_up(State(node): State<Node>, Path(number): Path<u16>) -> (StatusCode, String) {
+    match cluster::route(&node, number).await {
+        Ok(answer) => (StatusCode::OK, format!("{answer}\n")),
+        Err(cause) => (StatusCode::SERVICE_UNAVAILABLE, format!("{cause}\n")),
+    }
+}
