@@ -46,7 +46,7 @@ impl World {
             let (frame, content) = frame.expect(WELL_FORMED);
             let is_foreign = match frame {
                 kind::SIGNED_ROOT | kind::SIGNED_CHANGE => {
-                    root_in(content).expect(WELL_FORMED).certificate.name() != name
+                    root_in(content).expect(WELL_FORMED).certificate().name() != name
                 }
                 kind::BLOB => !has_own_blobs,
                 _ => false,

@@ -42,7 +42,7 @@ fn shards_of(node: &Node) -> Vec<u32> {
     let keys = node.member_keys().snapshot();
     let owners = Owners::among(keys.having("ready").map(|(member, _)| member));
     let is_own =
-        |shard: &u32| owners.of(shard.to_string()).iter().any(|owner| owner.id == node.id());
+        |shard: &u32| owners.of(shard.to_be_bytes()).iter().any(|owner| owner.id == node.id());
     (0..SHARDS).filter(is_own).collect()
 }
 

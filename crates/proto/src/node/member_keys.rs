@@ -50,7 +50,10 @@ impl Node {
     }
 
     /// The program does not know of a new identity, so it would not write its keys again.
-    pub(super) fn inherit_own_keys(&mut self, old: &Node) {
+    pub(super) fn inherit_member_keys(&mut self, old: &Node) {
+        if let Some(held) = &old.member_keys {
+            self.begin_member_keys().signed.inherit_versions(held);
+        }
         if let Some(keys) = old.view().member_keys(old.env.id) {
             self.begin_member_keys().replace_own_keys(Arc::clone(keys));
         }

@@ -10,6 +10,7 @@ use crate::base::time::Time;
 use crate::flow::transfer::SHORT_BYTES;
 use crate::io::RequestId;
 use crate::limits::PAGE_BYTES;
+use crate::signed::collection::Collection;
 
 impl Node {
     /// Notes how many bytes of an unfinished response have arrived. A driver calls this at each
@@ -64,6 +65,8 @@ impl Node {
         let is_urgent = match self.env.asked[&id].ask {
             RequestKind::Sync { compares } if !self.swim.is_synced() => !compares,
             RequestKind::Sync { .. } => self.env.slow_responses.is_sync_overdue(now),
+            // A busy writer of its own keys could otherwise keep breaking off a revocation.
+            RequestKind::Signed { lane } => lane.collection == Collection::SignedState,
             _ => false,
         };
         (is_urgent, self.earlier_bytes(id) + bytes, Reverse(id))

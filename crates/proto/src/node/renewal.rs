@@ -99,7 +99,7 @@ impl Renewal {
             Node::assemble(config, identity, next.seed, state, next.facts, now, trust, false)?;
 
         node.swim.inherit_tags(&old.swim);
-        node.inherit_own_keys(old);
+        node.inherit_member_keys(old);
         if let Some(budget) = old.view().memory_budget() {
             node.set_memory(budget.process);
         }

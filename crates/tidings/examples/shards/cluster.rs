@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidings::member_keys::MemberKeySnapshot;
 use tidings::{Error, Node, Owners};
 use tokio::sync::Mutex;
 
@@ -48,7 +47,9 @@ async fn follow_members(node: &Node, loaded: &Loaded) -> Result<(), Error> {
     let own_keys = node.member_keys();
     let mut changes = own_keys.watch("");
     while changes.next().await.is_some() {
-        rebalance(node, &own_keys.snapshot(), loaded).await?;
+        for shard in 0..SHARDS {
+            rebalance(node, shard, loaded).await?;
+        }
 
         // Whoever sees this key also sees the shards that were published before it.
         own_keys.set("ready", "yes").await?;
@@ -56,28 +57,29 @@ async fn follow_members(node: &Node, loaded: &Loaded) -> Result<(), Error> {
     Ok(())
 }
 
-async fn rebalance(node: &Node, keys: &MemberKeySnapshot, loaded: &Loaded) -> Result<(), Error> {
-    // A new node counts itself, so it loads its share before the others count on it.
+/// Takes a new snapshot, because members may have failed while the last shard was loading.
+async fn rebalance(node: &Node, shard: u16, loaded: &Loaded) -> Result<(), Error> {
+    let keys = node.member_keys().snapshot();
     let members = node.members();
+
+    // A new node counts itself, so it loads its share before the others count on it.
     let ready = keys.having("ready").map(|(member, _)| member);
     let candidates = ready.chain(members.get(node.name()));
     let placement = Owners::among(candidates).copies(COPIES).zones("zone");
 
-    for shard in 0..SHARDS {
-        let key = key_of(shard);
-        let owners = placement.of(&key);
-        let holds = |name: &str| keys.get(name, &key).is_some();
-        let is_owner = owners.iter().any(|owner| owner.name == node.name());
-        let is_handed_over = !is_owner && owners.iter().all(|owner| holds(&owner.name));
+    let key = key_of(shard);
+    let owners = placement.of(&key);
+    let holds = |name: &str| keys.get(name, &key).is_some();
+    let is_owner = owners.iter().any(|owner| owner.name == node.name());
+    let is_handed_over = !is_owner && owners.iter().all(|owner| holds(&owner.name));
 
-        if is_owner && !holds(node.name()) {
-            let data = Shard::load(shard).await;
-            loaded.lock().await.insert(shard, data);
-            node.member_keys().set(&key, "loaded").await?;
-        } else if is_handed_over && holds(node.name()) {
-            node.member_keys().delete(&key).await?;
-            loaded.lock().await.remove(&shard);
-        }
+    if is_owner && !holds(node.name()) {
+        let data = Shard::load(shard).await;
+        loaded.lock().await.insert(shard, data);
+        node.member_keys().set(&key, "loaded").await?;
+    } else if is_handed_over && holds(node.name()) {
+        node.member_keys().delete(&key).await?;
+        loaded.lock().await.remove(&shard);
     }
     Ok(())
 }

@@ -1,13 +1,12 @@
 //! The data of the service. Any node can load any shard, as it would from object storage.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub(crate) const SHARDS: u16 = 16;
 const NUMBERS_PER_SHARD: u16 = 4096;
 
 pub(crate) struct Shard {
-    primes: BTreeSet<u16>,
+    is_prime: Vec<bool>,
 }
 
 pub(crate) fn shard_of(number: u16) -> u16 {
@@ -18,14 +17,20 @@ impl Shard {
     pub(crate) async fn load(shard: u16) -> Shard {
         tokio::time::sleep(Duration::from_millis(100)).await; // stands for a download
 
-        let first = shard * NUMBERS_PER_SHARD;
-        let numbers = first.max(2)..=first + (NUMBERS_PER_SHARD - 1);
-        let is_prime = |number: &u16| !(2..=number.isqrt()).any(|by| number.is_multiple_of(by));
-        Shard { primes: numbers.filter(is_prime).collect() }
+        let first = usize::from(shard * NUMBERS_PER_SHARD);
+        let mut is_prime = vec![true; NUMBERS_PER_SHARD.into()];
+        for factor in 2..256 {
+            let lowest = first.next_multiple_of(factor).max(factor * factor);
+            for multiple in (lowest..first + is_prime.len()).step_by(factor) {
+                is_prime[multiple - first] = false;
+            }
+        }
+        Shard { is_prime }
     }
 
     pub(crate) fn look_up(&self, number: u16) -> String {
-        let verdict = if self.primes.contains(&number) { "prime" } else { "not prime" };
+        let is_prime = number >= 2 && self.is_prime[usize::from(number % NUMBERS_PER_SHARD)];
+        let verdict = if is_prime { "prime" } else { "not prime" };
         format!("{number} is {verdict}")
     }
 }

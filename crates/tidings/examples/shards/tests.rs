@@ -96,7 +96,7 @@ async fn no_request_fails_while_every_node_is_replaced() {
             old.leave().await.unwrap();
         }
         network.crash(old.name());
-        start(&network, &format!("{}-new", old.name())).await;
+        let _new = start(&network, &format!("{}-new", old.name())).await;
         assert_answers_for(10, &client).await;
     }
 

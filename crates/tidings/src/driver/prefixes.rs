@@ -4,7 +4,7 @@
 //! reader loses nothing, and holds at most two values of a key.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 use std::task::{Context, Poll, Waker};
 
 use tidings_proto::View;
@@ -32,7 +32,8 @@ pub(crate) struct PrefixCopy {
     all: Arc<WatchedPrefixes>,
     keyspace: String,
     pub(crate) prefix: Vec<u8>,
-    state: Mutex<PrefixState>,
+    /// With a mutex, threads that keep listing could hold the loop off for long.
+    state: RwLock<PrefixState>,
 }
 
 #[derive(Clone, Debug)]
@@ -62,7 +63,7 @@ impl WatchedPrefixes {
             all: Arc::clone(&self),
             keyspace: keyspace.to_owned(),
             prefix: prefix.clone(),
-            state: Mutex::default(),
+            state: RwLock::default(),
         });
         copy.copy_all(view);
 
@@ -113,18 +114,18 @@ impl WatchedPrefixes {
 
 impl PrefixCopy {
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<CopiedValue>, Stopped> {
-        let state = locked(&self.state);
+        let state = self.read();
         if state.has_ended { Err(Stopped) } else { Ok(state.values.get(key).cloned()) }
     }
 
     pub(crate) fn list(&self) -> Result<CopiedKeys, Stopped> {
-        let state = locked(&self.state);
+        let state = self.read();
         if state.has_ended { Err(Stopped) } else { Ok(state.all()) }
     }
 
     /// All keys at first, and then those that have changed. `None` once the node has ended.
     pub(crate) fn poll_changes(&self, cx: &mut Context<'_>) -> Poll<Option<CopiedKeys>> {
-        let mut state = locked(&self.state);
+        let mut state = self.write();
         let Some(seen) = state.seen.replace(BTreeMap::new()) else {
             return Poll::Ready(Some(state.all()));
         };
@@ -142,7 +143,15 @@ impl PrefixCopy {
     }
 
     pub(crate) fn forget_reader(&self) {
-        locked(&self.state).seen = None;
+        self.write().seen = None;
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, PrefixState> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, PrefixState> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn copy_all(&self, view: &View<'_>) {
@@ -159,7 +168,7 @@ impl PrefixCopy {
     }
 
     fn change(&self, change: impl FnOnce(&mut PrefixState)) {
-        let mut state = locked(&self.state);
+        let mut state = self.write();
         change(&mut state);
 
         let waker = state.waker.take();

@@ -34,7 +34,7 @@
 //! events or shared keys.
 //!
 //! Once [`Node::joined`](crate::Node::joined) returns, a node has the keys that one of its peers had.
-//! Members of release 0.5 neither see these keys nor hold them up.
+//! If its seed runs release 0.5, which sees no such keys, they may follow a few seconds later.
 
 mod watch;
 

@@ -14,7 +14,8 @@ use crate::members::Member;
 
 /// Reads what changes among the members' keys with one prefix. It does not keep the node running.
 ///
-/// A slow reader gets the latest values, and misses only those in between.
+/// A slow reader gets the latest values, and misses only those in between. A change of a member's
+/// tags or address is no change of its keys.
 pub struct MemberKeyWatch {
     mirror: Arc<Mirror>,
     prefix: Vec<u8>,

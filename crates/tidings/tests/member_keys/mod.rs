@@ -259,3 +259,22 @@ async fn a_write_beyond_a_limit_changes_nothing_and_services_have_their_own_room
     sleep(SECOND).await;
     assert_eq!((count_at(&b, "a"), b.discover("web").instances().len()), (16_383, 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_keys_of_members_that_keep_failing_take_limited_memory() {
+    let network = Network::seeded(9);
+    let [a] = cluster(&network, &Config::lan()).await;
+    let large = vec![0; 512 << 10];
+    for number in 0..6 {
+        let pod = joined(network.node(format!("pod-{number}"))).await;
+        pod.member_keys().write((0..7).map(|key| (key.to_string(), Some(&large)))).await.unwrap();
+        sleep(SECOND).await;
+        network.crash(pod.name());
+        sleep(30 * SECOND).await;
+    }
+
+    let held = a.query(|view, _| {
+        Vec::from_iter(view.member_keys_since(0).map(|member| member.name.to_string()))
+    });
+    assert_eq!(held.await.unwrap(), ["pod-2", "pod-3", "pod-4", "pod-5"]);
+}

@@ -19,7 +19,7 @@ use crate::signed::inventory::Extent;
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument, Subject};
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct ForgottenServices {
     /// The last version of each dropped document, by the hash of its author.
     versions: BTreeMap<u64, u64>,

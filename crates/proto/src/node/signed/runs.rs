@@ -1,8 +1,9 @@
 //! Lets the keys of members follow their records.
 //!
 //! A node takes and passes on only the keys of a live member's present run. It keeps those of a failed
-//! member without passing them on, so that they return with it at no cost.
+//! member without passing them on, so that they return with it at no cost, as far as there is room.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -57,6 +58,15 @@ impl Signed {
         changed.map(|(&slot, _)| slot)
     }
 
+    /// A node with a new identity fetches all keys again, and must take none that are older.
+    pub(crate) fn inherit_versions(&mut self, old: &Signed) {
+        self.forgotten.clone_from(&old.forgotten);
+        for root in old.offered().map(|document| &document.root) {
+            let run = root.run().expect("the authors of this collection are runs");
+            self.forgotten.remember(floor_of(run), root.version);
+        }
+    }
+
     pub(crate) fn keys_of(&self, slot: Slot, run: MemberRun) -> Option<&Arc<Content>> {
         let held = self.runs.by_slot.get(&slot)?;
         held.run.is_same_run(&run).then_some(&held.keys)
@@ -77,8 +87,12 @@ impl SignedCx<'_> {
         let followed = std::mem::replace(&mut runs.table_index, table.index());
 
         let changed = table.changed_since(followed).filter(|slot| runs.by_slot.contains_key(slot));
-        for slot in Vec::from_iter(changed) {
-            self.follow_run(slot);
+        let changed = Vec::from_iter(changed);
+        let has_absent = changed.iter().any(|&slot| table.in_use(slot) && !table.is_live(slot));
+
+        changed.into_iter().for_each(|slot| self.follow_run(slot));
+        if has_absent {
+            self.limit_hidden_keys();
         }
     }
 
@@ -98,7 +112,28 @@ impl SignedCx<'_> {
             return self.file_document(&subject);
         }
 
-        self.signed.runs.by_slot.remove(&slot);
+        self.drop_run(slot);
+    }
+
+    /// Hosts with unique names that keep being killed would otherwise fill the memory for days.
+    fn limit_hidden_keys(&mut self) {
+        let table = self.swim.table();
+        let slots = self.signed.runs.by_slot.keys().copied();
+        let mut hidden = Vec::from_iter(slots.filter(|&slot| slot != ME && !table.is_live(slot)));
+        hidden.sort_by_key(|&slot| Reverse(table.since(slot)));
+
+        let mut memory = 0;
+        for slot in hidden {
+            memory += self.signed.runs.by_slot[&slot].keys.memory_bytes();
+            if memory > HIDDEN_MEMORY_MAX {
+                self.drop_run(slot);
+            }
+        }
+    }
+
+    fn drop_run(&mut self, slot: Slot) {
+        let HeldRun { run, subject, .. } =
+            self.signed.runs.by_slot.remove(&slot).expect("it is held");
         let dropped = self.take_document(&subject).expect("the keys of a peer have a document");
         self.signed.forgotten.remember(floor_of(run), dropped.root.version);
     }
@@ -162,3 +197,6 @@ fn floor_of(run: MemberRun) -> u64 {
     let key = run.key.unwrap_or_default();
     xxhash_rust::xxh3::xxh3_64_with_seed(&[&run.id.0[..], &key].concat(), run.boot)
 }
+
+/// For the keys of failed members. Beyond it, those that failed first go, and are fetched if they return.
+const HIDDEN_MEMORY_MAX: usize = 32 << 20;

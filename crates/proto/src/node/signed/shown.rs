@@ -198,7 +198,9 @@ impl SignedCx<'_> {
         self.signed.shown.changes += 1;
         for key in keys {
             let slot = self.replica.store().slot(keyspace, &key);
-            match slot.filter(|_| !self.env.is_signed(keyspace)) {
+            // The replica reports nothing for a tombstone that has never hidden a value of its own.
+            let is_live = |&slot: &_| self.replica.store().kept(slot).entry.is_live();
+            match slot.filter(is_live).filter(|_| !self.env.is_signed(keyspace)) {
                 Some(slot) => self.replica().key_event(slot),
                 None => self.key_event(keyspace, key),
             }
