@@ -1,11 +1,11 @@
-//! One of three workers that share eight shards, as `worker 1`, `worker 2` or `worker 3`.
+//! One of three workers that share sixteen shards, as `worker 1`, `worker 2` or `worker 3`.
 
 use std::error::Error;
 use std::{env, io};
 
 use tidings::{Config, Node, Owners};
 
-const SHARDS: u32 = 8;
+const SHARDS: u32 = 16;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -42,7 +42,7 @@ fn shards_of(node: &Node) -> Vec<u32> {
     let keys = node.member_keys().snapshot();
     let owners = Owners::among(keys.having("ready").map(|(member, _)| member));
     let is_own =
-        |shard: &u32| owners.of(shard.to_be_bytes()).iter().any(|owner| owner.id == node.id());
+        |shard: &u32| owners.of(shard.to_string()).iter().any(|owner| owner.id == node.id());
     (0..SHARDS).filter(is_own).collect()
 }
 

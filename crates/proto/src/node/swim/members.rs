@@ -403,13 +403,8 @@ impl SwimCx<'_> {
         let damped = was.leaving || another;
         self.overrule_suspicion(slot, precedence, renewed);
         let flap = returns.then(|| self.swim.flap_of_return(slot, another, self.env)).flatten();
-        let run_before = self.swim.table.facts(slot).boot;
         self.update_record(slot, facts, precedence);
         let change = change_of(precedence.standing, was, renewed);
-        if change == Some(MemberChange::Update) && self.swim.table.facts(slot).boot != run_before {
-            let member = Arc::new(self.swim.member(slot, self.env));
-            self.env.out.event(Event::Member { change: MemberChange::Restart, member });
-        }
         if let Some(change) = change {
             self.member_event(change, slot);
         }
@@ -461,6 +456,7 @@ impl SwimCx<'_> {
             facts.as_ref().is_some_and(|new| is_restart(swim.table.facts(slot), new));
         let stands_otherwise =
             swim.table.standing(slot) != precedence.standing || swim.table.is_unconfirmed(slot);
+        let run_before = swim.table.facts(slot).boot;
         swim.table.update(slot, facts, precedence, now, &mut swim.rng_probe);
 
         if stands_otherwise {
@@ -468,6 +464,12 @@ impl SwimCx<'_> {
         }
         if stands_otherwise || is_other_process {
             swim.note_standing(slot);
+        }
+
+        let stays_alive = !stands_otherwise && precedence.standing == Standing::Alive;
+        if stays_alive && swim.table.facts(slot).boot != run_before {
+            let member = Arc::new(swim.member(slot, self.env));
+            self.env.out.event(Event::Member { change: MemberChange::Restart, member });
         }
     }
 
