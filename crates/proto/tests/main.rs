@@ -5,6 +5,7 @@ mod by_hand;
 mod corpus;
 mod hostile;
 mod laws;
+mod loading;
 mod meter;
 mod own_address;
 mod revocations;

@@ -336,6 +336,8 @@ impl World {
         while h.disk.complete().is_some() {}
         let stored = h.config.durable.then(|| h.disk.pairs());
         let kept = stored.clone().unwrap_or_else(|| old.encoded_state(now));
+        let mut pairs = stored.map(Vec::into_iter);
+        let stored = pairs.as_mut().map(|pairs| pairs as _);
         let next = Successor { id, boot, seed, stored, facts };
         let node = h.renewal.finish(old, next, now).expect("the old identity was valid");
         (h.id, h.replaces) = (id, Some(h.id));

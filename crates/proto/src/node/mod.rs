@@ -70,7 +70,7 @@ use crate::membership::facts::{FactStore, Facts};
 use crate::membership::known::Known;
 use crate::membership::record::{Precedence, Standing, record_checksum};
 use crate::signed::collection::Collection;
-use crate::state::disk::{self, Reserved};
+use crate::state::disk::{self, DiskPair, Reserved};
 use crate::state::store::Store;
 use crate::trust::Trust;
 use crate::trust::certificate::Role;
@@ -103,6 +103,14 @@ pub struct Snapshot {
     pub pairs: Vec<(Vec<u8>, Vec<u8>)>,
     /// Live members at incarnation 1. All nodes of a simulation share this table.
     pub members: Option<Arc<Known>>,
+}
+
+/// What a node starts with.
+struct Inheritance<'a> {
+    pairs: &'a mut dyn Iterator<Item = DiskPair>,
+    members: Option<&'a Known>,
+    /// The store of the node that it replaces in a renewal.
+    predecessor: Option<&'a Store>,
 }
 
 /// One node of the cluster. The table in the module documentation lists the file for each task.
@@ -148,29 +156,46 @@ impl Node {
         now: Now,
         trust: Option<Trust>,
     ) -> Result<Node, CommandError> {
-        Node::assemble(config, identity, seed, recovered, facts, now, trust, true)
+        let pairs = &mut recovered.pairs.into_iter();
+        let state = Inheritance { pairs, members: recovered.members.as_deref(), predecessor: None };
+        Node::assemble(config, identity, seed, state, facts, now, trust)
+    }
+
+    /// The same with pairs that are read one by one, so that the state is never in memory twice.
+    #[doc(hidden)]
+    pub fn load(
+        config: Config,
+        identity: Identity,
+        seed: [u8; 32],
+        pairs: &mut dyn Iterator<Item = DiskPair>,
+        facts: FactStore,
+        now: Now,
+        trust: Option<Trust>,
+    ) -> Result<Node, CommandError> {
+        let state = Inheritance { pairs, members: None, predecessor: None };
+        Node::assemble(config, identity, seed, state, facts, now, trust)
     }
 
     fn assemble(
         config: Config,
         identity: Identity,
         seed: [u8; 32],
-        recovered: Snapshot,
+        Inheritance { pairs, members, predecessor }: Inheritance<'_>,
         facts: FactStore,
         now: Now,
         trust: Option<Trust>,
-        checks_trust: bool,
     ) -> Result<Node, CommandError> {
         let key = HashKey::for_cluster(&config.cluster);
         let mut store = Store::with_limits(key, config.durable, config.limits);
-        let disk = disk::recover(&recovered.pairs, &mut store, &key, now);
+        let disk = disk::recover_beside(predecessor, pairs, &mut store, &key, now);
         let (own, precedence) = own_record(&key, &config, &identity, disk.reserved, now)?;
         let mut env = Env::new(config, key, &identity, &seed, &disk, now);
         if let Some(trust) = &trust {
             let mut verifier = Verifier::new(&env.config.cluster, trust.verify);
             verifier.set_authorities(&trust.authorities);
             signed::recover_verifier(&disk.signed, &mut verifier);
-            if checks_trust {
+            // A certificate may expire before a renewal. The node then waits for the next one.
+            if predecessor.is_none() {
                 let me = (identity.id, identity.name.as_str());
                 trusting::check_trust(trust, &verifier, me, &env.config, now.wall_ms)?;
             }
@@ -203,8 +228,8 @@ impl Node {
         node.replica().recover_flags();
         node.replica().read_modes();
         node.lifecycle().rejoin(&disk.members);
-        node.swim.restore(&disk, recovered.members.as_deref(), now.mono);
-        node.majority.restore(&disk.roll, recovered.members.as_deref(), &node.env);
+        node.swim.restore(&disk, members, now.mono);
+        node.majority.restore(&disk.roll, members, &node.env);
         if let Some((mut signed, trust)) = node.signed().zip(trust) {
             trust.revocations.into_iter().for_each(|revocation| signed.revoke(revocation));
             trust.delegations.into_iter().for_each(|delegation| signed.delegate(delegation));
@@ -355,11 +380,13 @@ impl Node {
     /// The state in memory, encoded as a data directory would hold it, but without the reserved
     /// numbers. A node without a directory continues from it under a new identity.
     pub fn encoded_state(&self, now: Now) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let mut pairs = self.replica.encoded(&self.swim, &self.env.key, now);
-        if let Some((signed, guard)) = self.signed.as_ref().zip(self.env.guard.as_ref()) {
-            pairs.extend(signed.encoded(&guard.verifier));
-        }
-        pairs
+        self.encoded_pairs(now).collect()
+    }
+
+    fn encoded_pairs(&self, now: Now) -> impl Iterator<Item = DiskPair> {
+        let signed = self.signed.iter().zip(&self.env.guard);
+        let documents = signed.flat_map(|(signed, guard)| signed.encoded(&guard.verifier));
+        self.replica.encoded(&self.swim, &self.env.key, now).chain(documents)
     }
 
     /// Flips a bit of a value in memory, to test that scrubbing finds it. Returns false if the key

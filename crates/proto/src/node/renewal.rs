@@ -8,7 +8,8 @@ use crate::base::time::{Now, Time};
 use crate::io::{Alarm, CommandError};
 use crate::membership::facts::FactStore;
 use crate::node::swim::tags::is_status_tag;
-use crate::node::{Identity, Node, Snapshot};
+use crate::node::{Identity, Inheritance, Node};
+use crate::state::disk::DiskPair;
 
 /// Decides when a node gets a new identity, and creates its successor.
 ///
@@ -18,14 +19,13 @@ use crate::node::{Identity, Node, Snapshot};
 pub struct Renewal(Step);
 
 /// What the caller has drawn and read for the next node.
-#[derive(Debug)]
-pub struct Successor {
+pub struct Successor<'a> {
     /// If the node signs, it must be bound to its name.
     pub id: NodeId,
     pub boot: u64,
     pub seed: [u8; 32],
     /// The contents of the disk. Without one, the state is taken from the old node.
-    pub stored: Option<Vec<(Vec<u8>, Vec<u8>)>>,
+    pub stored: Option<&'a mut dyn Iterator<Item = DiskPair>>,
     pub facts: FactStore,
 }
 
@@ -75,7 +75,12 @@ impl Renewal {
     }
 
     /// Creates the next node, with the current name, address, tags and settings of the old one.
-    pub fn finish(&mut self, old: &Node, next: Successor, now: Now) -> Result<Node, CommandError> {
+    pub fn finish(
+        &mut self,
+        old: &Node,
+        next: Successor<'_>,
+        now: Now,
+    ) -> Result<Node, CommandError> {
         self.0 = Step::Idle { not_before: now.mono + INTERVAL };
         let me = old.view().me();
         let identity = Identity {
@@ -87,16 +92,18 @@ impl Renewal {
             replaces: Some(me.id),
             fresh: true,
         };
-        let pairs = next.stored.unwrap_or_else(|| old.encoded_state(now));
-        let (config, state) = (old.view().settings().clone(), Snapshot { pairs, members: None });
+        let pairs: &mut dyn Iterator<Item = DiskPair> = match next.stored {
+            Some(stored) => stored,
+            None => &mut old.encoded_pairs(now),
+        };
+        let state = Inheritance { pairs, members: None, predecessor: Some(old.replica.store()) };
+        let config = old.view().settings().clone();
         let mut trust = old.view().trust().cloned();
         if let Some((trust, verifier)) = trust.as_mut().zip(old.view().verifier()) {
             // The disk may lack the latest ones.
             trust.revocations.extend(verifier.revocations().cloned());
         }
-        // The certificate may have expired since the start. The node then waits for a renewed one.
-        let mut node =
-            Node::assemble(config, identity, next.seed, state, next.facts, now, trust, false)?;
+        let mut node = Node::assemble(config, identity, next.seed, state, next.facts, now, trust)?;
 
         node.swim.inherit_tags(&old.swim);
         node.inherit_member_keys(old);
@@ -114,6 +121,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 mod tests {
     use super::*;
     use crate::config::Config;
+    use crate::node::Snapshot;
     use crate::node::alone::identity;
     use crate::trust::bound_id;
     use crate::trust::certificate::Grant;

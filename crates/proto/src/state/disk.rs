@@ -5,6 +5,8 @@
 //! damaged value is never used: neither a version vector that covers writes which were not applied,
 //! nor a counter that goes back.
 
+use std::borrow::Borrow;
+
 use crate::base::clocks::VersionVector;
 use crate::base::hash::{HashKey, content_address};
 use crate::base::id::NodeId;
@@ -46,6 +48,9 @@ pub struct Reserved {
 /// One change of a [`Persist`](crate::io::Persist) transaction.
 pub type DiskChange = (Vec<u8>, Option<Vec<u8>>);
 
+/// A disk key and its value.
+pub type DiskPair = (Vec<u8>, Vec<u8>);
+
 pub fn reserved_change(reserved: Reserved) -> DiskChange {
     let mut value = Vec::new();
     put_u64(&mut value, reserved.incarnation);
@@ -67,17 +72,17 @@ pub fn is_entry(place: &[u8]) -> bool {
     place.first() == Some(&ENTRY)
 }
 
-/// Whether the node has never stored a write or met a member.
-pub fn is_blank(pairs: &[(Vec<u8>, Vec<u8>)]) -> bool {
-    !pairs.iter().any(|(at, _)| matches!(at.first(), Some(&(ENTRY | ORIGIN | MEMBER))))
+/// Whether this disk key shows that the node has stored a write or met a member.
+pub fn shows_use(place: &[u8]) -> bool {
+    matches!(place.first(), Some(&(ENTRY | ORIGIN | MEMBER)))
 }
 
 /// Whether there are entries, and none of them has the checksum that this cluster gives it.
-pub fn is_of_another_cluster(pairs: &[(Vec<u8>, Vec<u8>)], cluster: &str) -> bool {
+pub fn is_of_another_cluster(pairs: impl Iterator<Item = DiskPair>, cluster: &str) -> bool {
     let key = HashKey::for_cluster(cluster);
-    let mut entries = pairs.iter().filter(|(at, _)| is_entry(at)).peekable();
-    let is_ours = |value| matches!(Entry::decode(value, &key, Now::default()), Ok(Some(_)));
-    entries.peek().is_some() && !entries.any(|(_, value)| is_ours(value))
+    let mut entries = pairs.filter(|(at, _)| is_entry(at)).peekable();
+    let is_ours = |value: &[u8]| matches!(Entry::decode(value, &key, Now::default()), Ok(Some(_)));
+    entries.peek().is_some() && !entries.any(|(_, value)| is_ours(&value))
 }
 
 /// The entry in memory that belongs to this disk key.
@@ -155,9 +160,9 @@ pub fn signed_change(at: &[u8], value: Option<&[u8]>) -> DiskChange {
     ([&[SIGNED], at].concat(), value.map(|value| checked(value.to_vec())))
 }
 
-/// Whether the pairs of a data directory hold any signed state.
-pub fn has_signed(pairs: &[(Vec<u8>, Vec<u8>)]) -> bool {
-    pairs.iter().any(|(at, _)| at.first() == Some(&SIGNED))
+/// Whether this is a disk key of signed state.
+pub fn is_signed(place: &[u8]) -> bool {
+    place.first() == Some(&SIGNED)
 }
 
 /// The garbage collection epochs that this node knows.
@@ -198,15 +203,37 @@ pub struct Recovered {
 /// Restores entries and version vector into `store`, and returns the rest. A comparison with a
 /// peer brings an unreadable entry again.
 pub fn recover(
-    pairs: &[(Vec<u8>, Vec<u8>)],
+    pairs: impl IntoIterator<Item = impl Borrow<DiskPair>>,
+    store: &mut Store,
+    key: &HashKey,
+    now: Now,
+) -> Recovered {
+    recover_beside(None, pairs, store, key, now)
+}
+
+/// The same while an `earlier` store is still in memory. Both then share the values that are equal.
+pub(crate) fn recover_beside(
+    earlier: Option<&Store>,
+    pairs: impl IntoIterator<Item = impl Borrow<DiskPair>>,
     store: &mut Store,
     key: &HashKey,
     now: Now,
 ) -> Recovered {
     let mut recovered = Recovered::default();
     let mut numbers_lost = false;
-    for (at, value) in pairs {
-        if read_pair(at, value, store, key, now, &mut recovered).is_none() {
+    let mut skipped = Vec::new();
+    for pair in pairs {
+        let (at, value) = pair.borrow();
+        if value.len() > MERGED_BYTES_MAX && value[0] & READABLE == 0 {
+            skipped.push(at.clone());
+        }
+
+        let read = if is_entry(at) {
+            read_entry(value, earlier, key, now).map(|entry| store.restore_entry(entry))
+        } else {
+            read_pair(at, value, store, now, &mut recovered)
+        };
+        if read.is_none() {
             recovered.unreadable += 1;
             numbers_lost |= at.first() == Some(&RESERVED) && at != ROLL_KEY;
         }
@@ -215,16 +242,14 @@ pub fn recover(
         recovered.reserved = None; // the unreadable one may have been the highest
     }
 
-    rescue_skipped(pairs, store);
+    rescue_skipped(&skipped, store);
     recovered
 }
 
 /// Rescues the values that the release which stored them could not read.
-fn rescue_skipped(pairs: &[(Vec<u8>, Vec<u8>)], store: &mut Store) {
-    for (place, stored) in pairs {
-        if stored.len() > MERGED_BYTES_MAX
-            && stored[0] & READABLE == 0
-            && let Some(entry) = entry_at(store, place)
+fn rescue_skipped(places: &[Vec<u8>], store: &mut Store) {
+    for place in places {
+        if let Some(entry) = entry_at(store, place)
             && entry.value_bytes() > MERGED_BYTES_MAX
             && let Some(slot) = store.slot(&entry.keyspace, &entry.key)
         {
@@ -233,19 +258,25 @@ fn rescue_skipped(pairs: &[(Vec<u8>, Vec<u8>)], store: &mut Store) {
     }
 }
 
+fn read_entry(stored: &[u8], earlier: Option<&Store>, key: &HashKey, now: Now) -> Option<Entry> {
+    let mut entry = Entry::decode(stored, key, now).ok()??;
+    if let Some(kept) = earlier.and_then(|store| store.find(&entry.keyspace, &entry.key))
+        && kept.entry.value == entry.value
+    {
+        entry.key.clone_from(&kept.entry.key);
+        entry.value.clone_from(&kept.entry.value);
+    }
+    Some(entry)
+}
+
 fn read_pair(
     at: &[u8],
     value: &[u8],
     store: &mut Store,
-    key: &HashKey,
     now: Now,
     into: &mut Recovered,
 ) -> Option<()> {
     let (&class, rest) = at.split_first()?;
-    if class == ENTRY {
-        store.restore_entry(Entry::decode(value, key, now).ok()??);
-        return Some(());
-    }
     let value = unchecked(value)?;
     let mut r = Reader::new(value);
     match class {
@@ -323,12 +354,12 @@ mod tests {
                 let mut broken = value.clone();
                 broken[bit / 8] ^= 1 << (bit % 8);
                 let mut store = Store::new(key, true);
-                let recovered = recover(&[(at.clone(), broken)], &mut store, &key, Now::default());
+                let recovered = recover([(at.clone(), broken)], &mut store, &key, Now::default());
                 assert_eq!((recovered.unreadable, recovered.reserved), (1, None), "bit {bit}");
                 assert!(store.vector().is_empty());
             }
             let mut store = Store::new(key, true);
-            let recovered = recover(&[(at, value)], &mut store, &key, Now::default());
+            let recovered = recover([(at, value)], &mut store, &key, Now::default());
             assert_eq!(recovered.unreadable, 0);
             assert!(recovered.reserved == Some(reserved) || *store.vector() == vector);
         }

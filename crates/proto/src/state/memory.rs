@@ -32,8 +32,8 @@ impl MemoryBudget {
         MemoryBudget { process, peak: last.map_or(0, kept).max(taken) }
     }
 
-    /// While all entries take less, clients may add keys. A start holds them twice for a moment, so
-    /// with half of the memory, the node could run but not restart.
+    /// While all entries take less, clients may add keys. The rest is for what a node holds twice at
+    /// times: the index of its keys in a renewal, and entries on their way to the disk or a peer.
     pub fn for_clients(self) -> usize {
         let ProcessMemory { limit, used } = self.process;
         let available = (self.peak + limit / 10 * 9).saturating_sub(used);

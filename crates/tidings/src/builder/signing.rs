@@ -2,7 +2,6 @@
 //! to its name.
 
 use tidings_proto::io::CommandError;
-use tidings_proto::state::disk::has_signed;
 use tidings_proto::trust::{Trust, bound_id, is_bound};
 use tidings_proto::{Config, NodeId};
 
@@ -34,7 +33,7 @@ impl Builder {
     pub(super) fn check_unsigned(&self, stored: &Recovered) -> Result<(), StartError> {
         let is_checked = self.refuses_signed_dir && self.signing.is_none();
         match self.data_dir.as_ref().filter(|_| is_checked) {
-            Some(dir) if is_bound(stored.id, &self.name) || has_signed(&stored.pairs) => {
+            Some(dir) if is_bound(stored.id, &self.name) || stored.has_signed => {
                 Err(SigningError::Forgotten { path: dir.clone() }.into())
             }
             _ => Ok(()),
@@ -86,9 +85,8 @@ impl Builder {
         };
         open.renew(fresh_id, stored);
         let failure = match std::future::poll_fn(|cx| open.poll_event(cx)).await {
-            Some(DiskEvent::Renewed(new)) => {
-                (recovered.id, recovered.replaces, recovered.pairs) =
-                    (new.id, Some(stored), new.pairs);
+            Some(DiskEvent::Renewed { id, pairs }) => {
+                (recovered.id, recovered.replaces, recovered.pairs) = (id, Some(stored), pairs);
                 return Ok(stored);
             }
             Some(DiskEvent::Failed { fault, .. }) => {

@@ -84,13 +84,12 @@ impl Builder {
             self.open_data_dir(&host, &keyring, fresh_id, attempt).await?;
         let before = self.bind_identity(&mut disk, &mut recovered, fresh_id).await?;
         let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
-        let Recovered { pairs, last_key, known, .. } = recovered;
+        let Recovered { mut pairs, last_key, known, .. } = recovered;
         let seed = random(&host)?;
         let (storage, starting) = Storage::new(disk);
         let parts = Parts {
             config,
             identity,
-            pairs,
             seed,
             keyring,
             allowed,
@@ -102,8 +101,11 @@ impl Builder {
             seeds,
             storage,
         };
-        let mut launch =
-            Launch::new(parts, runtime.clone()).map_err(|refused| self.refused(refused))?;
+        let launch = Launch::new(parts, &mut pairs, runtime.clone());
+        if let Some(dir) = &self.data_dir {
+            pairs.finish().map_err(|reason| StartError::DataDir { path: dir.clone(), reason })?;
+        }
+        let mut launch = launch.map_err(|refused| self.refused(refused))?;
         let publisher = self.attach_subsystems(&mut launch, &seed);
         launch.join(self.keyspaces.clone());
         publisher.start(&mut launch, before);
@@ -318,8 +320,8 @@ async fn open_disk(
             .await
             .map(|(disk, recovered)| (Some(disk), recovered)),
         None => {
-            let (replaces, pairs, last_key, known) = (None, Vec::new(), None, None);
-            Ok((None, Recovered { id: fresh_id, replaces, pairs, last_key, known }))
+            let (replaces, pairs, has_signed, last_key, known) = Default::default();
+            Ok((None, Recovered { id: fresh_id, replaces, pairs, has_signed, last_key, known }))
         }
     }
 }

@@ -8,6 +8,7 @@ use tidings_proto::trust::bound_id;
 use tokio::task::JoinSet;
 
 use super::Driver;
+use crate::host::disk::StoredPairs;
 
 impl Driver {
     /// Draws a new identity and stores it. The core is paused until then.
@@ -34,7 +35,7 @@ impl Driver {
     }
 
     /// Replaces the core with a new one that has the same state.
-    pub(super) fn restart(&mut self, id: NodeId, stored: Option<Vec<(Vec<u8>, Vec<u8>)>>) {
+    pub(super) fn restart(&mut self, id: NodeId, mut pairs: Option<StoredPairs>) {
         let drawn = self.host.random().and_then(|seed| Ok((seed, self.host.random()?)));
         let (seed, boot) = match drawn {
             Ok(drawn) => drawn,
@@ -50,8 +51,13 @@ impl Driver {
                 events.iter().map(|event| (event.origin, event.seq)).collect();
         }
         let (boot, facts) = (u64::from_le_bytes(boot), FactStore::default());
+        let stored = pairs.as_mut().map(|pairs| pairs as _);
         let next = Successor { id, boot, seed, stored, facts };
-        match self.renewal.finish(&self.core, next, self.clock.now()) {
+        let renewed = self.renewal.finish(&self.core, next, self.clock.now());
+        if let Some(Err(fault)) = pairs.map(StoredPairs::finish) {
+            return self.end(Some(format!("no start under a new identity: {fault}")));
+        }
+        match renewed {
             Ok(core) => (self.core, self.tuner) = (core, tidings_proto::Tuner::default()),
             Err(e) => return self.end(Some(format!("no start under a new identity: {e}"))),
         }

@@ -8,7 +8,7 @@ use tidings_proto::io::{Command, CommandError, Input, Outbox};
 use tidings_proto::membership::facts::FactStore;
 use tidings_proto::node::renewal::Renewal;
 use tidings_proto::trust::Trust;
-use tidings_proto::{Config, Identity, Snapshot, Tuner, View};
+use tidings_proto::{Config, Identity, Tuner, View};
 use tokio::sync::{mpsc, watch};
 
 use super::addresses::OwnAddress;
@@ -22,7 +22,7 @@ use super::storage::Storage;
 use super::streams::Exchanges;
 use super::{Attachment, Driver, DriverRequest, Ended, Handle, Shared};
 use crate::host::clock::Clock;
-use crate::host::disk::LastKey;
+use crate::host::disk::{LastKey, StoredPairs};
 use crate::host::rate_limited::RateLimitedLog;
 use crate::host::runtime::Runtime;
 use crate::host::udp::DATAGRAM_BYTES_MAX;
@@ -40,7 +40,6 @@ use crate::watch::Registry;
 pub(crate) struct Parts {
     pub(crate) config: Config,
     pub(crate) identity: Identity,
-    pub(crate) pairs: Vec<(Vec<u8>, Vec<u8>)>,
     pub(crate) seed: [u8; 32],
     pub(crate) keyring: Keyring,
     pub(crate) allowed: AllowList,
@@ -63,10 +62,14 @@ pub(crate) struct Launch {
 }
 
 impl Launch {
-    pub(crate) fn new(parts: Parts, runtime: Runtime) -> Result<Launch, CommandError> {
+    pub(crate) fn new(
+        parts: Parts,
+        pairs: &mut StoredPairs,
+        runtime: Runtime,
+    ) -> Result<Launch, CommandError> {
         let (callers, requests) = Callers::new();
         let (readers, registry) = Readers::new(parts.identity.id);
-        let driver = Driver::new(parts, callers, readers)?;
+        let driver = Driver::new(parts, pairs, callers, readers)?;
         let (ended, has_ended) = watch::channel(None);
         let shared = driver.share(runtime, requests, registry, has_ended);
         Ok(Launch { driver, shared, ended })
@@ -120,15 +123,20 @@ impl Launch {
 }
 
 impl Driver {
-    fn new(parts: Parts, callers: Callers, readers: Readers) -> Result<Driver, CommandError> {
+    fn new(
+        parts: Parts,
+        pairs: &mut StoredPairs,
+        callers: Callers,
+        readers: Readers,
+    ) -> Result<Driver, CommandError> {
         let Parts { host, bound, identity, last_key, .. } = parts;
         let clock = Clock::new(host.clone());
         let (trust, exchange) = parts.trust.unzip();
-        let core = tidings_proto::Node::with_trust(
+        let core = tidings_proto::Node::load(
             parts.config,
             identity.clone(),
             parts.seed,
-            Snapshot { pairs: parts.pairs, members: None },
+            pairs,
             FactStore::default(),
             clock.now(),
             trust,

@@ -35,7 +35,7 @@ impl Driver {
         let Some(disk) = &mut self.storage.disk else { return false };
         let Poll::Ready(event) = disk.poll_event(cx) else { return false };
         match event {
-            Some(DiskEvent::Renewed(new)) => self.restart(new.id, Some(new.pairs)),
+            Some(DiskEvent::Renewed { id, pairs }) => self.restart(id, Some(pairs)),
             // Results for the old identity do not matter to the new one.
             Some(_) if self.renewal.is_storing() => {}
             Some(DiskEvent::Persisted { upto }) => {

@@ -8,7 +8,7 @@ use tidings_proto::base::hash::HashKey;
 use tidings_proto::membership::facts::FactStore;
 use tidings_proto::state::disk;
 use tidings_proto::state::store::Store;
-use tidings_proto::{Config, Identity, Node, NodeId, Now, Snapshot, Time};
+use tidings_proto::{Config, Identity, Node, NodeId, Now, Time};
 
 use crate::errors::{DataDirFault, StartError};
 use crate::host::disk::files;
@@ -24,7 +24,8 @@ pub fn read_directory(dir: &Path, cluster: Option<&str>) -> Result<Node, StartEr
 /// The same, and whether the directory also holds signed state, which that core does not show.
 pub fn read_unsigned(dir: &Path, cluster: Option<&str>) -> Result<(Node, bool), StartError> {
     let refused = |reason| StartError::DataDir { path: dir.to_owned(), reason };
-    let (stored, mut config) = (files::read_only(dir)?, Config::lan());
+    let (_lock, stored) = files::read_only(dir)?;
+    let mut config = Config::lan();
     if let Some(name) = cluster.or(stored.cluster.as_deref()) {
         name.clone_into(&mut config.cluster);
     }
@@ -33,10 +34,11 @@ pub fn read_unsigned(dir: &Path, cluster: Option<&str>) -> Result<(Node, bool), 
     let (now, key) =
         (Now { mono: Time::from_secs(1), wall_ms }, HashKey::for_cluster(&config.cluster));
     // A running node gets such records from its peers. A backup would silently lack them.
-    let unreadable =
-        disk::recover(&stored.pairs, &mut Store::new(key, false), &key, now).unreadable;
+    let unreadable = stored
+        .with_pairs(|pairs| disk::recover(pairs, &mut Store::new(key, false), &key, now).unreadable)
+        .map_err(refused)?;
     if unreadable > 0 {
-        let text = format!("{unreadable} of its {} records cannot be read", stored.pairs.len());
+        let text = format!("{unreadable} of its {} records cannot be read", stored.survey.count);
         return Err(refused(DataDirFault::Corrupt(text)));
     }
     let identity = Identity {
@@ -48,9 +50,8 @@ pub fn read_unsigned(dir: &Path, cluster: Option<&str>) -> Result<(Node, bool), 
         replaces: None,
         fresh: true,
     };
-    let has_signed = disk::has_signed(&stored.pairs);
-    let recovered = Snapshot { pairs: stored.pairs, members: None };
-    Node::new(config, identity, [0; 32], recovered, FactStore::default(), now)
-        .map(|node| (node, has_signed))
-        .map_err(StartError::Refused)
+    let facts = FactStore::default();
+    let node =
+        stored.with_pairs(|pairs| Node::load(config, identity, [0; 32], pairs, facts, now, None));
+    Ok((node.map_err(refused)?.map_err(StartError::Refused)?, stored.survey.has_signed))
 }

@@ -236,11 +236,17 @@ impl Replica {
     }
 
     /// The entries and vectors, encoded as a data directory would hold them.
-    pub(crate) fn encoded(&self, swim: &Swim, key: &HashKey, now: Now) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let entries = self.store.since(0).map(|kept| disk::entry_change(&kept.entry, key, now));
-        let mut changes = entries.collect();
-        durability::put_vectors(self, swim, &mut changes);
-        changes.into_iter().filter_map(|(at, value)| Some((at, value?))).collect()
+    pub(crate) fn encoded(
+        &self,
+        swim: &Swim,
+        key: &HashKey,
+        now: Now,
+    ) -> impl Iterator<Item = disk::DiskPair> {
+        let entries =
+            self.store.since(0).map(move |kept| disk::entry_change(&kept.entry, key, now));
+        let mut vectors = Vec::new();
+        durability::put_vectors(self, swim, &mut vectors);
+        entries.chain(vectors).filter_map(|(at, value)| Some((at, value?)))
     }
 
     pub(crate) fn flip_bit(&mut self, keyspace: &str, key: &[u8]) -> bool {

@@ -10,12 +10,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{Database, ReadableDatabase, TableDefinition};
 use tidings_files::Replacement;
 use tidings_files::database::{create, inspect};
 use tidings_proto::NodeId;
 use tidings_proto::state::disk::{self, FORMAT_KEY};
 
+use super::StoredPairs;
 use super::files::TEMP_FILE;
 use crate::errors::DataDirFault;
 
@@ -23,14 +24,39 @@ pub(super) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 /// A new identity, and the one that it replaces.
 pub(super) type NewIdentity = (NodeId, NodeId);
 
-/// The content of a data file.
+/// A verified data file that is open for reading.
 #[derive(Debug)]
 pub(crate) struct Stored {
     /// Releases up to 0.2 did not record the cluster.
     pub(crate) cluster: Option<String>,
-    pub(crate) pairs: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(crate) survey: PairSurvey,
     pub(super) id: NodeId,
     pub(super) replaces: Option<NodeId>,
+    database: Database,
+}
+
+/// What a start has to know about the pairs before it loads them.
+#[derive(Debug, Default)]
+pub(crate) struct PairSurvey {
+    pub(crate) count: usize,
+    pub(crate) has_signed: bool,
+    bytes: u64,
+    has_entries: bool,
+    shows_use: bool,
+}
+
+impl PairSurvey {
+    fn of(mut pairs: StoredPairs) -> Result<PairSurvey, DataDirFault> {
+        let mut survey = PairSurvey::default();
+        for (place, value) in &mut pairs {
+            survey.count += 1;
+            survey.bytes += (place.len() + value.len()) as u64;
+            survey.has_signed |= disk::is_signed(&place);
+            survey.has_entries |= disk::is_entry(&place);
+            survey.shows_use |= disk::shows_use(&place);
+        }
+        pairs.finish().map(|()| survey)
+    }
 }
 
 impl Stored {
@@ -49,16 +75,26 @@ impl Stored {
             cluster: get("cluster")?.map(|name| String::from_utf8_lossy(&name).into_owned()),
             id: NodeId(sized("id", get("id")?.unwrap_or_default())?),
             replaces: get("replaces")?.map(|id| sized("replaces", id)).transpose()?.map(NodeId),
-            pairs: pairs(&database)?,
+            survey: PairSurvey::of(pairs(&database)?)?,
+            database,
         })
+    }
+
+    pub(crate) fn with_pairs<T>(
+        &self,
+        read: impl FnOnce(&mut StoredPairs) -> T,
+    ) -> Result<T, DataDirFault> {
+        let mut pairs = pairs(&self.database)?;
+        let result = read(&mut pairs);
+        pairs.finish().map(|()| result)
     }
 
     /// Refuses the data of another cluster; a blank directory has none. If the name was not recorded, the checksums of the
     /// entries decide, because they depend on it.
     pub(crate) fn check_cluster(&self, cluster: &str) -> Result<(), DataDirFault> {
         let foreign = match &self.cluster {
-            Some(recorded) => recorded != cluster && !disk::is_blank(&self.pairs),
-            None => disk::is_of_another_cluster(&self.pairs, cluster),
+            Some(recorded) => recorded != cluster && self.survey.shows_use,
+            None => self.with_pairs(|pairs| disk::is_of_another_cluster(pairs, cluster))?,
         };
         if foreign {
             let (found, expected) = (self.cluster.clone(), cluster.to_owned());
@@ -100,12 +136,13 @@ impl DataFile {
     }
 
     /// Opens the file from which `stored` was read, and gives unused space back to the system.
-    pub(super) fn open(path: &Path, cluster: &str, stored: &Stored) -> Result<Self, DataDirFault> {
+    pub(super) fn open(path: &Path, cluster: &str, stored: Stored) -> Result<Self, DataDirFault> {
+        drop(stored.database); // it must not see the file change
+
         let began = Instant::now();
         let mut database = open(path)?;
         let opening = began.elapsed();
-        let used: usize = stored.pairs.iter().map(|(key, value)| key.len() + value.len()).sum();
-        if fs::metadata(path)?.len() > used as u64 * SPACE_FACTOR + SPACE_SPARE
+        if fs::metadata(path)?.len() > stored.survey.bytes * SPACE_FACTOR + SPACE_SPARE
             && let Err(error) = database.compact()
         {
             tracing::warn!("{}: unused space was not freed: {error}", path.display());
@@ -117,11 +154,11 @@ impl DataFile {
             database: Ok(database),
             opening,
             unrecorded: (stored.cluster.as_deref() != Some(cluster)).then(|| cluster.to_owned()),
-            has_entries: stored.pairs.iter().any(|(key, _)| disk::is_entry(key)),
+            has_entries: stored.survey.has_entries,
         })
     }
 
-    pub(super) fn pairs(&mut self) -> Result<Vec<(Vec<u8>, Vec<u8>)>, DataDirFault> {
+    pub(super) fn pairs(&mut self) -> Result<StoredPairs, DataDirFault> {
         self.with_database(pairs)
     }
 
@@ -178,14 +215,13 @@ impl DataFile {
     }
 }
 
-fn pairs(database: &Database) -> Result<Vec<(Vec<u8>, Vec<u8>)>, DataDirFault> {
+fn pairs(database: &Database) -> Result<StoredPairs, DataDirFault> {
     let table = database.begin_read().map_err(engine)?.open_table(PAIRS).map_err(engine)?;
-    let mut pairs = Vec::new();
-    for pair in table.iter().map_err(engine)? {
+    let range = table.range_owned::<&[u8]>(..).map_err(engine)?;
+    Ok(StoredPairs::new(range.map(|pair| {
         let (key, value) = pair.map_err(engine)?;
-        pairs.push((key.value().to_vec(), value.value().to_vec()));
-    }
-    Ok(pairs)
+        Ok((key.value().to_vec(), value.value().to_vec()))
+    })))
 }
 
 fn write(
@@ -236,7 +272,7 @@ const PAIRS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pairs");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const FIRST_FORMAT: u32 = 1;
 const FORMAT: u32 = 2;
-/// Small, because the core has all state in memory and reads the file only once.
+/// Small, because the core has all state in memory and reads the file only at a start.
 const CACHE_BYTES: usize = 1024 * 1024;
 /// A start compacts a file that is larger than this multiple of its data, plus the spare bytes.
 /// Half-empty pages and growth by doubling explain up to that much.

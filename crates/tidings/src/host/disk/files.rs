@@ -242,11 +242,9 @@ impl Writer {
         if let Some((_, upto)) = done.span {
             self.send_event(DiskEvent::Persisted { upto });
         }
-        if let Some((id, replaces)) = done.renewal {
+        if let Some((id, _)) = done.renewal {
             let pairs = self.files.data.pairs()?;
-            let replaces = Some(replaces);
-            let recovered = Recovered { id, replaces, pairs, last_key: None, known: None };
-            self.send_event(DiskEvent::Renewed(recovered));
+            self.send_event(DiskEvent::Renewed { id, pairs });
         }
         Ok(())
     }
@@ -321,17 +319,19 @@ impl Files {
         let stored = Stored::read(&path)?;
         stored.check_cluster(cluster)?;
         private::tighten(dir);
-        let data = DataFile::open(&path, cluster, &stored)?;
+        let Stored { id, replaces, .. } = stored;
+        let has_signed = stored.survey.has_signed;
+        let mut data = DataFile::open(&path, cluster, stored)?;
         let mut sector = match Sector::open(dir).map_err(DataDirFault::from) {
             Err(DataDirFault::Full(_)) => None,
             opened => Some(opened?),
         };
-        let Stored { id, replaces, mut pairs, .. } = stored;
+        let mut pairs = data.pairs()?;
         if let Some(sector) = &mut sector {
-            pairs.extend(sector.pair()?);
+            pairs = pairs.followed_by(sector.pair()?);
         }
         let (last_key, known) = (last_key::read(dir)?, known::read(dir));
-        let recovered = Recovered { id, replaces, pairs, last_key, known };
+        let recovered = Recovered { id, replaces, pairs, has_signed, last_key, known };
         let identity = Identity::of(&path)?;
         Ok((Files { data, sector, dir: dir.to_owned(), identity, _lock: lock }, recovered))
     }
@@ -376,11 +376,11 @@ impl Files {
     }
 }
 
-/// Reads the directory of a stopped node without changing it.
-pub(crate) fn read_only(dir: &Path) -> Result<Stored, StartError> {
+/// Reads the directory of a stopped node without changing it. Keep the lock while you read.
+pub(crate) fn read_only(dir: &Path) -> Result<(Option<DirectoryLock>, Stored), StartError> {
     let read = || {
-        let _lock = DirectoryLock::take_if_present(&dir.join(LOCK_FILE)).map_err(unlockable)?;
-        Stored::read(&dir.join(DATA_FILE))
+        let lock = DirectoryLock::take_if_present(&dir.join(LOCK_FILE)).map_err(unlockable)?;
+        Stored::read(&dir.join(DATA_FILE)).map(|stored| (lock, stored))
     };
     read().map_err(|reason| StartError::DataDir { path: dir.to_owned(), reason })
 }
@@ -439,7 +439,7 @@ mod tests {
     async fn pairs_and_identity_survive_and_a_later_change_wins() {
         let dir = tempfile::tempdir().unwrap();
         let (mut disk, new) = open(dir.path()).await;
-        assert_eq!((new.id, new.replaces, new.pairs.len()), (FIRST, None, 0));
+        assert_eq!((new.id, new.replaces, new.pairs.count()), (FIRST, None, 0));
         for seq in 1..=500 {
             disk.persist(set(seq, &format!("k{}", seq % 10), &seq.to_le_bytes()));
         }
@@ -450,9 +450,10 @@ mod tests {
 
         let (disk, old) = DataDir::open(dir.path().into(), "c", NodeId([9; 16]), ()).await.unwrap();
         assert_eq!(old.id, FIRST, "not the fresh one");
-        assert_eq!(old.pairs.len(), 10);
-        assert_eq!(old.pairs[0], (b"k1".to_vec(), 491u64.to_le_bytes().to_vec()));
-        assert_eq!(old.pairs[9].0, b"last");
+        let pairs = Vec::from_iter(old.pairs);
+        assert_eq!(pairs.len(), 10);
+        assert_eq!(pairs[0], (b"k1".to_vec(), 491u64.to_le_bytes().to_vec()));
+        assert_eq!(pairs[9].0, b"last");
         disk.close().await;
     }
 
@@ -464,12 +465,12 @@ mod tests {
         disk.renew(NodeId([2; 16]), FIRST);
         let renewed = loop {
             match event(&mut disk).await {
-                DiskEvent::Renewed(renewed) => break renewed,
+                DiskEvent::Renewed { id, pairs } => break (id, pairs.count()),
                 DiskEvent::Persisted { upto: 1 } => {}
                 other => panic!("{other:?}"),
             }
         };
-        assert_eq!((renewed.id, renewed.pairs.len()), (NodeId([2; 16]), 1));
+        assert_eq!(renewed, (NodeId([2; 16]), 1));
         disk.close().await;
         let (_disk, recovered) = open(dir.path()).await;
         assert_eq!((recovered.id, recovered.replaces), (NodeId([2; 16]), Some(FIRST)));
@@ -524,10 +525,11 @@ mod tests {
         let (other, new) = DataDir::open(dir.clone(), "c", NodeId([9; 16]), ()).await.unwrap();
         disk.persist(set(2, "k", b"w"));
         assert_eq!(format!("{:?}", event(&mut disk).await), format!("{gone:?}"));
-        assert!(new.pairs.is_empty());
+        assert_eq!(new.pairs.count(), 0);
         other.close().await;
         disk.close().await;
-        assert!(open(&dir).await.1.pairs.is_empty());
+        let (_disk, reopened) = open(&dir).await;
+        assert_eq!(reopened.pairs.count(), 0);
     }
 
     #[tokio::test]
@@ -564,7 +566,7 @@ mod tests {
         }
         fs::write(&path, &whole).unwrap();
         let (disk, recovered) = open(dir.path()).await;
-        assert_eq!(recovered.pairs.len(), 20);
+        assert_eq!(recovered.pairs.count(), 20);
         disk.close().await;
     }
 
@@ -587,8 +589,22 @@ mod tests {
             assert!(fs::read(&path).unwrap() == bad);
         }
         fs::write(&path, &whole).unwrap();
-        assert_eq!(read_only(crashed.path()).unwrap().pairs.len(), 2);
+        assert_eq!(read_only(crashed.path()).unwrap().1.survey.count, 2);
         assert!(fs::read(&path).unwrap() == whole);
+    }
+
+    #[tokio::test]
+    async fn damage_while_the_pairs_are_loaded_is_not_taken_for_their_end() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut disk, _) = open(dir.path()).await;
+        (1..=12).for_each(|seq| disk.persist(set(seq, &seq.to_string(), &vec![1; 120_000])));
+        disk.close().await;
+
+        let (disk, mut recovered) = open(dir.path()).await;
+        fs::write(dir.path().join(DATA_FILE), b"").unwrap();
+        assert!(recovered.pairs.by_ref().count() < 12);
+        assert!(recovered.pairs.finish().is_err());
+        disk.close().await;
     }
 
     #[tokio::test]
@@ -601,7 +617,7 @@ mod tests {
         disk.persist(Persist { seq: 61, changes });
         disk.close().await;
         let (disk, recovered) = open(dir.path()).await;
-        assert_eq!(recovered.pairs.len(), 1);
+        assert_eq!(recovered.pairs.count(), 1);
         assert!(fs::metadata(dir.path().join(DATA_FILE)).unwrap().len() < 5_500_000);
         disk.close().await;
     }
@@ -647,7 +663,7 @@ mod tests {
         }
         disk.close().await;
         let (disk, recovered) = open(&home).await;
-        let keys: Vec<_> = recovered.pairs.iter().map(|(k, _)| &k[..]).collect();
+        let keys: Vec<_> = recovered.pairs.map(|(key, _)| key).collect();
         assert_eq!(keys, [b"a", b"b"]);
         disk.close().await;
         assert!(mount(&["umount"]));

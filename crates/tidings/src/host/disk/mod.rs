@@ -9,6 +9,7 @@ mod key_id;
 mod known;
 #[cfg(feature = "disk")]
 mod last_key;
+mod pairs;
 #[cfg(feature = "disk")]
 mod private;
 #[cfg(any(feature = "disk", feature = "testing"))]
@@ -25,6 +26,7 @@ use tidings_proto::io::Persist;
 use tokio::sync::oneshot;
 
 pub(crate) use self::key_id::{KEY_ID_BYTES, KeyId, LastKey};
+pub(crate) use self::pairs::StoredPairs;
 use crate::errors::DataDirFault;
 
 /// An open data directory.
@@ -80,7 +82,10 @@ pub(crate) enum DiskEvent {
         fault: DataDirFault,
     },
     /// The new identity is on disk; these are all pairs.
-    Renewed(Recovered),
+    Renewed {
+        id: NodeId,
+        pairs: StoredPairs,
+    },
 }
 
 /// The content of the directory.
@@ -88,7 +93,9 @@ pub(crate) enum DiskEvent {
 pub(crate) struct Recovered {
     pub(crate) id: NodeId,
     pub(crate) replaces: Option<NodeId>,
-    pub(crate) pairs: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(crate) pairs: StoredPairs,
+    /// Whether some of the pairs are signed state.
+    pub(crate) has_signed: bool,
     /// `None`: this node never encrypted a packet.
     pub(crate) last_key: Option<LastKey>,
     /// The content of [`KNOWN_FILE`].

@@ -7,10 +7,11 @@ use std::task::{Context, Poll};
 
 use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
+use tidings_proto::state::disk::is_signed;
 
 use crate::errors::DataDirFault;
 use crate::host::disk::quota::SectorQuota;
-use crate::host::disk::{Closing, Disk, DiskEvent, LastKey, Recovered, Remember};
+use crate::host::disk::{Closing, Disk, DiskEvent, LastKey, Recovered, Remember, StoredPairs};
 use crate::mutex::locked;
 
 /// How the disk of a machine treats writes.
@@ -42,9 +43,10 @@ impl Files {
     }
 
     fn recovered(&self, id: NodeId) -> Recovered {
-        let pairs = self.pairs.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
+        let pairs = StoredPairs::new(self.pairs.clone().into_iter().map(Ok));
+        let has_signed = self.pairs.keys().any(|place| is_signed(place));
         let known = self.known.clone();
-        Recovered { id, replaces: self.replaces, pairs, last_key: self.last_key, known }
+        Recovered { id, replaces: self.replaces, pairs, has_signed, last_key: self.last_key, known }
     }
 }
 
@@ -149,7 +151,7 @@ impl MemoryDisk {
             Work::Renew { id, replaces } => {
                 let mut files = locked(&self.files);
                 (files.id, files.replaces) = (Some(id), Some(replaces));
-                DiskEvent::Renewed(files.recovered(id))
+                DiskEvent::Renewed { id, pairs: files.recovered(id).pairs }
             }
         })
     }
