@@ -1,11 +1,11 @@
 //! Rule 15: an hour after the last delete, no node holds a tombstone, even if some nodes are away.
 //! Tombstones with a timestamp ahead of the clock are an exception. They must stay until the clock
 //! has passed it; otherwise a later write would lose against a copy that some node still has.
-//! While a member runs an older release, so are those of values with dozens of writers.
+//! While a member runs a release before 0.3, so are those of values with dozens of writers.
 
 use std::time::Duration;
 
-use tidings_proto::limits::PROTOCOL;
+use tidings_proto::membership::facts::EXTENDED_SINCE;
 use tidings_proto::state::garbage::CUT_MAX;
 
 use crate::world::World;
@@ -42,7 +42,7 @@ pub fn deletes_are_collected(
 fn due(world: &World, host: usize) -> usize {
     let view = world.view(host);
     let due = view.tombstones() - view.tombstones_ahead();
-    if due == 0 || !world.up().any(|host| world.view(host).me().protocol < PROTOCOL) {
+    if due == 0 || !world.up().any(|host| world.view(host).me().protocol < EXTENDED_SINCE) {
         return due;
     }
     let crowded = world.checker.attempts.crowded(WRITERS_WITHOUT_FOLD);

@@ -15,6 +15,7 @@ use super::options::PermanentFault;
 use super::processes::DuplicateProcess;
 use super::run::Run;
 use crate::check::{ConvergenceTime, becomes_idle, converges, deletes_are_collected};
+use crate::wire_version::{OLDER_PROTOCOL, WireVersion};
 use crate::world::World;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -78,9 +79,12 @@ impl Run<'_> {
     fn upgrade_older_node(&mut self) {
         let mut config = self.config(OLDER_NODE);
         config.limits.protocol = PROTOCOL;
-        self.world.set_wire_versions(Vec::new());
+        let stays = |host| {
+            self.options.wire_version(host).filter(|&version| version == WireVersion::Previous)
+        };
+        self.world.set_wire_versions((0..self.options.nodes).map(stays).collect());
         let copies = (0..self.world.len()).filter(|&host| self.world.is_up(host));
-        let older = copies.filter(|&host| self.world.view(host).me().protocol < PROTOCOL);
+        let older = copies.filter(|&host| self.world.view(host).me().protocol == OLDER_PROTOCOL);
         for host in Vec::from_iter(older) {
             let others = Vec::from_iter(self.world.members().filter(|&other| other != host));
             self.world.crash(host);

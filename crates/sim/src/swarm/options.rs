@@ -13,7 +13,7 @@ use super::action::Action;
 use super::{Workload, network, restarts, settings};
 use crate::network::{Conditions, Latency};
 use crate::region::Regions;
-use crate::wire_version::OLDER_PROTOCOL;
+use crate::wire_version::{OLDER_PROTOCOL, PREVIOUS_PROTOCOL, WireVersion};
 use crate::world::WorldConfig;
 
 pub(super) const OLDER_NODE: usize = 1;
@@ -43,6 +43,9 @@ pub struct Options {
     /// The second node runs a release without the broadcast tree.
     #[serde(default)]
     pub older: bool,
+    /// These nodes run release 0.5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub previous: Vec<usize>,
     /// Whether all nodes join before the first fault.
     pub calm_start: bool,
     pub keys: u64,
@@ -174,12 +177,28 @@ impl Options {
             Workload::Restarts => restarts::draw(seed),
             Workload::Overload => restarts::draw_throttled(seed),
         };
-        // A tenth of the seeds gossip, and another tenth have mixed releases.
+        // A tenth of the seeds gossip, a tenth have a much older node, and a fifth are in an upgrade.
         if seed % 10 == 3 {
             options.settings.insert("broadcast".to_owned(), "gossip".to_owned());
         }
         options.older = seed % 10 == 7;
+        let mut rng = Rng::fork(&Rng::from_u64(seed).bytes32(), "previous release");
+        if rng.chance(0.2) {
+            options.previous = Vec::from_iter(0..options.nodes);
+            rng.shuffle(&mut options.previous);
+            options.previous.truncate(1 + rng.index(options.nodes - 1));
+        }
         options
+    }
+
+    pub(super) fn wire_version(&self, host: usize) -> Option<WireVersion> {
+        if self.older && host == OLDER_NODE {
+            Some(WireVersion::Older)
+        } else if self.previous.contains(&host) {
+            Some(WireVersion::Previous)
+        } else {
+            (self.mixed && host % 2 == 1).then_some(WireVersion::Newer)
+        }
     }
 
     /// The settings of a node. An error names the invalid setting.
@@ -198,8 +217,10 @@ impl Options {
         if let Some(LoweredLimits { keyspaces, entries, writers }) = self.limits {
             config.limits = Limits { keyspaces, entries, writers, ..config.limits };
         }
-        if self.older && host == OLDER_NODE {
-            config.limits.protocol = OLDER_PROTOCOL;
+        match self.wire_version(host) {
+            Some(WireVersion::Older) => config.limits.protocol = OLDER_PROTOCOL,
+            Some(WireVersion::Previous) => config.limits.protocol = PREVIOUS_PROTOCOL,
+            _ => {}
         }
         config.check().map_err(|e| e.to_string())?;
         Ok(config)

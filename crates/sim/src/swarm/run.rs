@@ -14,14 +14,12 @@ use tidings_proto::{Config, Time};
 
 use super::action::{FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
 use super::clients::{self, Clients};
-use super::options::OLDER_NODE;
 use super::options::{Options, PermanentFault, Scenario, Step};
 use super::processes::Processes;
 use super::{Rule, ScenarioExcuse, Violation, Workload, features, network, restarts};
 use crate::check::{ConvergenceTime, converges, packets_are_accepted, within_limits};
 use crate::network::Conditions;
 use crate::trace::Text;
-use crate::wire_version::WireVersion;
 use crate::world::{World, WorldConfig};
 
 /// The result of a scenario without violations.
@@ -202,10 +200,7 @@ impl<'a> Run<'a> {
 
     fn assign_versions_and_regions(&mut self) {
         let hosts = self.options.nodes + self.options.strangers + ADDED_NODES_MAX;
-        let version = |host: usize| match self.options.older && host == OLDER_NODE {
-            true => Some(WireVersion::Older),
-            false => (self.options.mixed && host % 2 == 1).then_some(WireVersion::Newer),
-        };
+        let version = |host| self.options.wire_version(host);
         self.world.set_wire_versions((0..hosts).map(version).collect());
         if self.options.network.places > 1 {
             self.world.net.regions = Some(self.options.network.regions(hosts));
