@@ -51,6 +51,39 @@ fn the_largest_value_arrives_once() {
 }
 
 #[test]
+fn a_value_that_a_member_is_fetching_is_not_also_pushed_to_it() {
+    for seed in seeds(sized(4, 6, 200)) {
+        // Only a member that holds something lets its peers repair it.
+        let mut world = cluster(seed, 4);
+        world.set(0, "small", "value");
+        slow_down(&mut world, RATE);
+        world.run_for(10 * SECOND);
+        world.set(0, "large", noise(seed, VALUE_BYTES_MAX));
+
+        let took = time_until(&mut world, |world| world.entry(FAR, "large").is_some());
+        assert_economical(&world, took, VALUE_BYTES_MAX, RATE);
+    }
+}
+
+#[test]
+fn a_burst_of_small_writes_at_many_members_gets_nobody_declared_failed() {
+    for seed in seeds(sized(1, 2, 100)) {
+        let members = 7;
+        let mut world = cluster(seed, members);
+        slow_down(&mut world, RATE);
+        world.run_for(10 * SECOND);
+
+        let writers = (0..members).filter(|&host| host != FAR).cycle();
+        for (key, writer) in (0..1200).zip(writers) {
+            world.set(writer, key.to_string(), noise(key, 800));
+            world.run_for(SECOND / 120);
+        }
+        time_until(&mut world, |world| world.view(FAR).entries("kv", b"").count() == 1200);
+        assert!(world.seen().first_failed.is_empty());
+    }
+}
+
+#[test]
 fn a_burst_of_large_values_leaves_room_for_probes() {
     for seed in seeds(sized(2, 6, 200)) {
         let mut world = cluster(seed, 4);
@@ -151,7 +184,7 @@ fn a_response_in_pieces_resumes_after_a_break() {
 /// Puts [`FAR`] behind a link with a round trip of 400 ms.
 pub(crate) fn slow_down(world: &mut World, rate: u64) {
     let distant = Conditions { latency: Latency::Constant(SECOND / 5), ..Conditions::lan() };
-    for near in 0..FAR {
+    for near in (0..world.len()).filter(|&host| host != FAR) {
         world.net.set_link(near, FAR, distant);
         world.net.set_link(FAR, near, distant);
     }

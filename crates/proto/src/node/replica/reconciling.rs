@@ -214,6 +214,11 @@ impl ReplicaCx<'_> {
             return self.start_delta_sync(peer, addr, SyncPurpose::Repair);
         }
         if let Some(slot) = self.replica.live.get(beyond) {
+            // Since its ack, the peer may have begun to fetch this entry. It then answers as busy.
+            if turn == 0 && self.replica.store.kept(slot).entry.bytes() > EAGER_PUSH_BYTES {
+                return self.request_sums(peer, addr, Hint::None, turn);
+            }
+
             self.env.stats.state_syncs += 1;
             let mut comparison = self.comparison(Traversal::Single);
             comparison.difference.add_found(&[], [(beyond, slot)].into_iter());

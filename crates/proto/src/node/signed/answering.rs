@@ -9,6 +9,7 @@ use crate::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES};
 use crate::membership::table::name_hash;
 use crate::node::signed::SignedCx;
 use crate::node::signed::older::answer_digest;
+use crate::node::signed::spreading::reads_changes;
 use crate::signed::collection::Collection;
 use crate::signed::comparison::answer_spans;
 use crate::signed::content::{Blob, BlobHash};
@@ -115,7 +116,10 @@ impl SignedCx<'_> {
         }
 
         if let Some(version) = version {
-            let sent = put_page_of_blobs(out, &version, hashes);
+            // An older member gives up after a fixed time, however much has arrived.
+            let is_patient = slot.is_some_and(|slot| reads_changes(self.swim.table().facts(slot)));
+            let room = if is_patient { BLOB_PAGE_BYTES } else { PAGE_BYTES };
+            let sent = put_page_of_blobs(out, &version, hashes, room);
             let top = &version.content.top;
             let leaves_follow = hashes == [top.hash] && !top.children().is_empty();
             if sent < hashes.len() || sent == BLOBS_ASKED_MAX || leaves_follow {
@@ -138,10 +142,15 @@ impl SignedCx<'_> {
 }
 
 /// Returns how many of the blobs it has appended.
-fn put_page_of_blobs(out: &mut Vec<u8>, version: &Version, hashes: &[BlobHash]) -> usize {
+fn put_page_of_blobs(
+    out: &mut Vec<u8>,
+    version: &Version,
+    hashes: &[BlobHash],
+    room: usize,
+) -> usize {
     let mut sent = 0;
     for blob in hashes.iter().filter_map(|hash| version.content.blob(hash)) {
-        if out.len() >= PAGE_BYTES {
+        if out.len() >= room {
             break;
         }
         put_frame(out, kind::BLOB, |out| out.extend_from_slice(&blob.bytes));
@@ -171,3 +180,5 @@ fn put_thing(thing: &Thing, out: &mut Vec<u8>) {
 }
 
 pub(super) const INLINE_BYTES_MAX: usize = 8 * 1024;
+/// A long link idles for four round trips before each page, but a break loses a whole page.
+const BLOB_PAGE_BYTES: usize = 2 * PAGE_BYTES;
