@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::base::hash::HashKey;
+use tidings_proto::base::policy::ACL;
+use tidings_proto::io::Command;
 use tidings_proto::limits::STREAM_BYTES_MAX;
 use tidings_proto::wire::compression::compress_frames;
 use tidings_proto::wire::packet;
@@ -40,6 +42,20 @@ fn a_join_is_compressed_unless_the_sender_turns_that_off_or_the_receiver_is_olde
     assert!(bytes_of_a_join(&usual, &off) < plain / 10);
     assert!(bytes_of_a_join(&off, &usual) > plain);
     assert!(bytes_of_a_join(&usual, &older) > plain);
+}
+
+#[test]
+fn a_sync_with_a_record_of_acls_is_not_compressed() {
+    let mut world = joined(1, WorldConfig::default(), 1, &Config::lan());
+    world.set(0, "guess", vec![b'a'; 50_000]);
+    let writes = vec![(b"token".to_vec(), Some(b"secret".to_vec()))];
+    world.command(0, Command::Write { keyspace: ACL.to_owned(), writes });
+    world.run_for(WAIT);
+
+    let joiner = world.add_node_with("joiner", Config::lan(), &[], &[0]);
+    world.run_for(WAIT);
+    assert!(world.view(joiner).entry(ACL, b"token").is_some());
+    assert!(world.traffic(joiner).stream_bytes_received > 50_000);
 }
 
 #[test]

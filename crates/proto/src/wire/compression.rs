@@ -8,6 +8,7 @@ use lz4_flex::block;
 
 use super::codec::{DecodeError, Decoded, Reader, put_varint};
 use super::frame::{Frames, kind, put_frame};
+use crate::base::policy::ACL;
 
 /// Returns `None` if compression would not save an eighth of the bytes.
 pub fn compress(plain: &[u8]) -> Option<Vec<u8>> {
@@ -40,7 +41,10 @@ pub fn decompress(compressed: &[u8], bytes_max: usize) -> Decoded<Vec<u8>> {
 
 /// Replaces the frames from `start` on by one compressed frame, if that pays.
 pub fn compress_frames(out: &mut Vec<u8>, start: usize) {
-    if let Some(compressed) = compress(&out[start..]) {
+    let frames = &out[start..];
+    if !has_acl_entry(frames)
+        && let Some(compressed) = compress(frames)
+    {
         out.truncate(start);
         put_frame(out, kind::COMPRESSED, |frame| frame.extend(compressed));
     }
@@ -53,6 +57,15 @@ pub fn plain_frames(body: &[u8], bytes_max: usize) -> Decoded<Cow<'_, [u8]>> {
         Some(Ok((kind::COMPRESSED, block))) => decompress(block, bytes_max).map(Cow::Owned),
         _ => Ok(Cow::Borrowed(body)),
     }
+}
+
+/// The compressed length would then let a client test guesses at the records of ACLs.
+fn has_acl_entry(frames: &[u8]) -> bool {
+    let mut entries = Frames::new(frames).flatten().filter(|&(frame, _)| frame == kind::ENTRY);
+    entries.any(|(_, entry)| {
+        let after_checksum = entry.get(1 + size_of::<u32>()..).unwrap_or_default();
+        Reader::new(after_checksum).bytes(usize::MAX, "keyspace") == Ok(ACL.as_bytes())
+    })
 }
 
 /// Tries a few parts of a long message, so that random data costs hardly any time.
