@@ -53,7 +53,7 @@ pub(crate) enum Command {
     Maintenance(super::maintenance::Maintenance),
     /// Show what is wrong, what to do about it, and the state of this agent.
     Status(status::Flags),
-    /// Show how the latest write of a key reached each member.
+    /// Show how the latest write of a key reached each member, and who deleted it.
     Trace(receipt::Trace),
     /// List suspicious traffic by kind, with its count and its latest source.
     Anomalies(Json),

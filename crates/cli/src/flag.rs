@@ -239,7 +239,15 @@ fn describe_stage(stage: &Stage) -> String {
     let members = counts.map_or(String::new(), |(some, all)| format!(" ({some} of {all} members)"));
     let tolerance =
         stage.tolerate.map_or(String::new(), |share| format!(", of which {share} % may fail"));
-    let text = format!("{} at {} %{zone}{members}{tolerance}", shown(&stage.value), stage.percent);
+    let failures = match stage.failed {
+        None | Some(0) => String::new(),
+        Some(count) => format!(" ({count} failed so far)"),
+    };
+    let text = format!(
+        "{} at {} %{zone}{members}{tolerance}{failures}",
+        shown(&stage.value),
+        stage.percent
+    );
     match &stage.stopped {
         Some(reasons) => plain(&format!("stopped ({}): {text}", reasons.join("; "))),
         None => plain(&text),

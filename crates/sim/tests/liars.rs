@@ -238,7 +238,8 @@ fn a_full_quota_refuses_writes_and_the_cluster_becomes_idle() {
     world.run_for(secs(1));
     let refused = world.set(0, "more", vec![b'v'; 200_000]);
     let error = world.reply_to(refused).cloned().expect("an answer").expect_err("it is full");
-    assert_eq!(error.to_string(), "limit of 1048576 state bytes reached");
+    let remedy = "delete what you do not need, or raise `state_bytes_max` on all members";
+    assert_eq!(error.to_string(), format!("limit of 1048576 state bytes reached: {remedy}"));
     let replaced = world.set(0, "a0", vec![b'w'; 100_000]);
     world.run_for(secs(5));
     assert!(matches!(world.reply_to(replaced), Some(Ok(_))), "it needs no more than before");

@@ -257,7 +257,7 @@ pub(crate) fn run(agent: &Client, command: Kv) -> Result<(), Failure> {
     }
 }
 
-/// Runs `tidings trace`, and explains why it cannot find a strong key.
+/// Runs `tidings trace`, and explains why it cannot find a key.
 pub(crate) fn trace(agent: &Client, flags: &super::receipt::Trace) -> Result<(), Failure> {
     let key = flags.key.as_bytes();
     match super::receipt::trace(agent, flags) {
@@ -269,6 +269,12 @@ pub(crate) fn trace(agent: &Client, flags: &super::receipt::Trace) -> Result<(),
                 "key {}: strong keys have no trace, because they are in the Raft log; \
                  `tidings consensus status` shows how much of it each voter has",
                 shown(key)
+            )))
+        }
+        Err(Failure::Failed(text)) if text.contains("no such key") => {
+            Err(Failure::Failed(format!(
+                "{text}, and this agent remembers no delete of it; \
+             if it has restarted or was away, ask another agent"
             )))
         }
         traced => traced,

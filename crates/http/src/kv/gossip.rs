@@ -118,6 +118,10 @@ pub(super) async fn delete(
         return Ok(vec![app.node.keyspace(keyspace).delete(key).await?]);
     }
     check_write(app, b"-", query)?;
+    // The core refuses writes until it is synced, but a node without the keys would attempt none.
+    if let Some(error) = app.node.query(|view, _| view.why_not_synced()).await? {
+        return Err(Error::Refused(error).into());
+    }
     app.keys.include(keyspace).await?;
     let listing = app.keys.now().read(Scope { keyspace, key, is_prefix: true });
     let entries = listing.entries.iter().filter(|entry| chosen(&entry.key));

@@ -30,7 +30,7 @@ pub(super) async fn list(
     query: Query,
 ) -> Result<Response, ApiError> {
     caller.read(Resource::Keyspace, KEYSPACE)?;
-    json(&records(&app, &caller, &app.node.flags().list()), query.pretty())
+    json(&records(&app, &caller, &app.node.flags().list()).await?, query.pretty())
 }
 
 pub(super) async fn read(
@@ -41,7 +41,7 @@ pub(super) async fn read(
 ) -> Result<Response, ApiError> {
     caller.read(Resource::Keyspace, KEYSPACE)?;
     match app.node.flags().get(&name) {
-        Some(flag) => json(&records(&app, &caller, &[flag])[0], query.pretty()),
+        Some(flag) => json(&records(&app, &caller, &[flag]).await?[0], query.pretty()),
         None => Err(ApiError::new(StatusCode::NOT_FOUND, format!("flag {name:?}: not set"))),
     }
 }
@@ -140,11 +140,11 @@ pub(super) fn parse_stage(body: &[u8], held: Option<ValueType>) -> Result<FlagCh
     let basis_points = (asked.percent * 100.0).round();
     if !(1.0..=10_000.0).contains(&basis_points) {
         let percent = asked.percent;
-        return Err(ApiError::bad(format!("percent {percent}: expected 0.01 to 100")));
+        return Err(ApiError::bad(format!("percent {percent:?}: expected 0.01 to 100")));
     }
     let tolerate = asked.tolerate.unwrap_or(0.0);
     if !(0.0..=f64::from(Share::TOLERATED_POINTS_MAX)).contains(&(tolerate * 100.0)) {
-        return Err(ApiError::bad(format!("tolerate {tolerate}: expected 0 to 50")));
+        return Err(ApiError::bad(format!("tolerate {tolerate:?}: expected 0 to 50")));
     }
     let value = text_of(&asked.value, held.unwrap_or_else(|| natural(&asked.value)))?;
     let share = Share { zone: asked.zone, ..Share::percent(asked.percent).tolerating(tolerate) };
@@ -188,16 +188,33 @@ fn text_of(value: &Value, kind: ValueType) -> Result<String, ApiError> {
     Ok(text)
 }
 
-fn records(app: &App, caller: &Caller, flags: &[Arc<Flag>]) -> Vec<api::Flag> {
+async fn records(
+    app: &App,
+    caller: &Caller,
+    flags: &[Arc<Flag>],
+) -> Result<Vec<api::Flag>, ApiError> {
+    // Other flags are served from the mirror alone, without a turn of the node.
+    let is_tolerant =
+        flags.iter().flat_map(|flag| &flag.stage).any(|stage| stage.share.tolerated_points > 0);
+    let failures = match is_tolerant {
+        true => app.node.query(|view, _| view.stage_failures()).await?,
+        false => Default::default(),
+    };
+
     let (members, mut writers) = (app.node.members(), app.writers(caller));
     let roster = Roster::new(&members, &app.about.cluster);
-    flags.iter().map(|flag| record(app, caller, flag, &roster, &mut writers)).collect()
+    let records = flags.iter().map(|flag| {
+        let failed = failures.get(flag.name.as_bytes()).copied();
+        record(app, caller, flag, failed, &roster, &mut writers)
+    });
+    Ok(records.collect())
 }
 
 fn record(
     app: &App,
     caller: &Caller,
     flag: &Flag,
+    failed: Option<usize>,
     roster: &Roster<'_>,
     writers: &mut Writers,
 ) -> api::Flag {
@@ -213,6 +230,7 @@ fn record(
             percent: f64::from(stage.share.basis_points) / 100.0,
             zone: stage.share.zone.clone(),
             tolerate: (tolerated_points > 0).then(|| f64::from(tolerated_points) / 100.0),
+            failed: failed.filter(|_| tolerated_points > 0),
             here: stage.here,
             members: Some(roster.selected(&flag.name, &stage.share, &app.stages)),
             members_total: Some(roster.total()),

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::Agent;
+use crate::support::{Agent, eventually};
 
 fn put(agent: &Agent, path: &str, body: &Value) -> (u16, String) {
     let answer = agent.put(&format!("/v1/tidings/flags/{path}"), body.to_string().as_bytes());
@@ -21,6 +21,8 @@ fn a_wrong_request_is_refused_with_a_reason() {
         ("on/stage", json!({ "value": false, "percent": 0 }), 400, "expected 0.01 to 100"),
         ("on/stage", json!({ "value": false, "percent": 1, "tolerate": 51 }), 400, "0 to 50"),
         ("on/stage", json!({ "value": false, "percent": 1, "tolerate": -1 }), 400, "0 to 50"),
+        ("on/stage", json!({ "value": false, "percent": 1, "tolerate": 1e99 }), 400, "1e99: "),
+        ("on/stage", json!({ "value": false, "percent": 1e99 }), 400, "1e99: "),
         ("off/stage", json!({ "value": false, "percent": 1 }), 404, "not set"),
         ("on/alarm", json!({ "reason": "x" }), 409, "no stage is under way"),
     ] {
@@ -30,4 +32,19 @@ fn a_wrong_request_is_refused_with_a_reason() {
     }
     let write = agent.put("/v1/tidings/kv/flags/on", b"x");
     assert_eq!(write.status, 403, "{}", write.text());
+}
+
+#[test]
+fn a_stage_shows_the_failures_that_it_has_tolerated() {
+    let agent = Agent::start("a", &[]);
+    let mut others = ["b", "c"].map(|name| Agent::start(name, &["--join", &agent.gossip]));
+    others.iter().for_each(Agent::wait_until_ready);
+    put(&agent, "on", &json!({ "value": true }));
+    put(&agent, "on/stage", &json!({ "value": false, "percent": 100, "tolerate": 50 }));
+    let stage = || agent.get("/v1/tidings/flags").json()[0]["stage"].clone();
+    assert_eq!(stage()["failed"], 0);
+
+    others[0].kill();
+    eventually("the failure counts", || (stage()["failed"] == 1).then_some(()));
+    assert!(stage()["stopped"].is_null());
 }

@@ -138,3 +138,11 @@ fn keys_have_one_root_with_and_without_a_slash() {
     assert_eq!(agent.get("/v1/kv?keys").json(), json!(["k"]));
     assert_eq!(agent.put("/v1/kv", b"v").status, 400);
 }
+
+#[test]
+fn an_agent_that_cannot_know_the_keys_refuses_to_delete_a_prefix() {
+    let agent = Agent::start("a", &["--join", "absent:7946"]);
+    for path in ["/v1/kv/app/?recurse", "/v1/tidings/kv/kv/app/?recurse"] {
+        assert_eq!(agent.request("DELETE", path, b"").status, 503, "{path}");
+    }
+}

@@ -349,7 +349,7 @@ impl CommandError {
                 f,
                 "overloaded: {waiting} updates wait to be sent, try again after {retry_after:?}"
             ),
-            CommandError::Full { what, max } => write!(f, "limit of {max} {what} reached"),
+            CommandError::Full { what, max } => put_full(f, what, *max),
             CommandError::TimestampAhead { by } => put_ahead(f, *by),
             CommandError::Left => f.write_str("this node has left the cluster"),
             CommandError::NotHandedOver { entries } => put_not_handed_over(f, *entries),
@@ -541,3 +541,17 @@ impl fmt::Display for FlagRefused {
 }
 
 impl std::error::Error for CommandError {}
+
+/// A limit of the state comes with its remedy.
+fn put_full(f: &mut fmt::Formatter<'_>, what: &str, max: usize) -> fmt::Result {
+    let remedy = match what {
+        "state bytes" => ": delete what you do not need, or raise `state_bytes_max` on all members",
+        "keyspace bytes" => {
+            ": delete what you do not need, or raise `keyspace_bytes_max` on all members"
+        }
+        "bytes of memory" => ": delete what you do not need, or give the agent more memory",
+        "entries" => ": delete what you do not need, and wait until the deletes are collected",
+        _ => "",
+    };
+    write!(f, "limit of {max} {what} reached{remedy}")
+}

@@ -1,5 +1,6 @@
 //! Read-only access to the state of a node. Readers get copies and never touch the components.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -335,6 +336,12 @@ impl<'a> View<'a> {
         let entry = &self.node.replica.store().find(flag::KEYSPACE, name.as_bytes())?.entry;
         let (dot, timestamp) = (entry.dot, entry.timestamp);
         Some(FlagView { name: name.to_owned(), flag, staged_here, dot, timestamp })
+    }
+
+    /// For each flag with a running stage, how many of its members this node has seen fail.
+    #[doc(hidden)]
+    pub fn stage_failures(&self) -> BTreeMap<Arc<[u8]>, usize> {
+        self.node.replica.stage_failures()
     }
 
     /// All flags, sorted by name.

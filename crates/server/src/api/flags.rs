@@ -29,6 +29,9 @@ pub struct Stage {
     /// The percentage of its members that may fail, if any may.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tolerate: Option<f64>,
+    /// How many of its members this agent has seen fail, while it runs and tolerates failures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed: Option<usize>,
     pub here: bool,
     /// The live members that the stage selects, and all live members. Older agents omit them.
     pub members: Option<usize>,

@@ -1,6 +1,7 @@
 //! Turns an open alarm into a problem.
 
 use tidings::watch::Alarm;
+use tidings_proto::state::room::MEMORY;
 
 use super::gaps::TOKENLESS_COST;
 use super::words::problem;
@@ -33,7 +34,12 @@ pub(super) fn problem_of(alarm: &Alarm) -> Option<Problem> {
         ),
         _ => (cost(name), remedy(name)),
     };
-    Some(problem(name, level, &format!("alarm: {alarm}"), cost, next))
+    let what = match alarm {
+        // `memory_low` stands beside this, and has the figures.
+        Alarm::Full { what: MEMORY, .. } => "the memory for entries is full".to_owned(),
+        _ => format!("alarm: {alarm}"),
+    };
+    Some(problem(name, level, &what, cost, next))
 }
 
 fn cost(alarm: &str) -> &'static str {

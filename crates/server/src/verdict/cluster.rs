@@ -100,7 +100,9 @@ fn merge<'a>(problems: &'a mut Vec<Problem>, names: &[&str]) -> Option<&'a mut P
     for part in parts {
         joined.level = joined.level.max(part.level);
         joined.what = format!("{} {}", joined.what, part.what);
-        if !joined.cost.contains(&part.cost) {
+        if part.name == "full" {
+            joined.cost = part.cost; // the warnings before it only predict this cost
+        } else if !joined.cost.contains(&part.cost) {
             joined.cost = format!("{} {}", joined.cost, part.cost);
         }
         joined.members.extend(part.members);

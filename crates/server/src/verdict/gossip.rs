@@ -40,7 +40,8 @@ pub(super) fn threads(own: &Own) -> Option<Problem> {
     own.lacks_threads.then(|| {
         let what = format!("the system refuses further threads to {}", own.name);
         let cost = "reloads, scripts, registrations and lookups of host names wait";
-        let next = "raise its limit of processes: TasksMax, pids.max or `ulimit -u`";
+        let next = "raise its limit of processes (TasksMax, pids.max or `ulimit -u`), or that of \
+                    its memory (`ulimit -d` or `-v`), because each thread needs a stack";
         problem("threads_refused", Warning, &what, cost, next)
     })
 }

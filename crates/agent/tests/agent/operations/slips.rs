@@ -95,6 +95,7 @@ fn habits_from_other_tools_are_pointed_out() {
 
     shell.refuses("trace locks/x", 1, "strong keys have no trace");
     shell.refuses("trace other", 1, "no such key");
+    shell.refuses("trace other", 1, "ask another agent");
     shell.refuses("lock locks/x true", 2, "expected -- before the command");
     shell.refuses("lock locks/x --nope -- true", 2, "unexpected argument '--nope'");
     shell.refuses("services register web", 2, "`tidings service`");

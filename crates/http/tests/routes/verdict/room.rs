@@ -73,6 +73,14 @@ fn low_memory_is_a_warning_whether_keys_take_it_or_something_else() {
     expect_calm(&agent);
     (0..33).for_each(|number| assert_eq!(write(&agent, number), 200));
     expect(&agent, "warning", "memory_low", "written by a (");
+
+    assert!((33..50).any(|number| write(&agent, number) != 200));
+    assert!(agent.put("/v1/kv/more", &[0; 20_000]).text().contains("give the agent more memory"));
+    let merged = within(10, &agent, |all| {
+        Some(all["cluster"]["problems"][0].clone()).filter(|worst| worst["level"] == "critical")
+    });
+    assert!(!merged["what"].to_string().contains("bytes"), "{merged}");
+    assert_eq!(merged["cost"], "Additions fail, and agents may give different answers.");
 }
 
 #[test]

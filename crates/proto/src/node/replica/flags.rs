@@ -103,6 +103,13 @@ impl Flags {
     }
 }
 
+impl Replica {
+    pub(crate) fn stage_failures(&self) -> BTreeMap<Arc<[u8]>, usize> {
+        let stages = self.flags.watched.iter();
+        stages.map(|(flag, stage)| (Arc::clone(flag), stage.failed.len())).collect()
+    }
+}
+
 /// Translates a change into operations. `id` identifies the write.
 fn operations(
     flag: Option<Flag>,
