@@ -31,6 +31,7 @@ class Member:
     """A host, and the API that its agent offers on loopback."""
 
     process: subprocess.Popen[bytes]
+    command: Sequence[str]
     operator_token: str
 
     def __init__(self, name: str, address: str, logs: Path = LOGS) -> None:
@@ -39,10 +40,12 @@ class Member:
         self.log = logs / f"{name}.log"
         self.network = Sandbox(name)
         self.settings: Mapping[str, object] = {}  # over those of `setup`; None removes one
+        self.wrapper: Sequence[str] = []  # a command that runs the agent
 
     def launch(self, command: Sequence[str]) -> None:
+        self.command = command
         with self.log.open("wb") as log:
-            inside = [*self.network.inside, *command]
+            inside = [*self.network.inside, *self.wrapper, *command]
             self.process = subprocess.Popen(inside, stdout=log, stderr=log)
 
     def close(self) -> None:
@@ -94,7 +97,8 @@ def start_cluster(members: Sequence[Member], folder: Path, binary: Path = TIDING
     token = (folder / "operator.token").read_text().strip()
 
     # One by one, because all of them check their signatures on the same few cores.
-    setup("add", *hosts[ADMINISTRATORS:])
+    if further := hosts[ADMINISTRATORS:]:
+        setup("add", *further)
     for count, member in enumerate(members[ADMINISTRATORS:], ADMINISTRATORS + 1):
         launch(member)
         wait(f"{member.name} has joined", partial(member.lists_nodes, count, token))

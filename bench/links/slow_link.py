@@ -1,6 +1,7 @@
 """Joins an agent to four others at 256 kbit/s, with a round trip of 400 ms.
 
-It fetches a megabyte, and then a value of 512 KiB. Needs root and /dev/net/tun.
+It fetches a megabyte, and then a value of 512 KiB. With `--burst`, the others then write more
+than its link carries. Needs root and /dev/net/tun.
 """
 
 import argparse
@@ -25,6 +26,9 @@ FAR = 4
 VALUES = 50
 VALUE_BYTES = 20_000
 LARGE_BYTES = 512 * 1024
+BURST_KEYS = 2400
+BURST_VALUE_BYTES = 800
+BURST_SECONDS = 30
 TRIALS = ["plain", "setup", "policies"]
 
 
@@ -104,7 +108,20 @@ def measure(far: Member, link: NarrowLink, path: str, data_bytes: int) -> str:
     return f"{took:.1f} | {took * RATE / data_bytes:.2f} | {received / data_bytes:.2f}"
 
 
-def run_trial(trial: str, queue_seconds: float, tcp: str) -> None:
+def measure_burst(members: Sequence[Member]) -> str:
+    began = time.monotonic()
+    for key in range(BURST_KEYS):
+        time.sleep(max(0, began + BURST_SECONDS * key / BURST_KEYS - time.monotonic()))
+        members[key % FAR].ask("PUT", f"/v1/kv/burst/{key}", os.urandom(BURST_VALUE_BYTES))
+    written = time.monotonic() - began
+
+    while len(members[FAR].ask("GET", "/v1/kv/burst/?keys")) < BURST_KEYS:
+        require(time.monotonic() - began < 300, "the far member does not catch up")
+        time.sleep(2)
+    return f"The burst took {written:.0f} s, and arrived within {time.monotonic() - began:.0f} s."
+
+
+def run_trial(trial: str, queue_seconds: float, tcp: str, with_burst: bool) -> None:
     members = [Member(f"{trial}{number}", address(number)) for number in range(FAR + 1)]
     near = members[0]
     far = members[FAR]
@@ -123,6 +140,8 @@ def run_trial(trial: str, queue_seconds: float, tcp: str) -> None:
     time.sleep(10)
     near.ask("PUT", "/v1/kv/large", os.urandom(LARGE_BYTES))
     large = measure(far, link, "/v1/kv/large", LARGE_BYTES)
+    if with_burst:
+        print(measure_burst(members))
 
     time.sleep(10)
     logs = "".join(member.log.read_text() for member in members)
@@ -141,6 +160,7 @@ def main() -> int:
     parser.add_argument("trials", nargs="*", help=f"some of {', '.join(TRIALS)}; by default all")
     parser.add_argument("--queue", type=float, default=0.4, help="the router's queue, in seconds")
     parser.add_argument("--tcp", default="cubic", help="the congestion control")
+    parser.add_argument("--burst", action="store_true", help="add a burst of small writes")
     options = parser.parse_args()
     if unknown := [trial for trial in options.trials if trial not in TRIALS]:
         parser.error(f"no trial {unknown[0]!r}: expected some of {', '.join(TRIALS)}")
@@ -149,7 +169,7 @@ def main() -> int:
         print("| trial | TCP | queue, s | join, s | time | bytes | value, s | time | bytes", end="")
         print(" | failed | alarms |\n|---|---|" + "--:|" * 8 + "---|")
         for trial in options.trials or TRIALS:
-            run_trial(trial, options.queue, options.tcp)
+            run_trial(trial, options.queue, options.tcp, options.burst)
 
     return isolated("-".join(["links", options.tcp, str(options.queue), *options.trials]), run_all)
 

@@ -5,6 +5,7 @@ import datetime
 import itertools
 import os
 import re
+import shutil
 import socket
 import statistics
 import sys
@@ -12,9 +13,13 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
-from tests.harness import CHECKOUT, Agent, Cluster, Failed, isolation, request, require, wait
+from secure_hosts import HTTP_PORT, Member, start_cluster, wait_until_formed
+
+from tests.harness import CHECKOUT, Agent, Failed, call, isolation, network_of, require, wait
+from tests.harness.access import presenting
 
 MIB = 1 << 20
 CAP = int(os.environ.get("CAP_MIB", "512")) * MIB
@@ -22,12 +27,15 @@ CONNECTIONS = 64
 SECONDS_WHILE_FULL = 10
 SECONDS_MAX = 400
 SIZES = [10, 850, 100_000]
+CLUSTERS = ["plain", "setup"]
 ANSWER_HEAD = re.compile(rb"content-length: (\d+).*?\r\n\r\n", re.IGNORECASE | re.DOTALL)
 
 INTRODUCTION = f"""# Services beside a writer that fills the keys
 
-Three unsigned agents with data directories and the profile `lan` each run under \
+Three agents with data directories and the profile `lan` each run under \
 `prlimit --data={CAP}`, so an allocation beyond {CAP // MIB} MiB ends the process.
+In the cluster `setup`, they have the encryption, signatures, ACLs, audit log, Raft log and store \
+of `tidings setup`; in `plain`, none of these.
 One client writes new keys with random values at the first agent as fast as it can, on \
 {CONNECTIONS} connections, until the agent has refused them for {SECONDS_WHILE_FULL} s.
 Meanwhile another client registers services at the same agent, fails their checks, and polls the \
@@ -42,13 +50,13 @@ A peak is the highest resident memory of any agent, including its program.
 Measured by `make bench-room` on {datetime.datetime.now(datetime.UTC).date()}, on \
 {os.cpu_count()} cores that the agents and the clients share.
 
-| bytes of a value | keys accepted | full after, s | registrations | refused | health change, \
-median ms | slowest, ms | calculated | measured | peak | peak of the restart |
-|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|"""
+| cluster | bytes of a value | keys accepted | full after, s | registrations | refused | \
+health change, median ms | slowest, ms | calculated | measured | peak | peak of the restart |
+|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|"""
 
 
 class Flood:
-    def __init__(self, agent: Agent, size: int) -> None:
+    def __init__(self, agent: Member, size: int) -> None:
         self.agent = agent
         self.size = size
         self.numbers = itertools.count()
@@ -62,11 +70,12 @@ class Flood:
 
     def write(self) -> int:
         """Keeps a write under way on each connection. Returns the number of accepted keys."""
-        host, port = self.agent.http.split(":")
         accepted = 0
         with ExitStack() as stack:
             stack.callback(self.stopped.set)
-            sockets = [socket.create_connection((host, int(port)), 60) for _ in range(CONNECTIONS)]
+            with network_of(self.agent.network.pid):
+                api = ("127.0.0.1", HTTP_PORT)
+                sockets = [socket.create_connection(api, 60) for _ in range(CONNECTIONS)]
             for connection in sockets:
                 stack.enter_context(connection).sendall(self.next_write())
 
@@ -78,7 +87,9 @@ class Flood:
         return accepted
 
     def next_write(self) -> bytes:
-        head = f"PUT /v1/kv/load/{next(self.numbers)} HTTP/1.1\r\nHost: {self.agent.http}\r\n"
+        head = f"PUT /v1/kv/load/{next(self.numbers)} HTTP/1.1\r\nHost: localhost\r\n"
+        for name, value in presenting(self.agent.operator_token).items():
+            head += f"{name}: {value}\r\n"
         return f"{head}Content-Length: {self.size}\r\n\r\n".encode() + os.urandom(self.size)
 
     def is_accepted(self, answer: bytes) -> bool:
@@ -100,39 +111,60 @@ def read_answer(connection: socket.socket) -> bytes:
     raise Failed("the agent has closed a connection of the writer")
 
 
-def memory_mib(agent: Agent, field: str) -> float:
-    require(agent.is_running(), f"agent {agent.name} has died: {agent.process.last_line()}")
-    words = Path(f"/proc/{agent.process.process.pid}/status").read_text().split()
+def memory_mib(agent: Member, field: str) -> float:
+    require(agent.process.poll() is None, f"agent {agent.name} has died: see {agent.log}")
+    words = Path(f"/proc/{agent.process.pid}/status").read_text().split()
     return int(words[words.index(f"{field}:") + 1]) / 1024
 
 
-def register(owner: Agent, name: str) -> bool:
+def register(owner: Member, name: str) -> bool:
     service = {"Name": name, "Check": {"TTL": "1h", "Status": "passing"}}
-    status, text = request(owner.http, "PUT", "/v1/agent/service/register", service)
+    status, text = owner.send("PUT", "/v1/agent/service/register", service, owner.operator_token)
     if status != 200:
         print(f"{name}: {status} {text}", file=sys.stderr)
     return bool(status == 200)
 
 
-def time_health_change(owner: Agent, readers: list[Agent], name: str) -> float:
+def time_health_change(owner: Member, readers: list[Member], name: str) -> float:
     """In milliseconds."""
     began = time.monotonic()
-    status, text = request(owner.http, "PUT", f"/v1/agent/check/fail/service:{name}")
+    path = f"/v1/agent/check/fail/service:{name}"
+    status, text = owner.send("PUT", path, None, owner.operator_token)
     require(status == 200 or "keeps trying" in text, f"{name}: {status} {text}")
 
     for reader in readers:
-        while '"critical"' not in reader.send("GET", f"/v1/health/checks/{name}"):
+        while "critical" not in str(reader.ask("GET", f"/v1/health/checks/{name}")):
             require(time.monotonic() - began < 60, f"{name} does not fail at {reader.name}")
             time.sleep(0.005)
     return (time.monotonic() - began) * 1000
 
 
-def measure(cluster: Cluster, size: int) -> str:
-    for name in "abc":
-        wrapper = ["prlimit", f"--data={CAP}"]
-        cluster.agents[name] = Agent(name, cluster.agents.get("a"), wrapper=wrapper, profile="lan")
-        cluster.agents[name].start()
-    first, second, third = cluster.agents.values()
+def start(cluster: str, folder: Path) -> list[Member]:
+    """Three agents on a bridge, which has the name of their folder."""
+    bridge = folder.name
+    call(["ip", "link", "add", bridge, "up", "type", "bridge"])
+    agents = [Member(f"{bridge}-{number}", f"10.77.0.{number}") for number in (1, 2, 3)]
+    for agent in agents:
+        agent.wrapper = ["prlimit", f"--data={CAP}"]
+        peer = ["peer", "name", "lan", "netns", str(agent.network.pid)]
+        call(["ip", "link", "add", agent.name, "up", "master", bridge, "type", "veth", *peer])
+        call([*agent.network.inside, "ip", "address", "add", f"{agent.address}/24", "dev", "lan"])
+        call([*agent.network.inside, "ip", "link", "set", "lan", "up"])
+
+    if cluster == "setup":
+        start_cluster(agents, folder)
+        return agents
+
+    for agent in agents:
+        flags = [f"--name={agent.name}", f"--join={agents[0].address}:7946", "--plaintext"]
+        flags += [f"--bind={agent.address}:7946", f"--data-dir={folder / agent.name}"]
+        agent.launch(Agent(agent.name, flags=flags, bare=True).command())
+    wait_until_formed(agents, "")
+    return agents
+
+
+def measure(agents: list[Member], size: int) -> str:
+    first, second, third = agents
     idle = memory_mib(second, "RssAnon")
 
     flood = Flood(first, size)
@@ -151,34 +183,43 @@ def measure(cluster: Cluster, size: int) -> str:
         keys = writer.result()
     require(flood.full_after is not None, f"no write was refused within {SECONDS_MAX} s")
 
-    def usage(agent: Agent, field: str) -> int:
+    def usage(agent: Member, field: str) -> int:
         return int(agent.ask("GET", "/v1/tidings/status")["usage"]["kv"][field])
 
     def has_all() -> bool:
         return usage(second, "bytes") == usage(first, "bytes")
 
     wait("the second agent has all keys", has_all, seconds=SECONDS_MAX)
-    require("memory_low" in second.send("GET", "/v1/tidings/verdict"), "nothing warns")
+    require("memory_low" in str(second.ask("GET", "/v1/tidings/verdict")), "nothing warns")
     calculated = usage(second, "memory_bytes") / MIB
     measured = memory_mib(second, "RssAnon") - idle
-    peak = max(memory_mib(agent, "VmHWM") for agent in cluster.agents.values())
+    peak = max(memory_mib(agent, "VmHWM") for agent in agents)
 
-    second.kill()
-    second.launch().wait_until_ready(SECONDS_MAX)
-    wait("the restarted agent has all keys", has_all, seconds=SECONDS_MAX)
+    def has_restarted() -> bool:
+        return bool(second.lists_nodes(len(agents), second.operator_token)) and has_all()
+
+    second.process.kill()
+    second.process.wait()
+    second.launch(second.command)
+    wait("the restarted agent has all keys", has_restarted, seconds=SECONDS_MAX)
 
     times = [flood.full_after, len(delays), refused, statistics.median(delays), max(delays)]
     memory = [calculated, measured, peak, memory_mib(second, "VmHWM")]
     return f"| {' | '.join(f'{cell:,.0f}' for cell in [size, keys, *times, *memory])} |"
 
 
-def run(sizes: list[int], page: Path | None) -> None:
+def run(clusters: list[str], sizes: list[int], page: Path | None) -> None:
     lines = [INTRODUCTION]
     print(INTRODUCTION)
-    for size in sizes:
-        with Cluster() as cluster:
-            lines.append(measure(cluster, size))
+    for row, (cluster, size) in enumerate(itertools.product(clusters, sizes)):
+        folder = Path(f"{cluster}{row}").resolve()
+        agents = start(cluster, folder)
+        lines.append(f"| `{cluster}` {measure(agents, size)}")
         print(lines[-1])
+
+        for agent in agents:
+            agent.close()
+        shutil.rmtree(folder)
 
     if page:
         page.write_text("\n".join(lines) + "\n")
@@ -188,8 +229,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("sizes", nargs="*", type=int, default=SIZES, help="bytes of a value")
     parser.add_argument("--page", type=CHECKOUT.joinpath)
+    parser.add_argument("--only", choices=CLUSTERS, help="one kind of cluster")
     options = parser.parse_args()
-    sys.exit(isolation.isolated("room", lambda: run(options.sizes, options.page), on_disk=True))
+
+    clusters = [options.only] if options.only else CLUSTERS
+    run_all = partial(run, clusters, options.sizes, options.page)
+    sys.exit(isolation.isolated("room", run_all, on_disk=True))
 
 
 if __name__ == "__main__":
