@@ -13,6 +13,7 @@ import re
 import subprocess
 import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from delay_line import SITE_OF_DESTINATION, DelayLine, address
@@ -110,9 +111,13 @@ def measure(far: Member, link: NarrowLink, path: str, data_bytes: int) -> str:
 
 def measure_burst(members: Sequence[Member]) -> str:
     began = time.monotonic()
-    for key in range(BURST_KEYS):
+
+    def write(key: int) -> None:
         time.sleep(max(0, began + BURST_SECONDS * key / BURST_KEYS - time.monotonic()))
         members[key % FAR].ask("PUT", f"/v1/kv/burst/{key}", os.urandom(BURST_VALUE_BYTES))
+
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(write, range(BURST_KEYS)))
     written = time.monotonic() - began
 
     while len(members[FAR].ask("GET", "/v1/kv/burst/?keys")) < BURST_KEYS:

@@ -52,6 +52,18 @@ pub(crate) fn if_hidden(command: &Command) -> IfHidden {
     }
 }
 
+/// An agent that is still joining lacks the tokens, so it refuses even `status`.
+pub(crate) fn explain_unknown_token(agent: &Client, failure: Failure) -> Failure {
+    if let Failure::Failed(text) = &failure
+        && text.contains("ACL not found")
+        && let Some(why) = why_not_ready(agent)
+    {
+        let note = "this agent is not ready, so it may not know the token";
+        return Failure::Failed(format!("{note}: {why}. Its answer: {text}"));
+    }
+    failure
+}
+
 fn is_endless(command: &Command) -> bool {
     matches!(
         command,

@@ -196,6 +196,18 @@ fn members_says_so_if_its_agent_cannot_join() {
 }
 
 #[test]
+fn status_says_that_an_agent_which_has_not_joined_may_not_know_the_token() {
+    let seed = crate::support::free_address();
+    let agent = Agent::start("a", &["--join", &seed, "--acl-default-policy", "deny"]);
+    let mut status = tidings();
+    status.args(["status", "--http-addr", &agent.http]);
+    let output = status.env("TIDINGS_TOKEN", "a-token-of-the-cluster").output().unwrap();
+
+    let line = one_line_failure(&output, 1);
+    assert!(line.contains("not ready") && line.contains("ACL not found"), "{line}");
+}
+
+#[test]
 fn a_watch_can_begin_with_the_present_keys() {
     let agent = Agent::start("a", &[]);
     good(at(&agent, &["kv", "put", "k", "1"]));

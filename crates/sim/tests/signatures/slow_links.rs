@@ -17,6 +17,19 @@ fn a_newcomer_fetches_a_document_once() {
 }
 
 #[test]
+fn a_newcomer_fetches_the_records_of_all_administrators_once_while_they_change() {
+    let mut world = joining(100, RATE);
+    for round in 0..30 {
+        write(&mut world, 0, (ACL, &format!("token/{round}")), Some(noise(round, 100)));
+        world.run_for(2 * SECOND);
+    }
+
+    assert!(world.view(FAR).synced() && has(&world, FAR, ACL, b"token/27"));
+    let received = world.net.narrow.received_bytes(FAR);
+    assert!(received < 1_400_000, "{received}");
+}
+
+#[test]
 fn a_document_that_takes_minutes_arrives() {
     let mut world = joining(170, RATE / 3);
     let took = time_until(&mut world, |world| has(world, FAR, ACL, b"0"));

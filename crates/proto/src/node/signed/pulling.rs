@@ -16,6 +16,7 @@ use crate::membership::facts::Facts;
 use crate::membership::table::{ME, Slot, name_hash};
 use crate::node::env::requests::{PendingRequest, PullCause, PullLane, RequestKind};
 use crate::node::signed::answering::{BLOBS_ASKED_MAX, checked_top, put_blob_request, read_root};
+use crate::node::signed::countersigning::COUNTERSIGNED;
 use crate::node::signed::holding::{CONTENT, Learned, MISMATCH};
 use crate::node::signed::offers::{Offer, Offers};
 use crate::node::signed::older::put_digest;
@@ -299,7 +300,9 @@ impl SignedCx<'_> {
     fn next_offer(&self) -> Option<Offer> {
         let now = self.env.now.mono;
         let pulls = &self.signed.pulls;
-        if !pulls.has_room_for(PullCause::Push) {
+        // A node that joins would fetch the whole document for each change, beside its comparison.
+        let is_joining_slowly = !self.signed.is_synced() && self.awaits_slow_comparison(now);
+        if is_joining_slowly || !pulls.has_room_for(PullCause::Push) {
             return None;
         }
 
@@ -485,7 +488,7 @@ impl SignedCx<'_> {
     fn is_on_its_way(&self, subject: &Subject) -> bool {
         self.env.slow_responses.is_crowded(self.env.now.mono)
             && self.signed.pulls.running.values().any(|pull| {
-                pull.wanted.front().is_some_and(|root| root.subject == *subject)
+                pull.wanted.front().is_some_and(|root| share_leaves(&root.subject, subject))
                     && self.is_slow(pull)
             })
     }
@@ -501,6 +504,7 @@ impl SignedCx<'_> {
             if self.rests(&subject) {
                 pull.is_useful = true; // the peer is not to blame
             } else if self.lacks(&root) {
+                self.borrow_leaves(&root, &mut pull.blobs);
                 match self.missing(&root, &pull.blobs) {
                     Ok(top) => {
                         // A comparison can overtake a push, which must not end here for that.
@@ -525,6 +529,21 @@ impl SignedCx<'_> {
             pull.next_root();
         }
         (pull.blobs, pull.bytes) = (BTreeMap::new(), 0);
+    }
+
+    /// Adds the leaves of a version that this node holds in the documents of other administrators.
+    fn borrow_leaves(&self, root: &SignedRoot, arrived: &mut Blobs) {
+        let keyspace = &*root.subject.keyspace;
+        let Some(bytes) = arrived.get(&root.hash).filter(|_| COUNTERSIGNED.contains(&keyspace))
+        else {
+            return;
+        };
+        let top = Blob { hash: root.hash, bytes: Arc::clone(bytes) };
+        let needed = BTreeSet::from_iter(top.children());
+
+        let held = self.signed.documents_of(keyspace).flat_map(|document| document.content.blobs());
+        let shared = held.filter(|blob| needed.contains(&blob.hash));
+        arrived.extend(shared.map(|blob| (blob.hash, Arc::clone(&blob.bytes))));
     }
 
     /// The top of a version if all its blobs are here, or else the next ones to request.
@@ -556,6 +575,11 @@ impl SignedCx<'_> {
             barren.insert(lane, (now + pause, pause));
         }
     }
+}
+
+/// All administrators sign the same records, so their documents differ in few leaves.
+fn share_leaves(one: &Subject, other: &Subject) -> bool {
+    one == other || one.keyspace == other.keyspace && COUNTERSIGNED.contains(&&*one.keyspace)
 }
 
 /// For each cause.
