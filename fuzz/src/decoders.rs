@@ -19,6 +19,7 @@ use tidings_proto::detection::coordinates::Coordinate;
 use tidings_proto::detection::message::{
     Accusation, Ack, Beats, Ping, PingReq, Refutation, decode_answer, put_accusation, put_answer,
 };
+use tidings_proto::dissemination::event_parts::{EventPart, IncompleteEvents, PartOutcome};
 use tidings_proto::dissemination::events::StoredEvent;
 use tidings_proto::dissemination::trail::Provenance;
 use tidings_proto::dissemination::tree::{Handover, TreeAck};
@@ -207,6 +208,18 @@ pub fn event(data: &[u8]) {
     };
     let again = body(|out| accepted.put(out, &key, NOW));
     assert_eq!(StoredEvent::decode(&again, &key, NOW), Ok(Some(accepted)));
+}
+
+pub fn event_part(data: &[u8]) {
+    let Ok(part) = EventPart::decode(data) else { return };
+    assert_eq!(EventPart::decode(&body(|out| part.put(out))), Ok(part));
+
+    let mut incomplete = IncompleteEvents::default();
+    for index in (0..part.count).filter(|&index| index != part.index) {
+        assert_eq!(incomplete.add(&EventPart { index, ..part }, NOW), PartOutcome::Kept);
+    }
+    let whole = part.bytes.repeat(usize::from(part.count));
+    assert_eq!(incomplete.add(&part, NOW), PartOutcome::Completes(whole));
 }
 
 pub fn member_digest(data: &[u8]) {

@@ -23,7 +23,7 @@ const fn target(name: &'static str, run: fn(&[u8]), samples: fn() -> Vec<Vec<u8>
     Target { name, run, samples }
 }
 
-pub const TARGETS: [Target; 34] = [
+pub const TARGETS: [Target; 36] = [
     target("packet", decoders::packet, samples::packets),
     target("frames", decoders::frames, samples::frames),
     target("facts", decoders::facts, samples::facts),
@@ -35,6 +35,7 @@ pub const TARGETS: [Target; 34] = [
     target("entry_delta", decoders::entry_delta, samples::entry_deltas),
     target("advert", decoders::advert, samples::adverts),
     target("event", decoders::event, samples::events),
+    target("event_part", decoders::event_part, samples::event_parts),
     target("member_digest", decoders::member_digest, samples::member_digests),
     target("roll", decoders::roll, samples::rolls),
     target("conflict", decoders::conflict, samples::conflicts),

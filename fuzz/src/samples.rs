@@ -27,6 +27,7 @@ use tidings_proto::convergence::message::{Answer, Delivery, ReceiptAnswer, Recei
 use tidings_proto::detection::message::{
     Ack, Beat, Fingerprints, Ping, PingReq, Refutation, StateSummary, put_accusation, put_answer,
 };
+use tidings_proto::dissemination::event_parts::EventPart;
 use tidings_proto::dissemination::events::StoredEvent;
 use tidings_proto::dissemination::interest::Interest;
 use tidings_proto::dissemination::pull::Pull;
@@ -96,6 +97,9 @@ pub fn frames() -> Samples {
         (kind::ENTRY, entries()),
         (kind::ENTRY_DELTA, entry_deltas()),
         (kind::EVENT, events()),
+        (kind::EVENT_PART, event_parts()),
+        (kind::EVENT_CHECK, event_numbers()),
+        (kind::EVENT_HEAD, event_numbers()),
         (200, vec![vec![1; 300]]),
     ] {
         let mut one = Vec::new();
@@ -304,6 +308,26 @@ pub fn adverts() -> Samples {
             body(|out| Advert { keyspace: "kv", key, dot }.put(out, kind::ADVERT))
         })
         .to_vec()
+}
+
+/// The two halves of an event.
+pub fn event_parts() -> Samples {
+    let whole = &events()[0];
+    let age = Duration::from_secs(3);
+    let part = |(index, bytes)| EventPart { origin: id(1), seq: 1, age, index, count: 2, bytes };
+
+    let halves = (0..).zip(whole.chunks(whole.len().div_ceil(2)));
+    halves.map(|half| body(|out| part(half).put(out))).collect()
+}
+
+/// The bodies of checks and of their answers.
+fn event_numbers() -> Samples {
+    let encode = |seq| {
+        let mut out = Vec::new();
+        codec::put_varint(&mut out, seq);
+        out
+    };
+    [0, 300, SEQ_MAX - 1].map(encode).to_vec()
 }
 
 pub fn events() -> Samples {

@@ -240,7 +240,7 @@ pub const REMOVED_EVENT_ORIGINS_MAX: usize = 4096;
 /// Writers in a version vector, 19 bytes each in every sync. Entries of further ones are holes.
 /// From half of it on, departed writers are removed early.
 pub const VECTOR_ORIGINS_MAX: usize = 65_536;
-/// Events in all windows together, and their bytes. Beyond it, the longest windows are shortened.
+/// Events in all windows together, and their bytes. Beyond it, the oldest are dropped.
 pub const EVENTS_KEPT_MAX: usize = 131_072;
 pub const EVENTS_KEPT_BYTES_MAX: usize = 128 << 20;
 /// Bytes of one sender's window, for each of its `events_per_origin`, but for at least 512. Beyond

@@ -4,10 +4,16 @@
 
 use std::time::Duration;
 
-use tidings_proto::Config;
+use tidings_proto::base::clocks::Hlc;
+use tidings_proto::base::hash::HashKey;
+use tidings_proto::base::time::Time;
 use tidings_proto::config::Broadcast;
+use tidings_proto::dissemination::events::{EventLog, StoredEvent};
 use tidings_proto::io::{Command, CommandError, CommandId, Reply, Stats};
-use tidings_proto::limits::{EVENT_PAYLOAD_BYTES_MAX as LARGE, SMALL_EVENT_BYTES_MAX};
+use tidings_proto::limits::{
+    EVENT_PAYLOAD_BYTES_MAX as LARGE, EVENTS_KEPT_MAX, SMALL_EVENT_BYTES_MAX,
+};
+use tidings_proto::{Config, NodeId};
 use tidings_sim::setup::{gossiping, joined, noise, settle};
 use tidings_sim::{Conditions, Latency, World, WorldConfig};
 use tidings_sweep::{seeds, sized};
@@ -34,6 +40,12 @@ fn cluster(seed: u64, members: usize, conditions: Conditions, config: &Config) -
         joined(seed, WorldConfig { conditions, ..WorldConfig::default() }, members, config);
     world.run_for(5 * SECOND);
     world
+}
+
+fn slow_down_last_of_four(world: &mut World) {
+    world.set_service_time(3, Duration::from_millis(100));
+    let narrow = Conditions { stream_bytes_per_second: 8000, ..Conditions::lan() };
+    (0..3).for_each(|host| world.net.set_link(host, 3, narrow));
 }
 
 fn total(world: &World, counter: fn(&Stats) -> u64) -> u64 {
@@ -196,11 +208,7 @@ fn one_frozen_dead_or_slow_member_holds_up_a_sender_once() {
     let faults: [(&str, fn(&mut World)); 3] = [
         ("frozen", |world| world.pause(3)),
         ("dead", |world| world.crash(3)),
-        ("slow", |world| {
-            world.set_service_time(3, Duration::from_millis(100));
-            let narrow = Conditions { stream_bytes_per_second: 8000, ..Conditions::lan() };
-            (0..3).for_each(|host| world.net.set_link(host, 3, narrow));
-        }),
+        ("slow", slow_down_last_of_four),
     ];
 
     for (what, fault) in faults {
@@ -237,6 +245,99 @@ fn a_member_that_has_thawed_is_waited_for_again() {
 }
 
 #[test]
+fn a_member_that_was_silent_twice_is_waited_for_once_it_keeps_up() {
+    let mut world = cluster(1, 3, Conditions::lan(), &Config::lan());
+    for round in 0..3 {
+        world.pause(2);
+        assert!(emit(&mut world, 1, 600, 100) >= 2 * SECOND, "round {round}");
+        world.resume(2);
+
+        world.run_for(10 * SECOND);
+        emit(&mut world, 1, 300, 100);
+        world.run_for(SECOND);
+    }
+}
+
+#[test]
+fn a_sender_that_was_cut_off_twice_still_waits_for_its_members() {
+    let mut world = cluster(1, 4, distant(), &Config::lan());
+    for outage in 1..=2 {
+        world.split_off([0]);
+        emit(&mut world, 1, 513, 100);
+        assert_eq!(world.node(0).stats().event_stragglers, 3 * outage);
+        world.net.heal();
+        world.run_for(15 * SECOND);
+    }
+
+    let before = total(&world, |stats| stats.events_delivered);
+    emit(&mut world, 1, 4000, 100);
+    let unseen = |world: &World| before + 4 * 4000 - total(world, |stats| stats.events_delivered);
+    assert!(unseen(&world) <= 3 * 512, "it leads by {} in all", unseen(&world));
+    world.run_for(10 * SECOND);
+    assert_eq!(unseen(&world), 0);
+}
+
+#[test]
+fn a_sender_that_pauses_often_still_passes_over_a_slow_member() {
+    let mut world = cluster(1, 4, Conditions::lan(), &Config::lan());
+    slow_down_last_of_four(&mut world);
+    for number in 0..3000 {
+        world.emit(0, "change", &noise(number, 100));
+    }
+
+    for _ in 0..4 {
+        world.run_for(SECOND);
+        world.pause(0);
+        world.run_for(SECOND * 6 / 10);
+        world.resume(0);
+    }
+    assert_eq!(world.node(0).stats().event_stragglers, 1);
+    await_events(&mut world, 0..3, 3000);
+}
+
+#[test]
+fn the_old_events_of_a_thousand_senders_make_room_for_a_whole_burst() {
+    let mut log = EventLog::new(HashKey::for_cluster("events"), 300 * SECOND, 512);
+    let mut send = |sender, events, born| {
+        for seq in 1..=events {
+            let event = StoredEvent {
+                origin: NodeId::from_u128(sender),
+                seq,
+                previous: seq - 1,
+                timestamp: Hlc(seq),
+                from: "".into(),
+                name: "".into(),
+                payload: Box::default(),
+                born,
+            };
+            log.receive(event, false);
+        }
+    };
+
+    (2..1002).for_each(|sender| send(sender, EVENTS_KEPT_MAX as u64 / 1000, Time::from_secs(1)));
+    send(1, 512, Time::from_secs(2));
+    assert!(log.counts().1 <= EVENTS_KEPT_MAX);
+    assert!((1..=512).all(|seq| log.find(NodeId::from_u128(1), seq).is_some()));
+}
+
+#[test]
+fn a_leave_does_not_depend_on_a_straggler() {
+    for seed in seeds(sized(6, 6, 60)) {
+        let mut world = cluster(seed, 3, Conditions::lan(), &Config::lan());
+        let narrow = Conditions { stream_bytes_per_second: 4000, ..Conditions::lan() };
+        (0..2).for_each(|host| world.net.set_link(host, 2, narrow));
+        world.net.set_host_loss(2, 0.0, 1.0);
+        emit(&mut world, 1, 200, 600);
+        await_events(&mut world, [1], 200);
+
+        let leave = world.command(1, Command::Leave);
+        world.run_for(5 * SECOND);
+        assert!(world.node(2).stats().events_delivered < 200, "seed {seed}");
+        assert_eq!(world.reply_to(leave), Some(&Ok(Reply::Done)), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_few_events_neither_wait_nor_are_confirmed() {
     let mut world = cluster(1, 4, Conditions::lan(), &Config::lan());
     assert_eq!(emit(&mut world, 1, 256, 100), STEP);
@@ -269,13 +370,17 @@ fn a_leave_hands_over_the_accepted_events_and_refuses_the_waiting_ones() {
 
 #[test]
 fn a_leave_that_loses_events_says_so() {
-    let mut world = cluster(1, 3, Conditions::lan(), &Config::lan());
-    world.split_off([0]);
-    emit(&mut world, 1, 7, 100);
+    // After a minute, it has no live member left.
+    for cut_off in [Duration::ZERO, 60 * SECOND] {
+        let mut world = cluster(1, 3, Conditions::lan(), &Config::lan());
+        world.split_off([0]);
+        world.run_for(cut_off);
+        emit(&mut world, 1, 7, 100);
 
-    let leave = world.command(0, Command::Leave);
-    world.run_for(5 * SECOND);
-    assert_eq!(world.reply_to(leave), Some(&Err(CommandError::NotHandedOver { entries: 7 })));
+        let leave = world.command(0, Command::Leave);
+        world.run_for(5 * SECOND);
+        assert_eq!(world.reply_to(leave), Some(&Err(CommandError::NotHandedOver { entries: 7 })));
+    }
 }
 
 #[test]

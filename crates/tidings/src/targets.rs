@@ -1,6 +1,7 @@
 //! The list of the library's fuzz targets. What each one checks is beside its parser.
 
 use crate::queries::trials as queries;
+use crate::questions::trials as questions;
 #[cfg(feature = "store")]
 use crate::relay::trials as relay;
 use crate::signatures::trials as authority;
@@ -19,7 +20,7 @@ pub struct Target {
 }
 
 pub const TARGETS: [Target;
-    7 + cfg!(feature = "sites") as usize + cfg!(feature = "store") as usize] = [
+    8 + cfg!(feature = "sites") as usize + cfg!(feature = "store") as usize] = [
     Target { name: "keyring", run: secure::keyring, samples: secure::keyrings },
     Target {
         name: "encrypted_packet",
@@ -30,6 +31,7 @@ pub const TARGETS: [Target;
     Target { name: "credentials", run: specimens::credentials, samples: specimens::samples },
     Target { name: "lasting_stream", run: lasting::stream, samples: lasting::samples },
     Target { name: "query_message", run: queries::message, samples: queries::samples },
+    Target { name: "question_note", run: questions::note, samples: questions::samples },
     #[cfg(feature = "store")]
     Target { name: "relay_message", run: relay::message, samples: relay::samples },
     #[cfg(feature = "sites")]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidings::Node;
 use tidings::testing::Network;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::support::{noise, until};
 
@@ -66,4 +66,26 @@ async fn many_tasks_wait_for_a_slow_disk_and_leave_room_for_other_commands() {
     network.repair_disk("a");
     emits.join_all().await;
     await_events(&a, 10_000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancelled_emits_leave_room_for_other_commands() {
+    let network = Network::seeded(1);
+    let a = start(network.node("a").data_dir("data")).await;
+    network.stall_disk("a");
+
+    for _ in 0..14 {
+        let mut emits = JoinSet::new();
+        for _ in 0..1000 {
+            let a = a.clone();
+            emits.spawn(async move { a.emit("change", "").await });
+        }
+        sleep(Duration::from_millis(50)).await;
+        emits.shutdown().await;
+    }
+    assert!(timeout(Duration::from_millis(50), a.emit("change", "")).await.is_err());
+    a.set_tag("state", "busy").await.unwrap();
+
+    network.repair_disk("a");
+    a.emit("change", "").await.unwrap();
 }

@@ -236,3 +236,80 @@ async fn only_the_first_question_after_a_long_pause_opens_a_connection() {
         assert_eq!(began.elapsed().as_millis() / 70, round_trips, "after {pause} s");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_timeout_does_not_cost_a_healthy_connection() {
+    let (network, a, b, questions) = pair().await;
+    network.set_delay(Duration::from_millis(35)..=Duration::from_millis(35));
+    a.ask_member(b.id(), "", 2 * SECOND).await.unwrap_err();
+    sleep(SECOND).await;
+
+    keep_echoing(questions);
+    a.ask_member(b.id(), "", SECOND / 10).await.expect("one round trip is enough");
+}
+
+#[tokio::test(start_paused = true)]
+async fn ask_waits_for_at_most_ten_seconds() {
+    let (_network, a, b, _questions) = pair().await;
+    let answer = timeout(11 * SECOND, a.ask(b.id(), Vec::new(), Duration::MAX)).await;
+    assert_eq!(answer, Ok(Err(Error::NoAnswer { name: "b".into() })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_questions_of_older_members_hold_only_some_connections() {
+    let (network, _a, b, _questions) = pair().await;
+    let mut config = Config::lan();
+    config.limits.protocol = 4;
+
+    let mut asked = Vec::new();
+    for name in ["c", "d", "e", "f"] {
+        let older = network.node(name).config(config.clone()).start().await.unwrap();
+        older.joined().await.unwrap();
+        asked.extend((0..16).map(|_| ask(&older, &b, "", LIMIT)));
+    }
+    sleep(SECOND).await;
+    assert_eq!(asked.iter().filter(|answer| !answer.is_finished()).count(), 48);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_ends_if_a_long_question_or_answer_stalls() {
+    for (question_bytes, answer_bytes) in [(LONGEST, 0), (0, LONGEST)] {
+        let (network, a, b, mut questions) = pair().await;
+        network.set_delay(SECOND / 10..=SECOND / 10);
+        let asked = ask(&a, &b, vec![0; question_bytes], 20 * LIMIT);
+        tokio::spawn(async move {
+            if let Some(question) = questions.recv().await {
+                question.answer(vec![0; answer_bytes]);
+            }
+        });
+        sleep(SECOND).await;
+
+        network.partition(["a"]);
+        sleep(32 * SECOND).await;
+        network.heal();
+        let length = asked.await.unwrap().map(|answer| answer.len());
+        assert!(matches!(length, Err(AskError::Broken { .. })), "{length:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unsent_answers_are_limited() {
+    let (network, a, b, mut questions) = pair().await;
+    network.set_delay(SECOND / 10..=SECOND / 10);
+    let asked = Vec::from_iter((0..130).map(|_| ask(&a, &b, "", LIMIT)));
+    let mut taken = Vec::new();
+    for _ in 0..asked.len() {
+        taken.push(questions.recv().await.unwrap());
+    }
+
+    for question in taken {
+        question.answer(vec![0; LONGEST]);
+    }
+    sleep(SECOND).await;
+
+    let ended = Vec::from_iter(asked.into_iter().filter(JoinHandle::is_finished));
+    assert_eq!(ended.len(), 2);
+    for answer in ended {
+        assert_eq!(answer.await.unwrap(), Err(AskError::Congested { name: "b".into() }));
+    }
+}

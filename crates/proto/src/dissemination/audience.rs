@@ -77,12 +77,17 @@ struct Straggler {
     /// It is awaited again once it is heard after this time.
     until: Time,
     pause: Duration,
+    cause: Straggling,
     checked: Time,
+    /// What the awaited members had when it was last asked.
+    goal: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Straggling {
     Silent,
+    /// Most members are silent, so the fault is probably at this node.
+    SilentWithMost,
     Slow,
 }
 
@@ -114,6 +119,7 @@ impl Audience {
             listener.checked = now;
         } else if let Some(straggler) = self.passed_over.get_mut(&member) {
             straggler.checked = now;
+            straggler.goal = Some(self.floor);
         }
     }
 
@@ -126,6 +132,9 @@ impl Audience {
 
     pub fn on_confirmed(&mut self, member: NodeId, head: u64, now: Time) {
         let head = head.min(self.last_sent());
+        if let Some(straggler) = self.passed_over.get_mut(&member) {
+            straggler.on_confirmed(head);
+        }
         let Some(listener) = self.awaited.get_mut(&member) else { return };
 
         if let Some(arrears) = &mut listener.arrears {
@@ -137,9 +146,15 @@ impl Audience {
         listener.confirmed = listener.confirmed.max(head);
     }
 
-    /// Begins all waits again, because this node has not run for a while.
-    pub fn on_pause(&mut self) {
-        self.awaited.values_mut().for_each(|listener| listener.arrears = None);
+    /// Blames no member for a time in which this node has not run. If the waits began again
+    /// instead, a node that pauses often would wait for a straggler for good.
+    pub fn on_pause(&mut self, lasted: Duration, now: Time) {
+        for arrears in self.awaited.values_mut().filter_map(|listener| listener.arrears.as_mut()) {
+            let Arrears { began, answered, advanced, urged, goal_set, goal: _ } = arrears;
+            for time in [began, answered, advanced, urged, goal_set] {
+                *time = now.min(*time + lasted);
+            }
+        }
     }
 
     pub fn forget_idle(&mut self, now: Time) {
@@ -156,6 +171,10 @@ impl Audience {
         terms: AudienceTerms,
         now: Time,
     ) -> AudienceReview {
+        let members = Vec::from_iter(members);
+        let silent = members.iter().filter(|member| self.is_silent(member.id, terms, now));
+        let are_most_silent = 2 * silent.count() > members.len();
+
         let halfway = self.halfway();
         let median = self.median();
         let mut before = std::mem::take(&mut self.awaited);
@@ -165,7 +184,7 @@ impl Audience {
             let straggler = self.passed_over.get(&member.id);
             if let Some(out) = straggler.filter(|out| member.last_heard <= Some(out.until)) {
                 // In a large cluster, it could otherwise stay unheard for minutes.
-                let due = out.until.max(out.checked + terms.patience / 2);
+                let due = out.next_check(terms);
                 review.checks.push(DueCheck { due, member: member.id, needs_repair: false });
                 continue;
             }
@@ -176,6 +195,10 @@ impl Audience {
 
             let patience = terms.patience + REPAIR_ROUND_TRIPS * member.round_trip;
             if let Some(cause) = listener.straggles(patience, now) {
+                let cause = match cause {
+                    Straggling::Silent if are_most_silent => Straggling::SilentWithMost,
+                    _ => cause,
+                };
                 self.pass_over(member.id, cause, now);
                 review.newly_passed_over += 1;
             } else {
@@ -190,6 +213,15 @@ impl Audience {
         review
     }
 
+    /// Half of the patience is enough, because members that fall silent together do not reach its
+    /// end in the same review.
+    fn is_silent(&self, member: NodeId, terms: AudienceTerms, now: Time) -> bool {
+        let Some(listener) = self.awaited.get(&member) else {
+            return self.passed_over.get(&member).is_some_and(|out| out.cause != Straggling::Slow);
+        };
+        listener.arrears.is_some_and(|arrears| now.since(arrears.answered) > terms.patience / 2)
+    }
+
     fn raise_floor(&mut self) {
         let confirmed = self.awaited.values().map(|listener| listener.confirmed);
         self.floor = confirmed.min().unwrap_or(self.last_sent());
@@ -201,11 +233,12 @@ impl Audience {
 
     fn pass_over(&mut self, member: NodeId, cause: Straggling, now: Time) {
         let pause = match (self.passed_over.get(&member), cause) {
-            (None, Straggling::Silent) => Duration::ZERO,
+            (None, Straggling::Silent) | (_, Straggling::SilentWithMost) => Duration::ZERO,
             (None, Straggling::Slow) => PAUSE_MIN,
             (Some(earlier), _) => (2 * earlier.pause).clamp(PAUSE_MIN, PAUSE_MAX),
         };
-        self.passed_over.insert(member, Straggler { until: now + pause, pause, checked: now });
+        let straggler = Straggler { until: now + pause, pause, cause, checked: now, goal: None };
+        self.passed_over.insert(member, straggler);
     }
 
     fn last_sent(&self) -> u64 {
@@ -229,6 +262,20 @@ impl Audience {
         let mut heads = Vec::from_iter(self.awaited.values().map(|listener| listener.confirmed));
         heads.sort_unstable();
         heads.get(heads.len() / 2).copied().unwrap_or(self.floor)
+    }
+}
+
+impl Straggler {
+    /// A slow member keeps its pause, because it catches up between any two bursts.
+    fn on_confirmed(&mut self, head: u64) {
+        if self.cause != Straggling::Slow && self.goal.is_some_and(|goal| head >= goal) {
+            self.until = self.until.min(self.checked);
+        }
+    }
+
+    fn next_check(&self, terms: AudienceTerms) -> Time {
+        let due = self.checked + terms.patience / 2;
+        if self.cause == Straggling::Slow { due.max(self.until) } else { due }
     }
 }
 

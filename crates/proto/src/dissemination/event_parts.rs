@@ -111,6 +111,7 @@ impl IncompleteEvents {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -133,6 +134,12 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: RngSeed::Fixed(1),
+            failure_persistence: None,
+            ..ProptestConfig::default()
+        })]
+
         #[test]
         fn only_possible_parts_are_read(index in 0..12u8, count in 0..12u8, cut in 0..4usize) {
             let mut frame = Vec::new();

@@ -2,7 +2,8 @@
 //!
 //! Events stay in a window for some time, so that members that join later receive them too.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -433,20 +434,25 @@ impl EventLog {
         delivered
     }
 
-    /// Frees half of a limit that the windows exceed together. Refusing new events instead would
-    /// let old ones, which nearly all members have, keep them out for minutes.
+    /// Frees a quarter of the limits if the windows exceed one together. The oldest go, which
+    /// nearly all members have. Equal shares would cut a busy sender's window below its lead.
     fn make_room(&mut self) {
         if self.kept.events <= EVENTS_KEPT_MAX && self.kept.bytes <= EVENTS_KEPT_BYTES_MAX {
             return;
         }
 
-        let windows = self.origins.values().filter(|origin| !origin.window.is_empty()).count();
-        let share = |used, max| if used > max { max / 2 / windows } else { max };
-        let most = WindowSize {
-            events: share(self.kept.events, EVENTS_KEPT_MAX),
-            bytes: share(self.kept.bytes, EVENTS_KEPT_BYTES_MAX),
-        };
-        self.origins.values_mut().for_each(|origin| origin.shorten(most, &mut self.kept));
+        let first_of = |id, origin: &Origin| Some(Reverse((origin.window.front()?.born, id)));
+        let firsts = self.origins.iter().filter_map(|(&id, origin)| first_of(id, origin));
+        let mut oldest = BinaryHeap::from_iter(firsts);
+
+        while self.kept.events > EVENTS_KEPT_MAX / 4 * 3
+            || self.kept.bytes > EVENTS_KEPT_BYTES_MAX / 4 * 3
+        {
+            let Reverse((_, id)) = oldest.pop().expect("some window has events");
+            let origin = self.origins.get_mut(&id).expect("it was listed above");
+            origin.drop_oldest(&mut self.kept);
+            oldest.extend(first_of(id, origin));
+        }
     }
 }
 

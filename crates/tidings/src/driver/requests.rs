@@ -8,7 +8,7 @@ use tidings_proto::io::{Alarm, Command, CommandError, CommandId, Event, Input, R
 use tidings_proto::limits::SEEDS_MAX;
 use tidings_proto::state::memory::ProcessMemory;
 use tidings_proto::{NodeId, View};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::Driver;
@@ -28,6 +28,12 @@ pub(crate) enum DriverRequest {
     /// [`Reply::Done`].
     CommandIf {
         condition: Box<dyn for<'a> FnOnce(&View<'a>) -> bool + Send>,
+        command: Command,
+        reply: oneshot::Sender<Result<Reply, CommandError>>,
+    },
+    /// A command that keeps its place until its reply, even if the caller gives up.
+    CommandHolding {
+        place: OwnedSemaphorePermit,
         command: Command,
         reply: oneshot::Sender<Result<Reply, CommandError>>,
     },
@@ -73,6 +79,7 @@ pub(super) struct Callers {
 
 pub(super) struct Waiting {
     pub(super) leaving: bool,
+    pub(super) _place: Option<OwnedSemaphorePermit>,
     pub(super) reply: oneshot::Sender<Result<Reply, CommandError>>,
 }
 
@@ -103,12 +110,17 @@ impl Driver {
             busy = true;
             match request {
                 Some(
-                    DriverRequest::Command { reply, .. } | DriverRequest::CommandIf { reply, .. },
+                    DriverRequest::Command { reply, .. }
+                    | DriverRequest::CommandIf { reply, .. }
+                    | DriverRequest::CommandHolding { reply, .. },
                 ) if self.renewal.is_storing() => {
                     let _ = reply.send(Err(CommandError::NotSynced));
                 }
                 Some(DriverRequest::Command { command, reply }) => {
                     self.submit(command, Some(reply));
+                }
+                Some(DriverRequest::CommandHolding { place, command, reply }) => {
+                    self.submit_holding(Some(place), command, Some(reply));
                 }
                 Some(DriverRequest::CommandIf { condition, command, reply }) => {
                     match condition(&self.core.view()) {
@@ -133,13 +145,7 @@ impl Driver {
                     Some(disk) => disk.remember(remember),
                     None => remember.store(|_| Ok(())),
                 },
-                Some(DriverRequest::Seeds(seeds)) => {
-                    let before = std::mem::replace(&mut self.seeds, *seeds);
-                    // Otherwise the next core gets them.
-                    if !self.renewal.is_storing() {
-                        self.on_seeds_resolved(&before.found);
-                    }
-                }
+                Some(DriverRequest::Seeds(seeds)) => self.switch_seeds(*seeds),
                 Some(DriverRequest::SyncAcl(_) | DriverRequest::Commit)
                     if self.renewal.is_storing() => {}
                 Some(DriverRequest::SyncAcl(peer)) => self.sync_acl(peer),
@@ -173,6 +179,14 @@ impl Driver {
         let _ = reply.send(written); // nobody waits
     }
 
+    fn switch_seeds(&mut self, seeds: Seeds) {
+        let before = std::mem::replace(&mut self.seeds, seeds);
+        // Otherwise the next core gets them.
+        if !self.renewal.is_storing() {
+            self.on_seeds_resolved(&before.found);
+        }
+    }
+
     fn sync_acl(&mut self, peer: NodeId) {
         let now = self.clock.now();
         self.core.sync_acl(now, peer, &mut self.outbox);
@@ -192,6 +206,15 @@ impl Driver {
 
     pub(super) fn submit(
         &mut self,
+        command: Command,
+        reply: Option<oneshot::Sender<Result<Reply, CommandError>>>,
+    ) {
+        self.submit_holding(None, command, reply);
+    }
+
+    fn submit_holding(
+        &mut self,
+        place: Option<OwnedSemaphorePermit>,
         command: Command,
         reply: Option<oneshot::Sender<Result<Reply, CommandError>>>,
     ) {
@@ -218,7 +241,7 @@ impl Driver {
         }
         let (id, leaving) = (CommandId(self.number()), command == Command::Leave);
         if let Some(reply) = reply {
-            self.callers.replies.insert(id, Waiting { leaving, reply });
+            self.callers.replies.insert(id, Waiting { leaving, _place: place, reply });
         }
         // All calls to leave get the result of the first one.
         match &self.callers.left {

@@ -52,7 +52,7 @@ impl Driver {
             }
             SigningRequest::Publish { keyspace, keys, reply } => {
                 let (id, now) = (CommandId(self.number()), self.clock.now());
-                self.callers.replies.insert(id, Waiting { leaving: false, reply });
+                self.callers.replies.insert(id, Waiting { leaving: false, _place: None, reply });
                 self.core.publish(now, id, &keyspace, keys, &mut self.outbox);
                 self.dispatch_outbox(now);
             }

@@ -1,17 +1,20 @@
 //! The method with which a program sends events.
 
+use std::sync::Arc;
+
 use tidings_proto::io::{Command, Reply};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::Node;
+use crate::driver::DriverRequest;
 use crate::errors::Error;
 
 /// Keeps waiting events from taking all of the loop's places for commands.
-pub(crate) struct EmitPlaces(Semaphore);
+pub(crate) struct EmitPlaces(Arc<Semaphore>);
 
 impl Default for EmitPlaces {
     fn default() -> EmitPlaces {
-        EmitPlaces(Semaphore::new(EMITS_AT_ONCE))
+        EmitPlaces(Arc::new(Semaphore::new(EMITS_AT_ONCE)))
     }
 }
 
@@ -36,9 +39,11 @@ impl Node {
     ) -> Result<u64, Error> {
         let command = Command::Emit { name: name.into(), payload: payload.into() };
         let places = &self.shared().state::<EmitPlaces>().0;
-        let _place = places.acquire().await.expect("it is never closed");
+        let place = Arc::clone(places).acquire_owned().await.expect("it is never closed");
 
-        match self.handle.command(command).await? {
+        let (reply, replied) = oneshot::channel();
+        self.handle.send_request(DriverRequest::CommandHolding { place, command, reply }).await?;
+        match replied.await.map_err(|_| Error::Stopped)?.map_err(Error::Refused)? {
             Reply::Sent { seq } => Ok(seq),
             other => unreachable!("an event is answered by its number, not {other:?}"),
         }

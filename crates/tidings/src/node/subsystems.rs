@@ -114,14 +114,15 @@ impl Node {
         questions::ask(&self.handle, member, text.into(), limit).await
     }
 
-    /// As [`Node::ask_member`], but a running node reports every cause as [`Error::NoAnswer`].
+    /// As [`Node::ask_member`], but waits at most for 10 s, whatever `limit` is. A running node
+    /// reports every cause as [`Error::NoAnswer`].
     pub async fn ask(
         &self,
         member: NodeId,
         text: Vec<u8>,
         limit: Duration,
     ) -> Result<Vec<u8>, Error> {
-        let answer = self.ask_member(member, text, limit).await;
+        let answer = self.ask_member(member, text, limit.min(ASK_LIMIT_MAX)).await;
         answer.map_err(|error| error.without_cause(&self.handle, member))
     }
 
@@ -199,3 +200,5 @@ impl KeyChanges {
         KeyChanges(node.handle)
     }
 }
+
+const ASK_LIMIT_MAX: Duration = Duration::from_secs(10);

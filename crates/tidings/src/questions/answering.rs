@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::timeout;
 
 use super::message::{NoteKind, PIECE_BYTES, QuestionNote, malformed};
 use super::outgoing::OutgoingNotes;
-use super::{OPEN_MAX, Question, TEXT_BYTES_MAX};
+use super::{OPEN_MAX, Question, STALL_LIMIT, TEXT_BYTES_MAX};
 use crate::transport::lasting::{Handler, Receiver, Sender};
 
 /// What the streams of all members share.
@@ -75,7 +76,7 @@ async fn serve(reception: Reception, sender: Sender, receiver: Receiver) {
 impl ServedQuestions {
     async fn read(&mut self) -> io::Result<()> {
         loop {
-            let message = self.receiver.receive().await?;
+            let Some(message) = self.advance().await? else { continue };
             while let Some(ended) = self.tasks.try_join_next() {
                 // The others were withdrawn.
                 if let Ok(number) = ended {
@@ -93,6 +94,14 @@ impl ServedQuestions {
                 _ => return Err(malformed()),
             }
         }
+    }
+
+    /// An incomplete question holds room that all members share, so its asker must keep sending.
+    async fn advance(&mut self) -> io::Result<Option<Vec<u8>>> {
+        if self.arriving.is_empty() {
+            return self.receiver.advance().await;
+        }
+        timeout(STALL_LIMIT, self.receiver.advance()).await?
     }
 
     fn begin(&mut self, note: QuestionNote<'_>) -> io::Result<()> {
@@ -154,6 +163,9 @@ impl ServedQuestions {
             task.abort();
         }
         self.desk.outgoing.take_back(number);
+
+        // Without a sign of life, the asker would take this stream for dead.
+        self.desk.outgoing.push(QuestionNote::bare(NoteKind::Received, 0));
     }
 }
 
@@ -167,11 +179,14 @@ impl Desk {
 
     fn reply(&self, number: u64, answer: Option<Vec<u8>>) {
         match answer {
-            Some(text) if text.len() <= TEXT_BYTES_MAX => self.outgoing.push_text(number, text),
-            Some(text) => {
+            Some(text) if text.len() > TEXT_BYTES_MAX => {
                 let refusal = QuestionNote::bare(NoteKind::AnswerTooLong, number);
                 self.outgoing.push(QuestionNote { total: text.len(), ..refusal });
             }
+            Some(text) if self.outgoing.can_take_answer(text.len()) => {
+                self.outgoing.push_text(number, text);
+            }
+            Some(_) => self.outgoing.push(QuestionNote::bare(NoteKind::Congested, number)),
             None => self.outgoing.push(QuestionNote::bare(NoteKind::Dropped, number)),
         }
     }

@@ -52,6 +52,12 @@ pub enum AskError {
         /// The length of its answer.
         bytes: usize,
     },
+    /// The member has discarded the answer, because 256 MiB of others were waiting for this node.
+    #[error("{} has too many unsent answers: ask for fewer long ones at once", one_line(name))]
+    Congested {
+        /// The name of the member.
+        name: String,
+    },
     /// The limit has passed: the member is slow or cut off, or its program reads no questions.
     #[error("no answer from {} within {limit:?}", one_line(name))]
     Timeout {
@@ -86,6 +92,7 @@ impl AskError {
             | AskError::Stopped => false,
             AskError::Dropped { .. }
             | AskError::AnswerTooLong { .. }
+            | AskError::Congested { .. }
             | AskError::Timeout { .. }
             | AskError::Broken { .. } => true,
         }

@@ -151,6 +151,7 @@ impl QuestionLine {
             }
             NoteKind::NotListening => failed(AskError::NotListening { name: name() }),
             NoteKind::Dropped => failed(AskError::Dropped { name: name() }),
+            NoteKind::Congested => failed(AskError::Congested { name: name() }),
             NoteKind::AnswerTooLong => {
                 failed(AskError::AnswerTooLong { name: name(), bytes: note.total })
             }

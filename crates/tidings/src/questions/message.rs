@@ -22,6 +22,7 @@ pub(super) enum NoteKind {
     AnswerTooLong = 6,
     /// `total` further pieces of long texts have arrived. It is about no single question.
     Received = 7,
+    Congested = 8,
 }
 
 /// One message about the question with this number.
@@ -72,6 +73,7 @@ impl<'a> QuestionNote<'a> {
             5 => NoteKind::Dropped,
             6 => NoteKind::AnswerTooLong,
             7 => NoteKind::Received,
+            8 => NoteKind::Congested,
             _ => return Err(DecodeError::Invalid("kind")),
         };
         let number = reader.varint("number")?;
@@ -91,12 +93,19 @@ pub(super) fn malformed() -> io::Error {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
     proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: RngSeed::Fixed(1),
+            failure_persistence: None,
+            ..ProptestConfig::default()
+        })]
+
         #[test]
-        fn what_is_read_round_trips_and_stays_within_its_length(kind in 0..9u8, rest: Vec<u8>) {
+        fn what_is_read_round_trips_and_stays_within_its_length(kind in 0..10u8, rest: Vec<u8>) {
             let message = [&[kind][..], &rest].concat();
             if let Ok(note) = QuestionNote::decode(&message) {
                 let encoded = note.encode();

@@ -28,9 +28,12 @@ mod line;
 mod message;
 mod outgoing;
 pub(crate) mod single;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+pub(crate) mod trials;
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use tidings_proto::NodeId;
 use tidings_proto::limits::STREAM_BYTES_MAX;
@@ -84,7 +87,7 @@ struct Untaken(Mutex<Option<mpsc::Receiver<Question>>>);
 pub(crate) fn attach(launch: &mut Launch) {
     let (program, questions) = mpsc::channel(OFFERED_MAX);
     launch.shared().streams.accept_at_once(PROTOCOL, answering::handler(program.clone()));
-    launch.attach(single::Recipient(program));
+    launch.attach(single::Recipient::new(program));
     launch.keep(Untaken(Mutex::new(Some(questions))));
     launch.keep(asking::AskedMembers::default());
 }
@@ -105,3 +108,5 @@ const TEXT_BYTES_MAX: usize = STREAM_BYTES_MAX;
 const OFFERED_MAX: usize = 16;
 /// Unanswered questions on one stream. Further ones wait at the asker.
 const OPEN_MAX: usize = 4096;
+/// A stream ends if a text stands still for this long, so that a frozen peer holds no memory.
+const STALL_LIMIT: Duration = Duration::from_secs(30);

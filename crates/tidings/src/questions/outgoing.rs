@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 
 use tokio::sync::watch;
+use tokio::time::timeout;
 
+use super::STALL_LIMIT;
 use super::message::{NoteKind, PIECE_BYTES, QuestionNote};
 use crate::transport::lasting::Sender;
 
@@ -76,19 +78,28 @@ impl OutgoingNotes {
         unsent.short.len() + unsent.long.len()
     }
 
+    /// A program can take many questions while there is room, and answer them all later.
+    pub(super) fn can_take_answer(&self, bytes: usize) -> bool {
+        bytes <= PIECE_BYTES || self.0.borrow().bytes + bytes <= ANSWERS_BYTES_MAX
+    }
+
     /// Waits while the peer is far behind with reading.
     pub(super) async fn room(&self) {
         self.until(|unsent| unsent.bytes < UNSENT_BYTES_MAX).await;
     }
 
-    /// Sends until the stream fails.
+    /// Sends until the stream fails or stalls.
     pub(super) async fn send_on(&self, mut sender: Sender) -> io::Result<()> {
         loop {
-            self.until(UnsentNotes::has_batch).await;
+            self.until(|unsent| unsent.has_batch() || !unsent.long.is_empty()).await;
+            let confirmed = self.until(|unsent| unsent.has_batch() || unsent.long.is_empty());
+            timeout(STALL_LIMIT, confirmed).await?;
 
             let mut batch = Vec::new();
             self.0.send_modify(|unsent| batch = unsent.next_batch());
-            sender.send(&batch).await?;
+            if !batch.is_empty() {
+                timeout(STALL_LIMIT, sender.send(&batch)).await??;
+            }
         }
     }
 
@@ -157,3 +168,5 @@ const LONG_AT_ONCE: usize = 4;
 const UNDER_WAY_MAX: usize = 16;
 /// Beyond it, the program gets no further questions from this stream.
 const UNSENT_BYTES_MAX: usize = 16 << 20;
+/// Beyond it, a long answer is discarded, and its asker is told so.
+const ANSWERS_BYTES_MAX: usize = 256 << 20;

@@ -2,18 +2,29 @@
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::wire::packet;
 use tidings_proto::{NodeId, View};
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::{AskError, Question};
 use crate::driver::{Attachment, Handle};
-use crate::transport::stream::Incoming;
+use crate::transport::stream::{CONNECTIONS_MAX, Incoming};
 
 /// The loop's side.
-pub(super) struct Recipient(pub(super) mpsc::Sender<Question>);
+pub(super) struct Recipient {
+    program: mpsc::Sender<Question>,
+    waiting: Arc<Semaphore>,
+}
+
+impl Recipient {
+    pub(super) fn new(program: mpsc::Sender<Question>) -> Recipient {
+        Recipient { program, waiting: Arc::new(Semaphore::new(WAITING_MAX)) }
+    }
+}
 
 impl Attachment for Recipient {
     fn claim(&self, view: &View<'_>, request: &[u8]) -> Option<Vec<u8>> {
@@ -21,11 +32,13 @@ impl Attachment for Recipient {
     }
 
     fn serve(&self, request: Incoming) {
-        let Some(mut question) = question_in(request) else { return };
-        let program = self.0.clone();
+        let Some(question) = question_in(request) else { return };
+        let Err(TrySendError::Full(mut question)) = self.program.try_send(question) else { return };
+        let Ok(waiting) = Arc::clone(&self.waiting).try_acquire_owned() else { return };
+        let program = self.program.clone();
 
-        // The task ends with its connection, and the number of those is limited.
         tokio::spawn(async move {
+            let _waiting = waiting;
             let place = tokio::select! {
                 biased;
                 () = question.answer.closed() => return,
@@ -87,6 +100,9 @@ fn seal(text: &[u8], cluster: &str, me: NodeId) -> Vec<u8> {
 }
 
 const MARK: u8 = b'?';
+/// Questions that wait for the program's channel. Each holds one of the connections that joins and
+/// syncs need too, so that of a further one is closed.
+const WAITING_MAX: usize = CONNECTIONS_MAX / 4;
 
 #[cfg(test)]
 mod tests {

@@ -23,6 +23,8 @@ const HANDOVER_MAX: Duration = Duration::from_secs(4);
 /// The pause before the successor is asked again.
 const AGAIN: Duration = Duration::from_millis(50);
 const SILENT_AFTER: Duration = Duration::from_secs(1);
+/// The time in which a successor that lacks events must take a quarter of what it lacks.
+const PROGRESS_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Leaving {
@@ -35,6 +37,10 @@ pub(crate) struct Leaving {
     ask_at: Time,
     /// The member that takes over our data.
     successor: Option<NodeId>,
+    /// The last successor that was silent or too slow.
+    dismissed: Option<NodeId>,
+    /// When the successor last made enough progress, and what it lacked then.
+    progress: Option<(Time, usize)>,
     /// The number of entries and events that the successor lacked when it last answered. `None` if
     /// it was not asked yet.
     lacking: Option<usize>,
@@ -51,6 +57,22 @@ impl Leaving {
     pub(crate) fn paused(&mut self, lasted: Duration) {
         self.announced_at += lasted;
         self.deadline += lasted;
+        self.progress = None;
+    }
+
+    fn dismiss_successor(&mut self) {
+        self.dismissed = self.successor.take();
+    }
+
+    /// Senders go on without a straggler, so it may lack events that all others have. A successor
+    /// that advances is kept, because a second one would share this node's link with it.
+    fn judge_progress(&mut self, lacking: usize, now: Time) {
+        let (since, before) = *self.progress.get_or_insert((now, lacking));
+        if 4 * lacking <= 3 * before {
+            self.progress = Some((now, lacking));
+        } else if now.since(since) >= PROGRESS_WITHIN {
+            self.dismiss_successor();
+        }
     }
 }
 
@@ -67,6 +89,8 @@ impl LifecycleCx<'_> {
             deadline: now + HANDOVER_MAX.max(self.swim.spread_time(&self.env.config)),
             ask_at: now,
             successor: None,
+            dismissed: None,
+            progress: None,
             lacking: None,
         });
         self.prepare_farewell();
@@ -86,7 +110,7 @@ impl LifecycleCx<'_> {
             }
         }
 
-        let successors = self.successors();
+        let mut successors = self.successors(leaving);
         let (announced, done) = (leaving.announced_at <= now, leaving.lacking == Some(0));
         if successors.is_empty() && self.swim.table().live().is_empty()
             || announced && (done || successors.is_empty())
@@ -100,6 +124,10 @@ impl LifecycleCx<'_> {
         leaving.ask_at = if successors.is_empty() { leaving.announced_at } else { Time::NEVER };
         leaving.successor = leaving.successor.filter(|id| successors.contains(id));
         if leaving.successor.is_none() && !successors.is_empty() {
+            if successors.len() > 1 {
+                successors.retain(|&id| Some(id) != leaving.dismissed);
+            }
+            leaving.progress = None;
             leaving.successor = Some(self.gossip.choose(&successors));
         }
         if let Some(slot) = leaving.successor.and_then(|id| self.swim.table().find(id)) {
@@ -120,10 +148,9 @@ impl LifecycleCx<'_> {
 
     /// Members that can take over the data. If none is live, failed ones are tried, as they may be
     /// reachable again.
-    fn successors(&self) -> Vec<NodeId> {
+    fn successors(&self, leaving: Leaving) -> Vec<NodeId> {
         let (live, lost) = (self.swim.table().live(), self.swim.table().lost());
-        let holds_nothing = self.replica.store().counts().1 == 0;
-        let slots = if live.is_empty() && !holds_nothing { lost } else { live };
+        let slots = if live.is_empty() && self.all_to_hand_over(leaving) > 0 { lost } else { live };
         let stays = |&&slot: &&Slot| self.swim.table().standing(slot) != Standing::Leaving;
         slots.iter().filter(stays).map(|&slot| self.swim.table().id(slot)).collect()
     }
@@ -141,12 +168,21 @@ impl LifecycleCx<'_> {
                 // Writes that wait for the disk will be acknowledged, so they must be handed over too.
                 let waiting = self.replica.unpublished().count();
                 let events = self.events_to_hand_over(leaving, &theirs.events);
-                leaving.lacking = Some(held.filter(lacking).count() + waiting + events);
+                let total = held.filter(lacking).count() + waiting + events;
+
+                leaving.lacking = Some(total);
+                if events > 0 {
+                    leaving.judge_progress(total, self.env.now.mono);
+                }
             }
-            _ => leaving.successor = None,
+            _ => leaving.dismiss_successor(),
         }
         self.lifecycle.leaving = Some(leaving);
         Ok(())
+    }
+
+    fn all_to_hand_over(&self, leaving: Leaving) -> usize {
+        self.replica.store().counts().1 + self.events_to_hand_over(leaving, &Vec::new())
     }
 
     /// Later events have a sender that stays, and a stream of them would keep this node for good.
@@ -164,9 +200,7 @@ impl LifecycleCx<'_> {
         let unacknowledged = self.replica.unpublished().count();
         let lacking = match leaving.lacking {
             Some(lacking) => lacking.saturating_sub(unacknowledged),
-            None => {
-                self.replica.store().counts().1 + self.events_to_hand_over(leaving, &Vec::new())
-            }
+            None => self.all_to_hand_over(leaving),
         };
         let result = match lacking {
             _ if !successors => Ok(Reply::Done),

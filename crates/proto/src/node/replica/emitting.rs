@@ -124,7 +124,7 @@ impl ReplicaCx<'_> {
         let now = self.env.now.mono;
         let Some(due) = self.replica.emitter.review_at.take_if(|due| *due <= now) else { return };
         if now.since(due) > PATIENCE_MIN / 4 {
-            self.replica.emitter.audience.on_pause();
+            self.replica.emitter.audience.on_pause(now.since(due), now);
         }
 
         self.review_audience();
