@@ -40,6 +40,11 @@ use tidings_proto::membership::record::{
     Accusers, Cause, Precedence, Standing, put_record, record_checksum,
 };
 use tidings_proto::membership::roll::{Ballot, Change, Proposal, Register, Roll, Votes};
+use tidings_proto::signed::change::SignedChange;
+use tidings_proto::signed::collection::Collection;
+use tidings_proto::signed::content::{Content, Edits, SignedItem};
+use tidings_proto::signed::root::SignedRoot;
+use tidings_proto::signed::run::MemberRun;
 use tidings_proto::state::crdt::Merged;
 use tidings_proto::state::delta::EntryDelta;
 use tidings_proto::state::disk::{self, DiskChange, Reserved};
@@ -741,6 +746,26 @@ fn crash_loop() -> Vec<u8> {
     script
 }
 
+/// A peer pushes the keys of another member and a sum that differs, and then that member restarts.
+fn member_keys() -> Vec<u8> {
+    let item = SignedItem { written_ms: 0, value: Some([1].into()) };
+    let edits = Edits::from([([2].into(), Some(item))]);
+    let run = MemberRun { id: id(2), boot: 2, key: None };
+    let root = run.root(1, &Content::empty().edited(&edits).top.hash, None);
+    let root = SignedRoot::decode_in(Collection::MemberKeys, &root).expect("a root");
+    let change = SignedChange::frames(&root, Content::empty(), &edits, 1).expect("one part");
+
+    let mut frames = change[0].to_vec();
+    Collection::MemberKeys.put(&mut frames, |out| {
+        put_frame(out, kind::SIGNED_SUM, |out| codec::put_u64(out, 7));
+    });
+
+    let mut script = vec![FRESH_WITH_PEERS];
+    send_frames(&mut script, &frames);
+    script.extend_from_slice(&crash_loop()[1..]);
+    script
+}
+
 pub fn nodes() -> Samples {
     let mut all: Samples = Vec::new();
     for frames in frames() {
@@ -802,5 +827,6 @@ pub fn nodes() -> Samples {
         all.push(script);
     }
     all.push(crash_loop());
+    all.push(member_keys());
     all
 }

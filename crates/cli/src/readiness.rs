@@ -20,6 +20,10 @@ pub(crate) fn noted(
     command: Command,
     run: impl FnOnce(Command) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
+    if matches!(command, Command::Status(_)) {
+        return run(command).map_err(|failure| explain_unknown_token(agent, failure));
+    }
+
     let is_endless = is_endless(&command);
     let why = (is_endless || relies_on_gossip(&command)).then(|| why_not_ready(agent));
     let Some(why) = why.flatten() else { return run(command) };
@@ -53,7 +57,7 @@ pub(crate) fn if_hidden(command: &Command) -> IfHidden {
 }
 
 /// An agent that is still joining lacks the tokens, so it refuses even `status`.
-pub(crate) fn explain_unknown_token(agent: &Client, failure: Failure) -> Failure {
+fn explain_unknown_token(agent: &Client, failure: Failure) -> Failure {
     if let Failure::Failed(text) = &failure
         && text.contains("ACL not found")
         && let Some(why) = why_not_ready(agent)

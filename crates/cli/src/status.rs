@@ -12,7 +12,6 @@ use tidings_server::failure::Failure;
 
 use super::client::Client;
 use super::flags::timeout;
-use super::readiness::explain_unknown_token;
 use super::{
     block_on, counted, plain, print_json, print_line, read_json, receipt, table, timestamp,
 };
@@ -53,8 +52,7 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         return receipt::agreement(agent, flags.timeout, flags.json);
     }
     let path = if flags.history { "/v1/tidings/history" } else { "/v1/tidings/status" };
-    let json =
-        block_on(agent.get(path)).map_err(|failure| explain_unknown_token(agent, failure))?;
+    let json = block_on(agent.get(path))?;
     match (flags.json, flags.history) {
         (true, _) => print_json(&json),
         (false, true) => print_line(&history(&read_json(&json)?)),

@@ -88,6 +88,7 @@ async fn pool(app: &App, caller: &Caller) -> Result<Vec<MemberRecord>, ApiError>
                     confirmed,
                     suppressed,
                     protocol,
+                    run: 0,
                 };
                 records.push(MemberRecord::new(&member, &site.name));
             }

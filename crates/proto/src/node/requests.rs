@@ -221,7 +221,7 @@ impl Node {
             }
             RequestKind::Farewell => self.lifecycle().say_farewell(),
             RequestKind::Signed { lane } => {
-                self.on_pull_response(lane, None).expect("nothing to read")
+                self.on_pull_response(lane, None).expect("nothing to read");
             }
             RequestKind::Members { .. }
             | RequestKind::RollCall
