@@ -683,7 +683,7 @@ impl Member {
     }
 }
 
-/// A user event. Each node delivers it exactly once, and in order for each sender.
+/// A user event. Each run of a node delivers it once, and in order for each sender.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct UserEvent {

@@ -281,6 +281,9 @@ impl Node {
     }
 
     /// The events with this name that arrive from now on, those of this node included.
+    ///
+    /// A node that joins gets the events of the last five minutes, even those that it had before a
+    /// restart. A watch that begins after [`Node::joined`] sees none of them.
     pub fn watch_events(&self, name: impl Into<String>) -> EventWatch {
         let selection = Selection::UserEvents { name: name.into() };
         let capacity = self.shared().state::<Options>().watch_buffer;

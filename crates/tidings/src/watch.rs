@@ -15,7 +15,7 @@ use std::task::{Context, Poll, Waker};
 pub use tidings_proto::io::{Alarm, Event, UserEvent};
 use tokio::sync::mpsc;
 
-pub use self::events::{EventWatch, Lagged};
+pub use self::events::{EventGap, EventWatch};
 use crate::members::Members;
 use crate::mutex::locked;
 
@@ -143,6 +143,9 @@ impl Selection {
             (Selection::All, _) | (Selection::Members, What::Event(Event::Member { .. })) => true,
             (Selection::UserEvents { name }, What::Event(Event::User(event))) => {
                 event.name == *name
+            }
+            (Selection::UserEvents { .. }, What::Event(Event::Alarm(alarm))) => {
+                matches!(alarm, Alarm::EventsMissed { .. })
             }
             _ => false,
         }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidings::Node;
 use tidings::testing::Network;
+use tidings::watch::{EventGap, EventWatch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -88,4 +89,48 @@ async fn cancelled_emits_leave_room_for_other_commands() {
 
     network.repair_disk("a");
     a.emit("change", "").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_reports_the_events_that_a_restart_of_their_sender_has_overtaken() {
+    let second = Duration::from_secs(1);
+    for bytes in [10, 8192] {
+        let network = Network::seeded(1);
+        let sender = network.node("sender").data_dir("data").start().await.unwrap();
+        let ahead = network.node("ahead").start().await.unwrap();
+        let behind = network.node("behind").start().await.unwrap();
+        sleep(5 * second).await;
+        let watches = [&ahead, &behind].map(|node| node.watch_events("change"));
+
+        network.partition(["behind"]);
+        sender.emit("change", vec![0; bytes]).await.unwrap();
+        sleep(second / 2).await;
+        network.crash("sender");
+
+        network.heal();
+        network.partition(["ahead"]);
+        let again = network.node("sender").data_dir("data").join(["behind:7946"]);
+        let again = again.start().await.unwrap();
+        again.joined().await.unwrap();
+        again.emit("change", "").await.unwrap();
+        // The tree gives up what it still holds for the member that is behind.
+        sleep(15 * second).await;
+
+        network.heal();
+        sleep(60 * second).await;
+        tokio::join!(ahead.stop(), behind.stop());
+
+        let [at_ahead, at_behind] = watches;
+        assert_eq!(events_and_gaps(at_ahead).await, [Ok(bytes), Ok(0)]);
+        let gap = EventGap::Missed { from: "sender".into() };
+        assert_eq!(events_and_gaps(at_behind).await, [Ok(0), Err(gap)]);
+    }
+}
+
+async fn events_and_gaps(mut watch: EventWatch) -> Vec<Result<usize, EventGap>> {
+    let mut seen = Vec::new();
+    while let Some(event) = watch.next().await {
+        seen.push(event.map(|event| event.payload.len()));
+    }
+    seen
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidings::kv::KeyspaceWatch;
 use tidings::testing::Network;
+use tidings::watch::EventGap;
 use tidings::{Builder, Error, Node};
 use tokio::time::{sleep, timeout};
 
@@ -126,10 +127,10 @@ async fn only_the_events_of_its_name_fill_a_watch_from_its_first_moment() {
 
     let mut next = async || {
         let event = deploys.next().await.unwrap();
-        event.map(|event| event.payload.to_vec()).map_err(|lagged| lagged.missed)
+        event.map(|event| event.payload.to_vec())
     };
     assert_eq!([next().await, next().await], [Ok("1".into()), Ok("2".into())]);
-    assert_eq!(next().await, Err(3));
+    assert_eq!(next().await, Err(EventGap::Lagged { missed: 3 }));
 
     node.emit("deploy", "6").await.unwrap();
     assert_eq!(next().await, Ok("6".into()));

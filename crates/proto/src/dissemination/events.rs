@@ -1,9 +1,14 @@
 //! User events: each node delivers every event exactly once and in order for each sender.
 //!
 //! Events stay in a window for some time, so that members that join later receive them too.
+//!
+//! A sender that has crashed continues after the last of its events that it finds. Later ones that
+//! only some members have are *stranded*: the others can no longer deliver them in order. So those
+//! members gossip the last one again, and each of the others reports the gap and gossips it too.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -148,6 +153,7 @@ pub struct EventLog {
     recent_base: u64,
     /// The senders of events that were skipped since the last call of `take_gaps`.
     gaps: Vec<NodeId>,
+    stranded: Vec<Arc<StoredEvent>>,
 }
 
 /// Arrivals that gossip can still send. Older ones are left to syncs.
@@ -168,9 +174,20 @@ struct Origin {
     window: VecDeque<Arc<StoredEvent>>,
     window_bytes: usize,
     waiting: BTreeMap<u64, Arc<StoredEvent>>,
+    /// The numbers that the sender has passed over at its last restart, as if it had not used them.
+    unused: Range<u64>,
 }
 
 impl Origin {
+    /// Makes the first event after the restart follow a stranded one, so that a member which catches
+    /// up from this node finds the gap too.
+    fn on_stranded(&mut self, seq: u64) {
+        let first = std::mem::take(&mut self.unused).end;
+        if let Some(event) = self.window.iter_mut().find(|event| event.seq == first) {
+            Arc::make_mut(event).previous = seq;
+        }
+    }
+
     fn keep(&mut self, event: Arc<StoredEvent>, total: &mut WindowSize) {
         self.window_bytes += event.bytes();
         total.bytes += event.bytes();
@@ -218,6 +235,7 @@ impl EventLog {
             recent: VecDeque::new(),
             recent_base: 0,
             gaps: Vec::new(),
+            stranded: Vec::new(),
         }
     }
 
@@ -259,6 +277,12 @@ impl EventLog {
             return Received::Full;
         }
         let origin = self.origins.entry(event.origin).or_default();
+        if origin.unused.contains(&event.seq) {
+            origin.on_stranded(event.seq);
+            self.gaps.push(event.origin);
+            self.stranded.push(Arc::new(event));
+            return Received::Duplicate;
+        }
         if event.seq <= origin.head || origin.waiting.contains_key(&event.seq) && !complete {
             return Received::Duplicate;
         }
@@ -274,11 +298,7 @@ impl EventLog {
         if origin.waiting.insert(event.seq, event.clone()).is_none() {
             self.waiting += 1;
         }
-        self.recent.extend((0..event.parts()).map(|index| (event.clone(), index)));
-        while self.recent.len() > RECENT_MAX {
-            self.recent.pop_front();
-            self.recent_base += 1;
-        }
+        self.add_recent(&event);
         if !due {
             return Received::Waits;
         }
@@ -388,6 +408,22 @@ impl EventLog {
         std::mem::take(&mut self.gaps)
     }
 
+    /// Whether an event with this number would be of any use here.
+    pub fn lacks(&self, sender: NodeId, seq: u64) -> bool {
+        self.origins.get(&sender).is_none_or(|origin| {
+            origin.unused.contains(&seq) || seq > origin.head && !origin.waiting.contains_key(&seq)
+        })
+    }
+
+    /// The numbers of the parts of newly stranded events, for the gossip queue.
+    pub fn take_stranded(&mut self) -> Range<u64> {
+        let first = self.recent_base + self.recent.len() as u64;
+        for event in std::mem::take(&mut self.stranded) {
+            self.add_recent(&event);
+        }
+        first..self.recent_base + self.recent.len() as u64
+    }
+
     /// Drops the waiting events of a sender that the cluster has deleted, because the events before
     /// them are lost. The last delivered number stays, as peers may still send events that were
     /// delivered here.
@@ -395,6 +431,14 @@ impl EventLog {
         if let Some(gone) = self.origins.get_mut(&origin) {
             self.waiting -= gone.waiting.len();
             gone.waiting.clear();
+        }
+    }
+
+    fn add_recent(&mut self, event: &Arc<StoredEvent>) {
+        self.recent.extend((0..event.parts()).map(|index| (event.clone(), index)));
+        while self.recent.len() > RECENT_MAX {
+            self.recent.pop_front();
+            self.recent_base += 1;
         }
     }
 
@@ -415,6 +459,14 @@ impl EventLog {
             let event = first.remove();
             self.waiting -= 1;
             has_gap |= event.previous > origin.head;
+            if event.previous < origin.head {
+                self.stranded.extend(origin.window.back().cloned());
+            }
+
+            let unused = origin.head.max(event.previous) + 1..event.seq;
+            if !unused.is_empty() {
+                origin.unused = unused;
+            }
             origin.head = event.seq;
             origin.keep(event.clone(), &mut self.kept);
             origin.shorten(most, &mut self.kept);

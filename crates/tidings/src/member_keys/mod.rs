@@ -16,6 +16,9 @@
 //!     if let Some((member, _)) = keys.having("ready").next() {
 //!         // Whoever sees a write also has all earlier ones of that member.
 //!         assert_eq!(keys.get(&member.name, "shard/7"), Some(&b"open"[..]));
+//!
+//!         let ready = keys.having("ready").map(|(member, _)| member);
+//!         assert_eq!(tidings::Owners::among(ready).of("job")[0].name, "a");
 //!         break;
 //!     }
 //! }
@@ -83,7 +86,7 @@ impl MemberKeys {
     }
 
     /// Writes any number of keys, which readers see together; `None` deletes. If one of them exceeds a
-    /// limit, none is written.
+    /// limit, none is written. Only those that change are sent.
     pub async fn write(
         &self,
         writes: impl IntoIterator<Item = (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>)>,
@@ -104,7 +107,7 @@ impl MemberKeys {
         MemberKeySnapshot { runs: self.node.shared().mirror.member_keys.runs() }
     }
 
-    /// Follows the keys of all members that start with `prefix`.
+    /// Follows the keys of all members that start with `prefix`, those of this node included.
     pub fn watch(&self, prefix: impl AsRef<[u8]>) -> MemberKeyWatch {
         MemberKeyWatch::new(Arc::clone(&self.node.shared().mirror), prefix.as_ref().to_vec())
     }

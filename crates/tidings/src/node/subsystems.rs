@@ -102,7 +102,8 @@ impl Node {
     }
 
     /// Asks the program on a member, and waits for its answer for at most `limit`. Any number of
-    /// [`questions`] can be open at once. Dropping the future withdraws one that still waits.
+    /// [`questions`] can be open at once. Dropping the future withdraws one that still waits. A node
+    /// can also ask itself.
     ///
     /// With a member before release 0.6, 16 questions are open at a time, each for at most 10 s.
     pub async fn ask_member(
@@ -128,6 +129,7 @@ impl Node {
 
     /// The questions that other nodes ask this program. Only the first call returns them.
     /// Questions wait until the program reads them; if it drops the receiver, they fail at once.
+    /// The channel is that of tokio, but works on any executor.
     pub fn questions(&self) -> Option<mpsc::Receiver<Question>> {
         questions::take(&self.handle)
     }

@@ -82,10 +82,6 @@ impl Queries {
 
     /// Starts a query. It runs until each chosen member has a [`Response`], or until the result is
     /// dropped.
-    ///
-    /// # Panics
-    ///
-    /// Panics outside a tokio runtime.
     pub fn ask(&self, query: Query) -> Result<Responses, QueryError> {
         let shared = self.node.shared();
         query.check()?;

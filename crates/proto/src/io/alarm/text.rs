@@ -350,7 +350,10 @@ impl Alarm {
             }
             Alarm::PubsubSlowSubscriber => f.write_str("a slow subscriber was disconnected"),
             Alarm::EventsMissed { from } => {
-                write!(f, "some events of {from:?} have expired before they reached this node")
+                write!(
+                    f,
+                    "some events of {from:?} have expired or were lost in its crash, and will not reach this node"
+                )
             }
             Alarm::Diverged { peer } => {
                 write!(f, "the keys of this node keep differing from those of {peer:?} and others")

@@ -9,6 +9,7 @@ use crate::base::time::Time;
 use crate::dissemination::event_parts::{EventPart, PartOutcome};
 use crate::dissemination::events::{Received, StoredEvent};
 use crate::dissemination::queue::Topic;
+use crate::dissemination::trail::Provenance;
 use crate::io::{Alarm, Event, UserEvent};
 use crate::membership::facts::LARGE_EVENTS_SINCE;
 use crate::node::env::Source;
@@ -72,7 +73,13 @@ impl ReplicaCx<'_> {
         let parts = event.parts();
         let is_large = event.is_large();
         let due = match self.replica.events.receive(event, complete) {
-            Received::Duplicate => return self.on_duplicate_event(written, 0, via),
+            Received::Duplicate => {
+                self.spread_stranded_events();
+                if via.is_pushed() {
+                    self.report_missed_events(); // a sync does that at the end of its response
+                }
+                return self.on_duplicate_event(written, 0, via);
+            }
             Received::Full => {
                 self.env.stats.event_limit += 1;
                 return Applied::Full;
@@ -109,8 +116,7 @@ impl ReplicaCx<'_> {
     ) -> Decoded<Option<Applied>> {
         let now = self.env.now.mono;
         let EventPart { origin, seq, index, .. } = *part;
-        let events = &self.replica.events;
-        if seq <= events.head(origin) || events.find(origin, seq).is_some() {
+        if !self.replica.events.lacks(origin, seq) {
             return Ok(Some(self.on_duplicate_event((origin, seq), index, via)));
         }
         if !self.is_within_write_limit(origin, Topic::Event) {
@@ -161,6 +167,13 @@ impl ReplicaCx<'_> {
         for event in due {
             self.env.stats.events_delivered += 1;
             self.env.out.event(Event::User(Arc::new(user_event(&event))));
+        }
+        self.spread_stranded_events();
+    }
+
+    fn spread_stranded_events(&mut self) {
+        for number in self.replica.events.take_stranded() {
+            self.gossip().broadcast(Topic::Event, number, Provenance::NONE);
         }
     }
 }
