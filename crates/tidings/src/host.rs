@@ -186,9 +186,17 @@ impl Host {
         }
     }
 
-    /// The same for the tasks of sites.
-    #[cfg(feature = "sites")]
-    pub(crate) fn poll_resumed(&self, _cx: &mut Context<'_>) -> Poll<()> {
+    /// Lets a task stand still while a test has paused the machine.
+    pub(crate) fn gated<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        // The box keeps the compiler from holding the future twice.
+        let mut work = Box::pin(work);
+        std::future::poll_fn(move |cx| {
+            std::task::ready!(self.poll_resumed(cx));
+            work.as_mut().poll(cx)
+        })
+    }
+
+    fn poll_resumed(&self, _cx: &mut Context<'_>) -> Poll<()> {
         match self {
             Host::Real { .. } => Poll::Ready(()),
             #[cfg(feature = "testing")]

@@ -110,7 +110,7 @@ impl Reports {
         Some(asked)
     }
 
-    /// Asks one question at a time, because an agent drops those that it has no room for.
+    /// Asks one question at a time, because an agent of 0.5 drops those that it has no room for.
     async fn fetch(self: Arc<Reports>, node: Node, host: NodeId, wanted: Vec<Wanted>) {
         let mut failure = None;
         for (service, readers) in wanted {

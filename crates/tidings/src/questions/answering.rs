@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::message::{NoteKind, PIECE_BYTES, QuestionNote, malformed};
 use super::outgoing::OutgoingNotes;
 use super::{OPEN_MAX, Question, STALL_LIMIT, TEXT_BYTES_MAX};
+use crate::host::Host;
 use crate::transport::lasting::{Handler, Receiver, Sender};
 
 /// What the streams of all members share.
@@ -44,10 +45,12 @@ struct ArrivingQuestion {
     room: OwnedSemaphorePermit,
 }
 
-pub(super) fn handler(program: mpsc::Sender<Question>) -> Handler {
+pub(super) fn handler(program: mpsc::Sender<Question>, host: Host) -> Handler {
     let room = || Arc::new(Semaphore::new(WAITING_BYTES_MAX));
     let reception = Reception { program, short_room: room(), long_room: room() };
-    Arc::new(move |sender, receiver| Box::pin(serve(reception.clone(), sender, receiver)))
+    Arc::new(move |sender, receiver| {
+        Box::pin(host.clone().gated(serve(reception.clone(), sender, receiver)))
+    })
 }
 
 async fn serve(reception: Reception, sender: Sender, receiver: Receiver) {

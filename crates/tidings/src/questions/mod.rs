@@ -86,7 +86,8 @@ struct Untaken(Mutex<Option<mpsc::Receiver<Question>>>);
 
 pub(crate) fn attach(launch: &mut Launch) {
     let (program, questions) = mpsc::channel(OFFERED_MAX);
-    launch.shared().streams.accept_at_once(PROTOCOL, answering::handler(program.clone()));
+    let handler = answering::handler(program.clone(), launch.shared().host.clone());
+    launch.shared().streams.accept_at_once(PROTOCOL, handler);
     launch.attach(single::Recipient::new(program));
     launch.keep(Untaken(Mutex::new(Some(questions))));
     launch.keep(asking::AskedMembers::default());

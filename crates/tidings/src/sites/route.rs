@@ -18,7 +18,7 @@ use super::link::{End, Link, PROTOCOL, unreadable};
 use super::listing::Counts;
 use super::message::{Hello, Welcome};
 use super::shown::Shown;
-use super::tasks::{Tasks, gated, reap};
+use super::tasks::{Tasks, reap};
 use crate::members::Status;
 use crate::mutex::locked;
 use crate::transport::lasting::Streams;
@@ -333,7 +333,7 @@ impl Keeper {
         }
         let Some(next) = ranked.iter().find(|it| self.is_due(it, now)).cloned() else { return };
         let (route, reports, to) = (Arc::clone(&self.route), self.reports.clone(), next.clone());
-        let dialling = gated(route.dialer.tasks.host.clone(), async move {
+        let dialling = route.dialer.tasks.host.clone().gated(async move {
             // The keeper ends this task when it ends itself, so it gets every report.
             let report = |result| drop(reports.send((to.clone(), result)));
             report(Err(route.attempt(&to, |link| report(Ok(link))).await));

@@ -21,7 +21,7 @@ use super::planted::Bug;
 use super::pool::{Pool, Standing};
 use super::route;
 use super::state::State;
-use super::tasks::{gated, reap};
+use super::tasks::reap;
 use crate::mutex::locked;
 use crate::transport::lasting::{Handler, Protocol, Receiver, Sender};
 
@@ -60,7 +60,7 @@ pub(super) fn served(state: &Arc<State>, side: Side) -> (Protocol, Handler) {
     let host = state.tasks.host.clone();
     let handler: Handler = Arc::new(move |sender, receiver| {
         let port = Arc::clone(&port);
-        Box::pin(gated(host.clone(), async move {
+        Box::pin(host.clone().gated(async move {
             if let Err(error) = port.serve(sender, receiver).await {
                 tracing::debug!("sites: a link has ended: {error}");
             }

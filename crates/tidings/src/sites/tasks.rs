@@ -1,9 +1,6 @@
 //! The tasks of this subsystem. They run on the runtime of the node, and end with it.
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Mutex;
-use std::task::ready;
 
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::Instrument;
@@ -30,7 +27,7 @@ impl Tasks {
         &self,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> Option<AbortHandle> {
-        let task = gated(self.host.clone(), task).instrument(self.runtime.span().clone());
+        let task = self.host.clone().gated(task).instrument(self.runtime.span().clone());
         let mut running = locked(&self.running);
         let running = running.as_mut()?;
         reap(running);
@@ -40,20 +37,6 @@ impl Tasks {
     pub(super) fn close(&self) {
         let running = locked(&self.running).take();
         drop(running);
-    }
-}
-
-/// Stands still while a test has paused the machine.
-pub(super) fn gated<F: Future>(host: Host, work: F) -> impl Future<Output = F::Output> {
-    // The box keeps the compiler from holding the future twice.
-    let work = Box::pin(work);
-    async move {
-        let mut work = pin!(work);
-        poll_fn(|cx| {
-            ready!(host.poll_resumed(cx));
-            work.as_mut().poll(cx)
-        })
-        .await
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::task::{Context, Poll};
 
 use super::disk::Condition;
 use super::machine::Machine;
@@ -26,18 +25,6 @@ impl Machine {
         drop(state);
         ended.iter().for_each(|running| running.end());
         Machine { at, ..self.clone() }
-    }
-
-    /// As `poll_running`, for any number of tasks.
-    pub(crate) fn poll_resumed(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let machine = &mut self.network.lock().machines[self.at];
-        let Some(running) = machine.running.as_mut().filter(|_| machine.paused) else {
-            return Poll::Ready(());
-        };
-        if !running.gated.iter().any(|waker| waker.will_wake(cx.waker())) {
-            running.gated.push(cx.waker().clone());
-        }
-        Poll::Pending
     }
 
     pub(crate) fn read_file(&self, path: &Path) -> Option<Vec<u8>> {

@@ -185,6 +185,18 @@ impl Machine {
         Poll::Pending
     }
 
+    /// As `poll_running`, for any number of tasks.
+    pub(crate) fn poll_resumed(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let machine = &mut self.network.lock().machines[self.at];
+        let Some(running) = machine.running.as_mut().filter(|_| machine.paused) else {
+            return Poll::Ready(());
+        };
+        if !running.gated.iter().any(|waker| waker.will_wake(cx.waker())) {
+            running.gated.push(cx.waker().clone());
+        }
+        Poll::Pending
+    }
+
     pub(crate) fn runs(&self, node: AbortHandle, is_dropped: Box<dyn Fn() -> bool + Send>) {
         if let Some(running) = &mut self.network.lock().machines[self.at].running {
             running.task = Some((node, is_dropped));
