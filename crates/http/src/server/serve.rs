@@ -112,6 +112,7 @@ async fn answer(
     });
     let mut http = http1::Builder::new();
     http.max_buf_size(HEAD_BYTES_MAX);
+    http.title_case_headers(true); // some clients of Consul compare the names exactly
     tokio::select! {
         biased;
         // A broken connection concerns only its client.
