@@ -64,6 +64,7 @@ pub struct Builder {
     data_dir: Option<PathBuf>,
     tags: Vec<(String, String)>,
     acl_tag: Option<String>,
+    release_tag: Option<String>,
     config: Config,
     cluster: Option<String>,
     wants_thread: bool,
@@ -106,6 +107,7 @@ impl Builder {
             data_dir: None,
             tags: Vec::new(),
             acl_tag: None,
+            release_tag: None,
             config: Config::lan(),
             cluster: None,
             wants_thread: false,
@@ -211,6 +213,13 @@ impl Builder {
     #[doc(hidden)]
     pub fn acl_tag(mut self, value: String) -> Builder {
         self.acl_tag = Some(value);
+        self
+    }
+
+    /// Tells the other members which release the agent is.
+    #[doc(hidden)]
+    pub fn release_tag(mut self, release: String) -> Builder {
+        self.release_tag = Some(release);
         self
     }
 

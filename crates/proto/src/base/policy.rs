@@ -49,6 +49,9 @@ pub const PROBLEMS_TAG: &str = ".problems";
 /// The tag in which an agent shows the settings on which all should agree.
 #[doc(hidden)]
 pub const SETTINGS_TAG: &str = ".settings";
+/// The tag in which an agent names its release.
+#[doc(hidden)]
+pub const RELEASE_TAG: &str = ".release";
 
 /// Names that begin with a dot are reserved: users can read these keyspaces but not write to them.
 pub fn is_reserved(keyspace: &str) -> bool {

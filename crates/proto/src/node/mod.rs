@@ -178,7 +178,7 @@ impl Node {
 
     fn assemble(
         config: Config,
-        identity: Identity,
+        mut identity: Identity,
         seed: [u8; 32],
         Inheritance { pairs, members, predecessor }: Inheritance<'_>,
         facts: FactStore,
@@ -188,6 +188,7 @@ impl Node {
         let key = HashKey::for_cluster(&config.cluster);
         let mut store = Store::with_limits(key, config.durable, config.limits);
         let disk = disk::recover_beside(predecessor, pairs, &mut store, &key, now);
+        let status = swim::tags::take_status_tags(&mut identity.tags);
         let (own, precedence) = own_record(&key, &config, &identity, disk.reserved, now)?;
         let mut env = Env::new(config, key, &identity, &seed, &disk, now);
         if let Some(trust) = &trust {
@@ -202,10 +203,7 @@ impl Node {
             let kept = trust.without_revocations();
             env.guard = Some(Box::new(Guard::new(kept, verifier, identity.addr)));
         }
-        let signed =
-            swim::vetting::signed_facts(&env, &own, precedence.incarnation, Standing::Alive)?;
-        let own = signed.unwrap_or(own);
-        swim::tags::check_short(&own)?;
+        let own = swim::tags::first_facts(&env, own, &status, precedence.incarnation)?;
         let sum = record_checksum(&key, precedence.incarnation, &own.bytes);
         let (config, precedence) = (&env.config, Precedence { sum, ..precedence });
         let mut node = Node {
@@ -225,6 +223,7 @@ impl Node {
             deadline: Time::NEVER,
             env,
         };
+        node.swim.begin_with_status(status);
         node.replica().recover_flags();
         node.replica().read_modes();
         node.lifecycle().rejoin(&disk.members);

@@ -9,7 +9,9 @@ use super::members::{check_tags, own_facts};
 use super::vetting::signed_facts;
 use super::{Swim, SwimCx};
 use crate::base::id::NodeId;
-use crate::base::policy::{CORRECTIONS_TAG, PROBLEMS_TAG, RETIRES_TAG, SETTINGS_TAG, is_reserved};
+use crate::base::policy::{
+    CORRECTIONS_TAG, PROBLEMS_TAG, RELEASE_TAG, RETIRES_TAG, SETTINGS_TAG, is_reserved,
+};
 use crate::detection::loss::LOSSY_TAG;
 use crate::dissemination::queue::Topic;
 use crate::io::{CommandError, MemberChange};
@@ -17,13 +19,13 @@ use crate::limits::TAGS_MAX;
 use crate::membership::facts::{Facts, RecordRoom};
 use crate::membership::record::{SPARE_INCARNATIONS, Standing};
 use crate::membership::table::{ME, Slot};
-use crate::node::env::Phase;
+use crate::node::env::{Env, Phase};
 
 type TagValues = BTreeMap<Box<str>, Box<str>>;
 
 /// In the order in which they get room.
-const STATUS_TAGS: [&str; 5] =
-    [CORRECTIONS_TAG, RETIRES_TAG, LOSSY_TAG, PROBLEMS_TAG, SETTINGS_TAG];
+const STATUS_TAGS: [&str; 6] =
+    [CORRECTIONS_TAG, RETIRES_TAG, LOSSY_TAG, PROBLEMS_TAG, SETTINGS_TAG, RELEASE_TAG];
 
 /// The shortest value of [`CORRECTIONS_TAG`].
 const ALL_SERVICES_CRITICAL: &str = "0c";
@@ -40,8 +42,41 @@ pub(crate) fn is_status_tag(name: &str) -> bool {
     STATUS_TAGS.contains(&name)
 }
 
+/// Takes the status tags out of those with which a node starts.
+pub(crate) fn take_status_tags(tags: &mut Vec<(String, String)>) -> TagValues {
+    let status = tags.extract_if(.., |(name, _)| is_status_tag(name));
+    status.map(|(name, value)| (name.into(), value.into())).collect()
+}
+
+/// The signed facts of a node's first record. It has the status tags if they fit, so that a start
+/// needs no second update.
+pub(crate) fn first_facts(
+    env: &Env,
+    own: Facts,
+    status: &TagValues,
+    incarnation: u64,
+) -> Result<Facts, CommandError> {
+    let sealed = |facts: Facts| {
+        let facts = signed_facts(env, &facts, incarnation, Standing::Alive)?.unwrap_or(facts);
+        check_short(&facts).map(|()| facts)
+    };
+    if status.is_empty() {
+        return sealed(own);
+    }
+
+    let mut wanted = own.clone();
+    wanted.tags.extend(status.clone());
+    unsigned(&wanted).and_then(sealed).or_else(|_| sealed(own))
+}
+
+/// Encodes facts whose fields were changed.
+fn unsigned(wanted: &Facts) -> Result<Facts, CommandError> {
+    let Facts { protocol, id, ref name, addr, boot, accepted, replaces, ref tags, .. } = *wanted;
+    own_facts(protocol, id, name, addr, boot, accepted, replaces, tags)
+}
+
 /// Refuses facts that some release cannot read.
-pub(crate) fn check_short(facts: &Facts) -> Result<(), CommandError> {
+fn check_short(facts: &Facts) -> Result<(), CommandError> {
     let bytes = facts.bytes.len();
     match facts.proof {
         _ if RecordRoom::Short.fits(facts) => Ok(()),
@@ -54,6 +89,10 @@ pub(crate) fn check_short(facts: &Facts) -> Result<(), CommandError> {
 impl Swim {
     pub(crate) fn refused_tags(&self) -> impl Iterator<Item = &str> {
         self.own_tags.refused.iter().map(String::as_str)
+    }
+
+    pub(crate) fn begin_with_status(&mut self, status: TagValues) {
+        self.own_tags.status = status;
     }
 
     /// A new identity shows the status tags of the old one from its first probe period on.
@@ -184,9 +223,7 @@ impl SwimCx<'_> {
     }
 
     fn encoded(&self, wanted: &Facts) -> Result<Facts, CommandError> {
-        let Facts { protocol, id, ref name, addr, boot, accepted, replaces, ref tags, .. } =
-            *wanted;
-        let facts = own_facts(protocol, id, name, addr, boot, accepted, replaces, tags)?;
+        let facts = unsigned(wanted)?;
         Ok(signed_facts(self.env, &facts, 0, Standing::Alive)?.unwrap_or(facts))
     }
 
