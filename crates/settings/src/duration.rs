@@ -50,6 +50,22 @@ pub fn show(duration: Duration) -> String {
     if nanos == 0 { "0s".to_owned() } else { format!("{nanos}ns") }
 }
 
+/// Writes a duration exactly as Go does, such as `1m0s` or `1.5s`. Some clients compare the text.
+pub fn show_as_go(duration: Duration) -> String {
+    let minutes = duration.as_secs() / 60;
+    if minutes == 0 && !duration.is_zero() {
+        return format!("{duration:?}");
+    }
+
+    let seconds = format!("{}.{:09}", duration.as_secs() % 60, duration.subsec_nanos());
+    let seconds = seconds.trim_end_matches('0').trim_end_matches('.');
+    match minutes {
+        0 => format!("{seconds}s"),
+        1..60 => format!("{minutes}m{seconds}s"),
+        _ => format!("{}h{}m{seconds}s", minutes / 60, minutes % 60),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -59,6 +75,13 @@ mod tests {
         for ms in [0, 1, 250, 1000, 1500, 60_000, 90_000, 3_600_000, 72 * 3_600_000] {
             let duration = Duration::from_millis(ms);
             assert_eq!(parse(&show(duration)), Some(duration));
+        }
+    }
+
+    #[test]
+    fn go_names_all_units_down_to_seconds() {
+        for text in ["0s", "250ms", "1.5s", "10s", "1m0s", "1m0.5s", "1m30s", "1h0m0s", "72h1m5s"] {
+            assert_eq!(show_as_go(parse(text).unwrap()), text);
         }
     }
 

@@ -99,8 +99,8 @@ fn sorted(mut checks: Vec<api::Check>) -> Vec<api::Check> {
 pub(super) fn own_check(node: &str, view: &CheckView) -> api::Check {
     api::Check {
         output: view.output.clone(),
-        interval: view.interval.map(duration::show).unwrap_or_default(),
-        timeout: view.timeout.map(duration::show).unwrap_or_default(),
+        interval: view.interval.map(duration::show_as_go).unwrap_or_default(),
+        timeout: view.timeout.map(duration::show_as_go).unwrap_or_default(),
         ..check(node, &view.check, view.service.as_deref())
     }
 }

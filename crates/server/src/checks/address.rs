@@ -2,7 +2,12 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use percent_encoding::{AsciiSet, utf8_percent_encode};
+
 use super::document::Fields;
+
+/// The signs of ASCII that Go accepts in a URL, although a request must have them encoded.
+const UNSAFE: &AsciiSet = &AsciiSet::EMPTY.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// The field `Address` of a service. It is empty for the address of the node.
 pub(super) fn of_service(fields: &Fields) -> Result<String, String> {
@@ -11,11 +16,19 @@ pub(super) fn of_service(fields: &Fields) -> Result<String, String> {
         fields.warn("Address", "an address that clients can reach; the node's is used instead");
         return Ok(String::new());
     }
-    tagged(fields)
+    reachable(fields)
 }
 
-/// The field `Address` of an element of `TaggedAddresses`.
-pub(super) fn tagged(fields: &Fields) -> Result<String, String> {
+/// The field `Address` of an element of `TaggedAddresses`. Only Consul's own tags have to name a
+/// host: under others, Kratos has URLs.
+pub(super) fn tagged(tag: &str, fields: &Fields) -> Result<String, String> {
+    match tag {
+        "lan" | "lan_ipv4" | "lan_ipv6" | "wan" | "wan_ipv4" | "wan_ipv6" => reachable(fields),
+        _ => Ok(fields.word("Address")?.unwrap_or_default()),
+    }
+}
+
+fn reachable(fields: &Fields) -> Result<String, String> {
     let Some(address) = fields.word("Address")? else { return Ok(String::new()) };
     if is_unspecified(&address) || !is_host(&address) {
         fields
@@ -37,12 +50,13 @@ pub(super) fn target(fields: &Fields, name: &str) -> Result<Option<String>, Stri
     Ok(Some(target))
 }
 
-/// A URL in which an empty host is this host.
+/// A URL in which an empty host is this host, and whose path is fit for a request.
 pub(super) fn url(url: String) -> String {
-    match url.split_once("://") {
-        Some((scheme, rest)) => format!("{scheme}://{}", with_host(rest.to_owned())),
-        None => url,
-    }
+    let Some((scheme, rest)) = url.split_once("://") else { return url };
+
+    let rest = with_host(rest.to_owned());
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    format!("{scheme}://{authority}{}", utf8_percent_encode(path, UNSAFE))
 }
 
 fn with_host(target: String) -> String {
@@ -121,6 +135,22 @@ mod tests {
             assert_eq!(read("TCP", bad), (bad.to_owned(), 1));
         }
         assert_eq!(url("http://:80/a://:b".to_owned()), "http://127.0.0.1:80/a://:b");
+    }
+
+    #[test]
+    fn a_path_is_encoded_once() {
+        let encoded = "http://db/a%20b/%C3%A9?c=%20&d";
+        assert_eq!(url("http://db/a b/é?c= &d".to_owned()), encoded);
+        assert_eq!(url(encoded.to_owned()), encoded);
+    }
+
+    #[test]
+    fn a_url_is_a_good_address_under_a_tag_of_the_client() {
+        for (tag, warnings) in [("grpc", 0), ("wan", 1)] {
+            let fields = Fields::of("", json!({ "Address": "grpc://10.0.0.1:9000" })).unwrap();
+            assert_eq!(tagged(tag, &fields).unwrap(), "grpc://10.0.0.1:9000");
+            assert_eq!(fields.warnings().len(), warnings, "{tag}");
+        }
     }
 
     #[test]

@@ -244,6 +244,20 @@ impl CheckDefinition {
         Ok(check)
     }
 
+    /// For how long the check may be critical before its service is deregistered.
+    pub(super) fn removal_wait(&self) -> Option<Duration> {
+        let asked = self.deregister_after?;
+        if matches!(self.probe, Probe::Ttl(_)) {
+            return Some(asked); // the service can report at any time
+        }
+
+        // Otherwise one failed probe could remove a service that registers only at its start.
+        let probes = u32::from(self.passing_after.max(1));
+        let until_last_probe = self.interval.max(self.timeout).saturating_mul(probes);
+        let recovery = until_last_probe.saturating_add(self.timeout);
+        Some(asked.max(recovery).max(REMOVAL_WAIT_MIN))
+    }
+
     /// The check as other nodes see it.
     pub(crate) fn record(&self, health: Health) -> Check {
         let mut check = Check::new(&self.id);
@@ -307,7 +321,7 @@ fn tagged_addresses(fields: &Fields) -> Result<BTreeMap<String, (String, u16)>, 
     let Some(addresses) = fields.object("TaggedAddresses")? else { return Ok(BTreeMap::new()) };
     let address = |(tag, fields): (String, Fields)| {
         let port = fields.number("Port")?.unwrap_or(0);
-        let address = address::tagged(&fields)?;
+        let address = address::tagged(&tag, &fields)?;
         fields.warn_of_unused("a tagged address");
         Ok((tag, (address, port)))
     };
@@ -317,6 +331,8 @@ fn tagged_addresses(fields: &Fields) -> Result<BTreeMap<String, (String, u16)>, 
 /// The texts of one check. Longer ones are refused, because other nodes could not read them.
 const TEXT_BYTES_MAX: usize = 16 * 1024 - 16;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+/// As in Consul. Many programs ask for a few seconds, and rely on getting this.
+const REMOVAL_WAIT_MIN: Duration = Duration::from_secs(60);
 /// A shorter interval is raised to this.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
@@ -329,6 +345,25 @@ mod tests {
 
     fn read(text: &str) -> Result<Definition, String> {
         Definition::read(&Fields::parse(text.as_bytes()).unwrap(), Source::Http)
+    }
+
+    #[test]
+    fn a_check_gets_the_probes_that_it_needs_before_its_service_is_removed() {
+        for (mut check, asked, seconds) in [
+            (json!({ "TTL": "10s" }), "5s", 5),
+            (json!({ "AliasService": "db" }), "5s", 60),
+            (json!({ "TCP": ":1", "Interval": "10s" }), "5s", 60),
+            (json!({ "TCP": ":1", "Interval": "10s" }), "5m", 300),
+            (json!({ "TCP": ":1", "Interval": "2m" }), "1m", 130),
+            (json!({ "TCP": ":1", "Interval": "30s", "SuccessBeforePassing": 3 }), "1m", 100),
+            (json!({ "TCP": ":1", "Interval": "1s", "Timeout": "1m" }), "5s", 120),
+        ] {
+            check["DeregisterCriticalServiceAfter"] = asked.into();
+            let service = read(&json!({ "Name": "web", "Check": check }).to_string()).unwrap();
+
+            let wait = service.checks[0].removal_wait();
+            assert_eq!(wait, Some(Duration::from_secs(seconds)), "{check}");
+        }
     }
 
     #[test]

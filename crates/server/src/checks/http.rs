@@ -1,16 +1,18 @@
 //! Checks a service with an HTTP request, and follows redirects.
 
 use std::io;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use http_body_util::{BodyExt, Full};
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, Uri, header};
 use percent_encoding::percent_decode_str;
 use tidings::services::Health;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use url::{Position, Url};
 
 use super::OUTPUT_BYTES_MAX;
@@ -18,6 +20,9 @@ use super::definition::{HttpProbe, Tls};
 use crate::outbound;
 
 const REDIRECTS_MAX: usize = 10;
+/// If a page is longer or slower than this, its connection is closed.
+const REST_BYTES_MAX: usize = 16 << 20;
+const REST_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Headers that are sent unless the check sets them. Some services expect those of Consul.
 const DEFAULTS: [(&str, &str); 2] =
     [("user-agent", "Consul Health Check"), ("accept", "text/plain, text/*, */*")];
@@ -31,15 +36,21 @@ pub(super) async fn fetch(probe: &HttpProbe) -> io::Result<(Health, String)> {
     let mut body = probe.body.as_str();
     let mut connections = JoinSet::new(); // ends with this check, also after a timeout
     for _ in 0..=REDIRECTS_MAX {
-        let request = request(probe, &uri, is_trusted(&uri, &first))
+        let mut request = request(probe, &uri, is_trusted(&uri, &first))
             .method(&method)
             .body(Full::new(Bytes::from(body.to_owned())))
             .map_err(io::Error::other)?;
+        // Some servers refuse these methods without a length, which hyper omits for an empty body.
+        if body.is_empty() && matches!(method, Method::POST | Method::PUT | Method::PATCH) {
+            request.headers_mut().entry(header::CONTENT_LENGTH).or_insert(0.into());
+        }
+
         let response = send(&uri, &probe.tls, request, &mut connections).await?;
         let location = response.headers().get(header::LOCATION).filter(|_| probe.redirects);
         let (status, location) = (response.status().as_u16(), location.map(|l| l.as_bytes()));
         let (301 | 302 | 303 | 307 | 308, Some(location)) = (status, location) else {
-            return Ok(result(&format!("{} {}", probe.method, shown(&first)), response).await);
+            let asked = format!("{} {}", probe.method, shown(&first));
+            return Ok(result(&asked, response, connections).await);
         };
         if status < 307 {
             body = "";
@@ -90,7 +101,11 @@ async fn send(
     outbound::send(&format!("{host}:{port}"), tls, request, connections).await
 }
 
-async fn result(request: &str, response: Response<Incoming>) -> (Health, String) {
+async fn result(
+    request: &str,
+    response: Response<Incoming>,
+    connections: JoinSet<hyper::Result<()>>,
+) -> (Health, String) {
     let status = response.status();
     let health = match status.as_u16() {
         200..300 => Health::Passing,
@@ -103,8 +118,20 @@ async fn result(request: &str, response: Response<Incoming>) -> (Health, String)
     {
         text.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
     }
+    if text.len() >= OUTPUT_BYTES_MAX {
+        // The result does not wait for this, or a page that never ends would fail the check.
+        tokio::spawn(timeout(REST_WAIT_MAX, discard_rest(body, connections)));
+    }
+
     let text = String::from_utf8_lossy(&text);
     (health, format!("HTTP {request}: {status} Output: {text}"))
+}
+
+/// Reads the rest of a long page. Its server would otherwise get a write error at each probe.
+async fn discard_rest(body: Incoming, connections: JoinSet<hyper::Result<()>>) {
+    let mut rest = Limited::new(body, REST_BYTES_MAX);
+    while let Some(Ok(_)) = rest.frame().await {}
+    drop(connections);
 }
 
 /// The URL of a redirect, which can be relative to the one before (RFC 3986, 5.2).
@@ -235,6 +262,31 @@ mod tests {
         assert!(error.contains("redirects to ftp://x/"), "{error}");
         let requests = server.join().unwrap();
         assert!(requests[1].starts_with("GET /b ") && requests[1].contains("secret"));
+    }
+
+    #[tokio::test]
+    async fn an_empty_post_has_a_length() {
+        let (host, server) = serve(vec!["200 OK".to_owned()]);
+        let probe = HttpProbe { method: "POST".to_owned(), ..probe(format!("http://{host}")) };
+        fetch(&probe).await.unwrap();
+
+        let request = server.join().unwrap().remove(0);
+        assert!(request.contains("content-length: 0\r\n"), "{request}");
+    }
+
+    #[tokio::test]
+    async fn a_server_can_write_all_of_a_long_page() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let probe = probe(format!("http://{}", listener.local_addr().unwrap()));
+        let server = tokio::task::spawn_blocking(move || {
+            let (mut stream, _) = listener.accept()?;
+            assert!(stream.read(&mut [0; 1024])? > 0);
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+            stream.write_all(&vec![b'x'; 12 << 20]) // more than the sockets hold
+        });
+
+        assert_eq!(fetch(&probe).await.unwrap().0, Health::Passing);
+        server.await.unwrap().unwrap();
     }
 
     #[test]

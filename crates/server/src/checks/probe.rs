@@ -69,7 +69,7 @@ fn script(fields: &Fields, name: &str, source: Source) -> Result<Probe, String> 
 fn http(fields: &Fields, url: String, source: Source) -> Result<HttpProbe, String> {
     let uri = url.parse::<hyper::Uri>().ok();
     if !uri.is_some_and(|uri| is_http(&uri)) {
-        return Err(fields.refuse("HTTP", "a URL that begins with http:// or https://"));
+        return Err(fields.refuse("HTTP", "a URL that begins with http:// or https:// and a host"));
     }
 
     let names_bytes_max = match source {

@@ -121,7 +121,7 @@ impl Registrar {
     pub(super) fn plan_removal(self: &Arc<Registrar>, state: &mut State, id: &str) {
         let Some(running) = state.check_mut(id) else { return };
         let (Some(after), Some(service)) =
-            (running.definition.deregister_after, service_id(&running.owner))
+            (running.definition.removal_wait(), service_id(&running.owner))
         else {
             return;
         };
