@@ -128,8 +128,9 @@ impl Directory {
             let machine = Machine { addresses, tags: member.tags.clone() };
             return rights.may_read(Resource::Node, &member.name).then_some(machine);
         }
-        let has_id = |host: &Arc<Host>| host.external.as_ref().is_some_and(|n| same(&n.id, name));
-        let with_id = || id.and_then(|_| self.catalog.external_hosts().into_iter().find(has_id));
+        let has_id = |host: &Host| host.external.as_ref().is_some_and(|n| same(&n.id, name));
+        let with_id =
+            || id.and_then(|_| self.catalog.external_hosts_with(has_id).into_iter().next());
         let host = self.catalog.external_host(name).or_else(with_id)?;
         let machine = Machine { addresses: Addresses::of_host(&host), tags: host.tags.clone() };
         rights.may_read(Resource::Node, &host.name).then_some(machine)
@@ -187,7 +188,7 @@ impl Directory {
         let fits =
             |name: &str| below(name, labels).is_some() && rights.may_read(Resource::Node, name);
         self.node.members().iter().any(|m| is_present(&m) && fits(&m.name))
-            || self.catalog.external_hosts().iter().any(|h| fits(&h.name))
+            || !self.catalog.external_hosts_with(|host| fits(&host.name)).is_empty()
     }
 
     fn all_owners(&self, rights: &Rights) -> BTreeMap<IpAddr, Owner> {

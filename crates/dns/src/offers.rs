@@ -28,9 +28,12 @@ pub(super) struct Topic {
     kind: RecordType,
     /// The node from which a prepared query measures distances.
     origin: Option<NodeId>,
+    /// If the offer serves all names of a domain that choose the same instances: their address.
+    selection: Option<usize>,
 }
 
 /// What an offer was made of. The catalog replaces what changes, so equal addresses prove equal content.
+#[derive(Clone)]
 pub(super) enum Basis {
     Service { listing: Weak<PackedListing>, rules: [u128; 2] },
     Query { instances: Arc<[Arc<PackedInstance>]>, ttl: Duration },
@@ -52,8 +55,7 @@ impl Offers {
         known.is_same(basis).then(|| Arc::clone(offer))
     }
 
-    pub(super) fn keep(&self, topic: Topic, basis: Basis, offer: Offer) -> Arc<Offer> {
-        let offer = Arc::new(offer);
+    pub(super) fn keep(&self, topic: Topic, basis: Basis, offer: Arc<Offer>) -> Arc<Offer> {
         let mut recent = self.recent();
         if recent.weight > WEIGHT_MAX {
             *recent = Recent::new();
@@ -86,7 +88,17 @@ impl Topic {
         // All other types have the same empty answer.
         let has_records = matches!(question.kind, A | AAAA | ANY | CNAME | SRV);
         let kind = if has_records { question.kind } else { NULL };
-        Topic { name: Key(question.name.clone()), kind, origin }
+        Topic { name: Key(question.name.clone()), kind, origin, selection: None }
+    }
+
+    /// The topic of all names that choose these instances. A template has any number of names.
+    pub(super) fn shared(
+        question: Question<'_>,
+        origin: Option<NodeId>,
+        instances: &Arc<[Arc<PackedInstance>]>,
+    ) -> Topic {
+        let of_domain = Topic::new(Question { name: &question.domain.name, ..question }, origin);
+        Topic { selection: Some(Arc::as_ptr(instances).addr()), ..of_domain }
     }
 }
 

@@ -71,7 +71,7 @@ impl Services {
             Instances { distances: HashMap::new(), ambiguous: doubtful_hosts(&all), all }
         };
         let offer = asked.offer(instances, self.ttl_of(service), self.seed);
-        Ok(Some(self.offers.keep(topic, basis, offer)))
+        Ok(Some(self.offers.keep(topic, basis, Arc::new(offer))))
     }
 
     /// The records of a query to which an alias leads. If they need a first copy from another site,
@@ -120,6 +120,11 @@ impl Services {
             return Ok(question.offered(offer));
         }
 
+        let shared = Topic::shared(question, origin, &all);
+        if let Some(offer) = self.offers.get(&shared, &basis) {
+            return Ok(question.offered(offer));
+        }
+
         let distances = match origin {
             Some(origin) => self.queries.distances(origin, &all).await?,
             None => HashMap::new(),
@@ -130,8 +135,11 @@ impl Services {
         };
 
         let there = Question { domain: &question.domain.in_site(&site), ..question };
-        let offer =
-            there.offer(Instances { all: all.to_vec(), distances, ambiguous }, ttl, self.seed);
+        let instances = Instances { all: all.to_vec(), distances, ambiguous };
+        let offer = Arc::new(there.offer(instances, ttl, self.seed));
+        if !all.iter().any(|instance| may_name_a_query(instance)) {
+            self.offers.keep(shared, basis.clone(), Arc::clone(&offer));
+        }
         Ok(question.offered(self.offers.keep(topic, basis, offer)))
     }
 
@@ -149,6 +157,12 @@ impl Services {
     fn is_own(&self, site: &str) -> bool {
         site.eq_ignore_ascii_case(&self.site)
     }
+}
+
+/// An address that is the asked name stands for the node. Its record then fits no other name.
+fn may_name_a_query(instance: &PackedInstance) -> bool {
+    let mut labels = instance.service.endpoint().address.split('.');
+    labels.any(|label| label.eq_ignore_ascii_case("query"))
 }
 
 #[cfg(test)]

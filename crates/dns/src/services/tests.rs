@@ -1,5 +1,6 @@
-//! Which instances DNS gives while hosts are silent.
+//! Which instances DNS gives while hosts are silent, and under the names of a template.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_proto::op::{Message, Query, ResponseCode};
@@ -12,6 +13,8 @@ use tidings_server::config::tokens::Access;
 use tidings_server::prepared::Definition;
 use tokio::time::sleep;
 
+use crate::names::host_name;
+use crate::records::Question;
 use crate::recursors::Recursors;
 use crate::reply::Transport;
 use crate::responder::{Outcome, Responder};
@@ -57,6 +60,42 @@ async fn a_host_is_not_held_back_if_it_has_the_only_address_of_a_family() {
         assert_eq!(count(&dns, name, RecordType::SRV).await, Ok(1), "{name}");
         assert_eq!(count(&dns, name, AAAA).await, Ok(1), "{name}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_names_of_a_template_share_their_records_unless_one_of_them_is_an_address() {
+    let network = Network::seeded(1);
+    let node = network.node("a").start().await.unwrap();
+    let services = node.services();
+    for port in 1..=10 {
+        services.register(Service::new("db", port).id(port.to_string())).await.unwrap();
+    }
+
+    let zone = Zone::new(node.clone(), "dc1", DnsAnswers::default()).unwrap();
+    let template = r#"{"Template": {"Type": "name_prefix_match"}, "Service": {"Service": "db"}}"#;
+    let template = Definition::parse(template.as_bytes()).unwrap();
+    zone.services.queries.save(None, template, &Rights::of_access(Access::Write)).await.unwrap();
+
+    let offer = async |label: String| {
+        let name = host_name(&format!("{label}.query.consul")).unwrap();
+        let domain = zone.domain_of(&name).unwrap();
+        let outcome = zone.services.run(domain, &label).await.unwrap();
+        let question = Question { name: &name, domain, kind: A };
+        zone.services.records(question, outcome, None).await.unwrap().offer.unwrap()
+    };
+
+    // Offers expire by the real clock, so any one pair of names may miss each other.
+    let mut offers = Vec::new();
+    for number in 0..10 {
+        offers.push(offer(format!("name{number}")).await);
+    }
+    assert!(offers.windows(2).any(|pair| Arc::ptr_eq(&pair[0], &pair[1])));
+
+    let looping = Service { address: "own.query.consul".to_owned(), ..Service::new("db", 1) };
+    services.register(looping).await.unwrap();
+    sleep(STEP).await;
+    assert_eq!(offer("other".to_owned()).await.aliases.len(), 1);
+    assert_eq!(offer("own".to_owned()).await.aliases.len(), 0);
 }
 
 /// `a` answers. `b` has the primary of `db`, and `c` a replica with IPv6.

@@ -193,8 +193,17 @@ impl Catalog {
 
     /// All external nodes, with or without services, by name.
     pub fn external_hosts(&self) -> Vec<Arc<Host>> {
-        let mut hosts: Vec<Arc<Host>> =
-            locked(&self.state).owners.values().filter_map(Owner::external).cloned().collect();
+        self.external_hosts_with(|_| true)
+    }
+
+    /// Those of them that meet a condition, which must not use the catalog.
+    #[doc(hidden)]
+    pub fn external_hosts_with(&self, condition: impl Fn(&Host) -> bool) -> Vec<Arc<Host>> {
+        let state = locked(&self.state);
+        let all = state.owners.values().filter_map(Owner::external);
+        let mut hosts = Vec::from_iter(all.filter(|host| condition(host)).cloned());
+        drop(state);
+
         hosts.sort_by(|a, b| a.name.cmp(&b.name));
         hosts
     }
