@@ -59,6 +59,7 @@ mod store;
 mod tags;
 mod token;
 mod validate;
+mod value;
 mod why;
 
 use std::io::{ErrorKind, IsTerminal, Read, Write};

@@ -49,11 +49,11 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/cli/src",
-        "lib < aliases client examples flags selector < origin progress < aggregate anomalies backup \
-         certificates config consensus force_leave help join keygen keys keyspace kubernetes lab \
-         leave lock maintenance manual members monitor query receipt reload ring rtt services \
-         sites tags token validate why < acl authority event flag keyring kv publish service status \
-         < demo setup store < can_stop everything < args < agents readiness",
+        "lib < aliases client examples flags selector < origin progress value < aggregate anomalies \
+         backup certificates config consensus force_leave help join keygen keys keyspace \
+         kubernetes lab leave lock maintenance manual members monitor query receipt reload ring \
+         rtt services sites tags token validate why < acl authority event flag keyring kv publish \
+         service status < demo setup store < can_stop everything < args < agents readiness",
     ),
     ("crates/agent/src", "name_service open_files < daemon"),
 ];

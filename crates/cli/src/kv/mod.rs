@@ -6,7 +6,7 @@ mod space;
 mod watch;
 
 use std::ffi::{OsStr, OsString};
-use std::io::{ErrorKind, IsTerminal};
+use std::io::ErrorKind;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,9 +26,8 @@ use self::lists::Search;
 use self::space::Space;
 use super::client::{Client, refused};
 use super::flags::{Json, Site, SiteToRead, how_many, timeout, warn_of_file, word};
-use super::{
-    backup, block_on, confirm, follow, print, print_json, read_some, read_stdin, shown, to_json,
-};
+use super::value::print_value;
+use super::{backup, block_on, confirm, follow, print_json, read_some, read_stdin, shown, to_json};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Kv {
@@ -470,11 +469,7 @@ fn fetch(space: &Space, key: &OsStr, json: bool) -> Result<(), Failure> {
             Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned()))
         }
         _ if json => print_json(&answer.body),
-        _ => {
-            print(&answer.body)?;
-            let line_end = std::io::stdout().is_terminal() && !answer.body.ends_with(b"\n");
-            if line_end { print(b"\n") } else { Ok(()) }
-        }
+        _ => print_value(&answer.body),
     }
 }
 

@@ -6,7 +6,6 @@ mod import;
 mod list;
 
 use std::ffi::{OsStr, OsString};
-use std::io::IsTerminal;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
@@ -21,7 +20,8 @@ use tidings_store::limits::DATABASES;
 
 use super::client::{Answer, Client, refused, segment, segment_of_bytes};
 use super::flags::{Json, word};
-use super::{block_on, confirm, counted, kv, plain, print, print_json, read_json, shown, to_json};
+use super::value::print_value;
+use super::{block_on, confirm, counted, kv, plain, print_json, read_json, shown, to_json};
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Store {
@@ -199,10 +199,4 @@ fn described(answer: &Answer) -> Result<Vec<u8>, Failure> {
     to_json(&json!({
         "kind": kind, name: value, "ttl_ms": ttl_ms, "epoch": epoch, "acks": acks, "hints": hints,
     }))
-}
-
-fn print_value(value: &[u8]) -> Result<(), Failure> {
-    print(value)?;
-    let needs_line_end = std::io::stdout().is_terminal() && !value.ends_with(b"\n");
-    if needs_line_end { print(b"\n") } else { Ok(()) }
 }
