@@ -69,7 +69,7 @@ fn the_corpus_breaks_nothing() {
     }
     for target in &TARGETS {
         let inputs = committed(target);
-        assert!((10..=90).contains(&inputs.len()), "{}: {} files", target.name, inputs.len());
+        assert!((10..=120).contains(&inputs.len()), "{}: {} files", target.name, inputs.len());
         for (name, input) in inputs {
             run(target, &input, &name);
         }

@@ -28,6 +28,15 @@ struct History {
     states: Vec<Vec<u64>>,
 }
 
+impl History {
+    /// The first position from `earliest` on at which this process had exactly these keys.
+    fn find(&self, process: usize, earliest: usize, keys: &Keys) -> Option<usize> {
+        let hash = hash_of(keys);
+        let later = self.states[process][earliest..].iter().position(|&state| state == hash)?;
+        Some(earliest + later)
+    }
+}
+
 struct Process {
     number: usize,
     node: Node,
@@ -75,9 +84,8 @@ async fn check_reads(
             let writer = history.writers[write as usize];
             let position = positions.entry((writer, run)).or_default();
 
-            let hash = hash_of(&read[&name]);
-            let later = history.states[writer][*position..].iter().position(|&state| state == hash);
-            *position += later.unwrap_or_else(|| panic!("the keys of {name} are mixed or older"));
+            let found = history.find(writer, *position, &read[&name]);
+            *position = found.unwrap_or_else(|| panic!("the keys of {name} are mixed or older"));
         }
     }
 }
@@ -189,4 +197,17 @@ async fn no_reader_sees_keys_out_of_order_or_those_of_two_runs_mixed() {
         let network = Network::seeded(seed);
         run_scenario(seed, &network, &|name| network.node(name)).await;
     }
+}
+
+#[test]
+fn the_history_refuses_a_skipped_write_a_step_back_and_a_mix_of_two_runs() {
+    let keys = |writes: &[u64]| Keys::from_iter(writes.iter().map(|&at| (vec![at as u8], at)));
+    let first_run = vec![hash_of(&keys(&[0])), hash_of(&keys(&[0, 1]))];
+    let second_run = vec![hash_of(&keys(&[2]))];
+    let history = History { writers: vec![0, 0, 1], states: vec![first_run, second_run] };
+
+    assert_eq!(history.find(0, 0, &keys(&[0, 1])), Some(1));
+    assert_eq!(history.find(0, 0, &keys(&[1])), None);
+    assert_eq!(history.find(0, 1, &keys(&[0])), None);
+    assert_eq!(history.find(0, 0, &keys(&[0, 1, 2])), None);
 }
