@@ -5,7 +5,7 @@ use tidings_server::api::leave::Removed;
 use tidings_server::failure::{Failure, print_error};
 
 use super::client::{Client, segment};
-use super::{block_on, confirm, plain, print_line, read_json};
+use super::{block_on, confirm, counted, plain, print_line, read_json};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -22,15 +22,14 @@ pub(crate) struct Flags {
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let prune = if flags.prune { "?prune" } else { "" };
-    let removed = match &flags.name {
+    let Removed { removed, hidden } = match &flags.name {
         Some(name) => {
             block_on(agent.put(&format!("/v1/agent/force-leave/{}{prune}", segment(name)), ""))?;
-            vec![name.clone()]
+            Removed { removed: vec![name.clone()], hidden: 0 }
         }
         None => {
             let path = format!("/v1/tidings/force-leave-failed{prune}");
-            let answer: Removed = read_json(&block_on(agent.patient().put(&path, ""))?)?;
-            answer.removed
+            read_json(&block_on(agent.patient().put(&path, ""))?)?
         }
     };
 
@@ -49,7 +48,10 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         }
         say(&format!("{} is marked as having left", plain(name)))?;
     }
-    if removed.is_empty() {
+    if hidden > 0 {
+        let members = counted(hidden, "member");
+        say(&format!("marked as having left: {members} that this token may not read"))?;
+    } else if removed.is_empty() {
         say("no member is listed as failed; only the live ones count from now on")?;
     }
     Ok(())

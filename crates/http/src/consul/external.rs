@@ -1,5 +1,5 @@
 //! `/v1/catalog/register` and `/v1/catalog/deregister`: nodes that run no agent, with their services
-//! and checks.
+//! and checks. A deregistration can also concern a failed member.
 
 pub mod trials;
 
@@ -12,6 +12,7 @@ use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
 use tidings::Service;
 use tidings::services::{Check, ExternalNode, Health, Registration, Weights};
+use tidings_server::acl::Resource;
 use tidings_server::audit::{Action, Change};
 use tidings_server::checks::{Fields, Source, check_namespace};
 
@@ -71,7 +72,11 @@ async fn deregister(
     let (node, fields) = request(&app, &uri, &body).await?;
     let external = app.node.services().external();
     let ids = removal(&fields)?;
-    let known = External::new(&app, &caller, &node);
+    let failed = external.failed_member(&node);
+    let known = match &failed {
+        Some(member) => External::of_member(&app, &caller, member),
+        None => External::new(&app, &caller, &node),
+    };
     let verdict = match &ids {
         (Some(id), _) => known.may_change_service(id),
         (None, Some(id)) => known.may_change_check(id),
@@ -80,7 +85,14 @@ async fn deregister(
     // As in Consul, the right to a node is enough to clean it up.
     known.may_change_node().or_else(|refusal| verdict.unwrap_or(Err(refusal)))?;
 
-    if pass_on(&app, &caller, (Method::PUT, &uri), &body).await?.is_none() {
+    if failed.is_some() && ids.0.is_none() && ids.1.as_deref() == Some("serfHealth") {
+        let expected = "no CheckID, or `tidings force-leave`, to remove the whole member";
+        return Err(ApiError::bad(format!("serfHealth is part of a member: expected {expected}")));
+    }
+
+    if failed.is_some() && ids == (None, None) {
+        remove_member(&app, &caller, &node).await?;
+    } else if pass_on(&app, &caller, (Method::PUT, &uri), &body).await?.is_none() {
         match &ids {
             (Some(id), _) => external.deregister_service(&node, id).await?,
             (None, Some(id)) => external.deregister_check(&node, id).await?,
@@ -97,6 +109,28 @@ async fn deregister(
         (None, None) => Change::new(Action::Delete, "node", &node),
     };
     Ok(recording(json(&true, false)?, vec![deleted]))
+}
+
+/// Does what `force-leave` does. That changes who counts for a majority, so it is for operators.
+async fn remove_member(app: &Arc<App>, caller: &Caller, name: &str) -> Result<(), ApiError> {
+    caller.write(Resource::Operator, "")?;
+
+    // A script that removes failed nodes would otherwise make each side of a cut a majority.
+    let may_be_minority = app.node.query(|view, _| {
+        let connectivity = view.connectivity();
+        connectivity.is_cut_off() || connectivity.silent.len() >= view.alive()
+    });
+    if may_be_minority.await.map_err(tidings::Error::from)? {
+        let text = format!(
+            "{name:?} may be running, because this agent may be cut off: ask another agent, or \
+             run `tidings force-leave` if the member is gone"
+        );
+        return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+    }
+
+    app.node.force_leave(name, false).await?;
+    end_sessions(app, vec![name.to_owned()]).await;
+    Ok(())
 }
 
 /// What the audit log says about a registration.

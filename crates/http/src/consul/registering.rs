@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidings::Member;
 use tidings::services::{Catalog, Host, PackedInstance};
 use tidings_server::acl::Resource;
 use tidings_server::checks::CheckDefinition;
@@ -67,6 +68,13 @@ pub(super) fn may_define(
 impl<'a> External<'a> {
     pub(super) fn new(app: &'a App, caller: &'a Caller, name: &'a str) -> External<'a> {
         External { caller, name, host: app.catalog.external_host(name), catalog: &app.catalog }
+    }
+
+    /// A failed member can be cleaned up like an external node.
+    pub(super) fn of_member(app: &'a App, caller: &'a Caller, member: &'a Member) -> External<'a> {
+        let instances = app.catalog.packed_on_node(member.id);
+        let host = instances.first().map(|instance| Arc::clone(&instance.host));
+        External { caller, name: &member.name, host, catalog: &app.catalog }
     }
 
     /// The known node may have the name in another case.

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use tidings_server::acl::Resource;
 use tidings_server::api::leave::Removed;
 
 use crate::server::query::Query;
-use crate::server::{self, ApiError, App, json};
+use crate::server::{self, ApiError, App, Caller, json};
 
 pub(super) async fn leave(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let force = switch(&query, "force")?;
@@ -17,11 +18,15 @@ pub(super) async fn leave(State(app): State<Arc<App>>, query: Query) -> Result<R
 
 pub(super) async fn force_leave_failed(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let removed = app.node.force_leave_failed(switch(&query, "prune")?).await?;
     server::leave::end_sessions(&app, removed.clone()).await;
-    json(&Removed { removed }, query.pretty())
+
+    let (removed, hidden): (Vec<_>, Vec<_>) =
+        removed.into_iter().partition(|name| caller.sees(Resource::Node, name));
+    json(&Removed { removed, hidden: hidden.len() }, query.pretty())
 }
 
 fn switch(query: &Query, name: &str) -> Result<bool, ApiError> {

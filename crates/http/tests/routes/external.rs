@@ -1,9 +1,12 @@
 //! External services: `/v1/catalog/register` and `/v1/catalog/deregister`.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
+use tidings::services::EXTERNAL_KEYSPACE;
 
 use crate::catalog::{each, get, put};
-use crate::support::Agent;
+use crate::support::{Agent, block_on, eventually, sleep};
 
 fn database() -> Value {
     json!({
@@ -94,4 +97,98 @@ fn the_statuses_unknown_and_maintenance_are_critical() {
     let checks = ["unknown", "maintenance"].map(|it| json!({ "Name": it, "Status": it }));
     put(&agent, "catalog/register", &json!({ "Node": "x", "Address": "x.test", "Checks": checks }));
     assert_eq!(each(&agent, "health/node/x", "/Status"), json!(["critical", "critical"]));
+}
+
+#[test]
+fn a_new_node_that_is_not_to_be_updated_needs_no_address() {
+    let agent = Agent::start("a", &[]);
+    let body = json!({ "Node": "x", "SkipNodeUpdate": true, "Service": { "Service": "db" } });
+    put(&agent, "catalog/register", &body);
+    assert_eq!(each(&agent, "catalog/service/db", "/Address"), json!([""]));
+}
+
+#[test]
+fn a_service_of_a_failed_member_is_deregistered_until_that_member_returns() {
+    let [first, second, _lost] = with_a_lost_member();
+    let checks = |agent| each(agent, "health/node/c", "/CheckID");
+    let all = json!(["serfHealth", "service:db", "service:web"]);
+    assert_eq!(checks(&first), all);
+
+    put(&first, "catalog/deregister", &json!({ "Node": "c", "ServiceID": "web" }));
+    put(&first, "catalog/deregister", &json!({ "Node": "c", "CheckID": "service:db" }));
+    assert_eq!(get(&first, "catalog/services"), json!({ "db": [] }));
+    eventually("the other agrees", || (checks(&second) == json!(["serfHealth"])).then_some(()));
+
+    first.network().heal();
+    eventually("everything is back", || (checks(&first) == all).then_some(()));
+    let of_live_member = br#"{"Node": "c", "ServiceID": "web"}"#;
+    assert_eq!(first.put("/v1/catalog/deregister", of_live_member).status, 400);
+
+    // The marks of the first failure have no effect on the second, and go with the next request.
+    first.network().partition(["c"]);
+    eventually("it has failed again", || first.sees("c", "failed").then_some(()));
+    put(&first, "catalog/deregister", &json!({ "Node": "c", "ServiceID": "db" }));
+    assert_eq!(get(&first, "catalog/services"), json!({ "web": [] }));
+
+    let app = first.app();
+    let marks = app.node.query(|view, _| view.entries(EXTERNAL_KEYSPACE, b"").count());
+    assert_eq!(block_on(marks).unwrap(), 1);
+}
+
+#[test]
+fn a_whole_failed_member_is_deregistered_only_by_the_larger_side() {
+    let [first, _second, lost] = with_a_lost_member();
+    eventually("the lost one has given up", || lost.sees("a", "failed").then_some(()));
+    let refused = lost.put("/v1/catalog/deregister", br#"{"Node": "a"}"#);
+    assert!(refused.status == 500 && refused.text().contains("cut off"), "{}", refused.text());
+
+    let refused = first.put("/v1/catalog/deregister", br#"{"Node":"c","CheckID":"serfHealth"}"#);
+    assert!(refused.status == 400 && refused.text().contains("force-leave"), "{}", refused.text());
+
+    for _ in 0..2 {
+        put(&first, "catalog/deregister", &json!({ "Node": "c" }));
+        assert_eq!(each(&first, "catalog/nodes", "/Node"), json!(["a", "b"]));
+        assert_eq!(get(&first, "catalog/services"), json!({}));
+    }
+}
+
+#[test]
+fn the_cleanup_after_a_failed_member_needs_rights_and_reveals_no_name() {
+    let first = Agent::start_with_acl("a", "deny", &[]);
+    let mut lost = Agent::start_with_acl("c", "allow", &["--join", &first.gossip]);
+    put(&lost, "agent/service/register", &json!({ "Name": "web" }));
+    put(&lost, "agent/service/register", &json!({ "Name": "db" }));
+    let of_service = first.token_with(r#"service "web" { policy = "write" }"#);
+    let of_node = first.token_with(r#"node "c" { policy = "write" }"#);
+    let of_operator = first.token_with(r#"operator = "write""#);
+    sleep(Duration::from_secs(10));
+    lost.kill();
+    sleep(Duration::from_secs(30));
+
+    for (token, body, status) in [
+        (&of_service, r#"{"Node": "c", "ServiceID": "db"}"#, 403),
+        (&of_service, r#"{"Node": "c", "ServiceID": "web"}"#, 200),
+        (&of_node, r#"{"Node": "c", "ServiceID": "db"}"#, 200),
+        (&of_node, r#"{"Node": "c"}"#, 403),
+    ] {
+        let answer = first.request_as(token, "PUT", "/v1/catalog/deregister", body.as_bytes());
+        assert_eq!(answer.status, status, "{body}: {}", answer.text());
+    }
+
+    let answer = first.request_as(&of_operator, "PUT", "/v1/tidings/force-leave-failed", b"");
+    assert_eq!(answer.json(), json!({ "removed": [], "hidden": 1 }));
+}
+
+/// `c` offers `web` and `db`, and has failed behind a cut.
+fn with_a_lost_member() -> [Agent; 3] {
+    let first = Agent::start("a", &[]);
+    let [second, lost] = ["b", "c"].map(|name| Agent::start(name, &["--join", &first.gossip]));
+    for name in ["web", "db"] {
+        put(&lost, "agent/service/register", &json!({ "Name": name, "Check": { "TTL": "1h" } }));
+    }
+    sleep(Duration::from_secs(10));
+
+    first.network().partition(["c"]);
+    eventually("it has failed", || first.sees("c", "failed").then_some(()));
+    [first, second, lost]
 }

@@ -70,6 +70,33 @@ fn a_service_that_stops_reporting_is_critical_and_then_deregistered() {
 }
 
 #[test]
+fn a_service_outlives_a_short_failure_of_a_check_that_it_cannot_renew() {
+    let agent = Agent::start("a", &[]);
+    let check = json!({ "AliasService": "db", "DeregisterCriticalServiceAfter": "5s" });
+    register(&agent, &json!({ "Name": "web", "Check": check }));
+
+    sleep(Duration::from_secs(55));
+    sees(&agent, "web", &[("a", "critical")]);
+    sees(&agent, "web", &[]);
+}
+
+#[test]
+fn a_service_can_have_a_tag_for_each_of_many_methods() {
+    let first = Agent::start("a", &[]);
+    let second = Agent::start("b", &["--join", &first.gossip]);
+    let service = |methods| {
+        let tags = Vec::from_iter((0..methods).map(|method| format!("e-{method:0400}")));
+        json!({ "Name": "rpc", "Tags": tags })
+    };
+
+    register(&first, &service(150));
+    sees(&second, "rpc", &[("a", "passing")]);
+
+    let refused = first.put("/v1/agent/service/register", service(170).to_string().as_bytes());
+    assert!(refused.status == 400 && refused.text().contains("64 KiB"), "{}", refused.text());
+}
+
+#[test]
 fn maintenance_takes_a_service_or_a_node_out_of_use() {
     let agent = Agent::start("a", &[]);
     register(&agent, &json!({ "Name": "web" }));

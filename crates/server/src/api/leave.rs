@@ -12,4 +12,7 @@ pub struct Left {
 pub struct Removed {
     /// The failed members that are now marked as having left.
     pub removed: Vec<String>,
+    /// How many more there are, whose names the caller may not read.
+    #[serde(default)]
+    pub hidden: usize,
 }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::catalog::Catalog;
 use super::corrections::{Corrections, NODE};
-use super::external::EXTERNAL_KEYSPACE;
+use super::external::{EXTERNAL_KEYSPACE, withdrawn};
 use super::instance::Host;
 use super::last_known::{BehindCut, CutMarks};
 use super::recent::Recent;
@@ -126,6 +126,7 @@ impl Attachment for Follower {
                 }
             }
             Event::Key { keyspace, key, .. } if **keyspace == *EXTERNAL_KEYSPACE => {
+                self.members.extend(withdrawn::member_in(key));
                 locked(&self.catalog.externals).note(key.clone());
                 self.catalog.is_behind.send_replace(true);
             }
@@ -189,7 +190,8 @@ fn record(view: &View<'_>, entry: Option<&EntryView>, owner: NodeId, id: &str) -
     let written = written.filter(|(_, it)| id.is_empty() || view.may_offer(owner, &it.name));
     let no_checks = || id.is_empty().then(|| (NODE, Service::of_node(Vec::new())));
     let (seq, record) = written.or_else(no_checks)?;
-    Corrections::of(view, owner).apply(seq, record)
+    let corrected = Corrections::of(view, owner).apply(seq, record)?;
+    withdrawn::remainder(view, owner, corrected)
 }
 
 /// The node as a host of services, unless it has left.

@@ -189,8 +189,14 @@ impl Service {
         if self.checks.len() > CHECKS_MAX {
             return refuse("at most 64 checks");
         }
-        if self.encode().len() > RECORD_BYTES_MAX {
-            return refuse("at most 16 KiB of tags, meta and checks");
+
+        let encoded = self.encode();
+        if encoded.len() > SERVICE_BYTES_MAX {
+            return refuse("at most 64 KiB of tags, meta and checks");
+        }
+        // Readers of all releases limit each part, and would drop the whole service.
+        if encoded.len() > RECORD_BYTES_MAX && Service::decode(&self.id, &encoded).is_err() {
+            return refuse("at most 16 KiB in each tag, value and check, and 16,384 tags");
         }
         Ok(())
     }
@@ -362,6 +368,8 @@ pub(super) const NAME_BYTES_MAX: usize = 128;
 /// Checks of one service. A service with more is refused.
 pub(super) const CHECKS_MAX: usize = 64;
 /// Encoded bytes of a service. A longer one is refused.
+const SERVICE_BYTES_MAX: usize = 64 * 1024;
+/// Encoded bytes of an external node, a check, or a text of a service. A longer one is refused.
 pub(super) const RECORD_BYTES_MAX: usize = 16 * 1024;
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 mod format;
 mod queries;
 mod reader;
+pub(super) mod withdrawn;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,7 +73,8 @@ impl Registration {
         Registration { node, keeps_node: false, service: None, checks: Vec::new() }
     }
 
-    /// Leaves the description of the node as it is, if the node is registered already.
+    /// Leaves the description of the node as it is, if the node is registered already. A new node
+    /// then needs no address.
     pub fn keep_node(mut self) -> Registration {
         self.keeps_node = true;
         self
@@ -127,7 +129,7 @@ impl Registration {
         let exists = known.as_ref().is_some_and(|entry| entry.value.is_some());
         let mut writes = BTreeMap::new();
         if !(exists && self.keeps_node) {
-            if self.node.address.is_empty() {
+            if self.node.address.is_empty() && !self.keeps_node {
                 return self.refuse("an address");
             }
             writes.insert(Part::Node.key(name), Some(self.node.encode()));
@@ -183,8 +185,8 @@ impl ExternalServices {
         self.write(writes).await
     }
 
-    /// Removes a node with its services and checks. Like the next two, this succeeds even if there
-    /// is nothing to remove, unless the name is that of a member.
+    /// Removes a node with its services and checks. This succeeds even if there is nothing to
+    /// remove, unless the name is that of a member.
     pub async fn deregister_node(&self, node: &str) -> Result<(), Error> {
         self.delete(node, Part::Node, |view, _, node| {
             let entries = view.entries(EXTERNAL_KEYSPACE, prefix(node).as_bytes());
@@ -193,8 +195,13 @@ impl ExternalServices {
         .await
     }
 
-    /// Removes a service with its checks.
+    /// Removes a service with its checks, if it exists. The node can also be a failed member, but
+    /// no live one. If that member returns, so does its service.
     pub async fn deregister_service(&self, node: &str, id: &str) -> Result<(), Error> {
+        if let Some(member) = self.failed_member(node) {
+            return self.withdraw(&member, Part::Service(id)).await;
+        }
+
         let service = id.to_owned();
         self.delete(node, Part::Service(id), move |view, externals, node| {
             match service.is_empty() {
@@ -205,15 +212,34 @@ impl ExternalServices {
         .await
     }
 
-    /// Removes a check.
+    /// Removes a check, in the same way as a service.
     pub async fn deregister_check(&self, node: &str, id: &str) -> Result<(), Error> {
-        self.delete(node, Part::Check(id), |_, _, _| Vec::new()).await
+        match self.failed_member(node) {
+            Some(member) => self.withdraw(&member, Part::Check(id)).await,
+            None => self.delete(node, Part::Check(id), |_, _, _| Vec::new()).await,
+        }
+    }
+
+    /// The failed member that a deregistration of this node concerns. This exists for the agent,
+    /// so any release may change it.
+    #[doc(hidden)]
+    pub fn failed_member(&self, node: &str) -> Option<Member> {
+        if super::catalog(self.node.shared()).external_host(node).is_some() {
+            return None;
+        }
+        self.node.members().get(node).filter(|member| member.status == Status::Failed).cloned()
     }
 
     /// Stores or deletes a prepared query. This exists for the agent, so any release may change it.
     #[doc(hidden)]
     pub async fn put_query(&self, id: &str, value: Option<Vec<u8>>) -> Result<(), Error> {
         self.write(vec![(queries::key(id.as_bytes()), value)]).await
+    }
+
+    async fn withdraw(&self, member: &Member, part: Part<'_>) -> Result<(), Error> {
+        let outdated = self.read(|view, _| withdrawn::outdated(view)).await?;
+        self.write(outdated).await?;
+        self.write(withdrawn::mark(member, part)).await
     }
 
     /// Deletes the part even if it is unknown here, as its registration may be on its way. It goes
