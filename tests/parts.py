@@ -36,6 +36,8 @@ UPGRADE = Part("upgrade/rolling", "upgrade.rolling", 190, MACHINE, on_disk=True)
 # fmt: off
 PARTS = [
     Part("consul/clients", "consul.clients", 20, ORDINARY, CLIENTS),
+    Part("consul/hashed", "consul.hashed", 30, ORDINARY, f"{CLIENTS} consul upstream-prometheus",
+         on_request=True),
     Part("consul/compare", "consul.compare", 45, HEAVY, "consul dig", "[TOPIC...]"),
     Part("consul/watches", "consul.watches", 10, ORDINARY, "consul"),
     Part("consul/sites", "consul.sites", 25, LIGHT, "upstream-prometheus"),
@@ -49,6 +51,7 @@ PARTS = [
     Part("guides/prometheus", "guides.reader prometheus", 5, LIGHT, PROXIES, root=True),
     Part("guides/haproxy", "guides.reader haproxy", 10, LIGHT, PROXIES, root=True),
     Part("guides/instances", "guides.haproxy", 70, LIGHT, "haproxy"),
+    Part("guides/shared-address", "guides.shared_address", 30, LIGHT, "nginx", root=True),
     Part("guides/course", "guides.course", 80, LIGHT, "valkey dig", root=True),
     Part("guides/readme", "guides.readme", 10, LIGHT, root=True),
     Part("guides/production", "guides.production", 85, ORDINARY, "valkey dig", root=True),

@@ -49,12 +49,12 @@ class Watcher:
 class Traefik:
     """Routes requests to the service, which it finds in the catalog; and to a route from keys."""
 
-    def __init__(self, agent):
+    def __init__(self, agent, refresh="refreshInterval=1s"):
         self.addr = f"127.0.0.1:{free_port()}"
         self.process = Process("traefik", [
             peers.path("traefik"), f"--entrypoints.web.address={self.addr}",
             f"--providers.consulcatalog.endpoint.address={agent.http}",
-            "--providers.consulcatalog.refreshInterval=1s",
+            *(f"--providers.consulcatalog.{option}" for option in refresh.split()),
             "--providers.consulcatalog.defaultRule=PathPrefix(`/{{ .Name }}`)",
             f"--providers.consul.endpoints={agent.http}",
         ])
@@ -219,4 +219,5 @@ def main():
     print("all clients followed every change")
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -123,6 +123,7 @@ PEERS = {
     "haproxy": Peer(apt, "haproxy", "usr/sbin/haproxy"),
     "libfaketime": Peer(apt, "libfaketime"),
     "nft": Peer(apt, "nftables", "usr/sbin/nft"),
+    "nginx": Peer(apt, "nginx", "usr/sbin/nginx"),
     "patroni-postgresql": Peer(apt, "patroni python3-consul postgresql"),
     "php-programs": Peer(
         apt, "php-cli php-redis php-illuminate-cache php-illuminate-redis php-symfony-cache"

@@ -14,7 +14,7 @@ use super::lookup::{Endpoint, Source};
 use super::selection::Selection;
 use super::shape;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, digests, json};
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -81,6 +81,7 @@ fn services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
         if !wanted.may_describe(1 + tags.len() / 50) {
             break;
         }
+        wanted.count_registrations(name);
         if !wanted.has_conditions() {
             services.insert(name, tags.clone());
             continue;
@@ -92,18 +93,26 @@ fn services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
             services.entry(name).or_default().extend(instance.service.tags().map(str::to_owned));
         }
     }
+
+    app.registrations.sweep(&names);
+    wanted.count(wanted.digest(|| digests::of(&services)));
     wanted.json(&services)
 }
 
 /// The instances of a service, in the order of `/v1/health/service`.
 fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    let datacenter = wanted.datacenter;
-    wanted.list(wanted.instances().iter().map(|it| shape::catalog_entry(&it.unpack(), datacenter)))
+    wanted.list(wanted.instances().iter().map(|packed| {
+        let instance = packed.unpack();
+        let digest = wanted.digest(|| digests::registration(&instance));
+        (shape::catalog_entry(&instance, wanted.datacenter), digest)
+    }))
 }
 
 /// All members that have not left, and all external nodes.
 fn nodes(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(wanted.nodes().iter().map(|host| shape::node(host, wanted.app.datacenter())))
+    wanted.list(wanted.nodes().iter().map(|host| {
+        (shape::node(host, wanted.app.datacenter()), wanted.digest(|| digests::node(host)))
+    }))
 }
 
 /// A node with its services by id, or `null`.
@@ -127,10 +136,13 @@ fn node_services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
 }
 
 fn services_on(wanted: &Selection<'_>, host: &Host) -> Vec<Service> {
-    let instances = wanted.instances_on(host);
-    let mut services: Vec<Service> =
-        instances.iter().map(|it| shape::offered(&it.unpack())).collect();
-    services.retain(|service| wanted.keeps(|| service));
+    wanted.count(wanted.digest(|| digests::node(host)));
+
+    let described = wanted.instances_on(host).into_iter().map(|packed| {
+        let instance = packed.unpack();
+        (shape::offered(&instance), wanted.digest(|| digests::registration(&instance)))
+    });
+    let mut services: Vec<Service> = wanted.filtered(described).collect();
     services.sort_by_cached_key(|service| service.id.to_lowercase());
     services
 }

@@ -10,7 +10,7 @@ use super::filter::Element;
 use super::lookup::{Endpoint, Source};
 use super::selection::Selection;
 use super::shape;
-use crate::server::ApiError;
+use crate::server::{ApiError, digests};
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -55,8 +55,10 @@ fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
             PackedInstance::avoid_suspects(&mut instances);
         }
     }
-    wanted
-        .list(instances.iter().map(|instance| shape::health_entry(&instance.unpack(), datacenter)))
+    wanted.list(instances.iter().map(|packed| {
+        let instance = packed.unpack();
+        (shape::health_entry(&instance, datacenter), wanted.digest(|| digests::instance(&instance)))
+    }))
 }
 
 /// Puts back the instances behind a cut, if there are no others. That also applies without
@@ -81,9 +83,13 @@ fn fall_back(
 
 /// The checks of all instances of a service.
 fn checks(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(
-        wanted.instances().iter().flat_map(|instance| shape::service_checks(&instance.unpack())),
-    )
+    wanted.list(wanted.instances().iter().flat_map(|packed| {
+        let instance = packed.unpack();
+        shape::service_checks(&instance).into_iter().map(move |check| {
+            let digest = wanted.digest(|| digests::service_check(&instance, &check.id));
+            (check, digest)
+        })
+    }))
 }
 
 /// The checks of a node and its services.
@@ -102,7 +108,11 @@ enum Listed {
     OfService(Arc<PackedInstance>, usize),
 }
 
-fn checks_on(wanted: &Selection<'_>, host: &Host, state: &str) -> impl Iterator<Item = Check> {
+fn checks_on(
+    wanted: &Selection<'_>,
+    host: &Host,
+    state: &str,
+) -> impl Iterator<Item = (Check, u64)> {
     let is_any = state.eq_ignore_ascii_case("any");
     let fits = |status: &str| is_any || state.eq_ignore_ascii_case(status);
 
@@ -120,10 +130,15 @@ fn checks_on(wanted: &Selection<'_>, host: &Host, state: &str) -> impl Iterator<
     by_id.sort_by(|(one, _), (other, _)| one.cmp(other));
 
     by_id.into_iter().map(|(_, listed)| match listed {
-        Listed::OfNode(check) => *check,
+        Listed::OfNode(check) => {
+            let digest = wanted.digest(|| digests::node_check(host, &check.id));
+            (*check, digest)
+        }
         Listed::OfService(packed, place) => {
             let instance = packed.unpack();
-            shape::service_check(&instance, &instance.service.checks[place])
+            let check = &instance.service.checks[place];
+            let digest = wanted.digest(|| digests::service_check(&instance, &check.id));
+            (shape::service_check(&instance, check), digest)
         }
     })
 }

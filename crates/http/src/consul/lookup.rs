@@ -18,7 +18,8 @@ use tokio::time::{Instant, timeout_at};
 use super::filter::Element;
 use super::selection::{Distances, PARAMETERS, Selection};
 use crate::server::answers::{Answer, Data, Encoding, Rendered};
-use crate::server::blocking::{self, IndexKind, Wait};
+use crate::server::blocking::{self, Wait};
+use crate::server::indexes::Position;
 use crate::server::publication::JOIN_WAIT;
 use crate::server::query::{Query, path_bytes};
 use crate::server::work::{self, Meter};
@@ -132,10 +133,10 @@ impl Lookup {
     }
 
     /// The index and the answer, without waiting for a change and in the order of the names.
-    pub(super) async fn answer_now(self: &Arc<Self>) -> Result<(u64, Response), ApiError> {
+    pub(super) async fn answer_now(self: &Arc<Self>) -> Result<(Position, Response), ApiError> {
         let answer = self.current(Part::Body).await?;
-        let index = self.index(&answer);
-        Ok((index, self.response(index, answer).await?))
+        let position = self.position(&answer);
+        Ok((position, self.response(position.shown(), answer).await?))
     }
 
     async fn answer(self: Arc<Self>) -> Result<Response, ApiError> {
@@ -148,7 +149,7 @@ impl Lookup {
             wait if wait.may_block() => Box::pin(self.wait(wait)).await?,
             _ => self.current(Part::Index).await?,
         };
-        let index = self.index(&answer);
+        let rising = self.position(&answer).rising;
 
         if let Some(near) = self.query.text("near").filter(|node| !node.is_empty()) {
             drop(answer);
@@ -156,6 +157,8 @@ impl Lookup {
         } else if answer.body.is_none() {
             return Ok(Box::pin(self.answer_now()).await?.1);
         }
+        // A hash can return, so one that is older than its body could hide a change for good.
+        let index = self.position(&answer).hash.unwrap_or(rising);
         self.response(index, answer).await
     }
 
@@ -169,15 +172,16 @@ impl Lookup {
         };
 
         let mut answer = self.current(Part::Index).await?;
-        let first = self.index(&answer);
-        let Some(patience) = wait.patience(first, IndexKind::Counter) else { return Ok(answer) };
+        let first = self.position(&answer);
+        let Some(patience) = self.app.loops.patience(wait, first) else { return Ok(answer) };
         let deadline = Instant::now() + patience;
 
         loop {
             drop(answer);
             let has_changed = matches!(timeout_at(deadline, changes.changed()).await, Ok(Ok(())));
             answer = self.current(Part::Index).await?;
-            if !has_changed || self.index(&answer) != first || Instant::now() >= deadline {
+            let is_new = self.position(&answer).shown() != first.shown();
+            if !has_changed || is_new || Instant::now() >= deadline {
                 return Ok(answer);
             }
         }
@@ -245,9 +249,9 @@ impl Lookup {
             let key = own_key.to_string();
             move |meter| lookup.render(&key, &source, &distances, meter)
         });
-        let body = rendering.await?;
+        let (body, hash) = rendering.await?;
 
-        let answer = answers.put(&own_key, data.version, body, self.caller.is_filtered());
+        let answer = answers.put(&own_key, data.version, body, hash, self.caller.is_filtered());
         *turn = (own_key == key).then(|| (data, answer.clone()));
         Ok(answer)
     }
@@ -298,17 +302,22 @@ impl Lookup {
         }
     }
 
-    fn index(&self, answer: &Answer) -> u64 {
-        if self.endpoint.source == Source::Registrations { answer.version } else { answer.index }
+    fn position(&self, answer: &Answer) -> Position {
+        let follows_all = self.endpoint.source == Source::Registrations;
+        Position {
+            rising: if follows_all { answer.version } else { answer.index },
+            hash: answer.hashed_index.filter(|_| self.app.hashes_for(&self.caller)),
+        }
     }
 
+    /// Returns the body and its hashed index.
     fn render(
         &self,
         key: &str,
         data: &Data,
         distances: &Distances,
         meter: &Meter,
-    ) -> Result<Arc<Rendered>, ApiError> {
+    ) -> Result<(Arc<Rendered>, Option<u64>), ApiError> {
         let Lookup { app, caller, endpoint, name, query, .. } = self;
         let mut wanted =
             Selection::new(app, caller, name, query, endpoint.element, distances, meter)?;
@@ -324,7 +333,9 @@ impl Lookup {
         }
 
         let last = app.answers.get(key).and_then(|last| last.body);
-        Ok(Rendered::new(body?, wanted.last_known.get(), last.as_ref(), self.encoding, meter))
+        let body =
+            Rendered::new(body?, wanted.last_known.get(), last.as_ref(), self.encoding, meter);
+        Ok((body, wanted.hashed_index()))
     }
 
     async fn response(&self, index: u64, answer: Answer) -> Result<Response, ApiError> {

@@ -14,6 +14,8 @@ use tokio::time::Instant;
 
 use super::filter::{Element, Filter};
 use super::shape;
+use crate::server::digests::HASHING_STEPS;
+use crate::server::indexes::hashed_index;
 use crate::server::query::Query;
 use crate::server::work::Meter;
 use crate::server::{ApiError, App, Caller, streamed};
@@ -36,6 +38,8 @@ pub(super) struct Selection<'a> {
     pub(super) listing: Option<&'a PackedListing>,
     /// An endpoint sets this if it gives instances from behind a cut.
     pub(super) last_known: Cell<Option<Instant>>,
+    /// The sum of the digests of all that the answer has so far. Only with hashed indexes.
+    sum: Option<Cell<u64>>,
     filter: Filter,
     query: &'a Query,
     /// All of them, in lower case.
@@ -75,6 +79,7 @@ impl<'a> Selection<'a> {
             datacenter,
             listing: None,
             last_known: Cell::new(None),
+            sum: app.about.hashes_indexes.then(Cell::default),
             filter,
             query,
             tags,
@@ -176,14 +181,53 @@ impl<'a> Selection<'a> {
         })
     }
 
-    /// A list of the elements that the filter admits.
+    /// A list of the elements that the filter admits. Each comes with its [`Selection::digest`].
     pub(super) fn list<T: Serialize>(
         &self,
-        elements: impl Iterator<Item = T>,
+        elements: impl Iterator<Item = (T, u64)>,
     ) -> Result<Vec<u8>, ApiError> {
+        self.json(&streamed::list(self.filtered(elements)))
+    }
+
+    /// The elements that the filter admits. Only their digests count for the index.
+    pub(super) fn filtered<T: Serialize>(
+        &self,
+        elements: impl Iterator<Item = (T, u64)>,
+    ) -> impl Iterator<Item = T> {
         let elements = elements.take_while(|_| self.meter.allows(0));
-        let kept = elements.filter(|element| self.keeps(|| element));
-        self.json(&streamed::list(kept))
+        elements.filter(|(element, _)| self.keeps(|| element)).map(|(element, digest)| {
+            self.count(digest);
+            element
+        })
+    }
+
+    /// Computes a digest only if it is needed.
+    pub(super) fn digest(&self, compute: impl FnOnce() -> u64) -> u64 {
+        if self.sum.is_some() && self.meter.allows(HASHING_STEPS) { compute() } else { 0 }
+    }
+
+    /// Makes the hashed index depend on this digest.
+    pub(super) fn count(&self, digest: u64) {
+        if let Some(sum) = &self.sum {
+            sum.set(sum.get().wrapping_add(digest));
+        }
+    }
+
+    /// The same for the registrations of a service, of which the answer may have only the name.
+    pub(super) fn count_registrations(&self, name: &Arc<str>) {
+        let App { registrations, catalog, .. } = self.app;
+        if self.sum.is_some()
+            && let Some(sum) =
+                registrations.sum(name, catalog.packed(name), self.caller, self.meter)
+        {
+            self.count(sum);
+        }
+    }
+
+    /// Call this after the answer is rendered.
+    pub(super) fn hashed_index(&self) -> Option<u64> {
+        let is_old = self.last_known.get().is_some();
+        self.sum.as_ref().map(|sum| hashed_index(sum.get(), &[is_old.into()]))
     }
 
     pub(super) fn json(&self, value: &impl Serialize) -> Result<Vec<u8>, ApiError> {

@@ -14,6 +14,7 @@ use tidings_server::handlers::{Answer, Read};
 use tokio::sync::mpsc;
 
 use super::events::SentSince;
+use crate::server::indexes::Accepts;
 use crate::server::{App, Caller, work};
 
 /// A watch with a longer answer fails.
@@ -50,7 +51,9 @@ async fn read(routes: &Router, target: &str, since_ms: u64) -> Result<Answer, St
 }
 
 async fn get(routes: &Router, target: &[u8], since_ms: u64) -> Result<Response, String> {
-    let request = Request::get(target).extension(SentSince(since_ms)).extension(Caller::trusted());
+    // A handler never changes agents, and its script may compare `CONSUL_INDEX`.
+    let caller = Caller::trusted().accepting(Accepts::OnlyRising);
+    let request = Request::get(target).extension(SentSince(since_ms)).extension(caller);
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
     let Ok(response) = TowerToHyperService::new(routes.clone()).call(request).await;
     Ok(response)

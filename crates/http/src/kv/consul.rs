@@ -68,7 +68,7 @@ pub(crate) fn quick_read(app: &App, caller: &Caller, uri: &Uri) -> Option<Respon
     if !is_small || keys.counts_reads(CONSUL_KEYSPACE) {
         return None;
     }
-    let headers = blocking::headers(listing.index);
+    let headers = blocking::headers(keys.hash(scope, caller).unwrap_or(listing.index));
     render(caller, listing, headers, scope, &query, None).ok()
 }
 

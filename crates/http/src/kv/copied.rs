@@ -14,6 +14,8 @@ use super::CONSUL_KEYSPACE;
 use super::gossip::scope;
 use super::render::{Found, render};
 use crate::server::budget::Footprint;
+use crate::server::indexes::{digest, hashed_index};
+use crate::server::keys::key_digest;
 use crate::server::query::Query;
 use crate::server::{ApiError, Caller, blocking};
 
@@ -42,6 +44,29 @@ pub(crate) fn read<'a>(
     key: &[u8],
     query: &Query,
 ) -> Result<Response, ApiError> {
+    let found = find(below, key, query)?;
+    let scope = scope(CONSUL_KEYSPACE, key, query);
+    render(&Caller::trusted(), found, blocking::headers(index), scope, query, None)
+}
+
+/// The hashed index of that answer. For gossip keys, it is the one that their own site gives.
+pub(crate) fn hash<'a>(
+    below: impl Iterator<Item = (&'a Arc<[u8]>, &'a Arc<[u8]>)>,
+    key: &[u8],
+    query: &Query,
+) -> Result<u64, ApiError> {
+    let digests = find(below, key, query)?.0.into_iter().map(|(key, value, entry)| {
+        let holder = entry.session.map_or(0, |session| digest(&[&key, session.as_bytes()]));
+        key_digest(&key, value.as_deref().unwrap_or_default(), entry.flags).wrapping_add(holder)
+    });
+    Ok(hashed_index(digests.fold(0, u64::wrapping_add), key))
+}
+
+fn find<'a>(
+    below: impl Iterator<Item = (&'a Arc<[u8]>, &'a Arc<[u8]>)>,
+    key: &[u8],
+    query: &Query,
+) -> Result<Copied, ApiError> {
     let scope = scope(CONSUL_KEYSPACE, key, query);
     if !scope.is_prefix && key.is_empty() {
         return Err(ApiError::bad("Missing key name"));
@@ -56,8 +81,7 @@ pub(crate) fn read<'a>(
         Ok((Arc::clone(key), value.map(Arc::from), Entry { value: None, ..entry }))
     };
     let found = below.take_while(|(own, _)| scope.is_prefix || ***own == *key).map(decode);
-    let found = Copied(found.collect::<Result<_, _>>()?);
-    render(&Caller::trusted(), found, blocking::headers(index), scope, query, None)
+    found.collect::<Result<_, _>>().map(Copied)
 }
 
 fn decode(json: &[u8], query: &Query) -> Result<Entry, ApiError> {

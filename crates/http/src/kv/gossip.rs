@@ -38,19 +38,33 @@ pub(super) async fn read(
 ) -> Result<Response, ApiError> {
     app.keys.include(scope.keyspace).await?;
     if wait.may_block() {
-        let index = app.keys.now().follow(scope);
-        wait.follow(index, |index| *index).await?;
+        // With its topic, the index of a prefix is computed only once.
+        let _topic = app.keys.now().follow(scope);
+        let first = app.keys.now().position(scope, caller);
+        if let Some(patience) = app.loops.patience(wait, first) {
+            let change = changed_from(app, caller, scope, first.shown());
+            let _ = tokio::time::timeout(patience, change).await; // both get the keys of now
+        }
     }
     check_synced(app, scope).await?;
-    let (listing, counted) = {
+    let (listing, hash, counted) = {
         let mut keys = app.keys.now();
-        (keys.read(scope), !scope.is_prefix && keys.counts_reads(scope.keyspace))
+        let counted = !scope.is_prefix && keys.counts_reads(scope.keyspace);
+        (keys.read(scope), keys.hash(scope, caller), counted)
     };
     if counted {
         app.node.keyspace(scope.keyspace).count_read(scope.key).await?;
     }
-    let headers = blocking::headers(listing.index);
+    let headers = blocking::headers(hash.unwrap_or(listing.index));
     render(caller, listing, headers, scope, query, native.then(|| app.writers(caller)))
+}
+
+/// Completes when the caller would get another index for the gossip keys of a scope.
+pub(super) async fn changed_from(app: &App, caller: &Caller, scope: Scope<'_>, index: u64) {
+    let mut changes = app.keys.now().follow(scope);
+    while app.keys.now().position(scope, caller).shown() == index {
+        changes.changed().await.expect("a topic stays while it has readers");
+    }
 }
 
 /// Lists a forbidden prefix as one that never had a key. Its true index would let the caller find

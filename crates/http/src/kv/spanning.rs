@@ -18,7 +18,7 @@ use crate::server::budget::{Footprint, StrongRead};
 use crate::server::keys::Scope;
 use crate::server::query::Query;
 use crate::server::strong::{consistency, headers};
-use crate::server::{ApiError, App, Caller, json};
+use crate::server::{ApiError, App, Caller, json, sums};
 
 enum Either {
     Gossip(Arc<EntryView>),
@@ -112,13 +112,16 @@ async fn read_both(
 ) -> Result<Response, ApiError> {
     let consistency = consistency(query, Consistency::Preferred);
     let logged = match wait {
-        Some(wait) => list_after_change(app, scope, consistency, wait).await?,
+        Some(wait) => list_after_change(app, caller, scope, consistency, wait).await?,
         None => strong::list(app, scope, consistency, None).await?,
     };
     let status = StatusCode::INTERNAL_SERVER_ERROR;
     gossip::check_synced(app, scope).await.map_err(|error| ApiError { status, ..error })?;
-    let gossiped = app.keys.now().read(scope);
-    let index = app.sums.report(scope.key, gossiped.index, logged.index);
+    let (gossiped, position) = {
+        let mut keys = app.keys.now();
+        (keys.read(scope), keys.position(scope, caller))
+    };
+    let index = app.sums.report(scope.key, position, logged.index);
     let headers = headers(index, Consistency::Stale, logged.age.0);
     let visible = gossiped.entries.iter().filter(|entry| !strong::is_strong(app, &entry.key));
     let mut entries: Vec<_> = visible.cloned().map(Either::Gossip).collect();
@@ -133,23 +136,23 @@ async fn read_both(
 /// The strong keys, as soon as either kind may have changed since the client's sum of indexes.
 async fn list_after_change(
     app: &App,
+    caller: &Caller,
     scope: Scope<'_>,
     consistency: Consistency,
     wait: service::Wait,
 ) -> Result<Listing, ApiError> {
     let list = |wait| strong::list(app, scope, consistency, wait);
-    let mut changes = app.keys.now().follow(scope);
-    let gossip = *changes.borrow_and_update();
+    let gossip = app.keys.now().position(scope, caller);
     let index = match app.sums.strong_part(scope.key, gossip, wait.index) {
         Some(index) => index,
         None => match list(None).await? {
-            listing if listing.index + gossip == wait.index => listing.index,
+            listing if sums::combined(gossip, listing.index) == wait.index => listing.index,
             listing => return Ok(listing),
         },
     };
     tokio::select! {
         listing = list(Some(service::Wait { index, ..wait })) => return Ok(listing?),
-        _ = changes.changed() => {}
+        () = gossip::changed_from(app, caller, scope, gossip.shown()) => {}
     }
     Ok(list(None).await?)
 }

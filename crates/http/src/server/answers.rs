@@ -44,6 +44,7 @@ pub(crate) struct Data {
 pub(crate) struct Answer {
     /// The version of the data when this answer was first seen.
     pub(crate) index: u64,
+    pub(crate) hashed_index: Option<u64>,
     hash: blake3::Hash,
     /// The version of the data when this answer was last rendered.
     pub(crate) version: u64,
@@ -98,6 +99,7 @@ impl Answers {
         key: &str,
         version: u64,
         body: Arc<Rendered>,
+        hashed_index: Option<u64>,
         is_filtered: bool,
     ) -> Answer {
         let mut kept = self.locked();
@@ -107,8 +109,15 @@ impl Answers {
             Some(before) => version.max(before.index + 1),
             None => version,
         };
-        let mut answer =
-            Answer { index, hash, version, rendered_at: Instant::now(), is_filtered, body: None };
+        let mut answer = Answer {
+            index,
+            hashed_index,
+            hash,
+            version,
+            rendered_at: Instant::now(),
+            is_filtered,
+            body: None,
+        };
 
         kept.large.retain(|(other, _)| **other != *key);
         if body.plain.len() > SMALL_BYTES_MAX {
@@ -229,6 +238,7 @@ mod tests {
             key,
             version,
             Rendered::new(body, None, None, Encoding::Plain, &Meter::generous()),
+            None,
             false,
         )
     }

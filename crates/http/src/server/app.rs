@@ -26,8 +26,11 @@ use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
 use super::answers::Answers;
+use super::digests::Registrations;
 use super::free_space::FreeSpace;
 use super::guard::Guard;
+use super::indexes::Accepts;
+use super::loops::Loops;
 use super::polls::Polls;
 use super::reload::ReloadRequest;
 use super::reported::Reported;
@@ -89,6 +92,8 @@ pub struct App {
     pub about: AgentInfo,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) answers: Answers,
+    pub(crate) loops: Loops,
+    pub(crate) registrations: Registrations,
     pub queries: Arc<Queries>,
     pub registrar: Arc<Registrar>,
     pub(crate) guard: Mutex<Guard>,
@@ -145,6 +150,7 @@ pub struct AgentInfo {
     pub(crate) signs: bool,
     pub(crate) is_acl_chosen: bool,
     votes_or_stores: bool,
+    pub(crate) hashes_indexes: bool,
     #[cfg(feature = "consensus")]
     pub(crate) is_voter: bool,
     #[cfg(feature = "store")]
@@ -180,9 +186,11 @@ impl App {
         let journal = Journal::new(move |filter| filter.admits(&name, &own.services()));
         Ok(Arc::new(App {
             catalog: node.catalog(),
-            keys: keys::Keys::new(node.clone(), index_base),
+            keys: keys::Keys::new(node.clone(), index_base, about.hashes_indexes),
             stages: super::stages::Stages::new(),
             answers: Answers::default(),
+            loops: Loops::default(),
+            registrations: Registrations::default(),
             queries: Queries::new(node.clone(), acl.clone(), &about.datacenter),
             registrar,
             polls: Polls::new(about.votes_or_stores),
@@ -240,6 +248,11 @@ impl App {
         false
     }
 
+    /// Whether this caller gets hashed indexes.
+    pub(crate) fn hashes_for(&self, caller: &Caller) -> bool {
+        self.about.hashes_indexes && caller.accepts() == Accepts::Any
+    }
+
     /// The name that clients of Consul expect.
     pub(crate) fn datacenter(&self) -> &str {
         &self.about.datacenter
@@ -286,6 +299,7 @@ impl AgentInfo {
             signs: settings.signatures.is_on(),
             is_acl_chosen: settings.is_acl_chosen,
             votes_or_stores: settings.voter || settings.store,
+            hashes_indexes: settings.hashed_indexes,
             #[cfg(feature = "consensus")]
             is_voter: settings.voter,
             #[cfg(feature = "store")]

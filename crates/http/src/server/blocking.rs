@@ -12,8 +12,8 @@ use tidings_settings::duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::ApiError;
 use super::query::Query;
+use super::{ApiError, SHARED_ADDRESS_GUIDE, loops};
 
 /// If the client names none.
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
@@ -54,7 +54,7 @@ impl Wait {
 
     pub(crate) fn parse(query: &Query) -> Result<Wait, ApiError> {
         let index = match query.text("index").filter(|text| !text.is_empty()) {
-            Some(text) => text.parse().map_err(|_| ApiError::bad("Invalid index"))?,
+            Some(text) => text.parse().map_err(|_| invalid_index(&text))?,
             None => 0,
         };
         let wait = match query.text("wait").filter(|text| !text.is_empty()) {
@@ -127,6 +127,15 @@ impl Wait {
         Ok(data.borrow().clone())
     }
 
+    pub(super) fn index(self) -> u64 {
+        self.index
+    }
+
+    /// Just long enough that a client cannot ask in a tight loop.
+    pub(super) fn briefly(self) -> Duration {
+        self.wait.min(WAIT_AHEAD)
+    }
+
     /// Whether the client has named an index. If not, it never waits.
     pub(crate) fn may_block(self) -> bool {
         self.index != 0
@@ -144,7 +153,7 @@ impl Wait {
     pub(crate) fn patience(self, index: u64, kind: IndexKind) -> Option<Duration> {
         match (self.index.cmp(&index.max(1)), kind) {
             (Ordering::Equal, _) => Some(self.wait + jitter(self.wait)),
-            (Ordering::Greater, IndexKind::Counter) => Some(self.wait.min(WAIT_AHEAD)),
+            (Ordering::Greater, IndexKind::Counter) => Some(self.briefly()),
             _ => None,
         }
     }
@@ -179,6 +188,21 @@ pub(crate) fn headers(index: u64) -> HeaderMap {
 pub(crate) fn mark_as_last_known(headers: &mut HeaderMap, age: Duration) {
     headers.insert("x-consul-knownleader", HeaderValue::from_static("false"));
     headers.insert("x-consul-lastcontact", HeaderValue::from(age.as_millis() as u64));
+}
+
+/// A rounded index is refused too. It would never be the current one, so no query would wait.
+fn invalid_index(text: &str) -> ApiError {
+    // The plus of an exponent arrives as a space unless the client has escaped it.
+    let number = text.replace(' ', "+").parse::<f64>();
+    if !number.is_ok_and(|number| (1e14..1e16).contains(&number)) {
+        return ApiError::bad("Invalid index");
+    }
+
+    loops::ROUNDS.log();
+    ApiError::bad(format!(
+        "Invalid index: expected all its digits; for a client that rounds, see `hashed_indexes` \
+         in {SHARED_ADDRESS_GUIDE}"
+    ))
 }
 
 /// Adds up to a sixteenth, so that clients do not all return at once.

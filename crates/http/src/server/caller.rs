@@ -10,6 +10,7 @@ use tidings_proto::base::policy::{DEFAULT_KEYSPACE, EXTERNALS, is_reserved};
 use tidings_server::acl::{self, Resource, Rights};
 use tidings_server::config::tokens::{Access, Token};
 
+use super::indexes::Accepts;
 use super::keys::Scope;
 use super::{ApiError, App};
 
@@ -29,6 +30,7 @@ struct Identity {
     secret: Option<Secret>,
     known: Option<acl::Caller>,
     origin: Origin,
+    accepts: Accepts,
     is_filtered: AtomicBool,
 }
 
@@ -61,8 +63,14 @@ impl Caller {
     /// Without `known`, it has no rights.
     pub(super) fn new(secret: Option<Secret>, known: Option<acl::Caller>) -> Caller {
         let rights = known.as_ref().map_or_else(Rights::none, |it| Arc::clone(&it.rights));
-        let is_filtered = false.into();
-        Caller(Arc::new(Identity { rights, secret, known, origin: Origin::Client, is_filtered }))
+        Caller(Arc::new(Identity {
+            rights,
+            secret,
+            known,
+            origin: Origin::Client,
+            accepts: Accepts::Any,
+            is_filtered: false.into(),
+        }))
     }
 
     /// The agent itself, or a client of an agent without tokens.
@@ -74,6 +82,7 @@ impl Caller {
                 secret: None,
                 known: None,
                 origin: Origin::Trusted,
+                accepts: Accepts::Any,
                 is_filtered,
             })
         });
@@ -94,8 +103,24 @@ impl Caller {
             secret: None,
             known: Some(known),
             origin: Origin::Member,
+            accepts: Accepts::Any,
             is_filtered: false.into(),
         }))
+    }
+
+    pub(crate) fn accepting(&self, accepts: Accepts) -> Caller {
+        Caller(Arc::new(Identity {
+            rights: Arc::clone(&self.0.rights),
+            secret: self.0.secret.clone(),
+            known: self.0.known.clone(),
+            origin: self.0.origin,
+            accepts,
+            is_filtered: self.is_filtered().into(),
+        }))
+    }
+
+    pub(super) fn accepts(&self) -> Accepts {
+        self.0.accepts
     }
 
     pub(crate) fn is_other_site(&self) -> bool {

@@ -29,7 +29,7 @@ use super::body::body_until;
 use super::caller::{Caller, Secret};
 use super::pass::Pass;
 use super::query::Query;
-use super::{ApiError, App};
+use super::{ApiError, App, SHARED_ADDRESS_GUIDE};
 
 /// Orchestrators probe two of these without a token. The dashboard's files contain no data.
 /// A renewal proves the key of its node in the body.
@@ -113,13 +113,14 @@ impl Guard {
             let Some(name) = proxy_header(headers) else { return Ok(()) };
             format!(
                 "a request with the header {name} came through a proxy and needs a token: \
-                 expected an agent with --http-tokens FILE"
+                 expected an agent with --http-tokens FILE; see {SHARED_ADDRESS_GUIDE}"
             )
         } else if acl.is_some() || caller.has_token() {
             return check_line(caller, needed, acl.is_some());
         } else if caller.secret().is_none() {
             format!(
-                "expected a {} token: Authorization: Bearer TOKEN, or TIDINGS_TOKEN for commands",
+                "expected a {} token: Authorization: Bearer TOKEN, or TIDINGS_TOKEN for commands; \
+                 for clients without tokens, see {SHARED_ADDRESS_GUIDE}",
                 needed.max(Access::Read)
             )
         } else {
@@ -149,7 +150,8 @@ impl Guard {
             None => Ok(host),
             Some(host) => {
                 let text = format!(
-                    "Host {:?}: expected an IP address, localhost, a name in http_hosts, or a valid token",
+                    "Host {:?}: expected an IP address, localhost, a name in http_hosts, or a \
+                     valid token; see {SHARED_ADDRESS_GUIDE}",
                     String::from_utf8_lossy(host)
                 );
                 Err(ApiError::new(StatusCode::MISDIRECTED_REQUEST, text))

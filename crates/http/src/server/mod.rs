@@ -11,6 +11,7 @@ pub(super) mod can_stop;
 pub(super) mod chunks;
 #[cfg(feature = "sites")]
 pub(super) mod crossings;
+pub(super) mod digests;
 pub(super) mod error;
 pub(super) mod feed;
 pub(super) mod free_space;
@@ -19,11 +20,13 @@ pub(super) mod gzip;
 #[cfg(feature = "consensus")]
 pub(super) mod hurried;
 mod in_use;
+pub(super) mod indexes;
 pub(super) mod kept;
 pub(super) mod keys;
 pub(super) mod leave;
 pub(super) mod lines;
 pub(super) mod listing;
+mod loops;
 #[cfg(test)]
 pub(super) mod mutations;
 pub(super) mod page;
@@ -57,3 +60,6 @@ pub(super) use body::{body_within, json, millis};
 pub(super) use caller::Caller;
 pub(super) use error::ApiError;
 pub(super) use routes::{Need, Routes};
+
+/// For the messages that clients behind a load balancer cause.
+const SHARED_ADDRESS_GUIDE: &str = "docs/guides/shared-address.md";

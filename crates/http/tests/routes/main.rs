@@ -21,6 +21,7 @@ mod expiry;
 mod external;
 mod flags;
 mod guard;
+mod hashed;
 mod http;
 mod key_indexes;
 mod kv;

@@ -1,6 +1,7 @@
 //! Requests with `?dc=` between two sites: `east` asks, and `west` answers.
 
 mod failover;
+mod hashed;
 mod kept;
 mod metrics;
 mod roles;

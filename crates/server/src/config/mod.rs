@@ -80,6 +80,8 @@ pub struct Settings {
     pub http_hosts: Vec<String>,
     /// Whether lookups fall back on the instances behind a cut.
     pub last_known_instances: bool,
+    /// Whether the indexes of the catalog and of gossip keys are hashes, on which all agents agree.
+    pub hashed_indexes: bool,
     /// The name of the cluster for clients of Consul, and among other sites.
     pub datacenter: String,
     pub sites: sites::SiteSettings,
@@ -337,6 +339,7 @@ impl Loaded {
             (old.settings.dns, old.settings.dns_clients);
         self.settings.dns_answers = old.settings.dns_answers;
         self.settings.last_known_instances = old.settings.last_known_instances;
+        self.settings.hashed_indexes = old.settings.hashed_indexes;
         self.settings.redis = old.settings.redis;
         self.settings.https = old.settings.https;
         self.settings.redis_tls = old.settings.redis_tls;
@@ -374,6 +377,7 @@ impl Settings {
             http_tokens: None,
             http_hosts: Vec::new(),
             last_known_instances: true,
+            hashed_indexes: false,
             datacenter: "dc1".to_owned(),
             sites: sites::SiteSettings::default(),
             dns: Some(SocketAddr::from(([127, 0, 0, 1], DNS_PORT_DEFAULT))),

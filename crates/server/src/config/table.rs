@@ -129,6 +129,13 @@ fn names_and_addresses() -> Vec<Setting> {
             |s, text| text.parse().ok().map(|is_on| s.last_known_instances = is_on),
             |s| s.last_known_instances.to_string(),
         ),
+        setting(
+            "hashed_indexes",
+            None,
+            BOOLEAN_EXPECTED,
+            |s, text| text.parse().ok().map(|is_on| s.hashed_indexes = is_on),
+            |s| s.hashed_indexes.to_string(),
+        ),
         setting("dns", Some("--dns"), DNS_EXPECTED, read_dns, |s| show_port(s.dns)),
         setting("dns_clients", None, DNS_CLIENTS_EXPECTED, read_dns_clients, |s| {
             s.dns_clients.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",")

@@ -87,7 +87,8 @@ impl Tokens {
         for (key, addr) in [("http", running.http), ("https", running.https)] {
             if let Some(addr) = addr.filter(|addr| !addr.ip().to_canonical().is_loopback()) {
                 let expected = "--http-tokens FILE as well, because other hosts can reach this \
-                    address, or a loopback address";
+                    address, or a loopback address; for clients without tokens, see \
+                    docs/guides/shared-address.md";
                 return Err(loaded.refuse(key, &addr.to_string(), expected));
             }
         }

@@ -57,6 +57,19 @@ fn a_new_agent_begins_with_the_keys_of_its_cluster_and_without_its_old_events() 
 }
 
 #[test]
+fn a_script_gets_a_rising_index_although_clients_get_a_hash() {
+    let handler = watch(KEY, "echo $CONSUL_INDEX >> indexes");
+    let host = Host::new(&format!("hashed_indexes = true\n{handler}"));
+    let agent = host.start("a", &[]);
+    assert_eq!(agent.put("/v1/kv/a/k", b"1").status, 200);
+
+    let answer = agent.get("/v1/kv/a/k");
+    let rising = answer.json()[0]["ModifyIndex"].as_u64().unwrap();
+    assert_ne!(answer.index(), rising);
+    host.wait_for("indexes", &format!("{rising}\n"));
+}
+
+#[test]
 fn a_read_that_fails_raises_an_alarm_and_runs_nothing() {
     let host = Host::new(&watch("type = 'nodes', filter = 'Nope == 1'", "echo >> ran"));
     let agent = host.start("a", &[]);

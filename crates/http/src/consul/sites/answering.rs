@@ -65,7 +65,7 @@ pub(crate) async fn serve(app: Arc<App>, mut inquiries: mpsc::Receiver<Inquiry>)
 impl Host {
     /// Answers one request of the gateway with this name.
     pub(super) async fn answer(&self, from: &str, request: Forwarded) -> Response {
-        let Forwarded { method, mut uri, body } = request;
+        let Forwarded { method, mut uri, body, accepts } = request;
         let pool = self.app.node.pool().map(|pool| pool.members());
         let addr = pool.and_then(|members| Some(members.get(from)?.addr));
         let addr = addr.unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)));
@@ -75,6 +75,7 @@ impl Host {
             (*request.method_mut(), *request.uri_mut()) = (method.clone(), uri.clone());
             let admitted = self.admit((&method, uri.path()), &body, rights.as_deref()).await;
             let caller = Caller::of_site(from, rights.clone().unwrap_or_else(Rights::none));
+            let caller = caller.accepting(accepts);
             let answer = self.routes.answer_peer(request, &caller, addr, admitted);
             tokio::select! {
                 biased;
@@ -132,7 +133,7 @@ impl Host {
                 (.., None) => busy().into_response(),
                 (Ok(request), Origin::Pool(from), _) => self.answer(&from, request).await,
                 (Ok(request), Origin::Kept(copy), _) => {
-                    keeping::read(&copy, &request.uri).await.into_response()
+                    keeping::read(&self.app, &copy, &request).await.into_response()
                 }
             }
         };

@@ -11,7 +11,7 @@ use super::forwarding::{Asked, failure};
 use super::target::Target;
 use crate::consul::lookup::{Endpoint, Lookup};
 use crate::server::ApiError;
-use crate::server::blocking::{IndexKind, Wait};
+use crate::server::blocking::Wait;
 use crate::server::query::path_bytes;
 
 pub(super) async fn look_up(
@@ -38,8 +38,9 @@ pub(super) async fn look_up(
             held.usable(allows_stale).map_err(|error| failure(asked.caller, error))?.listing();
         let lookup = Lookup::new(Arc::clone(app), caller.clone(), endpoint, head);
         let lookup = Arc::new(lookup.of_copy(site, Arc::clone(listing)));
-        let (index, mut response) = lookup.answer_now().await?;
-        let patience = || Some((index, Instant::now() + wait.patience(index, IndexKind::Counter)?));
+        let (position, mut response) = lookup.answer_now().await?;
+        let index = position.shown();
+        let patience = || Some((index, Instant::now() + app.loops.patience(wait, position)?));
         first = first.or_else(patience);
         let Some((_, deadline)) =
             first.filter(|(known, at)| *known == index && Instant::now() < *at)

@@ -16,6 +16,7 @@ use super::rights;
 use super::target::Target;
 use crate::consul::prepared;
 use crate::server::crossings::Outcome;
+use crate::server::indexes::Accepts;
 use crate::server::query::{Query, cleaned, moved};
 use crate::server::{ApiError, App, Caller, body_within};
 
@@ -89,7 +90,8 @@ impl Asked<'_> {
             && (self.query.has("stale") || self.query.has("max_stale"));
         let kept_key = is_stale_read.then(|| rights::key_of(path, &self.query));
         let method = if is_safe { Method::GET } else { self.head.method.clone() };
-        let bytes = Forwarded { method, uri: self.forwarded_uri()?, body }.encode();
+        let accepts = self.accepts(target)?;
+        let bytes = Forwarded { method, uri: self.forwarded_uri()?, body, accepts }.encode();
         let call = Call { site: self.site.to_owned(), is_write, kept_key, bytes };
         let mut answer = self.send(call).await?;
         if answer.status.is_redirection() {
@@ -107,8 +109,27 @@ impl Asked<'_> {
         if is_safe {
             // The rights may have changed while it waited.
             self.filter(&self.check(target)?, target, &mut answer)?;
+            if accepts == Accepts::Any && self.accepts(target)? == Accepts::OnlyRising {
+                answer.headers.insert("x-consul-index", 1.into());
+            }
         }
         Ok(answer.into_response())
+    }
+
+    /// The other site hashes all that it sends. So a caller from whom this agent hides a part must
+    /// not get that hash, against which it could test guesses.
+    fn accepts(&self, target: Target) -> Result<Accepts, ApiError> {
+        if !self.app.hashes_for(self.caller) {
+            return Ok(Accepts::OnlyRising);
+        }
+
+        let caller = self.check(target)?;
+        let sees_all = match target {
+            // The index of the names also covers their instances.
+            Target::Names => caller.sees_catalog(),
+            _ => rights::sees_all(&caller, target, self.head.uri.path(), &self.query),
+        };
+        Ok(if sees_all { Accepts::Any } else { Accepts::OnlyRising })
     }
 
     async fn send(&self, call: Call) -> Result<Answered, ApiError> {

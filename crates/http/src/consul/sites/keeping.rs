@@ -6,23 +6,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use tidings::sites::{CopyReader, Fault, SiteError};
+use tidings::sites::{CopyReader, Fault, Held, SiteError};
 use tidings_server::acl::{Resource, WAN_POLICY};
 use tidings_server::api::kv::Entry;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::answering::{Host, whole};
 use super::copies::add_age;
 use super::message::{Answered, Forwarded};
 use super::rights::key_of;
 use crate::kv;
-use crate::server::ApiError;
-use crate::server::blocking::{IndexKind, Wait};
+use crate::server::blocking::Wait;
+use crate::server::indexes::{Accepts, Position};
 use crate::server::query::Query;
+use crate::server::{ApiError, App};
 
 /// Each key with its entry as JSON.
 type Pairs = Vec<(Arc<[u8]>, Arc<[u8]>)>;
@@ -51,23 +52,36 @@ pub(super) async fn feed(
 }
 
 /// Answers `GET /v1/kv/…?stale`. The agent that was asked checks the rights of its caller.
-pub(super) async fn read(copy: &CopyReader, uri: &Uri) -> Result<Response, ApiError> {
-    let query = Query::parse(uri.query().unwrap_or_default());
-    let (key, wait, mut held) = (key_of(uri.path(), &query), Wait::parse(&query)?, copy.now());
-    let index = |held: &tidings::sites::Held| held.content.as_ref().map(|content| content.index);
-    if let Some(known) = index(&held)
-        && let Some(patience) = wait.patience(known, IndexKind::Counter)
-    {
-        let changed = async {
-            while index(&held) == Some(known) {
-                held = copy.changed_from(&held).await;
-            }
-        };
-        let _ = timeout(patience, changed).await; // the keys of now answer in both cases
-    }
+pub(super) async fn read(
+    app: &App,
+    copy: &CopyReader,
+    request: &Forwarded,
+) -> Result<Response, ApiError> {
+    let query = Query::parse(request.uri.query().unwrap_or_default());
+    let key = key_of(request.uri.path(), &query);
+    let wait = Wait::parse(&query)?;
+    let is_hashed = app.about.hashes_indexes && request.accepts == Accepts::Any;
     let gone = || ApiError::internal("No path to datacenter: the kept prefix has no copy");
+    let position_in = |held: &Held| -> Result<Position, ApiError> {
+        let content = held.content.as_ref().ok_or_else(gone)?;
+        let hash = is_hashed.then(|| kv::copied::hash(content.below(&key), &key, &query));
+        Ok(Position { rising: content.index, hash: hash.transpose()? })
+    };
+
+    let mut held = copy.now();
+    let first = position_in(&held)?;
+    let mut index = first.shown();
+    if let Some(patience) = app.loops.patience(wait, first) {
+        let deadline = Instant::now() + patience;
+        while index == first.shown() {
+            let Ok(changed) = timeout_at(deadline, copy.changed_from(&held)).await else { break };
+            held = changed;
+            index = position_in(&held)?.shown();
+        }
+    }
+
     let content = held.content.as_ref().ok_or_else(gone)?;
-    let mut response = kv::copied::read(content.index, content.below(&key), &key, &query)?;
+    let mut response = kv::copied::read(index, content.below(&key), &key, &query)?;
     add_age(&mut response, &held);
     Ok(response)
 }
@@ -77,7 +91,8 @@ async fn next(host: &Host, prefix: &[u8], index: u64) -> Result<(u64, Pairs), Si
     let error = |fault, reason: &str| SiteError::new(host.app.datacenter(), fault, reason);
     let target = format!("/v1/kv/{}?recurse&index={index}", percent_encode(prefix, IN_PATH));
     let uri = target.parse().map_err(|_| error(Fault::Refused, "the prefix fits no URL"))?;
-    let request = Forwarded { method: Method::GET, uri, body: Bytes::new() };
+    let request =
+        Forwarded { method: Method::GET, uri, body: Bytes::new(), accepts: Accepts::OnlyRising };
     let Answered { status, headers, body } = whole(host.answer("wan_keep", request).await).await;
     let index = headers.get("x-consul-index").and_then(|it| it.to_str().ok()?.parse().ok());
     // A forbidden prefix is listed as an empty one, which must not replace the copies.

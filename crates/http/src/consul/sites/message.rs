@@ -6,11 +6,14 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, he
 use axum::response::Response;
 use tidings_proto::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_u16, put_varint};
 
+use crate::server::indexes::Accepts;
+
 #[derive(Debug, PartialEq)]
 pub(super) struct Forwarded {
     pub(super) method: Method,
     pub(super) uri: Uri,
     pub(super) body: Bytes,
+    pub(super) accepts: Accepts,
 }
 
 #[derive(Debug, PartialEq)]
@@ -27,6 +30,7 @@ impl Forwarded {
         put_bytes(&mut out, self.method.as_str().as_bytes());
         put_bytes(&mut out, target.map_or("/", |target| target.as_str()).as_bytes());
         put_bytes(&mut out, &self.body);
+        out.extend((self.accepts == Accepts::Any).then_some(ACCEPTS_HASHES));
         out
     }
 
@@ -38,6 +42,10 @@ impl Forwarded {
             method: method.ok_or(DecodeError::Invalid("method"))?,
             uri: target.and_then(|it| it.try_into().ok()).ok_or(DecodeError::Invalid("target"))?,
             body: Bytes::copy_from_slice(r.bytes(bytes.len(), "body")?),
+            accepts: match r.rest() {
+                [ACCEPTS_HASHES, ..] => Accepts::Any,
+                _ => Accepts::OnlyRising,
+            },
         })
     }
 }
@@ -109,6 +117,7 @@ fn reader(bytes: &[u8]) -> Decoded<Reader<'_>> {
 }
 
 const VERSION: u8 = 1;
+const ACCEPTS_HASHES: u8 = 1;
 const TEXT_BYTES_MAX: usize = 64 * 1024;
 const HEADERS_MAX: usize = 64;
 const HEADERS: [&str; 7] = [

@@ -2,6 +2,7 @@
 //! node, and no reader ever waits for the node's task or delays it.
 
 mod deleted;
+mod hashes;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -12,6 +13,8 @@ use std::time::SystemTime;
 use tidings::kv::KeyChanges;
 use tidings::{Node, Stopped};
 
+#[cfg(feature = "sites")]
+pub(crate) use self::hashes::key_digest;
 pub(crate) use self::table::{Listing, Scope, Table};
 
 pub(crate) struct Keys {
@@ -21,8 +24,10 @@ pub(crate) struct Keys {
 
 impl Keys {
     /// Every index is higher than `index_base`.
-    pub(crate) fn new(node: Node, index_base: u64) -> Keys {
-        Keys { changes: KeyChanges::new(node), table: Mutex::new(Table::new(index_base)) }
+    pub(crate) fn new(node: Node, index_base: u64, hashes_indexes: bool) -> Keys {
+        let mut table = Table::new(index_base);
+        table.key_digests = hashes_indexes.then(Default::default);
+        Keys { changes: KeyChanges::new(node), table: Mutex::new(table) }
     }
 
     /// Copies the keys. Call it before the first read.

@@ -12,6 +12,9 @@ use tidings_proto::base::policy::SERVICES;
 use tokio::sync::watch;
 
 use super::deleted::Deleted;
+use super::hashes::{KeyDigests, PrefixSums};
+use crate::server::Caller;
+use crate::server::indexes::{Accepts, Position, hashed_index};
 
 /// Unused topics are removed when there are this many, or twice as many as are in use.
 const TOPICS_SWEPT_FROM: usize = 1024;
@@ -36,6 +39,8 @@ pub(crate) struct Listing {
 pub(crate) struct Table {
     live: BTreeMap<Arc<str>, BTreeMap<Arc<[u8]>, Arc<EntryView>>>,
     deleted: Deleted,
+    /// Only with hashed indexes.
+    pub(super) key_digests: Option<KeyDigests>,
     /// The index of scopes that have not changed since the start.
     first_index: u64,
     last_index: u64,
@@ -56,6 +61,7 @@ pub(crate) struct Table {
 struct Topic {
     index: watch::Sender<u64>,
     listing: Weak<Listing>,
+    sums: PrefixSums,
 }
 
 impl<'a> Scope<'a> {
@@ -73,6 +79,7 @@ impl Table {
         Table {
             live: BTreeMap::new(),
             deleted: Deleted::default(),
+            key_digests: None,
             first_index: index_base + 1,
             last_index: index_base + 1,
             names_version: 0,
@@ -103,6 +110,27 @@ impl Table {
     /// The index of a scope, now and after each change within it.
     pub(crate) fn follow(&mut self, scope: Scope<'_>) -> watch::Receiver<u64> {
         self.topic(scope).index.subscribe()
+    }
+
+    pub(crate) fn position(&mut self, scope: Scope<'_>, caller: &Caller) -> Position {
+        Position { hash: self.hash(scope, caller), rising: self.index(scope) }
+    }
+
+    /// The hashed index of the keys that the caller sees, if it gets such indexes.
+    pub(crate) fn hash(&mut self, scope: Scope<'_>, caller: &Caller) -> Option<u64> {
+        if self.key_digests.is_none() || caller.accepts() == Accepts::OnlyRising {
+            return None;
+        }
+
+        let rights = (!caller.sees_whole(scope)).then(|| caller.rights());
+        let kept = if scope.is_prefix { self.topic(scope).sums.get(rights) } else { None };
+        let digests = self.key_digests.as_ref()?;
+        let sum = kept.unwrap_or_else(|| digests.sum(scope, rights));
+        if scope.is_prefix && kept.is_none() {
+            self.topic(scope).sums.keep(rights, sum);
+        }
+        // Spring Cloud ignores an index that another of its prefixes has, so the name counts too.
+        Some(hashed_index(sum, scope.key))
     }
 
     pub(crate) fn has_any(&self, scope: Scope<'_>) -> bool {
@@ -160,7 +188,17 @@ impl Table {
             _ => self.next_index(written_ms, self.digests[kind], now_us),
         };
         let path = path(&keyspace, &key);
-        self.notify(&path, (!is_same).then_some(index));
+        let key_digests = self.key_digests.as_mut().filter(|_| !is_same);
+        let difference = key_digests.map(|digests| digests.set(&keyspace, &key, new.as_ref()));
+        self.visit_topics(&path, |topic| {
+            topic.listing = Weak::new();
+            if let Some(difference) = difference {
+                topic.sums.add(&key, difference);
+            }
+            if !is_same {
+                topic.index.send_replace(index);
+            }
+        });
         let keys = self.live.entry(keyspace.clone()).or_default();
         if let Some(mut new) = new {
             new.created_index = old.map_or(index, |old| old.created_index);
@@ -187,18 +225,13 @@ impl Table {
         self.last_index
     }
 
-    /// Tells the topics that contain a key of a write. `index` is `None` if it changed nothing.
-    fn notify(&mut self, path: &[u8], index: Option<u64>) {
-        let notify = |topic: Option<&mut Topic>| {
-            let Some(topic) = topic else { return };
-            topic.listing = Weak::new();
-            if let Some(index) = index {
-                topic.index.send_replace(index);
-            }
-        };
+    /// Visits the topics that contain a key.
+    fn visit_topics(&mut self, path: &[u8], visit: impl Fn(&mut Topic)) {
         let [keys, prefixes] = &mut self.topics;
-        notify(keys.get_mut(path));
-        (0..=path.len()).for_each(|end| notify(prefixes.get_mut(&path[..end])));
+        keys.get_mut(path).into_iter().for_each(&visit);
+        for end in 0..=path.len() {
+            prefixes.get_mut(&path[..end]).into_iter().for_each(&visit);
+        }
     }
 
     fn entries<'a>(&'a self, scope: Scope<'a>) -> impl Iterator<Item = &'a Arc<EntryView>> {
@@ -237,7 +270,11 @@ impl Table {
             self.topics.iter_mut().for_each(|topics| topics.retain(|_, topic| is_used(topic)));
             self.sweep_at = TOPICS_SWEPT_FROM.max(2 * self.topic_count());
         }
-        let new = || Topic { index: watch::Sender::new(index), listing: Weak::new() };
+        let new = || Topic {
+            index: watch::Sender::new(index),
+            listing: Weak::new(),
+            sums: PrefixSums::default(),
+        };
         self.topics[kind].entry(path).or_insert_with(new)
     }
 

@@ -80,6 +80,11 @@ pub(super) fn note_token(token: Option<Token>) {
     let _ = CLIENT.try_with(note); // without a socket, nobody takes turns
 }
 
+/// The address of the present client, if it has a socket at this agent.
+pub(super) fn client_address() -> Option<IpAddr> {
+    CLIENT.try_with(|client| client.id.get().address).ok().filter(|address| *address != NO_ADDRESS)
+}
+
 /// The present client, if its next job may have to wait for its earlier ones.
 pub(crate) fn backlogged_client() -> Option<ClientId> {
     let Client { workers, id } = CLIENT.try_with(Client::clone).ok()?;

@@ -206,6 +206,10 @@ impl Pending {
         assert!(!self.task.is_finished(), "{} does not wait", self.request);
     }
 
+    pub(crate) fn is_answered(&self) -> bool {
+        self.task.is_finished()
+    }
+
     pub(crate) fn answer(self) -> Answer {
         let answer = async { tokio::time::timeout(PATIENCE, self.task).await };
         let answer = self.world.runtime.block_on(answer);
