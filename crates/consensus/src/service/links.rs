@@ -6,8 +6,11 @@ use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::{Fuse, FusedFuture};
 use tidings_proto::flow::transfer::STALL_MAX;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::messages::{ARRIVING, Kind, Reply, Request};
@@ -106,17 +109,17 @@ impl Links {
     pub(super) fn close_if_idle(&self, name: &str, lane: Lane) {
         let mut open = locked(&self.open);
         let key = (name.to_owned(), lane);
-        if open.get(&key).is_some_and(|link| locked(&link.calls).waiting.is_empty()) {
-            open.remove(&key);
+        if open.get(&key).is_some_and(|link| locked(&link.calls).waiting.is_empty())
+            && let Some(link) = open.remove(&key)
+        {
+            link.has_work.notify_one();
         }
     }
 
     async fn run(self, name: String, link: Arc<Link>) {
-        let connecting = (self.connect)(name.clone(), link.lane);
-        let error = match timeout(self.heartbeat * CONNECT_BEATS, connecting).await {
-            Err(_) => io::ErrorKind::TimedOut.into(),
-            Ok(Err(error)) => error,
-            Ok(Ok(stream)) => {
+        let error = match self.open_stream(&name, &link).await {
+            Err(error) => error,
+            Ok(stream) => {
                 link.party.get_or_init(|| stream.party);
                 tokio::select! {
                     biased;
@@ -130,14 +133,40 @@ impl Links {
         if self.is_listed(&name, &link) {
             locked(&self.open).remove(&(name, link.lane));
         }
-        let mut calls = locked(&link.calls);
-        for (number, call) in std::mem::take(&mut calls.waiting) {
-            let lost = match error.kind() {
-                _ if number < calls.unsent => Lost::Sent,
-                io::ErrorKind::Unsupported => Lost::Unsupported,
-                _ => Lost::NotSent,
-            };
-            let _ = call.reply.send(Err(lost)); // the caller has just given up
+        locked(&link.calls).fail_all(error.kind());
+    }
+
+    /// Calls wait only briefly for a stream, so that their callers can turn to another voter. One
+    /// attempt goes on without them, or a distant member could never be reached. Later calls still
+    /// make their own, because after a partition that one would be slow to try again.
+    async fn open_stream(&self, name: &str, link: &Arc<Link>) -> io::Result<Stream> {
+        let mut slow: Fuse<Later<'_, Result<io::Result<Stream>, Elapsed>>> = Fuse::terminated();
+        loop {
+            let connecting = (self.connect)(name.to_owned(), link.lane);
+            let mut fresh = timeout(self.heartbeat * SLOW_CONNECT_BEATS, connecting).boxed();
+            tokio::select! {
+                biased;
+                Ok(Ok(stream)) = &mut slow => return Ok(stream),
+                opened = &mut fresh => return opened?,
+                () = sleep(self.heartbeat * CONNECT_BEATS) => {}
+            }
+
+            match slow.is_terminated() {
+                true => slow = fresh.fuse(),
+                false => drop(fresh),
+            }
+            locked(&link.calls).fail_all(io::ErrorKind::TimedOut);
+
+            while locked(&link.calls).waiting.is_empty() {
+                if !self.is_listed(name, link) {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
+                tokio::select! {
+                    biased;
+                    () = link.has_work.notified() => {}
+                    opened = &mut slow => return opened?,
+                }
+            }
         }
     }
 
@@ -220,6 +249,17 @@ impl Link {
 }
 
 impl Calls {
+    fn fail_all(&mut self, cause: io::ErrorKind) {
+        for (number, call) in std::mem::take(&mut self.waiting) {
+            let lost = match cause {
+                _ if number < self.unsent => Lost::Sent,
+                io::ErrorKind::Unsupported => Lost::Unsupported,
+                _ => Lost::NotSent,
+            };
+            let _ = call.reply.send(Err(lost)); // the caller has just given up
+        }
+    }
+
     fn has_moved_within(&self, time: Duration) -> bool {
         self.moved_at.is_some_and(|at| at.elapsed() < time)
     }
@@ -297,6 +337,7 @@ impl Drop for Call {
 
 // Times are in heartbeats.
 const CONNECT_BEATS: u32 = 10;
+const SLOW_CONNECT_BEATS: u32 = 100;
 const WATCH_BEATS: u32 = 10;
 const SILENCE_BEATS: u32 = 25;
 pub(super) const IDLE_BEATS: u32 = 600;

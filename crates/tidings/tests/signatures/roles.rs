@@ -5,6 +5,8 @@ mod raft;
 mod relays;
 mod store;
 
+use std::time::Duration;
+
 use tidings::signatures::Signatures::{Require, Warn};
 use tidings::signatures::{Role, SigningError};
 use tidings::store::Change;
@@ -185,4 +187,22 @@ async fn the_answers_of_a_leader_and_an_owner_without_roles_do_not_count() {
     cluster.check_rejected("x", "the answer of an owner", "liar").await;
     assert!(cluster.node("x").strong().get("s/kept").await.is_err());
     cluster.check_rejected("x", "the answer of a voter", "liar").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_holds_a_lock_although_its_stream_takes_over_a_second_to_open() {
+    let mut cluster = Cluster::empty(11);
+    cluster.start("a", Require, BOTH).await;
+    cluster.found("a", &["a"]).await;
+    cluster.start("far", Require, &[]).await;
+    cluster.until_informed("far").await;
+
+    let one_way = Duration::from_millis(200);
+    cluster.fixture.network.set_delay(one_way..=one_way);
+    let strong = cluster.node("far").strong();
+    assert!(strong.get("s/kept").await.unwrap().is_some());
+
+    let lock = strong.lock("s/held").await.unwrap();
+    pass(10).await;
+    assert!(!lock.is_lost());
 }

@@ -15,6 +15,7 @@ const BEAT: Duration = Duration::from_millis(100);
 #[derive(Default)]
 struct Peer {
     is_cut_off: AtomicBool,
+    opening_beats: AtomicUsize,
     streams: AtomicUsize,
     calls: AtomicUsize,
     /// Each call that is being answered holds a clone.
@@ -72,6 +73,7 @@ async fn connect(peer: Arc<Peer>) -> io::Result<Stream> {
     if peer.is_cut_off.load(SeqCst) {
         return std::future::pending().await;
     }
+    sleep(BEAT * peer.opening_beats.load(SeqCst) as u32).await;
     peer.streams.fetch_add(1, SeqCst);
     let ((there, arrives), (back, returns)) =
         (mpsc::unbounded_channel(), mpsc::unbounded_channel());
@@ -153,4 +155,35 @@ async fn an_idle_stream_leaves_no_task() {
     assert_eq!(ask(&links, 1, 0).await, answer(1));
     sleep(BEAT * (IDLE_BEATS + 3 * WATCH_BEATS)).await;
     assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_opens_slowly_holds_up_no_call_and_serves_later_ones() {
+    let (links, peer) = linked();
+    peer.opening_beats.store(25, SeqCst);
+
+    for _ in 0..2 {
+        let began = Instant::now();
+        assert_eq!(ask(&links, 1, 0).await, Err(Lost::NotSent));
+        assert_eq!(began.elapsed(), BEAT * CONNECT_BEATS);
+    }
+
+    assert_eq!(ask(&links, 2, 0).await, answer(2));
+    assert_eq!((peer.streams.load(SeqCst), peer.calls.load(SeqCst)), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attempt_that_hangs_ends_with_its_link_or_after_a_while() {
+    let (links, peer) = linked();
+    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    peer.is_cut_off.store(true, SeqCst);
+
+    assert_eq!(ask(&links, 1, 0).await, Err(Lost::NotSent));
+    links.close_if_idle("peer", Lane::Forwarding);
+    sleep(BEAT).await;
+    assert_eq!(tasks(), 0);
+
+    assert_eq!(ask(&links, 1, 0).await, Err(Lost::NotSent));
+    sleep(BEAT * SLOW_CONNECT_BEATS).await;
+    assert_eq!(tasks(), 0);
 }
