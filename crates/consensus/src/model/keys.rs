@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::SessionId;
+use super::{List, SessionId};
 use tidings_proto::wire::record::{Appended, Bytes, record, variants};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct Listing {
     /// The `modify_index` of one key that exists; otherwise an index after which nothing in the
     /// scope has changed.
     pub index: u64,
-    pub entries: Vec<Arc<Entry>>,
+    pub entries: List<Entry>,
     /// Only a stale read has one.
     pub age: Appended<Age>,
 }

@@ -1,7 +1,6 @@
 //! Sessions, which hold locks.
 
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::wire::record::{Appended, Decoded, Reader, Wire, record, variants};
@@ -49,7 +48,7 @@ pub struct Session {
 pub struct Sessions {
     /// The last index at which any session began or ended, and at least the base of the log.
     pub index: u64,
-    pub sessions: Vec<Arc<Session>>,
+    pub sessions: super::List<Session>,
     /// Only a stale read has one.
     pub age: Appended<super::Age>,
 }

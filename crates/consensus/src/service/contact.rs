@@ -27,6 +27,8 @@ pub(super) struct Contact {
     /// Wakes the task, because a request needs a leader now.
     needed: Notify,
     found: Notify,
+    /// As `found`, but not if the known leader has only answered again.
+    found_another: Notify,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,10 +106,12 @@ impl Contact {
             false => *heard > began,
         };
         loop {
-            let found = self.found.notified();
-            if locked(&self.state).leader.as_ref().is_some_and(is_later) {
-                return;
-            }
+            let found = match &locked(&self.state).leader {
+                Some(known) if is_later(known) => return,
+                // Otherwise every waiting read would be woken twice a second.
+                Some((known, _)) if known == leader => self.found_another.notified(),
+                _ => self.found.notified(),
+            };
             found.await;
         }
     }
@@ -247,7 +251,11 @@ impl Shared {
         }
         let heard = directory.voters.iter().filter(|voter| !silent.contains(&voter.name));
         state.answered = heard.map(|voter| (voter.name.clone(), now)).collect();
-        state.leader = Some((Leader { term, ..leader }, now));
+        let leader = Leader { term, ..leader };
+        if state.leader.as_ref().is_none_or(|(known, _)| *known != leader) {
+            self.contact.found_another.notify_waiters();
+        }
+        state.leader = Some((leader, now));
         state.lease = state.lease.max(Some(sent));
         match has_sessions {
             true => state.had_sessions = state.had_sessions.max(Some(sent)),

@@ -31,6 +31,7 @@ impl Shared {
             self.watch_leader(&member),
             self.raise_alarms(&member),
             self.repair_voters(&member),
+            member.expire_listings(),
         );
     }
 

@@ -1,6 +1,8 @@
 //! Calls to other members. All calls to one member on one lane share a stream, which opens with the
 //! first call, and closes when it is idle or its peer is silent.
 
+mod kept;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -13,13 +15,14 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::messages::{ARRIVING, Kind, Reply, Request};
+use self::kept::{KeptList, KeptLists};
+use super::messages::{ARRIVING, Envelope, KEEPS_LISTS, Kind, Reply, Request};
 use super::rights::screen;
 use crate::cluster::{Lane, Later, Party, Receiver, Sender, Stream};
 use crate::limits::STATE_BYTES_MAX;
 use crate::machine::locked;
 use crate::raft::Tasks;
-use tidings_proto::wire::record::Wire;
+use tidings_proto::wire::record::{DecodeError, Decoded, Wire};
 
 #[derive(Clone)]
 pub(super) struct Links {
@@ -38,7 +41,7 @@ pub(super) struct Call {
     link: Arc<Link>,
     number: u64,
     is_for_voters: bool,
-    reply: oneshot::Receiver<Result<Vec<u8>, Lost>>,
+    reply: oneshot::Receiver<Result<Arrived, Lost>>,
 }
 
 /// Why a call has no reply.
@@ -77,7 +80,13 @@ struct Calls {
 struct Waiting {
     /// The request until it is sent, and then the parts of the reply.
     bytes: Vec<u8>,
-    reply: oneshot::Sender<Result<Vec<u8>, Lost>>,
+    reply: oneshot::Sender<Result<Arrived, Lost>>,
+}
+
+/// A reply that its caller has yet to decode.
+enum Arrived {
+    Whole(Vec<u8>),
+    Shared(Envelope, KeptList),
 }
 
 impl Links {
@@ -91,6 +100,9 @@ impl Links {
         let link = open.entry((name.to_owned(), lane)).or_insert_with(|| {
             let (calls, has_work, party) = Default::default();
             let link = Arc::new(Link { lane, calls, has_work, party });
+            if lane == Lane::Forwarding {
+                locked(&link.calls).signals.push(Kind::Ping.head(KEEPS_LISTS));
+            }
             self.tasks.spawn(self.clone().run(name.to_owned(), link.clone()));
             link
         });
@@ -220,35 +232,54 @@ impl Link {
     }
 
     async fn receive(&self, mut receiver: Box<dyn Receiver>) -> io::Result<()> {
-        let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
+        let mut lists = KeptLists::default();
         loop {
             let Some(frame) = receiver.receive().await? else {
                 locked(&self.calls).moved_at = Some(Instant::now());
                 continue;
             };
 
-            let (kind, number, part) = Kind::split(&frame).map_err(|e| invalid(e.to_string()))?;
-            let mut calls = locked(&self.calls);
-            calls.unanswered = None;
-            if kind == Kind::Ping && number == ARRIVING {
-                calls.moved_at = Some(Instant::now());
-            }
-            let is_reply = matches!(kind, Kind::Part | Kind::LastPart) && number < calls.unsent;
-            let Some(call) = calls.waiting.get_mut(&number).filter(|_| is_reply) else { continue };
-            if call.bytes.len() + part.len() > REPLY_BYTES_MAX {
-                return Err(invalid(format!("a reply of more than {REPLY_BYTES_MAX} bytes")));
-            }
-            call.bytes.extend_from_slice(part);
-            if kind == Kind::LastPart
-                && let Some(call) = calls.waiting.remove(&number)
-            {
-                let _ = call.reply.send(Ok(call.bytes)); // the caller has just given up
-            }
+            let taken = locked(&self.calls).take(&frame, &mut lists);
+            taken.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
         }
     }
 }
 
 impl Calls {
+    fn take(&mut self, frame: &[u8], lists: &mut KeptLists) -> Decoded<()> {
+        let (kind, number, content) = Kind::split(frame)?;
+        self.unanswered = None;
+
+        let call = self.waiting.get_mut(&number).filter(|_| number < self.unsent);
+        match (kind, call) {
+            (Kind::Ping, _) if number == ARRIVING => self.moved_at = Some(Instant::now()),
+            (Kind::ListPart, _) => lists.append(number, content)?,
+            (Kind::Forget, _) => lists.forget(number),
+            (Kind::Envelope, Some(_)) => {
+                let (list, envelope) = Wire::decode(content)?;
+                self.finish(number, Arrived::Shared(envelope, lists.get(list)?));
+            }
+            (Kind::Part | Kind::LastPart, Some(call)) => {
+                if call.bytes.len() + content.len() > REPLY_BYTES_MAX {
+                    return Err(DecodeError::TooLong("a reply"));
+                }
+                call.bytes.extend_from_slice(content);
+                if kind == Kind::LastPart {
+                    let bytes = std::mem::take(&mut call.bytes);
+                    self.finish(number, Arrived::Whole(bytes));
+                }
+            }
+            // A sign of life, or the reply to a cancelled call.
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, number: u64, arrived: Arrived) {
+        let call = self.waiting.remove(&number).expect("the call waits");
+        let _ = call.reply.send(Ok(arrived)); // the caller has just given up
+    }
+
     fn fail_all(&mut self, cause: io::ErrorKind) {
         for (number, call) in std::mem::take(&mut self.waiting) {
             let lost = match cause {
@@ -285,8 +316,11 @@ impl Calls {
 impl Call {
     /// Do not call this again after it has returned.
     pub(super) async fn reply(&mut self) -> Result<Reply, Lost> {
-        let bytes = (&mut self.reply).await.unwrap_or(Err(Lost::Sent))?;
-        let reply = Reply::decode(&bytes).map_err(|error| {
+        let decoded = match (&mut self.reply).await.unwrap_or(Err(Lost::Sent))? {
+            Arrived::Whole(bytes) => Reply::decode(&bytes),
+            Arrived::Shared(envelope, list) => list.reply(envelope),
+        };
+        let reply = decoded.map_err(|error| {
             tracing::warn!("the reply of a member cannot be read: {error}");
             Lost::Sent
         })?;

@@ -5,14 +5,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidings_proto::wire::record::Appended;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::forwarding::WAIT_MAX;
 use super::knowledge::shown;
+use super::listings::Listings;
 use super::messages::{Answer, Copy, Found, Read, Refusal, Reply, Subject, Task};
 use super::timers::Timers;
-use super::times::{CONTACT_BEATS, VOTER_SILENCE_BEATS};
-use super::{SessionScope, Shared, Wait, backup};
+use super::times::{CONTACT_BEATS, LIST_BEATS, VOTER_SILENCE_BEATS};
+use super::{Shared, Wait, backup};
 use crate::Error;
 use crate::cluster::{Party, Right};
 use crate::machine::locked;
@@ -33,6 +35,8 @@ pub(super) struct Member {
     pub(super) lacks_quorum: AtomicBool,
     /// Raft has been given something since this member started.
     pub(super) was_used: AtomicBool,
+    listings: Mutex<Listings>,
+    has_listings: Notify,
     heartbeat: Duration,
 }
 
@@ -45,7 +49,18 @@ impl Member {
     ) -> Member {
         let timers = Mutex::new(Timers::new(heartbeat));
         let (changing, lacks_quorum, was_used) = Default::default();
-        Member { founding, id, replica, timers, changing, lacks_quorum, was_used, heartbeat }
+        Member {
+            founding,
+            id,
+            replica,
+            timers,
+            changing,
+            lacks_quorum,
+            was_used,
+            listings: Mutex::new(Listings::new()),
+            has_listings: Notify::new(),
+            heartbeat,
+        }
     }
 
     pub(super) async fn lead(&self, shared: &Shared, task: Task, from: &dyn Party) -> Reply {
@@ -107,11 +122,16 @@ impl Member {
             });
             let answer = machine.read(|state| {
                 check_open(state, &of)?;
-                let changed = wait.is_none_or(|wait| has_changed(state, &of, wait.index));
+                let mut listings = locked(&self.listings);
+                let changed =
+                    wait.is_none_or(|wait| has_changed(state, &mut listings, &of, wait.index));
                 let is_due = changed || Instant::now() >= end;
-                Ok::<_, Error>(
-                    is_due.then(|| Answer::Found { found: find(state, &of, wait, age), changed }),
-                )
+                let found = is_due.then(|| find(state, &mut listings, &of, wait, age));
+
+                if !listings.is_empty() {
+                    self.has_listings.notify_one();
+                }
+                Ok::<_, Error>(found.map(|found| Answer::Found { found, changed }))
             })?;
             match (answer, change) {
                 (Some(answer), _) => return Ok(answer),
@@ -121,6 +141,17 @@ impl Member {
                     () = deposed => {}
                     () = sleep_until(end) => {}
                 },
+            }
+        }
+    }
+
+    /// Never returns. It needs no timer while no list is kept.
+    pub(super) async fn expire_listings(&self) {
+        loop {
+            self.has_listings.notified().await;
+            while !locked(&self.listings).is_empty() {
+                sleep(self.heartbeat * LIST_BEATS).await;
+                locked(&self.listings).sweep();
             }
         }
     }
@@ -274,35 +305,34 @@ fn check_open(state: &State, subject: &Subject) -> Result<(), Error> {
     Ok(())
 }
 
-fn has_changed(state: &State, subject: &Subject, index: u64) -> bool {
+fn has_changed(state: &State, listings: &mut Listings, subject: &Subject, index: u64) -> bool {
     index > state.index()
         || match subject {
-            Subject::Keys { scope, .. } => state.changed_since(scope, index),
+            Subject::Keys { scope, .. } => state.is_news(listings.keys(state, scope).1, index),
             Subject::Sessions(_) => state.sessions_index() > index,
             Subject::Browse { .. } | Subject::Locks(_) => true,
         }
 }
 
-fn find(state: &State, subject: &Subject, wait: Option<Wait>, age: Appended<Age>) -> Found {
+fn find(
+    state: &State,
+    listings: &mut Listings,
+    subject: &Subject,
+    wait: Option<Wait>,
+    age: Appended<Age>,
+) -> Found {
     match subject {
         Subject::Keys { scope, .. } => {
-            let entries = state.entries(scope);
+            let (entries, index) = listings.keys(state, scope);
             // An older voter may have given the reader a later index for the same keys.
             let seen = wait.map(|wait| wait.index).filter(|index| *index <= state.index());
             let seen = seen.filter(|_| scope.is_prefix || entries.is_empty());
-            let index = state.index_of(scope).max(seen.unwrap_or(0));
+            let index = index.max(seen.unwrap_or(0));
             Found::Keys(Listing { index, entries, age })
         }
         Subject::Sessions(scope) => {
-            let all = state.sessions();
-            let sessions = match scope {
-                SessionScope::All => all.cloned().collect(),
-                SessionScope::One(id) => state.session(*id).into_iter().cloned().collect(),
-                SessionScope::Node(node) => {
-                    all.filter(|session| session.spec.node == *node).cloned().collect()
-                }
-            };
-            Found::Sessions(Sessions { index: state.sessions_index(), sessions, age })
+            let (sessions, index) = listings.sessions(state, scope);
+            Found::Sessions(Sessions { index, sessions, age })
         }
         Subject::Browse { prefix, pick, .. } => Found::Browsed(state.browse(prefix, pick)),
         Subject::Locks(search) => Found::Locks(state.locks(search)),

@@ -7,8 +7,8 @@ use super::{SessionScope, Wait};
 use crate::Error;
 use crate::access::Secret;
 use crate::model::{
-    Browsed, Command, Directory, Founding, Listing, LockSearch, Locks, LogId, Loss, Operation,
-    Outcome, Pick, Scope, Session, SessionId, Sessions, Voter, VoterId,
+    Age, Browsed, Command, Directory, Founding, Listing, LockSearch, Locks, LogId, Loss, Operation,
+    Outcome, Pick, Pieces, Scope, Session, SessionId, Sessions, Voter, VoterId,
 };
 use crate::state::Digest;
 use tidings_proto::wire::record::{
@@ -215,6 +215,30 @@ pub(super) struct Copy {
     pub(super) is_joint: Appended<bool>,
 }
 
+/// Whether a call is served before others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Urgency {
+    First,
+    /// Its cost grows with the state, or one write can wake thousands like it.
+    InTurn,
+}
+
+/// The reply to a read without its long list: all that differs between the readers of that list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Envelope {
+    pub(super) kind: ListKind,
+    pub(super) index: u64,
+    pub(super) changed: bool,
+    pub(super) age: Option<Age>,
+}
+
+/// With the numbers that [`Found`] has on the wire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ListKind {
+    Keys = 1,
+    Sessions = 2,
+}
+
 /// A message on a stream is one byte for its kind, the number of its call, and its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -226,10 +250,18 @@ pub(super) enum Kind {
     /// A part of a reply. Parts of several replies may alternate.
     Part = 4,
     LastPart = 5,
+    /// A part of a long list, with the number of that list in place of a call's.
+    ListPart = 6,
+    /// A whole reply: the number of a list that has arrived, and an [`Envelope`].
+    Envelope = 7,
+    /// No further reply will name the list with this number.
+    Forget = 8,
 }
 
 /// The number of a ping which says that a slow call is arriving. Older members ignore the number.
 pub(super) const ARRIVING: u64 = 1;
+/// The number of a ping which says that the caller can read the three kinds of frames for lists.
+pub(super) const KEEPS_LISTS: u64 = 2;
 
 impl Kind {
     /// The content follows this.
@@ -239,13 +271,95 @@ impl Kind {
         frame
     }
 
+    pub(super) fn frame(self, number: u64, content: &[u8]) -> Vec<u8> {
+        [&self.head(number), content].concat()
+    }
+
     pub(super) fn split(frame: &[u8]) -> Decoded<(Kind, u64, &[u8])> {
         let mut from = Reader::new(frame);
         let number = from.u8("the kind of a frame")?;
-        let kinds = [Kind::Call, Kind::Cancel, Kind::Ping, Kind::Part, Kind::LastPart];
+        let kinds = [
+            Kind::Call,
+            Kind::Cancel,
+            Kind::Ping,
+            Kind::Part,
+            Kind::LastPart,
+            Kind::ListPart,
+            Kind::Envelope,
+            Kind::Forget,
+        ];
         let kind = kinds.into_iter().find(|kind| *kind as u8 == number);
         let kind = kind.ok_or(DecodeError::Invalid("the kind of a frame"))?;
         Ok((kind, u64::read(&mut from)?, from.rest()))
+    }
+}
+
+impl Request {
+    pub(super) fn urgency(&self) -> Urgency {
+        let is_tree = |operation: &Operation| matches!(operation, Operation::GetTree { .. });
+        match self {
+            Request::Leader { task, .. }
+            | Request::Relay { task, .. }
+            | Request::Relayed { task, .. } => match task {
+                Task::Read(read) => read.urgency(),
+                Task::Evaluate(operations) if operations.iter().any(is_tree) => Urgency::InTurn,
+                _ => Urgency::First,
+            },
+            Request::Stale { read: Some(read), .. } => read.urgency(),
+            _ => Urgency::First,
+        }
+    }
+
+    pub(super) fn read_mut(&mut self) -> Option<&mut Read> {
+        match self {
+            Request::Leader { task: Task::Read(read), .. }
+            | Request::Relay { task: Task::Read(read), .. }
+            | Request::Relayed { task: Task::Read(read), .. }
+            | Request::Stale { read: Some(read), .. } => Some(read),
+            _ => None,
+        }
+    }
+}
+
+impl Read {
+    fn urgency(&self) -> Urgency {
+        match (&self.of, self.wait) {
+            (Subject::Keys { scope, .. }, None) if !scope.is_prefix => Urgency::First,
+            (Subject::Sessions(SessionScope::One(_)), None) => Urgency::First,
+            _ => Urgency::InTurn,
+        }
+    }
+}
+
+impl Envelope {
+    /// `None` unless the reply has a long list.
+    pub(super) fn open(reply: &Reply) -> Option<(Envelope, Arc<dyn Pieces>)> {
+        let Ok(Answer::Found { found, changed }) = reply else { return None };
+        let envelope = |kind, index, age| Envelope { kind, index, changed: *changed, age };
+        match found {
+            Found::Keys(Listing { index, entries, age }) if entries.is_long() => {
+                Some((envelope(ListKind::Keys, *index, age.0), entries.pieces()))
+            }
+            Found::Sessions(Sessions { index, sessions, age }) if sessions.is_long() => {
+                Some((envelope(ListKind::Sessions, *index, age.0), sessions.pieces()))
+            }
+            _ => None,
+        }
+    }
+
+    /// What the encoding of the whole [`Reply`] has before and after a list of this length.
+    pub(super) fn around(self, list_bytes: usize) -> (Vec<u8>, Vec<u8>) {
+        const OK: u8 = 1;
+        const FOUND: u8 = 5;
+        let nest = |tags: &[u8], before: &[u8], after: &[u8]| {
+            [tags, &(before.len() + list_bytes + after.len()).encode(), before].concat()
+        };
+
+        let mut after = Appended(self.age).encode();
+        let record = nest(&[], &self.index.encode(), &after);
+        let found = nest(&[self.kind as u8], &record, &after);
+        self.changed.put(&mut after);
+        (nest(&[OK, FOUND], &found, &after), after)
     }
 }
 
@@ -308,6 +422,8 @@ variants!(Answer {
     9 Salvaged { last, backup },
 });
 variants!(Found { 1 Keys(listing), 2 Sessions(sessions), 3 Browsed(browsed), 4 Locks(locks) });
+record!(Envelope { kind, index, changed, age });
+variants!(ListKind { 1 Keys, 2 Sessions });
 variants!(Refusal { 1 NotVoter, 2 NotLeader, 3 Unknown, 4 Error(error) });
 record!(Hello { version, directory, configured, voter, copy, loss });
 record!(Copy {

@@ -2,9 +2,10 @@
 //!
 //! | role | modules |
 //! |---|---|
-//! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving` |
+//! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links` |
+//! | the end of a stream that answers | `serving`, its `outbox`, and the `turns` of all streams |
 //! | both ends of a request | the `rights` of its sender, and its `tokens` |
-//! | a voter | its file (`seat`), its answers (`member`, `relay`), its `duties`, `timers` and `voters` |
+//! | a voter | its file (`seat`), its answers (`member`, `listings`, `relay`), its `duties`, `timers` and `voters` |
 //! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `retiring`, `readiness`, `status`, `remedy`, all by `survey` |
 
 mod answering;
@@ -18,9 +19,11 @@ mod knowledge;
 #[cfg(feature = "_trials")]
 mod lies;
 mod links;
+mod listings;
 mod member;
 mod messages;
 mod options;
+mod outbox;
 mod prefixes;
 mod readiness;
 mod recovery;
@@ -38,6 +41,7 @@ mod times;
 mod tokens;
 #[cfg(feature = "_trials")]
 pub mod trials;
+mod turns;
 mod voters;
 
 use std::sync::Arc;
@@ -91,7 +95,8 @@ impl Consensus {
     /// Serves a stream that another node has opened, until it ends. Dropping the future closes it.
     pub async fn serve(&self, stream: Stream) {
         let party = stream.party.clone();
-        let serving = serving::serve(stream, self.0.heartbeat, |it| self.0.answer(it, &*party));
+        let answer = |request| self.0.answer(request, &*party);
+        let serving = serving::serve(stream, self.0.heartbeat, &self.0.turns, answer);
         self.0.tasks.run(serving).await;
     }
 

@@ -71,7 +71,7 @@ pub struct Wait {
     pub limit: Duration,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SessionScope {
     All,
     One(SessionId),

@@ -8,37 +8,41 @@ use std::time::Duration;
 use futures_util::future::abortable;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
-use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::links::IDLE_BEATS;
-use super::messages::{ARRIVING, Kind, Reply, Request};
+use super::messages::{ARRIVING, KEEPS_LISTS, Kind, Reply, Request, Urgency};
+use super::outbox::{NoRoom, Outbox};
+use super::turns::Turns;
 use crate::Error;
-use crate::cluster::{Receiver, Sender, Stream};
-use tidings_proto::wire::record::Wire;
+use crate::cluster::{Receiver, Stream};
+use tidings_proto::wire::record::{Decoded, Wire};
 
 /// Returns when the stream has ended. Calls that are not answered by then are cancelled.
 pub(super) async fn serve<F: Future<Output = Reply>>(
     stream: Stream,
     heartbeat: Duration,
+    turns: &Turns,
     answer: impl Fn(Request) -> F,
 ) {
-    let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
+    let (outbox, mut outgoing) = Outbox::new(turns, heartbeat);
+    let call = |number, request| serve_call(number, request, &outbox, turns, &answer);
     let ended = tokio::select! {
         biased;
-        ended = receive(stream.receiver, heartbeat * 2 * IDLE_BEATS, &frames, answer) => ended,
-        ended = send(stream.sender, outgoing) => ended,
+        ended = receive(stream.receiver, heartbeat * 2 * IDLE_BEATS, &outbox, call) => ended,
+        ended = outgoing.send_to(stream.sender) => ended,
+        ended = outbox.expire_lists() => ended,
     };
     if let Err(error) = ended {
         tracing::debug!("a stream from a member has ended: {error}");
     }
 }
 
-async fn receive<F: Future<Output = Reply>>(
+async fn receive<F: Future<Output = ()>>(
     receiver: Box<dyn Receiver>,
     patience: Duration,
-    frames: &mpsc::Sender<Vec<u8>>,
-    answer: impl Fn(Request) -> F,
+    outbox: &Outbox<'_>,
+    serve_call: impl Fn(u64, Decoded<Request>) -> F,
 ) -> io::Result<()> {
     // As a stream, a frame that has half arrived survives the end of a `select!`.
     let mut incoming = pin!(stream::unfold(receiver, |mut receiver| async move {
@@ -58,7 +62,7 @@ async fn receive<F: Future<Output = Reply>>(
         };
         let Some(frame) = frame else {
             // The caller cannot see through the buffers of the network how far its call has come.
-            drop(frames.try_send(Kind::Ping.head(ARRIVING)));
+            outbox.ping(ARRIVING);
             continue;
         };
 
@@ -66,57 +70,61 @@ async fn receive<F: Future<Output = Reply>>(
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
         match kind {
             Kind::Call => {
-                let reply = Request::decode(content).map(&answer);
-                let (call, cancel) = abortable(async move {
-                    let reply = match reply {
-                        Ok(reply) => reply.await,
-                        Err(error) => Err(unreadable(&error.to_string()).into()),
-                    };
-                    send_reply(frames, number, reply).await;
-                });
+                let (call, cancel) = abortable(serve_call(number, Request::decode(content)));
                 let cost = content.len() + CALL_BYTES;
                 load += cost;
                 cancels.insert(number, cancel);
                 running.push(call.map(move |_| (number, cost)));
             }
             Kind::Cancel => cancels.remove(&number).iter().for_each(|cancel| cancel.abort()),
-            // If frames are waiting, they are the sign of life.
-            Kind::Ping => drop(frames.try_send(Kind::Ping.head(0))),
-            Kind::Part | Kind::LastPart => return Err(io::ErrorKind::InvalidData.into()),
+            Kind::Ping if number == KEEPS_LISTS => outbox.note_that_peer_keeps_lists(),
+            Kind::Ping => outbox.ping(0),
+            Kind::Part | Kind::LastPart | Kind::ListPart | Kind::Envelope | Kind::Forget => {
+                return Err(io::ErrorKind::InvalidData.into());
+            }
         }
     }
+}
+
+async fn serve_call<F: Future<Output = Reply>>(
+    number: u64,
+    mut request: Decoded<Request>,
+    outbox: &Outbox<'_>,
+    turns: &Turns,
+    answer: &impl Fn(Request) -> F,
+) {
+    let urgency = request.as_ref().map_or(Urgency::First, Request::urgency);
+    loop {
+        let again = request.as_mut().ok().and_then(repetition);
+        let reply = match (request, urgency) {
+            (Ok(request), Urgency::First) => answer(request).await,
+            (Ok(request), Urgency::InTurn) => turns.run(answer(request)).await,
+            (Err(error), _) => Err(unreadable(&error.to_string()).into()),
+        };
+
+        // Only a read finds a list, unless the leader behind a relay has broken the protocol.
+        let (Err(NoRoom), Some(again)) = (outbox.send(number, reply, urgency).await, again) else {
+            return;
+        };
+        outbox.until_room().await;
+        request = Ok(again);
+    }
+}
+
+/// The same read after it has waited already. `None` for other requests.
+fn repetition(request: &mut Request) -> Option<Request> {
+    request.read_mut()?;
+    let mut again = request.clone();
+    if let Some(wait) = &mut again.read_mut()?.wait {
+        wait.limit = Duration::ZERO;
+    }
+    Some(again)
 }
 
 fn unreadable(why: &str) -> Error {
     Error::Invalid { reason: format!("a voter cannot read the request ({why}): upgrade it") }
 }
 
-/// Sends a long reply in parts, so that other replies get their turn.
-async fn send_reply(frames: &mpsc::Sender<Vec<u8>>, number: u64, reply: Reply) {
-    let bytes = reply.encode();
-    drop(reply);
-    let mut parts = bytes.chunks(PART_BYTES).peekable();
-    while let Some(part) = parts.next() {
-        let kind = if parts.peek().is_some() { Kind::Part } else { Kind::LastPart };
-        let mut frame = kind.head(number);
-        frame.extend_from_slice(part);
-        if frames.send(frame).await.is_err() {
-            return;
-        }
-    }
-}
-
-async fn send(mut sender: Box<dyn Sender>, mut frames: mpsc::Receiver<Vec<u8>>) -> io::Result<()> {
-    let mut batch = Vec::new();
-    while frames.recv_many(&mut batch, FRAMES_WAITING_MAX).await > 0 {
-        sender.send(&batch).await?;
-        batch.clear();
-    }
-    Ok(())
-}
-
-const PART_BYTES: usize = 32 * 1024;
-const FRAMES_WAITING_MAX: usize = 64;
 /// What a call costs besides its request.
 const CALL_BYTES: usize = 1024;
 /// If the open calls of a stream cost this much, it is not read until some are answered.

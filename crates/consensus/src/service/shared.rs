@@ -10,6 +10,7 @@ use super::contact::Contact;
 use super::knowledge::{Heard, Knowledge, from_record, to_record};
 use super::links::{Connect, Links};
 use super::seat::{self, Seat};
+use super::turns::Turns;
 use super::{Counters, Settings};
 use crate::Error;
 use crate::access::Access;
@@ -30,6 +31,7 @@ pub(super) struct Shared {
     pub(super) stale_reads: bool,
     pub(super) knowledge: Arc<Knowledge>,
     pub(super) links: Links,
+    pub(super) turns: Turns,
     pub(super) contact: Contact,
     pub(super) seat: Seat,
     pub(super) counters: Mutex<Counters>,
@@ -73,6 +75,7 @@ impl Shared {
             stale_reads: settings.stale_reads,
             remembered: Arc::new(knowledge.directory().into()),
             knowledge,
+            turns: Turns::new(),
             contact: Contact::default(),
             seat: Seat::new(orders),
             counters: Mutex::default(),

@@ -15,3 +15,5 @@ pub(super) const VOTER_SILENCE_BEATS: u32 = 30;
 pub(super) const MEMBER_BEATS: u32 = 100;
 /// How long a backup or a new voter may take to copy the whole state.
 pub(super) const COPY_BEATS: u32 = 6000;
+/// A long list that nobody reads is kept at least this long, and at most twice as long.
+pub(super) const LIST_BEATS: u32 = 30;

@@ -94,7 +94,10 @@ impl Shared {
         let Some(subject) = subject else { return filtered(&*grant, answer) };
         // The token may have lost its rights while the read has waited.
         let grant = self.resolve(&secret).await?;
-        if shows(&*grant, &subject) { filtered(&*grant, answer) } else { Err(denied(NO_RIGHT)) }
+        if !shows(&*grant, &subject) {
+            return Err(denied(NO_RIGHT));
+        }
+        if hides_nothing(&*grant, &subject) { Ok(answer) } else { filtered(&*grant, answer) }
     }
 
     async fn resolve(&self, secret: &Secret) -> Result<Arc<dyn Grant>, Error> {
@@ -116,7 +119,9 @@ impl Shared {
             _ => return Err(denied(NO_RIGHT)),
         };
         match self.route(request, from).await? {
-            Answer::Found { found: Found::Sessions(mut found), .. } => Ok(found.sessions.pop()),
+            Answer::Found { found: Found::Sessions(found), .. } => {
+                Ok(found.sessions.first().cloned())
+            }
             other => Err(other.unexpected().into()),
         }
     }
@@ -212,13 +217,23 @@ fn shows(grant: &dyn Grant, subject: &Subject) -> bool {
     }
 }
 
+/// Saves each watcher a look at every item.
+fn hides_nothing(grant: &dyn Grant, subject: &Subject) -> bool {
+    match subject {
+        Subject::Keys { scope, .. } => grant.may_read(Item::Tree(&scope.key)),
+        Subject::Sessions(_) => grant.may_read(Item::AllSessions),
+        Subject::Browse { .. } | Subject::Locks(_) => false,
+    }
+}
+
 fn filtered(grant: &dyn Grant, mut answer: Answer) -> Reply {
     match &mut answer {
         Answer::Found { found: Found::Keys(listing), .. } => {
-            listing.entries.retain(|it| grant.may_read(Item::Key(&it.key)));
+            listing.entries = listing.entries.only(|entry| grant.may_read(Item::Key(&entry.key)));
         }
         Answer::Found { found: Found::Sessions(found), .. } => {
-            found.sessions.retain(|it| grant.may_read(Item::Sessions(&it.spec.node)));
+            found.sessions =
+                found.sessions.only(|session| grant.may_read(Item::Sessions(&session.spec.node)));
         }
         Answer::Outcome(Outcome::Transacted(Transacted::Done { results, .. })) => {
             results.retain(|it| grant.may_read(Item::Key(&it.key)));

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use super::messages::{Kind, Reply, Request};
+use super::messages::{Envelope, Kind, Reply, Request};
 use super::{backup, knowledge};
 use tidings_proto::wire::record::Wire;
 
@@ -12,6 +12,7 @@ pub fn run(bytes: &[u8]) {
     for bytes in [bytes, content] {
         round_trip::<Request>(bytes);
         round_trip::<Reply>(bytes);
+        round_trip::<(u64, Envelope)>(bytes);
     }
     if let Ok(directory) = knowledge::from_record(bytes) {
         assert_eq!(knowledge::from_record(&knowledge::to_record(&directory)), Ok(directory));

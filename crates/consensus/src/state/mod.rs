@@ -136,8 +136,12 @@ impl State {
     /// Whether a key in the scope may have been written or deleted after this index. If the prefixes
     /// have changed since, or the index is from the future, the answer is yes.
     pub fn changed_since(&self, scope: &Scope, index: u64) -> bool {
-        let (is_unknown, last) =
-            (index > self.index || index < self.prefixes_index(), self.index_of(scope));
+        self.is_news(self.index_of(scope), index)
+    }
+
+    /// The same for a scope whose [`State::index_of`] is `last`.
+    pub fn is_news(&self, last: u64, index: u64) -> bool {
+        let is_unknown = index > self.index || index < self.prefixes_index();
         // A reader who names the index of this very entry has seen it, however old it is.
         index != last && (is_unknown || index < last)
     }

@@ -5,7 +5,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use serde::Serialize;
 use serde_json::json;
-use tidings_consensus::model::{Behavior, Command, Session, SessionId};
+use tidings_consensus::model::{Behavior, Command, List, Session, SessionId};
 use tidings_consensus::service::{Consistency, SessionScope};
 use tidings_consensus::{Error, state};
 use tidings_server::acl::Resource;
@@ -16,6 +16,7 @@ use super::shape::uuid;
 use crate::server::blocking::Wait;
 use crate::server::budget::{Footprint, StrongRead};
 use crate::server::query::{Query, path_bytes};
+use crate::server::renderings::{self, Form, Shape};
 use crate::server::strong::{self, UsingConsensus};
 use crate::server::{ApiError, App, Caller, Need, Routes, body_within, chunks, json};
 
@@ -119,7 +120,7 @@ async fn may_change(app: &App, caller: &Caller, id: SessionId) -> Result<bool, A
         app.node.consensus().sessions(SessionScope::One(id), Consistency::Linearizable, None);
     // A voter that checks tokens hides a forbidden session, and refuses the change itself.
     let is_rechecked = app.node.consensus().sends_tokens();
-    let Some(session) = found.await?.sessions.pop() else { return Ok(is_rechecked) };
+    let Some(session) = found.await?.sessions.first().cloned() else { return Ok(is_rechecked) };
     caller.write(Resource::Session, &session.spec.node).map(|()| true)
 }
 
@@ -159,15 +160,29 @@ async fn read(
     query.check_common(app.datacenter())?;
     let wait = Wait::parse(query)?.in_log();
     let consistency = strong::consistency(query, Consistency::Linearizable);
-    let mut found = app.node.consensus().sessions(scope, consistency, wait).await?;
-    found.sessions.retain(|session| caller.sees(Resource::Session, &session.spec.node));
-    let footprint = Footprint::of_copies(found.sessions.iter().map(|session| size(session)));
-    let records = found.sessions.into_iter().map(|session| record(&session));
-    let body = chunks::json_list(records, query.pretty()).map_err(ApiError::internal)?;
-    let mut response = strong::listed(body, footprint);
+    let found = app.node.consensus().sessions(scope, consistency, wait).await?;
+    let visible = match caller.sees_all(Resource::Session) {
+        true => found.sessions,
+        false => found.sessions.only(|session| caller.sees(Resource::Session, &session.spec.node)),
+    };
+
+    let mut response = render(visible, query)?;
     response.headers_mut().extend(strong::headers(found.index, consistency, found.age.0));
     response.extensions_mut().insert(StrongRead);
     Ok(response)
+}
+
+fn render(sessions: List<Session>, query: &Query) -> Result<Response, ApiError> {
+    let form = Form { shape: Shape::Records, is_pretty: query.pretty() };
+    let records = sessions.iter().map(|session| record(session));
+    if let Some(response) = renderings::shared(&sessions, form, records)? {
+        return Ok(response);
+    }
+
+    let footprint = Footprint::of_list(&sessions);
+    let records = (0..sessions.len()).map(move |at| record(&sessions[at]));
+    let body = chunks::json_list(records, query.pretty()).map_err(ApiError::internal)?;
+    Ok(strong::listed(body, footprint))
 }
 
 fn record(session: &Session) -> Record {
@@ -189,12 +204,6 @@ fn record(session: &Session) -> Record {
         create_index: session.create_index,
         modify_index: session.create_index,
     }
-}
-
-fn size(session: &Session) -> usize {
-    let spec = &session.spec;
-    let texts = [&spec.name, &spec.node].into_iter().chain(&spec.node_checks);
-    size_of::<Session>() + texts.chain(&spec.service_checks).map(String::len).sum::<usize>()
 }
 
 /// A name as its member spells it, because clients may write it in any case, or give the ID.

@@ -73,13 +73,9 @@ pub(super) fn render(
     let footprint = found.footprint();
     let places = (0..found.count()).filter(move |at| hidden.get(*at) != Some(&true));
     let body = if query.has("keys") {
-        // Consul still accepts its old misspelling.
-        let separator = query.bytes("separator").or(query.bytes("seperator"));
-        let (from, separator) = (scope.key.len(), separator.unwrap_or(b"").to_vec());
+        let (from, separator) = (scope.key.len(), separator(query).to_vec());
         let names = places.map(move |at| key_name(found.key(at), from, &separator));
-        let mut last = None;
-        let is_new = move |name: &String| last.replace(name.clone()).as_ref() != Some(name);
-        chunks::json_list(names.filter(is_new), query.pretty())
+        chunks::json_list(distinct(names), query.pretty())
     } else {
         let records = places.map(move |at| found.record(at, writers.as_mut()));
         chunks::json_list(records, query.pretty())
@@ -93,9 +89,20 @@ pub(super) fn render(
     Ok(response)
 }
 
+/// Consul still accepts its old misspelling.
+pub(super) fn separator(query: &Query) -> &[u8] {
+    query.bytes("separator").or(query.bytes("seperator")).unwrap_or(b"")
+}
+
+/// The keys of one folder have the same name, and follow each other.
+pub(super) fn distinct(names: impl Iterator<Item = String>) -> impl Iterator<Item = String> {
+    let mut last = None;
+    names.filter(move |name| last.replace(name.clone()).as_ref() != Some(name))
+}
+
 /// A key, cut after the first separator beyond the prefix. Bytes that are not UTF-8 become
 /// replacement characters; the listing of entries has the original bytes.
-fn key_name(key: &[u8], prefix_bytes: usize, separator: &[u8]) -> String {
+pub(super) fn key_name(key: &[u8], prefix_bytes: usize, separator: &[u8]) -> String {
     let found = match separator.len() {
         0 => None,
         bytes => key[prefix_bytes..].windows(bytes).position(|window| window == separator),

@@ -125,7 +125,7 @@ async fn read_both(
     let headers = headers(index, Consistency::Stale, logged.age.0);
     let visible = gossiped.entries.iter().filter(|entry| !strong::is_strong(app, &entry.key));
     let mut entries: Vec<_> = visible.cloned().map(Either::Gossip).collect();
-    entries.extend(logged.entries.into_iter().map(Either::Strong));
+    entries.extend(logged.entries.iter().cloned().map(Either::Strong));
     // This sort merges two sorted runs in linear time.
     entries.sort_by(|one, other| one.key().cmp(other.key()));
     let mut response = render(caller, entries, headers, scope, query, None)?;

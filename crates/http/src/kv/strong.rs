@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{HeaderName, StatusCode};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tidings_consensus::Error;
@@ -15,10 +15,11 @@ use tidings_server::api::kv::Entry;
 use tidings_server::api::writers::Writers;
 
 use super::gossip::{check_key, number};
-use super::render::{Found, render};
+use super::render::{Found, distinct, key_name, render, separator};
 use crate::server::budget::{Footprint, StrongRead};
 use crate::server::keys::Scope;
 use crate::server::query::Query;
+use crate::server::renderings::{self, Form, Shape};
 use crate::server::strong::{consistency, headers};
 use crate::server::{ApiError, App, Caller, body_within, json};
 
@@ -50,16 +51,45 @@ pub(super) async fn read(
     query: &Query,
 ) -> Result<Response, ApiError> {
     let consistency = consistency(query, Consistency::Linearizable);
-    let listing = list(app, scope, consistency, wait).await?;
+    let mut listing = list(app, scope, consistency, wait).await?;
+    if !caller.sees_whole(scope) {
+        listing.entries = listing.entries.only(|entry| caller.sees_key(scope.keyspace, &entry.key));
+    }
+
     let mut headers = headers(listing.index, consistency, listing.age.0);
     if let Some(holder) =
         listing.entries.first().filter(|_| !scope.is_prefix).and_then(|e| e.holder)
     {
         headers.insert(TOKEN, holder.token.into());
     }
-    let mut response = render(caller, listing, headers, scope, query, None)?;
+
+    let mut response = match render_shared(&listing, scope, query)? {
+        Some(response) => (headers, response).into_response(),
+        None => render(caller, listing, headers, scope, query, None)?,
+    };
     response.extensions_mut().insert(StrongRead);
     Ok(response)
+}
+
+fn render_shared(
+    Listing { entries, .. }: &Listing,
+    scope: Scope<'_>,
+    query: &Query,
+) -> Result<Option<Response>, ApiError> {
+    let form = |shape| Form { shape, is_pretty: query.pretty() };
+    if query.has("raw") {
+        return Ok(None);
+    }
+    if !query.has("keys") {
+        let records = entries.iter().map(|entry| record(entry));
+        return renderings::shared(entries, form(Shape::Records), records);
+    }
+
+    let prefix_bytes = scope.key.len();
+    let separator = separator(query);
+    let names = entries.iter().map(|entry| key_name(&entry.key, prefix_bytes, separator));
+    let shape = Shape::Names { prefix_bytes, separator: separator.to_vec() };
+    renderings::shared(entries, form(shape), distinct(names))
 }
 
 /// The strong keys of a scope.
@@ -172,7 +202,7 @@ impl Found for Listing {
     }
 
     fn footprint(&self) -> Footprint {
-        Footprint::of_copies(self.entries.iter().map(|entry| size(entry)))
+        Footprint::of_list(&self.entries)
     }
 }
 

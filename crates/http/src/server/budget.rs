@@ -15,6 +15,8 @@ use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt;
 use tidings::kv::EntryView;
+#[cfg(feature = "consensus")]
+use tidings_consensus::model::{List, Listed};
 use tidings_server::connections::Activity;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -86,6 +88,14 @@ impl Footprint {
     pub(crate) fn of_copies(sizes: impl Iterator<Item = usize>) -> Footprint {
         let (sum, largest) = sizes.fold((0, 0), |(sum, most), size| (sum + size, size.max(most)));
         Footprint::new(sum, largest, None)
+    }
+
+    /// Of an answer that renders a list from the Raft log, which other answers may share.
+    #[cfg(feature = "consensus")]
+    pub(crate) fn of_list<T: Listed>(list: &List<T>) -> Footprint {
+        let largest = list.iter().map(|item| item.text_bytes()).max().unwrap_or(0);
+        // With its bits inverted, the id is no address, by which other data is known.
+        Footprint::new(list.weight(), largest, Some(!list.id()))
     }
 
     /// Of an answer that also has its own copy of entries of these sizes.

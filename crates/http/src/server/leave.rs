@@ -44,7 +44,8 @@ pub(crate) async fn end_sessions(app: &App, nodes: Vec<String>) {
             }
 
             let scope = SessionScope::Node(node);
-            for session in log.sessions(scope, Consistency::Linearizable, None).await?.sessions {
+            let found = log.sessions(scope, Consistency::Linearizable, None).await?;
+            for session in found.sessions.iter() {
                 log.destroy_session(session.id).await?;
             }
         }

@@ -37,6 +37,8 @@ pub(super) mod publication;
 pub(super) mod query;
 pub(super) mod receipt;
 pub(super) mod reload;
+#[cfg(feature = "consensus")]
+pub(super) mod renderings;
 pub(super) mod reported;
 pub(super) mod restart;
 mod routes;

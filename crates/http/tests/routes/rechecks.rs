@@ -5,6 +5,7 @@ mod agents;
 mod catalog;
 mod library;
 mod verdict;
+mod watchers;
 
 use std::time::{Duration, SystemTime};
 

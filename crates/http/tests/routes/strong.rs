@@ -7,6 +7,7 @@ mod outage;
 mod sessions;
 mod spanning;
 mod txn;
+mod watchers;
 
 use serde_json::Value;
 

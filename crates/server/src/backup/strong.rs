@@ -31,7 +31,7 @@ pub async fn read(
     }
     let scope = Scope { key, is_prefix: true };
     let entries = match log.read(scope, Consistency::Linearizable, None).await {
-        Err(Error::NoLog) => Vec::new(),
+        Err(Error::NoLog) => Default::default(),
         listing => listing?.entries,
     };
     let records = entries.iter().map(|entry| PlainRecord {

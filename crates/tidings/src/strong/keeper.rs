@@ -210,7 +210,7 @@ impl Wish {
                     let holder = Holder { session, token: index };
                     return Ok(Some((
                         holder,
-                        Listing { index, entries: results, age: Default::default() },
+                        Listing { index, entries: results.into(), age: Default::default() },
                     )));
                 }
                 Transacted::Failed(mut failed) => failed.pop().map(|failed| failed.why),

@@ -1,9 +1,8 @@
 //! Follows strong keys with blocking reads.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_consensus::model::{self, Listing, Scope};
+use tidings_consensus::model::{self, List, Listing, Scope};
 use tidings_consensus::service::{Consistency, Wait};
 
 use super::{Entry, Error, RETRY_AFTER, Strong};
@@ -77,12 +76,12 @@ impl Follower {
         Follower { last: Some(listing), ..Follower::new(strong, scope) }
     }
 
-    pub(super) async fn next(&mut self) -> Result<Vec<Arc<model::Entry>>, Error> {
+    pub(super) async fn next(&mut self) -> Result<List<model::Entry>, Error> {
         let runtime = self.strong.node.runtime().clone();
         runtime.hosted(self.next_listing()).await
     }
 
-    async fn next_listing(&mut self) -> Result<Vec<Arc<model::Entry>>, Error> {
+    async fn next_listing(&mut self) -> Result<List<model::Entry>, Error> {
         if self.has_failed {
             tokio::time::sleep(RETRY_AFTER).await;
             self.has_failed = false;

@@ -237,7 +237,7 @@ impl Client {
             node.read(scope, Consistency::Linearizable, None).await?.entries
         } else {
             match node.transact(vec![Operation::GetTree { prefix }]).await? {
-                Transacted::Done { results, .. } => results,
+                Transacted::Done { results, .. } => results.into(),
                 Transacted::Failed(failed) => panic!("a listing has failed: {failed:?}"),
             }
         };
@@ -266,7 +266,7 @@ impl Client {
     /// Returns the value of a register, and keeps its index for a compare-and-set.
     fn see(&mut self, key: usize, entries: &[Arc<Entry>]) -> u64 {
         let entry = entries.iter().find(|entry| entry.key == name(self.number, key));
-        let value = |entry: &Entry| str::from_utf8(&entry.value).unwrap().parse().unwrap();
+        let value = |entry: &Entry| u64::from_le_bytes(*entry.value.first_chunk().unwrap());
         let seen = entry.map_or((0, 0), |entry| (value(entry), entry.modify_index));
         self.group.seen[key] = seen;
         seen.0
@@ -277,8 +277,10 @@ fn name(group: u32, key: usize) -> Bytes {
     format!("keys/{group}/{key}").as_bytes().into()
 }
 
+/// Some values are so long that readers share the lists that contain them.
 fn text(value: u64) -> Bytes {
-    value.to_string().as_bytes().into()
+    let padding = vec![0; if value % 8 == 1 { 16 * 1024 } else { 0 }];
+    [&value.to_le_bytes()[..], &padding].concat().into()
 }
 
 fn id(session: Session) -> SessionId {

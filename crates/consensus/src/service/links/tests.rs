@@ -1,5 +1,7 @@
 //! Both ends of a stream, joined by channels that a test can cut.
 
+mod lists;
+
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use tokio::sync::mpsc;
@@ -7,8 +9,9 @@ use tokio::sync::mpsc;
 use super::*;
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::{LogId, VoterId};
-use crate::service::messages::Answer;
+use crate::service::messages::{Answer, Read};
 use crate::service::serving::serve;
+use crate::service::turns::Turns;
 
 const BEAT: Duration = Duration::from_millis(100);
 
@@ -20,6 +23,12 @@ struct Peer {
     calls: AtomicUsize,
     /// Each call that is being answered holds a clone.
     answering: Arc<()>,
+    /// The caller does not say that it keeps lists, like one of release 0.5.
+    has_old_caller: AtomicBool,
+    /// In both directions.
+    bytes: AtomicUsize,
+    /// Answers reads.
+    find: OnceLock<Box<dyn Fn(Read) -> Reply + Send + Sync>>,
 }
 
 struct Out(mpsc::UnboundedSender<Vec<u8>>, Arc<Peer>);
@@ -47,6 +56,13 @@ impl Sender for Out {
             sleep(Duration::from_millis(1)).await;
             for message in messages.iter().filter(|_| !self.1.is_cut_off.load(SeqCst)) {
                 assert!(message.len() <= MESSAGE_BYTES_MAX);
+                if self.1.has_old_caller.load(SeqCst) {
+                    if *message == Kind::Ping.head(KEEPS_LISTS) {
+                        continue;
+                    }
+                    assert!(message[0] <= Kind::LastPart as u8, "it cannot read this frame");
+                }
+                self.1.bytes.fetch_add(message.len(), SeqCst);
                 self.0.send(message.clone()).map_err(io::Error::other)?;
             }
             Ok(())
@@ -83,17 +99,25 @@ async fn connect(peer: Arc<Peer>) -> io::Result<Stream> {
         party: Arc::new(Anybody),
     };
     let (near, far) = (end(there, returns), end(back, arrives));
-    tokio::spawn(serve(far, BEAT, move |request| {
-        let Request::Salvage { log, voter } = request else { panic!("{request:?}") };
-        peer.calls.fetch_add(1, SeqCst);
-        let answering = peer.answering.clone();
-        async move {
+    tokio::spawn(async move {
+        serve(far, BEAT, &Turns::new(), |request| reply_to(request, &peer)).await;
+    });
+    Ok(near)
+}
+
+async fn reply_to(request: Request, peer: &Peer) -> Reply {
+    peer.calls.fetch_add(1, SeqCst);
+    let _answering = peer.answering.clone();
+    match request {
+        Request::Salvage { log, voter } => {
             sleep(BEAT * voter.0 as u32).await;
-            drop(answering);
             answer(log.0 as usize).unwrap()
         }
-    }));
-    Ok(near)
+        Request::Stale { read: Some(read), .. } => peer.find.get().unwrap()(read),
+        // How many calls have begun so far.
+        Request::Hello => answer(peer.calls.load(SeqCst)).unwrap(),
+        other => panic!("{other:?}"),
+    }
 }
 
 fn linked() -> (Links, Arc<Peer>) {

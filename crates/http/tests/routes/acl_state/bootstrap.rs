@@ -43,7 +43,7 @@ async fn of_many_bootstraps_at_once_exactly_one_succeeds() {
         until("all accept it", || all.iter().all(|it| it.reads(secret, "k"))).await;
         let left =
             all[0].node.consensus().sessions(SessionScope::All, Consistency::Linearizable, None);
-        assert_eq!(left.await.unwrap().sessions, []);
+        assert_eq!(*left.await.unwrap().sessions, []);
     }
 }
 

@@ -1,0 +1,39 @@
+//! Lets the watches and listings of all streams take turns, so that other work runs between them.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+
+use tokio::sync::Semaphore;
+
+/// Only for tasks of the node. A program that stopped polling its future would hold up all others.
+pub(super) struct Turns(Semaphore);
+
+impl Turns {
+    pub(super) fn new() -> Turns {
+        Turns(Semaphore::new(STEPS_PER_ROUND))
+    }
+
+    /// Allows one step, after the runtime has looked at its sockets and run its other tasks.
+    pub(super) async fn take(&self) {
+        let _turn = self.0.acquire().await.expect("the semaphore is never closed");
+        tokio::task::yield_now().await;
+    }
+
+    /// Takes a turn each time that `work` is woken.
+    pub(super) async fn run<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        let mut turn = pin!(self.take());
+        poll_fn(|context| {
+            if turn.as_mut().poll(context).is_pending() {
+                return Poll::Pending;
+            }
+            turn.set(self.take());
+            work.as_mut().poll(context)
+        })
+        .await
+    }
+}
+
+/// A renewal needs about ten rounds of the runtime, and waits for so many steps in each.
+const STEPS_PER_ROUND: usize = 4;
