@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 import costly
 import scaling
+import strong_watchers
 from bystander import CHECK_TTL, PERIOD, Bystander, Experience
 from contenders import PATIENCE, Client, Refused, Server, consul, register, tidings, valkey
 from costly import Load, Request
@@ -34,10 +35,7 @@ class Result(NamedTuple):
     memory_bytes: int
 
     def cells(self) -> list[str]:
-        p99, longest, losses = self.bystander
-        lost = f"; lost {', '.join(losses)}" if losses else ""
-        waits = f"{p99 * 1e3:,.0f} ({longest * 1e3:,.0f}){lost}"
-        return [waits, self.answer, f"{self.memory_bytes / 1e6:,.0f}"]
+        return [self.bystander.cell(), self.answer, f"{self.memory_bytes / 1e6:,.0f}"]
 
 
 def press(server: Server, load: Load, request: Request, report: Connection) -> None:
@@ -117,6 +115,7 @@ PARTS: dict[str, Callable[[], str]] = {
     "administrator": lambda: table("One administrator", consul, costly.OF_ADMINISTRATORS),
     "redis": lambda: table("Four clients of Redis", valkey, costly.OF_REDIS),
     "watchers": scaling.watchers,
+    "strong": lambda: strong_watchers.table(HARMFUL),
     "cores": scaling.cores,
 }
 
@@ -146,7 +145,7 @@ def run(parts: list[str], page: Path | None) -> None:
     if page:
         page.write_text(text)
     if HARMFUL:
-        raise SystemExit(f"FAILED: the bystander has lost something under: {'; '.join(HARMFUL)}")
+        raise SystemExit(f"FAILED: a client has lost something under: {'; '.join(HARMFUL)}")
 
 
 def main() -> None:

@@ -23,6 +23,10 @@ class Experience(NamedTuple):
     longest: float
     losses: list[str]
 
+    def cell(self) -> str:
+        lost = f"; lost {', '.join(self.losses)}" if self.losses else ""
+        return f"{self.p99 * 1e3:,.0f} ({self.longest * 1e3:,.0f}){lost}"
+
 
 class Bystander:
     def __init__(self, server: Server) -> None:

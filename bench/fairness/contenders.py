@@ -143,6 +143,18 @@ def tidings(stack: ExitStack, cores: str = "") -> Server:
     return server
 
 
+def tidings_beside(voter: Server, name: str) -> Server:
+    """An agent that does not vote."""
+    server = Server(name, voter.stack)
+    flags = [f"--{port}=127.0.0.1:{server.port(port)}" for port in ["http", "dns", "bind"]]
+    flags += [f"--name={name}", f"--join=127.0.0.1:{voter.port('bind')}", "--strong=locks/"]
+    flags += ["--acl-default-policy=allow", f"--http-tokens={voter.folder / 'tokens'}"]
+    server.start([str(TIDINGS), "agent", *flags])
+    wait(f"{name} is ready", lambda: answers(server, "/readyz"))
+    wait(f"{name} reaches the leader", lambda: answers(server, "/v1/session/list"))
+    return server
+
+
 def consul(stack: ExitStack) -> Server:
     server = Server("Consul", stack)
     ports = {port: server.port(port) for port in ["http", "dns", "serf_lan", "server"]}
