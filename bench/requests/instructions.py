@@ -1,0 +1,171 @@
+"""Counts the instructions that an agent spends on a request, and while it is idle.
+
+Callgrind counts all threads, without the kernel. So the figures hardly depend on other programs.
+With a second binary, this fails if a request takes over 3 % more than with that one.
+"""
+
+import argparse
+import http.client
+import re
+import socket
+import statistics
+import struct
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from auxv import refuse_prctl_for_auxv
+
+from tests.harness import LONG_PATIENCE, TIDINGS, Agent, call, free_port, require, wait_long
+from tests.harness.isolation import isolated
+
+# Sends requests, checks their answers, and returns their number.
+Load = Callable[[], int]
+
+ROUNDS = 3
+REQUESTS = 2000
+IDLE_SECONDS = 30
+IDLE = "an idle second"
+GROWTH_MAX = 0.03
+INSTANCES = 3
+VALUE = b"v" * 100
+
+
+class CountedAgent:
+    """A lone agent under Callgrind, with a service, a key in gossip, and one in its store."""
+
+    def __init__(self, binary: Path) -> None:
+        self.redis = f"127.0.0.1:{free_port()}"
+        wrapper = ["valgrind", "--tool=callgrind", "--vgdb-prefix=vgdb"]
+        flags = ["--voter", "--store", "--redis", self.redis]
+        self.agent = Agent("a", None, flags, binary, wrapper=wrapper, profile="lan")
+        self.agent.launch().wait_until_ready(LONG_PATIENCE)
+
+        self.agent.run("consensus init a")
+        wait_long("a ring", lambda: self.agent.attempt("ring commit --copies 1").returncode == 0)
+        write = f"store put key {VALUE.decode()}"
+        wait_long("the store answers", lambda: self.agent.attempt(write).returncode == 0)
+
+        self.agent.run(f"kv put key {VALUE.decode()}")
+        for number in range(1, INSTANCES + 1):
+            service = {"Name": "web", "ID": f"web-{number}", "Address": f"10.0.0.{number}"}
+            self.agent.put("/v1/agent/service/register", {**service, "Port": 80})
+
+    def take_count(self) -> int:
+        """The instructions since the last call."""
+        pid = self.agent.process.process.pid
+        command = ["vgdb", "--vgdb-prefix=vgdb", f"--pid={pid}", "dump"]
+        call(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+        [dump] = Path().glob(f"callgrind.out.{pid}.*")
+        [total] = re.findall(r"^totals: (\d+)", dump.read_text(), re.MULTILINE)
+        dump.unlink()
+        return int(total)
+
+    def per_request(self, load: Load, idle_rate: float) -> float:
+        self.take_count()
+        began = time.monotonic()
+        requests = 0
+        while requests < REQUESTS:
+            requests += load()
+        return (self.take_count() - idle_rate * (time.monotonic() - began)) / requests
+
+
+def connect(addr: str, kind: socket.SocketKind) -> socket.socket:
+    host, port = addr.split(":")
+    connection = socket.socket(type=kind)
+    connection.settimeout(LONG_PATIENCE)
+    connection.connect((host, int(port)))
+    return connection
+
+
+def http_get(addr: str, path: str, expected: bytes) -> Load:
+    connection = http.client.HTTPConnection(addr, timeout=LONG_PATIENCE)
+
+    def load() -> int:
+        connection.request("GET", path)
+        answer = connection.getresponse()
+        require(answer.status == 200 and expected in answer.read(), f"the answer to {path}")
+        return 1
+
+    return load
+
+
+def dns_lookup(addr: str) -> Load:
+    connection = connect(addr, socket.SOCK_DGRAM)
+    query = struct.pack(">6H", 1, 0, 1, 0, 0, 0) + b"\3web\7service\6consul\0\0\1\0\1"
+
+    def load() -> int:
+        connection.send(query)
+        require(connection.recv(512)[7] == INSTANCES, "a record for each instance")
+        return 1
+
+    return load
+
+
+def redis_get(addr: str, depth: int) -> Load:
+    connection = connect(addr, socket.SOCK_STREAM)
+    replies = connection.makefile("rb")
+    expected = b"$%d\r\n%s\r\n" % (len(VALUE), VALUE) * depth
+
+    def load() -> int:
+        connection.sendall(b"*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n" * depth)
+        require(replies.read(len(expected)) == expected, "the replies to GET")
+        return depth
+
+    return load
+
+
+def measure(binary: Path) -> dict[str, float]:
+    counted = CountedAgent(binary)
+    agent = counted.agent
+    loads = {
+        "HTTP lookup": http_get(agent.http, "/v1/health/service/web?passing", b"web-1"),
+        "HTTP `GET` of a key": http_get(agent.http, "/v1/kv/key", b'"key"'),
+        "DNS lookup": dns_lookup(agent.dns),
+        "Redis `GET`": redis_get(counted.redis, 1),
+        "Redis `GET`, 16 at a time": redis_get(counted.redis, 16),
+    }
+    for load in loads.values():
+        load()
+
+    time.sleep(IDLE_SECONDS / 3)  # the work of the start has to end first
+    counted.take_count()
+    began = time.monotonic()
+    time.sleep(IDLE_SECONDS)
+    idle_rate = counted.take_count() / (time.monotonic() - began)
+
+    figures = {
+        name: statistics.median(counted.per_request(load, idle_rate) for _ in range(ROUNDS))
+        for name, load in loads.items()
+    }
+    agent.kill()
+    return {**figures, IDLE: idle_rate}
+
+
+def report(other: Path | None) -> None:
+    refuse_prctl_for_auxv()
+    ours = measure(TIDINGS)
+    if not other:
+        print("| | instructions |\n|---|--:|")
+        print(*(f"| {name} | {count:,.0f} |" for name, count in ours.items()), sep="\n")
+        return
+
+    theirs = measure(other)
+    growth = {name: ours[name] / theirs[name] - 1 for name in ours}
+    print(f"| instructions | {other.name} | {TIDINGS.name} | change |\n|---|--:|--:|--:|")
+    for name, count in ours.items():
+        print(f"| {name} | {theirs[name]:,.0f} | {count:,.0f} | {growth[name]:+.1%} |")
+
+    # Timers have random phases, so the idle figure varies by more than the limit.
+    missed = [name for name in ours if name != IDLE and growth[name] > GROWTH_MAX]
+    require(not missed, f"at most {GROWTH_MAX:.0%} more instructions: {missed}")
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("other", nargs="?", type=Path, help="the binary to compare with")
+    sys.exit(isolated("bench-requests", partial(report, parser.parse_args().other)))
