@@ -69,7 +69,7 @@ VIEWS = [
         "/#/members",
         [
             "cat failed voter 10…elk failed 10…bee alive…dog alive, warning check 10…ant alive",
-            "bee alive, critical check …voter 10.0.0.2:7946 · round trip",
+            "bee alive, critical check …voter 10.0.0.2:7946 · release 0.… · round trip",
             "leader voter",
         ],
         ["10.0.0.2:7946", "zone=asia"],
@@ -89,7 +89,7 @@ VIEWS = [
         "killed",
         ["Members", "cat"],
         "/#/members/cat",
-        ["state failed", "accused it at incarnation…declared it failed", "web critical"],
+        ["state failed…release 0.", "accused it at incarnation…declared it failed", "web critical"],
         ["failed", "refused"],
         ("web", "web", "suspected"),
         {".lanes .mark.bad": 1},

@@ -5,7 +5,8 @@ import re
 VARYING = {
     "uuid": r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b",
     "id of a write": r"\b[0-9a-f]{32}:\d+",
-    "id of a member": r"(?<= )[0-9a-f]{8}$",
+    "id of a member": r"(?<= )[0-9a-f]{8}(?= \d+\.\d+\.\d+$|$)",
+    "release of a member": r"(?<=<id of a member> )\d+\.\d+\.\d+$",
     "fencing token": r"\b\d{16}$",
     "process id": r"(?<=pid )\d+",
     "port of a client": r'(?<="from":"127\.0\.0\.1:)\d+',

@@ -67,8 +67,9 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let colours = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let mut red = vec![false]; // the header
     red.extend(members.iter().map(|member| colours && member.status == "failed"));
-    let text =
-        table(&["NAME", "ADDRESS", "STATUS", "ID", "TAGS"], members.into_iter().map(row).collect());
+    // The release is last, because scripts find the other columns by their places.
+    let header = ["NAME", "ADDRESS", "STATUS", "ID", "TAGS", "RELEASE"];
+    let text = table(&header, members.into_iter().map(row).collect());
     text.lines().zip(red).try_for_each(|(line, red)| match red {
         true => print_line(&format!("\x1b[31m{line}\x1b[0m")),
         false => print_line(line),
@@ -86,6 +87,7 @@ fn warn_of_pattern(tag: &str, members: &[Member]) {
 }
 
 fn row(member: Member) -> Vec<String> {
+    let release = plain(member.release());
     // Tags with a leading dot are for other agents.
     let tags = member.tags.iter().filter(|(key, _)| !key.starts_with('.'));
     let tags: Vec<String> = tags.map(|(key, value)| plain(&format!("{key}={value}"))).collect();
@@ -95,5 +97,5 @@ fn row(member: Member) -> Vec<String> {
     };
     let status = if member.suppressed { format!("{status} (flaps)") } else { status };
     let id: String = member.id.chars().take(8).collect();
-    vec![plain(&member.name), member.addr, status, id, tags.join(" ")]
+    vec![plain(&member.name), member.addr, status, id, tags.join(" "), release]
 }

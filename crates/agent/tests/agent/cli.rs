@@ -63,6 +63,8 @@ fn read_commands_can_print_json() {
     assert_eq!(json(&["kv", "get", "k"])[0]["Value"], "dg==");
     let human = String::from_utf8(good(at(&agent, &["members"]))).unwrap();
     assert!(human.starts_with("NAME") && human.contains("role=web"), "{human}");
+    let row = Vec::from_iter(human.lines().nth(1).unwrap().split_whitespace());
+    assert_eq!(row[4..], ["role=web", env!("CARGO_PKG_VERSION")]);
     let human = String::from_utf8(good(at(&agent, &["status"]))).unwrap();
     assert!(human.contains("members       1 alive"), "{human}");
     let human = String::from_utf8(good(at(&agent, &["why", "a"]))).unwrap();

@@ -147,6 +147,7 @@ mod tests {
             confirmed: true,
             suppressed: false,
             protocol: 1,
+            release: None,
             tags: BTreeMap::from([(NODE_TAG.to_owned(), node.to_owned())]),
         }
     }

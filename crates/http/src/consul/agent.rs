@@ -19,7 +19,7 @@ use super::members::{MemberRecord, VERSION};
 use super::shape::uuid;
 use crate::server::query::Query;
 use crate::server::reload::reloaded;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, json, releases};
 
 /// Consul's number for a port that is not open.
 const NO_PORT: i32 = -1;
@@ -77,7 +77,8 @@ pub(super) async fn this_agent(
 ) -> Result<Response, ApiError> {
     let read =
         |view: &View<'_>, counters: &Stats| (view.me(), Coord::own(view), stats(view, counters));
-    let (me, coord, mut stats) = app.node.query(read).await?;
+    let (mut me, coord, mut stats) = app.node.query(read).await?;
+    let release = releases::take(&mut me);
     stats.insert("agent", [("profile", app.about.profile())].into());
     let acl = if app.acl.is_some() { "enabled" } else { "disabled" };
     stats.entry("consul").or_default().insert("acl", acl.to_owned());
@@ -106,7 +107,7 @@ pub(super) async fn this_agent(
             data_dir: app.about.data_dir.as_deref(),
         },
         coord,
-        member: MemberRecord::new(&me, datacenter),
+        member: MemberRecord::new(&me, release, datacenter),
         stats,
         meta: &me.tags,
     };

@@ -14,7 +14,7 @@ use tidings_server::acl::Resource;
 use super::filter::{self, Element, as_json};
 use super::shape::uuid;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, json};
+use crate::server::{ApiError, App, Caller, json, releases};
 
 /// Clients compare this with versions of Consul, so our own is only its build metadata. Nomad runs
 /// jobs with services from 1.8.0 on, and takes metadata that contains "ent" for Consul Enterprise.
@@ -51,8 +51,8 @@ pub(super) async fn members(
         return json(&filtered(pool(&app, &caller).await?).await?, query.pretty());
     }
     let (members, datacenter) = (app.node.members(), app.datacenter());
-    let record = |member: &Member| {
-        let record = MemberRecord::new(member, datacenter);
+    let record = |(member, release): (&Member, Option<String>)| {
+        let record = MemberRecord::new(member, release, datacenter);
         if wan {
             MemberRecord { name: format!("{}.{datacenter}", member.name), ..record }
         } else {
@@ -60,7 +60,9 @@ pub(super) async fn members(
         }
     };
     let visible = members.iter().filter(|it| caller.sees(Resource::Node, &it.name));
-    let records = Vec::from_iter(visible.map(record));
+    let visible = Vec::from_iter(visible);
+    let releases = releases::announced(&app.node, &visible).await?;
+    let records = Vec::from_iter(visible.into_iter().zip(releases).map(record));
     json(&filtered(records).await?, query.pretty())
 }
 
@@ -90,7 +92,7 @@ async fn pool(app: &App, caller: &Caller) -> Result<Vec<MemberRecord>, ApiError>
                     protocol,
                     run: 0,
                 };
-                records.push(MemberRecord::new(&member, &site.name));
+                records.push(MemberRecord::new(&member, None, &site.name));
             }
         }
     }
@@ -99,14 +101,16 @@ async fn pool(app: &App, caller: &Caller) -> Result<Vec<MemberRecord>, ApiError>
 
 impl MemberRecord {
     /// Adds the tags that Consul's tools read. The member's own tags of these names stay.
-    pub(super) fn new(member: &Member, datacenter: &str) -> MemberRecord {
-        // Members announce only their protocol, not their release.
+    pub(super) fn new(member: &Member, release: Option<String>, datacenter: &str) -> MemberRecord {
         // Nomad expects a colon, after which Consul has its revision.
-        let own = format!("{VERSION}:");
-        let build = if member.protocol == PROTOCOL { own.as_str() } else { "unknown" };
+        let build = match release {
+            Some(release) => format!("1.8.0+tidings.{release}:"),
+            None if member.protocol == PROTOCOL => format!("{VERSION}:"),
+            None => "unknown".to_owned(),
+        };
         let mut tags = member.tags.clone();
         for (name, value) in [
-            ("build", build),
+            ("build", build.as_str()),
             ("dc", datacenter),
             ("id", &uuid(member.id.as_u128())),
             ("role", "node"),

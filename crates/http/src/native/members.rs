@@ -18,7 +18,7 @@ use tidings_server::checks::is_maintenance;
 use crate::server::page::Page;
 use crate::server::query::Query;
 use crate::server::samples::Probed;
-use crate::server::{ApiError, App, Caller, json, millis};
+use crate::server::{ApiError, App, Caller, json, millis, releases};
 
 /// In the order of a list with a limit: trouble first.
 const STATUSES: [Status; 5] =
@@ -50,8 +50,7 @@ pub(super) async fn members(
     let members = app.node.members();
     let mut found: Vec<&Member> = members.iter().filter(is_found).collect();
     if !page.is_limited() {
-        let listed = page.cut(found).0.into_iter().map(api::Member::from);
-        return json(&Vec::from_iter(listed), query.pretty());
+        return json(&with_releases(&app, &page.cut(found).0).await?, query.pretty());
     }
     found.sort_by_cached_key(|member| {
         let place = STATUSES.iter().position(|status| *status == member.status);
@@ -64,12 +63,18 @@ pub(super) async fn members(
         .node
         .query(move |view, _| Vec::from_iter(ids.into_iter().map(|id| view.contact(id)?.rtt)))
         .await?;
-    let listed = listed.into_iter().zip(round_trips).map(|(it, rtt)| api::ListedMember {
-        member: it.into(),
+    let records = with_releases(&app, &listed).await?.into_iter().zip(round_trips);
+    let listed = listed.into_iter().zip(records).map(|(member, (record, rtt))| api::ListedMember {
+        member: record,
         rtt_ms: rtt.map(millis),
-        duties: duties(&app, &caller, it.id, &it.name),
+        duties: duties(&app, &caller, member.id, &member.name),
     });
     Ok((headers, json(&Vec::from_iter(listed), query.pretty())?).into_response())
+}
+
+async fn with_releases(app: &App, members: &[&Member]) -> Result<Vec<api::Member>, ApiError> {
+    let pairs = members.iter().zip(releases::announced(&app.node, members).await?);
+    Ok(pairs.map(|(member, release)| api::Member::with_release(member, release)).collect())
 }
 
 fn duties(app: &App, caller: &Caller, id: NodeId, name: &str) -> api::Duties {
@@ -241,5 +246,9 @@ fn why_record(
         }
     });
     let rtt_ms = contact.and_then(|c| c.rtt).map(millis);
-    api::Why { member: member.into(), rtt_ms, suspicion, evidence, details: Default::default() }
+
+    let mut member = member.clone();
+    let release = releases::take(&mut member);
+    let member = api::Member::with_release(&member, release);
+    api::Why { member, rtt_ms, suspicion, evidence, details: Default::default() }
 }

@@ -22,7 +22,7 @@ use tidings_server::{log, os};
 use super::ready::why_not_ready;
 use super::{overview, redaction};
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, json, millis};
+use crate::server::{ApiError, App, Caller, json, millis, releases};
 
 /// The largest groups of members with equal state, which a status shows.
 const GROUPS_SHOWN: usize = 10;
@@ -72,7 +72,8 @@ pub(super) async fn status(
 
 /// The part of the status that the core knows.
 fn of_node(view: &View<'_>, stats: &Stats) -> api::Status {
-    let me = view.me();
+    let mut me = view.me();
+    releases::take(&mut me); // the status has it as `version`
     let (alive, failed, left) = view.counts();
     let (live, deleted) = view.entry_counts();
     let (members, state) = view.fingerprints();

@@ -36,6 +36,7 @@ pub(super) mod polls;
 pub(super) mod publication;
 pub(super) mod query;
 pub(super) mod receipt;
+pub(super) mod releases;
 pub(super) mod reload;
 #[cfg(feature = "consensus")]
 pub(super) mod renderings;

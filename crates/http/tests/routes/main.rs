@@ -37,6 +37,7 @@ mod receipts;
 mod rechecks;
 mod registration;
 #[cfg(feature = "store")]
+mod releases;
 mod rights;
 mod services;
 mod sessions;

@@ -12,6 +12,7 @@ impl Loaded {
     pub fn configure(&self, builder: Builder) -> Builder {
         let settings = &self.settings;
         let mut builder = builder
+            .release_tag(env!("CARGO_PKG_VERSION").to_owned())
             .bind(settings.bind.to_string())
             .config(settings.gossip.clone())
             .cluster(settings.gossip.cluster.clone())

@@ -54,6 +54,13 @@ fn a_member_that_cannot_fetch_a_change_is_reported_until_it_has_it() {
 }
 
 #[test]
+fn a_signed_record_has_the_release_of_its_member() {
+    let hosts = Hosts::new();
+    let [a, _b, _slow] = hosts.cluster();
+    assert_eq!(a.get("/v1/tidings/why/b").json()["release"], env!("CARGO_PKG_VERSION"));
+}
+
+#[test]
 fn a_wait_of_any_length_names_only_the_member_that_lags() {
     let hosts = Hosts::new();
     let [a, b, _slow] = hosts.cluster();

@@ -51,6 +51,7 @@ function facts(member, roles) {
     state: html`<${MemberState} of=${member} />${member.suppressed && ", flapping"}`,
     roles: joined(roles),
     address: member.addr,
+    release: html`<${Text} of=${member.release} />`,
     tags: joined(tagsOf(member).map((it) => html`<${Text} of=${it} />`)),
     "round trip": joined([
       member.rtt_ms != null && `${duration(member.rtt_ms)} measured`,

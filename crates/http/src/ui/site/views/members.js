@@ -53,9 +53,9 @@ export function MemberState({ of: { status, condition } }) {
 }
 
 function row(member, roles) {
-  const { id, name, status, addr, rtt_ms, suppressed } = member;
+  const { id, name, status, addr, release, rtt_ms, suppressed } = member;
   const rtt = status === "alive" && rtt_ms != null && `round trip ${duration(rtt_ms)}`;
-  const more = [addr, rtt, suppressed && "flapping", ...tagsOf(member)].filter(Boolean);
+  const more = [addr, `release ${release}`, rtt, suppressed && "flapping", ...tagsOf(member)].filter(Boolean);
   const badge = (role) => html`<span class="badge">${role}</span>${" "}`;
   return html`<${Row} key=${id} name=${name} href=${link("members", name)} state=${html`<${MemberState} of=${member} />`}
     more=${[roles.map(badge), joined(more.map((it) => html`<${Text} of=${it} />`))]} />`;
