@@ -10,6 +10,7 @@ import math
 import os
 import re
 import shutil
+import socket
 import subprocess
 import time
 from collections.abc import Callable
@@ -81,6 +82,8 @@ class Scene:
         wan = {"wan": f"127.0.0.1:{free_port()}", "wan_join": [seed], "wan_keep": ["west:config/"]}
         Path("gateway.toml").write_text(toml(wan))
         own["b"] += ["--config", "gateway.toml"]
+        self.redis_port = free_port()
+        own["a"] += ["--redis", f"127.0.0.1:{self.redis_port}"]
         self.a = signed.add("a", "--voter", *strong, *own["a"])
         self.b = signed.add("b", "--voter", *strong, *own["b"])
         self.c = signed.add("c", "--voter", "--store", *strong, *own["c"])
@@ -111,7 +114,22 @@ class Scene:
             return is_stored and bool(self.prometheus.query(f"rate({arrivals}[5s]) > 0"))
 
         wait("Prometheus sees writes arrive", writes_are_seen)
+        wait("Prometheus sees requests at all ports", self.requests_are_seen, pause=0.2)
         self.expect_silence("healthy")
+
+    def requests_are_seen(self) -> bool:
+        """Sends each port a request that fails, and so shows in all of its metrics."""
+        self.a.get("/v1/kv/missing")
+        with socket.create_connection(("127.0.0.1", self.redis_port), PATIENCE) as redis:
+            redis.sendall(b"GET\r\n")
+            redis.recv(512)
+        with socket.socket(type=socket.SOCK_DGRAM) as dns:
+            query = b"\0\1\0\0\0\1\0\0\0\0\0\0\7missing\4node\6consul\0\0\1\0\1"
+            dns.sendto(query, ("127.0.0.1", int(self.a.dns.split(":")[1])))
+
+        # Three scrapes, so that a step of the panels' queries falls among them.
+        rises = "changes(tidings_{}_errors_total[5s]) > 1"
+        return all(self.prometheus.query(rises.format(port)) for port in ["http", "dns", "redis"])
 
     def rolling_restart(self) -> None:
         for agent in [self.d, self.c, self.b, self.a, self.f, self.e]:

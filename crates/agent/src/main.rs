@@ -7,8 +7,8 @@ mod open_files;
 use std::process::ExitCode;
 
 use tidings_cli::Daemon;
-use tidings_server::failure::{Failure, print_error};
-use tidings_server::launcher;
+use tidings_server::failure::Failure;
+use tidings_server::{launcher, log};
 
 fn main() -> ExitCode {
     launcher::run_if_asked();
@@ -21,11 +21,11 @@ fn main() -> ExitCode {
     match prepared.and_then(|()| tidings_cli::run(args, &daemon)) {
         Ok(()) | Err(Failure::PipeClosed) => ExitCode::SUCCESS,
         Err(Failure::Failed(text)) => {
-            print_error(&text);
+            log::print_failure(&text);
             ExitCode::from(1)
         }
         Err(Failure::Misuse(text)) => {
-            print_error(&text);
+            log::print_failure(&text);
             ExitCode::from(2)
         }
     }

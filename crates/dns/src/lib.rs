@@ -7,6 +7,7 @@
 //! | Part | Job |
 //! |---|---|
 //! | `server`, `socket`, `clients` | Receive the queries of those who may ask. |
+//! | `traffic` | Counts and times them. |
 //! | `responder` | Has `zone` or `recursors` answer a query. |
 //! | `recursors` | Asks other servers about other names. |
 //! | `zone` | Reads a name (`names`), looks it up (`directory`, `addresses`) and makes `records`. |
@@ -33,6 +34,7 @@ mod services;
 #[cfg(feature = "sites")]
 mod sites;
 mod socket;
+mod traffic;
 mod writer;
 mod zone;
 
@@ -46,9 +48,11 @@ use tidings_server::config::Loaded;
 use tidings_server::config::dns::DnsAnswers;
 use tidings_server::failure::{Failure, bind_reason};
 use tidings_server::prepared::Queries;
+use tidings_server::traffic::PortTraffic;
 
 use self::clients::Clients;
 use self::socket::Socket;
+use self::traffic::QueryTraffic;
 
 // For the fuzz targets of whole queries, and of the replies of recursors.
 pub use self::recursors::{Recursors, trials as recursor_trials};
@@ -105,6 +109,7 @@ impl Dns {
         node: Node,
         acl: Option<Arc<Acl>>,
         queries: Arc<Queries>,
+        traffic: &PortTraffic,
         files_max: usize,
     ) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -115,10 +120,11 @@ impl Dns {
         let recursors = Recursors::new(&self.answers);
         let zone = Zone::new(node, &self.datacenter, self.answers)?.under(acl, queries);
         let responder = Arc::new(Responder::new(zone, recursors));
+        let traffic = QueryTraffic::new(traffic);
         let answer = async move {
             tokio::join!(
-                server::serve_datagrams(Arc::new(datagrams), &self.clients, &responder),
-                server::serve_streams(&streams, &self.clients, &responder, files_max),
+                server::serve_datagrams(Arc::new(datagrams), &self.clients, &responder, &traffic),
+                server::serve_streams(&streams, &self.clients, &responder, &traffic, files_max),
             );
         };
         let thread = std::thread::Builder::new().name("dns".to_owned());

@@ -14,18 +14,33 @@ use super::clients::{Clients, Rates};
 use super::reply::{Transport, framed};
 use super::responder::{Outcome, Responder};
 use super::socket::Socket;
+use super::traffic::QueryTraffic;
 
-pub(super) async fn serve_datagrams(socket: Arc<Socket>, clients: &Clients, responder: &Responder) {
+pub(super) async fn serve_datagrams(
+    socket: Arc<Socket>,
+    clients: &Clients,
+    responder: &Responder,
+    traffic: &Arc<QueryTraffic>,
+) {
     let (mut buffer, mut rates) = ([0; 4096], Rates::default());
     loop {
         let Ok((size, from)) = socket.receive(&mut buffer).await else { continue };
         let (query, client) = (&buffer[..size], from.addr.ip());
         if !clients.admit(client) {
+            traffic.count_refusal(query, "not_allowed");
             continue;
         }
-        let outcome = match rates.admit(client, Instant::now()) {
-            true => responder.respond(query, Transport::Datagram, client).await,
-            false => responder.send_to_tcp(query),
+
+        let began = Instant::now();
+        let outcome = match rates.admit(client, began) {
+            true => {
+                let outcome = responder.respond(query, Transport::Datagram, client).await;
+                traffic.counted(query, began, outcome)
+            }
+            false => {
+                traffic.count_refusal(query, "rate_limited");
+                responder.send_to_tcp(query)
+            }
         };
         match outcome {
             Outcome::Silence => {}
@@ -46,17 +61,21 @@ pub(super) async fn serve_streams(
     listener: &TcpListener,
     clients: &Clients,
     responder: &Arc<Responder>,
+    traffic: &Arc<QueryTraffic>,
     files_max: usize,
 ) {
     let mut connections = Connections::new("dns", CONNECTIONS_MAX.min(files_max));
     loop {
         let (stream, from) = connections.accept(listener).await;
         if !clients.admit(from.ip()) {
+            traffic.count_refusal(&[], "not_allowed");
             continue;
         }
         let responder = Arc::clone(responder);
+        let traffic = Arc::clone(traffic);
         let serve = |activity: Arc<Activity>| async move {
-            let _ = serve_stream(stream, from.ip(), &responder, &activity).await; // it has gone
+            // After an error, the client has gone.
+            let _ = serve_stream(stream, from.ip(), &responder, &traffic, &activity).await;
         };
         connections.add(serve).await;
     }
@@ -67,6 +86,7 @@ async fn serve_stream(
     mut stream: TcpStream,
     client: IpAddr,
     responder: &Responder,
+    traffic: &Arc<QueryTraffic>,
     activity: &Activity,
 ) -> io::Result<()> {
     loop {
@@ -74,7 +94,10 @@ async fn serve_stream(
         let mut query = vec![0; usize::from(size)];
         timeout(IDLE_MAX, stream.read_exact(&mut query)).await??;
         activity.moved();
-        let reply = match responder.respond(&query, Transport::Stream, client).await {
+
+        let began = Instant::now();
+        let outcome = responder.respond(&query, Transport::Stream, client).await;
+        let reply = match traffic.counted(&query, began, outcome) {
             Outcome::Silence => return Ok(()),
             Outcome::Ready(reply) => reply,
             Outcome::Later { reply, .. } => reply.await,

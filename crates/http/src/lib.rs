@@ -28,6 +28,7 @@ use tokio::sync::mpsc;
 
 use self::server::Routes;
 use self::server::serve::serve;
+use self::server::traffic::RouteTraffic;
 use self::server::work::{NO_ADDRESS, Workers};
 
 pub use consul::acl_trials; // for its fuzz target
@@ -101,8 +102,10 @@ pub fn router(app: Arc<App>) -> impl Future<Output = Result<Pipeline, Stopped>> 
         if let Some(inquiries) = app.node.sites().inquiries() {
             tokio::spawn(consul::sites::serve(Arc::clone(&app), inquiries));
         }
-        let pipeline =
-            Pipeline::new(app, routes(), consul::check_parameters, kv::consul::quick_read);
+        let routes = routes();
+        let traffic = RouteTraffic::new(&app.traffic.http, routes.declared());
+        let pipeline = Pipeline::new(app, routes, consul::check_parameters, kv::consul::quick_read)
+            .counted_in(traffic);
         #[cfg(feature = "sites")]
         let pipeline = pipeline.with_detour(consul::sites::leads_abroad, consul::sites::routes());
         Ok(pipeline)

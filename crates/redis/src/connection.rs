@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use tidings_server::connections::Activity;
 use tidings_server::tls::Stream;
-use tidings_store::Bytes;
 use tidings_store::limits::{STRING_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_store::ring::LINEARIZABLE_OFF;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -21,7 +20,7 @@ use super::errors::{NO_TOKEN, over_limit};
 use super::pipeline::Pipeline;
 use super::requests::{Limits, Request, Requests};
 use super::session::Session;
-use super::{pubsub, turns};
+use super::turns;
 
 const LIMITS: Limits =
     Limits { arguments: 65_536, argument_bytes: VALUE_BYTES_MAX, request_bytes: 8 << 20 };
@@ -96,7 +95,7 @@ impl Connection {
             };
             match self.requests.next(limits) {
                 None => needs_input = true,
-                Some(Request::Command(words)) => self.run_command(&words).await,
+                Some(Request::Command(words)) => self.pipeline.run(&words).await,
                 Some(Request::TooLarge(_)) if !has_access => self.pipeline.refuse(NO_TOKEN).await,
                 Some(Request::TooLarge(text)) if is_tight => {
                     let text = format!("OOM {text}, while other clients hold much memory");
@@ -119,14 +118,6 @@ impl Connection {
         }
         self.pipeline.finish().await;
         Ok(needs_input)
-    }
-
-    async fn run_command(&mut self, words: &[Bytes]) {
-        match pubsub::intercept(&mut self.pipeline.session, words, &mut self.pipeline.replies) {
-            None => self.pipeline.run(words).await,
-            Some(Ok(())) => self.pipeline.session.server.counts.commands.add(1),
-            Some(Err(text)) => self.pipeline.refuse(&text).await,
-        }
     }
 
     /// Adds the next messages of a subscriber to its replies.

@@ -21,6 +21,7 @@
 //! | `logins`, `users`, `acl` | Who may use the port, and the commands for that. |
 //! | `rechecking` | Checks the users of other agents' ports, also on an agent without one. |
 //! | `info` | Reports the `counts` of the port and the `key_count`. |
+//! | `traffic` | Counts and times commands for the metrics. |
 //! | `refusals` | Names and explains the commands that the port lacks. |
 
 mod acl;
@@ -68,6 +69,7 @@ mod slots;
 mod sorted;
 mod table;
 mod texts;
+mod traffic;
 mod turns;
 mod users;
 mod window;

@@ -12,6 +12,7 @@ use tidings_server::config::redis::RedisMode;
 use tidings_server::connections::Activity;
 use tidings_server::refused;
 use tidings_server::tls::Stream;
+use tidings_server::traffic::PortTraffic;
 use tokio::sync::{Notify, Semaphore};
 
 use super::budget::{Budget, ReadsAhead};
@@ -24,10 +25,12 @@ use super::pipeline::Pipeline;
 use super::ports::KnownPorts;
 use super::queues::Queues;
 use super::session::{Server, Session};
+use super::traffic::CommandTraffic;
 
 pub struct Setup {
     pub gate: Gate,
     pub audit: Audit,
+    pub traffic: PortTraffic,
     pub mode: RedisMode,
     /// Whether `MULTI` over several slots runs slot by slot, or is refused.
     pub splits_transactions: bool,
@@ -40,6 +43,7 @@ pub struct Setup {
 pub struct Service {
     server: Arc<Server>,
     queues: Queues,
+    traffic: Arc<CommandTraffic>,
 }
 
 /// How a client has come to the port.
@@ -52,7 +56,7 @@ pub struct Arrival {
 
 impl Service {
     pub async fn start(node: Node, setup: Setup) -> Result<Service, Box<dyn Error>> {
-        let Setup { gate, audit, mode, splits_transactions, files_max } = setup;
+        let Setup { gate, audit, traffic, mode, splits_transactions, files_max } = setup;
         let texts = Arc::default();
         let server = Arc::new(Server {
             hub: Hub::open(&node, Arc::clone(&texts)).await?,
@@ -78,14 +82,16 @@ impl Service {
         });
 
         server.store.runtime().spawn(raise_alarms(Arc::clone(&server)));
-        Ok(Service { server, queues: Queues::default() })
+        let traffic = Arc::new(CommandTraffic::new(&traffic));
+        Ok(Service { server, queues: Queues::default(), traffic })
     }
 
     /// Returns when the connection has ended. Call this on the runtime of the store.
     pub async fn serve(self, stream: Stream, arrival: Arrival, activity: Arc<Activity>) {
         let Arrival { id, local, from } = arrival;
         let session = Session::new(self.server, id, local, from, stream.secured());
-        connection::serve(stream, Pipeline::new(session, self.queues), activity).await;
+        connection::serve(stream, Pipeline::new(session, self.queues, self.traffic), activity)
+            .await;
     }
 
     pub(super) fn connections_max(&self) -> usize {

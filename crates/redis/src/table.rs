@@ -264,7 +264,16 @@ pub(super) fn find(name: &[u8]) -> Option<&'static Spec> {
     COMMANDS.iter().find(|spec| name.eq_ignore_ascii_case(spec.name.as_bytes()))
 }
 
+pub(super) fn count() -> usize {
+    COMMANDS.len()
+}
+
 impl Spec {
+    /// It is below [`count`].
+    pub(super) fn number(&self) -> usize {
+        COMMANDS.element_offset(self).expect("every command is in the table")
+    }
+
     pub(super) fn takes(&self, words: usize) -> bool {
         words as i64 == self.arity || self.arity < 0 && words as i64 >= -self.arity
     }

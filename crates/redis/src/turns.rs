@@ -17,15 +17,18 @@ static THREADS: Semaphore = Semaphore::const_new(4);
 
 thread_local! {
     /// Set while a connection has the thread.
-    static TURN_BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
+    static TURN_ENDS: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// The last reading of the clock in that turn.
+    static STEP_BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
 /// Runs a connection, and notes the time whenever it gets the thread.
 pub(super) async fn timed<F: Future>(mut connection: Pin<&mut F>) -> F::Output {
     let turn = poll_fn(|cx| {
-        TURN_BEGAN.set(Some(Instant::now()));
+        TURN_ENDS.set(Some(begin_step() + TURN));
         let progress = connection.as_mut().poll(cx);
-        TURN_BEGAN.set(None);
+        TURN_ENDS.set(None);
+        STEP_BEGAN.set(None);
         progress
     });
     turn.await
@@ -33,9 +36,14 @@ pub(super) async fn timed<F: Future>(mut connection: Pin<&mut F>) -> F::Output {
 
 /// Call this between any two steps of which a client can ask for many.
 pub(super) async fn yield_if_due() {
-    if TURN_BEGAN.get().is_some_and(|began| began.elapsed() >= TURN) {
+    if TURN_ENDS.get().is_some_and(|end| begin_step() >= end) {
         tokio::task::yield_now().await;
     }
+}
+
+/// When the connection last got the thread or offered it. This costs no reading of the clock.
+pub(super) fn step_began() -> Instant {
+    STEP_BEGAN.get().unwrap_or_else(Instant::now)
 }
 
 /// Does work on so many parts, on another thread if they are many.
@@ -57,6 +65,12 @@ pub(super) fn are_many(parts: usize) -> bool {
 
 pub(super) fn parts_of(done: &Yield) -> usize {
     done.entry.as_ref().map_or(0, |entry| entry.value.parts()) + done.items.len()
+}
+
+fn begin_step() -> Instant {
+    let now = Instant::now();
+    STEP_BEGAN.set(Some(now));
+    now
 }
 
 #[cfg(test)]

@@ -19,11 +19,13 @@
 //! | `outbound` | Connects to other servers. |
 //! | `api` | The shapes of the JSON that routes write and commands read. |
 //! | `config` | The settings and flags of the agent. |
+//! | `traffic` | Counts and times the requests at the ports. |
 //! | `refused` | Counts the commands that the Redis port lacks. |
 //! | `children` | Runs programs within limits. |
 //! | `connections` | Limits the connections of clients. |
 //! | `memory` | Tells the node how much memory the process may use. |
-//! | `failure`, `journal`, `log`, `os`, `text` | Errors, events, the log, the system, and text. |
+//! | `log` | Writes the log, as text or as JSON. |
+//! | `failure`, `journal`, `os`, `text` | Errors, events, the system, and text. |
 
 pub mod acl;
 pub mod api;
@@ -48,4 +50,5 @@ pub mod refused;
 pub mod reload_socket;
 pub mod text;
 pub mod tls;
+pub mod traffic;
 pub mod verdict;

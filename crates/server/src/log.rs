@@ -1,6 +1,7 @@
 //! Writes log lines to standard error, through a bounded queue and a separate thread. So a slow
 //! reader loses lines, which are counted, but never delays the agent.
 
+mod json;
 pub mod monitor;
 
 use std::io::{IsTerminal, Write};
@@ -15,16 +16,26 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Registry, reload};
 
+use crate::failure::print_error;
+
 /// Lines in the queue. If it is full, new lines are dropped and counted.
 const LINES_WAITING_MAX: usize = 1024;
 /// How long the process waits at its end until the last lines are written.
 const FLUSH_WAIT: Duration = Duration::from_millis(200);
 
 static DROPPED: AtomicU64 = AtomicU64::new(0);
+static FORMAT: OnceLock<LogFormat> = OnceLock::new();
 /// The level of standard error.
 static LEVEL: Mutex<LevelFilter> = Mutex::new(LevelFilter::OFF);
 /// Lets through what standard error or any monitor wants.
 static FILTER: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
+
+/// How lines are written to standard error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogFormat {
+    Text,
+    Json,
+}
 
 enum Item {
     Line(Vec<u8>),
@@ -38,25 +49,30 @@ pub struct Log {
 }
 
 /// Starts the log. Call it once.
-pub fn start(level: LevelFilter) -> Log {
+pub fn start(level: LevelFilter, format: LogFormat) -> Log {
+    FORMAT.get_or_init(|| format);
+    if is_json() {
+        std::panic::set_hook(Box::new(json::report_panic));
+    }
+
     let (queue, lines) = sync_channel(LINES_WAITING_MAX);
     let writer = std::thread::Builder::new().name("log".to_owned()).stack_size(64 * 1024);
     if writer.spawn(move || write_lines(&lines)).is_err() {
-        let _ =
-            writeln!(std::io::stderr(), "tidings: cannot start the logging thread: logging is off");
+        print_failure("cannot start the logging thread: logging is off");
     }
     let (filter, handle) = reload::Layer::new(level);
     let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let format = tracing_subscriber::fmt::layer()
+    let text = tracing_subscriber::fmt::layer()
         .with_ansi(colours)
         .with_target(false)
         .with_writer(Lines { queue: queue.clone() });
+    let json = is_json().then(|| json::JsonLines { queue: queue.clone() });
     // Openraft reports every lost message, and its details name keys. Alarms say what matters.
     let without_raft = filter_fn(|line| !line.target().starts_with("openraft"));
     // An agent has a log of its own, so its name would only lengthen each line.
     let without_name = filter_fn(|line| !(line.is_span() && line.target() == "tidings"));
     let filtered = tracing_subscriber::registry().with(filter).with(without_raft);
-    let subscriber = filtered.with(without_name).with(format);
+    let subscriber = filtered.with(without_name).with(text).with(json);
     let _ = tracing::subscriber::set_global_default(subscriber);
     FILTER.get_or_init(|| handle);
     let log = Log { queue };
@@ -82,6 +98,25 @@ impl Log {
 /// Lines that were dropped since the start because the reader was slow.
 pub fn lines_dropped() -> u64 {
     DROPPED.load(Ordering::Relaxed)
+}
+
+/// Prints an error at once and whatever the level is. Once the log has started, it has its format.
+pub fn print_failure(text: &str) {
+    if is_json() {
+        let _ = std::io::stderr().write_all(json::line(Level::ERROR, text).as_bytes());
+    } else {
+        print_error(text);
+    }
+}
+
+fn is_json() -> bool {
+    FORMAT.get() == Some(&LogFormat::Json)
+}
+
+fn enqueue(queue: &SyncSender<Item>, level: Level, line: Vec<u8>) {
+    if level <= own_level() && queue.try_send(Item::Line(line)).is_err() {
+        DROPPED.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 fn own_level() -> LevelFilter {
@@ -110,7 +145,9 @@ fn write_lines(lines: &Receiver<Item>) {
         }
         let dropped = lines_dropped();
         if dropped > reported {
-            let _ = writeln!(out, "{} log lines dropped: the reader is slow", dropped - reported);
+            let text = format!("{} log lines dropped: the reader is slow", dropped - reported);
+            let line = if is_json() { json::line(Level::WARN, &text) } else { text + "\n" };
+            let _ = out.write_all(line.as_bytes());
             reported = dropped;
         }
     }
@@ -156,8 +193,9 @@ impl Drop for Line<'_> {
     fn drop(&mut self) {
         let line = one_line(&self.bytes);
         monitor::offer(self.level, &line);
-        if self.level <= own_level() && self.queue.try_send(Item::Line(line)).is_err() {
-            DROPPED.fetch_add(1, Ordering::Relaxed);
+        // Beside a log in JSON, the text is only for the monitors.
+        if !is_json() {
+            enqueue(self.queue, self.level, line);
         }
     }
 }

@@ -27,7 +27,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/server/src",
-        "connections failure journal log os refused text < memory < api children config \
+        "connections failure journal os refused text traffic < log memory < api children config \
          < outbound < tls < audit backup launcher reload_socket verdict < checks \
          < acl enrolment < handlers joining prepared",
     ),
@@ -35,7 +35,8 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "crates/dns/src",
         "key < offer < writer < clients names reply socket < addresses recursors \
-         < directory records < offers < services < sites < zone < prepared < responder < server",
+         < directory records < offers < services < sites < zone < prepared < responder \
+         < traffic < server",
     ),
     (
         "crates/redis/src",
@@ -43,7 +44,7 @@ const LAYERS: &[(&str, &str)] = &[
          < arguments ports requests \
          < reading < ranking < shape < refusals < keys users < logins sorted \
          < identity rechecking texts < hub \
-         < session < group pubsub < acl cluster info table window < sets < scan several \
+         < session < group pubsub < acl cluster info table window < sets traffic < scan several \
          < excerpts flush < drafts < combining < moves < scripts < jobs < committing < queues \
          < slots < pipeline < connection < service",
     ),

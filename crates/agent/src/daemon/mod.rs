@@ -49,7 +49,7 @@ pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
         return Err(Failure::Failed(format!("--die-with-parent {parent}: that process is gone")));
     }
     let loaded = config::load(flags)?;
-    let log = log::start(loaded.settings.log_level);
+    let log = log::start(loaded.settings.log_level, loaded.settings.log_format);
     os::set_mmap_threshold();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -87,7 +87,8 @@ impl Ports {
         #[cfg(feature = "dns")]
         if let Some(dns) = self.dns {
             tracing::info!(dns = %dns.addr(), "answering DNS queries");
-            dns.start(node.clone(), app.acl.clone(), Arc::clone(&app.queries), self.shares.dns)
+            let queries = Arc::clone(&app.queries);
+            dns.start(node.clone(), app.acl.clone(), queries, &app.traffic.dns, self.shares.dns)
                 .map_err(|error| Failure::Failed(format!("dns: {error}")))?;
         }
         #[cfg(feature = "store")]
@@ -95,6 +96,7 @@ impl Ports {
             let setup = tidings_redis::Setup {
                 gate: self.gate,
                 audit: app.audit.clone(),
+                traffic: app.traffic.redis.clone(),
                 mode: settings.redis_mode,
                 splits_transactions: settings.redis_split_transactions,
                 files_max: self.shares.redis,

@@ -8,6 +8,7 @@ mod rights;
 mod sites;
 #[cfg(target_os = "linux")]
 mod sockets;
+mod traffic;
 
 use std::collections::BTreeSet;
 use std::net::TcpStream;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::support::{Agent, free_address};
+use crate::support::{Agent, eventually, free_address};
 
 #[test]
 fn a_join_that_cannot_work_is_an_error_within_four_seconds() {
@@ -49,4 +49,13 @@ fn why_status_metrics_and_health_answer() {
     assert_eq!(agent.get("/healthz").status, 200);
     let ready = agent.get("/readyz");
     assert_eq!(ready.status, 200, "alone by choice: {}", ready.text());
+}
+
+#[test]
+fn a_request_that_cannot_be_parsed_is_counted() {
+    let agent = Agent::start("a", &[]);
+    assert_eq!(agent.get("/a path with spaces").status, 400);
+
+    let sample = r#"tidings_http_errors_total{method="other",route="other",code="malformed"} 1"#;
+    eventually("it is counted", || agent.get("/metrics").text().contains(sample).then_some(()));
 }

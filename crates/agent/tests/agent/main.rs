@@ -38,6 +38,7 @@ mod handlers;
 mod history;
 mod http;
 mod https;
+mod json_log;
 mod key_indexes;
 mod keys;
 mod kill;

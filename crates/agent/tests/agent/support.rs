@@ -150,6 +150,9 @@ impl Agent {
             log.lock().unwrap().iter().find(|line| line.contains("started")).cloned()
         });
         let field = |name: &str| {
+            if let Ok(line) = serde_json::from_str::<Value>(&started) {
+                return line[name.trim_end_matches('=')].as_str().unwrap().to_owned();
+            }
             let rest = started.split(name).nth(1).unwrap_or_else(|| panic!("{name} in {started}"));
             rest.split_whitespace().next().unwrap().to_owned()
         };

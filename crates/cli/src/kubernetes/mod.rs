@@ -45,7 +45,7 @@ pub(crate) struct Flags {
 /// Runs until SIGTERM or SIGINT. After the start, no error ends it.
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let server = Server::new(flags)?;
-    let log = log::start(LevelFilter::INFO);
+    let log = log::start(LevelFilter::INFO, log::LogFormat::Text);
     let result = block_on(async {
         // The first process of a container ignores the signals that it has no handler for.
         let catch = |kind| {

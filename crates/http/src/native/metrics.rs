@@ -78,6 +78,7 @@ pub(super) async fn metrics(
     }
     #[cfg(feature = "sites")]
     sites::write(&mut page, &app).await;
+    app.traffic.write(&mut page.0).map_err(ApiError::internal)?;
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     Ok((kind, page.0).into_response())
 }

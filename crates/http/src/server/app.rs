@@ -21,6 +21,7 @@ use tidings_server::journal::Journal;
 use tidings_server::os;
 use tidings_server::prepared::Queries;
 use tidings_server::tls::Tls;
+use tidings_server::traffic::ClientTraffic;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::time::Instant;
@@ -105,6 +106,7 @@ pub struct App {
     pub tls: Tls,
     pub enrolment: Arc<Enrolment>,
     pub journal: Arc<Journal>,
+    pub traffic: ClientTraffic,
     pub(crate) samples: Samples,
     #[cfg(feature = "sites")]
     pub(crate) crossings: super::crossings::Crossings,
@@ -203,6 +205,7 @@ impl App {
             tokens: watch::Sender::new(guard.tokens()),
             guard: Mutex::new(guard),
             journal: Arc::new(journal),
+            traffic: ClientTraffic::default(),
             samples: Samples::default(),
             #[cfg(feature = "sites")]
             crossings: super::crossings::Crossings::default(),

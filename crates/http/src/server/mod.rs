@@ -54,6 +54,7 @@ pub(super) mod streamed;
 pub(super) mod strong;
 #[cfg(feature = "consensus")]
 pub(super) mod sums;
+pub(super) mod traffic;
 mod unfinished;
 pub(super) mod value;
 pub(super) mod work;

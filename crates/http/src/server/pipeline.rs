@@ -18,6 +18,7 @@ use tidings_server::acl::Acl;
 
 use super::audited::Audited;
 use super::budget::{Budget, without_blocking};
+use super::traffic::RouteTraffic;
 use super::{ApiError, App, Caller, Routes, error, guard, pass, staleness, strangers, work};
 
 /// The request line and the headers. If they are longer, the answer is 431.
@@ -43,12 +44,32 @@ pub struct Pipeline {
     budget: Budget,
     router: TowerToHyperService<Router>,
     detour: Option<(Turn, TowerToHyperService<Router>)>,
+    /// `None` if the requests come from other agents, which have counted them.
+    traffic: Option<RouteTraffic>,
 }
 
 impl Pipeline {
     pub(crate) fn new(app: Arc<App>, routes: Routes, check: Check, shortcut: Shortcut) -> Pipeline {
         let router = TowerToHyperService::new(routes.served_by(&app));
-        Pipeline { app, check, shortcut, budget: Budget::new(), router, detour: None }
+        Pipeline {
+            app,
+            check,
+            shortcut,
+            budget: Budget::new(),
+            router,
+            detour: None,
+            traffic: None,
+        }
+    }
+
+    pub(crate) fn counted_in(self, traffic: RouteTraffic) -> Pipeline {
+        Pipeline { traffic: Some(traffic), ..self }
+    }
+
+    pub(super) fn count_unreadable(&self) {
+        if let Some(traffic) = &self.traffic {
+            traffic.count_unreadable();
+        }
     }
 
     /// After the guard, the requests that take this turn go to these routes.
@@ -93,7 +114,11 @@ impl Pipeline {
         B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
         let (mut head, body) = request.into_parts();
+        let counted = self.traffic.as_ref().map(|traffic| traffic.begin(&head));
         if let Err(refusal) = check_head(&head) {
+            if let Some(counted) = &counted {
+                counted.answered(refusal.status);
+            }
             return refusal.into_response();
         }
         // An extension costs allocations, and only prepared queries need this one.
@@ -139,6 +164,9 @@ impl Pipeline {
         }
         if let Some(mut audited) = audited {
             audited.answered(&response);
+        }
+        if let Some(counted) = &counted {
+            counted.answered(response.status());
         }
         response
     }

@@ -149,8 +149,8 @@ impl Routes {
         Routes { router: self.router.fallback(refuse), ..self }
     }
 
-    pub(crate) fn declared(self) -> Vec<(Method, String)> {
-        self.declared
+    pub(crate) fn declared(&self) -> Vec<(Method, String)> {
+        self.declared.clone()
     }
 
     pub(crate) fn served_by(self, app: &Arc<App>) -> Router {

@@ -116,7 +116,11 @@ async fn answer(
     tokio::select! {
         biased;
         // A broken connection concerns only its client.
-        _ = http.serve_connection(TokioIo::new(stream), service) => {}
+        served = http.serve_connection(TokioIo::new(stream), service) => {
+            if served.is_err_and(|error| error.is_parse()) {
+                pipeline.count_unreadable();
+            }
+        }
         () = budget::stalled(latest_charge, activity) => {
             tracing::info!("http: closed a connection whose client stopped reading a large answer");
         }

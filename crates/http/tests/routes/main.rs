@@ -49,6 +49,7 @@ mod store;
 mod strong;
 mod support;
 mod take_over;
+mod traffic;
 mod values;
 mod verdict;
 #[cfg(feature = "consensus")]

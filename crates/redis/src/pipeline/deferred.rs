@@ -52,7 +52,7 @@ impl Pipeline {
         let ticket =
             slots.add(session, &session.identity, spec, arguments, replies.is_resp3).await?;
 
-        let refused = self.defer(spec.name, Kind::Script, &mut slots, vec![Ok(ticket)]).await;
+        let refused = self.defer(Kind::Script, &mut slots, vec![Ok(ticket)]).await;
         assert!(refused.is_none(), "a script or a move with keys is one job");
         Ok(())
     }
@@ -60,7 +60,6 @@ impl Pipeline {
     /// Gives the tickets back unless the commands are one job.
     pub(super) async fn defer(
         &mut self,
-        name: &'static str,
         kind: Kind,
         slots: &mut Slots,
         tickets: Vec<Outcome<Ticket>>,
@@ -81,7 +80,8 @@ impl Pipeline {
             ended,
         };
 
-        let mut entry = (task, (name, Awaited::Job(Box::new(deferred))));
+        let begun = self.running.take().expect("a command enters the window once");
+        let mut entry = (task, (begun, Awaited::Job(Box::new(deferred))));
         while let Some(refused) = self.window.start_task(&self.session, slot, kind, entry) {
             entry = refused;
             self.finish_oldest().await;

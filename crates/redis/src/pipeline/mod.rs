@@ -6,11 +6,14 @@
 mod deferred;
 mod multi;
 
+use std::sync::Arc;
+
 use tidings_server::config::redis::RedisMode;
 use tidings_store::Bytes;
 use tidings_store::io::Error;
 use tidings_store::key::Database;
 use tidings_store::transaction::{If, Yield};
+use tokio::time::Instant;
 
 use self::deferred::Deferred;
 use self::multi::{Multi, State};
@@ -24,18 +27,21 @@ use super::replies::Replies;
 use super::session::Session;
 use super::shape::Shape;
 use super::table::{self, Control, Each, Run, Spec};
+use super::traffic::{Begun, CommandTraffic};
 use super::window::Window;
 use super::{acl, cluster, flush, info, key_count, pubsub, refusals, scan, several, slots, turns};
 
 pub(super) struct Pipeline {
     pub(super) session: Session,
     pub(super) replies: Replies,
-    /// Each with the name of its command.
-    window: Window<(&'static str, Awaited)>,
+    /// The present command, until it has its reply or a place in the window.
+    running: Option<Begun>,
+    window: Window<(Begun, Awaited)>,
     /// Replies that follow all those of the window.
     held: Replies,
     multi: Multi,
     queues: Queues,
+    traffic: Arc<CommandTraffic>,
 }
 
 enum Awaited {
@@ -44,26 +50,43 @@ enum Awaited {
 }
 
 impl Pipeline {
-    pub(super) fn new(session: Session, queues: Queues) -> Pipeline {
+    pub(super) fn new(session: Session, queues: Queues, traffic: Arc<CommandTraffic>) -> Pipeline {
         let (replies, window) = (Replies::default(), Window::new());
         Pipeline {
             session,
             replies,
+            running: None,
             window,
             held: Replies::default(),
             multi: Multi::default(),
             queues,
+            traffic,
         }
     }
 
     /// The reply may be written only by [`Pipeline::finish`].
     pub(super) async fn run(&mut self, words: &[Bytes]) {
-        if let Err(text) = self.dispatch(&words[0], &words[1..]).await {
-            self.refuse_as(table::find(&words[0]).map_or("request", |spec| spec.name), &text).await;
+        let spec = table::find(&words[0]);
+        self.traffic.count(spec);
+        self.running = spec.map(Begun::now);
+
+        let outcome = match (pubsub::intercept(&mut self.session, words, &mut self.replies), spec) {
+            (Some(outcome), _) => outcome.map(|()| self.session.server.counts.commands.add(1)),
+            (None, Some(spec)) => self.dispatch(spec, &words[1..]).await,
+            (None, None) => Err(self.session.noted(Refusal::of(&words[0], &words[1..]))),
+        };
+        if let Err(text) = outcome {
+            self.refuse_as(spec.map_or("request", |spec| spec.name), &text).await;
+        }
+
+        if let Some(begun) = self.running.take() {
+            self.traffic.time(begun, Instant::now());
         }
     }
 
+    /// Answers a request that cannot be read.
     pub(super) async fn refuse(&mut self, text: &str) {
+        self.traffic.count(None);
         self.refuse_as("request", text).await;
     }
 
@@ -78,6 +101,7 @@ impl Pipeline {
             self.session.note_refusal(command);
         }
         self.session.server.counts.errors.add(1);
+        self.traffic.count_error(table::find(name.as_bytes()), text);
         self.replies.error(text);
     }
 
@@ -88,9 +112,10 @@ impl Pipeline {
     }
 
     async fn finish_oldest(&mut self) -> bool {
-        let Some(((name, awaited), result)) = self.window.next(&mut self.session).await else {
+        let Some(((begun, awaited), result)) = self.window.next(&mut self.session).await else {
             return false;
         };
+        let name = begun.spec.name;
         let written = match awaited {
             Awaited::Operation(shape) => self.write_result(shape, result).await,
             Awaited::Job(deferred) => Box::pin(self.write_deferred(name, *deferred)).await,
@@ -99,6 +124,7 @@ impl Pipeline {
         if let Err(text) = written {
             self.write_error(name, &text);
         }
+        self.traffic.time(begun, turns::step_began());
         true
     }
 
@@ -113,15 +139,13 @@ impl Pipeline {
         }
     }
 
-    async fn dispatch(&mut self, name: &[u8], arguments: &[Bytes]) -> Outcome {
-        let spec =
-            table::find(name).ok_or_else(|| self.session.noted(Refusal::of(name, arguments)))?;
+    async fn dispatch(&mut self, spec: &'static Spec, arguments: &[Bytes]) -> Outcome {
         if !spec.takes(arguments.len() + 1) {
             return Err(errors::arity(spec.name));
         }
         let mut allowed = spec.authorize(&mut self.session.identity, arguments);
         if allowed.is_err() || self.multi.state == State::Refused {
-            self.note_refused_select(name, arguments);
+            self.note_refused_select(spec.name.as_bytes(), arguments);
         } else if spec.run.uses_keys() {
             allowed = self.check_database(spec.run);
         }
@@ -154,6 +178,7 @@ impl Pipeline {
         } else if state == State::Open {
             self.multi.queue(&self.session, spec, arguments)?;
             self.held.status("QUEUED");
+            self.running = None; // its time is part of that of `EXEC`
             return Ok(());
         }
         self.start(spec, arguments).await
@@ -175,7 +200,8 @@ impl Pipeline {
             self.session.require_order(spec.name, option)?;
         }
 
-        let mut call = (action, (spec.name, Awaited::Operation(shape)));
+        let begun = self.running.take().expect("a command enters the window once");
+        let mut call = (action, (begun, Awaited::Operation(shape)));
         while let Some(refused) = self.window.start(&self.session, &arguments[0], call) {
             call = refused;
             self.finish_oldest().await;

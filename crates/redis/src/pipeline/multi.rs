@@ -214,8 +214,7 @@ impl Pipeline {
         let mut slots = Slots::default();
         let mut planned = multi.plan(&self.session, &mut slots, self.replies.is_resp3).await;
         if may_defer {
-            let Some(tickets) = self.defer("exec", Kind::Transaction, &mut slots, planned?).await
-            else {
+            let Some(tickets) = self.defer(Kind::Transaction, &mut slots, planned?).await else {
                 return Ok(());
             };
             planned = Ok(tickets);

@@ -9,6 +9,7 @@ mod reach;
 mod scripts;
 mod sorted;
 mod support;
+mod traffic;
 mod transactions;
 mod turns;
 mod users;

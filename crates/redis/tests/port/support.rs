@@ -16,6 +16,7 @@ use tidings::testing::Network;
 use tidings_redis::{Arrival, Gate, Logins, Service, Setup};
 use tidings_server::audit::Audit;
 use tidings_server::tls::Stream;
+use tidings_server::traffic::ClientTraffic;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 pub(crate) use self::world::{Instant, eventually, private_file, sleep};
@@ -26,6 +27,7 @@ pub(crate) type Client = crate::client::Client<Connection>;
 /// A node and its port. It joins the agents that the test has started before.
 pub(crate) struct Agent {
     pub(crate) node: Node,
+    pub(crate) traffic: ClientTraffic,
     service: Service,
     connections: Cell<i64>,
     world: Rc<World>,
@@ -62,9 +64,11 @@ impl Agent {
     pub(crate) fn start(name: &str, flags: &[&str]) -> Agent {
         let world = World::join();
         let loaded = load(name, flags);
+        let traffic = ClientTraffic::default();
         let setup = Setup {
             gate: Gate::new(Logins::load(&loaded, &loaded.settings).unwrap()),
             audit: Audit::default(),
+            traffic: traffic.redis.clone(),
             mode: loaded.settings.redis_mode,
             splits_transactions: loaded.settings.redis_split_transactions,
             files_max: usize::MAX,
@@ -72,7 +76,7 @@ impl Agent {
 
         let node = wait(loaded.configure(world.network.node(name)).start()).unwrap();
         let service = wait(Service::start(node.clone(), setup)).unwrap();
-        Agent { node, service, connections: Cell::new(0), world }
+        Agent { node, traffic, service, connections: Cell::new(0), world }
     }
 
     pub(crate) fn network(&self) -> &Network {

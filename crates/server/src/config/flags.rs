@@ -98,6 +98,9 @@ pub struct Agent {
     /// off, error, warn, info, debug or trace [default: info].
     #[arg(long, value_name = "LEVEL")]
     pub log_level: Option<String>,
+    /// Write each line of the log as a JSON object.
+    #[arg(long)]
+    pub log_json: bool,
     /// Encrypt with the keys of this file, the same for all nodes. `tidings keyring add FILE` makes
     /// it.
     #[arg(long, value_name = "FILE")]

@@ -46,6 +46,7 @@ use self::sources::{Content, from_environment, from_file, from_flags};
 pub use self::table::is_datacenter;
 use self::table::{KEYS_EXPECTED, Setting, is_live, settings};
 use crate::failure::Failure;
+use crate::log::LogFormat;
 use crate::{os, text};
 
 pub(crate) const GOSSIP_PORT_DEFAULT: u16 = 7946;
@@ -119,6 +120,7 @@ pub struct Settings {
     pub store_assume_restored: bool,
     pub tags: BTreeMap<String, String>,
     pub log_level: LevelFilter,
+    pub log_format: LogFormat,
     /// The file of keys that encrypt all packets.
     pub keyring: Option<PathBuf>,
     /// Whether other hosts may reach this node without a keyring.
@@ -402,6 +404,7 @@ impl Settings {
             store_assume_restored: false,
             tags: BTreeMap::new(),
             log_level: LevelFilter::INFO,
+            log_format: LogFormat::Text,
             keyring: None,
             plaintext: false,
             signatures: SignatureSettings::default(),

@@ -51,6 +51,7 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
     let flag_of = |key: &str| table.iter().find(|s| s.key == key).and_then(|s| s.flag);
     let mut given = Vec::new();
     let switches = [
+        ("log_json", flags.log_json),
         ("plaintext", flags.plaintext),
         ("seed_majority", flags.seed_majority),
         ("tls_verify_clients", flags.tls_verify_clients),

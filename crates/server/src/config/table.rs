@@ -14,6 +14,7 @@ use super::redis::{MODE_EXPECTED, read_mode, show_mode};
 use super::store::{WEIGHT_EXPECTED, read_store, read_weight};
 use super::strong::{PREFIX_EXPECTED, read_strong, read_voter};
 use super::{Settings, bare_ip, contact, existing_path, is_key};
+use crate::log::LogFormat;
 use crate::text;
 
 /// How to read and show one setting, whatever its source.
@@ -190,6 +191,9 @@ fn own_settings() -> Vec<Setting> {
         }),
         setting("log_level", Some("--log-level"), LEVEL_EXPECTED, read_log_level, |s| {
             s.log_level.to_string()
+        }),
+        setting("log_json", Some("--log-json"), BOOLEAN_EXPECTED, read_log_json, |settings| {
+            (settings.log_format == LogFormat::Json).to_string()
         }),
         setting("keyring", Some("--keyring"), KEYRING_EXPECTED, read_keyring, |s| {
             s.keyring.as_ref().map_or_else(String::new, |file| file.display().to_string())
@@ -401,6 +405,11 @@ fn read_scripts(settings: &mut Settings, text: &str) -> Option<()> {
 
 fn read_cluster(settings: &mut Settings, text: &str) -> Option<()> {
     settings.gossip.cluster = text.to_owned();
+    Some(())
+}
+
+fn read_log_json(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.log_format = if text.parse().ok()? { LogFormat::Json } else { LogFormat::Text };
     Some(())
 }
 

@@ -36,6 +36,15 @@ impl Server {
         });
     }
 
+    /// The quotes of the labels are left out.
+    #[track_caller]
+    pub(super) fn expect_metric(&self, sample: &str) {
+        let page = self.agent.get("/metrics").text().replace('"', "");
+        let samples =
+            Vec::from_iter(page.lines().filter_map(|line| line.strip_prefix("tidings_dns_")));
+        assert!(samples.contains(&sample), "{sample} in {samples:#?}");
+    }
+
     pub(super) fn ask(&self, name: &str, kind: RecordType) -> Message {
         over_udp(self.addr, &query(name, kind, None))
     }

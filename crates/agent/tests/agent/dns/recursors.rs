@@ -87,6 +87,8 @@ fn a_silent_recursor_delays_no_other_query_and_only_so_many_wait_for_it() {
     silent.set_nonblocking(true).unwrap();
     assert!(silent.recv(&mut [0; 512]).is_err(), "a further query was passed on");
     assert_eq!(hasty.ask("www.test.", A).metadata.response_code, ResponseCode::ServFail);
+    hasty.expect_metric("errors_total{type=A,source=remote,code=SERVFAIL} 1");
+    hasty.expect_metric("request_duration_seconds_bucket{type=A,source=remote,le=0.03} 0");
 }
 
 #[test]

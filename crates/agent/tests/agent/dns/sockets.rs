@@ -50,6 +50,7 @@ fn a_client_that_is_not_listed_gets_no_reply() {
         listed.recv(&mut [0; 512]).unwrap();
         stranger.set_nonblocking(true).unwrap(); // its reply would have come first
         assert_eq!(stranger.recv(&mut [0; 512]).unwrap_err().kind(), ErrorKind::WouldBlock);
+        server.expect_metric("errors_total{type=A,source=local,code=not_allowed} 1");
     });
 }
 

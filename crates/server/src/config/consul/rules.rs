@@ -84,6 +84,7 @@ const RULES: &[(&str, Rule)] = &[
     ("dns_config.only_passing", Becomes("dns_only_passing")),
     ("dns_config.node_ttl", Becomes("dns_node_ttl")),
     ("dns_config.recursor_timeout", Becomes("dns_recursor_timeout")),
+    ("log_json", Becomes("log_json")),
     ("reconnect_timeout", Becomes("gossip.member_retention")),
     ("acl.enabled acl_datacenter", Special(Kind::Acl)),
     ("bind_addr serf_lan", Special(Kind::Bind)),
@@ -260,8 +261,8 @@ const RULES: &[(&str, Rule)] = &[
     ("telemetry", Unsupported("let Prometheus scrape /metrics")),
     ("watches", Special(Kind::Watch)),
     (
-        "log_file log_rotate_* log_json enable_syslog syslog_facility",
-        Unsupported("the agent logs text to standard error, which systemd or Docker collects"),
+        "log_file log_rotate_* enable_syslog syslog_facility",
+        Unsupported("the agent logs to standard error, which systemd or Docker collects"),
     ),
     ("pid_file", Unsupported("ask systemd, or read `pid` in `tidings status --json`")),
     (
