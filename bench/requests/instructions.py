@@ -1,6 +1,6 @@
 """Counts the instructions that an agent spends on a request, and while it is idle.
 
-Callgrind counts all threads, without the kernel. So the figures hardly depend on other programs.
+Callgrind counts the thread of the port for a request, and all threads for an idle second.
 With a second binary, this fails if a request takes over 3 % more than with that one.
 """
 
@@ -8,7 +8,6 @@ import argparse
 import http.client
 import re
 import socket
-import statistics
 import struct
 import subprocess
 import sys
@@ -19,14 +18,14 @@ from pathlib import Path
 
 from auxv import refuse_prctl_for_auxv
 
-from tests.harness import LONG_PATIENCE, TIDINGS, Agent, call, free_port, require, wait_long
+from tests.harness import LONG_PATIENCE, TIDINGS, Agent, call, free_port, require, wait, wait_long
 from tests.harness.isolation import isolated
 
 # Sends requests, checks their answers, and returns their number.
 Load = Callable[[], int]
 
-ROUNDS = 3
-REQUESTS = 2000
+ROUNDS = 8
+CALLS = 200
 IDLE_SECONDS = 30
 IDLE = "an idle second"
 GROWTH_MAX = 0.03
@@ -39,7 +38,7 @@ class CountedAgent:
 
     def __init__(self, binary: Path) -> None:
         self.redis = f"127.0.0.1:{free_port()}"
-        wrapper = ["valgrind", "--tool=callgrind", "--vgdb-prefix=vgdb"]
+        wrapper = ["valgrind", "--tool=callgrind", "--separate-threads=yes", "--vgdb-prefix=vgdb"]
         flags = ["--voter", "--store", "--redis", self.redis]
         self.agent = Agent("a", None, flags, binary, wrapper=wrapper, profile="lan")
         self.agent.launch().wait_until_ready(LONG_PATIENCE)
@@ -54,24 +53,37 @@ class CountedAgent:
             service = {"Name": "web", "ID": f"web-{number}", "Address": f"10.0.0.{number}"}
             self.agent.put("/v1/agent/service/register", {**service, "Port": 80})
 
-    def take_count(self) -> int:
-        """The instructions since the last call."""
+    def take_counts(self) -> list[int]:
+        """The instructions of each thread since the last call."""
         pid = self.agent.process.process.pid
         command = ["vgdb", "--vgdb-prefix=vgdb", f"--pid={pid}", "dump"]
         call(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
-        [dump] = Path().glob(f"callgrind.out.{pid}.*")
-        [total] = re.findall(r"^totals: (\d+)", dump.read_text(), re.MULTILINE)
-        dump.unlink()
-        return int(total)
+        counts: list[int] = []
+        for dump in Path().glob(f"callgrind.out.{pid}.*"):
+            counts += map(int, re.findall(r"^totals: (\d+)", dump.read_text(), re.MULTILINE))
+            dump.unlink()
+        return counts
 
-    def per_request(self, load: Load, idle_rate: float) -> float:
-        self.take_count()
-        began = time.monotonic()
-        requests = 0
-        while requests < REQUESTS:
-            requests += load()
-        return (self.take_count() - idle_rate * (time.monotonic() - began)) / requests
+    def per_request(self, load: Load) -> float:
+        """Of the busiest thread, in the round that timers have disturbed least."""
+        self.take_counts()
+        rounds = []
+        for _ in range(ROUNDS):
+            requests = 0
+            for _ in range(CALLS):
+                # A request that arrives earlier spares the agent a turn of its event loop.
+                wait("the agent sleeps", self.is_asleep, pause=0.0002)
+                requests += load()
+            rounds.append(max(self.take_counts()) / requests)
+        return min(rounds)
+
+    def is_asleep(self) -> bool:
+        threads = Path(f"/proc/{self.agent.process.process.pid}/task")
+        try:
+            return not any(") R " in file.read_text() for file in threads.glob("*/stat"))
+        except (FileNotFoundError, ProcessLookupError):
+            return False  # a thread has just ended
 
 
 def connect(addr: str, kind: socket.SocketKind) -> socket.socket:
@@ -133,15 +145,12 @@ def measure(binary: Path) -> dict[str, float]:
         load()
 
     time.sleep(IDLE_SECONDS / 3)  # the work of the start has to end first
-    counted.take_count()
+    counted.take_counts()
     began = time.monotonic()
     time.sleep(IDLE_SECONDS)
-    idle_rate = counted.take_count() / (time.monotonic() - began)
+    idle_rate = sum(counted.take_counts()) / (time.monotonic() - began)
 
-    figures = {
-        name: statistics.median(counted.per_request(load, idle_rate) for _ in range(ROUNDS))
-        for name, load in loads.items()
-    }
+    figures = {name: counted.per_request(load) for name, load in loads.items()}
     agent.kill()
     return {**figures, IDLE: idle_rate}
 
