@@ -56,6 +56,8 @@ struct Delivery {
     list: Weak<dyn Pieces>,
     weight: usize,
     calls: usize,
+    /// How many calls have ended since it last had none.
+    ended_calls: usize,
     used: Instant,
     /// One call at a time sends the list. If it is cancelled, the next goes on from here.
     sent_bytes: Arc<tokio::sync::Mutex<usize>>,
@@ -184,10 +186,13 @@ impl<'a> Outbox<'a> {
         let id = list.id();
         let weight = list.weight().min(COUNTED_BYTES_MAX);
 
-        let is_counted = by_id.get(&id).is_some_and(|delivery| delivery.calls > 0);
-        let added = if is_counted { 0 } else { weight };
+        let counted = by_id.get(&id).filter(|delivery| delivery.calls > 0);
+        let added = if counted.is_some() { 0 } else { weight };
         *is_full |= *backlog + added > BACKLOG_BYTES_MAX;
-        if *is_full {
+
+        // Without this, each transfer in a full backlog would serve only its first few readers.
+        let is_on_its_way = counted.is_some_and(|delivery| delivery.ended_calls == 0);
+        if *is_full && !is_on_its_way {
             return Err(NoRoom);
         }
 
@@ -198,6 +203,7 @@ impl<'a> Outbox<'a> {
                 list: Arc::downgrade(list),
                 weight,
                 calls: 0,
+                ended_calls: 0,
                 used: Instant::now(),
                 sent_bytes: Arc::default(),
             }
@@ -242,7 +248,9 @@ impl Drop for Ticket<'_> {
         let delivery = ledger.by_id.get_mut(&self.id).expect("a list stays while a call needs it");
         delivery.used = Instant::now();
         delivery.calls -= 1;
+        delivery.ended_calls += 1;
         if delivery.calls == 0 {
+            delivery.ended_calls = 0;
             ledger.backlog -= delivery.weight;
         }
 
@@ -289,3 +297,34 @@ const BACKLOG_BYTES_MAX: usize = 16 << 20;
 const COUNTED_BYTES_MAX: usize = BACKLOG_BYTES_MAX / 2;
 /// The weight of the lists that a peer keeps. Beyond it, the peer is told to forget the oldest.
 const KEPT_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::List;
+    use crate::state::State;
+    use crate::state::tests::{set, tree};
+
+    #[test]
+    fn a_full_backlog_takes_further_readers_of_a_list_until_the_first_is_served() {
+        let mut state = State::with(&[""]);
+        state.done(&[set("long", &"v".repeat(500_000))]);
+        let items = vec![state.entries(&tree("")).remove(0); 12];
+        let [first, second, third] = [(); 3].map(|()| List::from(items.clone()).pieces());
+
+        let turns = Turns::new();
+        let (outbox, _outgoing) = Outbox::new(&turns, Duration::from_secs(1));
+        let earliest = outbox.admit(&first);
+        let other = outbox.admit(&second);
+        assert!(earliest.is_ok() && other.is_ok() && outbox.admit(&third).is_err());
+
+        let later = outbox.admit(&first);
+        assert!(later.is_ok());
+
+        drop(earliest);
+        assert!(outbox.admit(&first).is_err(), "the backlog would never end");
+
+        drop((later, other));
+        assert!(outbox.admit(&third).is_ok());
+    }
+}

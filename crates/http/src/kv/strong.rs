@@ -25,6 +25,8 @@ use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// The fencing token of a held key.
 const TOKEN: HeaderName = HeaderName::from_static("x-tidings-token");
+/// A shared body keeps its separator, so clients could fill the memory with long ones.
+const SHARED_SEPARATOR_BYTES_MAX: usize = 16;
 
 /// What a PUT asks for.
 enum Write {
@@ -87,6 +89,10 @@ fn render_shared(
 
     let prefix_bytes = scope.key.len();
     let separator = separator(query);
+    if separator.len() > SHARED_SEPARATOR_BYTES_MAX {
+        return Ok(None);
+    }
+
     let names = entries.iter().map(|entry| key_name(&entry.key, prefix_bytes, separator));
     let shape = Shape::Names { prefix_bytes, separator: separator.to_vec() };
     renderings::shared(entries, form(shape), distinct(names))
