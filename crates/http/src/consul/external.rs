@@ -90,8 +90,8 @@ async fn deregister(
         return Err(ApiError::bad(format!("serfHealth is part of a member: expected {expected}")));
     }
 
-    if failed.is_some() && ids == (None, None) {
-        remove_member(&app, &caller, &node).await?;
+    if let (Some(member), (None, None)) = (&failed, &ids) {
+        remove_member(&app, &caller, &member.name).await?;
     } else if pass_on(&app, &caller, (Method::PUT, &uri), &body).await?.is_none() {
         match &ids {
             (Some(id), _) => external.deregister_service(&node, id).await?,
@@ -114,6 +114,8 @@ async fn deregister(
 /// Does what `force-leave` does. That changes who counts for a majority, so it is for operators.
 async fn remove_member(app: &Arc<App>, caller: &Caller, name: &str) -> Result<(), ApiError> {
     caller.write(Resource::Operator, "")?;
+    // Another site has checked only its client's rights to the catalog.
+    ApiError::unless(!caller.is_other_site(), "operator write in the member's own site")?;
 
     // A script that removes failed nodes would otherwise make each side of a cut a majority.
     let may_be_minority = app.node.query(|view, _| {

@@ -96,7 +96,12 @@ impl<'a> External<'a> {
             return Some(self.may_change_node());
         }
 
-        let instance = self.catalog.packed_with_check(host, id)?;
+        let has_check =
+            |instance: &Arc<PackedInstance>| instance.service.results().any(|(own, _)| own == id);
+        let instance = match host.external {
+            Some(_) => self.catalog.packed_with_check(host, id)?,
+            None => self.catalog.packed_on_node(host.id).into_iter().find(has_check)?,
+        };
         Some(self.may_change_instance(&instance))
     }
 

@@ -156,8 +156,9 @@ fn a_whole_failed_member_is_deregistered_only_by_the_larger_side() {
 fn the_cleanup_after_a_failed_member_needs_rights_and_reveals_no_name() {
     let first = Agent::start_with_acl("a", "deny", &[]);
     let mut lost = Agent::start_with_acl("c", "allow", &["--join", &first.gossip]);
-    put(&lost, "agent/service/register", &json!({ "Name": "web" }));
-    put(&lost, "agent/service/register", &json!({ "Name": "db" }));
+    for name in ["web", "db"] {
+        put(&lost, "agent/service/register", &json!({ "Name": name, "Check": { "TTL": "1h" } }));
+    }
     let of_service = first.token_with(r#"service "web" { policy = "write" }"#);
     let of_node = first.token_with(r#"node "c" { policy = "write" }"#);
     let of_operator = first.token_with(r#"operator = "write""#);
@@ -167,7 +168,9 @@ fn the_cleanup_after_a_failed_member_needs_rights_and_reveals_no_name() {
 
     for (token, body, status) in [
         (&of_service, r#"{"Node": "c", "ServiceID": "db"}"#, 403),
-        (&of_service, r#"{"Node": "c", "ServiceID": "web"}"#, 200),
+        (&of_service, r#"{"Node": "c", "CheckID": "service:db"}"#, 403),
+        (&of_service, r#"{"Node": "c", "CheckID": "service:web"}"#, 200),
+        (&of_service, r#"{"Node": "C", "ServiceID": "web"}"#, 200),
         (&of_node, r#"{"Node": "c", "ServiceID": "db"}"#, 200),
         (&of_node, r#"{"Node": "c"}"#, 403),
     ] {

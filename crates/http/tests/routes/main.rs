@@ -36,8 +36,8 @@ mod receipts;
 #[cfg(feature = "store")]
 mod rechecks;
 mod registration;
-#[cfg(feature = "store")]
 mod releases;
+#[cfg(feature = "store")]
 mod rights;
 mod services;
 mod sessions;

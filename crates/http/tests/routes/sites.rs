@@ -107,6 +107,18 @@ fn problem(agent: &Agent, name: &str) -> Option<String> {
 }
 
 #[test]
+fn another_site_cleans_up_after_a_failed_member_but_cannot_remove_it() {
+    let mut sites = Sites::start(Site::default(), WRITABLE);
+    sites.west.kill();
+    eventually("it has failed", || sites.west_gateway.sees("w", "failed").then_some(()));
+
+    let deregister = |body: &str| sites.east.put("/v1/catalog/deregister?dc=west", body.as_bytes());
+    assert_eq!(deregister(r#"{"Node": "w", "ServiceID": "web"}"#).status, 200);
+    assert_eq!(deregister(r#"{"Node": "w"}"#).status, 403);
+    assert_eq!(sites.west_gateway.get("/v1/catalog/services").json(), json!({ "db": [] }));
+}
+
+#[test]
 fn another_site_gives_the_answers_of_its_own_gateway() {
     let sites = Sites::start(Site::default(), WRITABLE);
     let external = json!({ "Datacenter": "West", "Node": "Db-Host", "Address": "db.example.com",

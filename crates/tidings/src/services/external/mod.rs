@@ -227,7 +227,11 @@ impl ExternalServices {
         if super::catalog(self.node.shared()).external_host(node).is_some() {
             return None;
         }
-        self.node.members().get(node).filter(|member| member.status == Status::Failed).cloned()
+
+        let members = self.node.members();
+        let in_any_case = members.iter().filter(|member| member.name.eq_ignore_ascii_case(node));
+        let named = members.get(node).or_else(|| in_any_case.min_by_key(|member| member.status));
+        named.filter(|member| member.status == Status::Failed).cloned()
     }
 
     /// Stores or deletes a prepared query. This exists for the agent, so any release may change it.
