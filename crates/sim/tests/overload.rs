@@ -290,6 +290,30 @@ fn throttled_gossip_loses_no_probe() {
 }
 
 #[test]
+fn throttled_gossip_does_not_stall_the_tree() {
+    let mut world = rested(1, 3, &Config::lan());
+    world.split_off([0]);
+    world.run_for(secs(60));
+    write_a_backlog(&mut world);
+    world.net.heal();
+    for _ in 0..6000 {
+        if world.node(0).stats().drop_limited == 0 {
+            world.run_for(ms(10));
+        }
+    }
+
+    let dropped = world.node(0).stats().drop_limited;
+    let retransmitted = world.node(0).stats().branches_retransmitted;
+    for key in 0..50 {
+        world.set(0, format!("new{key}"), vec![b'v']);
+        world.run_for(ms(20));
+    }
+
+    assert!(world.node(0).stats().drop_limited > dropped, "gossip is throttled meanwhile");
+    assert_eq!(world.node(0).stats().branches_retransmitted, retransmitted);
+}
+
+#[test]
 fn a_node_over_its_budget_is_not_reported_as_blocked_by_a_firewall() {
     let config = Config { bytes_per_second: 2000, spread_target: secs(2), ..Config::lan() };
     let mut world = rested(1, 2, &config);

@@ -27,6 +27,9 @@ const SAVED_SECONDS: f32 = 128.0;
 /// Probes and acks may overdraw the bucket by this part of its capacity, so that failure detection
 /// works while gossip is throttled.
 const LIVENESS_SHARE: f32 = 1.0 / 8.0;
+/// The same for the tree. Otherwise the duplicates that members gossip after a sync would block
+/// their acknowledgements, and the updates that the tree then gives up would cause the next sync.
+const TREE_SHARE: f32 = LIVENESS_SHARE / 2.0;
 /// In a cluster of two, a node receives one ping and one ack per probe period. Twice as many
 /// packets are allowed.
 const PROBE_PACKETS: f32 = 4.0;
@@ -99,7 +102,7 @@ impl GossipCx<'_> {
         bytes: &[u8],
         terms: Allowance,
     ) -> bool {
-        let overdraft = if is_liveness(bytes) { terms.capacity * LIVENESS_SHARE } else { 0.0 };
+        let overdraft = terms.capacity * overdraft_share(bytes);
         let (cost, now) = (PACKET_COST + bytes.len() as f32, self.env.now.mono);
         self.gossip.admission.packets.overdraw(payer.0, cost, overdraft, terms, now)
     }
@@ -192,14 +195,17 @@ fn fetches_service(request: &[u8]) -> bool {
     Advert::decode(body).is_ok_and(|advert| Topic::of_keyspace(advert.keyspace).is_urgent())
 }
 
-/// Whether the first frame belongs to a probe or an answer to one. Updates may be piggybacked on it.
-fn is_liveness(bytes: &[u8]) -> bool {
+/// How far a packet may overdraw the bucket, by its first frame. Updates may be piggybacked on it.
+fn overdraft_share(bytes: &[u8]) -> f32 {
     use kind::{ACK, COORDINATE, INDIRECT_ACK, NACK, NOT_ME, PING, PING_REQ, SHORT_PING};
-    // Some acks follow a coordinate.
-    matches!(
-        bytes.get(HEADER_BYTES),
-        Some(&(PING | SHORT_PING | ACK | COORDINATE | PING_REQ | INDIRECT_ACK | NACK | NOT_ME))
-    )
+    match bytes.get(HEADER_BYTES).copied() {
+        // Some acks follow a coordinate.
+        Some(PING | SHORT_PING | ACK | COORDINATE | PING_REQ | INDIRECT_ACK | NACK | NOT_ME) => {
+            LIVENESS_SHARE
+        }
+        Some(kind::HANDOVER | kind::TREE_ACK) => TREE_SHARE,
+        _ => 0.0,
+    }
 }
 
 /// Whether the frame carries an update that can be a duplicate.
@@ -249,5 +255,19 @@ mod tests {
         for frame in [kind::PING, kind::SHORT_PING, kind::ACK, kind::COORDINATE] {
             assert!(admits(frame), "frame {frame}");
         }
+    }
+
+    #[test]
+    fn the_tree_passes_while_gossip_is_throttled_but_cannot_block_probes() {
+        let mut node = Alone::new(Config::lan());
+        let payer = RateLimitKey(node.add_member(2));
+        let limit = node.gossip().packet_limit(payer);
+        let mut admits = |frame: u8| node.gossip().admits_packet(payer, &[frame; 1200], limit);
+
+        assert!((0..100_000).any(|_| !admits(kind::ENTRY)));
+        assert!(admits(kind::HANDOVER) && admits(kind::TREE_ACK));
+
+        assert!((0..100).any(|_| !admits(kind::HANDOVER)));
+        assert!(admits(kind::PING));
     }
 }
