@@ -10,8 +10,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
-use tidings::Service;
 use tidings::services::{Check, ExternalNode, Health, Registration, Weights};
+use tidings::{Member, Service};
 use tidings_server::acl::Resource;
 use tidings_server::audit::{Action, Change};
 use tidings_server::checks::{Fields, Source, check_namespace};
@@ -85,17 +85,18 @@ async fn deregister(
     // As in Consul, the right to a node is enough to clean it up.
     known.may_change_node().or_else(|refusal| verdict.unwrap_or(Err(refusal)))?;
 
-    if failed.is_some() && ids.0.is_none() && ids.1.as_deref() == Some("serfHealth") {
-        let expected = "no CheckID, or `tidings force-leave`, to remove the whole member";
-        return Err(ApiError::bad(format!("serfHealth is part of a member: expected {expected}")));
+    if let Some(member) = &failed {
+        may_clean_up(&app, &caller, member, &ids).await?;
     }
 
-    if let (Some(member), (None, None)) = (&failed, &ids) {
-        remove_member(&app, &caller, &member.name).await?;
-    } else if pass_on(&app, &caller, (Method::PUT, &uri), &body).await?.is_none() {
+    if pass_on(&app, &caller, (Method::PUT, &uri), &body).await?.is_none() {
         match &ids {
             (Some(id), _) => external.deregister_service(&node, id).await?,
             (None, Some(id)) => external.deregister_check(&node, id).await?,
+            (None, None) if let Some(member) = &failed => {
+                app.node.force_leave(&member.name, false).await?;
+                end_sessions(&app, vec![member.name.clone()]).await;
+            }
             (None, None) => {
                 external.deregister_node(&node).await?;
                 end_sessions(&app, known.host.iter().map(|host| host.name.clone()).collect()).await;
@@ -111,27 +112,38 @@ async fn deregister(
     Ok(recording(json(&true, false)?, vec![deleted]))
 }
 
-/// Does what `force-leave` does. That changes who counts for a majority, so it is for operators.
-async fn remove_member(app: &Arc<App>, caller: &Caller, name: &str) -> Result<(), ApiError> {
-    caller.write(Resource::Operator, "")?;
-    // Another site has checked only its client's rights to the catalog.
-    ApiError::unless(!caller.is_other_site(), "operator write in the member's own site")?;
+/// What a deregistration needs in addition if its node is a failed member.
+async fn may_clean_up(
+    app: &App,
+    caller: &Caller,
+    member: &Member,
+    ids: &(Option<String>, Option<String>),
+) -> Result<(), ApiError> {
+    match ids {
+        // The removal of a whole member changes who counts for a majority.
+        (None, None) => {
+            caller.write(Resource::Operator, "")?;
+            // Another site has checked only its client's rights to the catalog.
+            ApiError::unless(!caller.is_other_site(), "operator write in the member's own site")?;
+        }
+        (None, Some(check)) if check == "serfHealth" => {
+            return Err(ApiError::bad(
+                "serfHealth is part of a member: expected no CheckID, or `tidings force-leave`, \
+                 to remove the whole member",
+            ));
+        }
+        _ => {}
+    }
 
     // A script that removes failed nodes would otherwise make each side of a cut a majority.
-    let may_be_minority = app.node.query(|view, _| {
-        let connectivity = view.connectivity();
-        connectivity.is_cut_off() || connectivity.silent.len() >= view.alive()
-    });
-    if may_be_minority.await.map_err(tidings::Error::from)? {
+    if app.node.services().external().may_be_cut_off().await? {
         let text = format!(
-            "{name:?} may be running, because this agent may be cut off: ask another agent, or \
-             run `tidings force-leave` if the member is gone"
+            "{:?} may be running, because this agent may be cut off: ask another agent, or run \
+             `tidings force-leave` if the member is gone",
+            member.name
         );
         return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
     }
-
-    app.node.force_leave(name, false).await?;
-    end_sessions(app, vec![name.to_owned()]).await;
     Ok(())
 }
 

@@ -136,11 +136,15 @@ fn a_service_of_a_failed_member_is_deregistered_until_that_member_returns() {
 }
 
 #[test]
-fn a_whole_failed_member_is_deregistered_only_by_the_larger_side() {
+fn only_the_larger_side_of_a_cut_cleans_up_or_removes_a_member() {
     let [first, _second, lost] = with_a_lost_member();
     eventually("the lost one has given up", || lost.sees("a", "failed").then_some(()));
-    let refused = lost.put("/v1/catalog/deregister", br#"{"Node": "a"}"#);
-    assert!(refused.status == 500 && refused.text().contains("cut off"), "{}", refused.text());
+    for body in [r#"{"Node": "a"}"#, r#"{"Node": "a", "ServiceID": "web"}"#] {
+        let refused = lost.put("/v1/catalog/deregister", body.as_bytes());
+        assert!(refused.status == 500 && refused.text().contains("cut off"), "{}", refused.text());
+    }
+    let external = lost.app().node.services().external();
+    assert!(block_on(external.deregister_service("a", "web")).is_err());
 
     let refused = first.put("/v1/catalog/deregister", br#"{"Node":"c","CheckID":"serfHealth"}"#);
     assert!(refused.status == 400 && refused.text().contains("force-leave"), "{}", refused.text());

@@ -113,9 +113,9 @@ fn another_site_cleans_up_after_a_failed_member_but_cannot_remove_it() {
     eventually("it has failed", || sites.west_gateway.sees("w", "failed").then_some(()));
 
     let deregister = |body: &str| sites.east.put("/v1/catalog/deregister?dc=west", body.as_bytes());
-    assert_eq!(deregister(r#"{"Node": "w", "ServiceID": "web"}"#).status, 200);
+    assert_eq!(deregister(r#"{"Node": "w", "ServiceID": "web-80"}"#).status, 200);
     assert_eq!(deregister(r#"{"Node": "w"}"#).status, 403);
-    assert_eq!(sites.west_gateway.get("/v1/catalog/services").json(), json!({ "db": [] }));
+    assert_eq!(sites.west_gateway.get("/v1/catalog/services").json(), json!({ "db": ["v1"] }));
 }
 
 #[test]

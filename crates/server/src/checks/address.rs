@@ -7,7 +7,16 @@ use percent_encoding::{AsciiSet, utf8_percent_encode};
 use super::document::Fields;
 
 /// The signs of ASCII that Go accepts in a URL, although a request must have them encoded.
-const UNSAFE: &AsciiSet = &AsciiSet::EMPTY.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+const UNSAFE: &AsciiSet = &AsciiSet::EMPTY
+    .add(b' ')
+    .add(b'"')
+    .add(b'<')
+    .add(b'>')
+    .add(b'`')
+    .add(b'{')
+    .add(b'}')
+    .add(b'|')
+    .add(b'^');
 
 /// The field `Address` of a service. It is empty for the address of the node.
 pub(super) fn of_service(fields: &Fields) -> Result<String, String> {
@@ -139,8 +148,8 @@ mod tests {
 
     #[test]
     fn a_path_is_encoded_once() {
-        let encoded = "http://db/a%20b/%C3%A9?c=%20&d";
-        assert_eq!(url("http://db/a b/é?c= &d".to_owned()), encoded);
+        let encoded = "http://db/a%20b/%C3%A9%7C?c=%20&d";
+        assert_eq!(url("http://db/a b/é|?c= &d".to_owned()), encoded);
         assert_eq!(url(encoded.to_owned()), encoded);
     }
 

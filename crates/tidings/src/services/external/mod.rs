@@ -195,8 +195,8 @@ impl ExternalServices {
         .await
     }
 
-    /// Removes a service with its checks, if it exists. The node can also be a failed member, but
-    /// no live one. If that member returns, so does its service.
+    /// Removes a service with its checks, if it exists. The node can also be a failed member,
+    /// unless this node is cut off. If that member returns, so does its service.
     pub async fn deregister_service(&self, node: &str, id: &str) -> Result<(), Error> {
         if let Some(member) = self.failed_member(node) {
             return self.withdraw(&member, Part::Service(id)).await;
@@ -234,6 +234,17 @@ impl ExternalServices {
         named.filter(|member| member.status == Status::Failed).cloned()
     }
 
+    /// Whether the members that this node lists as failed may be the rest of the cluster. This
+    /// exists for the agent, so any release may change it.
+    #[doc(hidden)]
+    pub async fn may_be_cut_off(&self) -> Result<bool, Error> {
+        self.read(|view, _| {
+            let connectivity = view.connectivity();
+            connectivity.is_cut_off() || connectivity.silent.len() >= view.alive()
+        })
+        .await
+    }
+
     /// Stores or deletes a prepared query. This exists for the agent, so any release may change it.
     #[doc(hidden)]
     pub async fn put_query(&self, id: &str, value: Option<Vec<u8>>) -> Result<(), Error> {
@@ -241,6 +252,13 @@ impl ExternalServices {
     }
 
     async fn withdraw(&self, member: &Member, part: Part<'_>) -> Result<(), Error> {
+        // The member never has to refute the verdict of a node that is cut off. Its incarnation
+        // would stay, and the mark would hide its service at every later cut.
+        if self.may_be_cut_off().await? {
+            let expected = "a request at a node that hears most members".to_owned();
+            return Err(Error::External { node: member.name.clone(), expected });
+        }
+
         let outdated = self.read(|view, _| withdrawn::outdated(view)).await?;
         self.write(outdated).await?;
         self.write(withdrawn::mark(member, part)).await
@@ -272,7 +290,7 @@ impl ExternalServices {
         {
             return Ok(());
         }
-        let expected = "a name that no member has, as only a member itself changes its services";
+        let expected = "a name that no member has; this is a member, so ask its own agent";
         Err(Error::External { node: node.to_owned(), expected: expected.to_owned() })
     }
 
