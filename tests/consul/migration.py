@@ -55,7 +55,12 @@ if [ "$verb" = disable ]; then # many units of Consul stop it like this
 fi
 if [ -e "$unit.pid" ]; then
     kill "$(cat "$unit.pid")"
-    while readlink "/proc/$(cat "$unit.pid")/exe"; do sleep 0.05; done > /dev/null
+    SECONDS=0
+    while readlink "/proc/$(cat "$unit.pid")/exe"; do
+        # Consul's server sometimes hangs as it stops, and systemd would kill it too.
+        if [ "$unit" = consul ] && [ "$SECONDS" -ge 20 ]; then kill -KILL "$(cat "$unit.pid")"; fi
+        sleep 0.05
+    done > /dev/null
     rm "$unit.pid"
 fi
 [ "$verb" = restart ] || exit 0
