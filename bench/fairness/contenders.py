@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import re
 import signal
 import socket
 import struct
@@ -89,7 +90,7 @@ class Client:
             raise Refused(f"no records for {name}")
 
     def pipeline(self, commands: bytes) -> None:
-        """Fails if the first reply is an error. It only looks for the end of the others."""
+        """Fails if the first or the last reply is an error. It does not look at the others."""
         if "redis" not in self.sockets:
             self.connected("redis", socket.SOCK_STREAM)
             self.pipeline(command("AUTH", MANAGEMENT))
@@ -101,9 +102,11 @@ class Client:
             more = link.recv(1 << 20)
             if not more:
                 raise ConnectionResetError
-            last = last[-16:] + more
+            last = last[-1024:] + more
         if first.startswith(b"-"):
             raise Refused(first[:200].decode(errors="replace"))
+        if error := re.search(rb"\n(-[A-Z].*)\r\n\$7\r\nthe end", last[-1024:]):
+            raise Refused(error[1][:200].decode(errors="replace"))
 
     def connected(self, port: str, kind: socket.SocketKind) -> socket.socket:
         if port not in self.sockets:

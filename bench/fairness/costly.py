@@ -2,7 +2,7 @@
 
 import base64
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 from urllib.parse import quote
 
@@ -115,6 +115,23 @@ def large_set(server: Server) -> Request:
     return sending(command("SUNION", "many", "long"))
 
 
+def in_transaction(commands: Iterable[bytes]) -> bytes:
+    return command("MULTI") + b"".join(commands) + command("EXEC")
+
+
+def new_ranking(_: Server) -> Request:
+    additions = (command("ZADD", "new", rank, f"{rank:036}") for rank in range(2000))
+    return sending(in_transaction([command("DEL", "new"), *additions]))
+
+
+def changed_ranking(server: Server) -> Request:
+    pairs = (word for rank in range(5000) for word in (rank, f"{rank:036}"))
+    Client(server).pipeline(command("ZADD", "ranks", *pairs))
+
+    increments = (command("ZINCRBY", "ranks", 7, f"{16 * step:036}") for step in range(300))
+    return sending(in_transaction(increments))
+
+
 FILTER = quote('Checks.Output matches "(.?){300}#" or ' * 106)
 
 # A peer is still busy long after the last load of a list, so each list gets new servers.
@@ -139,5 +156,7 @@ OF_REDIS = [
     Load("64 times `GET` of 512 KiB", large_values),
     Load("`MGET` of 65,535 keys", many_keys),
     Load("`SUNION` with 200,000 elements", large_set),
+    Load("`MULTI` with 2,000 times `ZADD`", new_ranking),
+    Load("`MULTI` with 300 times `ZINCRBY` among 5,000", changed_ranking),
     Load("40 times `SSCAN` with a pattern of 1 KiB", patterns),
 ]
