@@ -110,7 +110,7 @@ check-examples:             ## compiles the examples of all releases
 	./release/examples.py
 
 check-loads:                ## compiles the programs that the benchmarks give to rustc
-	for program in consensus/load store/load discovery/main; do \
+	for program in consensus/load store/load sessions/preload discovery/main; do \
 		rustc --edition 2024 --emit=metadata --out-dir target/check-loads bench/$$program.rs || exit; \
 	done
 

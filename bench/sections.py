@@ -19,8 +19,10 @@ from tests.harness import CHECKOUT
 Part = tuple[str, Callable[[bool], str]]
 
 
-def parse(description: str, parts: Collection[str]) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=description)
+def parse(
+    description: str, parts: Collection[str], *further: argparse.ArgumentParser
+) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=description, parents=further)
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"some of {', '.join(parts)}")
     output = parser.add_mutually_exclusive_group()
     output.add_argument("--page", type=Path, help="replaces the sections of these parts there")

@@ -30,8 +30,10 @@ from rounds import (
     row,
     spread,
 )
-from stores import VALKEY_VERSION, Store, Tidings, Valkey, ValkeyCluster
+from stores import VALKEY_VERSION, Store, Tidings, Valkey, ValkeyCluster, can_encrypt
 from voters import ETCD_VERSION, FAILURES, Etcd
+
+from tests.harness import TIDINGS
 
 # Long enough for both systems to declare the node failed.
 SECONDS_AFTER = {"killed": 4, "silent": 10}
@@ -249,6 +251,8 @@ def main() -> None:
     names = " ".join(options.parts).replace(",", " ").split() or list(PARTS)
     if unknown := set(names) - PARTS.keys():
         parser.error(f"the parts are {', '.join(PARTS)}, not {', '.join(sorted(unknown))}")
+    if options.page and not can_encrypt(TIDINGS):
+        parser.error(f"{TIDINGS} cannot encrypt: the page expects the program of `make build`")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: terminated"))
     measured = {}
     for title, measure in map(PARTS.__getitem__, names):

@@ -19,8 +19,8 @@ class RefusedError(Exception):
 
 
 class Client:
-    def __init__(self, store: Store, stack: ExitStack) -> None:
-        address = ("127.0.0.1", store.nodes[0].redis_port)
+    def __init__(self, store: Store, stack: ExitStack, place: int = 0) -> None:
+        address = ("127.0.0.1", store.nodes[place].redis_port)
         self.socket = stack.enter_context(socket.create_connection(address, 20))
         self.replies = self.socket.makefile("rb")
 

@@ -12,15 +12,21 @@
 //! | `count` | sends `INCR` | the same |
 //! | `persist` | writes and reads, and repeats each request until it succeeds | |
 //! | `etcd` | as `write`, over gRPC | |
+//! | `open` | as `fill`, with sessions: values of 500 bytes that live for a day | the first key |
+//! | `visit` | reads sessions, and times each request | requests per second; no limit without it |
+//! | `touch` | as `visit`, but renews their lifetimes | the same |
+//! | `abandon` | as `visit`, but writes new sessions that live for 2 s | the same |
 
 #[path = "../consensus/grpc.rs"]
 mod grpc;
 mod ledger;
 mod pump;
 mod resp;
+mod sessions;
 
 use std::io::{self, BufReader};
 use std::net::TcpStream;
+use std::ops::Range;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use std::{process, thread};
@@ -62,13 +68,17 @@ fn main() {
     };
     let ledger = Ledger::new(load.clients, load.keys);
     let done = match mode.as_str() {
-        "fill" => load.fill(ledger),
+        "fill" => load.fill(ledger, &Vec::from_iter(load.new_keys()), Ledger::set),
         "write" => load.write(ledger),
         "read" => load.repeat(ledger, |it, client| Request::Get(it.random_key(client))),
         "create" => load.repeat(ledger, |it, _| it.create()),
         "count" => load.repeat(ledger, |it, client| Request::Count(it.random_key(client))),
         "persist" => load.persist(ledger),
         "etcd" => load.etcd(ledger),
+        "open" => load.open_sessions(ledger),
+        "visit" => load.pace(ledger, |ledger, client| Request::Visit(ledger.random_key(client))),
+        "touch" => load.pace(ledger, |ledger, client| Request::Touch(ledger.random_key(client))),
+        "abandon" => load.pace(ledger, |ledger, _| ledger.abandon()),
         _ => fail("unknown mode; the top of bench/store/load.rs lists them"),
     };
     done.unwrap_or_else(|error| fail(&format!("{addresses}: {error}"))).print();
@@ -83,22 +93,31 @@ impl Load<'_> {
         (0..self.clients).map(|client| Connection::open(self.address(client), PATIENCE)).collect()
     }
 
+    fn new_keys(&self) -> Range<usize> {
+        self.option.parse().unwrap_or(0)..self.keys
+    }
+
     /// A key that was refused is written again in the next pass.
-    fn fill(&self, mut ledger: Ledger) -> io::Result<Ledger> {
-        let (mut connections, first) = (self.connect()?, self.option.parse().unwrap_or(0));
+    fn fill(
+        &self,
+        mut ledger: Ledger,
+        order: &[usize],
+        write: fn(&mut Ledger, usize) -> Request,
+    ) -> io::Result<Ledger> {
+        let mut connections = self.connect()?;
         let mut shown = Instant::now();
-        while (first..self.keys).any(|key| !ledger.has(key)) {
-            let mut keys = first..self.keys;
+        while self.new_keys().any(|key| !ledger.has(key)) {
+            let mut keys = self.new_keys().zip(order);
             pump::run(&mut connections, PIPELINE, &mut ledger, |ledger, _| {
-                let key = keys.find(|&key| !ledger.has(key))?;
-                if key % 1024 == 0 && shown.elapsed().as_secs() >= 5 {
-                    eprintln!("        {key} of {} keys", self.keys);
+                let (count, &key) = keys.find(|&(_, &key)| !ledger.has(key))?;
+                if count % 1024 == 0 && shown.elapsed().as_secs() >= 5 {
+                    eprintln!("        {count} of {} keys", self.keys);
                     shown = Instant::now();
                 }
-                if key % 1024 == 0 && ledger.elapsed() > self.time {
-                    fail(&format!("only {key} of {} keys within {:?}", self.keys, self.time));
+                if count % 1024 == 0 && ledger.elapsed() > self.time {
+                    fail(&format!("only {count} of {} keys within {:?}", self.keys, self.time));
                 }
-                Some(ledger.set(key))
+                Some(write(ledger, key))
             })?;
             if ledger.elapsed() > self.time {
                 return Err(io::Error::other("some keys are still refused"));

@@ -23,12 +23,13 @@ class Load(NamedTuple):
     addresses: list[str]
     servers: Sequence[Server]
     option: str = ""
+    clients: int = CLIENTS
 
 
 class Result(NamedTuple):
     answers: int
     seconds: float
-    longest: float
+    waits: list[float]  # the seconds of each request, in the modes that time them
     errors: int
     misses: int
     wrong: int
@@ -41,6 +42,13 @@ class Result(NamedTuple):
         return self.answers / self.seconds
 
     @property
+    def longest(self) -> float:
+        return max(self.waits)
+
+    def wait_ms(self, percentile: int) -> float:
+        return sorted(self.waits)[len(self.waits) * percentile // 100] * 1000
+
+    @property
     def faults(self) -> int:
         return self.errors + self.misses + self.wrong
 
@@ -48,7 +56,7 @@ class Result(NamedTuple):
 def run(load: Load, keys: int, seconds: int, meanwhile: Callable[[], None] | None = None) -> Result:
     if load.mode == "benchmark":
         return read_with_benchmark(load, keys, seconds)
-    clients = 12 if load.mode == "fill" else CLIENTS
+    clients = 12 if load.mode == "fill" else load.clients
     command = [LOAD, load.mode, *map(str, (clients, keys, seconds)), ",".join(load.addresses)]
     before = sum(usage.cpu_seconds(server.pid) for server in load.servers)
     with subprocess.Popen([*command, load.option], stdout=subprocess.PIPE, text=True) as process:
@@ -108,7 +116,7 @@ def read_with_benchmark(load: Load, keys: int, seconds: int) -> Result:
     text = valkey_tool("valkey-benchmark", load.addresses[0], words)
     misses, servers, client = (new - old for new, old in zip(counters(), before, strict=True))
     answers, took = re.findall(r"(\d+) requests completed in ([\d.]+) seconds", text)[0]
-    return Result(int(answers), float(took), 0, 0, int(misses), 0, servers, client)
+    return Result(int(answers), float(took), [], 0, int(misses), 0, servers, client)
 
 
 def rss_megabytes(servers: Sequence[Server]) -> float:

@@ -1,4 +1,4 @@
-//! As much of the Redis protocol as `GET`, `SET`, `INCR`, `WAITAOF` and redirections need.
+//! As much of the Redis protocol as `GET`, `SET`, `INCR`, `EXPIRE`, `WAITAOF` and redirections need.
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use crate::ledger::Request;
 use crate::{PATIENCE, REDIRECTED_PATIENCE};
+
+const LONG_LIFE_SECONDS: &str = "86400";
+const SHORT_LIFE_SECONDS: &str = "2";
 
 pub enum Reply {
     Done,
@@ -42,15 +45,19 @@ impl Connection {
 
     /// Returns the number of replies that will come.
     pub fn queue(&mut self, request: Request) -> io::Result<usize> {
-        let Some(value) = request.value() else {
-            let name = if matches!(request, Request::Count(_)) { "INCR" } else { "GET" };
-            return self.push(&[name, &request.key()]).map(|()| 1);
-        };
-        if let Request::Create(_) = request {
-            return self.push(&["SET", &request.key(), &value, "NX"]).map(|()| 1);
-        }
-        self.push(&["SET", &request.key(), &value])?;
-        if self.waits_for_disks {
+        let key = request.key();
+        let value = request.value().unwrap_or_default();
+        match request {
+            Request::Get(_) | Request::Visit(_) => self.push(&["GET", &key]),
+            Request::Count(_) => self.push(&["INCR", &key]),
+            Request::Set(..) => self.push(&["SET", &key, &value]),
+            Request::Create(_) => self.push(&["SET", &key, &value, "NX"]),
+            Request::Open(_) => self.push(&["SET", &key, &value, "EX", LONG_LIFE_SECONDS]),
+            Request::Touch(_) => self.push(&["EXPIRE", &key, LONG_LIFE_SECONDS]),
+            Request::Abandon(_) => self.push(&["SET", &key, &value, "EX", SHORT_LIFE_SECONDS]),
+        }?;
+
+        if self.waits_for_disks && matches!(request, Request::Set(..)) {
             return self.push(&["WAITAOF", "1", "1", "0"]).map(|()| 2);
         }
         Ok(1)

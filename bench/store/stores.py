@@ -2,6 +2,8 @@
 
 import shutil
 import socket
+import subprocess
+import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 from subprocess import DEVNULL
@@ -13,6 +15,13 @@ from tests.harness import TIDINGS, call, free_port, peers, wait
 
 KVROCKS_VERSION = peers.version("kvrocks")
 VALKEY_VERSION = peers.version("valkey")
+
+
+def can_encrypt(program: Path) -> bool:
+    with tempfile.TemporaryDirectory() as folder:
+        command = [str(program.resolve()), "authority", "init"]
+        done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+    return "feature `encryption`" not in done.stderr
 
 
 class Node(Server):
@@ -50,6 +59,9 @@ class Store:
         for node in self.nodes:
             stack.callback(node.kill)
 
+    def launch(self, node: Node, command: list[str]) -> None:
+        node.start(command)
+
     def start(self, node: Node) -> None:
         raise NotImplementedError
 
@@ -79,7 +91,11 @@ class Tidings(Store):
         self.zones, self.nodes, self.spare = zones, self.nodes[:count], self.nodes[count:]
         # With a copy of their own, the nodes share its pages with no other process.
         self.program = str(shutil.copy(self.program, self.scratch / "tidings"))
-        call([self.program, "keygen", self.scratch / "keyring"], capture_output=True)
+        self.is_encrypted = can_encrypt(program)
+        if self.is_encrypted:
+            self.make_secrets()
+        else:
+            print(f"{program} cannot encrypt, so its nodes have no keyring")
         for node in self.nodes:
             self.start(node)
         for node in self.nodes:
@@ -91,6 +107,12 @@ class Tidings(Store):
         wait("all nodes offer a store", lambda: self.offers() == count)
         self.operate("ring", "commit", "--copies", str(min(count, 3)))
         self.settle()
+
+    def make_secrets(self) -> None:
+        call([self.program, "keygen", self.scratch / "keyring"], capture_output=True)
+
+    def secret_flags(self, node: Node) -> list[str]:
+        return [f"--keyring={self.scratch / 'keyring'}"]
 
     def join(self, count: int) -> Any:
         """Adds spare nodes to the layout, and returns the plan of that change."""
@@ -111,10 +133,11 @@ class Tidings(Store):
     def start(self, node: Node) -> None:
         command = [self.program, "agent", f"--name={node.name}", "--dns=off", "--store"]
         command += [f"--http={node.address}", f"--bind={node.peer}", f"--redis={node.redis}"]
-        command += [f"--data-dir={node.directory}", f"--keyring={self.scratch / 'keyring'}"]
+        command += [f"--data-dir={node.directory}"]
+        command += self.secret_flags(node) if self.is_encrypted else []
         command += [f"--tag=zone=z{self.nodes.index(node) % self.zones}"]
         command += [f"--join={other.peer}" for other in self.nodes[:2] if other is not node]
-        node.start(command + (["--voter"] if node in self.nodes[:3] else []))
+        self.launch(node, command + (["--voter"] if node in self.nodes[:3] else []))
 
     def settle(self) -> None:
         def is_settled(node: Node) -> bool:
@@ -132,16 +155,16 @@ class Kvrocks(Store):
         self.flushes = "no"
         self.start(self.nodes[0])
 
-    def flush_each_write(self) -> None:
+    def flush_each_write(self, answer: str = "yes") -> None:
         """Only a start takes this setting, and with it a fill would take minutes."""
-        self.flushes = "yes"
+        self.flushes = answer
         self.nodes[0].kill()
         self.start(self.nodes[0])
 
     def start(self, node: Node) -> None:
         command = [self.program, "--bind", "127.0.0.1", "--port", str(node.redis_port)]
         command += ["--dir", str(node.directory), "--rocksdb.write_options.sync", self.flushes]
-        node.start(command)
+        self.launch(node, command)
         self.settle()
 
     def settle(self) -> None:
@@ -167,7 +190,7 @@ class Valkey(Store):
         settings = {"bind": "127.0.0.1", "port": node.redis_port, "dir": node.directory}
         settings |= {"save": "", "repl-diskless-sync-delay": 0, **self.settings(node)}
         words = (word for name, value in settings.items() for word in (f"--{name}", str(value)))
-        node.start([self.program, *words])
+        self.launch(node, [self.program, *words])
         wait(f"{node.title} answers", lambda: node.say("PING") == "+PONG")
 
     def connect(self) -> None:
