@@ -21,7 +21,7 @@ def can_encrypt(program: Path) -> bool:
     with tempfile.TemporaryDirectory() as folder:
         command = [str(program.resolve()), "authority", "init"]
         done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
-    return "feature `encryption`" not in done.stderr
+    return "not in this build" not in done.stderr
 
 
 class Node(Server):
