@@ -18,6 +18,8 @@ pub struct Config {
     /// The time between two comparisons with the other owners, and between two searches for
     /// tombstones.
     pub upkeep: Duration,
+    /// After a removal of all tombstones, new ones stay for so long unless they are many.
+    pub gathering: Duration,
     /// With ordering, a set or a hash with more elements or fields is split into pieces.
     pub split_above: usize,
     /// Whether each start is taken for a restore. Nothing on a disk shows that it was rolled back.
@@ -40,6 +42,7 @@ impl Default for Config {
             patience: Duration::from_millis(400),
             heartbeat: Duration::from_millis(50),
             upkeep: Duration::from_secs(30),
+            gathering: Duration::from_secs(180),
             split_above: 1024,
             assumes_restore: false,
             resolvers: None,
@@ -134,6 +137,10 @@ pub enum Fault {
     NoHolding,
     /// A reader trusts answers between which a batch was displaced.
     NoSecondLook,
+    /// An owner that has answered late gets no more time than before.
+    LearnsNoPatience,
+    /// No member compares its disk with the others.
+    IgnoresSlowDisk,
     /// An interrupted batch waits for the next command.
     NeverSettles,
     /// A plain `SET` bypasses the order although the ring is linearizable.

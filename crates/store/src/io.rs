@@ -459,8 +459,16 @@ pub struct Condition {
     pub split_values: Appended<u64>,
     /// The batches from before its epoch that it has accepted, and has not written yet.
     pub unfinished_batches: Appended<u64>,
-    /// Present during [`Trouble::Oversized`].
+    /// True during [`Trouble::Oversized`].
     pub has_oversized: Appended<bool>,
+    pub slow_disk: Appended<Option<SlowDisk>>,
+}
+
+/// How long the commits of a slow member take at least, and those of most others at most.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SlowDisk {
+    pub own_ms: u64,
+    pub usual_ms: u64,
 }
 
 /// Counters since the start.
@@ -477,6 +485,8 @@ pub struct Stats {
     pub hints_sent: u64,
     /// Records that a comparison or a copy has changed here.
     pub records_pulled: u64,
+    /// The slots that it has read in full for that.
+    pub slots_pulled: u64,
     pub strays_delivered: u64,
     pub tombstones_removed: u64,
     pub malformed_packets: u64,
@@ -499,6 +509,8 @@ pub enum Trouble {
         reason: String,
     },
     DiskRecovered,
+    /// Requests avoid this node where they can.
+    SlowDisk(SlowDisk),
     /// The records of a slot on disk differ from what was written. Repair restores them.
     Damaged {
         slot: u16,
@@ -603,8 +615,10 @@ record!(Condition {
     conflicts,
     split_values,
     unfinished_batches,
-    has_oversized
+    has_oversized,
+    slow_disk
 });
+record!(SlowDisk { own_ms, usual_ms });
 record!(Room { disk_bytes, free_bytes, is_low });
 variants!(Error {
     1 NoRing, 2 NoQuorum(silent), 3 Unknown(silent), 4 Busy, 5 Invalid(text), 6 Edit(error),

@@ -18,13 +18,14 @@ use crate::transaction::Transacted;
 #[derive(Debug)]
 pub(crate) enum Message {
     Call(Call),
-    /// `epoch`, `fence` and `wall_ms` are those of the node that answers.
+    /// `epoch`, `fence`, `wall_ms` and `speed` are those of the node that answers.
     Reply {
         id: u64,
         epoch: u64,
         fence: Option<Fence>,
         result: Outcome,
         wall_ms: Appended<u64>,
+        speed: Appended<Speed>,
     },
     Ring(Arc<Ring>),
     /// A quorum has accepted this batch. It is sent only under a linearizable ring.
@@ -45,6 +46,13 @@ pub(crate) struct Call {
     pub(crate) question: Question,
     /// For a command: when the caller gives it up, by the clock of the node that is called.
     pub(crate) deadline_ms: Appended<u64>,
+}
+
+/// What a member says about its disk. See `node/speeds.rs`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Speed {
+    pub(crate) commit_ms: u64,
+    pub(crate) is_slow: bool,
 }
 
 /// How far the removal of tombstones has come in a partition.
@@ -373,12 +381,13 @@ const NAME_BYTES_MAX: usize = 1024;
 record!(Call { id, to, epoch, scope, question, deadline_ms });
 record!(Claim { key, digest, fence, rank });
 record!(Fence { promised, settled });
+record!(Speed { commit_ms, is_slow });
 record!(Mark { epoch, time });
 record!(Outline { name, digest, kind, deadline_ms });
 variants!(Wanted { 1 Records(filter), 2 Outlines(filter) });
 record!(PartitionSum { sum, fence, trust, vouched, is_damaged, pledge });
 variants!(Message {
-    1 Call(call), 2 Reply { id, epoch, fence, result, wall_ms }, 3 Ring(ring),
+    1 Call(call), 2 Reply { id, epoch, fence, result, wall_ms, speed }, 3 Ring(ring),
     4 Decided { partition, rank },
 });
 variants!(Trust { 1 Whole, 2 Warming, 3 Lacking });

@@ -151,6 +151,9 @@ impl Store {
                 drop(node);
                 let future = self.suspended.remove(&id).expect("only suspended tasks are woken");
                 self.poll(id, future);
+            } else if let Some((id, future)) = node.tasks.spawned.pop_front() {
+                drop(node);
+                self.poll(id, future);
             } else if let Some((id, command, began)) = node.unconfirmed.pop_front() {
                 drop(node);
                 self.spawn(|task| reply(task, id, command, began, is_busy));

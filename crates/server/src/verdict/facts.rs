@@ -42,6 +42,8 @@ pub struct Own {
     pub lacks_threads: bool,
     /// Its store has lately refused to merge the copies of a key.
     pub has_oversized_record: bool,
+    /// How long its store takes for a commit, if the other members are far faster.
+    pub slow_commit: Option<Duration>,
     /// It has lost most members to silence.
     pub cut: Option<Cut>,
     /// What needs a majority of the members that count, and cannot wait much longer.

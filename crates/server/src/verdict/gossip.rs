@@ -55,6 +55,14 @@ pub(super) fn oversized_record(own: &Own) -> Option<Problem> {
     })
 }
 
+pub(super) fn slow_disk(own: &Own) -> Option<Problem> {
+    let ms = own.slow_commit?.as_millis();
+    let what = format!("the disk of {} is slow: its store takes {ms} ms for a commit", own.name);
+    let cost = "requests avoid that member, and become as slow if another owner fails";
+    let next = "stop what else uses that disk, raise its limit of operations, or replace it";
+    Some(problem("store_slow_disk", Warning, &what, cost, next))
+}
+
 pub(super) fn certificate(Facts { own, access, .. }: &Facts) -> Option<Problem> {
     let (left, name) = (own.certificate_left?, &own.name);
     let next = match access.renewal_fault {

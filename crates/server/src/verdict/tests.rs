@@ -47,6 +47,16 @@ fn a_full_disk_is_a_problem_although_the_last_write_has_succeeded() {
 }
 
 #[test]
+fn a_member_with_a_slow_disk_names_itself_and_tells_the_others() {
+    let mut facts = Facts::default();
+    facts.own.name = "b".into();
+    facts.own.slow_commit = Some(Duration::from_millis(150));
+
+    assert!(judge(&facts).summary.contains("disk of b is slow: its store takes 150 ms"));
+    assert_eq!(announced::tag_of(&announced::problems(&facts)), "store_slow_disk");
+}
+
+#[test]
 fn a_large_outage_has_a_short_text_and_names_stay_text() {
     let failed = (0..1000).map(|n| format!("$(n{n})")).collect();
     let verdict = judge(&Facts { members: 5000, failed, ..Facts::default() });

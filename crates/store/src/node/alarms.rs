@@ -60,6 +60,7 @@ impl Node {
             self.disk_failure.clone().map(|reason| Trouble::Disk { reason }),
             self.damage.clone().map(|reason| Trouble::FileDamaged { reason }),
             self.room.is_low.then_some(Trouble::Full(self.room)),
+            self.speeds.trouble().map(Trouble::SlowDisk),
             self.stuck.clone(),
             self.shadows.trouble(),
             self.oversized_key().map(|key| Trouble::Oversized { key }),

@@ -336,7 +336,8 @@ impl Node {
             conflicts: self.shadows.conflicts().into(),
             split_values: (self.shelf.sums.families().count() as u64).into(),
             unfinished_batches: self.count_earlier_batches().into(),
-            has_oversized: Appended(self.oversized_key().map(|_| true)),
+            has_oversized: self.oversized_key().is_some().into(),
+            slow_disk: self.speeds.trouble().into(),
         };
         report.condition = condition.into();
         for partition in self.shelf.sums.used() {

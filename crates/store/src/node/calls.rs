@@ -213,14 +213,15 @@ impl Node {
                     self.peers.note_silent(&sender, self.now.mono);
                     self.close(id, &sender, None, Err(Refusal::Silent));
                 }
-                Message::Reply { id, epoch, fence, result, wall_ms } => {
-                    self.heartbeats.remove(&sender);
+                Message::Reply { id, epoch, fence, result, wall_ms, speed } => {
+                    self.heartbeats.note_answer(&sender);
                     // Many short answers can fill a link as well as one long one.
                     if self.calls.is_transfer_due_by(id, self.now.mono + self.config.timeout / 2) {
                         self.peers.note_progress(&sender, self.now.mono);
                     }
                     if let Some(sent) = self.sent_at(id, &sender) {
                         self.peers.note_answer_time(&sender, self.now.mono.since(sent));
+                        self.speeds.note(&sender, speed.0, self.now.mono);
                         if let Some(wall_ms) = wall_ms.0 {
                             self.clocks.note(Arc::clone(&sender), wall_ms, sent, self.now);
                         }
@@ -283,6 +284,11 @@ impl Node {
             && !matches!(refusal, Refusal::Stranger | Refusal::Invalid | Refusal::Full)
         {
             written.into_keys().into_iter().for_each(|key| self.hints.note(owner, key));
+        }
+        // Only pings have no task that waits for them.
+        if open.address == Address::NOBODY && outcome.is_ok() {
+            let delay = self.now.mono.since(open.deadline - self.config.timeout);
+            self.heartbeats.note_delay(&open.peer, delay, self.now.mono);
         }
         self.tasks.deliver(open.address, outcome);
     }
@@ -421,7 +427,8 @@ impl Node {
         match peer {
             Some(peer) => {
                 let wall_ms = self.now.wall_ms.into();
-                let reply = |result| Message::Reply { id, epoch, fence, result, wall_ms };
+                let speed = Appended(self.speeds.to_tell(self.now.mono));
+                let reply = |result| Message::Reply { id, epoch, fence, result, wall_ms, speed };
                 if !self.peers.send(&peer, &reply(result)) {
                     self.peers.send(&peer, &reply(Err(Refusal::Invalid)));
                 }

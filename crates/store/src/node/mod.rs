@@ -21,9 +21,12 @@ mod peers;
 mod reservations;
 mod rights;
 mod shadows;
+mod speeds;
 mod splits;
 mod standing;
+mod stopwatch;
 mod tasks;
+mod together;
 mod unfinished;
 mod voting;
 
@@ -55,6 +58,7 @@ use self::orders::Orders;
 pub(crate) use self::orders::{Stage, Term, Ticket};
 use self::peers::Peers;
 use self::shadows::Shadows;
+use self::speeds::Speeds;
 use self::splits::Splits;
 pub(crate) use self::standing::Standing;
 use self::tasks::Tasks;
@@ -78,6 +82,7 @@ pub(crate) struct Node {
     pub(crate) ring: Option<Arc<Ring>>,
     pub(crate) shelf: Shelf,
     pub(crate) peers: Peers,
+    pub(crate) speeds: Speeds,
     pub(crate) hints: Hints,
     pub(crate) shadows: Shadows,
     pub(crate) splits: Splits,
@@ -167,10 +172,11 @@ impl Node {
             holding: Holding::default(),
             interruptions: Interruptions::default(),
             orders: Orders::default(),
-            heartbeats: Heartbeats::new(),
+            heartbeats: Heartbeats::default(),
             shadows: Shadows::load(&mut shelf)?,
             shelf,
             peers: Peers::new(name),
+            speeds: Speeds::new(name),
             hints: Hints::default(),
             splits: Splits::default(),
             tasks: Tasks::default(),
@@ -345,6 +351,7 @@ impl Node {
 
     pub(crate) fn end_commit(&mut self, result: Result<(), String>) {
         self.shelf.journal.end_commit(result.is_ok());
+        self.speeds.own.end(self.now.mono);
         self.retry_commit = result.is_err().then_some(self.now.mono + COMMIT_RETRY);
         let had_failed = std::mem::replace(&mut self.disk_failure, result.err()).is_some();
         if had_failed != self.has_disk_failed() {
@@ -360,8 +367,13 @@ impl Node {
         let is_due = self.shelf.journal.due <= self.now.mono || !self.waiting.is_empty();
         if is_due && self.retry_commit.is_none_or(|at| at <= self.now.mono) {
             self.retry_commit = self.retry_commit.map(|_| Time::NEVER);
-            self.outputs.extend(self.shelf.journal.begin_commit().map(Output::Persist));
+            let bytes = self.shelf.journal.unwritten_bytes();
+            if let Some(changes) = self.shelf.journal.begin_commit() {
+                self.speeds.own.begin(self.now.mono, bytes);
+                self.outputs.push(Output::Persist(changes));
+            }
         }
+        self.speeds.own.look(self.now.mono);
         let is_durable =
             || self.shelf.journal.has_disk() && self.shelf.commit_of_note(Note::Id) == 0;
         if !self.is_announced && is_durable() {
@@ -373,7 +385,8 @@ impl Node {
     pub(crate) fn next_deadline(&self) -> Time {
         // A commit that is due already begins when the running one ends.
         let delayed = Some(self.shelf.journal.due).filter(|&due| due > self.now.mono);
-        let commit = self.retry_commit.or(delayed).unwrap_or(Time::NEVER);
+        let commit =
+            self.retry_commit.or(delayed).unwrap_or(Time::NEVER).min(self.speeds.own.next_look());
         let timers = self.tasks.next_deadline().min(self.calls.next_deadline());
         timers.min(commit).min(self.interruptions.next_search)
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tidings_proto::Time;
 
+use super::together::Procedure;
 use super::{Ask, Node};
 use crate::io::Refusal;
 use crate::message::Outcome;
@@ -28,7 +29,7 @@ pub(crate) struct Task {
 }
 
 /// Where the answer to a call goes.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Address {
     task: TaskId,
     round: u64,
@@ -37,6 +38,8 @@ pub(crate) struct Address {
 
 #[derive(Default)]
 pub(crate) struct Tasks {
+    /// Those that another task has made, and that have not run yet.
+    pub(crate) spawned: VecDeque<(TaskId, Procedure)>,
     mailboxes: BTreeMap<TaskId, Mailbox>,
     timers: BTreeSet<(Time, TaskId)>,
     ready: VecDeque<TaskId>,
@@ -86,6 +89,10 @@ impl Task {
 
     pub(crate) fn node(&self) -> MutexGuard<'_, Node> {
         self.shared.node()
+    }
+
+    pub(super) fn shared(&self) -> &Shared {
+        &self.shared
     }
 
     pub(crate) fn now(&self) -> Time {

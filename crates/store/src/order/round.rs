@@ -114,7 +114,8 @@ impl<'a> Poll<'a> {
         voters.sort_by_key(|Voter { member, .. }| {
             let health = node.peers.health(&member.name);
             let distance = health.rtt.map(|rtt| rtt.as_millis());
-            (member.id != node.id, health.has_failed, health.is_slow, distance)
+            let has_slow_disk = node.speeds.is_slow(&member.name);
+            (member.id != node.id, health.has_failed, health.is_slow, has_slow_disk, distance)
         });
 
         assert_eq!(voters[LEADER].member.id, node.id, "B6: the leader handles each call first");
@@ -221,6 +222,8 @@ impl<'a> Poll<'a> {
         Ok(retries.fold(now + node.config.hedge, Time::min))
     }
 
+    /// Whether one commit hangs, for which the verdict of `node/speeds.rs` would come too late.
+    ///
     /// The wait grows with that for the others. Where all disks are slow, no leader would be faster.
     fn is_own_disk_stalled(&mut self, node: &Node) -> bool {
         if self.voters[LEADER].vote().is_some() || !self.are_enough(|voter| voter.vote().is_some())
@@ -230,7 +233,13 @@ impl<'a> Poll<'a> {
 
         let now = node.now.mono;
         let grace = 4 * node.config.heartbeat + 8 * now.since(self.began);
-        now >= *self.own_due.get_or_insert(now + grace)
+        if now < *self.own_due.get_or_insert(now + grace) {
+            return false;
+        }
+
+        // If this node lacks CPU, its commits seem to be late, and so do the answers to its pings.
+        let extra = self.voters.iter().map(|voter| node.extra_patience(voter.member)).max();
+        node.speeds.own.stalled_for() >= 2 * node.config.heartbeat + extra.unwrap_or_default()
     }
 
     /// Why no vote can be expected from this owner, if so.

@@ -179,7 +179,14 @@ impl<'a> Quorum<'a> {
                 let health = node.peers.health(&voice.member.name);
                 // Round trips within a millisecond count as equal, so that near owners share the load.
                 let distance = health.rtt.map_or(0, |rtt| rtt.as_millis());
-                (voice.was_down, health.is_slow, voice.member.id != node.id, distance)
+                let has_slow_disk = node.speeds.is_slow(&voice.member.name);
+                (
+                    voice.was_down,
+                    health.is_slow,
+                    has_slow_disk,
+                    voice.member.id != node.id,
+                    distance,
+                )
             });
         }
         if level.is_sloppy {

@@ -146,16 +146,28 @@ impl Request<'_> {
         // B9: the leader is an owner in the layout that is read.
         let layout = ring.read_layout();
         let owners = layout.owners(order.partition);
-        let first = owners.clone().position(|owner| owner.id == order.known.leader).unwrap_or(0);
+        let in_use = owners.clone().position(|owner| owner.id == order.known.leader);
+        let is_first_back =
+            owners.clone().next().is_some_and(|owner| node.speeds.has_just_recovered(&owner.name));
+        let first = in_use.filter(|_| !is_first_back).unwrap_or(0);
+
+        let mut last_resort = None;
         for owner in owners.cycle().skip(first).take(layout.copies()) {
             if node.suspects(owner) {
                 node.ping(owner);
                 attempts.blame(owner, Refusal::Silent);
             } else if !attempts.failed.contains(&owner.id) {
-                return Some(owner);
+                if !node.speeds.is_slow(&owner.name) {
+                    return Some(owner);
+                }
+
+                // B6: each batch would wait for its disk. The ping tells of a recovery, after which
+                // this node would otherwise keep deposing the leader that the others ask.
+                node.ping(owner);
+                last_resort = last_resort.or(Some(owner));
             }
         }
-        None
+        last_resort
     }
 
     /// Whether to give up after all owners have failed once.

@@ -4,16 +4,22 @@
 //! a change of the ring. The leader decides what has expired. Removing the tombstones needs all
 //! members (`collect.rs`).
 
-use super::dead::{Search, Wanted};
+use super::dead::Wanted;
+use super::waves::Waves;
 use super::{BREATH, INTERVAL, is_down, ready, upkeep_pause};
 use crate::config::Fault;
 use crate::io::Refusal;
 use crate::key::Family;
 use crate::node::{Node, Task};
 use crate::record::{Encoded, PIECES};
-use crate::request::barrier;
 use crate::ring::Ring;
 use crate::slot::Partition;
+
+#[derive(Clone, Copy)]
+enum Urgency {
+    Usual,
+    NeedsRoom,
+}
 
 /// A pass begins early once writes have taken this share of the free space since the last one.
 const FREE_SPACE_SHARES: u64 = 64;
@@ -23,18 +29,11 @@ const PIECES_AT_ONCE: usize = 64;
 pub(crate) async fn run(task: Task) {
     let mut written_bytes = 0;
     loop {
-        wait_for_pass(&task, written_bytes).await;
+        let urgency = wait_for_pass(&task, written_bytes).await;
         written_bytes = task.node().shelf.journal.written_bytes();
         let ring = ready(&task).await;
 
-        // The next pass finds again what has failed, and the status names the cause.
-        let partitions = Vec::from_iter(task.node().shelf.sums.used());
-        for partition in partitions {
-            let wanted = expired_here(&task.node(), &ring, partition);
-            if let Some(wanted) = wanted {
-                let _ = bury(&task, partition, wanted).await;
-            }
-        }
+        bury(&task, &ring, urgency).await;
 
         let families = task.node().buried_families();
         for family in families {
@@ -45,7 +44,7 @@ pub(crate) async fn run(task: Task) {
     }
 }
 
-async fn wait_for_pass(task: &Task, written_before: u64) {
+async fn wait_for_pass(task: &Task, written_before: u64) -> Urgency {
     let pause = upkeep_pause(&mut task.node());
     let due = task.now() + pause;
     loop {
@@ -54,33 +53,51 @@ async fn wait_for_pass(task: &Task, written_before: u64) {
         let node = task.node();
         let written = node.shelf.journal.written_bytes() - written_before;
         let share = (node.room.free_bytes / FREE_SPACE_SHARES).max(WRITTEN_BYTES_MIN);
-        if node.now.mono >= due || written >= share {
-            return;
+        if written >= share {
+            return Urgency::NeedsRoom;
+        }
+        if node.now.mono >= due {
+            return if node.room.is_low { Urgency::NeedsRoom } else { Urgency::Usual };
         }
     }
 }
 
 /// What this owner should look for, if anything.
-fn expired_here(node: &Node, ring: &Ring, partition: Partition) -> Option<Wanted> {
+fn expired_here(
+    node: &Node,
+    ring: &Ring,
+    partition: Partition,
+    urgency: Urgency,
+) -> Option<Wanted> {
     let is_left_to_all = !ring.has_ordering() || node.config.has(Fault::BuriesWithAll);
     if is_left_to_all || !node.has_live_majority(partition) {
         return None;
     }
 
-    // The owners take turns, so that a value is usually buried once. A full one may lack it.
+    // The first owner has had a whole pass before the second looks at a value, and so on. The
+    // others are needed because a full owner may lack it.
     let mut live = ring.owners(partition).filter(|owner| !is_down(node, owner));
     let turn = live.position(|owner| owner.id == node.id)? as u32;
-    let delay_ms = (node.config.upkeep / 16 * turn).as_millis() as u64;
+    let head_start = match urgency {
+        Urgency::Usual => node.config.upkeep * 3 / 2,
+        Urgency::NeedsRoom => node.config.upkeep / 16,
+    };
+    let delay_ms = (head_start * turn).as_millis() as u64;
     Some(Wanted::Expired(node.owners_wall_ms(partition).saturating_sub(delay_ms)))
 }
 
-async fn bury(task: &Task, partition: Partition, wanted: Wanted) -> Result<(), Refusal> {
-    let mut search = Search::new(task, partition, wanted);
-    while let Some(group) = search.next_group(task).await? {
-        let names = group.into_iter().map(|found| found.key).collect();
-        barrier(task, partition, names).await.map_err(|_| Refusal::Unready)?;
+async fn bury(task: &Task, ring: &Ring, urgency: Urgency) {
+    let partitions = Vec::from_iter(task.node().shelf.sums.used());
+    let mut waves = Waves::new(&mut task.node(), partitions);
+    let wanted = |node: &Node, partition| expired_here(node, ring, partition, urgency);
+    while let Some(wave) = waves.next(task, wanted).await {
+        let batches = Vec::from_iter(wave.into_iter().map(|(partition, group)| {
+            (partition, group.into_iter().map(|found| found.key).collect())
+        }));
+
+        // The next pass finds again what has failed, and the status names the cause.
+        waves.decide_batches(task, batches).await;
     }
-    Ok(())
 }
 
 /// Each owner buries its own pieces. Equal pieces get equal tombstones, so nothing has to be sent.

@@ -8,6 +8,7 @@ pub(crate) mod conduct;
 pub(crate) mod conflicts;
 pub(crate) mod copy;
 mod dead;
+mod differing;
 pub(crate) mod hints;
 mod pull;
 mod review;
@@ -18,6 +19,7 @@ pub(crate) mod survey;
 pub(crate) mod sweep;
 pub(crate) mod tidy;
 pub(crate) mod vouch;
+mod waves;
 
 use std::sync::Arc;
 use std::time::Duration;

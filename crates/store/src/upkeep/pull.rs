@@ -42,13 +42,7 @@ impl Source<'_> {
         let sums = self.sums(partitions).await?;
         let mut outcomes = Vec::with_capacity(sums.len());
         for (&partition, theirs) in partitions.iter().zip(sums) {
-            let is_equal = {
-                let mut node = self.task.node();
-                node.observe(partition, self.epoch, theirs.fence);
-                let is_current =
-                    node.admit(Scope { partition, promised: theirs.fence.promised }).is_ok();
-                is_current && node.shelf.sums.partition(partition).sum == theirs.sum
-            };
+            let is_equal = self.matches(partition, &theirs);
             let secret = self.task.node().standing(partition).secret;
             let outcome = match self.pull_pledge(partition, theirs.pledge.0).await {
                 Ok(()) if is_equal => Ok(theirs.trust),
@@ -71,6 +65,14 @@ impl Source<'_> {
         Ok(outcomes)
     }
 
+    /// Learns the source's fence, and returns whether this node has the same records.
+    pub(super) fn matches(&self, partition: Partition, theirs: &PartitionSum) -> bool {
+        let mut node = self.task.node();
+        node.observe(partition, self.epoch, theirs.fence);
+        let is_current = node.admit(Scope { partition, promised: theirs.fence.promised }).is_ok();
+        is_current && node.shelf.sums.partition(partition).sum == theirs.sum
+    }
+
     pub(super) async fn sums(&self, of: &[Partition]) -> Result<Vec<PartitionSum>, Refusal> {
         match self.ask(None, Question::Partitions(of.to_vec())).await? {
             Answer::Partitions(sums) if sums.len() == of.len() => Ok(sums),
@@ -84,7 +86,7 @@ impl Source<'_> {
     }
 
     /// Takes the promise and the pending batch of the source, where they are higher.
-    async fn pull_pledge(
+    pub(super) async fn pull_pledge(
         &self,
         partition: Partition,
         theirs: Option<Pledge>,
@@ -112,16 +114,24 @@ impl Source<'_> {
             return Err(Refusal::Invalid);
         };
         let own = self.task.node().shelf.sums.slots(partition);
+        let all = partition.slots().zip(own).zip(sums);
+        let differing = all.filter(|((_, own), theirs)| ![0, own.sum].contains(theirs));
+        let slots = Vec::from_iter(differing.map(|((slot, _), _)| slot));
+        self.fetch_slots(scope, &slots).await.map(|()| trust)
+    }
+
+    /// Both nodes read all records of these slots.
+    pub(super) async fn fetch_slots(&self, scope: Scope, slots: &[u16]) -> Result<(), Refusal> {
+        self.task.node().stats.slots_pulled += slots.len() as u64;
         let mut spans: Vec<Range<Position>> = Vec::new();
-        for ((slot, own), theirs) in partition.slots().zip(own).zip(sums) {
+        for &slot in slots {
             let span = Position::first_of(slot)..Position::first_of(slot + 1);
             match spans.last_mut() {
-                _ if theirs == own.sum || theirs == 0 => {}
                 Some(last) if last.end == span.start => last.end = span.end,
                 _ => spans.push(span),
             }
         }
-        let mut outcome = Ok(trust);
+        let mut outcome = Ok(());
         for mut span in spans {
             while !span.is_empty() {
                 let own = self

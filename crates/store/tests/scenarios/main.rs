@@ -24,7 +24,9 @@ mod restores;
 mod rules;
 mod scenario;
 mod sizes;
+mod slowness;
 mod space;
+mod waves;
 mod world;
 
 use tidings_store::Bytes;

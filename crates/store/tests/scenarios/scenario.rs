@@ -61,6 +61,7 @@ pub(crate) fn config(fault: Option<Fault>) -> Config {
         patience: ms(120),
         heartbeat: ms(20),
         upkeep: ms(800),
+        gathering: ms(0),
         fault,
         ..Config::default()
     }

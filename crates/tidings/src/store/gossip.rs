@@ -81,6 +81,13 @@ impl Gossip {
         let alarm = match trouble {
             Trouble::Disk { reason } => Alarm::StoreDisk { reason },
             Trouble::DiskRecovered => return tracing::info!("the store can use its disk again"),
+            Trouble::SlowDisk(slow) => {
+                return tracing::warn!(
+                    "store: the disk is slow: a commit takes {} ms here, and {} ms elsewhere",
+                    slow.own_ms,
+                    slow.usual_ms
+                );
+            }
             Trouble::Oversized { key } => {
                 return tracing::warn!("store: the copies of {key} are too large to merge");
             }

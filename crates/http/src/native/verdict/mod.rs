@@ -115,6 +115,11 @@ async fn own_facts(app: &App) -> Result<Facts, ApiError> {
         free_bytes,
         lacks_threads: tidings::threads::are_refused(),
         #[cfg(feature = "store")]
+        slow_commit: store
+            .as_ref()
+            .and_then(|store| store.slow_disk.0?)
+            .map(|slow| Duration::from_millis(slow.own_ms)),
+        #[cfg(feature = "store")]
         has_oversized_record: store.is_some_and(|store| store.has_oversized.0 == Some(true)),
         certificate_left: certificate_left(view),
         requires_signatures: view.trust().is_some_and(|trust| trust.requires),

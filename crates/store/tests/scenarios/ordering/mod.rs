@@ -48,6 +48,7 @@ fn needs_in(
             fault,
             hints: false,
             upkeep: ms(1500),
+            gathering: ms(0),
             timeout: ms(8000),
             ..Config::default()
         };

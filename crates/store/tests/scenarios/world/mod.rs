@@ -33,6 +33,7 @@ pub(crate) struct World {
     pub(crate) troubles: Vec<Trouble>,
     pub(crate) bytes_sent: u64,
     pub(crate) bytes_committed: u64,
+    pub(crate) commits: u64,
     /// Of the packets that have been sent so far.
     pub(crate) last_arrival: Time,
     /// If present, it receives each packet.
@@ -68,6 +69,8 @@ pub(crate) struct Machine {
     pub(crate) assumes_restore: bool,
     /// It has a certificate without roles.
     pub(crate) is_restricted: bool,
+    /// Each commit takes at least so long.
+    pub(crate) least_commit: Duration,
     /// The longest further time that a commit takes.
     pub(crate) disk_delay: Duration,
     /// Counts its starts.
@@ -157,6 +160,7 @@ impl World {
             troubles: Vec::new(),
             bytes_sent: 0,
             bytes_committed: 0,
+            commits: 0,
             last_arrival: Time::ZERO,
             tap: None,
             is_traced: false,
@@ -369,7 +373,8 @@ impl World {
                     let machine = &mut self.machines[node];
                     assert!(machine.commit.replace(changes).is_none(), "two commits at once");
                     let (life, most) = (machine.life, ms(3) + machine.disk_delay);
-                    let delay = self.upto(most);
+                    let delay = machine.least_commit + self.upto(most);
+                    self.commits += 1;
                     self.schedule(delay, node, Event::Committed { life });
                 }
                 Output::Reply { id, result } => {

@@ -9,7 +9,7 @@ use super::{Mode, World, ms};
 /// Always the same cluster, with records of each kind and requests under way. So the ids in the
 /// packets of its tap stay valid.
 pub(crate) fn busy_world() -> World {
-    let config = Config { upkeep: ms(500), split_above: 0, ..Config::default() };
+    let config = Config { upkeep: ms(500), gathering: ms(0), split_above: 0, ..Config::default() };
     let mut world = World::new(1, config, 3);
     world.tap = Some(Vec::new());
     world.mode = Mode::Linearizable;

@@ -95,6 +95,7 @@ impl World {
             let node = if assumes_restores { node.store_assume_restored() } else { node };
             let node = node.tune_store(move |config| {
                 config.upkeep = UPKEEP;
+                config.gathering = Duration::ZERO;
                 config.fault = planted;
             });
             files.equip(machine, node.config(gossip.clone()))
