@@ -21,30 +21,36 @@ WARMING_SECONDS = 2
 
 
 def members(scale: Scale, stack: ExitStack) -> str:
-    stores = [MeteredTidings(3, stack), MeteredKvrocks(stack)]
-    ours, theirs = grow_and_measure(stores, range(scale.keys), scale)
+    stores = start(3, scale, stack)
+    columns = grow_and_measure(stores, range(scale.keys), scale)
     return f"""\
-{table({"Tidings, each member": ours, "Kvrocks": theirs})}
+{table(columns)}
 
 Each of three members has all {scale.keys:,} sessions, and the clients are spread over them. Memory
-is that of the largest member, and the other costs are means. {method(scale)}"""
+is that of the largest member, and the other costs are the means for one.
+{method(scale)}"""
 
 
 def growth(scale: Scale, stack: ExitStack) -> str:
-    stores = [MeteredTidings(1, stack), MeteredKvrocks(stack)]
+    stores = start(1, scale, stack)
     few = grow_and_measure(stores, range(scale.keys), scale)
-    print(table({"Tidings, so far": few[0], "Kvrocks": few[1]}), file=sys.stderr)
+    print(table(few), file=sys.stderr)
     many = grow_and_measure(stores, range(scale.keys, 10 * scale.keys), scale)
 
     columns = {}
-    for store, small, large in zip(stores, few, many, strict=True):
-        columns[f"{store.name}, {scale.keys:,}"] = small
-        columns[f"{store.name}, {10 * scale.keys:,}"] = large
-        columns[f"{store.name}, ratio"] = ratios(large, small)
+    for name in few:
+        columns[f"{name}, {scale.keys:,}"] = few[name]
+        columns[f"{name}, {10 * scale.keys:,}"] = many[name]
+        columns[f"{name}, ratio"] = ratios(many[name], few[name])
     return f"""\
 {table(columns)}
 
 A single member grows from the first size to the second, and keeps its hot keys. {method(scale)}"""
+
+
+def start(count: int, scale: Scale, stack: ExitStack) -> list[Metered]:
+    tidings = MeteredTidings(count, stack)
+    return [tidings] if scale.is_alone else [tidings, MeteredKvrocks(stack)]
 
 
 def method(scale: Scale) -> str:
@@ -54,7 +60,7 @@ Times of commands are the median and, in parentheses, the 99th percentile.
 In each second of *traffic*, clients read {TRAFFIC["visit"]:,} and touch {TRAFFIC["touch"]} of
 {hot_keys(scale):,} hot sessions, and create {TRAFFIC["abandon"]} that expire after 2 s. Each
 command has {CLIENTS} connections. During *expiry*, only the short-lived writes go on. Each window
-lasts {scale.seconds} s, for both systems at once, so it can miss upkeep that is rarer. The thread
+lasts {scale.seconds} s, for all servers at once, so it can miss upkeep that is rarer. The thread
 `tidings-tables` compacts the files and reclaims their space.
 
 Then one node restarts twice, without clients, and with its files in the kernel's cache. Tidings is
@@ -65,7 +71,7 @@ def hot_keys(scale: Scale) -> int:
     return scale.keys // 100
 
 
-def grow_and_measure(stores: list[Metered], keys: range, scale: Scale) -> list[Column]:
+def grow_and_measure(stores: list[Metered], keys: range, scale: Scale) -> dict[str, Column]:
     loaded = side_by_side("loading", lambda store: open_sessions(store, keys), stores)
     for store in stores:
         send(load_of("visit", store), hot_keys(scale), WARMING_SECONDS)
@@ -74,10 +80,13 @@ def grow_and_measure(stores: list[Metered], keys: range, scale: Scale) -> list[C
         return window(store, "traffic", TRAFFIC, scale) | window(store, "expiry", EXPIRY, scale)
 
     served = side_by_side(f"sending requests for {2 * scale.seconds} s", windows, stores)
-    return [
-        loading | {"files, MB": file_bytes(store) / 1e6} | serving | restarts(store, keys.stop)
-        for store, loading, serving in zip(stores, loaded, served, strict=True)
-    ]
+
+    columns = {}
+    for store, loading, serving in zip(stores, loaded, served, strict=True):
+        loading["files, MB"] = file_bytes(store) / 1e6
+        [restarting] = side_by_side("restarting", lambda store: restarts(store, keys.stop), [store])
+        columns[store.name] = loading | serving | restarting
+    return columns
 
 
 def window(store: Metered, name: str, rates: dict[str, int], scale: Scale) -> Column:

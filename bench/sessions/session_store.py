@@ -43,10 +43,10 @@ and what the kernel has cached; for Kvrocks also the requests. Bytes written are
 preloaded library counts `fsync` and `fdatasync`, and adds the delays of a slow disk. The time of a
 request includes any wait behind the previous one on its connection.
 
-The stores are loaded in pipelines: 95 % of the keys in the order of their slots, and the others by
-partitions in a random order. That is much faster than the writes of real clients, and leaves
-Tidings with tidier files than months of use would. To Kvrocks the order is random. It is loaded
-without flushes and then restarted, which empties its caches.
+The stores are loaded in pipelines. The first 95 % of the keys come in the order of the files: by
+slot for Tidings, and by name for Kvrocks. The others come in 1,024 sorted ranges, in a random
+order. That is faster than the writes of real clients, and leaves tidier files than months of use
+would. Kvrocks is loaded without flushes and then restarted, which empties its caches.
 """
 
 
@@ -54,9 +54,10 @@ def parse() -> argparse.Namespace:
     sizes = argparse.ArgumentParser(add_help=False)
     sizes.add_argument("--keys", type=int, help=f"scales all stores; {FULL.keys} by default")
     sizes.add_argument("--seconds", type=int, help=f"scales all windows; {FULL.seconds} by default")
+    sizes.add_argument("--alone", action="store_true", help="no Kvrocks in members and growth")
     options = sections.parse(__doc__, PARTS, sizes)
 
-    for name, least in QUICK._asdict().items():
+    for name, least in [("keys", QUICK.keys), ("seconds", QUICK.seconds)]:
         value = getattr(options, name)
         require(value is None or value >= least, f"--{name} {value}: expected at least {least}")
     if options.page:
@@ -67,8 +68,9 @@ def parse() -> argparse.Namespace:
 def measure(options: argparse.Namespace) -> None:
     def section(work: Work, is_quick: bool) -> str:
         usual = QUICK if is_quick else FULL
+        scale = Scale(options.keys or usual.keys, options.seconds or usual.seconds, options.alone)
         with ExitStack() as stack:
-            return work(Scale(options.keys or usual.keys, options.seconds or usual.seconds), stack)
+            return work(scale, stack)
 
     parts = {name: (title, partial(section, work)) for name, (title, work) in PARTS.items()}
     sections.run(options, HEAD, parts)

@@ -17,7 +17,6 @@ Outcome = TypeVar("Outcome")
 # The cells of a table, by the titles of their rows.
 Column = dict[str, float | str]
 
-LOADERS = 48
 LOAD_SECONDS = 3600
 COMPACTION_SECONDS = 120
 
@@ -25,6 +24,7 @@ COMPACTION_SECONDS = 120
 class Scale(NamedTuple):
     keys: int
     seconds: int
+    is_alone: bool = False  # the large stores run without Kvrocks
 
 
 def side_by_side(
@@ -41,8 +41,10 @@ def side_by_side(
 def open_sessions(store: Metered, keys: range) -> Column:
     if isinstance(store, MeteredKvrocks):
         store.flush_each_write("no")
+        load = load_of("open-by-name", store, str(keys.start))._replace(clients=2)
+    else:
+        load = load_of("open-by-slot", store, str(keys.start))._replace(clients=24)
 
-    load = load_of("open", store, str(keys.start))._replace(clients=LOADERS)
     result = loads.run(load, keys.stop, LOAD_SECONDS)
     progress(
         f"{store.name} has {keys.stop:,} sessions after {result.seconds:.0f} s, with "

@@ -12,7 +12,8 @@
 //! | `count` | sends `INCR` | the same |
 //! | `persist` | writes and reads, and repeats each request until it succeeds | |
 //! | `etcd` | as `write`, over gRPC | |
-//! | `open` | as `fill`, with sessions: values of 500 bytes that live for a day | the first key |
+//! | `open-by-slot` | as `fill`, with sessions of 500 bytes that live for a day | the first key |
+//! | `open-by-name` | the same, in the order that suits Kvrocks | the same |
 //! | `visit` | reads sessions, and times each request | requests per second; no limit without it |
 //! | `touch` | as `visit`, but renews their lifetimes | the same |
 //! | `abandon` | as `visit`, but writes new sessions that live for 2 s | the same |
@@ -75,7 +76,8 @@ fn main() {
         "count" => load.repeat(ledger, |it, client| Request::Count(it.random_key(client))),
         "persist" => load.persist(ledger),
         "etcd" => load.etcd(ledger),
-        "open" => load.open_sessions(ledger),
+        "open-by-slot" => load.open_by_slot(ledger),
+        "open-by-name" => load.open_by_name(ledger),
         "visit" => load.pace(ledger, |ledger, client| Request::Visit(ledger.random_key(client))),
         "touch" => load.pace(ledger, |ledger, client| Request::Touch(ledger.random_key(client))),
         "abandon" => load.pace(ledger, |ledger, _| ledger.abandon()),

@@ -9,20 +9,32 @@ use crate::resp::Connection;
 use crate::{Load, PATIENCE};
 
 const SLOTS: u16 = 16_384;
-const PARTITION_SLOTS: u16 = 16;
+/// As many as Tidings has partitions.
+const RANGES: u16 = 1024;
 
 impl Load<'_> {
-    /// The writes of a partition share their batches, so sorted keys load much faster. They would
-    /// also leave tables that hardly overlap, so the last twentieth takes the partitions at random.
-    pub fn open_sessions(&self, ledger: Ledger) -> io::Result<Ledger> {
+    /// In Tidings, the writes of a partition share their batches.
+    pub fn open_by_slot(&self, ledger: Ledger) -> io::Result<Ledger> {
         let table = crc_table();
-        let slot = |key: usize| crc(&table, Request::Open(key).key().as_bytes()) % SLOTS;
-        let scattered = |slot: u16| (mix(u64::from(slot / PARTITION_SLOTS)), slot);
+        self.open(ledger, |key| {
+            let slot = crc(&table, Request::Open(key).key().as_bytes()) % SLOTS;
+            u64::from(slot) << (u64::BITS - SLOTS.ilog2())
+        })
+    }
+
+    pub fn open_by_name(&self, ledger: Ledger) -> io::Result<Ledger> {
+        self.open(ledger, |key| mix(key as u64))
+    }
+
+    /// Keys load fastest in the order of their `position` in the server's files. That alone would
+    /// leave tables that hardly overlap, so the last twentieth takes ranges of them at random.
+    fn open(&self, ledger: Ledger, position: impl Fn(usize) -> u64) -> io::Result<Ledger> {
+        let scattered = |position: u64| (mix(position >> (u64::BITS - RANGES.ilog2())), position);
 
         let mut order = Vec::from_iter(self.new_keys());
         let (first, last) = order.split_at_mut(self.new_keys().len() / 20 * 19);
-        first.sort_by_cached_key(|&key| slot(key));
-        last.sort_by_cached_key(|&key| scattered(slot(key)));
+        first.sort_by_cached_key(|&key| position(key));
+        last.sort_by_cached_key(|&key| scattered(position(key)));
 
         self.fill(ledger, &order, |_, key| Request::Open(key))
     }
