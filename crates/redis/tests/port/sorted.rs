@@ -3,6 +3,7 @@
 use tidings::store::Change;
 use tidings_server::refused;
 
+use crate::scripts::eval;
 use crate::support::{cluster, lone_store};
 
 #[test]
@@ -59,4 +60,38 @@ fn a_refusal_for_a_limit_is_counted_and_changes_nothing() {
         assert!(client.ask(command).contains("--linearizable"));
     }
     assert!(client.ask("GET page") == longest);
+}
+
+#[test]
+fn thousands_of_changes_of_a_large_sorted_set_fit_into_one_batch() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    let additions = Vec::from_iter((0..2000).map(|n| format!("ZADD k {n} {n:036}")));
+    client.exec(&additions.join("; "), &format!("*[{}]", [":1"; 2000].join(" ")));
+    eval(
+        client,
+        "for n = 2000, 4999 do redis.call('zadd', 'k', n, ('%036d'):format(n)) end -> $-1",
+    );
+
+    let rises = Vec::from_iter((0..300).map(|n| format!("ZINCRBY k 9000 {n:036}; EXPIRE k 900")));
+    let sums = Vec::from_iter((9000..9300).map(|sum| format!("{sum} :1")));
+    client.exec(&rises.join("; "), &format!("*[{}]", sums.join(" ")));
+
+    let falls = Vec::from_iter((0..200).map(|n| format!("ZINCRBY k -9000 {n:036} -> {n}")));
+    client.check(&falls.join("\n"));
+    client.check("ZCARD k -> :5000\nZCOUNT k 9000 inf -> :100\nPERSIST k -> :1");
+
+    let walks = ["ZLEXCOUNT k - +"; 300].join("; ");
+    client.exec(&format!("ZPOPMIN k; {walks}"), "-ERR the values in all steps");
+    client.check("ZCARD k -> :5000");
+}
+
+#[test]
+fn other_commands_of_a_batch_see_the_changes_of_a_sorted_set() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    client.exec("ZADD k 1 a; COPY k {k}2; ZADD k 2 b; ZRANGE {k}2 0 -1", "*[:1 :1 :1 *[a]]");
+    client.exec("ZADD k 3 c; DEL k; ZCARD k; SADD k a; TYPE k", "*[:1 :1 :0 :1 +set]");
+    client.exec("DEL k; ZADD k 1 a; ZREM k a; INCR k", "*[:1 :1 :1 :1]");
+    client.check("GET k -> 1");
 }

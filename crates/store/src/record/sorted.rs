@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use tidings_proto::wire::codec::put_bytes;
+use tidings_proto::wire::codec::{put_bytes, varint_len};
 use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire};
+
+use super::Record;
 
 /// For each member, the eight bytes of its score, and then its name with its length. They are in the
 /// order of the scores, and then of the names.
@@ -48,6 +50,10 @@ impl SortedSet {
         self.0.len()
     }
 
+    pub(crate) fn bytes_of_member(name: &[u8]) -> usize {
+        size_of::<Score>() + varint_len(name.len() as u64) + name.len()
+    }
+
     pub(super) fn checked(bytes: Bytes) -> Decoded<SortedSet> {
         let mut from = Reader::new(&bytes);
         let mut last = None;
@@ -59,6 +65,16 @@ impl SortedSet {
             }
         }
         Ok(SortedSet(bytes))
+    }
+}
+
+impl Record {
+    /// The same sorted set with these members. Its timestamps and its deadline stay.
+    pub(crate) fn with_members(&self, SortedSet(bytes): SortedSet) -> Record {
+        let mut record = self.clone();
+        let plain = record.plain.as_mut().filter(|plain| plain.is_sorted);
+        plain.expect("the record has a sorted set").bytes = bytes;
+        record
     }
 }
 
@@ -139,7 +155,7 @@ mod tests {
     use tidings_proto::base::rng::Rng;
 
     use super::*;
-    use crate::record::{Record, Stamp, Value};
+    use crate::record::{Stamp, Value};
 
     #[test]
     fn scores_keep_their_order_and_survive_their_text() {

@@ -3,11 +3,14 @@
 //! Edits and deadlines change the record in place, as they do without an order. So a sloppy edit
 //! that they have not seen still merges with their result.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use tidings_proto::base::rng::Rng;
 use tidings_proto::wire::record::Bytes;
 
+use super::members::Members;
+use super::sorted::{Effect, Picking};
 use super::{Action, If, IfDeadline, Revision, Yield};
 use crate::io::{Entry, Lifetime};
 use crate::limits::{COLLECTION_BYTES_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX};
@@ -21,6 +24,10 @@ use crate::record::{
 pub struct Draft {
     read: Encoded,
     changed: Option<Arc<Record>>,
+    /// Those of a sorted set, once an action has needed them. `changed` may then lack them.
+    members: Option<Arc<Members>>,
+    /// The bytes that the last action on them has gone through.
+    walked: usize,
     /// `None` until an action has to leave a trace in the shadow of the key.
     intent: Option<Intent>,
     /// About the size of the record, with all its pieces.
@@ -81,7 +88,7 @@ impl Draft {
     }
 
     pub fn entry(&self) -> Option<Entry> {
-        Entry::of(self.record(), self.moment.wall_ms)
+        Entry::of(&self.whole(), self.moment.wall_ms)
     }
 
     /// Lifetimes count from `wall_ms`. After an error, nothing has changed.
@@ -100,11 +107,11 @@ impl Draft {
             Action::Get | Action::Watch => return Ok(self.look(*action == Action::Get)),
             Action::Select(selection) => {
                 let entry =
-                    Entry::selected(self.record(), selection, &self.read, self.moment.wall_ms);
+                    Entry::selected(&self.whole(), selection, &self.read, self.moment.wall_ms);
                 return Ok(Yield { entry, ..self.look(false) });
             }
-            Action::Score(scoring) => return self.keep_sorted(scoring.apply(&self.sorted()?)?),
-            Action::Pick(picking) => return self.keep_sorted(picking.apply(&self.sorted()?)),
+            Action::Score(scoring) => return self.on_members(|set| scoring.apply(set)),
+            Action::Pick(picking) => return self.pick(picking),
             Action::Tidy { recounts } => self.tidy(*recounts)?.into(),
             Action::Set { only, .. } | Action::Delete { only, .. } if !self.holds(only)? => 0,
             Action::Set { value, lifetime, .. } => {
@@ -157,6 +164,8 @@ impl Draft {
         Draft {
             read,
             changed,
+            members: None,
+            walked: 0,
             intent,
             bytes,
             pieces,
@@ -179,7 +188,7 @@ impl Draft {
     pub(crate) fn look(&self, shows_entry: bool) -> Yield {
         let revision = match &self.changed {
             None if *self.read == Record::default() => self.moment.vouched.into(),
-            _ => self.record().revision(),
+            _ => self.whole().revision(),
         };
         Yield {
             number: self.exists().into(),
@@ -196,6 +205,7 @@ impl Draft {
     /// About the bytes that it takes to yield what an action wants.
     pub(crate) fn work(&self, action: &Action) -> usize {
         match action.selection() {
+            _ if matches!(action, Action::Score(_) | Action::Pick(_)) => self.walked,
             Selection::Names(_) => 0,
             _ if !self.record().is_split() => self.bytes,
             Selection::Kind | Selection::Count => 0,
@@ -220,11 +230,18 @@ impl Draft {
     }
 
     pub(crate) fn outgrows(&self, earlier: &Draft) -> bool {
-        self.record().outgrows(Some(earlier.record()))
+        match self.members.as_ref().zip(earlier.members.as_ref()) {
+            Some((members, earlier)) => members.bytes() > earlier.bytes(),
+            None => self.whole().outgrows(Some(&earlier.whole())),
+        }
     }
 
     /// Pieces are stamped with `time` at least.
-    pub(crate) fn end(self, time: u64) -> Ending {
+    pub(crate) fn end(mut self, time: u64) -> Ending {
+        if let Cow::Owned(whole) = self.whole() {
+            self.changed = Some(Arc::new(whole));
+        }
+
         let Draft { read, changed, mut intent, pieces, writes, is_tidied, .. } = self;
         let Some(mut record) = changed.map(Arc::unwrap_or_clone) else {
             return Ending {
@@ -251,6 +268,14 @@ impl Draft {
             Err(EditError::TooLarge)
         } else {
             Ok(recounts || self.read.backlog() > 0)
+        }
+    }
+
+    /// The record with the members of its sorted set, which takes their encoding.
+    fn whole(&self) -> Cow<'_, Record> {
+        match self.changed.as_ref().zip(self.members.as_ref()) {
+            Some((record, members)) => Cow::Owned(record.with_members(members.encoded())),
+            None => Cow::Borrowed(self.record()),
         }
     }
 
@@ -307,17 +332,36 @@ impl Draft {
         }
     }
 
-    fn keep_sorted(
+    fn pick(&mut self, picking: &Picking) -> Result<Yield, EditError> {
+        let mut walked = 0;
+        let result = self.on_members(|set| {
+            walked = if picking.walks(set) { set.bytes() } else { 0 };
+            Ok(picking.apply(set))
+        });
+        self.walked = walked;
+        result
+    }
+
+    fn on_members(
         &mut self,
-        (done, changed): (Yield, Option<SortedSet>),
+        action: impl FnOnce(&mut Members) -> Result<(Yield, Effect), EditError>,
     ) -> Result<Yield, EditError> {
-        match changed {
-            None => {}
-            Some(set) if set.bytes() > VALUE_BYTES_MAX => return Err(EditError::TooLong),
-            Some(set) if set.bytes() == 0 => self.replace(None, None),
-            Some(set) => self.replace(Some(&Value::Sorted(set)), self.deadline_ms()),
+        self.walked = 0;
+        let mut members = match self.members.take() {
+            Some(members) => members,
+            None => Arc::new(Members::of(self.sorted()?)),
+        };
+
+        let result = action(Arc::make_mut(&mut members));
+        if let Ok((_, Effect::Changed)) = result {
+            let outline = (members.count() > 0).then(|| Value::Sorted(SortedSet::default()));
+            self.replace(outline.as_ref(), self.deadline_ms());
+            self.bytes = members.bytes();
         }
-        Ok(done)
+
+        // An edit can give an absent key another kind of value, and would not drop them.
+        self.members = self.record().is_sorted().then_some(members);
+        result.map(|(done, _)| done)
     }
 
     fn holds(&self, condition: &If) -> Result<bool, EditError> {
@@ -335,6 +379,7 @@ impl Draft {
         let birth = || Writer::above(stamp, self.moment.secret).stamp;
         let record = value.map(|value| Record::born(stamp, birth, value, deadline_ms));
         self.changed = Some(Arc::new(record.unwrap_or(Record::tombstone(stamp))));
+        self.members = None;
         self.bytes = value.map_or(0, Value::bytes);
         *self.intent() = Intent { is_blind: self.moment.is_blind, ..Intent::default() };
     }

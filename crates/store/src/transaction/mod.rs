@@ -1,6 +1,7 @@
 //! Commands that read before they write, and that the owners of their keys put into one order.
 
 mod draft;
+mod members;
 pub mod sorted;
 
 use std::sync::Arc;

@@ -7,6 +7,8 @@ use std::ops::Range;
 use tidings_proto::wire::record::{Bytes, record, variants};
 
 use super::Yield;
+use super::members::Members;
+use crate::limits::VALUE_BYTES_MAX;
 use crate::record::{EditError, Score, SortedSet};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -76,20 +78,26 @@ pub enum Then {
     Pop,
 }
 
-impl Scoring {
-    /// Also returns the new set, if anything has changed.
-    pub(super) fn apply(&self, set: &SortedSet) -> Result<(Yield, Option<SortedSet>), EditError> {
-        let named = BTreeSet::from_iter(self.members.iter().map(|(_, name)| &name[..]));
-        let (found, mut others): (Vec<_>, Vec<_>) =
-            set.members().partition(|(_, name)| named.contains(name));
-        let mut scores = BTreeMap::from_iter(found.into_iter().map(|(score, name)| (name, score)));
+/// What an action has done to the members.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Effect {
+    None,
+    Changed,
+}
 
+impl Scoring {
+    /// After an error, nothing has changed.
+    pub(super) fn apply(&self, set: &mut Members) -> Result<(Yield, Effect), EditError> {
+        let mut scores = BTreeMap::new();
+        let mut bytes = set.bytes();
         let mut done = Yield::default();
         let mut has_changed = false;
+
         for (given, name) in &self.members {
-            let old = scores.get(&name[..]).copied();
-            let Some(new) = self.next_score(old, *given)? else { continue };
-            scores.insert(name, new);
+            let [_stored, latest] = scores.entry(name).or_insert_with(|| [set.score_of(name); 2]);
+            let Some(new) = self.next_score(*latest, *given)? else { continue };
+            let old = latest.replace(new);
+            bytes += if old.is_none() { SortedSet::bytes_of_member(name) } else { 0 };
             has_changed |= old != Some(new);
 
             match self.mode {
@@ -99,8 +107,21 @@ impl Scoring {
             }
         }
 
-        others.extend(scores.into_iter().map(|(name, score)| (score, name)));
-        Ok((done, has_changed.then(|| SortedSet::of_distinct(others))))
+        if !has_changed {
+            return Ok((done, Effect::None));
+        } else if bytes > VALUE_BYTES_MAX {
+            return Err(EditError::TooLong);
+        }
+
+        for (name, [stored, latest]) in scores {
+            if let Some(score) = stored {
+                set.remove(set.rank_after(|member| member < (score, name)));
+            }
+            if let Some(score) = latest {
+                set.insert(score, name);
+            }
+        }
+        Ok((done, Effect::Changed))
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -137,24 +158,80 @@ impl Picking {
         matches!(self.then, Then::Remove | Then::Pop)
     }
 
-    /// As [`Scoring::apply`].
-    pub(super) fn apply(&self, set: &SortedSet) -> (Yield, Option<SortedSet>) {
-        let mut members = Vec::from_iter(set.members());
-        if self.direction == Direction::Falling {
-            members.reverse();
+    pub(super) fn apply(&self, set: &mut Members) -> (Yield, Effect) {
+        let count = set.count();
+        let ranks = match &self.among {
+            Among::Ranks { first, last } => {
+                let place = |rank: i64| if rank < 0 { rank + count as i64 } else { rank };
+                let [start, end] = [place(*first), place(*last).saturating_add(1)]
+                    .map(|rank| rank.clamp(0, count as i64) as usize);
+                match self.direction {
+                    Direction::Rising => start..end,
+                    Direction::Falling => count - end..count - start,
+                }
+            }
+            Among::Scores(places) => {
+                let rank = |edge| set.rank_after(|(score, _)| score.place() < edge);
+                rank(places.start)..rank(places.end)
+            }
+            Among::Names { from, before } if self.walks(set) => {
+                let fits =
+                    |name: &[u8]| *name >= **from && before.as_deref().is_none_or(|end| name < end);
+                let found = set.all().enumerate().filter(|(_, (_, name))| fits(name));
+                return self.apply_at(Vec::from_iter(found.map(|(rank, _)| rank)), set);
+            }
+            Among::Names { from, before } => {
+                let rank = |edge: &[u8]| set.rank_after(|(_, name)| name < edge);
+                rank(from)..before.as_deref().map_or(count, rank)
+            }
+            Among::Listed(names) => {
+                let found = names.iter().filter_map(|name| {
+                    let score = set.score_of(name)?;
+                    Some(set.rank_after(|member| member < (score, name)))
+                });
+                return self.apply_at(BTreeSet::from_iter(found), set);
+            }
+        };
+        self.apply_at(ranks, set)
+    }
+
+    /// Whether it has to look at every member.
+    pub(super) fn walks(&self, set: &Members) -> bool {
+        matches!(self.among, Among::Names { .. }) && !set.has_equal_scores()
+    }
+
+    /// The ranks rise, and count from the lowest score in either direction.
+    fn apply_at(
+        &self,
+        ranks: impl IntoIterator<Item = usize, IntoIter: DoubleEndedIterator + ExactSizeIterator>,
+        set: &mut Members,
+    ) -> (Yield, Effect) {
+        let ranks = ranks.into_iter();
+        let count = ranks.len().min(self.page.end).saturating_sub(self.page.start);
+        let mut done = Yield { number: count as i64, ..Yield::default() };
+        if self.then == Then::Count || count == 0 {
+            return (done, Effect::None);
         }
 
-        let ranks = self.among.ranks(&members).into_iter();
-        let ranks = Vec::from_iter(ranks.take(self.page.end).skip(self.page.start));
-        let mut done = Yield { number: ranks.len() as i64, ..Yield::default() };
+        let mut page = match self.direction {
+            Direction::Rising => Vec::from_iter(ranks.skip(self.page.start).take(count)),
+            Direction::Falling => Vec::from_iter(ranks.rev().skip(self.page.start).take(count)),
+        };
         if matches!(self.then, Then::Show | Then::Pop) {
-            done.number = ranks.first().map_or(0, |&rank| rank as i64);
-            done.items = ranks.iter().flat_map(|&rank| items(members[rank])).collect();
+            done.items = page.iter().flat_map(|&rank| items(set.at(rank))).collect();
+            done.number = match self.direction {
+                Direction::Rising => page[0],
+                Direction::Falling => set.count() - 1 - page[0],
+            } as i64;
+        }
+        if !self.removes() {
+            return (done, Effect::None);
         }
 
-        let kept = (0..members.len()).filter(|rank| ranks.binary_search(rank).is_err());
-        let rest = || SortedSet::of_distinct(kept.map(|rank| members[rank]).collect());
-        (done, (self.removes() && !ranks.is_empty()).then(rest))
+        // A removal changes the ranks above it.
+        page.sort_unstable();
+        page.into_iter().rev().for_each(|rank| set.remove(rank));
+        (done, Effect::Changed)
     }
 }
 
@@ -168,29 +245,6 @@ impl Among {
                 from.len() + before.as_ref().map_or(0, |name| name.len())
             }
             Among::Listed(names) => names.iter().map(|name| name.len() + 1).sum(),
-        }
-    }
-
-    fn ranks(&self, members: &[(Score, &[u8])]) -> Vec<usize> {
-        let all = 0..members.len();
-        match self {
-            Among::Ranks { first, last } => {
-                let place = |rank: i64| if rank < 0 { rank + members.len() as i64 } else { rank };
-                all.filter(|&rank| (place(*first)..=place(*last)).contains(&(rank as i64)))
-                    .collect()
-            }
-            Among::Scores(places) => {
-                all.filter(|&rank| places.contains(&members[rank].0.place())).collect()
-            }
-            Among::Names { from, before } => {
-                let fits =
-                    |name: &[u8]| *name >= **from && before.as_deref().is_none_or(|end| name < end);
-                all.filter(|&rank| fits(members[rank].1)).collect()
-            }
-            Among::Listed(names) => {
-                let names = BTreeSet::from_iter(names.iter().map(|name| &name[..]));
-                all.filter(|&rank| names.contains(members[rank].1)).collect()
-            }
         }
     }
 }

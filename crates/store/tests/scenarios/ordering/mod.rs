@@ -5,6 +5,7 @@ mod leaders;
 mod linearizable;
 mod races;
 mod reservations;
+mod sorted_drafts;
 mod time;
 
 use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Reply};
