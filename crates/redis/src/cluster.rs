@@ -15,7 +15,7 @@ use tidings_store::ring::Ring;
 use tidings_store::slot::{Partition, SLOTS, slot_of};
 
 use super::arguments::keyword;
-use super::errors::{self, Outcome};
+use super::errors::{self, Code, Outcome, plain};
 use super::ports::Ports;
 use super::refusals;
 use super::replies::Replies;
@@ -37,7 +37,7 @@ pub(super) async fn run(session: &Session, arguments: &[Bytes], replies: &mut Re
     let server = &session.server;
     if server.mode == RedisMode::Standalone {
         session.note_refusal(refusals::named("cluster", arguments));
-        return Err("ERR This instance has cluster support disabled".to_owned());
+        return Err(plain("This instance has cluster support disabled"));
     }
     let ring = server.ring.current();
     let name = keyword(&arguments[0], &["keyslot", "info", "slots", "shards", "nodes"]);
@@ -45,7 +45,7 @@ pub(super) async fn run(session: &Session, arguments: &[Bytes], replies: &mut Re
         (Some("keyslot"), [key], _) => replies.integer(slot_of(key).into()),
         (Some("info"), [], None) => replies.text(&info(&[], 0)),
         (Some("slots" | "shards" | "nodes"), [], None) => {
-            return Err(errors::of_store(Error::NoRing));
+            return Err(Error::NoRing.into());
         }
         (Some(name @ ("info" | "slots" | "shards" | "nodes")), [], Some(ring)) => {
             let ports = server
@@ -91,7 +91,9 @@ pub(super) async fn redirect(session: &Session, key: &[u8]) -> Outcome {
         server.ports.get(&server.node, session.local, session.has_tls, PORTS_AGE_MAX).await?;
     let Some(ring) = server.ring.current() else { return Ok(()) };
     match ports.get(primary_of(Partition::of(key), session, &ring, &ports)) {
-        Some(addr) => Err(format!("MOVED {} {}:{}", slot_of(key), addr.ip(), addr.port())),
+        Some(addr) => {
+            Err(Code::Moved.because(format!("{} {}:{}", slot_of(key), addr.ip(), addr.port())))
+        }
         None => Ok(()),
     }
 }

@@ -7,7 +7,7 @@ use tidings_store::record::{Score, SortedSet, Value};
 
 use super::arguments::{counted_keys, integer, keyword};
 use super::drafts::Scope;
-use super::errors::{Outcome, SYNTAX, WRONG_TYPE};
+use super::errors::{Outcome, SYNTAX, WRONG_TYPE, plain};
 use super::shape::check_values;
 use super::table::Combination;
 
@@ -58,7 +58,7 @@ fn scores_in(value: Option<Value>) -> Outcome<BTreeMap<Bytes, f64>> {
         Some(Value::Sorted(set)) => {
             Ok(set.members().map(|(score, name)| (name.into(), score.number())).collect())
         }
-        Some(_) => Err(WRONG_TYPE.to_owned()),
+        Some(_) => Err(WRONG_TYPE),
     }
 }
 
@@ -77,7 +77,7 @@ fn read_options(
             let given = options.split_off(..keys).ok_or(SYNTAX)?.iter();
             let parsed: Option<_> =
                 given.map(|text| Score::parse(text).map(Score::number)).collect();
-            weights = parsed.ok_or("ERR weight value is not a float")?;
+            weights = parsed.ok_or(plain("weight value is not a float"))?;
             continue;
         }
 

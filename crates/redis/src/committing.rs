@@ -2,6 +2,9 @@
 //!
 //! A run that needs more than was read is repeated after a wider read. Each read covers everything, so a
 //! script sees one moment. After a conflict, the read has the leader reserve the keys until the commit.
+//!
+//! The first run uses this node's own copies if it can. They may be stale, so nothing of that run
+//! reaches a client until the owners have checked its guards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,12 +12,12 @@ use std::time::{Duration, Instant};
 
 use tidings_store::Wire;
 use tidings_store::access::Login;
-use tidings_store::io::{Command, Entry, Level};
+use tidings_store::io::{Command, Entry, Level, Reply};
 use tidings_store::key::Key;
 use tidings_store::transaction::{Action, Reservation, Revision, Transacted, Transaction, Verdict};
 
 use super::drafts::{Drafts, Name, Reach, Setting};
-use super::errors::{self, Outcome, over_limit};
+use super::errors::{self, Cause, Code, Failure, Outcome, over_limit, plain};
 use super::excerpts::Want;
 use super::jobs::{Job, Ran};
 use super::keys;
@@ -27,8 +30,10 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const RESERVED_FOR: Duration = Duration::from_secs(1);
 /// Jobs that need more runs than this go on one by one, so that one cannot use up the time of all.
 const SHARED_RUNS_MAX: usize = 6;
-const OUTRUN: &str = "TRYAGAIN other clients keep these keys busy, and nothing was changed";
-const NO_THREAD: &str = "TRYAGAIN other scripts keep all threads busy, and nothing was changed";
+const OUTRUN: Failure =
+    Code::TryAgain.says("other clients keep these keys busy, and nothing was changed");
+const NO_THREAD: Failure =
+    Code::TryAgain.says("other scripts keep all threads busy, and nothing was changed");
 
 pub(super) struct Queued {
     pub(super) job: Job,
@@ -48,11 +53,22 @@ pub(super) struct Caller {
 type Results = Vec<Option<Ran>>;
 type Guards = Vec<(Key, Revision)>;
 
+/// The revision of each key, and what its selections have found.
+type Snapshot = (Guards, Vec<Vec<Option<Entry>>>);
+
+/// Where the keys of a run come from.
+#[derive(Clone, Copy, PartialEq)]
+enum Source {
+    OwnCopies,
+    Owners,
+}
+
 struct Attempts<'a> {
     server: &'a Arc<Server>,
     batch: &'a [Arc<Queued>],
     wants: BTreeMap<Name, Want>,
     setting: Setting,
+    source: Source,
     /// All runs draw the same random numbers, or they might never stop asking for new keys.
     seed: u64,
     /// The id of the reservation, from a conflict until the next commit.
@@ -64,6 +80,8 @@ struct Attempts<'a> {
 /// Only the first job may have guards.
 pub(super) async fn commit(server: &Arc<Server>, batch: &[Arc<Queued>]) -> Outcome<Results> {
     let names = batch.iter().flat_map(|queued| queued.job.names());
+    // Without a slot, the declared keys are no guide to those that a script will use.
+    let names = names.filter(|_| matches!(batch[0].reach, Reach::Slot(_)));
     let wants = names.map(|name| (name, Want::default())).collect();
     let setting = Setting {
         reach: batch[0].reach,
@@ -77,6 +95,7 @@ pub(super) async fn commit(server: &Arc<Server>, batch: &[Arc<Queued>]) -> Outco
         batch,
         wants,
         setting,
+        source: Source::OwnCopies,
         seed: fastrand::u64(..),
         reserved: None,
         began: Instant::now(),
@@ -90,27 +109,28 @@ impl Attempts<'_> {
     async fn repeat(&mut self) -> Outcome<Results> {
         loop {
             let (mut all, guards, steps) = self.prepare().await?;
-            if steps.is_empty() {
+            let source = std::mem::replace(&mut self.source, Source::Owners);
+            let writes = !steps.is_empty();
+            if !writes && source == Source::Owners {
                 return Ok(all);
             }
 
             let end = self.reserved.take().map(|id| Reservation::End { id });
             let outcome = match self.batch[0].caller.send(self.server, guards, steps, end).await {
                 Ok(Transacted { verdict: Verdict::Changed(_), .. }) => {
-                    self.reserved = Some(fastrand::u64(..));
+                    self.reserved = writes.then(|| fastrand::u64(..));
                     self.began = Instant::now();
                     continue;
                 }
                 Ok(Transacted { verdict: Verdict::Ran(results), copies }) => {
-                    all.iter_mut().flatten().for_each(|ran| ran.copies = Some(copies));
+                    all.iter_mut().flatten().for_each(|ran| ran.copies = writes.then_some(copies));
                     let written = results.into_iter().try_for_each(|result| result.map(drop));
                     written.map_err(|error| {
-                        errors::partial(
-                            "the owners have left out a write",
-                            &errors::of_store(error.into()),
-                        )
+                        Failure::from(error).after_part("the owners have left out a write")
                     })
                 }
+                // With the present values, the jobs might have written something else.
+                Err(why) if source == Source::OwnCopies && why.is_due_to_content() => continue,
                 Err(why) => Err(why),
             };
 
@@ -126,7 +146,7 @@ impl Attempts<'_> {
         let mut first_missed = None;
 
         while Instant::now() < self.setting.deadline {
-            let (guards, found) = self.read_within_limits().await?;
+            let (guards, found) = self.snapshot().await?;
             let is_stale = !self.batch[0].job.guards.iter().all(|guard| guards.contains(guard));
             let read = BTreeMap::from_iter(
                 self.wants.keys().cloned().zip(guards.iter().map(|(_, revision)| *revision)),
@@ -144,10 +164,13 @@ impl Attempts<'_> {
             let (outcome, drafts) = self.run(found, is_stale, guess).await?;
             if drafts.are_late() {
                 break;
+            } else if outcome.is_err() && self.source == Source::OwnCopies {
+                self.source = Source::Owners;
+                continue;
             } else if drafts.missing.is_empty() {
                 return Ok((outcome?, guards, drafts.steps));
             } else if runs == SHARED_RUNS_MAX && self.batch.len() > 1 {
-                return Err("ERR these jobs have to run apart".to_owned());
+                return Err(plain("these jobs have to run apart"));
             }
 
             // So would one that makes a key of a busy counter. Owners let no mere reader reserve keys.
@@ -156,6 +179,7 @@ impl Attempts<'_> {
             }
             first_missed = drafts.missing.first().map(|(name, _)| name.clone());
             self.want_missing(drafts);
+            self.source = Source::Owners;
         }
         Err(self.cause_of_delay())
     }
@@ -171,11 +195,25 @@ impl Attempts<'_> {
         }
     }
 
-    async fn read_within_limits(&mut self) -> Outcome<(Guards, Vec<Vec<Option<Entry>>>)> {
+    async fn snapshot(&mut self) -> Outcome<Snapshot> {
+        if self.source == Source::OwnCopies && !self.wants.is_empty() {
+            let keys = || self.wants.keys().map(key_of);
+            let reply = self.server.store.send_as(|| None, Command::Glance(keys().collect()));
+            if let Reply::Glanced(Some(copies)) = reply.await? {
+                let each = keys().zip(copies).map(|(key, copy)| {
+                    ((key, copy.revision.expect("a glance has revisions")), vec![copy.entry])
+                });
+                return Ok(each.collect());
+            }
+        }
+
+        self.source = Source::Owners;
+        self.read_within_limits().await
+    }
+
+    async fn read_within_limits(&mut self) -> Outcome<Snapshot> {
         match self.read().await {
-            Err(why)
-                if errors::is_over_limit(&why) && self.wants.values().any(Want::tries_whole) =>
-            {
+            Err(why) if why.cause == Cause::Limit && self.wants.values().any(Want::tries_whole) => {
                 self.wants.values_mut().for_each(|want| want.is_too_large = true);
                 self.read().await
             }
@@ -183,8 +221,7 @@ impl Attempts<'_> {
         }
     }
 
-    /// Returns what the selections of each key have found.
-    async fn read(&self) -> Outcome<(Guards, Vec<Vec<Option<Entry>>>)> {
+    async fn read(&self) -> Outcome<Snapshot> {
         if self.wants.is_empty() {
             return Ok(Default::default());
         }
@@ -197,13 +234,12 @@ impl Attempts<'_> {
         let begin = self.reserved.map(|id| Reservation::Begin { id, time: RESERVED_FOR });
         let reply = self.batch[0].caller.send(self.server, Vec::new(), steps.collect(), begin);
         let Verdict::Ran(results) = reply.await?.verdict else {
-            return Err(errors::MISFIT.to_owned());
+            return Err(errors::MISFIT);
         };
 
         let mut results = results.into_iter();
         let each = wanted.into_iter().map(|(key, selections)| {
-            let found: Result<Vec<_>, _> = results.by_ref().take(selections.len()).collect();
-            let found = found.map_err(|error| errors::of_store(error.into()))?;
+            let found = results.by_ref().take(selections.len()).collect::<Result<Vec<_>, _>>()?;
             let revision = found.first().and_then(|first| first.revision).ok_or(errors::MISFIT)?;
             Ok(((key, revision), Vec::from_iter(found.into_iter().map(|done| done.entry))))
         });
@@ -234,10 +270,10 @@ impl Attempts<'_> {
             fastrand::seed(seed);
             let outcome = rehearse(&batch, skips_first, &mut drafts, &server);
             fastrand::seed(own_seed);
-            Ok((outcome, drafts, waited))
+            (outcome, drafts, waited)
         };
 
-        let (outcome, drafts, waited) = self.server.aside(work).await?;
+        let (outcome, drafts, waited) = self.server.workers.run(work).await?;
         self.began += waited;
         Ok((outcome, drafts))
     }
@@ -255,11 +291,11 @@ impl Attempts<'_> {
     }
 
     /// A client should repeat only what has lost its time to others.
-    fn cause_of_delay(&self) -> String {
+    fn cause_of_delay(&self) -> Failure {
         if self.began.elapsed() > PATIENCE / 2 {
             return over_limit("the commands exceed 10 s, and nothing was changed");
         }
-        if self.wants.is_empty() { NO_THREAD } else { OUTRUN }.to_owned()
+        if self.wants.is_empty() { NO_THREAD } else { OUTRUN }
     }
 }
 
@@ -277,7 +313,7 @@ impl Caller {
 
         let reply =
             server.store.send_as(|| self.login.clone(), Command::Transact(transaction.into()));
-        async { reply.await.map(transacted).map_err(errors::of_store) }
+        async { reply.await.map(transacted).map_err(Failure::from) }
     }
 }
 
@@ -318,7 +354,7 @@ fn rehearse(
 fn audit_undeclared(all: &Results, outcome: &Outcome) {
     for (identity, keys) in all.iter().flatten().flat_map(|ran| &ran.notes.undeclared) {
         for mut write in keys.iter().filter_map(|key| identity.begin_write(key)) {
-            write.reply = Some(outcome.clone().err().unwrap_or_else(|| "OK".to_owned()));
+            write.reply = Some(errors::word_of(outcome));
         }
     }
 }

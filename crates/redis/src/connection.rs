@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
 use super::budget::{FREE_BYTES, Share};
-use super::errors::{NO_TOKEN, over_limit};
+use super::errors::{Code, NO_TOKEN, over_limit};
 use super::pipeline::Pipeline;
 use super::requests::{Limits, Request, Requests};
 use super::session::Session;
@@ -96,10 +96,10 @@ impl Connection {
             match self.requests.next(limits) {
                 None => needs_input = true,
                 Some(Request::Command(words)) => self.pipeline.run(&words).await,
-                Some(Request::TooLarge(_)) if !has_access => self.pipeline.refuse(NO_TOKEN).await,
+                Some(Request::TooLarge(_)) if !has_access => self.pipeline.refuse(&NO_TOKEN).await,
                 Some(Request::TooLarge(text)) if is_tight => {
-                    let text = format!("OOM {text}, while other clients hold much memory");
-                    self.pipeline.refuse(&text).await;
+                    let text = format!("{text}, while other clients hold much memory");
+                    self.pipeline.refuse(&Code::Oom.because(text)).await;
                 }
                 Some(Request::TooLarge(text)) => {
                     let why =
@@ -107,7 +107,9 @@ impl Connection {
                     self.pipeline.refuse(&over_limit(why)).await;
                 }
                 Some(Request::Malformed(why)) => {
-                    self.pipeline.refuse(&format!("ERR Protocol error: {why}")).await;
+                    self.pipeline
+                        .refuse(&Code::Err.because(format!("Protocol error: {why}")))
+                        .await;
                     self.pipeline.session.has_ended = true;
                 }
                 Some(Request::Http) => return Err(refuse_http()),

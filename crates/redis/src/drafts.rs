@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use tidings_server::refused;
 use tidings_store::Bytes;
-use tidings_store::io::{Entry, Error, Lifetime};
+use tidings_store::io::{Entry, Lifetime};
 use tidings_store::key::{Database, Key};
 use tidings_store::record::{Edit, EditError, Selection};
 use tidings_store::transaction::{Action, Draft, Yield};
 
-use super::errors::{self, Outcome};
+use super::errors::{Code, Failure, Outcome};
 use super::excerpts::{Partial, REST};
 use super::identity::Identity;
 use super::pubsub::Kind;
@@ -53,7 +53,7 @@ pub(super) struct Setting {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Reach {
     Slot(u16),
-    /// It declares none, so the first that it uses decides.
+    /// It declares none, or keys of several slots, so the first that it uses decides.
     FirstSlot,
     /// It declares none, and runs after the other commands of its transaction.
     Nothing,
@@ -136,13 +136,13 @@ impl Drafts {
         Instant::now() > self.setting.deadline
     }
 
-    pub(super) fn apply(&mut self, key: Key, action: Action) -> Result<Yield, Error> {
+    pub(super) fn apply(&mut self, key: Key, action: Action) -> Outcome<Yield> {
         self.fruitless += usize::from(self.guess.is_some() && !self.missing.is_empty());
         if self.are_late()
             || self.missing.len() > self.missing_max
             || self.fruitless > FRUITLESS_MAX
         {
-            return Err(Error::Busy);
+            return Err(Code::TryAgain.says("this run of the commands is void"));
         }
 
         let name = (key.database, key.bytes.clone());
@@ -238,7 +238,7 @@ impl Scope<'_> {
 
     pub(super) fn select(&mut self, key: &Bytes, selection: Selection) -> Outcome<Option<Entry>> {
         let done = self.drafts.apply(self.identity.key(key), Action::Select(selection));
-        Ok(done.map_err(errors::of_store)?.entry)
+        Ok(done?.entry)
     }
 
     /// The lifetime for a copy of this entry of the key. One that these drafts have begun stays
@@ -251,12 +251,12 @@ impl Scope<'_> {
 
     pub(super) fn change(&mut self, key: &Bytes, action: impl Into<Action>) -> Outcome<i64> {
         let done = self.drafts.apply(self.identity.key(key), action.into());
-        Ok(done.map_err(errors::of_store)?.number)
+        Ok(done?.number)
     }
 
-    pub(super) fn noted(&mut self, refusal: Refusal) -> String {
+    pub(super) fn noted(&mut self, refusal: Refusal) -> Failure {
         self.notes.lacking.insert(refusal.lacking);
-        refusal.text
+        refusal.failure
     }
 }
 

@@ -7,7 +7,7 @@ use tidings_store::ring::DATABASES_OFF;
 use tidings_store::slot::Position;
 
 use super::arguments::keyword;
-use super::errors::{self, Outcome, SYNTAX};
+use super::errors::{self, Code, Failure, Outcome, SYNTAX};
 use super::replies::Replies;
 use super::session::Session;
 use super::{refusals, scan, window};
@@ -19,9 +19,9 @@ pub(super) async fn run(
     replies: &mut Replies,
 ) -> Outcome {
     if arguments.len() > 1 || arguments.iter().any(|it| keyword(it, &["sync", "async"]).is_none()) {
-        return Err(SYNTAX.to_owned());
+        return Err(SYNTAX);
     }
-    let ring = session.server.ring.current().ok_or_else(|| errors::of_store(Error::NoRing))?;
+    let ring = session.server.ring.current().ok_or(Error::NoRing)?;
     if !ring.has_databases() {
         let name = if is_all { "flushall" } else { "flushdb" };
         session.note_refusal(refusals::named(name, arguments));
@@ -34,7 +34,7 @@ pub(super) async fn run(
     let (level, mut has_begun) = (Level { read, write, is_sloppy: false }, false);
     let outcome = match delete_all(session, is_all, level, &mut has_begun).await {
         Err(why) if has_begun => {
-            Err(errors::partial("some keys may be left, so flush again; the last step", &why))
+            Err(why.after_part("some keys may be left, so flush again; the last step"))
         }
         outcome => outcome,
     };
@@ -55,7 +55,7 @@ async fn delete_all(
     while cursor < Position::END {
         let found = scan::gather(session, &filter, cursor, scan::WALK_KEYS, level).await?;
         if found.withheld.iter().any(|&it| is_all || it == database) {
-            return Err("NOPERM the owners do not let this user read all keys".to_owned());
+            return Err(Code::NoPerm.says("the owners do not let this user read all keys"));
         }
         let keys = found.keys.into_iter().map(|(key, _)| key).chain(found.doubtful);
         let delete = |key| session.send(Command::Key { key, operation: Operation::Delete, level });
@@ -64,11 +64,11 @@ async fn delete_all(
         // Even after a failure, no delete may outlast the reply and take a later write.
         for reply in keys.filter(is_wanted).map(delete).collect::<Vec<_>>() {
             *has_begun = true;
-            let result = reply.await.map(window::done);
+            let result = reply.await.map(window::done).map_err(Failure::from);
             session.note_write(result.as_ref().map(|done| done.copies));
             outcome = outcome.and(result.map(drop));
         }
-        outcome.map_err(errors::of_store)?;
+        outcome?;
         cursor = found.next;
     }
     Ok(())

@@ -10,10 +10,10 @@ use tidings_store::io::{Command, Copies, Done, Error, Level, Operation, Refusal,
 use tidings_store::key::Key;
 use tidings_store::transaction::{Action, If, Transacted, Transaction, Verdict, Yield};
 
-use super::errors;
+use super::errors::{self, Failure, Outcome};
 use super::session::Session;
 
-pub(super) type StepResult = Result<(Yield, Copies), Error>;
+pub(super) type StepResult = Outcome<(Yield, Copies)>;
 
 pub(super) struct Group {
     origin: Origin,
@@ -66,8 +66,9 @@ impl Group {
             let reply = ready!(Pin::new(self.reply.insert(pending)).poll(cx));
             self.reply = None;
 
-            match reply.and_then(|reply| results_in(reply, self.width)) {
-                Ok(results) => self.results = results,
+            match reply.map(|reply| results_in(reply, self.width)) {
+                Ok(Some(results)) => self.results = results,
+                Ok(None) => self.fail(errors::MISFIT),
                 Err(error) => self.divide_or_fail(error),
             }
             self.steps.drain(..self.results.len());
@@ -92,8 +93,7 @@ impl Group {
     fn divide_or_fail(&mut self, error: Error) {
         // After each of these errors, nothing has changed.
         let may_run_apart = match &error {
-            Error::Invalid(text) => text != errors::MISFIT,
-            Error::Edit(_) | Error::OrderingOff | Error::WeakLevel => true,
+            Error::Invalid(_) | Error::Edit(_) | Error::OrderingOff | Error::WeakLevel => true,
             Error::Denied(_) => self.origin == Origin::Pipeline,
             other => self.origin == Origin::Pipeline && errors::is_full(other),
         };
@@ -105,8 +105,14 @@ impl Group {
         match self.origin {
             Origin::Pipeline if may_read_alone && self.width > 1 => self.width = 1,
             _ if may_run_apart && self.width > 1 => self.width = self.width.div_ceil(2),
-            Origin::Pipeline => self.results.resize(self.width, Err(error)),
-            Origin::OneCommand => self.results.resize(self.steps.len(), Err(error)),
+            _ => self.fail(error.into()),
+        }
+    }
+
+    fn fail(&mut self, failure: Failure) {
+        match self.origin {
+            Origin::Pipeline => self.results.resize(self.width, Err(failure)),
+            Origin::OneCommand => self.results.resize(self.steps.len(), Err(failure)),
         }
     }
 }
@@ -148,19 +154,19 @@ pub(super) fn yielded(reply: Reply) -> StepResult {
         {
             Ok((all.remove(0)?, copies))
         }
-        _ => Err(Error::Invalid(errors::MISFIT.to_owned())),
+        _ => Err(errors::MISFIT),
     }
 }
 
-fn results_in(reply: Reply, steps: usize) -> Result<VecDeque<StepResult>, Error> {
+fn results_in(reply: Reply, steps: usize) -> Option<VecDeque<StepResult>> {
     match reply {
         Reply::Transacted(Transacted { verdict: Verdict::Ran(all), copies })
             if all.len() == steps =>
         {
-            Ok(all.into_iter().map(|result| Ok((result?, copies))).collect())
+            Some(all.into_iter().map(|result| Ok((result?, copies))).collect())
         }
-        _ if steps == 1 => Ok([yielded(reply)].into()),
-        _ => Err(Error::Invalid(errors::MISFIT.to_owned())),
+        _ if steps == 1 => Some([yielded(reply)].into()),
+        _ => None,
     }
 }
 

@@ -9,12 +9,13 @@ use tidings_store::Bytes;
 use tidings_store::key::{Database, Key};
 use tokio::sync::watch;
 
-use super::errors::{NO_TOKEN, Outcome};
+use super::errors::{self, Code, Failure, NO_TOKEN, Outcome};
 use super::logins::{Credentials, Gate, Logins};
 use super::permission::{KeyRights, Permission};
 use super::users::User;
 
-const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+const WRONG_PASSWORD: Failure =
+    Code::WrongPass.says("invalid username-password pair or user is disabled.");
 
 #[derive(Clone)]
 pub(super) struct Identity {
@@ -38,7 +39,8 @@ struct Actor {
 pub(super) struct AuditedWrite {
     actor: Actor,
     key: Bytes,
-    pub(super) reply: Option<String>,
+    /// The first word of the reply.
+    pub(super) reply: Option<&'static str>,
 }
 
 impl Identity {
@@ -85,14 +87,14 @@ impl Identity {
             wrong::REDIS.note(self.actor.from);
             // An unknown name may be a password in the wrong place.
             let known = logins.users().is_some_and(|users| users.has(name)).then_some(name);
-            return self.refuse("auth", known, WRONG_PASSWORD.to_owned());
+            return self.refuse("auth", known, WRONG_PASSWORD);
         };
         (self.credentials, self.actor.user) = (Some(credentials), Some(user));
         Ok(())
     }
 
     pub(super) fn require_login(&mut self, command: &'static str) -> Outcome {
-        if self.is_logged_in() { Ok(()) } else { self.refuse(command, None, NO_TOKEN.to_owned()) }
+        if self.is_logged_in() { Ok(()) } else { self.refuse(command, None, NO_TOKEN) }
     }
 
     /// Checks a command with all its keys, before any part of it runs.
@@ -104,7 +106,7 @@ impl Identity {
         let command = permission.name();
         self.actor.command = command;
         let (true, Some(user)) = (self.is_logged_in(), self.user()) else {
-            return self.refuse(command, keys.next(), NO_TOKEN.to_owned());
+            return self.refuse(command, keys.next(), NO_TOKEN);
         };
         if !user.may_run(permission) {
             let name = &user.name;
@@ -112,7 +114,7 @@ impl Identity {
                 Some(_) => format!("User {name} has no permissions to run the '{command}' command"),
                 None => "this token can only read: expected a write token".to_owned(),
             };
-            return self.refuse(command, keys.next(), format!("NOPERM {why}"));
+            return self.refuse(command, keys.next(), Code::NoPerm.because(why));
         }
         keys.try_for_each(|key| self.authorize_key(key, permission.key_rights()))
     }
@@ -121,7 +123,11 @@ impl Identity {
         if self.user().is_some_and(|user| user.may_use(key, needed)) {
             return Ok(());
         }
-        self.refuse(self.actor.command, Some(key), "NOPERM No permissions to access a key".into())
+        self.refuse(
+            self.actor.command,
+            Some(key),
+            Code::NoPerm.says("No permissions to access a key"),
+        )
     }
 
     /// The key in the selected database.
@@ -138,17 +144,23 @@ impl Identity {
     }
 
     pub(super) fn authorize_database(&self, database: Database) -> Outcome {
-        self.require(|user| user.has_database(database), "NOPERM No permissions to access database")
+        self.require(
+            |user| user.has_database(database),
+            Code::NoPerm.says("No permissions to access database"),
+        )
     }
 
     /// Valkey lets a user flush keys that it could not delete.
     pub(super) fn authorize_all_keys(&self) -> Outcome {
-        self.require(User::has_all_keys, "NOPERM only a user with the pattern ~* may flush")
+        self.require(
+            User::has_all_keys,
+            Code::NoPerm.says("only a user with the pattern ~* may flush"),
+        )
     }
 
     /// Records that the latest command has tried to change the agent.
     pub(super) fn record_change(&self, outcome: &Outcome) {
-        self.actor.record(None, outcome.as_ref().err().map_or("OK", String::as_str), Kind::Write);
+        self.actor.record(None, errors::word_of(outcome), Kind::Write);
     }
 
     /// `None` unless writes to the store are recorded.
@@ -157,18 +169,18 @@ impl Identity {
         self.actor.audit.has_store_writes().then(|| Box::new(begin()))
     }
 
-    pub(super) fn require(&self, is_allowed: impl Fn(&User) -> bool, refusal: &str) -> Outcome {
+    pub(super) fn require(&self, is_allowed: impl Fn(&User) -> bool, refusal: Failure) -> Outcome {
         match self.user().is_some_and(is_allowed) {
             true => Ok(()),
-            false => self.refuse(self.actor.command, None, refusal.to_owned()),
+            false => self.refuse(self.actor.command, None, refusal),
         }
     }
 
-    fn refuse(&self, command: &'static str, key: Option<&[u8]>, reply: String) -> Outcome {
+    fn refuse(&self, command: &'static str, key: Option<&[u8]>, why: Failure) -> Outcome {
         // Anybody can be a user without a password, so its refusals count as those of a stranger.
         let user = self.actor.user.clone().filter(|user| !user.takes_any_password);
-        Actor { command, user, ..self.actor.clone() }.record(key, &reply, Kind::Refusal);
-        Err(reply)
+        Actor { command, user, ..self.actor.clone() }.record(key, why.code.word(), Kind::Refusal);
+        Err(why)
     }
 }
 
@@ -182,7 +194,7 @@ impl Actor {
 
 impl Drop for AuditedWrite {
     fn drop(&mut self) {
-        let reply = self.reply.as_deref().unwrap_or("UNCERTAIN");
+        let reply = self.reply.unwrap_or(Code::Uncertain.word());
         self.actor.record(Some(&self.key), reply, Kind::StoreWrite);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use tidings_store::io::{Copies, Error};
+use tidings_store::io::Copies;
 use tidings_store::key::Key;
 use tidings_store::transaction::{Action, Revision, Yield};
 use tidings_store::{Bytes, Wire};
@@ -36,7 +36,7 @@ pub(super) enum Part {
 #[derive(Default)]
 pub(super) struct Ran {
     /// One for each [`Part::Step`].
-    pub(super) results: VecDeque<Result<Yield, Error>>,
+    pub(super) results: VecDeque<Outcome<Yield>>,
     /// One for each [`Part::Whole`].
     pub(super) replies: VecDeque<Outcome<Replies>>,
     /// About what both take in memory.
@@ -88,7 +88,9 @@ impl Part {
                     Run::Move(how) => moves::run(&mut scope, how, arguments, &mut reply),
                     run => scope.run(run, arguments, &mut reply),
                 };
-                ran.bytes += outcome.as_ref().map_or_else(String::len, |()| reply.unsent().len());
+                ran.bytes += outcome
+                    .as_ref()
+                    .map_or_else(|why| why.to_string().len(), |()| reply.unsent().len());
                 ran.bytes += std::mem::take(&mut ran.notes.bytes);
                 ran.replies.push_back(outcome.map(|()| reply));
             }
@@ -97,7 +99,7 @@ impl Part {
 }
 
 impl Ran {
-    pub(super) fn push(&mut self, result: Result<Yield, Error>) {
+    pub(super) fn push(&mut self, result: Outcome<Yield>) {
         self.bytes += result.as_ref().map_or(0, |done| done.encode().len());
         self.results.push_back(result);
     }

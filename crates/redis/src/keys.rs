@@ -9,7 +9,7 @@ use tidings_store::record::{Edit, Value};
 use tidings_store::transaction::{Action, If, IfDeadline, float};
 
 use super::arguments::{cursor, integer, keyword};
-use super::errors::{NOT_FLOAT, Outcome, SYNTAX, arity, shown};
+use super::errors::{Code, Failure, NOT_FLOAT, Outcome, SYNTAX, arity, plain, shown};
 use super::reading::{Collection, Sample};
 use super::shape::Shape;
 
@@ -71,14 +71,14 @@ pub(super) fn expire(command: &str, unit_ms: i64, arguments: &[Bytes]) -> Call {
         Some("xx") => Ok(IfDeadline::Present),
         Some("gt") => Ok(IfDeadline::Rises),
         Some(_) => Ok(IfDeadline::Falls),
-        None => Err(format!("ERR Unsupported option {}", shown(given))),
+        None => Err(Code::Err.because(format!("Unsupported option {}", shown(given)))),
     };
     let mut only = arguments[1..].iter().map(condition).collect::<Outcome<Vec<_>>>()?;
     only.dedup();
     if only.contains(&IfDeadline::Absent) && only.len() > 1 {
-        return Err("ERR NX and XX, GT or LT options at the same time are not compatible".into());
+        return Err(plain("NX and XX, GT or LT options at the same time are not compatible"));
     } else if only.contains(&IfDeadline::Rises) && only.contains(&IfDeadline::Falls) {
-        return Err("ERR GT and LT options at the same time are not compatible".into());
+        return Err(plain("GT and LT options at the same time are not compatible"));
     }
     let lifetime = match integer(&arguments[0])?.checked_mul(unit_ms) {
         Some(..=0) => Lifetime::Until { wall_ms: 0 },
@@ -90,7 +90,7 @@ pub(super) fn expire(command: &str, unit_ms: i64, arguments: &[Bytes]) -> Call {
 }
 
 pub(super) fn setrange(arguments: &[Bytes]) -> Call {
-    let offset = integer(&arguments[0])?.try_into().map_err(|_| "ERR offset is out of range")?;
+    let offset = integer(&arguments[0])?.try_into().map_err(|_| plain("offset is out of range"))?;
     Ok((Action::SetRange { offset, bytes: arguments[1].clone() }, Shape::Number))
 }
 
@@ -107,7 +107,7 @@ pub(super) fn hincrby(arguments: &[Bytes]) -> Call {
 pub(super) fn hincrbyfloat(arguments: &[Bytes]) -> Call {
     let (name, step) = (arguments[0].clone(), arguments[1].clone());
     if float(&step).ok_or(NOT_FLOAT)?.is_infinite() {
-        return Err("ERR value is NaN or Infinity".to_owned());
+        return Err(plain("value is NaN or Infinity"));
     }
     Ok((Action::AddFloatToField { name, step }, Shape::FieldFloat))
 }
@@ -116,9 +116,9 @@ pub(super) fn spop(arguments: &[Bytes]) -> Call {
     let (count, shape) = match arguments {
         [] => (Some(1), Shape::Item),
         [count] => (integer(count).ok().and_then(|it| it.try_into().ok()), Shape::Items),
-        _ => return Err(SYNTAX.to_owned()),
+        _ => return Err(SYNTAX),
     };
-    let count = count.ok_or("ERR value is out of range, must be positive")?;
+    let count = count.ok_or(plain("value is out of range, must be positive"))?;
     Ok((Action::Pop { count, seed: fastrand::u64(..) }, shape))
 }
 
@@ -139,7 +139,7 @@ pub(super) fn sample(of: Collection, arguments: &[Bytes]) -> Call {
 }
 
 pub(super) fn decrby(arguments: &[Bytes]) -> Call {
-    edit(Edit::Add(integer(&arguments[0])?.checked_neg().ok_or("ERR decrement would overflow")?))
+    edit(Edit::Add(integer(&arguments[0])?.checked_neg().ok_or(plain("decrement would overflow"))?))
 }
 
 pub(super) fn hmset(arguments: &[Bytes]) -> Call {
@@ -170,7 +170,7 @@ fn options(
         };
         let earlier = kind.replace((name, value.transpose()?));
         if earlier.is_some_and(|(earlier, _)| earlier != name || name == "ifeq") {
-            return Err(SYNTAX.to_owned());
+            return Err(SYNTAX);
         }
     }
     let lifetime = timing.map(|timing| match timing {
@@ -207,6 +207,6 @@ pub(super) fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-fn invalid_time(command: &str) -> String {
-    format!("ERR invalid expire time in '{command}' command")
+fn invalid_time(command: &str) -> Failure {
+    Code::Err.because(format!("invalid expire time in '{command}' command"))
 }

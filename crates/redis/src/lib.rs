@@ -10,7 +10,7 @@
 //! | `pipeline` | Finds each command in `table`, and keeps its operations in a `window`. |
 //! | `group` | Sends several operations of one slot together. |
 //! | `keys`, `reading`, `several`, `sets`, `moves`, `scan`, `flush` | The commands for keys. |
-//! | `scripts`, `texts` | Run scripts, and keep them. |
+//! | `scripts`, `texts`, `workers` | Run scripts, keep their texts, and give them threads. |
 //! | `sorted`, `ranking`, `combining` | The commands for sorted sets, and their replies. |
 //! | `slots`, `jobs`, `queues` | Run transactions and scripts atomically in each slot. |
 //! | `committing`, `drafts`, `excerpts` | Read what a script needs, run it on that, and commit it. |
@@ -22,6 +22,7 @@
 //! | `rechecking` | Checks the users of other agents' ports, also on an agent without one. |
 //! | `info` | Reports the `counts` of the port and the `key_count`. |
 //! | `traffic` | Counts and times commands for the metrics. |
+//! | `errors` | Says why a command has failed, and whether it may have written. |
 //! | `refusals` | Names and explains the commands that the port lacks. |
 
 mod acl;
@@ -73,6 +74,7 @@ mod traffic;
 mod turns;
 mod users;
 mod window;
+mod workers;
 
 use std::error::Error;
 use std::net::SocketAddr;

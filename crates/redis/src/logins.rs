@@ -8,7 +8,7 @@ use tidings_server::config::{Loaded, Settings, existing_path};
 use tidings_server::failure::Failure;
 use tokio::sync::{Mutex, watch};
 
-use super::errors::Outcome;
+use super::errors::{Code, Outcome, plain};
 use super::permission::{Permissions, of_category, of_command};
 use super::users::{DEFAULT, NAME_BYTES_MAX, Password, User, Users};
 
@@ -159,11 +159,12 @@ impl Gate {
         let _turn = self.loading.lock().await;
         let before = self.logins.borrow().clone();
         let Source::Users(file, _) = &before.0 else {
-            return Err("ERR this agent has no file of users: set redis_users".to_owned());
+            return Err(plain("this agent has no file of users: set redis_users"));
         };
         let file = file.clone();
         let read = tidings::threads::run(move || file.read()).await;
-        let newer = read.map_err(|it| format!("ERR nothing changed: expected {it}"))?;
+        let newer =
+            read.map_err(|it| Code::Err.because(format!("nothing changed: expected {it}")))?;
         // A reload may have read a later version meanwhile.
         let is_applied = self.logins.send_if_modified(|current| {
             let is_latest = *current == before || *current == newer;
@@ -172,6 +173,6 @@ impl Gate {
             }
             is_latest
         });
-        if is_applied { Ok(()) } else { Err("ERR a reload came between: try again".to_owned()) }
+        if is_applied { Ok(()) } else { Err(plain("a reload came between: try again")) }
     }
 }

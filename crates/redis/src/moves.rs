@@ -8,7 +8,7 @@ use tidings_store::transaction::{Action, If};
 use super::arguments::keyword;
 use super::combining::combined;
 use super::drafts::Scope;
-use super::errors::{Outcome, SYNTAX};
+use super::errors::{Outcome, SYNTAX, plain};
 use super::refusals::Refusal;
 use super::replies::Replies;
 use super::sets::Combined;
@@ -39,7 +39,7 @@ pub(super) fn run(
 }
 
 fn rename(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, only: If) -> Outcome<i64> {
-    let entry = scope.whole(from)?.ok_or("ERR no such key")?;
+    let entry = scope.whole(from)?.ok_or(plain("no such key"))?;
     if from == to || place(scope, from, to, entry, only)? == 0 {
         return Ok(0);
     }
@@ -53,7 +53,7 @@ fn copy(scope: &mut Scope<'_>, from: &Bytes, to: &Bytes, options: &[Bytes]) -> O
         }
     }
     if from == to {
-        return Err("ERR source and destination objects are the same".to_owned());
+        return Err(plain("source and destination objects are the same"));
     }
     let only = if options.is_empty() { If::Absent } else { If::Always };
     scope.whole(from)?.map_or(Ok(0), |entry| place(scope, from, to, entry, only))

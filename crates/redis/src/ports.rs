@@ -9,7 +9,7 @@ use tidings::Node;
 use tidings::members::Status;
 use tokio::sync::Mutex;
 
-use super::errors::Outcome;
+use super::errors::{Code, Outcome};
 
 /// The tags in which an agent announces the addresses of its Redis ports.
 pub(super) const TAG: &str = ".redis";
@@ -55,7 +55,7 @@ async fn look_up(node: &Node, tag: &'static str, is_on_loopback: bool) -> Outcom
             alive.filter_map(|(name, _, addr)| Some((name.to_owned(), addr?.parse().ok()?)));
         ports.collect::<Vec<(String, SocketAddr)>>()
     });
-    let announced = announced.await.map_err(|error| format!("ERR {error}"))?;
+    let announced = announced.await.map_err(|error| Code::Err.because(error))?;
     let members = node.members();
     let others = announced.into_iter().filter(|(name, _)| name != node.name());
     let reachable = others.filter_map(|(name, mut addr)| {

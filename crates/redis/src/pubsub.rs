@@ -8,7 +8,7 @@ use tidings_store::Bytes;
 use tidings_store::limits::VALUE_BYTES_MAX;
 
 use super::arguments::keyword;
-use super::errors::{self, Outcome, over_limit, shown};
+use super::errors::{self, Code, Outcome, over_limit, shown};
 use super::hub::{NAME_BYTES_MAX, Subscriber};
 use super::permission::Permission;
 use super::replies::Replies;
@@ -70,11 +70,11 @@ pub(super) fn intercept(
     }
     Some(match keyword(&words[0], &["ping"]) {
         Some(_) => ping(session, &words[1..], replies),
-        None => Err(format!(
-            "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT are \
+        None => Err(Code::Err.because(format!(
+            "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT are \
              allowed in this context",
             shown(&words[0]).to_ascii_lowercase()
-        )),
+        ))),
     })
 }
 
@@ -183,8 +183,7 @@ fn caught_up<'a>(session: &'a mut Session, replies: &mut Replies) -> &'a mut Sub
 
 fn authorize(session: &Session, kind: Kind, name: &[u8]) -> Outcome {
     check_name(name)?;
-    let refusal = "NOPERM No permissions to access a channel";
-    session.identity.require(|user| user.has_channel(kind, name), refusal)
+    session.identity.require(|user| user.has_channel(kind, name), errors::NO_CHANNEL)
 }
 
 fn check_name(name: &[u8]) -> Outcome {

@@ -8,13 +8,12 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use tidings_store::io::Error;
 use tidings_store::transaction::{Transacted, Verdict};
 use tokio::sync::oneshot;
 
 use super::committing::{Caller, Queued, commit};
 use super::drafts::{Name, Reach};
-use super::errors;
+use super::errors::{self, Failure};
 use super::jobs::{Ended, Job, Part, Ran};
 use super::session::{Server, Session};
 
@@ -79,7 +78,7 @@ impl Starter {
                 let Transacted { verdict, copies } = reply.await?;
                 let Verdict::Ran(results) = verdict else { return Ok(None) };
                 let mut ran = Ran { copies: writes.then_some(copies), ..Ran::default() };
-                results.into_iter().for_each(|result| ran.push(result.map_err(Error::Edit)));
+                results.into_iter().for_each(|result| ran.push(result.map_err(Failure::from)));
                 Ok(Some(ran))
             });
         }
@@ -149,10 +148,7 @@ async fn serve(server: Arc<Server>, queues: Queues, id: QueueId) {
         match commit(&server, &batch).await {
             Ok(all) => jobs.into_iter().zip(all).for_each(|(job, ran)| _ = job.ended.send(Ok(ran))),
             // One job, or the size of all, must not fail the others.
-            Err(why)
-                if jobs.len() > 1
-                    && ["ERR", "NOPERM", "OOM"].iter().any(|kind| why.starts_with(kind)) =>
-            {
+            Err(why) if jobs.len() > 1 && why.is_due_to_content() => {
                 for job in jobs {
                     _ = job.ended.send(commit_alone(&server, job.queued).await);
                 }

@@ -75,7 +75,7 @@ impl Sample {
     /// `option` is the word that asks for values or scores.
     pub(super) fn read(option: Option<&'static str>, arguments: &[Bytes]) -> Outcome<Sample> {
         if option.is_none() && arguments.len() > 1 {
-            return Err(SYNTAX.to_owned());
+            return Err(SYNTAX);
         }
         let count = arguments.first().map(|count| integer(count)).transpose()?;
         if count.is_some_and(|count| count < 0 && count.unsigned_abs() > REPEATED_MAX) {
@@ -88,7 +88,7 @@ impl Sample {
             [_, word] if keyword(word, option.as_slice()).is_some() => {
                 Ok(Sample { count, has_values: true })
             }
-            _ => Err(SYNTAX.to_owned()),
+            _ => Err(SYNTAX),
         }
     }
 

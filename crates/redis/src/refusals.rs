@@ -4,7 +4,7 @@ use tidings_server::refused::Command;
 use tidings_store::Bytes;
 
 use super::arguments::keyword;
-use super::errors::{is_over_limit, shown, unsupported};
+use super::errors::{Cause, Code, Failure, shown, unsupported};
 
 /// Names, and why they are refused.
 const REFUSED: &[(&str, &str)] = &[
@@ -71,31 +71,31 @@ const NO_PROBES: [(&str, &[&str]); 3] = [
 /// Why a command does not run.
 #[derive(Debug)]
 pub(super) struct Refusal {
-    pub(super) text: String,
+    pub(super) failure: Failure,
     pub(super) lacking: Command,
 }
 
 impl Refusal {
     pub(super) fn lacking(name: &'static str, detail: Option<&'static str>, why: &str) -> Refusal {
         let lacking = Command { name, detail, is_probe: false };
-        Refusal { text: unsupported(&lacking.to_string(), why), lacking }
+        Refusal { failure: unsupported(&lacking.to_string(), why), lacking }
     }
 
     pub(super) fn of_slots(name: &'static str) -> Refusal {
-        let text = "CROSSSLOT Keys in request don't hash to the same slot: set the key prefix of \
+        let text = "Keys in request don't hash to the same slot: set the key prefix of \
             your library to a text in braces, such as {app}:, or give the keys such a common part";
         let lacking = Command { name, detail: Some("crossslot"), is_probe: false };
-        Refusal { text: text.to_owned(), lacking }
+        Refusal { failure: Code::CrossSlot.says(text), lacking }
     }
 
     /// For a command that is not in the table.
     pub(super) fn of(given: &[u8], arguments: &[Bytes]) -> Refusal {
         let known = REFUSED.iter().find_map(|(names, why)| Some((find(names, given)?, why)));
-        let (name, text) = match known {
+        let (name, failure) = match known {
             Some((name, why)) => (name, unsupported(name, why)),
             None => (find(OTHERS, given).unwrap_or("unknown"), unknown(given, arguments)),
         };
-        Refusal { text, lacking: named(name, arguments) }
+        Refusal { failure, lacking: named(name, arguments) }
     }
 }
 
@@ -109,8 +109,12 @@ pub(super) fn named(name: &'static str, arguments: &[Bytes]) -> Command {
 }
 
 /// How an error of this command is counted, if a limit has caused it.
-pub(super) fn of_limit(name: &'static str, error: &str) -> Option<Command> {
-    is_over_limit(error).then_some(Command { name, detail: Some("over a limit"), is_probe: false })
+pub(super) fn of_limit(name: &'static str, failure: &Failure) -> Option<Command> {
+    (failure.cause == Cause::Limit).then_some(Command {
+        name,
+        detail: Some("over a limit"),
+        is_probe: false,
+    })
 }
 
 /// Whether this is a command of Redis that the port lacks.
@@ -123,7 +127,8 @@ fn find(names: &'static str, given: &[u8]) -> Option<&'static str> {
     names.split(' ').find(|it| given.eq_ignore_ascii_case(it.as_bytes()))
 }
 
-fn unknown(name: &[u8], arguments: &[Bytes]) -> String {
+fn unknown(name: &[u8], arguments: &[Bytes]) -> Failure {
     let first: String = arguments.iter().take(8).map(|it| format!("'{}' ", shown(it))).collect();
-    format!("ERR unknown command '{}', with args beginning with: {first}", shown(name))
+    Code::Err
+        .because(format!("unknown command '{}', with args beginning with: {first}", shown(name)))
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::arguments::{ScanOptions, cursor, pattern};
 use super::budget::FREE_BYTES;
-use super::errors::{self, Outcome, over_limit};
+use super::errors::{Outcome, over_limit};
 use super::permission::READ;
 use super::replies::Replies;
 use super::session::Session;
@@ -123,9 +123,7 @@ pub(super) async fn gather(
                 width = 1; // the page before has not reached the end of its partition
                 break;
             }
-            let Reply::Page(page) = page.await.map_err(errors::of_store)? else {
-                unreachable!("a scan gets `Reply::Page`")
-            };
+            let Reply::Page(page) = page.await? else { unreachable!("a scan gets `Reply::Page`") };
             found.keys.extend(page.entries.into_iter().map(|(key, it)| (key, type_of(&it.value))));
             found.doubtful.extend(page.doubtful);
             found.withheld.extend(page.withheld);

@@ -26,6 +26,7 @@ use super::ports::KnownPorts;
 use super::queues::Queues;
 use super::session::{Server, Session};
 use super::traffic::CommandTraffic;
+use super::workers::Workers;
 
 pub struct Setup {
     pub gate: Gate,
@@ -62,7 +63,7 @@ impl Service {
             hub: Hub::open(&node, Arc::clone(&texts)).await?,
             #[cfg(feature = "scripts")]
             texts,
-            threads: Semaphore::new(THREADS_MAX),
+            workers: Workers::default(),
             splits_transactions,
             ring: node.ring(),
             store: node.store(),
@@ -115,7 +116,5 @@ async fn raise_alarms(server: Arc<Server>) {
 const CONNECTIONS_MAX: usize = 10_000;
 /// `KEYS` and flushes that run at once. Further ones wait, so that other commands find room.
 const WALKS_MAX: usize = 4;
-/// Threads that run scripts at once. Further scripts wait.
-const THREADS_MAX: usize = 4;
 /// While refusals go on, their alarm is raised again after so long.
 const ALARM_PAUSE: Duration = Duration::from_secs(5);

@@ -21,7 +21,7 @@ use tokio::sync::{Notify, Semaphore};
 use super::arguments::{integer, keyword};
 use super::budget::{Budget, ReadsAhead};
 use super::counts::Counts;
-use super::errors::{self, Outcome, SYNTAX, over_limit, shown};
+use super::errors::{self, Code, Failure, Outcome, SYNTAX, over_limit, plain, shown};
 use super::hub::{Hub, Subscriber};
 use super::identity::Identity;
 use super::key_count::KeyCount;
@@ -30,6 +30,7 @@ use super::ports::KnownPorts;
 use super::refusals::{self, Refusal};
 use super::replies::Replies;
 use super::users::DEFAULT;
+use super::workers::Workers;
 
 /// Clients choose their commands by the version of Redis.
 pub(super) const REDIS_VERSION: &str = "7.2.4";
@@ -43,7 +44,7 @@ pub(super) struct Server {
     pub(super) ring: Ring,
     pub(super) mode: RedisMode,
     pub(super) splits_transactions: bool,
-    pub(super) threads: Semaphore,
+    pub(super) workers: Workers,
     #[cfg(feature = "scripts")]
     pub(super) texts: Arc<super::texts::Texts>,
     pub(super) hub: Arc<Hub>,
@@ -63,15 +64,6 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Keeps long work from the thread of the store.
-    pub(super) async fn aside<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Outcome<T> + Send + 'static,
-    ) -> Outcome<T> {
-        let _thread = self.threads.acquire().await;
-        tidings::threads::run(work).await
-    }
-
     /// The mode in the terms of Redis.
     pub(super) fn shown_mode(&self) -> &'static str {
         if self.mode == RedisMode::Cluster { "cluster" } else { "standalone" }
@@ -141,10 +133,10 @@ impl Session {
         Ok(())
     }
 
-    pub(super) fn note_write(&mut self, result: Result<Copies, &Error>) {
+    pub(super) fn note_write(&mut self, result: Result<Copies, &Failure>) {
         match result {
             Ok(copies) => self.note_owners(copies.owners),
-            Err(Error::Unknown(_)) => self.note_owners(0),
+            Err(why) if why.may_have_written() => self.note_owners(0),
             Err(_) => {}
         }
     }
@@ -162,7 +154,7 @@ impl Session {
         let why = match self.server.ring.current() {
             None => {
                 self.note_refusal(refused::Command { name, detail: option, is_probe: false });
-                return Err(errors::of_store(Error::NoRing));
+                return Err(Error::NoRing.into());
             }
             Some(ring) if !ring.has_ordering() => Error::OrderingOff.to_string(),
             Some(ring) if self.is_weak(ring.read_layout().majority()) => {
@@ -194,9 +186,9 @@ impl Session {
         is_sloppy || read.into_iter().chain(write).any(|owners| owners < majority)
     }
 
-    pub(super) fn noted(&self, refusal: Refusal) -> String {
+    pub(super) fn noted(&self, refusal: Refusal) -> Failure {
         self.note_refusal(refusal.lacking);
-        refusal.text
+        refusal.failure
     }
 
     /// Counts a command that the port lacks. A stranger cannot raise the alarm.
@@ -219,7 +211,7 @@ impl Session {
         match arguments {
             [password] => self.log_in(DEFAULT.as_bytes(), password)?,
             [user, password] => self.log_in(user, password)?,
-            _ => return Err(SYNTAX.to_owned()),
+            _ => return Err(SYNTAX),
         }
         replies.ok();
         Ok(())
@@ -229,9 +221,9 @@ impl Session {
         let is_resp3 = match arguments.first().map(|version| integer(version)) {
             None => replies.is_resp3,
             Some(Ok(version @ (2 | 3))) => version == 3,
-            Some(Ok(_)) => return Err("NOPROTO unsupported protocol version".to_owned()),
+            Some(Ok(_)) => return Err(Code::NoProto.says("unsupported protocol version")),
             Some(Err(_)) => {
-                return Err("ERR Protocol version is not an integer or out of range".to_owned());
+                return Err(plain("Protocol version is not an integer or out of range"));
             }
         };
         let (mut options, mut login, mut name) =
@@ -244,7 +236,10 @@ impl Session {
                 (Some("setname"), [given, rest @ ..]) => {
                     (name, options) = (Some(client_name(given)?), rest);
                 }
-                _ => return Err(format!("ERR Syntax error in HELLO option '{}'", shown(option))),
+                _ => {
+                    return Err(Code::Err
+                        .because(format!("Syntax error in HELLO option '{}'", shown(option))));
+                }
             }
         }
         login.map_or(Ok(()), |(user, password)| self.log_in(user, password))?;
@@ -279,7 +274,9 @@ impl Session {
             }
             (Some("setinfo"), [name, _]) => match keyword(name, &["lib-name", "lib-ver"]) {
                 Some(_) => replies.ok(), // no command lists clients, so nothing keeps it
-                None => return Err(format!("ERR Unrecognized option '{}'", shown(name))),
+                None => {
+                    return Err(Code::Err.because(format!("Unrecognized option '{}'", shown(name))));
+                }
             },
             (Some(name), _) => return Err(errors::arity(&format!("client|{name}"))),
             (None, _) => {
@@ -307,10 +304,10 @@ impl Session {
         wanted.filter(|&it| are_on || it == Database::ZERO).ok_or_else(|| {
             self.note_refusal(refusals::named("select", arguments));
             if ring.is_none() && wanted.is_some() {
-                return errors::of_store(Error::NoRing);
+                return Error::NoRing.into();
             }
             let why = if are_on { String::new() } else { format!(": {DATABASES_OFF}") };
-            format!("ERR DB index is out of range{why}")
+            Code::Err.because(format!("DB index is out of range{why}"))
         })
     }
 
@@ -318,20 +315,20 @@ impl Session {
     pub(super) fn wait(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
         let wanted = integer(&arguments[0])?;
         let timeout = integer(&arguments[1]);
-        let timeout = timeout.map_err(|_| "ERR timeout is not an integer or out of range")?;
+        let timeout = timeout.map_err(|_| plain("timeout is not an integer or out of range"))?;
         if timeout < 0 {
-            return Err("ERR timeout is negative".to_owned());
+            return Err(plain("timeout is negative"));
         }
         self.waited_owners = self.fewest_owners.take().or(self.waited_owners);
         let owners = self.waited_owners.or_else(|| self.copies());
         let replicas = owners.unwrap_or(0).saturating_sub(1) as i64;
         // Without a timeout, a client may take any reply for a success.
         if replicas < wanted && timeout == 0 {
-            return Err(format!(
-                "ERR WAIT cannot wait for more than the {replicas} replicas that have acknowledged: \
+            return Err(Code::Err.because(format!(
+                "WAIT cannot wait for more than the {replicas} replicas that have acknowledged: \
                  send QUORUM W {} before the writes",
                 wanted.saturating_add(1)
-            ));
+            )));
         }
         replies.integer(replicas);
         Ok(())
@@ -340,7 +337,7 @@ impl Session {
     /// `QUORUM [R n] [W n] [STRICT | SLOPPY]`
     pub(super) fn quorum(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
         if arguments.is_empty() {
-            let copies = self.copies().ok_or_else(|| errors::of_store(Error::NoRing))?;
+            let copies = self.copies().ok_or(Error::NoRing)?;
             replies.map(4);
             replies.number_field("n", copies as i64);
             replies.number_field("r", self.level.read.unwrap_or(copies / 2 + 1) as i64);
@@ -353,7 +350,10 @@ impl Session {
             let given = given.map_or(&[][..], |it| it);
             let number = integer(given).ok().and_then(|it| usize::try_from(it).ok());
             number.filter(|number| (1..=most).contains(number)).ok_or_else(|| {
-                format!("ERR {name} '{}': expected 1 to {most}, the number of copies", shown(given))
+                Code::Err.because(format!(
+                    "{name} '{}': expected 1 to {most}, the number of copies",
+                    shown(given)
+                ))
             })
         };
         let (mut arguments, mut level) = (arguments.iter(), Level::default());
@@ -363,7 +363,7 @@ impl Session {
                 Some("w") => level.write = Some(owners("W", arguments.next())?),
                 Some(kind) => level.is_sloppy = kind == "sloppy",
                 None => {
-                    return Err(format!("{SYNTAX}: expected QUORUM [R n] [W n] [STRICT|SLOPPY]"));
+                    return Err(plain("syntax error: expected QUORUM [R n] [W n] [STRICT|SLOPPY]"));
                 }
             }
         }
@@ -392,9 +392,7 @@ fn client_name(name: &Bytes) -> Outcome<Option<Bytes>> {
         )));
     }
     if !name.iter().all(u8::is_ascii_graphic) {
-        return Err(
-            "ERR Client names cannot contain spaces, newlines or special characters.".into()
-        );
+        return Err(plain("Client names cannot contain spaces, newlines or special characters."));
     }
     Ok((!name.is_empty()).then(|| name.clone()))
 }

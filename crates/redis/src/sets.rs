@@ -6,7 +6,7 @@ use tidings_store::Bytes;
 use tidings_store::io::Entry;
 
 use super::arguments::{counted_keys, integer, keyword};
-use super::errors::{Outcome, SYNTAX};
+use super::errors::{Outcome, SYNTAX, plain};
 use super::shape::members;
 use super::table::Combination;
 
@@ -44,10 +44,10 @@ impl Combined {
 pub(super) fn sintercard(arguments: &[Bytes]) -> Outcome<(&[Bytes], Combined, usize)> {
     let ((keys, options), mut limit) = (counted_keys(arguments)?, 0);
     for pair in options.chunks(2) {
-        let [name, value] = pair else { return Err(SYNTAX.to_owned()) };
+        let [name, value] = pair else { return Err(SYNTAX) };
         keyword(name, &["limit"]).ok_or(SYNTAX)?;
         let given = integer(value).ok().and_then(|it| usize::try_from(it).ok());
-        limit = given.ok_or("ERR LIMIT can't be negative")?;
+        limit = given.ok_or(plain("LIMIT can't be negative"))?;
     }
     let limit = if limit == 0 { usize::MAX } else { limit };
     Ok((keys, Combined::new(Combination::Intersection), limit))

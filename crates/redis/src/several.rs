@@ -1,13 +1,13 @@
 //! The commands whose actions follow from their arguments alone, on any number of keys.
 
 use tidings_store::Bytes;
-use tidings_store::io::{Error, Lifetime, Operation};
+use tidings_store::io::{Lifetime, Operation};
 use tidings_store::limits::KEY_BYTES_MAX;
 use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, Yield};
 
 use super::budget::Budget;
-use super::errors::{self, Outcome, over_limit, shown};
+use super::errors::{self, Cause, Failure, Outcome, over_limit, shown};
 use super::keys;
 use super::replies::Replies;
 use super::session::Session;
@@ -69,10 +69,10 @@ pub(super) fn assignments(command: &str, arguments: &[Bytes]) -> Outcome<Steps> 
 
 impl Answer {
     /// Takes the result of the next step, and returns how many bytes it keeps in all.
-    pub(super) fn add(&mut self, result: Result<Yield, Error>, budget: &Budget) -> Outcome<usize> {
+    pub(super) fn add(&mut self, result: Outcome<Yield>, budget: &Budget) -> Outcome<usize> {
         let done = result.map_err(|error| match self {
             Answer::One(shape, _) => shape.error(error),
-            _ => errors::of_store(error),
+            _ => error,
         })?;
         let mut kept = 0;
         match self {
@@ -89,11 +89,7 @@ impl Answer {
     }
 
     /// The same, on another thread if that takes long.
-    async fn with(
-        mut self,
-        result: Result<Yield, Error>,
-        budget: &Budget,
-    ) -> (Answer, Outcome<usize>) {
+    async fn with(mut self, result: Outcome<Yield>, budget: &Budget) -> (Answer, Outcome<usize>) {
         let parts = match self {
             Answer::Members(_) | Answer::Cardinality(..) => {
                 self.parts() + result.as_ref().map_or(0, turns::parts_of)
@@ -206,7 +202,7 @@ async fn gather(
 
         let added;
         (answer, added) = answer.with(result, &session.server.budget).await;
-        may_have_written |= added.as_ref().err().is_none_or(|why| errors::is_uncertain(why));
+        may_have_written |= added.as_ref().err().is_none_or(Failure::may_have_written);
         match added {
             Ok(bytes) => share.hold(bytes),
             // No write may outlast the reply, so the others are awaited.
@@ -219,7 +215,7 @@ async fn gather(
         None => Ok(answer),
         Some((key, why)) if may_have_written => {
             let what = format!("other keys may have changed; for '{}'", shown(key));
-            Err(errors::partial(&what, &why))
+            Err(why.after_part(&what))
         }
         Some((_, why)) => Err(why),
     }
@@ -233,7 +229,7 @@ pub(super) async fn getex(
 ) -> Outcome {
     let (key, (action, shape)) = (&arguments[0], keys::getex(&arguments[1..])?);
     let mut result = one(session, key, action.clone()).await;
-    if let Err(Error::OrderingOff | Error::WeakLevel) = result
+    if result.as_ref().is_err_and(|why| why.cause == Cause::NoOrder)
         && let Action::Expire { lifetime, .. } = action
     {
         result = one(session, key, Action::Get).await;
@@ -241,14 +237,10 @@ pub(super) async fn getex(
             result = one(session, key, Operation::Expire(lifetime).into()).await.and(result);
         }
     }
-    shape.write(&result.map_err(errors::of_store)?, &session.server.budget, replies)
+    shape.write(&result?, &session.server.budget, replies)
 }
 
-pub(super) async fn one(
-    session: &mut Session,
-    key: &Bytes,
-    action: Action,
-) -> Result<Yield, Error> {
+pub(super) async fn one(session: &mut Session, key: &Bytes, action: Action) -> Outcome<Yield> {
     let mut window = Window::new();
     window.start(session, key, (action, ()));
     window.next(session).await.expect("an empty window takes any").1

@@ -1,13 +1,12 @@
 //! Turns the result of an operation into the reply of its command.
 
 use tidings_store::Bytes;
-use tidings_store::io::Error;
 use tidings_store::limits::VALUE_BYTES_MAX;
 use tidings_store::record::{EditError, PIECES, Selection, Value};
 use tidings_store::transaction::Yield;
 
 use super::budget::Budget;
-use super::errors::{self, Outcome, WRONG_TYPE, over_limit};
+use super::errors::{Cause, Code, Failure, Outcome, WRONG_TYPE, over_limit, plain};
 use super::ranking::Ranking;
 use super::reading::{self, Collection, Part, Sample};
 use super::replies::Replies;
@@ -72,18 +71,18 @@ impl Shape {
         })
     }
 
-    pub(super) fn error(&self, error: Error) -> String {
-        match (self, error) {
-            (Shape::FieldSum, Error::Edit(EditError::NotInteger)) => {
-                "ERR hash value is not an integer".into()
+    pub(super) fn error(&self, failure: Failure) -> Failure {
+        match (self, failure.cause) {
+            (Shape::FieldSum, Cause::Value(EditError::NotInteger)) => {
+                plain("hash value is not an integer")
             }
-            (Shape::FieldFloat, Error::Edit(EditError::NotFloat)) => {
-                "ERR hash value is not a float".into()
+            (Shape::FieldFloat, Cause::Value(EditError::NotFloat)) => {
+                plain("hash value is not a float")
             }
-            (Shape::Sorted(_), Error::Edit(EditError::NotFinite)) => {
-                "ERR resulting score is not a number (NaN)".into()
+            (Shape::Sorted(_), Cause::Value(EditError::NotFinite)) => {
+                plain("resulting score is not a number (NaN)")
             }
-            (_, error) => errors::of_store(error),
+            _ => failure,
         }
     }
 
@@ -175,10 +174,10 @@ pub(super) fn check_values(bytes: usize, budget: &Budget) -> Outcome {
         )));
     }
     if bytes > VALUE_BYTES_MAX && budget.is_spent() {
-        return Err(format!(
-            "OOM the values have more than {VALUE_BYTES_MAX} bytes, while other clients hold much \
+        return Err(Code::Oom.because(format!(
+            "the values have more than {VALUE_BYTES_MAX} bytes, while other clients hold much \
              memory: ask for fewer at once"
-        ));
+        )));
     }
     Ok(())
 }
@@ -187,7 +186,7 @@ pub(super) fn string(value: Option<&Value>) -> Outcome<Option<&Bytes>> {
     match value {
         None => Ok(None),
         Some(Value::Bytes(bytes)) => Ok(Some(bytes)),
-        Some(_) => Err(WRONG_TYPE.to_owned()),
+        Some(_) => Err(WRONG_TYPE),
     }
 }
 
@@ -195,7 +194,7 @@ pub(super) fn members(value: Option<&Value>) -> Outcome<&[Bytes]> {
     match value {
         None => Ok(&[]),
         Some(Value::Set(members)) => Ok(members),
-        Some(_) => Err(WRONG_TYPE.to_owned()),
+        Some(_) => Err(WRONG_TYPE),
     }
 }
 
@@ -203,7 +202,7 @@ fn fields(value: Option<&Value>) -> Outcome<&[(Bytes, Bytes)]> {
     match value {
         None => Ok(&[]),
         Some(Value::Hash(fields)) => Ok(fields),
-        Some(_) => Err(WRONG_TYPE.to_owned()),
+        Some(_) => Err(WRONG_TYPE),
     }
 }
 

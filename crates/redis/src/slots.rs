@@ -8,8 +8,9 @@ use tidings_store::key::Key;
 use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, If, Revision};
 
+use super::arguments::only_slot;
 use super::drafts::Reach;
-use super::errors::{self, Outcome};
+use super::errors::{self, Code, Failure, Outcome};
 use super::identity::{AuditedWrite, Identity};
 use super::jobs::{Ended, Job, Part, Ran};
 use super::pubsub;
@@ -24,7 +25,7 @@ use super::table::{Run, Spec};
 /// Further slots of a stage wait for these.
 const AT_ONCE: usize = 16;
 
-/// Scripts without keys have the slot `None`.
+/// Scripts without keys of one slot have the slot `None`.
 #[derive(Default)]
 pub(super) struct Slots {
     stages: Vec<Stage>,
@@ -47,7 +48,7 @@ struct Progress {
     bytes: usize,
     may_have_written: bool,
     has_guard_failed: bool,
-    failure: Option<String>,
+    failure: Option<Failure>,
 }
 
 /// Where the results of a command will be.
@@ -120,8 +121,14 @@ impl Slots {
             self.push(stage);
             return Ok(ticket);
         }
+
+        let slot = match spec.run {
+            // Some libraries pass other words in `KEYS` too. `MULTI` has refused such a script.
+            Run::Eval { .. } => only_slot(spec.keys(arguments)),
+            _ => common(session, spec.name, spec.keys(arguments))?,
+        };
         // A script without keys must not publish if a watched key has changed.
-        let slot = common(session, spec.name, spec.keys(arguments))?.or(self.watched);
+        let slot = slot.or(self.watched);
         let arguments = match spec.run {
             #[cfg(feature = "scripts")]
             Run::Eval { by_hash, .. } => {
@@ -209,7 +216,7 @@ impl Slots {
             Some(why) => {
                 let known = progress.succeeded;
                 let what = format!("only {known} of {count} parts are known to have run");
-                Err(errors::partial(&what, &why))
+                Err(why.after_part(&what))
             }
         }
     }
@@ -288,7 +295,7 @@ impl Stage {
 impl Drop for Stage {
     fn drop(&mut self) {
         for (_, audited) in std::mem::take(&mut self.0).into_values() {
-            record(audited, "EXECABORT");
+            record(audited, Code::ExecAbort.word());
         }
     }
 }
@@ -304,13 +311,13 @@ impl Progress {
         let ran = match ended {
             Ok(Some(ran)) => ran,
             Ok(None) => {
-                record(audited, "EXECABORT");
+                record(audited, Code::ExecAbort.word());
                 self.has_guard_failed = true;
                 return None;
             }
             Err(why) => {
-                record(audited, &why);
-                if errors::is_uncertain(&why) {
+                record(audited, why.code.word());
+                if why.may_have_written() {
                     session.note_owners(0);
                     self.may_have_written = true;
                 }
@@ -328,7 +335,7 @@ impl Progress {
 
         for (kind, channel, payload) in &ran.notes.messages {
             if let Err(why) = pubsub::publish(session, *kind, channel, payload).await {
-                self.failure = Some(errors::partial("a script has run, but not published", &why));
+                self.failure = Some(why.after_part("a script has run, but not published"));
                 break;
             }
         }
@@ -336,6 +343,6 @@ impl Progress {
     }
 }
 
-fn record(writes: Vec<AuditedWrite>, reply: &str) {
-    writes.into_iter().for_each(|mut write| write.reply = Some(reply.to_owned()));
+fn record(writes: Vec<AuditedWrite>, reply: &'static str) {
+    writes.into_iter().for_each(|mut write| write.reply = Some(reply));
 }

@@ -12,7 +12,7 @@ use tidings_store::transaction::sorted::{
 };
 
 use super::arguments::{cursor, integer, keyword};
-use super::errors::{NOT_FLOAT, Outcome, SYNTAX, arity};
+use super::errors::{Code, NOT_FLOAT, Outcome, SYNTAX, arity, plain};
 use super::keys::Call;
 use super::ranking::Ranking;
 use super::reading::Sample;
@@ -37,16 +37,16 @@ pub(super) fn add(arguments: &[Bytes]) -> Call {
     let options =
         arguments.iter().map_while(|word| keyword(word, &["nx", "xx", "gt", "lt", "ch", "incr"]));
     let (pairs @ [_, ..], []) = arguments[options.clone().count()..].as_chunks() else {
-        return Err(SYNTAX.to_owned());
+        return Err(SYNTAX);
     };
     let options = BTreeSet::from_iter(options);
 
     if options.contains("nx") && options.contains("xx") {
-        return Err("ERR XX and NX options at the same time are not compatible".into());
+        return Err(plain("XX and NX options at the same time are not compatible"));
     } else if ["nx", "gt", "lt"].iter().filter(|name| options.contains(*name)).count() > 1 {
-        return Err("ERR GT, LT, and/or NX options at the same time are not compatible".into());
+        return Err(plain("GT, LT, and/or NX options at the same time are not compatible"));
     } else if options.contains("incr") && pairs.len() > 1 {
-        return Err("ERR INCR option supports a single increment-element pair".into());
+        return Err(plain("INCR option supports a single increment-element pair"));
     }
 
     let members = pairs.iter().map(|[score, name]| Some((Score::parse(score)?, name.clone())));
@@ -99,10 +99,10 @@ pub(super) fn pop(direction: Direction, arguments: &[Bytes]) -> Call {
     let (count, ranking) = match arguments {
         [] => (Some(1), Ranking::Flat),
         [count] => (integer(count).ok().and_then(|count| count.try_into().ok()), Ranking::Pairs),
-        _ => return Err(SYNTAX.to_owned()),
+        _ => return Err(SYNTAX),
     };
 
-    let page = 0..count.ok_or("ERR value is out of range, must be positive")?;
+    let page = 0..count.ok_or(plain("value is out of range, must be positive"))?;
     let picking = Picking { among: Among::ALL, direction, page, then: Then::Pop };
     Ok((Action::Pick(picking.into()), Shape::Sorted(ranking)))
 }
@@ -137,14 +137,14 @@ pub(super) fn range(form: Option<(By, Direction)>, arguments: &[Bytes]) -> Call 
             Some("rev") if direction.is_none() => direction = Some(Direction::Falling),
             Some("byscore") if by.is_none() => by = Some(By::Score),
             Some("bylex") if by.is_none() => by = Some(By::Name),
-            _ => return Err(SYNTAX.to_owned()),
+            _ => return Err(SYNTAX),
         }
     }
 
     let by = by.unwrap_or(By::Rank);
     let page = by.page(limit)?;
     if by == By::Name && matches!(ranking, Ranking::Pairs) {
-        return Err(format!("{SYNTAX}, WITHSCORES not supported in combination with BYLEX"));
+        return Err(plain("syntax error, WITHSCORES not supported in combination with BYLEX"));
     }
 
     let direction = direction.unwrap_or(Direction::Rising);
@@ -178,7 +178,7 @@ impl By {
             return if count == -1 {
                 Ok(0..usize::MAX)
             } else {
-                Err(format!("{SYNTAX}, {MISPLACED}"))
+                Err(Code::Err.because(format!("syntax error, {MISPLACED}")))
             };
         }
 
@@ -197,7 +197,7 @@ fn show(among: Among, direction: Direction, ranking: Ranking) -> Call {
 fn score_edges(end: &[u8]) -> Outcome<Range<u64>> {
     let excluded = end.strip_prefix(b"(");
     let place =
-        Score::parse(excluded.unwrap_or(end)).ok_or("ERR min or max is not a float")?.place();
+        Score::parse(excluded.unwrap_or(end)).ok_or(plain("min or max is not a float"))?.place();
     Ok(if excluded.is_some() { place + 1..place } else { place..place + 1 })
 }
 
@@ -209,6 +209,6 @@ fn name_edges(end: &[u8]) -> Outcome<Option<Range<Bytes>>> {
         b"-" => Ok(Some(Range::default())),
         [b'[', name @ ..] => Ok(Some(name.into()..after(name))),
         [b'(', name @ ..] => Ok(Some(after(name)..name.into())),
-        _ => Err("ERR min or max not valid string range item".to_owned()),
+        _ => Err(plain("min or max not valid string range item")),
     }
 }

@@ -3,6 +3,7 @@
 use tidings_server::traffic::{OTHER, PortTraffic, RequestSeries, SeriesTable};
 use tokio::time::Instant;
 
+use super::errors::Code;
 use super::table::{self, Spec};
 use super::turns;
 
@@ -35,9 +36,8 @@ impl CommandTraffic {
         self.series(Some(begun.spec)).time(ended - begun.at);
     }
 
-    pub(super) fn count_error(&self, spec: Option<&Spec>, reply: &str) {
-        let code = reply.split(' ').next().filter(|word| CODES.contains(word));
-        self.series(spec).count_error(code.unwrap_or(OTHER));
+    pub(super) fn count_error(&self, spec: Option<&Spec>, code: Code) {
+        self.series(spec).count_error(code.word());
     }
 
     #[inline]
@@ -48,21 +48,3 @@ impl CommandTraffic {
         })
     }
 }
-
-/// The first words of the port's own errors. A script can begin its error with any other.
-const CODES: [&str; 14] = [
-    "ERR",
-    "MOVED",
-    "CROSSSLOT",
-    "EXECABORT",
-    "NOAUTH",
-    "NOPERM",
-    "NOPROTO",
-    "NOREPLICAS",
-    "NOSCRIPT",
-    "OOM",
-    "TRYAGAIN",
-    "UNCERTAIN",
-    "WRONGPASS",
-    "WRONGTYPE",
-];

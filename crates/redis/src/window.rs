@@ -10,13 +10,13 @@ use std::task::{Context, Poll};
 
 use tidings::store::Pending;
 use tidings_store::Bytes;
-use tidings_store::io::{Done, Entry, Error, Lifetime, Reply};
+use tidings_store::io::{Done, Entry, Lifetime, Reply};
 use tidings_store::record::Selection;
 use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, Transacted, Yield};
 
 use super::budget::ReadsAhead;
-use super::errors;
+use super::errors::{self, Outcome};
 use super::group::{Group, Origin, StepResult, command, is_plain, yielded};
 use super::identity::AuditedWrite;
 use super::session::Session;
@@ -154,10 +154,7 @@ impl<T> Window<T> {
     }
 
     /// Waits for the oldest operation, if there is one.
-    pub(super) async fn next(
-        &mut self,
-        session: &mut Session,
-    ) -> Option<(T, Result<Yield, Error>)> {
+    pub(super) async fn next(&mut self, session: &mut Session) -> Option<(T, Outcome<Yield>)> {
         self.started.front()?;
         super::turns::yield_if_due().await;
         poll_fn(|cx| self.poll_oldest(cx, session)).await;
@@ -173,8 +170,7 @@ impl<T> Window<T> {
         }
 
         if let Some(mut write) = audited {
-            let error = result.as_ref().err().cloned();
-            write.reply = Some(error.map_or_else(|| "OK".to_owned(), errors::of_store));
+            write.reply = Some(errors::word_of(&result));
         }
         match (kind, &result) {
             (Kind::Read, Ok((done, _))) if done.entry.is_some() => {
@@ -235,7 +231,7 @@ impl<T> Window<T> {
         let result = match state {
             State::Ended(_) => return Poll::Ready(()),
             State::Unsent(_) | State::Unstarted(_) => Poll::Pending,
-            State::Alone(reply) => Pin::new(reply).poll(cx).map(|reply| reply.and_then(yielded)),
+            State::Alone(reply) => Pin::new(reply).poll(cx).map(|reply| yielded(reply?)),
             State::Running(task) => task.as_mut().poll(cx).map(|()| Ok(Default::default())),
             State::Grouped => {
                 let group = self.groups.get_mut(slot).expect("a group stays until its last result");
@@ -375,12 +371,8 @@ pub(super) fn transacted(reply: Reply) -> Transacted {
     }
 }
 
-async fn read_rest(session: &Session, key: &Bytes, first: Entry) -> Result<Option<Entry>, Error> {
+async fn read_rest(session: &Session, key: &Bytes, first: Entry) -> Outcome<Option<Entry>> {
     let (key, send) = (session.identity.key(key), |command| session.send(command));
     let whole = session.server.store.whole_by(send, &key, Some(first), session.level).await?;
-    if session.server.budget.is_spent() {
-        Err(Error::Invalid(errors::CROWDED.to_owned()))
-    } else {
-        Ok(whole)
-    }
+    if session.server.budget.is_spent() { Err(errors::CROWDED) } else { Ok(whole) }
 }

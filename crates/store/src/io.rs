@@ -18,7 +18,7 @@ use crate::key::{Database, Filter, Key, KeyCounts};
 use crate::record::{Edit, EditError, Excerpt, Record, Selection, Value};
 use crate::ring::{Member, Ring, StoreId};
 use crate::slot::{Partition, Position};
-use crate::transaction::{Transacted, Transaction};
+use crate::transaction::{Transacted, Transaction, Yield};
 
 /// The keys on the disk that the store shares with the code that keeps its files.
 pub mod notes {
@@ -152,6 +152,9 @@ pub enum Command {
     Key { key: Key, operation: Operation, level: Level },
     /// Gets [`Reply::Transacted`].
     Transact(Arc<Transaction>),
+    /// Gets [`Reply::Glanced`]. It asks no other node and checks no login, so a client may learn
+    /// of the result only after a transaction has passed with its revisions as guards.
+    Glance(Vec<Key>),
     /// Gets [`Reply::Page`] with about `limit` keys from this position on, all of one partition.
     Scan { from: Position, limit: usize, level: Level },
     /// The same, but a value shows only its kind.
@@ -196,7 +199,8 @@ impl Command {
             Command::Names { from, limit, level, filter } => {
                 Work::Scan { from, limit, level, names: filter.into() }
             }
-            Command::Count
+            Command::Glance(_)
+            | Command::Count
             | Command::Survey
             | Command::Conflicts { .. }
             | Command::Dismiss { .. }
@@ -262,6 +266,9 @@ pub struct Level {
 pub enum Reply {
     Done(Done),
     Transacted(Transacted),
+    /// What `Action::Get` yields on this node's copies, which may be stale. `None` unless the node
+    /// owns all keys, and their values are small.
+    Glanced(Option<Vec<Yield>>),
     Page(Page),
     /// The keys, as one owner of each partition counts them. It includes expired keys until they
     /// become tombstones.
@@ -364,8 +371,9 @@ pub enum Error {
     NoQuorum(Vec<Silent>),
     #[error("no quorum, so the write may or may not take effect: {}", listed(.0))]
     Unknown(Vec<Silent>),
-    #[error("this node coordinates too many requests; try again")]
-    Busy,
+    #[error("{0}; try again")]
+    Busy(Overload),
+    /// The request is beyond a limit, or does not fit the ring.
     #[error("{0}")]
     Invalid(String),
     #[error(transparent)]
@@ -380,6 +388,27 @@ pub enum Error {
     OrderingOff,
     #[error("conditions and transactions need strict majorities: this level is sloppy or weaker")]
     WeakLevel,
+    /// Only the driver fails with this, for a command that has not begun. No node sends it.
+    #[error("the node has stopped")]
+    Stopped,
+}
+
+/// What was too busy for a request. The numbers are those on the wire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Overload {
+    /// Another release has named no cause, or one that this release does not know.
+    #[error("the store is too busy for this request")]
+    Unnamed = 0,
+    #[error("this node coordinates too many requests")]
+    Requests = 1,
+    #[error("too many requests wait for this key")]
+    Key = 2,
+    #[error("too many commands wait at the leader of the key's partition")]
+    Leader = 3,
+    #[error("large or busy keys have delayed the leader of the key's partition")]
+    Batches = 4,
+    #[error("other clients keep replacing the value while it is read")]
+    Replacements = 5,
 }
 
 /// A member that has not answered, and why.
@@ -621,9 +650,23 @@ record!(Condition {
 record!(SlowDisk { own_ms, usual_ms });
 record!(Room { disk_bytes, free_bytes, is_low });
 variants!(Error {
-    1 NoRing, 2 NoQuorum(silent), 3 Unknown(silent), 4 Busy, 5 Invalid(text), 6 Edit(error),
-    7 Denied(text), 8 OrderingOff, 9 WeakLevel,
+    1 NoRing, 2 NoQuorum(silent), 3 Unknown(silent), 4 Busy(cause), 5 Invalid(text),
+    6 Edit(error), 7 Denied(text), 8 OrderingOff, 9 WeakLevel, 10 Stopped,
 });
+
+/// It is appended to a variant that has no fields up to release 0.5, which skips it.
+impl Wire for Overload {
+    fn put(&self, out: &mut Vec<u8>) {
+        (*self as u64).put(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Overload> {
+        use Overload::{Batches, Key, Leader, Replacements, Requests, Unnamed};
+        let Appended(number) = Appended::<u64>::read(from)?;
+        let mut known = [Requests, Key, Leader, Batches, Replacements].into_iter();
+        Ok(known.find(|&cause| Some(cause as u64) == number).unwrap_or(Unnamed))
+    }
+}
 
 /// A variant, as `variants!` writes it. `Full` is `Disk` with a flag, because earlier releases drop
 /// a packet with a number that they do not know.
@@ -650,3 +693,26 @@ const REFUSALS: [Refusal; 8] = {
     use Refusal::{Busy, Disk, Epoch, Fenced, Invalid, Silent, Stranger, Unready};
     [Silent, Stranger, Epoch, Fenced, Disk, Busy, Unready, Invalid]
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, PartialEq)]
+    enum EarlierError {
+        Busy,
+    }
+    variants!(EarlierError { 4 Busy });
+
+    #[test]
+    fn earlier_and_later_releases_understand_that_a_node_is_busy() {
+        use Overload::{Batches, Key, Leader, Replacements, Requests, Unnamed};
+        for error in [Unnamed, Requests, Key, Leader, Batches, Replacements].map(Error::Busy) {
+            assert_eq!(EarlierError::decode(&error.encode()).unwrap(), EarlierError::Busy);
+            assert_eq!(Error::decode(&error.encode()).unwrap(), error);
+        }
+        for foreign in [EarlierError::Busy.encode(), vec![4, 1, 99]] {
+            assert_eq!(Error::decode(&foreign).unwrap(), Error::Busy(Unnamed));
+        }
+    }
+}

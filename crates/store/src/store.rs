@@ -10,7 +10,9 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::{Now, Time};
 
 use crate::config::Config;
-use crate::io::{Command, Disk, Error, Input, Output, Refusal, Reply, Report, Rights, Stats};
+use crate::io::{
+    Command, Disk, Error, Input, Output, Overload, Refusal, Reply, Report, Rights, Stats,
+};
 use crate::limits::REQUESTS_MAX;
 use crate::message::Answer;
 use crate::node::{Node, Shared, Task, TaskId, drain};
@@ -210,13 +212,13 @@ impl Store {
 async fn reply(task: Task, id: u64, command: Command, began: Time, is_busy: bool) {
     // A survey is for people, who would rather see a member as silent than wait for it.
     let soon = task.now() + 2 * { task.node().config.patience };
-    let is_request = !matches!(command, Command::Survey | Command::Drain);
+    let is_request = !matches!(command, Command::Survey | Command::Drain | Command::Glance(_));
     let result = match command {
         Command::Drain => {
             drain(&task).await;
             Ok(Reply::Drained)
         }
-        _ if is_busy => Err(Error::Busy),
+        _ if is_busy => Err(Error::Busy(Overload::Requests)),
         Command::Key { key, operation, level } => {
             request::run(&task, key, operation, level, began).await.map(Reply::Done)
         }
@@ -229,6 +231,7 @@ async fn reply(task: Task, id: u64, command: Command, began: Time, is_busy: bool
         Command::Transact(it) => {
             Box::pin(request::transact(&task, it, Time::NEVER)).await.map(Reply::Transacted)
         }
+        Command::Glance(keys) => Ok(Reply::Glanced(request::glance(&task, &keys))),
         Command::Delegated(asked) => Box::pin(request::delegate(&task, asked)).await,
         Command::Count => survey::count(&task, soon).await.map(Box::new).map(Reply::Count),
         Command::Survey => survey::survey(&task, soon).await.map(Reply::Survey),
@@ -240,7 +243,7 @@ async fn reply(task: Task, id: u64, command: Command, began: Time, is_busy: bool
     match result {
         Err(Error::NoQuorum(_)) => node.stats.no_quorum += 1,
         Err(Error::Unknown(_)) => node.stats.outcome_unknown += 1,
-        Err(Error::Busy) => node.stats.busy += 1,
+        Err(Error::Busy(_)) => node.stats.busy += 1,
         _ => {}
     }
     node.outputs.push(Output::Reply { id, result });

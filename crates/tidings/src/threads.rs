@@ -3,6 +3,8 @@
 //! Tokio panics in that case, which ends the agent. So nothing here may use its `spawn_blocking`, or
 //! give it a host name. This is public for the agent, so any release may change it.
 
+use std::any::Any;
+use std::cell::RefCell;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -46,6 +48,23 @@ pub async fn run_or<T: Send + 'static>(
 
     Box::pin(begin(job, if_refused)).await;
     result.await.expect("a job reports its end").unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+/// Leaves a value that cannot change threads to later work on this one. It is dropped within 20 s,
+/// or when the thread has too many later ones.
+pub fn keep<T: Any>(value: T) {
+    KEPT.with_borrow_mut(|kept| {
+        kept.truncate(KEPT_MAX - 1);
+        kept.insert(0, (Instant::now(), Box::new(value)));
+    });
+}
+
+/// Takes a value that earlier work on this thread has passed to [`keep`].
+pub fn take_kept<T: Any>(is_wanted: impl Fn(&T) -> bool) -> Option<Box<T>> {
+    KEPT.with_borrow_mut(|kept| {
+        let place = kept.iter().position(|(_, value)| value.downcast_ref().is_some_and(&is_wanted));
+        kept.remove(place?).1.downcast().ok()
+    })
 }
 
 /// The addresses of `HOST:PORT`. Only a name needs a thread.
@@ -110,6 +129,8 @@ fn serve(own: &mpsc::Sender<Job>, jobs: &mpsc::Receiver<Job>) {
     loop {
         if let Ok(job) = jobs.recv_timeout(IDLE_TIME) {
             job();
+            // Other work may keep this thread alive for ever.
+            drop_unused(Instant::now());
             locked(&IDLE).push((id, own.clone()));
             continue;
         }
@@ -123,11 +144,17 @@ fn serve(own: &mpsc::Sender<Job>, jobs: &mpsc::Receiver<Job>) {
     }
 }
 
+fn drop_unused(now: Instant) {
+    KEPT.with_borrow_mut(|kept| kept.retain(|(since, _)| now < *since + IDLE_TIME));
+}
+
 /// The last one gets the next job, so that the others end after a burst.
 static IDLE: Mutex<Vec<(ThreadId, mpsc::Sender<Job>)>> = Mutex::new(Vec::new());
 static LAST_REFUSAL: Mutex<Option<Instant>> = Mutex::new(None);
 
 thread_local! {
+    /// The latest is first.
+    static KEPT: RefCell<Vec<(Instant, Box<dyn Any>)>> = const { RefCell::new(Vec::new()) };
     /// Each caller has its own, so that health checks that hang hold up no port.
     static PLACES: Arc<Semaphore> = Arc::new(Semaphore::new(JOBS_MAX));
     #[cfg(feature = "testing")]
@@ -136,6 +163,26 @@ thread_local! {
 
 /// Further jobs of one calling thread wait.
 const JOBS_MAX: usize = 512;
+/// A thread that is to keep one more value drops its oldest.
+const KEPT_MAX: usize = 4;
 const IDLE_TIME: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const REFUSAL_MEMORY: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_keeps_only_a_few_values_and_only_for_a_while() {
+        let has = |wanted| take_kept(|number: &usize| *number == wanted).is_some();
+        let began = Instant::now();
+        (0..=KEPT_MAX).for_each(keep);
+
+        drop_unused(began);
+        assert_eq!([0, 1, 1].map(has), [false, true, false]);
+
+        drop_unused(Instant::now() + IDLE_TIME);
+        assert!(!has(2));
+    }
+}

@@ -20,7 +20,7 @@ pub(super) use self::channels::NAME_BYTES_MAX;
 pub(super) use self::subscriber::Subscriber;
 use crate::budget::Budget;
 use crate::counts::Counter;
-use crate::errors::Outcome;
+use crate::errors::{Code, Outcome, plain};
 use crate::texts::Texts;
 
 /// What all connections share.
@@ -76,7 +76,7 @@ impl Hub {
 
     pub(super) fn check_role(&self) -> Outcome {
         match self.relay.lacks_role() {
-            true => Err("ERR with acl_recheck, pub/sub needs an agent with the role store".into()),
+            true => Err(plain("with acl_recheck, pub/sub needs an agent with the role store")),
             false => Ok(()),
         }
     }
@@ -84,7 +84,7 @@ impl Hub {
     pub(super) async fn ready(&self) -> Outcome {
         match self.relay.ready().await {
             true => self.check_role(),
-            false => Err("ERR this agent has not joined its cluster: see `tidings status`".into()),
+            false => Err(plain("this agent has not joined its cluster: see `tidings status`")),
         }
     }
 
@@ -97,7 +97,9 @@ impl Hub {
 
         // A subscription can be a lock, so a count that is too low would give it a second holder.
         if needs_all && missing > 0 {
-            return Err(format!("TRYAGAIN {missing} of the live agents did not answer"));
+            return Err(
+                Code::TryAgain.because(format!("{missing} of the live agents did not answer"))
+            );
         }
         answers.extend(own);
         // A long pipeline must not fill the inboxes before their connections get a turn.

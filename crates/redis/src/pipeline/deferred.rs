@@ -4,6 +4,7 @@ use tidings_store::Bytes;
 use tokio::sync::oneshot;
 
 use super::{Awaited, Pipeline};
+use crate::arguments::only_slot;
 use crate::budget::FREE_BYTES;
 use crate::drafts::Reach;
 use crate::errors::{self, Outcome};
@@ -36,7 +37,7 @@ impl Pipeline {
             return false;
         }
 
-        spec.keys(arguments).next().is_some()
+        only_slot(spec.keys(arguments)).is_some()
             && arguments.iter().map(|word| word.len() + size_of::<Bytes>()).sum::<usize>()
                 <= FREE_BYTES
             && self.session.is_linearizable()
@@ -108,10 +109,10 @@ impl Pipeline {
         for ticket in tickets {
             crate::turns::yield_if_due().await;
             let ticket = self.check_reply_size().and(ticket);
-            if let Err(text) =
+            if let Err(why) =
                 ticket.and_then(|ticket| slots.write(ticket, &self.session, &mut self.replies))
             {
-                self.write_error(name, &text);
+                self.write_error(name, &why);
             }
         }
         Ok(())

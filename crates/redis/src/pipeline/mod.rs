@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use tidings_server::config::redis::RedisMode;
 use tidings_store::Bytes;
-use tidings_store::io::Error;
 use tidings_store::key::Database;
 use tidings_store::transaction::{If, Yield};
 use tokio::time::Instant;
@@ -18,7 +17,7 @@ use tokio::time::Instant;
 use self::deferred::Deferred;
 use self::multi::{Multi, State};
 use super::arguments::{integer, keyword};
-use super::errors::{self, Outcome};
+use super::errors::{self, Failure, Outcome, plain};
 use super::group::is_plain;
 use super::keys::{self, Call};
 use super::queues::Queues;
@@ -75,8 +74,8 @@ impl Pipeline {
             (None, Some(spec)) => self.dispatch(spec, &words[1..]).await,
             (None, None) => Err(self.session.noted(Refusal::of(&words[0], &words[1..]))),
         };
-        if let Err(text) = outcome {
-            self.refuse_as(spec.map_or("request", |spec| spec.name), &text).await;
+        if let Err(why) = outcome {
+            self.refuse_as(spec.map_or("request", |spec| spec.name), &why).await;
         }
 
         if let Some(begun) = self.running.take() {
@@ -85,24 +84,24 @@ impl Pipeline {
     }
 
     /// Answers a request that cannot be read.
-    pub(super) async fn refuse(&mut self, text: &str) {
+    pub(super) async fn refuse(&mut self, why: &Failure) {
         self.traffic.count(None);
-        self.refuse_as("request", text).await;
+        self.refuse_as("request", why).await;
     }
 
-    async fn refuse_as(&mut self, name: &'static str, text: &str) {
+    async fn refuse_as(&mut self, name: &'static str, why: &Failure) {
         self.finish().await;
         self.multi.note_error();
-        self.write_error(name, text);
+        self.write_error(name, why);
     }
 
-    fn write_error(&mut self, name: &'static str, text: &str) {
-        if let Some(command) = refusals::of_limit(name, text) {
+    fn write_error(&mut self, name: &'static str, why: &Failure) {
+        if let Some(command) = refusals::of_limit(name, why) {
             self.session.note_refusal(command);
         }
         self.session.server.counts.errors.add(1);
-        self.traffic.count_error(table::find(name.as_bytes()), text);
-        self.replies.error(text);
+        self.traffic.count_error(table::find(name.as_bytes()), why.code);
+        self.replies.error(&why.to_string());
     }
 
     /// Waits until all commands have their replies.
@@ -121,14 +120,14 @@ impl Pipeline {
             Awaited::Job(deferred) => Box::pin(self.write_deferred(name, *deferred)).await,
         };
 
-        if let Err(text) = written {
-            self.write_error(name, &text);
+        if let Err(why) = written {
+            self.write_error(name, &why);
         }
         self.traffic.time(begun, turns::step_began());
         true
     }
 
-    async fn write_result(&mut self, shape: Shape, result: Result<Yield, Error>) -> Outcome {
+    async fn write_result(&mut self, shape: Shape, result: Outcome<Yield>) -> Outcome {
         let budget = &self.session.server.budget;
         match result {
             Ok(done) if turns::are_many(turns::parts_of(&done)) => {
@@ -174,7 +173,7 @@ impl Pipeline {
             let why = "this agent was built without the feature `scripts`";
             return Err(self.session.noted(Refusal::lacking(spec.name, None, why)));
         } else if state == State::Refused {
-            return Err("ERR not run, because MULTI was refused: send DISCARD".into());
+            return Err(plain("not run, because MULTI was refused: send DISCARD"));
         } else if state == State::Open {
             self.multi.queue(&self.session, spec, arguments)?;
             self.held.status("QUEUED");
@@ -238,7 +237,7 @@ impl Pipeline {
             Run::Acl => Box::pin(acl::run(session, arguments, replies)).await,
             Run::Dbsize => {
                 let counts = key_count::count(&session.server.store).await;
-                let keys = counts.map_err(errors::of_store)?[session.identity.database().index()];
+                let keys = counts?[session.identity.database().index()];
                 replies.integer(keys.try_into().unwrap_or(i64::MAX));
                 Ok(())
             }
@@ -254,7 +253,7 @@ impl Pipeline {
         }
         if self.session.wants_other_database {
             self.session.note_refusal(refusals::named("select", &[]));
-            return Err("ERR not run, because SELECT was refused: select another database".into());
+            return Err(plain("not run, because SELECT was refused: select another database"));
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use tidings_store::transaction::{Action, Revision};
 
 use super::Pipeline;
 use crate::budget::{FREE_BYTES, Share};
-use crate::errors::{self, Outcome, over_limit};
+use crate::errors::{self, Code, Failure, Outcome, over_limit, plain};
 use crate::pubsub::{self, Verb};
 use crate::refusals::Refusal;
 use crate::session::Session;
@@ -84,7 +84,7 @@ impl Multi {
             return Err(if self.bytes > QUEUED_BYTES_MAX {
                 over_limit(what)
             } else {
-                format!("OOM {what}")
+                Code::Oom.because(what)
             });
         }
         self.share.get_or_insert_with(|| budget.share()).hold(self.bytes);
@@ -105,8 +105,7 @@ impl Multi {
                 )));
             }
             self.hold(session, std::slice::from_ref(bytes))?;
-            let seen =
-                several::one(session, bytes, Action::Watch).await.map_err(errors::of_store)?;
+            let seen = several::one(session, bytes, Action::Watch).await?;
             self.watched.push((key, seen.revision.ok_or(errors::MISFIT)?));
         }
         Ok(())
@@ -152,12 +151,15 @@ impl Pipeline {
         allowed: Outcome,
     ) -> Outcome {
         let Pipeline { multi, session, .. } = self;
-        let inside = |name| Err(format!("ERR Command '{name}' not allowed inside a transaction"));
+        let inside = |name| {
+            Err(Code::Err.because(format!("Command '{name}' not allowed inside a transaction")))
+        };
         match (control, multi.state) {
             (Control::Multi, State::Outside) => {
                 multi.state = State::Refused;
                 let allowed = allowed.and_then(|()| session.require_order("multi", None));
-                allowed.map_err(|why| format!("{why}. No command runs until EXEC or DISCARD"))?;
+                allowed
+                    .map_err(|why| why.with_sentence("No command runs until EXEC or DISCARD"))?;
                 multi.state = State::Open;
                 self.held.ok();
                 return Ok(());
@@ -173,15 +175,15 @@ impl Pipeline {
             (Control::Exec | Control::Discard, State::Outside) if allowed.is_err() => {
                 return allowed;
             }
-            (Control::Exec, State::Outside) => return Err("ERR EXEC without MULTI".into()),
-            (Control::Discard, State::Outside) => return Err("ERR DISCARD without MULTI".into()),
+            (Control::Exec, State::Outside) => return Err(plain("EXEC without MULTI")),
+            (Control::Discard, State::Outside) => return Err(plain("DISCARD without MULTI")),
             (Control::Discard, _) => *multi = Multi::default(),
             (Control::Unwatch, _) => *multi = allowed.map(|()| Multi::default())?,
             (Control::Exec, _) => {
                 let multi = std::mem::take(multi);
                 if multi.is_spoilt {
                     return Err(
-                        "EXECABORT Transaction discarded because of previous errors.".into()
+                        Code::ExecAbort.says("Transaction discarded because of previous errors.")
                     );
                 }
                 allowed.map_err(discarded)?;
@@ -196,10 +198,8 @@ impl Pipeline {
         if self.replies.unsent().len() <= REPLY_BYTES_MAX {
             return Ok(());
         }
-        Err(errors::partial(
-            "the replies are too long",
-            &over_limit(format!("expected at most {REPLY_BYTES_MAX} bytes")),
-        ))
+        let limit = over_limit(format!("expected at most {REPLY_BYTES_MAX} bytes"));
+        Err(limit.after_part("the replies are too long"))
     }
 
     /// Commands without keys run after all slots, so a `PUBLISH` announces only what is written.
@@ -252,8 +252,8 @@ impl Pipeline {
             } else {
                 self.run_alone(spec, arguments).await
             };
-            if let Err(text) = outcome {
-                self.write_error(spec.name, &text);
+            if let Err(why) = outcome {
+                self.write_error(spec.name, &why);
             }
             tokio::task::coop::consume_budget().await;
         }
@@ -261,6 +261,6 @@ impl Pipeline {
     }
 }
 
-fn discarded(why: String) -> String {
-    format!("EXECABORT Transaction discarded because of: {why}")
+fn discarded(why: Failure) -> Failure {
+    Code::ExecAbort.because(format!("Transaction discarded because of: {why}"))
 }

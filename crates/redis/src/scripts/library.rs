@@ -5,7 +5,7 @@ use tidings_store::Bytes;
 
 use super::sandbox::Sandbox;
 use crate::arguments::{keyword, script_keys};
-use crate::errors::{self, Outcome};
+use crate::errors::{self, Code, Outcome, plain};
 use crate::refusals;
 use crate::replies::Replies;
 use crate::session::{Server, Session};
@@ -21,7 +21,7 @@ pub(crate) async fn command(
     match (keyword(&arguments[0], &["load", "exists", "flush"]), &arguments[1..]) {
         (Some("load"), [text]) => {
             let checked = text.clone();
-            server.aside(move || Sandbox::new()?.compile(&checked).map(drop)).await?;
+            server.workers.run(move || Sandbox::new()?.compile(&checked).map(drop)).await??;
             tell_all(server, Request::KeepScript { text: text.clone() }).await;
             replies.bulk(hash(text));
         }
@@ -33,7 +33,7 @@ pub(crate) async fn command(
         }
         (Some("flush"), how) => {
             if how.len() > 1 || how.iter().any(|it| keyword(it, &["sync", "async"]).is_none()) {
-                return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".to_owned());
+                return Err(plain("SCRIPT FLUSH only support SYNC|ASYNC option"));
             }
             tell_all(server, Request::ForgetScripts).await;
             session.identity.record_change(&Ok(()));
@@ -58,7 +58,7 @@ pub(crate) async fn with_text(
     let mut arguments = given.to_vec();
     if by_hash {
         // Some clients compare the whole text with that of Redis.
-        let unknown = "NOSCRIPT No matching script. Please use EVAL.";
+        let unknown = Code::NoScript.says("No matching script. Please use EVAL.");
         arguments[0] = find(server, &given[0]).await.ok_or(unknown)?;
     }
     Ok(arguments)

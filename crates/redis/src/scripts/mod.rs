@@ -3,12 +3,16 @@
 //! | Part | Job |
 //! |---|---|
 //! | `library` | `SCRIPT`, and the texts that `EVALSHA` names. |
-//! | `sandbox`, `prelude.lua` | A new interpreter for each run: what it offers, and its limits. |
+//! | `sandbox`, `prelude.lua` | An interpreter: what it offers, and its limits. |
+//! | `reuse` | Keeps an interpreter for the next script of its user. |
 //! | `patterns` | Lua's patterns, within those limits. |
-//! | `values` | Converts between values of Lua, replies and JSON. |
+//! | `values` | Converts between values of Lua and replies. |
+//! | `json` | `cjson.decode`. |
 
+mod json;
 mod library;
 mod patterns;
+mod reuse;
 mod sandbox;
 pub mod trials;
 mod values;
@@ -16,17 +20,18 @@ mod values;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mlua::Value;
+use mlua::{Lua, Table, Value};
 use tidings_store::limits::TRANSACTION_BYTES_MAX;
 use tidings_store::ring::LINEARIZABLE_OFF;
 use tidings_store::slot::slot_of;
 use tidings_store::{Bytes, Wire};
 
 pub(crate) use self::library::{command, with_text};
-use self::sandbox::Sandbox;
-use crate::arguments::{pattern, script_keys};
+use self::reuse::Lease;
+use self::sandbox::{Raised, Sandbox};
+use crate::arguments::{only_slot, pattern, script_keys};
 use crate::drafts::{Reach, Scope};
-use crate::errors::{Outcome, shown};
+use crate::errors::{self, Code, Failure, Outcome, plain, shown};
 use crate::pubsub::{self, Kind, Verb};
 use crate::refusals::{self, Refusal};
 use crate::replies::Replies;
@@ -38,6 +43,16 @@ const CALL_COST: usize = 200;
 /// About what a message takes in memory besides its bytes.
 const MESSAGE_BYTES: usize = 100;
 
+/// The commands of one run of a script.
+struct Calls<'a, 'b> {
+    scope: &'a mut Scope<'b>,
+    sandbox: &'a Sandbox,
+    declared: &'a [Bytes],
+    may_write: bool,
+    written_bytes: usize,
+    last_failure: Option<Failure>,
+}
+
 /// As in Redis, the writes before an error stay. But a script that reaches a limit has no effect.
 pub(crate) fn run(
     scope: &mut Scope<'_>,
@@ -45,57 +60,94 @@ pub(crate) fn run(
     arguments: &[Bytes],
     replies: &mut Replies,
 ) -> Outcome {
-    let (text, (keys, rest)) = (&arguments[0], script_keys(arguments)?);
-    let sandbox = Sandbox::new()?;
-    let (script, is_read_only) = sandbox.compile(text)?;
+    let text = &arguments[0];
+    let (keys, rest) = script_keys(arguments)?;
+    let mut lease = Lease::take(scope.identity.user().map_or("", |user| &user.name))?;
+    let (script, is_read_only) = lease.compile(text)?;
     scope.server.texts.keep(text);
+
     let earlier = std::mem::take(&mut scope.drafts.steps);
-    let (before, published) = (scope.drafts.clone(), scope.notes.messages.len());
-    let mut written = 0;
+    let before = scope.drafts.clone();
+    let published = scope.notes.messages.len();
     let caller = scope.identity.clone();
 
-    let outcome = sandbox.run(script, keys, rest, |lua, (given, count, only_checks)| {
-        sandbox.fuel.spend(CALL_COST)?;
-        let (mut reply, known) = (Replies::default(), scope.drafts.steps.len());
-        let outcome = values::words(&given, count).and_then(|words| {
-            let spec = allowed(scope, &words)?;
-            match only_checks {
-                true => reply.ok(),
-                false => call(scope, spec, &words[1..], may_write && !is_read_only, &mut reply)?,
-            }
-            Ok(())
-        });
-        let steps = scope.drafts.steps[known..].iter();
-        written += steps.map(|(key, it)| key.bytes.len() + it.encode().len()).sum::<usize>();
-        if written + scope.notes.bytes > TRANSACTION_BYTES_MAX {
-            return Err(sandbox.fuel.end("2 MiB of writes"));
-        }
-        match outcome {
-            Ok(()) => values::of_reply(lua, &reply),
-            Err(why) => {
-                scope.notes.lacking.extend(refusals::of_limit("redis.call", &why));
-                lua.create_table_from([("err", why)]).map(Value::Table)
-            }
-        }
-    });
+    let sandbox = &lease.sandbox;
+    let may_write = may_write && !is_read_only;
+    let mut calls =
+        Calls { scope, sandbox, declared: keys, may_write, written_bytes: 0, last_failure: None };
+    let outcome = sandbox.run(script, keys, rest, |lua, given| calls.answer(lua, given));
     let outcome = outcome.and_then(|result| match result {
         Ok(value) => values::write(&value, 0, &sandbox.fuel, replies).map(Ok),
-        Err((why, line)) => {
-            // The pipeline counts a limit that the script has not caught.
-            refusals::of_limit("redis.call", &why)
-                .inspect(|call| _ = scope.notes.lacking.remove(call));
-            Ok(Err(format!("{why} script: {}, on @user_script:{line}.", texts::hash(text))))
-        }
+        Err(raised) => Ok(Err(calls.failure_of(raised, text))),
     });
     if outcome.is_err() {
         scope.drafts.undo(before);
         scope.notes.messages.truncate(published);
     }
+
     let own = std::mem::replace(&mut scope.drafts.steps, earlier);
     let changed = BTreeSet::from_iter(own.iter().map(|(key, _)| key.bytes.clone()));
     scope.notes.undeclared.push((caller, &changed - &keys.iter().cloned().collect()));
     scope.drafts.steps.extend(own);
-    outcome.map_err(|error| sandbox.failure(&error))?
+
+    outcome.map_err(|error| sandbox.failure(&error))??;
+    lease.give_back();
+    Ok(())
+}
+
+impl Calls<'_, '_> {
+    fn answer(
+        &mut self,
+        lua: &Lua,
+        (given, count, only_checks): (Table, usize, bool),
+    ) -> mlua::Result<Value> {
+        let fuel = &self.sandbox.fuel;
+        fuel.spend(CALL_COST)?;
+
+        let mut reply = Replies::default();
+        let known = self.scope.drafts.steps.len();
+        let outcome = values::words(&given, count).and_then(|words| {
+            let spec = allowed(self.scope, &words)?;
+            match only_checks {
+                true => reply.ok(),
+                false => call(self.scope, spec, &words[1..], self.may_write, &mut reply)?,
+            }
+            Ok(())
+        });
+
+        for (key, action) in &self.scope.drafts.steps[known..] {
+            self.written_bytes += key.bytes.len() + action.encode().len();
+        }
+        if self.written_bytes + self.scope.notes.bytes > TRANSACTION_BYTES_MAX {
+            return Err(fuel.end("2 MiB of writes"));
+        }
+
+        let Err(why) = outcome else { return values::of_reply(lua, &reply) };
+        // A script that takes locks in several slots must not be left with the first of them.
+        if why.code == Code::CrossSlot && self.declares_several_slots() {
+            return Err(fuel.abort(why));
+        }
+        self.scope.notes.lacking.extend(refusals::of_limit("redis.call", &why));
+        let text = self.last_failure.insert(why).to_string();
+        lua.create_table_from([("err", text)]).map(Value::Table)
+    }
+
+    fn declares_several_slots(&self) -> bool {
+        !self.declared.is_empty() && only_slot(self.declared.iter()).is_none()
+    }
+
+    fn failure_of(&mut self, raised: Raised, script: &[u8]) -> Failure {
+        let failure = raised.own.or(self.last_failure.take());
+        let failure = failure.expect("a script passes on only what a command has given it");
+
+        // The pipeline counts a limit that the script has not caught.
+        if let Some(call) = refusals::of_limit("redis.call", &failure) {
+            self.scope.notes.lacking.remove(&call);
+        }
+
+        let failure = failure.in_script(&texts::hash(script), raised.line);
+        if self.written_bytes > 0 { failure.after_writes() } else { failure }
+    }
 }
 
 fn call(
@@ -107,7 +159,7 @@ fn call(
     reply: &mut Replies,
 ) -> Outcome {
     if !may_write && (spec.writes() || matches!(spec.run, Run::Pubsub(_))) {
-        return Err("ERR Write commands are not allowed from read-only scripts.".into());
+        return Err(plain("Write commands are not allowed from read-only scripts."));
     } else if spec.is_for_sorted_sets() && !scope.drafts.setting.is_linearizable {
         return Err(scope.noted(Refusal::lacking(spec.name, None, LINEARIZABLE_OFF)));
     }
@@ -150,24 +202,26 @@ fn check_reach(scope: &mut Scope<'_>, key: &[u8]) -> Outcome {
 
 fn allowed(scope: &mut Scope<'_>, words: &[Bytes]) -> Outcome<&'static Spec> {
     let (name, arguments) =
-        words.split_first().ok_or("ERR Please specify at least one argument for this call")?;
+        words.split_first().ok_or(plain("Please specify at least one argument for this call"))?;
     let spec = table::find(name).ok_or_else(|| scope.noted(Refusal::of(name, arguments)))?;
     if !spec.takes(words.len()) {
-        return Err("ERR Wrong number of args calling command from script".to_owned());
+        return Err(plain("Wrong number of args calling command from script"));
     }
 
     // A void run may take a branch that the real one never takes.
     if !scope.drafts.missing.is_empty() {
         scope.identity.mute();
     }
-    let denied = |why: String| why.replacen("NOPERM", "ERR ACL failure in script:", 1);
+    let denied = |why: Failure| match why.code {
+        Code::NoPerm => why.within(Code::Err, "ACL failure in script"),
+        _ => why,
+    };
     spec.authorize(&mut scope.identity, arguments).map_err(denied)?;
     if let Run::Pubsub(Verb::Publish(_)) = spec.run {
         let channel = pattern(&arguments[0])?; // a channel has the same limit
-        let refusal = "NOPERM No permissions to access a channel";
         scope
             .identity
-            .require(|user| user.has_channel(Kind::Channel, channel), refusal)
+            .require(|user| user.has_channel(Kind::Channel, channel), errors::NO_CHANNEL)
             .map_err(denied)?;
     }
     Ok(spec)

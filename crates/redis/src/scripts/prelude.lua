@@ -1,6 +1,10 @@
--- Makes the environment of a script, and runs it. What is written in Lua counts towards its limits.
+-- Makes the environment of scripts. What is written in Lua counts towards their limits.
 
-local script, call, native = ...
+local native = ...
+-- These belong to one run. A script may change no other local of this file without `is_spoilt`.
+local call, last_failure, random_state, line
+local is_spoilt = false
+
 local error, next, select, tonumber, tostring, type = error, next, select, tonumber, tostring, type
 local pcall, xpcall, rawget, unpack = pcall, xpcall, rawget, unpack
 local concat, insert, remove, sort = table.concat, table.insert, table.remove, table.sort
@@ -112,16 +116,25 @@ end
 
 -- The generator of C is shared by all threads, and gives the same numbers at every agent.
 -- This one is `lrand48`, as in Redis, so a seed gives the same numbers.
-local state
-function math.randomseed(number) state = floor(number) % 2 ^ 32 * 2 ^ 16 + 0x330E end
+function math.randomseed(number) random_state = floor(number) % 2 ^ 32 * 2 ^ 16 + 0x330E end
 
 function math.random(low, high)
-  state = native.random(state)
-  local fraction = floor(state / 2 ^ 17) % 2147483647 / 2147483647
+  random_state = native.random(random_state)
+  local fraction = floor(random_state / 2 ^ 17) % 2147483647 / 2147483647
   if not low then return fraction end
   if not high then low, high = 1, low end
   if high - low < 0 then error("bad argument to 'random' (interval is empty)", 2) end
   return floor(low) + floor(fraction * (floor(high) - floor(low) + 1))
+end
+
+-- The collector would show the garbage of earlier scripts, and keep its settings for later ones.
+local collect = collectgarbage
+for name, original in next, { collectgarbage = collect, gcinfo = gcinfo } do
+  _G[name] = function(...)
+    if not is_spoilt then collect() end
+    is_spoilt = true
+    return original(...)
+  end
 end
 
 -- Errors. A script cannot catch a limit, because `check` raises it again.
@@ -190,8 +203,14 @@ redis = {
 }
 server = redis
 
+local function command(words, count, only_checks)
+  local reply = call(words, count, only_checks)
+  last_failure = type(reply) == "table" and reply.err or last_failure
+  return reply
+end
+
 function redis.call(...)
-  local reply = call({ ... }, select("#", ...), false)
+  local reply = command({ ... }, select("#", ...), false)
   if type(reply) == "table" and reply.err then error(reply) end
   return reply
 end
@@ -201,8 +220,8 @@ function redis.error_reply(text)
   return { err = find(text, " ") and text or "ERR " .. text }
 end
 
-function redis.pcall(...) return call({ ... }, select("#", ...), false) end
-function redis.acl_check_cmd(...) return not call({ ... }, select("#", ...), true).err end
+function redis.pcall(...) return command({ ... }, select("#", ...), false) end
+function redis.acl_check_cmd(...) return not command({ ... }, select("#", ...), true).err end
 function redis.status_reply(text) return { ok = text } end
 function redis.sha1hex(text) return native.sha1(text) end
 function redis.log(_, text) native.log(tostring(text)) end
@@ -217,12 +236,52 @@ setmetatable(_G, {
   __newindex = function() error("Attempt to modify a readonly table", 2) end,
 })
 
-local line
-local is_fine, result = xpcall(script, function(caught)
-  line = native.line()
+-- Runs
+
+local function located(caught)
+  line = native.line() or 1
   return caught
-end)
-if is_fine then return result end
-local why = message(result)
-if type(result) ~= "table" or type(why) ~= "string" then why = "ERR " .. tostring(why) end
-return nil, sub(why, 1, 65536), line
+end
+
+-- It returns the result, or nil and a line. After the line comes a message, or nil and a whole
+-- reply, or nothing if the script has passed on the last failure of a command.
+local function start(script, callback)
+  call, last_failure, random_state, line = callback, nil, nil, 1
+  local is_fine, result = xpcall(script, located)
+  if is_fine then return result end
+
+  local why = message(result)
+  if type(result) ~= "table" or type(why) ~= "string" then return nil, line, sub(tostring(why), 1, 65536) end
+  if why == last_failure then return nil, line end
+  return nil, line, nil, sub(why, 1, 65536)
+end
+
+-- All tables that a script can reach, and what they hold. The metatable of the globals is first,
+-- because an `__eq` in it could let another table pass for them.
+local globals, rawset = _G, rawset
+local shared, copies, sizes = { getmetatable(_G), getmetatable(""), _G }, {}, {}
+local is_listed = { [_G] = true }
+for place, original in ipairs(shared) do
+  copies[place], sizes[place] = {}, 0
+  for key, value in next, original do
+    copies[place][key], sizes[place] = value, sizes[place] + 1
+    if type(value) == "table" and not is_listed[value] then shared[#shared + 1], is_listed[value] = value, true end
+  end
+end
+
+local function is_unchanged()
+  rawset(globals, "KEYS", nil)
+  rawset(globals, "ARGV", nil)
+
+  for place = 1, #shared do
+    local copy, size = copies[place], 0
+    for key, value in next, shared[place] do
+      if copy[key] ~= value then return false end
+      size = size + 1
+    end
+    if size ~= sizes[place] then return false end
+  end
+  return not is_spoilt
+end
+
+return start, is_unchanged, shared

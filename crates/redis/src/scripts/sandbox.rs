@@ -1,6 +1,6 @@
-//! An interpreter for one run of one script, so that nothing passes from one client to another.
+//! An interpreter that runs one script after another, each within its own limits.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -12,8 +12,8 @@ use mlua::{
 };
 use tidings_store::Bytes;
 
-use super::{patterns, values};
-use crate::errors::{Outcome, over_limit, shown};
+use super::{json, patterns};
+use crate::errors::{Code, Failure, Outcome, over_limit, shown};
 use crate::texts;
 
 /// A script that reaches one of these three ends, and has no effect.
@@ -31,41 +31,79 @@ static PRELUDE: LazyLock<Vec<u8>> = LazyLock::new(|| {
 });
 
 pub(super) struct Sandbox {
+    /// These two are functions of the prelude.
+    start: Function,
+    is_unchanged: Function,
+    /// The tables that outlast a script, each with its metatable.
+    shared: Vec<(Table, Option<Table>)>,
     lua: Lua,
     pub(super) fuel: Rc<Fuel>,
 }
 
 pub(super) struct Fuel {
     spent: Cell<usize>,
-    began: Instant,
-    /// The limit that the script has reached.
-    limit: Cell<Option<&'static str>>,
+    began: Cell<Instant>,
+    /// Why the script has to end without any effect.
+    failure: OnceCell<Failure>,
+}
+
+/// An error that a script has not caught.
+#[derive(Debug)]
+pub(super) struct Raised {
+    /// `None` if it has passed on the last failure of a command.
+    pub(super) own: Option<Failure>,
+    pub(super) line: usize,
 }
 
 impl Fuel {
     /// Once it has failed, it always does.
     pub(super) fn spend(&self, instructions: usize) -> Result<()> {
         self.spent.set(self.spent.get().saturating_add(instructions));
-        match self.limit.get() {
-            Some(limit) => Err(self.end(limit)),
+        match self.failure.get() {
+            Some(failure) => Err(Error::runtime(failure)),
             None if self.spent.get() > INSTRUCTIONS_MAX => Err(self.end("20 million instructions")),
-            None if self.began.elapsed() > TIME_MAX => Err(self.end("5 s")),
+            None if self.began.get().elapsed() > TIME_MAX => Err(self.end("5 s")),
             None => Ok(()),
         }
     }
 
-    pub(super) fn end(&self, limit: &'static str) -> Error {
-        self.limit.set(self.limit.get().or(Some(limit)));
-        Error::runtime(limit)
+    pub(super) fn end(&self, limit: &str) -> Error {
+        self.abort(exceeded(limit))
+    }
+
+    /// The script cannot catch this error.
+    pub(super) fn abort(&self, failure: Failure) -> Error {
+        Error::runtime(self.failure.get_or_init(|| failure))
     }
 }
 
 impl Sandbox {
     pub(super) fn new() -> Outcome<Sandbox> {
-        let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new());
-        let lua = lua.and_then(|lua| lua.set_memory_limit(MEMORY_BYTES_MAX).map(|_| lua));
-        let fuel = Fuel { spent: Cell::new(0), began: Instant::now(), limit: Cell::new(None) };
-        Ok(Sandbox { lua: lua.map_err(|error| format!("ERR {error}"))?, fuel: Rc::new(fuel) })
+        Sandbox::with_prelude().map_err(|error| Code::Err.because(error))
+    }
+
+    fn with_prelude() -> Result<Sandbox> {
+        let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new())?;
+        lua.set_memory_limit(MEMORY_BYTES_MAX)?;
+        let began = Cell::new(Instant::now());
+        let fuel = Rc::new(Fuel { spent: Cell::new(0), began, failure: OnceCell::new() });
+
+        let prelude = lua.load(&PRELUDE[..]).set_mode(ChunkMode::Binary);
+        let (start, is_unchanged, tables): (_, _, Vec<Table>) =
+            prelude.call(Sandbox::natives(&lua, &fuel)?)?;
+        let shared = tables.iter().map(|table| (table.clone(), table.metatable())).collect();
+        Ok(Sandbox { start, is_unchanged, shared, lua, fuel })
+    }
+
+    pub(super) fn used_bytes(&self) -> usize {
+        self.lua.used_memory()
+    }
+
+    /// Whether the scripts so far have left nothing that the next one could notice.
+    pub(super) fn is_as_new(&self) -> bool {
+        // Within Lua, the field `__metatable` could hide another metatable.
+        self.shared.iter().all(|(table, metatable)| table.metatable() == *metatable)
+            && matches!(self.is_unchanged.call(()), Ok(true))
     }
 
     /// Also returns whether the script has the flag `no-writes`.
@@ -75,14 +113,15 @@ impl Sandbox {
         let line = String::from_utf8_lossy(line);
         let mut words = line.split([' ', '=', ',', '\r']);
         if !matches!(words.next(), Some("" | "#!lua")) {
-            return Err(format!("ERR the first line '{}': expected #!lua", shown(line.as_bytes())));
+            return Err(Code::Err
+                .because(format!("the first line '{}': expected #!lua", shown(line.as_bytes()))));
         }
         // The parser of Lua 5.1 does not protect the name of a chunk from the collector.
         self.lua.gc_stop();
         let chunk = self.lua.load(body).set_name("@user_script").set_mode(ChunkMode::Text);
         let script = chunk.into_function().map_err(|error| match error {
             Error::SyntaxError { message, .. } => {
-                format!("ERR Error compiling script (new function): {message}")
+                Code::Err.because(format!("Error compiling script (new function): {message}"))
             }
             error => self.failure(&error),
         })?;
@@ -90,15 +129,21 @@ impl Sandbox {
         Ok((script, words.any(|word| word == "no-writes")))
     }
 
-    /// The inner error is one of the script, with its line. The outer one is a limit.
+    /// The inner error is one of the script. The outer one is a limit.
     pub(super) fn run(
         &self,
         script: Function,
         keys: &[Bytes],
         arguments: &[Bytes],
         call: impl FnMut(&Lua, (Table, usize, bool)) -> Result<Value>,
-    ) -> Result<std::result::Result<Value, (String, usize)>> {
-        let (lua, fuel) = (&self.lua, Rc::clone(&self.fuel));
+    ) -> Result<std::result::Result<Value, Raised>> {
+        let lua = &self.lua;
+        let fuel = Rc::clone(&self.fuel);
+        fuel.spent.set(0);
+        fuel.began.set(Instant::now());
+        // Lua 5.1 does not collect when it lacks memory, so earlier garbage would count otherwise.
+        lua.set_memory_limit(lua.used_memory() + MEMORY_BYTES_MAX)?;
+
         for (name, words) in [("KEYS", keys), ("ARGV", arguments)] {
             let table = lua.create_table_with_capacity(words.len(), 0)?;
             for (word, place) in words.iter().zip(1..) {
@@ -112,28 +157,31 @@ impl Sandbox {
         lua.set_global_hook(often, move |_, _| {
             fuel.spend(INSTRUCTIONS_PER_CHECK as usize).map(|()| VmState::Continue)
         })?;
-        let (value, why, line): (Value, Option<LuaString>, Option<usize>) = lua.scope(|scope| {
-            let prelude = lua.load(&PRELUDE[..]).set_mode(ChunkMode::Binary);
-            prelude.call((script, scope.create_function_mut(call)?, self.natives()?))
-        })?;
+
+        let (value, line, message, reply): (Value, Option<usize>, _, _) =
+            lua.scope(|scope| self.start.call((script, scope.create_function_mut(call)?)))?;
         self.fuel.spend(0)?;
-        Ok(why.map_or(Ok(value), |why| Err((why.to_string_lossy(), line.unwrap_or(1)))))
+
+        let worded =
+            |code: Code, text: Option<LuaString>| Some(code.because(text?.to_string_lossy()));
+        let own = worded(Code::Err, message).or_else(|| worded(Code::Custom, reply));
+        Ok(line.map_or(Ok(value), |line| Err(Raised { own, line })))
     }
 
-    pub(super) fn failure(&self, error: &Error) -> String {
-        match self.fuel.limit.get().or(is_memory(error).then_some(MEMORY)) {
-            Some(limit) => {
-                over_limit(format!("the script exceeds {limit}, and nothing was changed"))
-            }
-            None => format!("ERR the script has failed, and nothing was changed: {error}"),
+    pub(super) fn failure(&self, error: &Error) -> Failure {
+        match self.fuel.failure.get() {
+            Some(failure) => failure.clone(),
+            None if is_memory(error) => exceeded(MEMORY),
+            None => Code::Err
+                .because(format!("the script has failed, and nothing was changed: {error}")),
         }
     }
 
     /// What the prelude needs. None of these calls back into Lua, which keeps the stack short.
-    fn natives(&self) -> Result<Table> {
-        let (lua, fuel) = (&self.lua, Rc::clone(&self.fuel));
+    fn natives(lua: &Lua, shared_fuel: &Rc<Fuel>) -> Result<Table> {
+        let fuel = Rc::clone(shared_fuel);
         let find = lua.create_function(move |lua, given| patterns::find(lua, &fuel, given))?;
-        let fuel = Rc::clone(&self.fuel);
+        let fuel = Rc::clone(shared_fuel);
         let check = lua.create_function(move |_, caught: Value| match caught {
             Value::String(text) if text == "not enough memory" => Err(fuel.end(MEMORY)),
             Value::Error(error) if is_memory(&error) => Err(fuel.end(MEMORY)),
@@ -157,7 +205,7 @@ impl Sandbox {
             ("line", lua.create_function(line)?),
             ("log", lua.create_function(log)?),
             ("sha1", lua.create_function(|_, it: LuaString| Ok(texts::hash(&it.as_bytes())))?),
-            ("decode", lua.create_function(values::decode_json)?),
+            ("decode", lua.create_function(json::decode)?),
             ("random", lua.create_function(|_, state| Ok(next_random(state)))?),
         ])?;
         natives.raw_set("null", Value::NULL).map(|()| natives)
@@ -170,6 +218,10 @@ fn next_random(state: Option<u64>) -> u64 {
         % (1 << 48)
 }
 
+fn exceeded(limit: &str) -> Failure {
+    over_limit(format!("the script exceeds {limit}, and nothing was changed"))
+}
+
 fn is_memory(error: &Error) -> bool {
     match error {
         Error::CallbackError { cause, .. } => is_memory(cause),
@@ -178,3 +230,22 @@ fn is_memory(error: &Error) -> bool {
 }
 
 const MEMORY: &str = "32 MiB of memory";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_script_has_all_its_instructions_and_time() {
+        let sandbox = Sandbox::new().unwrap();
+        let (script, _) = sandbox.compile(b"for i = 1, 1100 do end").unwrap();
+
+        let spent = [(); 3].map(|()| {
+            sandbox.fuel.spent.set(INSTRUCTIONS_MAX);
+            sandbox.fuel.began.set(Instant::now() - TIME_MAX);
+            sandbox.run(script.clone(), &[], &[], |_, _| Ok(Value::Nil)).unwrap().unwrap();
+            sandbox.fuel.spent.get()
+        });
+        assert_eq!(spent, [1000; 3]);
+    }
+}

@@ -1,15 +1,14 @@
-//! Converts between values of Lua, replies and JSON, by the rules of Redis.
+//! Converts between values of Lua and replies, by the rules of Redis.
 
-use mlua::{Error, IntoLua, Lua, LuaString, Result, Table, Value};
+use mlua::{IntoLua, Lua, Result, Table, Value};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::OwnedFrame as Frame;
-use serde_json::Value as Json;
 use tidings_store::Bytes;
 use tidings_store::limits::{STRING_BYTES_MAX, TRANSACTION_BYTES_MAX};
 use tidings_store::record::Score;
 
 use super::sandbox::Fuel;
-use crate::errors::{Outcome, over_limit};
+use crate::errors::{Outcome, over_limit, plain};
 use crate::replies::Replies;
 
 /// A script with a deeper or longer reply has no effect.
@@ -23,8 +22,8 @@ pub(super) fn words(given: &Table, count: usize) -> Outcome<Vec<Bytes>> {
         let word: Bytes = match given.raw_get(place) {
             Ok(Value::String(text)) => text.as_bytes()[..].into(),
             Ok(Value::Integer(number)) => number.to_string().as_bytes().into(),
-            Ok(Value::Number(number)) => number.to_string().as_bytes().into(),
-            _ => return Err("ERR Command arguments must be strings or integers".to_owned()),
+            Ok(Value::Number(number)) => text_of(number).as_bytes().into(),
+            _ => return Err(plain("Command arguments must be strings or integers")),
         };
         bytes += word.len();
         if word.len() > STRING_BYTES_MAX || bytes > TRANSACTION_BYTES_MAX {
@@ -66,8 +65,7 @@ fn write_table(table: &Table, depth: usize, fuel: &Fuel, replies: &mut Replies) 
                 replies.status(&text.to_string_lossy().replace(['\r', '\n'], " "));
             }
             ("double", Value::Integer(_) | Value::Number(_)) => {
-                let text = Score::new(table.raw_get(field)?).map(|score| score.to_string());
-                replies.number(b',', text.as_deref().unwrap_or("nan").as_bytes());
+                replies.number(b',', text_of(table.raw_get(field)?).as_bytes());
             }
             ("big_number", Value::String(text)) => replies.number(b'(', &text.as_bytes()),
             ("verbatim_string", Value::Table(text)) => {
@@ -92,12 +90,9 @@ fn write_table(table: &Table, depth: usize, fuel: &Fuel, replies: &mut Replies) 
     table.sequence_values().try_for_each(|item| write(&item?, depth, fuel, replies))
 }
 
-/// The parsed text is outside the memory of Lua, so it has a limit of its own.
-pub(super) fn decode_json(lua: &Lua, text: LuaString) -> Result<Value> {
-    if text.as_bytes().len() > STRING_BYTES_MAX {
-        return Err(Error::runtime(over_limit("the JSON is too long: expected at most 1.5 MiB")));
-    }
-    of_json(lua, serde_json::from_slice(&text.as_bytes()).map_err(Error::runtime)?)
+/// As in Redis, a negative zero is `0`, so commands take it for an integer.
+fn text_of(number: f64) -> String {
+    Score::new(number).map_or_else(|| "nan".to_owned(), |score| score.to_string())
 }
 
 fn of_frame(lua: &Lua, frame: Frame) -> Result<Value> {
@@ -111,19 +106,8 @@ fn of_frame(lua: &Lua, frame: Frame) -> Result<Value> {
     }
 }
 
-fn of_json(lua: &Lua, json: Json) -> Result<Value> {
-    match json {
-        Json::Null => Ok(Value::NULL),
-        Json::Bool(is_true) => Ok(Value::Boolean(is_true)),
-        Json::Number(number) => number.as_f64().into_lua(lua),
-        Json::String(text) => text.into_lua(lua),
-        Json::Array(all) => table(lua, (1..).zip(all.into_iter().map(|it| of_json(lua, it)))),
-        Json::Object(all) => table(lua, all.into_iter().map(|(name, it)| (name, of_json(lua, it)))),
-    }
-}
-
 /// It takes one value at a time, because mlua panics if Rust holds some thousands.
-fn table<K: IntoLua, V: IntoLua>(
+pub(super) fn table<K: IntoLua, V: IntoLua>(
     lua: &Lua,
     pairs: impl IntoIterator<Item = (K, Result<V>)>,
 ) -> Result<Value> {

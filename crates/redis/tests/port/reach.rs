@@ -49,3 +49,22 @@ fn a_script_works_on_values_that_are_too_large_to_read_whole() {
     );
     client.check("HGETALL k -> *[7 1]\nSCARD {k}s -> :48");
 }
+
+#[test]
+fn of_declared_keys_in_several_slots_only_the_used_ones_count() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    client.check(
+        r#"ZADD {app}q 5 job -> :1
+        EVAL "return redis.call('zrangebyscore', KEYS[1], 0, KEYS[2])" 2 {app}q 1700 -> *[job]
+        EVAL "return redis.call('zadd', KEYS[2], KEYS[1], 'job')" 2 1730 {app}q -> :0
+        ZSCORE {app}q job -> 1730
+        EVAL "return KEYS" 2 a b -> *[a b]
+        EVAL "redis.call('incr', 'a') redis.call('incr', 'b')" 2 a b -> -CROSSSLOT
+        EVAL "redis.call('incr', 'a') pcall(redis.pcall, 'incr', 'b')" 2 a b -> -CROSSSLOT
+        EXISTS a b -> :0
+        MULTI -> +OK
+        EVAL "return 1" 2 a b -> -CROSSSLOT
+        EXEC -> -EXECABORT"#,
+    );
+}

@@ -1,9 +1,11 @@
 //! Scripts: their environment, their limits, their user's rights, and many of them on one key.
 
+use std::time::Duration;
+
 use tidings_proto::base::rng::Rng;
 use tidings_sweep::soak;
 
-use crate::support::{Agent, Client, cluster, lone_store, path, private_file};
+use crate::support::{Agent, Client, cluster, lone_store, path, private_file, sleep};
 
 /// Each line has a script on the key `k`, ` -> ` and its reply.
 #[track_caller]
@@ -48,7 +50,8 @@ fn a_script_reaches_only_its_keys_with_the_rights_of_its_user() {
         \x1bLuaQ -> -ERR Error compiling"#,
     );
     assert_eq!(listener.reply(), "*[message c m]");
-    client.check("EVAL_RO \"redis.call('incr', 'k')\" 1 k -> -ERR Write\nEVAL '' 2 k k2 -> -CROSS");
+    client.check("EVAL_RO \"redis.call('incr', 'k')\" 1 k -> -ERR Write");
+    client.check("EVAL \"redis.call('mget', unpack(KEYS))\" 2 k k2 -> -CROSSSLOT");
     for name in "io os debug require dofile loadfile load loadstring newproxy coroutine".split(' ')
     {
         eval(client, &format!("return {name} -> -ERR user_script:1: Script attempted to access"));
@@ -145,4 +148,79 @@ fn the_longest_pattern_works_on_long_elements() {
     }
     let pattern = format!("*{}7", &element[..1022]);
     eval(client, &format!("return #redis.call('sscan', 'k', 0, 'match', '{pattern}')[2] -> :1"));
+}
+
+#[test]
+fn numbers_pass_to_commands_and_from_json_as_in_redis() {
+    let agent = lone_store(&[]);
+    eval(
+        &mut agent.connect(),
+        r#"return redis.call('incrby', 'k', -tonumber('0')) -> :0
+        return redis.call('echo', 1e30) -> 1e+30
+        return redis.call('echo', 2^53) -> 9007199254740992
+        local t = cjson.decode('{\"id\":4,\"mean\":NaN}') return {t.id, t.mean ~= t.mean} -> *[:4 :1]
+        return table.concat(cjson.decode('[Infinity,-Infinity,1e999]'), ' ') -> inf -inf inf
+        return cjson.decode('[\"NaN 7\",7]') -> *[NaN 7 :7]
+        return cjson.decode('[NaNa]') -> -ERR
+        return cjson.encode(1/0) -> -ERR Cannot serialise"#,
+    );
+}
+
+#[test]
+fn ordinary_json_keeps_its_meaning() {
+    let mut rng = Rng::from_u64(1);
+    let parts = Vec::from_iter(r#"" " , , \ \" \\ 7 -0 .5 e3 NaN null [] {"1":2} é"#.split(' '));
+    for round in 0..20_000 {
+        let text = String::from_iter((0..round % 8).map(|_| parts[rng.index(parts.len())]));
+        for json in [format!("[{text}]"), format!(r#"["{text}",9]"#), text] {
+            tidings_redis::script_trials::check_json(json.as_bytes());
+        }
+    }
+}
+
+#[test]
+fn a_script_at_an_owner_needs_no_read_before_its_commit() {
+    let [a, b, _c, outsider] = cluster();
+    for (agent, requests) in [(&a, 1), (&b, 1), (&outsider, 2)] {
+        let client = &mut agent.connect();
+        let ordered = || {
+            sleep(Duration::from_secs(2));
+            agent.node.store().stats().unwrap().ordered
+        };
+
+        for script in [
+            "return redis.call('set', 'k', 1, 'ex', 1000) -> +OK",
+            "return redis.call('del', 'k') -> :1",
+        ] {
+            let before = ordered();
+            eval(client, script);
+            assert_eq!(ordered() - before, requests, "{script}");
+        }
+    }
+}
+
+#[test]
+fn no_client_learns_what_a_script_has_made_of_a_stale_copy() {
+    let [a, _b, c, _outsider] = cluster();
+    for (script, reply) in [
+        ("return value", "new"),
+        ("assert(value == 'new')", "$-1"),
+        ("local t = {} t[1] = value == 'new' or t return t", "*[:1]"),
+        ("return redis.call('set', 'k', value .. 'er', 'get')", "new"),
+    ] {
+        let script = format!("local value = redis.call('get', 'k') {script}");
+        let mut everywhere = c.connect();
+        everywhere.check("QUORUM W 3 -> +OK");
+        everywhere.wait_for("SET k old", "+OK");
+        sleep(Duration::from_secs(2));
+
+        a.network().partition(["c"]);
+        a.connect().wait_for("SET k new", "+OK");
+        let mut client = c.connect();
+        client.send(format!("EVAL \"{script}\" 1 k\r\n"));
+        sleep(Duration::from_millis(20));
+
+        a.network().heal();
+        assert_eq!(client.reply(), reply, "{script}");
+    }
 }

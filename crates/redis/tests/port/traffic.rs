@@ -32,6 +32,8 @@ fn each_command_counts_once_and_clients_choose_no_label() {
     );
     client.ask("EXEC");
     client.ask("EVAL error({err='MINE'}) 1 k");
+    client.ask("EVAL redis.call('get','s') 1 s");
+    client.ask("EVAL error({err='UNCERTAIN'}) 1 k");
 
     expect(
         &agent,
@@ -45,8 +47,9 @@ fn each_command_counts_once_and_clients_choose_no_label() {
             "requests_total{command=INCR} 1",
             "request_duration_seconds_count{command=INCR} 0",
             "request_duration_seconds_count{command=EXEC} 1",
-            "request_duration_seconds_count{command=EVAL} 1",
-            "errors_total{command=EVAL,code=other} 1",
+            "request_duration_seconds_count{command=EVAL} 3",
+            "errors_total{command=EVAL,code=other} 2",
+            "errors_total{command=EVAL,code=WRONGTYPE} 1",
         ],
     );
 }

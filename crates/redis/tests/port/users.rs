@@ -74,3 +74,11 @@ fn every_command_is_refused_to_a_stranger_and_kept_to_the_keys_of_its_user() {
     root.expect(&[("SCAN 0 MATCH *:ke*y", "*[0 *[secret:key]]")]);
     narrow.expect(&[("SCAN 0 MATCH *:ke*", "*[0 *[mine:kept]]")]);
 }
+
+#[test]
+fn multi_before_a_login_says_how_to_go_on() {
+    let users = private_file("user app on >a-long-enough-password ~* +@all\n");
+    let agent = lone_store(&["--redis-users", path(&users)]);
+    let reply = agent.connect().ask("MULTI");
+    assert_eq!(reply, "-NOAUTH Authentication required. No command runs until EXEC or DISCARD");
+}

@@ -60,7 +60,7 @@ impl Node {
     }
 
     /// Whether a read of the `wanted` keys could miss a decided write here.
-    pub(super) fn may_miss_write(
+    pub(crate) fn may_miss_write(
         &mut self,
         partition: Partition,
         wanted: impl Fn(&[u8]) -> bool,

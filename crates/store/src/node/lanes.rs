@@ -11,7 +11,7 @@ use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
 use super::{Node, TaskId};
-use crate::io::{Done, Error, Level, Lifetime, Operation};
+use crate::io::{Done, Error, Level, Lifetime, Operation, Overload};
 use crate::limits::{REQUESTS_MAX, VALUE_BYTES_MAX};
 use crate::record::Encoded;
 
@@ -104,7 +104,7 @@ impl Node {
         let lane = self.lanes.lanes.entry(id.clone()).or_default();
         // A key gets no more places than it leaves free, so several busy keys leave some too.
         if lane.requests > REQUESTS_MAX.saturating_sub(self.tasks.len()) {
-            return Place::Ended(Err(Error::Busy));
+            return Place::Ended(Err(Error::Busy(Overload::Key)));
         }
         lane.requests += 1;
         if lane.waiting.is_empty() && lane.has_room(id, operation, now) {
@@ -140,7 +140,7 @@ impl Node {
             Place::Turn(turn)
         } else {
             lane.requests -= 1;
-            Place::Ended(Err(Error::Busy))
+            Place::Ended(Err(Error::Busy(Overload::Key)))
         };
         self.move_lane(id);
         place

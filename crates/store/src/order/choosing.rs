@@ -7,7 +7,7 @@ use tidings_proto::wire::record::Bytes;
 
 use super::too_large;
 use crate::ballot::Ordered;
-use crate::io::{Error, Refusal};
+use crate::io::{Error, Overload, Refusal};
 use crate::limits::{TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::message::Answer;
 use crate::node::{Node, REST_MIN, Ticket, Weight};
@@ -95,7 +95,7 @@ impl Chosen {
         if node.now.mono > ticket.overdue {
             let stalled = Error::NoQuorum(node.as_silent(Refusal::Busy));
             let is_crowded = self.is_crowded || ticket.was_put_back;
-            let error = if is_crowded { Error::Busy } else { stalled };
+            let error = if is_crowded { Error::Busy(Overload::Batches) } else { stalled };
             return Ok(Choice::Answered(Ordered::Failed(error)));
         }
         node.admit_leading(partition)?;

@@ -11,7 +11,7 @@ use super::{Request, check_sizes};
 use crate::access::Login;
 use crate::ballot::{Order, Ordered};
 use crate::config::Fault;
-use crate::io::{Copies, Done, Error, Level, Lifetime, Operation, Refusal};
+use crate::io::{Copies, Done, Error, Level, Lifetime, Operation, Overload, Refusal};
 use crate::key::Key;
 use crate::limits::{EDIT_PIECES_MAX, TRANSACTION_BYTES_MAX};
 use crate::message::{Answer, Outcome};
@@ -70,7 +70,7 @@ pub(crate) fn refusal_of(node: &mut Node, order: &Order) -> Option<Outcome> {
     } else if transaction.keys().any(|key| Partition::of(&key.bytes) != *partition) {
         Error::Invalid("a key of another partition".to_owned())
     } else if !node.orders.has_place(*partition) {
-        Error::Busy
+        Error::Busy(Overload::Leader)
     } else {
         check(transaction, order.wall_ms).err()?
     };
@@ -164,7 +164,7 @@ impl Request<'_> {
                 }
                 Err(Error::Edit(EditError::TooWide)) if width > 1 => width /= 2,
                 Err(error) if all.is_none() => return Err(error),
-                Err(Error::Busy) if refusals < BUSY_PARTS_MAX => {
+                Err(Error::Busy(_)) if refusals < BUSY_PARTS_MAX => {
                     refusals += 1;
                     self.task.pause(timeout / 32).await;
                 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidings_store::io::{Command, Done, Error, Level, Lifetime, Operation, Reply};
+use tidings_store::io::{Command, Done, Error, Level, Lifetime, Operation, Overload, Reply};
 use tidings_store::limits::{REQUESTS_MAX, VALUE_BYTES_MAX};
 use tidings_store::record::{Edit, EditError, Value};
 use tidings_store::{Bytes, Config};
@@ -266,7 +266,7 @@ fn busy_keys_leave_places_for_the_requests_of_others() {
     for key in ["a", "b", "c"] {
         world.submit_all(GUEST, vec![command(key, Operation::Get); REQUESTS_MAX]);
     }
-    assert!(world.replies.values().all(|(_, result)| *result == Err(Error::Busy)));
+    assert!(world.replies.values().all(|(_, result)| *result == Err(Error::Busy(Overload::Key))));
     assert!(world.set(GUEST, "small", "1").is_ok());
     world.run(ms(1000));
     let served = world.replies.values().filter(|(_, result)| result.is_ok()).count();
@@ -280,7 +280,9 @@ fn requests_that_get_no_turn_in_time_are_refused_and_change_nothing() {
         |number: u64| Operation::Expire(Lifetime::Until { wall_ms: 1_900_000_000_000 + number });
     let results = at_once(&mut world, 0, (0..200).map(until).collect());
     let served = results.iter().take_while(|result| result.is_ok()).count();
-    assert!(served > 10 && results[served..].iter().all(|it| *it == Err(Error::Busy)));
+    assert!(
+        served > 10 && results[served..].iter().all(|it| *it == Err(Error::Busy(Overload::Key)))
+    );
     let entry = world.strict(1, "busy", Operation::Get).unwrap().entry.unwrap();
     assert_eq!(entry.deadline_ms, Some(1_900_000_000_000 + served as u64 - 1));
 }

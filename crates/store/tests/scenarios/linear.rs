@@ -132,7 +132,7 @@ impl Ledger {
                 }
             },
             Err(Error::Unknown(_)) => Answer::Unknown,
-            Err(Error::NoQuorum(_) | Error::NoRing | Error::Busy) => Answer::Refused,
+            Err(Error::NoQuorum(_) | Error::NoRing | Error::Busy(_)) => Answer::Refused,
             other => panic!("{event:?} has got {other:?}"),
         };
         is_ok

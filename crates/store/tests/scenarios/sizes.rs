@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Page, Reply};
+use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Overload, Page, Reply};
 use tidings_store::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX, REQUESTS_MAX, VALUE_BYTES_MAX};
 use tidings_store::record::{Edit, EditError, Value};
 use tidings_store::slot::{Partition, Position};
@@ -123,7 +123,9 @@ fn requests_beyond_the_limit_are_refused_at_once() {
     let get = |key| Command::Key { key, operation: Operation::Get, level: Level::default() };
     world.submit_all(3, (0..REQUESTS_MAX + 100).map(|it| get(bytes(&it.to_string()).into())));
     assert!((100..110).contains(&world.replies.len()));
-    assert!(world.replies.values().all(|(_, result)| *result == Err(Error::Busy)));
+    assert!(
+        world.replies.values().all(|(_, result)| *result == Err(Error::Busy(Overload::Requests)))
+    );
     world.run(ms(100));
     assert_eq!((world.replies.len(), world.get(3, "key")), (REQUESTS_MAX + 100, Ok(None)));
 }

@@ -3,8 +3,6 @@
 use tidings_store::io;
 use tidings_store::record::EditError;
 
-use super::inbox::STOPPED;
-
 /// Why a request has failed. Only after [`Error::Unknown`] may something have changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -19,8 +17,8 @@ pub enum Error {
     /// others.
     #[error("{0}")]
     Unknown(String),
-    /// This node coordinates too many requests.
-    #[error("{}", io::Error::Busy)]
+    /// Too many requests wait: at this node, for the key, or at the leader of its partition.
+    #[error("{}", io::Error::Busy(io::Overload::Unnamed))]
     Busy,
     /// The request is beyond a limit, or its level does not fit the layout.
     #[error("{0}")]
@@ -38,7 +36,7 @@ pub enum Error {
     #[error("{}", EditError::TooLarge)]
     TooLarge,
     /// The node has stopped.
-    #[error("{STOPPED}")]
+    #[error("{}", io::Error::Stopped)]
     Stopped,
     /// The owners do not know the [token](crate::Builder::token), or it lacks the right.
     #[error("{0}")]
@@ -92,8 +90,8 @@ impl From<io::Error> for Error {
             io::Error::NoQuorum(_) => Error::NoQuorum(error.to_string()),
             io::Error::Unknown(_) => Error::Unknown(error.to_string()),
             io::Error::Denied(text) => Error::Forbidden(text),
-            io::Error::Busy => Error::Busy,
-            io::Error::Invalid(text) if text == STOPPED => Error::Stopped,
+            io::Error::Busy(_) => Error::Busy,
+            io::Error::Stopped => Error::Stopped,
             io::Error::Invalid(text) => Error::Invalid(text),
             io::Error::Edit(EditError::WrongKind) => Error::WrongKind,
             io::Error::Edit(EditError::NotInteger) => Error::NotInteger,

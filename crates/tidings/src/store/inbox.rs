@@ -105,8 +105,6 @@ impl Future for Pending {
 
 fn refuse(arrival: Arrival) {
     if let Arrival::Command(_, replier) = arrival {
-        let _ = replier.send(Err(Error::Invalid(STOPPED.to_owned()))); // the caller gave up
+        let _ = replier.send(Err(Error::Stopped)); // the caller gave up
     }
 }
-
-pub(super) const STOPPED: &str = "the node has stopped";

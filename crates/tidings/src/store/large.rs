@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidings_store::io::{Command, Done, Entry, Error, Level, Lifetime, Operation, Reply};
+use tidings_store::io::{Command, Done, Entry, Error, Level, Lifetime, Operation, Overload, Reply};
 use tidings_store::key::Key;
 use tidings_store::limits::{COLLECTION_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_store::record::{Edit, EditError, PIECES, Selection, Value, piece_of};
@@ -46,7 +46,7 @@ impl Store {
             };
             if excerpt.next == 0 || id.replace(excerpt.id).is_some_and(|id| id != excerpt.id) {
                 if restarts > RESTARTS_MAX {
-                    return Err(Error::Busy);
+                    return Err(Error::Busy(Overload::Replacements));
                 }
                 (pages, id, restarts) = (Vec::new(), None, restarts + 1);
                 entry = entry_in(select(Selection::Whole).await?);

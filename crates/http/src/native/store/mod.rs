@@ -93,6 +93,7 @@ pub(super) fn key(uri: &Uri, prefix: &str, query: &Query) -> Result<Vec<u8>, Api
 
 /// Only after 504 may something have changed.
 pub(super) fn refusal(error: io::Error) -> ApiError {
+    let text = error.to_string(); // the public error lacks the cause of `Busy`
     let error = Error::from(error);
     let status = match error {
         Error::Invalid(_) => StatusCode::BAD_REQUEST,
@@ -106,7 +107,7 @@ pub(super) fn refusal(error: io::Error) -> ApiError {
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
     let retry_after = (error == Error::Busy).then_some(Duration::from_secs(1));
-    ApiError { retry_after, ..ApiError::new(status, error.to_string()) }
+    ApiError { retry_after, ..ApiError::new(status, text) }
 }
 
 async fn read(
