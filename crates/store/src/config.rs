@@ -42,7 +42,7 @@ impl Default for Config {
             patience: Duration::from_millis(400),
             heartbeat: Duration::from_millis(50),
             upkeep: Duration::from_secs(30),
-            gathering: Duration::from_secs(180),
+            gathering: Duration::from_secs(110),
             split_above: 1024,
             assumes_restore: false,
             resolvers: None,

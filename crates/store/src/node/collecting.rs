@@ -48,7 +48,7 @@ impl Node {
     /// An owner answers after `upkeep/vouch.rs` has fetched what it has missed.
     pub(super) fn settle(
         &mut self,
-        caller: Caller,
+        mut caller: Caller,
         scope: Scope,
         pass: u64,
         time: u64,
@@ -64,6 +64,9 @@ impl Node {
         if !self.standing(partition).is_owned || is_early {
             return self.reply_after(self.shelf.journal.last_commit(), caller, Ok(Answer::Done));
         }
+
+        // The other half is left for the commit and the way back.
+        caller.deadline = self.now.mono + self.config.timeout / 2;
         if let Some((earlier, _)) = self.settling.insert(partition, (caller, mark)) {
             self.reply(earlier, Err(Refusal::Busy));
         }

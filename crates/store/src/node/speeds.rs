@@ -25,6 +25,7 @@ pub(crate) struct Speeds {
     /// The reviews that have found this disk slow, and the figures of the last one.
     strikes: u32,
     figures: SlowDisk,
+    last_strike: Time,
     /// The reviews in a row that have found it fast since then.
     acquittals: u32,
     last_review: Time,
@@ -44,8 +45,8 @@ const STRIKES_TO_REPORT: u32 = 6;
 const ACQUITTALS_TO_RETURN: u32 = 5;
 /// Older commits and answers say nothing about the present.
 const RECENT: Duration = Duration::from_secs(3);
-/// A verdict ends after so long without a commit.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+/// A verdict ends after so long without a strike, also if too few commits run to acquit the disk.
+const VERDICT_LIFE: Duration = Duration::from_secs(60);
 /// For so long after its recovery, a member gets its partitions back although they are busy.
 const RETURN: Duration = Duration::from_secs(2);
 
@@ -58,6 +59,7 @@ impl Speeds {
             verdicts: BTreeMap::new(),
             strikes: 0,
             figures: SlowDisk::default(),
+            last_strike: Time::ZERO,
             acquittals: 0,
             last_review: Time::ZERO,
         }
@@ -91,7 +93,7 @@ impl Speeds {
         }
 
         if let Some(speed) = speed.filter(|_| *name != self.name) {
-            let time = Duration::from_millis(speed.commit_ms).min(IDLE_MAX);
+            let time = Duration::from_millis(speed.commit_ms).min(VERDICT_LIFE);
             self.others.insert(Arc::clone(name), (time, now));
         }
     }
@@ -107,8 +109,9 @@ impl Speeds {
         // Without a new commit, the same hiccup would be counted again.
         let idle = self.own.idle_for(now);
         if idle < now.since(std::mem::replace(&mut self.last_review, now)) {
-            self.judge();
-        } else if idle >= IDLE_MAX {
+            self.judge(now);
+        }
+        if now.since(self.last_strike) >= VERDICT_LIFE {
             self.strikes = 0;
         }
         self.note(&Arc::clone(&self.name), self.to_tell(now), now);
@@ -117,7 +120,7 @@ impl Speeds {
         ring.members().filter(|member| is_in_doubt || self.is_slow(&member.name)).collect()
     }
 
-    fn judge(&mut self) {
+    fn judge(&mut self, now: Time) {
         let own = self.own.at_least();
         let mut others = Vec::from_iter(self.others.values().map(|(time, _)| *time));
         others.sort_unstable();
@@ -132,6 +135,7 @@ impl Speeds {
         match usual {
             Some(usual) if own > limit => {
                 self.strikes = self.strikes.saturating_add(1);
+                self.last_strike = now;
                 self.acquittals = 0;
                 self.figures =
                     SlowDisk { own_ms: own.as_millis() as u64, usual_ms: usual.as_millis() as u64 };

@@ -20,10 +20,10 @@ use tidings_proto::wire::record::Bytes;
 
 use super::dead::Wanted;
 use super::survey::survey;
-use super::waves::{Wave, Waves};
+use super::waves::{PARTITIONS_MAX, Wave, Waves};
 use super::{is_down, ready, upkeep_pause};
 use crate::config::Fault;
-use crate::io::Refusal;
+use crate::io::{Condition, Refusal};
 use crate::message::{Answer, Question};
 use crate::node::{Ask, Node, Task};
 use crate::ring::{Member, Ring};
@@ -48,6 +48,15 @@ struct Removal {
     dead: Vec<(Bytes, u128)>,
 }
 
+#[derive(PartialEq)]
+enum Pass {
+    /// It has removed tombstones, and no partition has dropped out.
+    Complete,
+    Incomplete,
+}
+
+/// Release 0.5 vouches for one partition at a time, so the calls of a wider wave would expire.
+const NARROW_WAVE: usize = 4;
 /// So many tombstones are worth the commits of a wave, and the calls for one of its partitions.
 const ENOUGH_FOR_WAVE: u64 = 64;
 const ENOUGH_FOR_PARTITION: u64 = 16;
@@ -56,7 +65,8 @@ pub(crate) async fn run(task: Task) {
     let mut gathers_until = Time::ZERO;
     while !task.node().config.has(Fault::NeverCollects) {
         let pause = upkeep_pause(&mut task.node());
-        task.pause(pause).await;
+        let left = gathers_until.since(task.now());
+        task.pause(if left.is_zero() { pause } else { pause.min(left) }).await;
         let ring = ready(&task).await;
 
         let mut partitions = led_here(&task.node(), &ring);
@@ -66,10 +76,10 @@ pub(crate) async fn run(task: Task) {
 
         // Without ordering, these rounds also free the space of expired values.
         let may_wait = ring.has_ordering() && task.now() < gathers_until;
-        if may_wait && have_all_room(&task).await {
+        if may_wait && !any_member(&task, |condition| condition.room.is_low).await {
             keep_worthwhile(&task.node(), &mut partitions);
             collect(&task, &ring, partitions).await;
-        } else if collect(&task, &ring, partitions).await > 0 {
+        } else if collect(&task, &ring, partitions).await == Pass::Complete {
             let node = task.node();
             gathers_until = node.now.mono + node.config.gathering;
         }
@@ -96,10 +106,11 @@ fn wanted(node: &Node, ring: &Ring) -> Wanted {
     }
 }
 
-async fn have_all_room(task: &Task) -> bool {
+/// Asks the members. One that does not answer would fail the rounds anyway.
+async fn any_member(task: &Task, test: fn(Condition) -> bool) -> bool {
     survey(task, Time::NEVER).await.is_ok_and(|survey| {
         let reports = survey.members.into_iter().filter_map(|(_, report)| report.ok());
-        reports.filter_map(|report| report.condition.0).all(|condition| !condition.room.is_low)
+        reports.map(|report| report.condition.0.unwrap_or_default()).any(test)
     })
 }
 
@@ -111,19 +122,24 @@ fn keep_worthwhile(node: &Node, partitions: &mut Vec<Partition>) {
     }
 }
 
-/// Returns how many removals have passed all rounds. The next pass finds again what is left, and
-/// `tidings ring status` counts it.
-async fn collect(task: &Task, ring: &Ring, partitions: Vec<Partition>) -> usize {
-    let mut waves = Waves::new(&mut task.node(), partitions);
+/// The next pass finds again what is left, and `tidings ring status` counts it.
+async fn collect(task: &Task, ring: &Ring, partitions: Vec<Partition>) -> Pass {
+    let is_older = |condition: Condition| condition.slow_disk.0.is_none();
+    let is_narrow = partitions.len() > NARROW_WAVE && any_member(task, is_older).await;
+    let width = if is_narrow { NARROW_WAVE } else { PARTITIONS_MAX };
+
+    let mut waves = Waves::new(&mut task.node(), partitions, width);
     let mut ended = 0;
     let wanted = |node: &Node, _| can_collect(node, ring).then(|| wanted(node, ring));
     while let Some(wave) = waves.next(task, wanted).await {
         match Rounds::new(task, ring, &mut waves, wave).run().await {
             Ok(count) => ended += count,
-            Err(_) => break,
+            Err(_) => return Pass::Incomplete,
         }
     }
-    ended
+
+    let is_complete = ended > 0 && !waves.has_given_up && can_collect(&task.node(), ring);
+    if is_complete { Pass::Complete } else { Pass::Incomplete }
 }
 
 impl<'a> Rounds<'a> {

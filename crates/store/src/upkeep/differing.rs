@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use tidings_proto::Time;
+
 use super::dead::{Search, Wanted};
 use super::pull::Source;
 use super::sources::Heard;
@@ -28,10 +30,11 @@ const PAUSE: Duration = Duration::from_millis(3);
 const HANDED_MAX: usize = 32;
 
 /// `None` if this node has all that the source had at the call. Like a pull, it takes the source's
-/// fence and pledge first.
+/// fence and pledge first. It looks no further once it is `overdue`.
 pub(super) async fn difference(
     source: &Source<'_>,
     partition: Partition,
+    overdue: Time,
 ) -> Result<Option<Difference>, Refusal> {
     let task = source.task;
     let theirs = source.sums(&[partition]).await?.swap_remove(0);
@@ -56,6 +59,9 @@ pub(super) async fn difference(
         }
         if difference.slots.is_empty() {
             return Ok(None);
+        }
+        if task.now() >= overdue {
+            break;
         }
     }
     Ok(Some(difference))

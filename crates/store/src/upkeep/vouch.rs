@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidings_proto::Time;
+
 use super::differing::{Difference, difference};
 use super::pull::Source;
 use super::ready;
@@ -43,11 +45,10 @@ pub(crate) async fn run(task: Task) {
 }
 
 async fn vouch(task: &Task, ring: &Arc<Ring>, settlements: Vec<Settlement>) {
-    let timeout = task.node().config.timeout;
-    let partitions = settlements.iter().map(|settlement| settlement.partition).collect();
-    let overdue = task.now() + timeout / 2;
-    let compared =
-        task.together(partitions, |task, partition| compare(task, Arc::clone(ring), partition));
+    let calls = settlements.iter().map(|call| (call.partition, call.caller.deadline)).collect();
+    let compared = task.together(calls, |task, (partition, overdue)| {
+        compare(task, Arc::clone(ring), partition, overdue)
+    });
 
     // These end in one turn, and so share a commit.
     let mut incomplete = Vec::new();
@@ -60,7 +61,7 @@ async fn vouch(task: &Task, ring: &Arc<Ring>, settlements: Vec<Settlement>) {
 
     // One at a time, because each reads whole slots.
     for (place, (settlement, missing)) in incomplete.into_iter().enumerate() {
-        if place > 0 && task.now() >= overdue {
+        if place > 0 && task.now() >= settlement.caller.deadline {
             // Without an answer, its caller would take this member for silent.
             task.node().reply(settlement.caller, Err(Refusal::Busy));
         } else {
@@ -70,7 +71,12 @@ async fn vouch(task: &Task, ring: &Arc<Ring>, settlements: Vec<Settlement>) {
     }
 }
 
-async fn compare(task: Task, ring: Arc<Ring>, partition: Partition) -> Result<Missing, Refusal> {
+async fn compare(
+    task: Task,
+    ring: Arc<Ring>,
+    partition: Partition,
+    overdue: Time,
+) -> Result<Missing, Refusal> {
     let mut missing = Missing::new();
     let skipping = [Fault::VouchesUnseen, Fault::CollectsAlone];
     if skipping.into_iter().any(|fault| task.node().config.has(fault)) {
@@ -81,7 +87,8 @@ async fn compare(task: Task, ring: Arc<Ring>, partition: Partition) -> Result<Mi
     let others = Vec::from_iter(ring.owners(partition).filter(|owner| owner.id != own).cloned());
     let epoch = ring.epoch;
     let differences = task.together(others, |task, member| async move {
-        let found = difference(&Source { task: &task, member: &member, epoch }, partition).await;
+        let found =
+            difference(&Source { task: &task, member: &member, epoch }, partition, overdue).await;
         (member, found)
     });
 

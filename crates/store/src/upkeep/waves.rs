@@ -14,6 +14,9 @@ pub(super) struct Waves {
     unsearched: Vec<Partition>,
     /// Those of the last wave, which may have further groups.
     begun: VecDeque<(Partition, Search)>,
+    /// The most partitions in a wave.
+    width: usize,
+    pub(super) has_given_up: bool,
 }
 
 /// It has each partition at most once.
@@ -24,10 +27,10 @@ pub(super) const PARTITIONS_MAX: usize = 64;
 const WAVE: Size = Size { records: 512, bytes: 512 << 10 };
 
 impl Waves {
-    pub(super) fn new(node: &mut Node, mut partitions: Vec<Partition>) -> Waves {
+    pub(super) fn new(node: &mut Node, mut partitions: Vec<Partition>, width: usize) -> Waves {
         // Otherwise a partition that always takes too long would always hold up the same others.
         node.rng.shuffle(&mut partitions);
-        Waves { unsearched: partitions, begun: VecDeque::new() }
+        Waves { unsearched: partitions, begun: VecDeque::new(), width, has_given_up: false }
     }
 
     /// `wanted` says what to look for in a partition when its turn comes, if anything.
@@ -39,8 +42,7 @@ impl Waves {
         let mut wave = Wave::new();
         let mut searches = Vec::new();
         let mut size = Size { records: 0, bytes: 0 };
-        while wave.len() < PARTITIONS_MAX && size.records < WAVE.records && size.bytes < WAVE.bytes
-        {
+        while wave.len() < self.width && size.records < WAVE.records && size.bytes < WAVE.bytes {
             let Some((partition, mut search)) = self.next_search(task, &wanted) else { break };
 
             // The node reports a failed read by itself, and the next pass tries again.
@@ -57,6 +59,7 @@ impl Waves {
 
     /// Leaves the rest of a partition to the next pass, because its other groups would fail too.
     pub(super) fn give_up(&mut self, failed: Partition) {
+        self.has_given_up = true;
         self.begun.retain(|(partition, _)| *partition != failed);
     }
 

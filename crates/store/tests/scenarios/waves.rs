@@ -55,9 +55,12 @@ fn few_tombstones_wait_for_some_time_unless_any_member_lacks_room() {
 
     assert!(goes_soon(&mut world, 1, None));
     assert!(!goes_soon(&mut world, 1, None));
-    assert!(world.run_until(ms(140_000), |world| removed(world) == 2));
-
+    assert!(world.run_until(ms(31_000), |world| removed(world) == 2));
     assert!(goes_soon(&mut world, 100, None));
+
+    // This removal begins another time of gathering.
+    world.run(world.config.gathering);
+    assert!(goes_soon(&mut world, 1, None));
     let last = world.owners(b"a")[2];
     assert!(goes_soon(&mut world, 1, Some(last)));
 }
@@ -69,7 +72,7 @@ fn only_the_first_owner_buries() {
         write(&mut world, [format!("{{a}}{number}")], Lifetime::For { ms: 10_000 + 5000 * number });
     }
 
-    // There are about ten passes, and two removals with two batches each.
+    // There are about ten passes, and three removals with two batches each.
     let before = world.count(|stats| stats.batches);
     world.run(ms(300_000));
     let batches = world.count(|stats| stats.batches) - before;
