@@ -38,7 +38,7 @@ pub mod notes {
 /// Reads what [`Output::Persist`] has written. A commit that has not ended may be visible or not.
 pub trait Disk: Send {
     fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>>;
-    /// Visits the value of each key, with its place in the list.
+    /// Visits the value of each key, with its place in the list. It may leave out cold keys.
     fn get_all(&mut self, keys: &[&[u8]], visit: &mut Visitor<'_>) -> io::Result<()> {
         for (place, key) in keys.iter().enumerate() {
             visit(place, self.get(key)?.as_deref());
@@ -56,6 +56,39 @@ pub trait Disk: Send {
     fn is_copy(&self) -> bool {
         false
     }
+    /// What the store should have fetched before it reads it.
+    fn cold(&self) -> Cold {
+        Cold::Nothing
+    }
+    fn is_in_memory(&mut self, _key: &[u8]) -> bool {
+        true
+    }
+    /// If a fetched page has this place, the memory has all keys from it to before the result.
+    fn fetched_until(&self, _start: &[u8]) -> Option<Bytes> {
+        None
+    }
+}
+
+/// Which reads may wait long for the disk, unless the memory has their keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cold {
+    Nothing,
+    Pages,
+    PagesAndKeys,
+}
+
+/// What the store is about to read. No result depends on whether it then is in memory.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fetch {
+    Key(Bytes),
+    /// The start of a range: up to one key beyond so many keys or bytes, or beyond that time.
+    Page {
+        start: Bytes,
+        end: Bytes,
+        keys: usize,
+        bytes: usize,
+        patience: Duration,
+    },
 }
 
 pub type Visitor<'a> = dyn FnMut(usize, Option<&[u8]>) + 'a;
@@ -87,6 +120,8 @@ pub enum Input<'a> {
     Ring(Arc<Ring>),
     /// The end of the last [`Output::Persist`]. After an error, the same changes come again.
     Persisted(Result<(), String>),
+    /// The end of one fetch of an [`Output::Fetch`], also if it has failed.
+    Fetched(Fetch),
     /// The space on the disk, whenever the driver has measured it.
     Room(Room),
     /// For a store without a disk: this node has files, but cannot use them now, for this reason.
@@ -130,6 +165,8 @@ pub enum Output {
     /// Write all changes durably and atomically; `None` deletes. The next one follows only after
     /// [`Input::Persisted`].
     Persist(Vec<(Bytes, Option<Bytes>)>),
+    /// Bring these into memory, side by side. Only a [`Disk`] that is [`Cold`] gets any.
+    Fetch(Vec<Fetch>),
     /// Each command gets one, within `Config::timeout`. An edit that has to be divided has that time
     /// for each part.
     Reply {
@@ -431,7 +468,7 @@ pub enum Refusal {
     Fenced,
     #[error("cannot use its disk")]
     Disk,
-    #[error("has too many writes waiting for its disk")]
+    #[error("has too many requests waiting for its disk")]
     Busy,
     #[error("is still loading or repairing its data")]
     Unready,

@@ -59,6 +59,12 @@ pub(crate) const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 pub(crate) const WAITING_ANSWERS_MAX: usize = 65_536;
 /// Reads that wait for an unfinished batch. An owner refuses further ones that would have to wait.
 pub(crate) const HELD_READS_MAX: usize = 8192;
+/// Calls that wait for cold keys or pages, and their bytes. An owner refuses further such calls.
+pub(crate) const PARKED_CALLS_MAX: usize = 16_384;
+pub(crate) const PARKED_BYTES_MAX: usize = 64 << 20;
+/// The fetches that the driver has at once. Further ones take turns.
+pub(crate) const KEY_FETCHES_MAX: usize = 128;
+pub(crate) const PAGE_FETCHES_MAX: usize = 8;
 /// Bytes of the keys that a node remembers for one member that has missed writes. Beyond them, it
 /// asks that member to compare sums instead.
 pub(crate) const HINT_BYTES_MAX: usize = 4 << 20;

@@ -81,6 +81,7 @@ impl Store {
             }
             Input::Ring(ring) => node.adopt(ring),
             Input::Persisted(result) => node.end_commit(result),
+            Input::Fetched(fetch) => node.end_fetch(&fetch),
             Input::Room(room) => node.set_room(room),
             Input::NoFiles(reason) => node.lose_files(reason),
             Input::Command { id, command }

@@ -1,6 +1,7 @@
 //! Keeps the records in a directory, in the files of the storage engine fjall.
 //!
 //! The [`Reader`] belongs to the thread of the store, and the [`Writer`] to one that may block.
+//! A [`Pool`] fetches what the reader would have to wait for.
 //! `docs/internals/store-files.md` explains the files. Every error begins with the path.
 
 // The formats of the files.
@@ -19,11 +20,15 @@ mod salvage;
 // What uses them.
 mod cache;
 mod engine;
+mod fetched;
 mod log;
+mod pace;
 mod patrol;
+mod pool;
 mod reclaim;
 mod space;
 mod tree;
+mod view;
 mod worker;
 mod writer;
 
@@ -33,20 +38,23 @@ mod tests;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use tidings_files::{private, sync_folder};
 
-use self::cache::{Cache, FETCH_KEYS};
+use self::cache::FETCH_KEYS;
 use self::directory::Directory;
 use self::engine::Engine;
+pub use self::pool::Pool;
 use self::progress::Meter;
 pub use self::progress::Observer;
 use self::space::Space;
 use self::tree::Tree;
+use self::view::Shared;
 pub use self::writer::Writer;
-use crate::io::{Visitor, notes};
+use crate::io::{Cold, Fetch, Visitor};
 use crate::{Bytes, Disk};
 
 /// Locks a directory and opens its files; see [`Files`].
@@ -100,8 +108,7 @@ impl Files {
     fn try_open(&self, observer: &mut dyn Observer) -> io::Result<(Reader, Writer)> {
         let mark = prepare(&self.0, &mut Meter::new(observer))?;
         let engine = Arc::new(Engine::new(Tree::open(&self.0.records(), mark)?, self.0.clone()));
-        let view = View { engine: Some(engine.clone()), recent: Cache::new(RECENT_BYTES) };
-        let shared = Arc::new(Shared(Mutex::new(view)));
+        let shared = Arc::new(Shared::new(&engine));
         let writer = Writer::start(engine, shared.clone(), mark)?;
         if writer.is_copy {
             let path = self.0.path().display();
@@ -113,13 +120,28 @@ impl Files {
     }
 }
 
+impl Reader {
+    /// The threads that fetch for this reader. They pass each fetch to `on_end`.
+    pub fn pool(&self, on_end: impl Fn(Fetch) + Send + Sync + 'static) -> Pool {
+        // An idle thread must keep neither the cache nor the lock of the directory.
+        let shared = Arc::downgrade(&self.shared);
+        Pool::new(move |fetch| {
+            let run = || shared.upgrade().iter().for_each(|shared| shared.fetch(&fetch));
+            if catch_unwind(AssertUnwindSafe(run)).is_err() {
+                tracing::error!("a read of the store has panicked");
+            }
+            on_end(fetch);
+        })
+    }
+}
+
 impl Disk for Reader {
     fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>> {
         let mut view = self.shared.view();
         let hash = view.recent.hash(key);
         match view.recent.get(key, hash) {
             Some(value) => Ok(value.map(Bytes::from)),
-            None => view.load(key),
+            None => view.load(key, &self.shared.pace),
         }
     }
 
@@ -129,7 +151,8 @@ impl Disk for Reader {
             for (place, (key, hash)) in (first..).zip(keys.iter().zip(view.recent.fetch(keys))) {
                 match view.recent.get(key, hash) {
                     Some(value) => visit(place, value),
-                    None => visit(place, view.load(key)?.as_deref()),
+                    None if self.shared.pace.is_slow() => {}
+                    None => visit(place, view.load(key, &self.shared.pace)?.as_deref()),
                 }
             }
         }
@@ -142,51 +165,23 @@ impl Disk for Reader {
         end: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> io::Result<()> {
-        self.shared.view().read(|tree| tree.scan(start, end, visit))
+        self.shared.view().scan(start, end, visit)
     }
 
     fn is_copy(&self) -> bool {
         self.is_copy
     }
-}
 
-struct Shared(Mutex<View>);
-
-struct View {
-    /// `None` once the writer has closed the files.
-    engine: Option<Arc<Engine>>,
-    recent: Cache,
-}
-
-impl Shared {
-    fn view(&self) -> MutexGuard<'_, View> {
-        self.0.lock().expect("no reader or writer has panicked")
-    }
-}
-
-impl View {
-    /// The lock is held throughout, so that an old value cannot replace that of a commit.
-    fn load(&mut self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        let value = self.read(|tree| tree.get(key))?;
-        self.remember(key, value.as_deref());
-        Ok(value)
+    fn cold(&self) -> Cold {
+        self.shared.cold()
     }
 
-    /// Pending batches would only displace records.
-    fn remember(&mut self, key: &[u8], value: Option<&[u8]>) {
-        if !key.starts_with(&notes::PENDING) {
-            self.recent.set(key, value);
-        }
+    fn is_in_memory(&mut self, key: &[u8]) -> bool {
+        self.shared.view().has(key)
     }
 
-    fn read<T>(&self, action: impl FnOnce(&Tree) -> io::Result<T>) -> io::Result<T> {
-        let Some(engine) = &self.engine else {
-            return Err(io::Error::other("the files of the store are being opened again"));
-        };
-        engine.check_trusted().and_then(|()| action(&engine.tree)).map_err(|error| {
-            engine.note(&error);
-            named(engine.directory.path(), &error)
-        })
+    fn fetched_until(&self, start: &[u8]) -> Option<Bytes> {
+        Some(self.shared.view().fetched.around(start)?.range.end.clone())
     }
 }
 
@@ -219,6 +214,3 @@ fn prepare(directory: &Directory, meter: &mut Meter<'_>) -> io::Result<u64> {
 fn named(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
-
-/// Enough for about 400,000 records with values of 100 bytes.
-const RECENT_BYTES: usize = 64 << 20;

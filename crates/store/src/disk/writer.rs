@@ -67,6 +67,7 @@ impl Writer {
     /// or gone: call [`Writer::close`], and open them again.
     pub fn look(&mut self) -> io::Result<Room> {
         let engine = &self.engine;
+        self.shared.look(&engine.tree);
         let room = engine.directory.check_in_place().and_then(|()| {
             engine.check_trusted()?;
             engine.tree.check_in_place()?;
@@ -77,8 +78,7 @@ impl Writer {
 
     /// Closes the files now, although the reader still exists. Its reads fail from here on.
     pub fn close(self) {
-        let engine = self.shared.view().engine.take();
-        drop((self, engine));
+        self.shared.close();
     }
 
     fn write(&mut self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<()> {
@@ -90,9 +90,7 @@ impl Writer {
         };
         let head_file = self.head.insert(head_file);
         let head = self.engine.tree.commit(changes)?;
-        let mut view = self.shared.view();
-        changes.iter().for_each(|(key, value)| view.remember(key, value.as_deref()));
-        drop(view);
+        self.shared.view().commit(changes);
         head_file.write(head)?;
         let notes = || changes.iter().filter(|(key, _)| key[0] == 0xFF);
         let lacks_values = self.papers.as_ref().is_none_or(|papers| papers.values.is_empty());

@@ -18,10 +18,10 @@ use crate::ring::StoreId;
 use crate::shelf::{Note, Shelf, Size};
 use crate::slot::{Partition, Position};
 
-const PAGE_RECORDS_MAX: usize = 2048;
-const PAGE_BYTES: usize = 256 << 10;
+pub(super) const PAGE_RECORDS_MAX: usize = 2048;
+pub(super) const PAGE_BYTES: usize = 256 << 10;
 /// Twice what the caller puts into a span. If this node has more, copying it all is cheaper.
-const WALK: Size = Size { records: 2048, bytes: 4 << 20 };
+pub(super) const WALK: Size = Size { records: 2048, bytes: 4 << 20 };
 const WALK_ANSWER_BYTES: usize = 64 << 10;
 
 /// What a read has found, and how far the caller may rely on it.
@@ -273,7 +273,8 @@ impl Node {
     fn walk(&mut self, span: Range<Position>, request: &[u8]) -> Result<Answer, Refusal> {
         let request =
             merkle::Page::read(&mut Reader::new(request)).map_err(|_| Refusal::Invalid)?;
-        let page = self.with_shelf(|shelf| shelf.page(span.clone(), WALK, |_| true))?;
+        let page =
+            self.with_shelf(|shelf| shelf.page(shelf.shorten(span.clone()), WALK, |_| true))?;
         Ok(Answer::Walked((page.end == span.end).then(|| {
             let mut bytes = Vec::new();
             merkle::answer(&mut page.tree(), &request, WALK_ANSWER_BYTES).put(&mut bytes);

@@ -71,6 +71,12 @@ enum Written {
 /// Answers, each with the number of the commit for which it waits.
 pub(super) type Waiting = Vec<(u64, Caller, Outcome)>;
 
+impl Caller {
+    pub(super) fn new(peer: Option<Arc<str>>, id: u64) -> Caller {
+        Caller { peer, id, partition: None, deadline: Time::NEVER }
+    }
+}
+
 impl Calls {
     /// Ids begin at random, so that the answers to an earlier process match no call.
     pub(super) fn new(first_id: u64) -> Calls {
@@ -171,7 +177,7 @@ impl Node {
         let deadline_ms = Appended(given_up.and_then(|moment| self.clock_by(to, moment)));
         let call = Call { id, to: to.id, epoch, scope, question, deadline_ms };
         if to.name == *self.peers.name() {
-            self.serve(None, Rights::ALL, call);
+            self.serve_when_warm(None, Rights::ALL, call);
         } else if call.question.exceeds_limit() || !self.peers.send(&to.name, &Message::Call(call))
         {
             self.close(id, &to.name, None, Err(Refusal::Invalid));
@@ -196,7 +202,9 @@ impl Node {
         }
         while !messages.is_empty() {
             match Message::read(&mut messages)? {
-                Message::Call(call) => self.serve(Some(Arc::clone(&sender)), rights, call),
+                Message::Call(call) => {
+                    self.serve_when_warm(Some(Arc::clone(&sender)), rights, call);
+                }
                 // This node could not pass the ring on after a restore, so it waits for gossip.
                 Message::Ring(_) if rights.spreads_rings && !self.spreads_rings => {}
                 // An earlier release may have dropped the field. Gossip has the ring as it was decided.
@@ -260,6 +268,7 @@ impl Node {
             self.peers.note_silent(&peer, self.now.mono);
             self.close(id, &peer, None, Err(Refusal::Silent));
         }
+        self.refuse_overdue_calls();
         self.search_interruptions();
         self.tasks.run_timers(self.now.mono);
     }
@@ -324,7 +333,7 @@ impl Node {
         }
     }
 
-    fn serve(&mut self, peer: Option<Arc<str>>, rights: Rights, call: Call) {
+    pub(super) fn serve(&mut self, peer: Option<Arc<str>>, rights: Rights, call: Call) {
         let Call { id, to, epoch, scope, question, deadline_ms } = call;
         let mut caller =
             Caller { peer, id, partition: None, deadline: self.moment_of(deadline_ms) };

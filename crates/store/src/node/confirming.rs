@@ -1,7 +1,7 @@
 //! The records that an owner can confirm at once, for the bundles of `request/bundles.rs`.
 
-use super::Node;
-use crate::io::Refusal;
+use super::{Needs, Node};
+use crate::io::{Cold, Refusal};
 use crate::limits::{BUNDLE_KEYS_MAX, BUNDLED_RECORD_BYTES_MAX};
 use crate::message::{Answer, Claim, Outcome, Trust};
 use crate::shelf::Note;
@@ -17,11 +17,13 @@ impl Node {
             && !self.has_disk_failed()
             && notes.into_iter().all(|note| self.shelf.commit_of_note(note) == 0)
             && self.commit_of_shadow(partition, key) == 0
+            && !(self.unfinished.is_on_disk(partition)
+                && self.shelf.journal.cold() == Cold::PagesAndKeys)
             && self.may_miss_write(partition, |name| name == key) == Ok(false)
     }
 
     /// Visits the keys that are durably absent or small, by their places, with the bytes and the
-    /// digest of each record.
+    /// digest of each record. It leaves out cold keys, which would hold up the others.
     pub(crate) fn visit_small(
         &mut self,
         keys: &[&[u8]],
@@ -45,6 +47,13 @@ impl Node {
         let mut agreed = vec![false; claims.len()];
         self.visit_small(&keys, |place, _, digest| agreed[place] = digest == claims[place].digest)?;
         for (agrees, Claim { key, fence, rank, .. }) in agreed.iter_mut().zip(claims) {
+            if !*agrees {
+                // The ordinary read may ask another owner, and the key would stay cold here.
+                let cold = Needs::of(self, |needs| needs.record(key));
+                cold.into_iter().for_each(|fetch| self.fetching.suggest(fetch));
+                continue;
+            }
+
             let partition = Partition::of(key);
             *agrees &= *fence == self.fence(partition) && self.is_sure_of(partition, key);
 

@@ -26,7 +26,7 @@ impl Node {
         };
 
         let Shown { content: page, trust, vouched } =
-            self.show(partition, |shelf| shelf.page(span, size, wanted))?;
+            self.show(partition, |shelf| shelf.page(shelf.shorten(span), size, wanted))?;
         Ok(Answer::Page {
             records: page.records.into_iter().map(|found| (found.key, found.record)).collect(),
             end: page.end,
@@ -52,7 +52,7 @@ impl Node {
             if occupied.is_empty() {
                 return Ok((Vec::new(), span.end));
             }
-            let page = shelf.page(occupied.clone(), size, |(_, name)| test(name))?;
+            let page = shelf.page(shelf.shorten(occupied.clone()), size, |(_, name)| test(name))?;
             Ok((page.records, if page.end == occupied.end { span.end } else { page.end }))
         });
 
@@ -69,7 +69,7 @@ impl Node {
     }
 
     /// The part of a span in which the counts of the slots leave room for a wanted record.
-    fn occupied(&self, span: &Range<Position>, filter: &Filter) -> Range<Position> {
+    pub(super) fn occupied(&self, span: &Range<Position>, filter: &Filter) -> Range<Position> {
         // While commits fail, the counts are ahead of the disk that is shown.
         let sums = &self.shelf.sums;
         let Some(database) =

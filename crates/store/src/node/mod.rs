@@ -9,6 +9,7 @@ mod collecting;
 mod confirming;
 mod damage;
 mod draining;
+mod fetching;
 mod fresh;
 mod heartbeats;
 mod hints;
@@ -16,7 +17,9 @@ mod holding;
 mod interruptions;
 mod lanes;
 mod listing;
+mod needs;
 mod orders;
+mod parking;
 mod peers;
 mod reservations;
 mod rights;
@@ -47,6 +50,7 @@ use self::clocks::Clocks;
 pub(crate) use self::clocks::OwnersTime;
 use self::draining::Draining;
 pub(crate) use self::draining::drain;
+use self::fetching::Fetching;
 use self::heartbeats::Heartbeats;
 use self::hints::Hints;
 use self::holding::Holding;
@@ -54,8 +58,10 @@ pub(crate) use self::interruptions::Interruption;
 use self::interruptions::Interruptions;
 use self::lanes::Lanes;
 pub(crate) use self::lanes::{LaneId, Place, REST_MIN, Turn, Weight};
+pub(crate) use self::needs::Needs;
 use self::orders::Orders;
 pub(crate) use self::orders::{Stage, Term, Ticket};
+use self::parking::Parking;
 use self::peers::Peers;
 use self::shadows::Shadows;
 use self::speeds::Speeds;
@@ -129,6 +135,8 @@ pub(crate) struct Node {
     pledges: ByPartition<Pledge>,
     unfinished: Unfinished,
     holding: Holding,
+    fetching: Fetching,
+    parking: Parking,
     heartbeats: Heartbeats,
     calls: Calls,
     lanes: Lanes,
@@ -170,6 +178,8 @@ impl Node {
             unfinished: Unfinished::at_start(&pledges, now.mono),
             pledges,
             holding: Holding::default(),
+            fetching: Fetching::default(),
+            parking: Parking::default(),
             interruptions: Interruptions::default(),
             orders: Orders::default(),
             heartbeats: Heartbeats::default(),
@@ -364,6 +374,9 @@ impl Node {
     /// Moves the packets and the commit of this turn to `outputs`.
     pub(crate) fn end_turn(&mut self) {
         self.peers.drain(&mut self.outputs);
+        let fetches = self.fetching.take(self.now.mono);
+        self.outputs.extend((!fetches.is_empty()).then_some(Output::Fetch(fetches)));
+
         let is_due = self.shelf.journal.due <= self.now.mono || !self.waiting.is_empty();
         if is_due && self.retry_commit.is_none_or(|at| at <= self.now.mono) {
             self.retry_commit = self.retry_commit.map(|_| Time::NEVER);
@@ -388,7 +401,7 @@ impl Node {
         let commit =
             self.retry_commit.or(delayed).unwrap_or(Time::NEVER).min(self.speeds.own.next_look());
         let timers = self.tasks.next_deadline().min(self.calls.next_deadline());
-        timers.min(commit).min(self.interruptions.next_search)
+        timers.min(commit).min(self.interruptions.next_search).min(self.parking.next_deadline())
     }
 }
 

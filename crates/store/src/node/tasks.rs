@@ -1,6 +1,6 @@
 //! Tasks: procedures of several steps, written with `async`.
 //!
-//! They need no runtime. A task waits only for an answer to one of its calls or for a time, and the
+//! They need no runtime. A task waits only for the answer to a call, a fetch or a time, and the
 //! store resumes it within `Store::handle`. So the same inputs always give the same outputs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

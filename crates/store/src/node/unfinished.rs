@@ -82,6 +82,10 @@ impl Unfinished {
         self.batches.get(&partition).map(|open| open.since)
     }
 
+    pub(super) fn is_on_disk(&self, partition: Partition) -> bool {
+        self.batches.get(&partition).is_some_and(|open| matches!(open.content, Content::OnDisk))
+    }
+
     pub(super) fn forget(&mut self, partition: Partition) {
         self.batches.remove(&partition);
         *self.trace(partition) = Trace::default();
@@ -248,7 +252,7 @@ impl Node {
     }
 
     /// The changes of the unfinished batch, and what its leader had promised.
-    fn open_changes(
+    pub(super) fn open_changes(
         &mut self,
         partition: Partition,
     ) -> Result<Option<(Arc<Vec<Change>>, Mark)>, Refusal> {

@@ -10,6 +10,7 @@ use crate::ballot::{Batch, Change, Motion, Pending, Rank};
 use crate::io::{Copies, Refusal};
 use crate::key::Family;
 use crate::node::Stage;
+use crate::shelf::Note;
 
 impl Leader<'_> {
     /// Takes the batch at least to the stage `goal`, and returns the one that it has reached.
@@ -36,11 +37,13 @@ impl Leader<'_> {
 
     /// Sends the records of the last batch, because too few owners have written their own copies.
     pub(super) async fn write_again(&mut self, rank: Rank) -> Result<(), Halt> {
+        self.warm(|needs| needs.note(Note::Pending(self.scope.partition))).await?;
         let own = self.task.node().pending(self.scope.partition);
         let own = own.map_err(|why| self.refusal(why))?;
         let pending = own.filter(|pending| pending.rank == rank).ok_or(Halt::Deposed)?;
 
         let batch = Batch::decode(&pending.batch).map_err(|_| self.refusal(Refusal::Invalid))?;
+        self.warm(|needs| needs.changes(&batch.changes)).await?;
         self.decide(pending, &batch, Stage::Written).await.map(drop)
     }
 

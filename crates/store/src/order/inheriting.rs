@@ -13,9 +13,15 @@ use crate::ballot::{Ballot, Batch, Change, Motion, Pending, Rank};
 use crate::config::Fault;
 use crate::io::Refusal;
 use crate::node::{Stage, Term};
+use crate::shelf::Note;
 
 impl Leader<'_> {
     pub(super) async fn take_over(&mut self) -> Result<Term, Halt> {
+        self.warm(|needs| needs.note(Note::Pending(self.scope.partition))).await?;
+        if self.task.node().epoch() != self.ring.epoch {
+            return Err(Halt::Deposed);
+        }
+
         let ballot = self.task.node().new_ballot(self.scope.partition);
         let votes = self.round(Motion::Prepare(ballot)).await?;
 
@@ -27,6 +33,7 @@ impl Leader<'_> {
             }
             None => Batch::default(),
         };
+        self.warm(|needs| needs.changes(&batch.changes)).await?;
         self.check_inherited(ballot, &mut batch, &votes).await?;
 
         // B3: it is accepted again, or a later leader could find a rival of a higher rank.

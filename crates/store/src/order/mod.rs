@@ -29,7 +29,7 @@ use crate::ballot::{Ballot, Batch, Ordered, Pending, Rank};
 use crate::io::{Copies, Error, Refusal, Silent};
 use crate::limits::{BATCH_BYTES_MAX, RECORD_BYTES_MAX};
 use crate::message::Answer;
-use crate::node::{Node, Scope, Stage, Task, Term};
+use crate::node::{Needs, Node, Scope, Stage, Task, Term};
 use crate::ring::Ring;
 use crate::slot::Partition;
 use crate::transaction::{Transacted, Verdict};
@@ -137,6 +137,9 @@ impl Leader<'_> {
             return Err(self.refusal(Refusal::Invalid));
         }
 
+        // The pieces of a value that it splits have not been read.
+        self.warm(|needs| needs.changes(&batch.changes)).await?;
+
         // B11: only under a linearizable ring do all owners keep readers from missing the batch.
         let goal = if self.ring.is_linearizable() { Stage::Decided } else { Stage::Written };
         self.has_proposed = true;
@@ -154,6 +157,12 @@ impl Leader<'_> {
         for ticket in chosen.tickets {
             node.reply(ticket.caller, Ok(Answer::Ordered(answer.clone())));
         }
+    }
+
+    /// Waits for this node's disk, but leaves the senders time to try another leader.
+    async fn warm(&self, list: impl FnOnce(&mut Needs<'_>)) -> Result<(), Halt> {
+        let until = self.task.now() + self.task.node().config.timeout / 2;
+        self.task.warm_by(until, list).await.map_err(|why| self.refusal(why))
     }
 
     fn refusal(&self, why: Refusal) -> Halt {

@@ -1,6 +1,6 @@
 //! Reads the pieces that the commands of a batch need, once it has the heads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidings_proto::wire::record::Bytes;
 
@@ -12,11 +12,12 @@ use crate::ballot::Ballot;
 use crate::io::Refusal;
 use crate::key::Family;
 use crate::limits::{COLLECTION_BYTES_MAX, EDIT_PIECES_MAX, PIECES_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::node::{Node, Ticket};
+use crate::node::{Needs, Node, Ticket};
 use crate::record::{EditError, Encoded, Pieces, Selection};
 use crate::transaction::Action;
 
 /// A split value in this batch.
+#[derive(Clone)]
 struct Head<'a> {
     record: &'a Encoded,
     family: Family,
@@ -38,6 +39,8 @@ const BATCH_BYTES: usize = 256 << 10;
 const ROUND_BYTES: usize = 256 << 10;
 /// About what a piece takes besides its record.
 const NAME_BYTES: usize = 32;
+/// No batch has room for more pieces, so those of further commands are not fetched.
+const FORESEEN_MAX: usize = BATCH_BYTES / NAME_BYTES;
 
 impl Leader<'_> {
     pub(super) async fn read_pieces(
@@ -54,6 +57,7 @@ impl Leader<'_> {
             Some((name, Head { record, family, wanted, removed: 0, is_written: false }))
         });
         let mut wants = Wants { heads: heads.collect(), bytes: 0 };
+        self.warm(|needs| wants.foresee(needs, chosen, self.ring.id)).await?;
 
         for (place, ticket) in chosen.tickets.iter().enumerate() {
             let admitted = wants.admit(&mut self.task.node(), ticket);
@@ -84,6 +88,32 @@ impl Leader<'_> {
 }
 
 impl Wants<'_> {
+    /// Names the first pieces that `admit` and `add_backlogs` will measure.
+    fn foresee(&self, needs: &mut Needs<'_>, chosen: &Chosen, ring_id: u64) {
+        if !needs.takes_keys() {
+            return;
+        }
+
+        let mut heads = self.heads.clone();
+        let mut pieces = BTreeSet::new();
+        for Ticket { order, names, .. } in &chosen.tickets {
+            let names = names.iter().skip(order.transaction.guards.len());
+            for (name, (_, action)) in names.zip(&order.transaction.steps) {
+                if let Some(head) = heads.get_mut(name).filter(|_| pieces.len() < FORESEEN_MAX) {
+                    let numbers = head.record.pieces_for(&head.note(action));
+                    pieces.extend(numbers.into_iter().map(|number| (head.family, number)));
+                }
+            }
+        }
+
+        for head in heads.values().filter(|head| head.is_written) {
+            pieces.extend(head.record.pieces_behind().map(|number| (head.family, number)));
+        }
+        pieces
+            .into_iter()
+            .for_each(|(family, number)| needs.write(&family.name_of(number, ring_id)));
+    }
+
     /// Adds the pieces that a command needs, or returns why they will not be read.
     fn admit(
         &mut self,

@@ -104,6 +104,8 @@ impl Request<'_> {
         if let Some(head) = reading.record.as_ref().filter(|it| it.is_split()) {
             pieces = Box::pin(self.fetch(key, head, &head.pieces_for(&names()))).await?.pieces;
         }
+        self.warm_copy(key, &reading, &pieces).await?;
+
         let node = &mut *self.task.node();
         let own = node.admit_write(self.scope).and_then(|()| node.with_shelf(|it| it.get(key)));
         let own = own.map_err(|why| node.own_refusal(why))?;
@@ -123,6 +125,18 @@ impl Request<'_> {
             pieces.retain(|_, piece| piece.is_some());
         }
         Ok((self.apply(node, key, edits, &reading, (before, &pieces))?, reading.copies))
+    }
+
+    /// The other owners may have answered the read before this node's disk.
+    async fn warm_copy(&self, key: &Bytes, reading: &Reading, pieces: &Pieces) -> Result<(), Stop> {
+        let ring_id = self.ring().id;
+        let warmed = self.task.warm_by(self.deadline, |needs| {
+            needs.write(key);
+            if let Some(family) = reading.record.as_ref().and_then(|head| head.family(key)) {
+                pieces.keys().for_each(|&number| needs.record(&family.name_of(number, ring_id)));
+            }
+        });
+        warmed.await.map_err(|why| self.task.node().own_refusal(why))
     }
 
     fn can_apply(&self) -> bool {

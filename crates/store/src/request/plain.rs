@@ -7,6 +7,7 @@ use tidings_proto::wire::record::Bytes;
 use super::{Request, Stop};
 use crate::config::Fault;
 use crate::io::{Copies, Done, Lifetime};
+use crate::node::Needs;
 use crate::record::{Encoded, Intent, Record, Stamp, Value};
 
 impl Request<'_> {
@@ -122,10 +123,15 @@ impl Request<'_> {
 
     /// The time of this node's copy. It only saves a second round, so a failed read does no harm.
     fn own_time(&self, key: &[u8]) -> u64 {
+        let is_owned = self.task.node().standing(self.scope.partition).is_owned;
+        is_owned.then(|| self.copy_at_hand(key)).flatten().map_or(0, |record| record.newest().time)
+    }
+
+    /// This node's copy, unless it is cold or cannot be read.
+    pub(super) fn copy_at_hand(&self, key: &[u8]) -> Option<Encoded> {
         let mut node = self.task.node();
-        let is_owned = node.standing(self.scope.partition).is_owned;
-        let record = is_owned.then(|| node.with_shelf(|shelf| shelf.get(key)));
-        record.and_then(Result::ok).flatten().map_or(0, |record| record.newest().time)
+        let is_warm = Needs::of(&mut node, |needs| needs.record(key)).is_empty();
+        is_warm.then(|| node.with_shelf(|shelf| shelf.get(key)))?.ok()?
     }
 
     pub(super) fn patience(&self) -> std::time::Duration {

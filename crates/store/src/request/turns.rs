@@ -104,8 +104,7 @@ impl Request<'_> {
             return Weight { bytes: value.bytes(), parts: value.parts() };
         }
         // It only paces the next turns, so a failed read does no harm.
-        let own = self.task.node().with_shelf(|shelf| shelf.get(key)).ok().flatten();
-        own.as_ref().map(Weight::of).unwrap_or_default()
+        self.copy_at_hand(key).as_ref().map(Weight::of).unwrap_or_default()
     }
 }
 

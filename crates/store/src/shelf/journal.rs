@@ -10,7 +10,7 @@ use std::ops::Bound;
 use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
-use crate::io::Disk;
+use crate::io::{Cold, Disk};
 
 type Changes = BTreeMap<Bytes, Option<Bytes>>;
 
@@ -49,6 +49,19 @@ impl Journal {
 
     pub(crate) fn has_disk(&self) -> bool {
         self.disk.is_some()
+    }
+
+    pub(crate) fn cold(&self) -> Cold {
+        self.disk.as_ref().map_or(Cold::Nothing, |disk| disk.cold())
+    }
+
+    pub(crate) fn is_in_memory(&mut self, key: &[u8]) -> bool {
+        self.disk.as_mut().is_none_or(|disk| disk.is_in_memory(key)) || self.commit_of(key) > 0
+    }
+
+    /// As [`Disk::fetched_until`].
+    pub(crate) fn fetched_until(&self, start: &[u8]) -> Option<Bytes> {
+        self.disk.as_ref()?.fetched_until(start)
     }
 
     pub(crate) fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>> {

@@ -6,6 +6,7 @@
 mod census;
 mod decoded;
 mod journal;
+pub(crate) mod names;
 mod shadows;
 mod sums;
 
@@ -197,7 +198,7 @@ impl Shelf {
     /// Continues the sweep that computes the sums, and finds the slots whose sums were wrong.
     pub(crate) fn sweep(&mut self, size: Size) -> io::Result<()> {
         self.recent = None;
-        let page = self.page(self.sums.swept()..Position::END, size, |_| true)?;
+        let page = self.page(self.shorten(self.sums.swept()..Position::END), size, |_| true)?;
         self.damaged.extend(self.sums.sweep(&page.records, page.end));
         Ok(())
     }

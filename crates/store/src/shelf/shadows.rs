@@ -44,11 +44,11 @@ impl Shelf {
     }
 }
 
-fn name(key: &[u8]) -> Vec<u8> {
+pub(super) fn name(key: &[u8]) -> Vec<u8> {
     [&start_of(Position::of(key)), key].concat()
 }
 
-fn start_of(position: Position) -> Vec<u8> {
+pub(super) fn start_of(position: Position) -> Vec<u8> {
     [&SHADOWS[..], &prefix(position)].concat()
 }
 

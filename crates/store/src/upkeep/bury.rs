@@ -102,6 +102,8 @@ async fn bury(task: &Task, ring: &Ring, urgency: Urgency) {
 
 /// Each owner buries its own pieces. Equal pieces get equal tombstones, so nothing has to be sent.
 async fn bury_pieces(task: &Task, ring: &Ring, family: Family) -> Result<(), Refusal> {
+    task.warm(|needs| needs.shadows(family.span(), 1)).await;
+
     // The value is part of a conflict, and `tidy.rs` deletes its pieces when that has ended.
     if task.node().has_shadow_of(family)? {
         return Ok(());
@@ -110,6 +112,9 @@ async fn bury_pieces(task: &Task, ring: &Ring, family: Family) -> Result<(), Ref
     for number in 0..PIECES {
         if number % PIECES_AT_ONCE == 0 {
             task.pause(BREATH).await;
+            let next = number..PIECES.min(number + PIECES_AT_ONCE);
+            task.warm(|needs| next.for_each(|piece| needs.record(&family.name_of(piece, ring.id))))
+                .await;
         }
 
         let mut node = task.node();

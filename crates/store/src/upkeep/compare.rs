@@ -8,6 +8,7 @@ use crate::io::Refusal;
 use crate::message::{Answer, Question};
 use crate::node::{Node, Task};
 use crate::ring::Ring;
+use crate::shelf::{Size, names};
 
 /// After so many attempts, a node that has started stops waiting for an owner that is not ready.
 const WARMING_ATTEMPTS: u32 = 60;
@@ -80,6 +81,9 @@ async fn compare_with_all(task: &Task, ring: &Ring) {
 async fn clear_fresh(task: &Task) -> Result<(), Refusal> {
     let mut next = Some(Bytes::default());
     while let Some(start) = next {
+        let notes = names::fresh_from(&start);
+        let size = Size { records: 1024, bytes: usize::MAX };
+        task.warm(|needs| needs.range(&notes.start, &notes.end, size)).await;
         task.node().admit_commit()?;
         next = task.node().with_shelf(|shelf| shelf.clear_fresh(&start))?;
         task.pause(BREATH).await;

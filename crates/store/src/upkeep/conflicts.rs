@@ -74,7 +74,7 @@ pub(crate) async fn list(task: &Task, from: Position) -> Result<Reply, Error> {
         return Ok(Reply::Conflicts { conflicts: Vec::new(), next: Position::END });
     };
     let holders = Holders::new(task, &ring, partition, deadline(task));
-    let (keys, next) = holders.own_keys(from).map_err(refused)?;
+    let (keys, next) = holders.own_keys(from).await.map_err(refused)?;
     let sights = holders.look(keys).await.map_err(refused)?;
     let wall_ms = task.node().now.wall_ms;
     let mut conflicts = Vec::new();
@@ -108,7 +108,7 @@ async fn check(holders: &Holders<'_>) -> Result<(), Silent> {
     let (task, span) = (holders.task, holders.partition.positions());
     let (mut from, mut conflicts) = (span.start, 0);
     while from < span.end {
-        let (keys, next) = holders.own_keys(from)?;
+        let (keys, next) = holders.own_keys(from).await?;
         let sights = holders.look(keys).await?;
         let wall_ms = task.node().now.wall_ms;
         let (doubtful, clear): (Vec<_>, Vec<_>) =
@@ -118,6 +118,7 @@ async fn check(holders: &Holders<'_>) -> Result<(), Silent> {
         from = next;
         task.pause(BREATH).await;
     }
+    task.warm(|needs| needs.shadows(holders.partition.positions(), 1)).await;
     task.node().end_check(holders.partition, conflicts).map_err(|why| holders.own_refusal(why))
 }
 
@@ -159,9 +160,12 @@ impl<'a> Holders<'a> {
     }
 
     /// The next keys of which this node has a shadow, and where the ones after them begin.
-    fn own_keys(&self, from: Position) -> Result<(Vec<Bytes>, Position), Silent> {
+    async fn own_keys(&self, from: Position) -> Result<(Vec<Bytes>, Position), Silent> {
         let all = self.partition.positions();
         let span = from.max(all.start)..all.end;
+        let warmed = self.task.warm_by(self.until, |needs| needs.shadows(span.clone(), BATCH));
+        warmed.await.map_err(|why| self.own_refusal(why))?;
+
         let keys = self.task.node().with_shelf(|shelf| shelf.shadowed(span, BATCH));
         keys.map_err(|why| self.own_refusal(why))
     }

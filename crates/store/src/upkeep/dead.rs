@@ -54,7 +54,7 @@ impl Search {
     }
 
     async fn read_page(&mut self, task: &Task, span: Range<Position>) -> Result<(), Refusal> {
-        let page = task.node().with_shelf(|shelf| shelf.page(span.clone(), PAGE, |_| true))?;
+        let page = task.page(span.clone(), PAGE).await?;
         if page.end < span.end {
             self.spans.push_front(page.end..span.end);
         }

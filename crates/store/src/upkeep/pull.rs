@@ -134,10 +134,7 @@ impl Source<'_> {
         let mut outcome = Ok(());
         for mut span in spans {
             while !span.is_empty() {
-                let own = self
-                    .task
-                    .node()
-                    .with_shelf(|shelf| shelf.page(span.clone(), SPAN, |_| true))?;
+                let own = self.task.page(span.clone(), SPAN).await?;
                 let part = span.start..own.end;
                 span.start = own.end;
                 let only = self.differences(scope, part.clone(), own).await?;
@@ -204,6 +201,9 @@ impl Source<'_> {
                 }
                 _ => return Err(Refusal::Invalid),
             };
+            self.task
+                .warm(|needs| records.iter().for_each(|(key, _)| needs.record_and_shadow(key)))
+                .await;
             for (key, record) in &records {
                 let mut node = self.task.node();
                 match node.hold(scope, key, record) {

@@ -131,7 +131,8 @@ async fn drop_deleted(
 ) -> Result<(), Refusal> {
     let mut span = partition.positions();
     while !span.is_empty() {
-        let own = task.node().with_shelf(|shelf| shelf.page(span.clone(), PAGE, |_| true))?;
+        let own = task.page(span.clone(), PAGE).await?;
+        task.warm(|needs| own.records.iter().for_each(|found| needs.fresh(&found.key))).await;
         let evidence = gather(task, ring, &witnesses, span.start..own.end, &own.records).await?;
         let time = {
             let node = task.node();

@@ -8,6 +8,9 @@ use crate::request::barrier;
 use crate::slot::Partition;
 
 pub(crate) async fn settle(task: Task, partition: Partition, interruption: Interruption) {
+    task.warm(|needs| needs.batch(partition)).await;
+    task.warm(|needs| needs.keys_of_batch(partition)).await;
+
     let is_finished = || task.node().check_batch(partition) == Ok(true);
     if interruption == Interruption::LeaderFailed || !is_finished() {
         let should_settle = task.node().should_settle(partition);

@@ -61,12 +61,9 @@ async fn deliver(
     let is_late = (!task.node().is_member()).into();
     let mut span = partition.positions();
     while !span.is_empty() {
-        let (scope, mut page) = {
-            let mut node = task.node();
-            let scope = node.scope(partition);
-            node.admit(scope)?;
-            (scope, node.with_shelf(|shelf| shelf.page(span.clone(), PAGE, |_| true))?)
-        };
+        let mut page = task.page(span.clone(), PAGE).await?;
+        let scope = task.node().scope(partition);
+        task.node().admit(scope)?;
         span.start = page.end;
         let asks = owners.iter().flat_map(|&to| {
             page.records.iter().map(move |Found { key, record, .. }| {
@@ -91,6 +88,7 @@ async fn deliver(
         has_refused |= !refused.is_empty();
         if is_complete {
             page.records.retain(|found| !refused.contains(&found.key));
+            task.warm(|needs| page.records.iter().for_each(|found| needs.record(&found.key))).await;
             drop_unchanged(task, ring, page.records)?;
         }
         task.pause(BREATH).await;

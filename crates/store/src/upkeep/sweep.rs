@@ -10,6 +10,8 @@ const PAGE: Size = Size { records: 1024, bytes: 1 << 20 };
 
 pub(crate) async fn run(task: Task) {
     loop {
+        let swept = task.node().shelf.sums.swept();
+        task.warm(|needs| needs.page(swept..Position::END, PAGE)).await;
         let pause = {
             let node = &mut *task.node();
             let was_loaded = node.shelf.sums.is_loaded();

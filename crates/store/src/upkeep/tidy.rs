@@ -73,7 +73,7 @@ async fn inspect(
     is_known: impl Fn(Finding) -> bool,
 ) -> Result<Option<Finding>, Refusal> {
     let size = Size { records: 1, bytes: 1 };
-    let page = task.node().with_shelf(|shelf| shelf.page(family.span(), size, |_| true))?;
+    let page = task.page(family.span(), size).await?;
     let Some(head) = page.records.iter().find(|it| it.record.family(&it.key) == Some(family))
     else {
         let scope = task.node().scope(family.head.partition());
@@ -105,6 +105,7 @@ async fn require_gone(
     scope: Scope,
     family: Family,
 ) -> Result<(), Refusal> {
+    task.warm(|needs| needs.shadows(family.span(), 1)).await;
     let is_calm = ring.change.is_none() && !ring.members().any(|it| is_down(&task.node(), it));
     if !is_calm || task.node().has_shadow_of(family)? {
         return Err(Refusal::Unready);
@@ -137,6 +138,7 @@ async fn delete_pieces(
 ) -> Result<(), Refusal> {
     let names = Vec::<Bytes>::from_iter((0..PIECES).map(|it| family.name_of(it, ring.id)));
     for some in names.chunks(PIECES_AT_ONCE) {
+        task.warm(|needs| some.iter().for_each(|name| needs.record(name))).await;
         let mut writes = Vec::new();
         for name in some {
             let piece = task.node().with_shelf(|shelf| shelf.get(name))?;

@@ -5,6 +5,7 @@ mod burial;
 mod busy;
 mod clients;
 mod clocks;
+mod cold;
 mod conflicts;
 mod databases;
 mod failures;

@@ -96,6 +96,11 @@ impl Scenario {
         let (mut history, events, repairs): (History, _, _) = Default::default();
         history.ledger.has_plain_calls = mode == Mode::Linearizable;
         let (clocks, victim) = (clocks[rng.index(5)], rng.index(members));
+        if seed % 3 == 2 && world.config.fault.is_none() {
+            for machine in &world.machines {
+                machine.cache.make_cold(Duration::ZERO..ms([1, 10, 40][rng.index(3)]));
+            }
+        }
         Scenario { world, history, events, clocks, loss, victim, repairs }
     }
 
@@ -104,7 +109,8 @@ impl Scenario {
         let faults = [0.02, 0.05, 0.12][self.world.rng.index(3)];
         let changes = [0.0, 0.005, 0.02][self.world.rng.index(3)];
         self.disturb_clock();
-        for _ in 0..TURNS {
+        for turn in 0..TURNS {
+            self.world.machines[turn % self.world.machines.len()].cache.clear();
             let rng = &mut self.world.rng;
             let (is_fault, is_change) = (rng.chance(faults), rng.chance(changes));
             if is_fault {

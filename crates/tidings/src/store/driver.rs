@@ -18,7 +18,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::Attached;
 use super::deciding::{Decider, Proposals};
-use super::files::{self, Commits, Opened, Thread};
+use super::files::{self, Jobs, Opened, Thread};
 use super::gossip::Gossip;
 use super::inbox::{Arrival, Replier};
 use super::links::{Links, Network};
@@ -44,8 +44,8 @@ pub(super) struct Driver {
     name: String,
     store: Store,
     /// `None` while the store has no disk.
-    commits: Option<Commits>,
-    /// It is dropped after the store and its commits, so that the files are free afterwards.
+    jobs: Option<Jobs>,
+    /// It is dropped after the store and its jobs, so that the files are free afterwards.
     _thread: Option<Thread>,
     /// That of the present store.
     seed: [u8; 32],
@@ -88,8 +88,8 @@ impl Driver {
         let (host, (dir, weight)) = (network.streams.host.clone(), offer.unzip());
         let (thread, opened) =
             dir.map(|dir| files::open(&host, &dir, &attached)).transpose()?.unzip();
-        let (disk, commits, no_files) = match opened {
-            Some(Ok(Opened { disk, commits })) => (Some(disk), Some(commits), None),
+        let (disk, jobs, no_files) = match opened {
+            Some(Ok(Opened { disk, jobs })) => (Some(disk), Some(jobs), None),
             Some(Err(reason)) => (None, None, Some(Arrival::Files(Err(reason)))),
             None => (None, None, None),
         };
@@ -103,7 +103,7 @@ impl Driver {
         Ok(Driver {
             name,
             store,
-            commits,
+            jobs,
             _thread: thread.flatten(),
             seed: attached.seed,
             links: Links::new(network),
@@ -161,11 +161,12 @@ impl Driver {
                 self.store.handle(now, Input::Restricted(&packet, rights));
             }
             Arrival::Persisted(result) => self.store.handle(now, Input::Persisted(result)),
+            Arrival::Fetched(fetch) => self.store.handle(now, Input::Fetched(fetch)),
             Arrival::Room(room) => self.store.handle(now, Input::Room(room)),
-            Arrival::Files(Ok(Opened { disk, commits })) => {
+            Arrival::Files(Ok(Opened { disk, jobs })) => {
                 match self.replace_store(now, Some(disk)) {
                     Ok(()) => {
-                        self.commits = Some(commits);
+                        self.jobs = Some(jobs);
                         self.gossip.report(Trouble::DiskRecovered);
                     }
                     Err(error) => self.lose_files(now, error.to_string()),
@@ -190,7 +191,7 @@ impl Driver {
 
     /// The node goes on coordinating requests, with a store that has no disk.
     fn lose_files(&mut self, now: Now, reason: String) {
-        if self.commits.take().is_some() {
+        if self.jobs.take().is_some() {
             self.replace_store(now, None).expect("a store without a disk reads nothing");
         }
         self.store.handle(now, Input::NoFiles(reason));
@@ -223,7 +224,10 @@ impl Driver {
         match output {
             Output::Send { to, packet } => self.links.send(to, packet),
             Output::Persist(changes) => {
-                self.commits.as_ref().expect("only a store with a disk commits").begin(changes);
+                (self.jobs.as_ref().expect("only a store with a disk commits").commit)(changes);
+            }
+            Output::Fetch(fetches) => {
+                (self.jobs.as_ref().expect("only a store with a disk fetches").fetch)(fetches);
             }
             Output::Reply { id, result } => {
                 let replier = self.repliers[id as usize].take().expect("a command has one reply");

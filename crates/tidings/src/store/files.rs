@@ -1,10 +1,11 @@
-//! Opens the files of the store, and runs its commits beside the driver, which goes on reading.
+//! Opens the files of the store, and runs its commits and fetches beside the driver.
 #![cfg_attr(not(any(feature = "disk", feature = "testing")), allow(unused))]
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use tidings_store::io::Fetch;
 use tidings_store::{Bytes, Disk};
 
 use super::Attached;
@@ -14,14 +15,18 @@ use crate::host::Host;
 
 pub(super) type Changes = Vec<(Bytes, Option<Bytes>)>;
 
-/// Files that are open, until the inbox says otherwise or `commits` is dropped.
+/// Files that are open, until the inbox says otherwise or `jobs` is dropped.
 pub(super) struct Opened {
     pub(super) disk: Box<dyn Disk>,
-    pub(super) commits: Commits,
+    pub(super) jobs: Jobs,
 }
 
-/// The result of each commit arrives in the inbox. The store asks for one at a time.
-pub(super) struct Commits(pub(super) Box<dyn Fn(Changes) + Send>);
+/// What runs beside the driver. The end of each commit and of each fetch arrives in the inbox.
+pub(super) struct Jobs {
+    /// The store asks for one at a time.
+    pub(super) commit: Box<dyn Fn(Changes) + Send>,
+    pub(super) fetch: Box<dyn Fn(Vec<Fetch>) + Send>,
+}
 
 #[cfg(not(feature = "disk"))]
 pub(super) enum Thread {}
@@ -52,16 +57,11 @@ pub(super) fn open(
                     attached.inbox.push(super::inbox::Arrival::Persisted(result));
                 }
             });
-            let commits = Commits(Box::new(move |changes| {
+            let commit = Box::new(move |changes| {
                 assert!(queue.send(changes).is_ok(), "the commits of the store outlast its driver");
-            }));
-            Ok((None, Ok(Opened { disk: Box::new(reader), commits })))
+            });
+            let fetch = Box::new(|_| unreachable!("files in memory are never cold"));
+            Ok((None, Ok(Opened { disk: Box::new(reader), jobs: Jobs { commit, fetch } })))
         }
-    }
-}
-
-impl Commits {
-    pub(super) fn begin(&self, changes: Changes) {
-        (self.0)(changes);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use tidings_store::io::{Command, Error, Reply, Rights, Room};
+use tidings_store::io::{Command, Error, Fetch, Reply, Rights, Room};
 use tidings_store::ring::Ring;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -25,6 +25,8 @@ pub(super) enum Arrival {
     Persisted(Result<(), String>),
     #[cfg_attr(not(feature = "disk"), expect(dead_code))]
     Room(Room),
+    #[cfg_attr(not(feature = "disk"), expect(dead_code))]
+    Fetched(Fetch),
     /// The files were opened, or were closed for this reason.
     Files(Result<Opened, String>),
     Ring(Arc<Ring>),

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tidings_store::disk::{Files, Observer, Writer};
 
 use super::Attached;
-use super::files::{Changes, Commits, Opened};
+use super::files::{Changes, Jobs, Opened};
 use super::inbox::Arrival;
 
 /// Dropping it ends the thread and waits for it, so that the files are free afterwards.
@@ -87,8 +87,11 @@ impl Keeper {
         };
         let ((reader, mut writer), (queue, queued)) = (files.open(self)?, mpsc::channel());
         // If the files were closed meanwhile, the inbox has the news that ends this store.
-        let commits = Commits(Box::new(move |changes| drop(queue.send(changes))));
-        self.tell(Ok(Opened { disk: Box::new(reader), commits }));
+        let commit = Box::new(move |changes| drop(queue.send(changes)));
+        let attached = Arc::clone(&self.attached);
+        let pool = reader.pool(move |fetch| attached.inbox.push(Arrival::Fetched(fetch)));
+        let fetch = Box::new(move |fetches| pool.begin(fetches));
+        self.tell(Ok(Opened { disk: Box::new(reader), jobs: Jobs { commit, fetch } }));
         let served = self.serve(&mut writer, &queued);
         // Closing waits for a compaction, and the driver should not.
         served.unwrap_or_else(|error| self.tell(Err(error)));

@@ -3,6 +3,7 @@
 mod damage;
 mod earlier;
 mod faults;
+mod fetches;
 mod room;
 
 use std::collections::BTreeMap;

@@ -1,5 +1,6 @@
 //! Stores on a simulated network, with their disks, clocks, gossip and log. A seed decides all.
 
+mod cache;
 mod disk;
 mod operator;
 pub(crate) mod target;
@@ -10,10 +11,11 @@ use std::time::Duration;
 
 use tidings_proto::base::rng::Rng;
 use tidings_proto::{Now, Time};
-use tidings_store::io::{Command, Error, Input, Output, Reply, Rights, Stats, Trouble};
+use tidings_store::io::{Command, Error, Fetch, Input, Output, Reply, Rights, Stats, Trouble};
 use tidings_store::ring::{Ring, StoreId};
 use tidings_store::{Config, Disk, Store};
 
+use self::cache::{Cache, CachedDisk};
 use self::disk::Changes;
 pub(crate) use self::disk::{Content, MemoryDisk};
 
@@ -73,6 +75,7 @@ pub(crate) struct Machine {
     pub(crate) least_commit: Duration,
     /// The longest further time that a commit takes.
     pub(crate) disk_delay: Duration,
+    pub(crate) cache: Cache,
     /// Counts its starts.
     pub(crate) life: u64,
     commit: Option<Changes>,
@@ -101,6 +104,7 @@ enum Event {
     Ring(Arc<Ring>),
     Proposal(Arc<Ring>),
     Committed { life: u64 },
+    Fetched { life: u64, fetch: Fetch },
 }
 
 pub(crate) const fn ms(count: u64) -> Duration {
@@ -212,7 +216,10 @@ impl World {
         self.trace(|| format!("n{node} starts"));
         let (now, seed) = (self.clocks(node), self.rng.bytes32());
         let machine = &mut self.machines[node];
-        let disk = machine.disk.clone().map(|disk| Box::new(disk) as Box<dyn Disk>);
+        machine.cache.clear();
+        let cache = machine.cache.clone();
+        let disk =
+            machine.disk.clone().map(|disk| Box::new(CachedDisk { disk, cache }) as Box<dyn Disk>);
         let assumes_restore = self.config.assumes_restore || machine.assumes_restore;
         let config = Config { assumes_restore, ..self.config.clone() };
         let store = Store::open(config, &machine.name, seed, disk, now);
@@ -343,6 +350,8 @@ impl World {
             Event::Ring(_) if self.network.uninformed == Some(node) => {}
             Event::Ring(ring) => self.input(node, Input::Ring(ring)),
             Event::Proposal(ring) => self.decide(ring),
+            Event::Fetched { life, .. } if life != self.machines[node].life => {}
+            Event::Fetched { fetch, .. } => self.end_fetch(node, fetch),
             Event::Committed { life } => {
                 let machine = &mut self.machines[node];
                 let Some(changes) = machine.commit.take_if(|_| machine.life == life) else {
@@ -351,6 +360,7 @@ impl World {
                 let result = if machine.is_full {
                     Err("the disk is full".to_owned())
                 } else {
+                    machine.cache.commit(&changes);
                     machine.disk.as_ref().expect("only a disk gets commits").commit(changes);
                     Ok(())
                 };
@@ -377,6 +387,7 @@ impl World {
                     self.commits += 1;
                     self.schedule(delay, node, Event::Committed { life });
                 }
+                Output::Fetch(fetches) => self.begin_fetches(node, fetches),
                 Output::Reply { id, result } => {
                     assert!(self.unanswered.remove(&id), "command {id} has two replies");
                     self.replies.insert(id, (self.now, result));
