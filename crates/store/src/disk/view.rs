@@ -34,7 +34,7 @@ pub(super) struct View {
 }
 
 /// Enough for about 400,000 records with values of 100 bytes.
-const RECENT_BYTES: usize = 64 << 20;
+pub(super) const RECENT_BYTES: usize = 64 << 20;
 /// Smaller tables stay in the cache of blocks.
 const LARGE_BYTES: u64 = 1 << 20;
 

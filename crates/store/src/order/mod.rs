@@ -108,6 +108,8 @@ impl Leader<'_> {
         assert_eq!(ballot.leader, self.task.node().id, "a node leads only its own ballots");
         assert_eq!(ballot.epoch, self.ring.epoch, "B9: a ballot ends with its epoch");
 
+        // Its own votes write the last batch again if that has moved elements.
+        self.warm(|needs| needs.keys_of_batch(partition)).await?;
         let reading = self.read(&mut term, chosen).await?;
         assert_eq!(term.stage, Stage::Written, "B4: a batch follows only one that is written");
         self.refresh_clocks(chosen).await;

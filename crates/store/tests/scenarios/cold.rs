@@ -116,6 +116,10 @@ fn the_pieces_of_a_split_value_are_fetched() {
         let insert = Edit::Insert((first..first + 8).map(|number| bytes(&key(number))).collect());
         let level = Level { is_sloppy, ..Level::default() };
         world.request(0, "set", Operation::Edit(insert), level).unwrap();
+
+        // A batch that is still running would lose what it has fetched.
+        world.run(ms(200));
+        assert_no_stall(&world);
     }
 
     chill(&mut world, ms(5));
