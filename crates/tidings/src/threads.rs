@@ -53,6 +53,7 @@ pub async fn run_or<T: Send + 'static>(
 /// Leaves a value that cannot change threads to later work on this one. It is dropped within 20 s,
 /// or when the thread has too many later ones.
 pub fn keep<T: Any>(value: T) {
+    drop_unused(Instant::now()); // under load, one job can last for minutes
     KEPT.with_borrow_mut(|kept| {
         kept.truncate(KEPT_MAX - 1);
         kept.insert(0, (Instant::now(), Box::new(value)));

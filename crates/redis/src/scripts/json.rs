@@ -7,13 +7,14 @@ use mlua::{Error, IntoLua, Lua, LuaString, Result, Value};
 use serde_json::Value as Json;
 use tidings_store::limits::STRING_BYTES_MAX;
 
+use super::sandbox::Fuel;
 use super::values::table;
 use crate::errors::over_limit;
 
 /// The parsed text is outside the memory of Lua, so it has a limit of its own.
-pub(super) fn decode(lua: &Lua, text: LuaString) -> Result<Value> {
+pub(super) fn decode(lua: &Lua, fuel: &Fuel, text: LuaString) -> Result<Value> {
     if text.as_bytes().len() > STRING_BYTES_MAX {
-        return Err(Error::runtime(over_limit("the JSON is too long: expected at most 1.5 MiB")));
+        return Err(fuel.refuse(over_limit("the JSON is too long: expected at most 1.5 MiB")));
     }
 
     let (outline, numbers) = take_numbers(&text.as_bytes());

@@ -85,6 +85,9 @@ pub(crate) fn run(
         scope.notes.messages.truncate(published);
     }
 
+    let refusal = sandbox.fuel.refusal.take();
+    scope.notes.lacking.extend(refusal.and_then(|why| refusals::of_limit("eval", &why)));
+
     let own = std::mem::replace(&mut scope.drafts.steps, earlier);
     let changed = BTreeSet::from_iter(own.iter().map(|(key, _)| key.bytes.clone()));
     scope.notes.undeclared.push((caller, &changed - &keys.iter().cloned().collect()));

@@ -276,7 +276,8 @@ local function is_unchanged()
   for place = 1, #shared do
     local copy, size = copies[place], 0
     for key, value in next, shared[place] do
-      if copy[key] ~= value then return false end
+      -- A negative zero equals a zero, but prints differently.
+      if copy[key] ~= value or value == 0 and 1 / value < 0 then return false end
       size = size + 1
     end
     if size ~= sizes[place] then return false end

@@ -105,6 +105,7 @@ mod tests {
         let others = [
             "setmetatable(_G, nil)",
             "cjson.null = 1",
+            "redis.LOG_DEBUG = tonumber('-0')",
             "local m = getmetatable(_G) m.__eq = function() m.__eq = nil return true end
             _G = setmetatable({}, m)",
             "collectgarbage('stop')",

@@ -45,6 +45,8 @@ pub(super) struct Fuel {
     began: Cell<Instant>,
     /// Why the script has to end without any effect.
     failure: OnceCell<Failure>,
+    /// The last call that a library has refused. Whoever counts it takes it.
+    pub(super) refusal: Cell<Option<Failure>>,
 }
 
 /// An error that a script has not caught.
@@ -71,6 +73,13 @@ impl Fuel {
         self.abort(exceeded(limit))
     }
 
+    /// The script can catch this error, and go on.
+    pub(super) fn refuse(&self, failure: Failure) -> Error {
+        let error = Error::runtime(&failure);
+        self.refusal.set(Some(failure));
+        error
+    }
+
     /// The script cannot catch this error.
     pub(super) fn abort(&self, failure: Failure) -> Error {
         Error::runtime(self.failure.get_or_init(|| failure))
@@ -86,7 +95,12 @@ impl Sandbox {
         let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new())?;
         lua.set_memory_limit(MEMORY_BYTES_MAX)?;
         let began = Cell::new(Instant::now());
-        let fuel = Rc::new(Fuel { spent: Cell::new(0), began, failure: OnceCell::new() });
+        let fuel = Rc::new(Fuel {
+            spent: Cell::new(0),
+            began,
+            failure: OnceCell::new(),
+            refusal: Cell::new(None),
+        });
 
         let prelude = lua.load(&PRELUDE[..]).set_mode(ChunkMode::Binary);
         let (start, is_unchanged, tables): (_, _, Vec<Table>) =
@@ -187,6 +201,8 @@ impl Sandbox {
             Value::Error(error) if is_memory(&error) => Err(fuel.end(MEMORY)),
             _ => fuel.spend(0),
         })?;
+        let fuel = Rc::clone(shared_fuel);
+        let decode = lua.create_function(move |lua, text| json::decode(lua, &fuel, text))?;
         let line = |lua: &Lua, ()| {
             Ok((1..16).find_map(|level| {
                 lua.inspect_stack(level, |it| {
@@ -205,7 +221,7 @@ impl Sandbox {
             ("line", lua.create_function(line)?),
             ("log", lua.create_function(log)?),
             ("sha1", lua.create_function(|_, it: LuaString| Ok(texts::hash(&it.as_bytes())))?),
-            ("decode", lua.create_function(json::decode)?),
+            ("decode", decode),
             ("random", lua.create_function(|_, state| Ok(next_random(state)))?),
         ])?;
         natives.raw_set("null", Value::NULL).map(|()| natives)

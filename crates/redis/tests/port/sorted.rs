@@ -45,6 +45,7 @@ fn a_refusal_for_a_limit_is_counted_and_changes_nothing() {
         (format!("ZADD k 2 {half}y"), "ZADD"),
         (format!("HSET h f {longest}"), "HSET"),
         ("EVAL return(redis.pcall('append','page','x')) 0".to_owned(), "REDIS.CALL"),
+        ("EVAL cjson.decode(('1'):rep(2e6)) 0".to_owned(), "EVAL"),
     ] {
         assert!(client.ask(&command).starts_with("-ERR"), "{label}");
         let label = format!("\"{label} OVER A LIMIT");
