@@ -24,7 +24,8 @@ struct Kept {
 
 pub(super) fn hash(text: &[u8]) -> String {
     let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, text);
-    hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    let digits = hash.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
 }
 
 impl Texts {

@@ -232,7 +232,7 @@ async fn reply(task: Task, id: u64, command: Command, began: Time, is_busy: bool
         Command::Transact(it) => {
             Box::pin(request::transact(&task, it, Time::NEVER)).await.map(Reply::Transacted)
         }
-        Command::Glance(keys) => Ok(Reply::Glanced(request::glance(&task, &keys))),
+        Command::Glance(keys) => Ok(Reply::Glanced(Box::pin(request::glance(&task, &keys)).await)),
         Command::Delegated(asked) => Box::pin(request::delegate(&task, asked)).await,
         Command::Count => survey::count(&task, soon).await.map(Box::new).map(Reply::Count),
         Command::Survey => survey::survey(&task, soon).await.map(Reply::Survey),

@@ -2,7 +2,7 @@
 
 use crate::io::Refusal;
 use crate::key::Key;
-use crate::node::{Node, Task};
+use crate::node::{Needs, Node, Task};
 use crate::slot::Partition;
 use crate::transaction::{Draft, Moment, Yield};
 
@@ -12,21 +12,37 @@ const BYTES_MAX: usize = 64 << 10;
 /// The time that a key has left is wrong by at most so much.
 const SKEW_MS_MAX: u64 = 50;
 
-pub(crate) fn glance(task: &Task, keys: &[Key]) -> Option<Vec<Yield>> {
+pub(crate) async fn glance(task: &Task, keys: &[Key]) -> Option<Vec<Yield>> {
     if keys.len() > KEYS_MAX || !task.node().is_linearizable() {
         return None;
     }
 
+    // After a refusal, the caller reads from the owners, and learns of any trouble there.
+    warm(task, keys).await.ok()?;
+
     let mut node = task.node();
     let mut bytes = 0;
-    // After a refusal, the caller reads from the owners, and learns of any trouble there.
     keys.iter().map(|key| own_copy(&mut node, key, &mut bytes).ok().flatten()).collect()
+}
+
+/// It soon gives up on a slow disk, because the other owners can answer without this one.
+async fn warm(task: &Task, keys: &[Key]) -> Result<(), Refusal> {
+    keys.iter().try_for_each(|key| task.node().admit_leading(Partition::of(&key.bytes)))?;
+    let ring_id = task.node().shelf.sums.ring_id;
+    let until = task.now() + task.node().config.heartbeat;
+
+    let list = |needs: &mut Needs<'_>| {
+        for key in keys {
+            needs.batch(Partition::of(&key.bytes));
+            needs.record(&key.name(ring_id));
+        }
+    };
+    task.warm_by(until, list).await
 }
 
 fn own_copy(node: &mut Node, key: &Key, bytes: &mut usize) -> Result<Option<Yield>, Refusal> {
     let partition = Partition::of(&key.bytes);
     let name = key.name(node.shelf.sums.ring_id);
-    node.admit_leading(partition)?;
     // Its guard would most likely fail, which costs more than a read.
     if node.may_miss_write(partition, |written| *written == *name)? {
         return Ok(None);
