@@ -122,6 +122,7 @@ impl Leader<'_> {
         let (next, copies) = match effects {
             Effects::None(receipts) => (Term { receipts, ..term }, reading.votes.copies),
             Effects::Batch(batch) => {
+                self.warm_changes(chosen, &batch).await?;
                 let rank = Rank { ballot, number: term.rank.number + 1 };
                 let (stage, copies) = self.propose(rank, &batch).await?;
                 (Term { rank, receipts: batch.receipts, stage }, copies)
@@ -138,9 +139,6 @@ impl Leader<'_> {
         {
             return Err(self.refusal(Refusal::Invalid));
         }
-
-        // The pieces of a value that it splits have not been read.
-        self.warm(|needs| needs.changes(&batch.changes)).await?;
 
         // B11: only under a linearizable ring do all owners keep readers from missing the batch.
         let goal = if self.ring.is_linearizable() { Stage::Decided } else { Stage::Written };
@@ -165,6 +163,20 @@ impl Leader<'_> {
     async fn warm(&self, list: impl FnOnce(&mut Needs<'_>)) -> Result<(), Halt> {
         let until = self.task.now() + self.task.node().config.timeout / 2;
         self.task.warm_by(until, list).await.map_err(|why| self.refusal(why))
+    }
+
+    /// The pieces of a value that the batch splits have not been read.
+    async fn warm_changes(&self, chosen: &Chosen, batch: &Batch) -> Result<(), Halt> {
+        let began = self.task.now();
+        self.warm(|needs| needs.changes(&batch.changes)).await?;
+
+        // A command must not be proposed after its sender has reported a failure.
+        let now = self.task.now();
+        let mut deadlines = chosen.tickets.iter().map(|ticket| ticket.caller.deadline);
+        match deadlines.any(|deadline| began < deadline && deadline <= now) {
+            true => Err(self.refusal(Refusal::Busy)),
+            false => Ok(()),
+        }
     }
 
     fn refusal(&self, why: Refusal) -> Halt {
