@@ -7,6 +7,7 @@ use tidings_proto::wire::record::{
     Appended, Bytes, DecodeError, Decoded, Reader, Wire, record, variants,
 };
 
+use crate::abridged::Abridged;
 use crate::access::Login;
 use crate::io::{Error, Silent};
 use crate::message::{Mark, Trust};
@@ -49,7 +50,7 @@ pub(crate) struct Progress {
 }
 
 /// The effects of some commands, and the receipts of all that may still be sent again.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Batch {
     pub(crate) changes: Arc<Vec<Change>>,
     pub(crate) receipts: Receipts,
@@ -88,6 +89,8 @@ pub(crate) enum Motion {
         decided: Appended<Rank>,
     },
     Accept(Pending),
+    /// Only for owners whose votes say that they can read it.
+    AcceptAbridged(Abridged),
     Write {
         changes: Arc<Vec<Change>>,
         /// Present if these are all changes of that batch.
@@ -109,6 +112,7 @@ pub(crate) struct Vote {
     /// For `Read`: the records of the decided batch are on its disk.
     pub(crate) has_written: Appended<bool>,
     pub(crate) has_shadows: Appended<bool>,
+    pub(crate) reads_abridged: Appended<bool>,
 }
 
 /// One send of a command to the owner that is to lead it.
@@ -199,6 +203,7 @@ impl Motion {
         match self {
             Motion::Prepare(ballot) | Motion::Read { ballot, .. } => Some(*ballot),
             Motion::Accept(pending) => Some(pending.rank.ballot),
+            Motion::AcceptAbridged(abridged) => Some(abridged.rank.ballot),
             Motion::Write { .. } => None,
         }
     }
@@ -241,7 +246,17 @@ record!(Rank { ballot, number });
 record!(Pledge { promised, rank });
 record!(Change { key, record, intent, is_fresh });
 record!(Pending { rank, batch });
-record!(Vote { trust, is_full, wall_ms, vouched, pending, differences, has_written, has_shadows });
+record!(Vote {
+    trust,
+    is_full,
+    wall_ms,
+    vouched,
+    pending,
+    differences,
+    has_written,
+    has_shadows,
+    reads_abridged
+});
 record!(Progress { rank, gap });
 record!(Order {
     partition,
@@ -258,7 +273,7 @@ record!(Order {
 });
 variants!(Motion {
     1 Prepare(ballot), 2 Read { ballot, keys, decided }, 3 Accept(pending),
-    4 Write { changes, finishes },
+    4 Write { changes, finishes }, 5 AcceptAbridged(abridged),
 });
 variants!(Ordered {
     1 Ran { known, done }, 2 Declined { known, silent, may_have_run }, 3 Redate { date_ms },

@@ -17,7 +17,7 @@
 //! | [`outlook`] | what the reports of all members show together |
 //! | `disk` | the files of a node; only with the feature `disk`, and used only by the driver |
 //! | `receipts` | the results of ordered commands that may be sent again |
-//! | `message`, `ballot` | what nodes send to each other |
+//! | `message`, `ballot`, `abridged` | what nodes send to each other |
 //! | `lies` | packets that no honest node sends; only for tests |
 //! | `shelf` | the records of this node: the disk, the writes that wait for it, and their sums |
 //! | `node` | the state of this node, its calls to others, and its answers to theirs |
@@ -26,6 +26,7 @@
 //! | `upkeep` | the work in the background: hints, repair, moves, and the removal of tombstones |
 //! | `store` | runs requests and upkeep as tasks |
 
+mod abridged;
 pub mod access;
 mod ballot;
 mod config;

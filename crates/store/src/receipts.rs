@@ -19,14 +19,14 @@ pub(crate) struct CommandId {
     pub(crate) date_ms: u64,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Receipts {
     senders: BTreeMap<u64, Sender>,
     /// The latest date of a sender that was forgotten.
     horizon_ms: u64,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Sender {
     latest_ms: u64,
     first_open: u64,

@@ -159,6 +159,9 @@ impl Node {
                 let is_wanted = self.config.hints && self.is_linearizable();
                 is_wanted.then(|| (to.id, Written::Batch(pending.batch.clone())))
             }
+            (Question::Vote { motion: Motion::AcceptAbridged(abridged), .. }, _) => {
+                self.config.hints.then(|| (to.id, Written::Batch(abridged.batch.clone())))
+            }
             _ => None,
         };
         let (id, deadline) = (self.calls.next_id(), self.now.mono);
@@ -233,6 +236,9 @@ impl Node {
                         if let Some(wall_ms) = wall_ms.0 {
                             self.clocks.note(Arc::clone(&sender), wall_ms, sent, self.now);
                         }
+                    }
+                    if let Ok(Answer::Voted(vote)) = &result {
+                        self.peers.note_vote(&sender, vote);
                     }
                     if !matches!(result, Err(Refusal::Stranger)) {
                         self.inform(&sender, epoch);

@@ -11,7 +11,8 @@ use tidings_proto::wire::record::{Bytes, Wire};
 use super::answering::{PAGE_BYTES, PAGE_RECORDS_MAX, WALK};
 use super::fetching::Waiter;
 use super::{Node, Task};
-use crate::ballot::{Batch, Change, Motion};
+use crate::abridged::Abridged;
+use crate::ballot::{Batch, Change, Motion, Pending};
 use crate::io::{Cold, Fetch, Refusal};
 use crate::key::NAME_BYTES_MAX;
 use crate::message::{Question, Wanted};
@@ -211,8 +212,9 @@ impl Needs<'_> {
             Motion::Prepare(_) => return self.note(Note::Pending(partition)),
             Motion::Read { keys, .. } => keys.iter().for_each(|(key, _)| self.write(key)),
             // The decision, after which the batch is written, is no call and cannot be parked.
-            Motion::Accept(pending) => {
-                Batch::decode(&pending.batch).iter().for_each(|batch| self.changes(&batch.changes));
+            Motion::Accept(Pending { batch, .. })
+            | Motion::AcceptAbridged(Abridged { batch, .. }) => {
+                Batch::decode(batch).iter().for_each(|batch| self.changes(&batch.changes));
             }
             Motion::Write { changes, .. } => return self.changes(changes),
         }

@@ -94,11 +94,16 @@ impl Node {
                 if spares_reserve && self.needs_room(&pending)? {
                     return Err(Refusal::Full);
                 }
-                // B12: a proposal shows that the one before it was decided.
-                if let Some(number) = pending.rank.number.checked_sub(1) {
-                    self.learn_decision(partition, Rank { number, ..pending.rank });
-                }
+                self.learn_from_proposal(partition, pending.rank);
                 self.keep_pending(partition, &pending, Arrival::Accepted)?;
+            }
+            Motion::AcceptAbridged(abridged) => {
+                // The value may be in the batch before this one.
+                self.learn_from_proposal(partition, abridged.rank);
+                let whole = self.with_shelf(|shelf| abridged.restore(|key| shelf.get(key)))?;
+
+                // D2: the disk gets the whole batch, because its heir may lack the values.
+                return self.vote(scope, Motion::Accept(whole.ok_or(Refusal::Unready)?), insists);
             }
             Motion::Write { changes, finishes } => {
                 let is_low = std::mem::replace(&mut self.room.is_low, spares_reserve);
@@ -197,6 +202,13 @@ impl Node {
         *hearing = Hearing { epoch, owners, is_complete };
     }
 
+    /// B12: a proposal shows that the one before it was decided.
+    fn learn_from_proposal(&mut self, partition: Partition, proposed: Rank) {
+        if let Some(number) = proposed.number.checked_sub(1) {
+            self.learn_decision(partition, Rank { number, ..proposed });
+        }
+    }
+
     /// Writes what a leader has sent. `finishes` names the batch if these are all its changes.
     fn take_records(
         &mut self,
@@ -241,6 +253,7 @@ impl Node {
             differences: Vec::new(),
             has_written: false.into(),
             has_shadows: self.shadows.has_any(partition).into(),
+            reads_abridged: true.into(),
         }
     }
 

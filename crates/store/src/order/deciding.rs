@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
-use tidings_proto::wire::record::{Appended, Wire};
+use tidings_proto::wire::record::{Appended, Bytes, Wire};
 
 use super::Leader;
+use super::choosing::Chosen;
+use super::reading::Reading;
 use super::round::{Halt, Votes};
+use crate::abridged::Abridged;
 use crate::ballot::{Batch, Change, Motion, Pending, Rank};
 use crate::io::{Copies, Refusal};
 use crate::key::Family;
@@ -47,14 +50,50 @@ impl Leader<'_> {
         self.decide(pending, &batch, Stage::Written).await.map(drop)
     }
 
-    async fn accept_and_write(
+    /// Leaves out the values that the owners of the read have, if all owners can restore them.
+    pub(super) fn abridge(
         &self,
+        pending: &Pending,
+        batch: &Batch,
+        chosen: &Chosen,
+        reading: &Reading,
+    ) -> Option<Abridged> {
+        let node = self.task.node();
+        let mut owners = self.ring.owners(self.scope.partition);
+        let is_understood = owners
+            .all(|owner| owner.id == node.id || node.peers.health(&owner.name).reads_abridged);
+        if !is_understood || self.ring.layout.copies() == 1 {
+            return None;
+        }
+
+        let names = Vec::from_iter(chosen.keys.keys());
+        Abridged::of(pending, batch, |name: &Bytes| {
+            let merged = &reading.keys[names.binary_search(&name).ok()?];
+            merged.record.as_ref().filter(|_| merged.is_unanimous)
+        })
+    }
+
+    async fn accept(&mut self, pending: &Pending) -> Result<Votes, Halt> {
+        if let Some(abridged) = self.abridged.take() {
+            assert_eq!(abridged.rank, pending.rank, "D1: both forms are the same batch");
+            match self.round(Motion::AcceptAbridged(abridged)).await {
+                // Some owner has another value by now.
+                Err(Halt::Silent(owners))
+                    if owners.iter().any(|owner| owner.why == Refusal::Unready) => {}
+                other => return other,
+            }
+        }
+        self.round(Motion::Accept(pending.clone())).await
+    }
+
+    async fn accept_and_write(
+        &mut self,
         pending: &Pending,
         batch: &Batch,
         goal: Stage,
     ) -> Result<(Stage, Votes), Halt> {
         // B4: only a decided batch is written.
-        let mut votes = self.round(Motion::Accept(pending.clone())).await?;
+        let mut votes = self.accept(pending).await?;
 
         // B11, B12: the clients need not wait for the records. If the leader cannot write its own
         // copy, the round below uses the reserve of its disk, or names the cause.

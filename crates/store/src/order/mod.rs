@@ -25,6 +25,7 @@ use tidings_proto::wire::record::Wire;
 use self::choosing::{Chosen, choose};
 use self::round::Halt;
 use self::running::{Effects, Run};
+use crate::abridged::Abridged;
 use crate::ballot::{Ballot, Batch, Ordered, Pending, Rank};
 use crate::io::{Copies, Error, Refusal, Silent};
 use crate::limits::{BATCH_BYTES_MAX, RECORD_BYTES_MAX};
@@ -41,6 +42,8 @@ struct Leader<'a> {
     scope: Scope,
     /// Whether an owner may have accepted the effects of the commands.
     has_proposed: bool,
+    /// The short form of its proposal, until that is sent.
+    abridged: Option<Abridged>,
 }
 
 /// What a batch has done with its commands.
@@ -80,7 +83,8 @@ pub(crate) async fn lead(task: Task, partition: Partition) {
         }
 
         let scope = task.node().scope(partition);
-        let mut leader = Leader { task: &task, ring: &ring, scope, has_proposed: false };
+        let mut leader =
+            Leader { task: &task, ring: &ring, scope, has_proposed: false, abridged: None };
         let served = leader.serve(&chosen).await;
 
         let node = &mut *task.node();
@@ -124,7 +128,10 @@ impl Leader<'_> {
             Effects::Batch(batch) => {
                 self.warm_changes(chosen, &batch).await?;
                 let rank = Rank { ballot, number: term.rank.number + 1 };
-                let (stage, copies) = self.propose(rank, &batch).await?;
+                let pending = Pending { rank, batch: batch.encode().into() };
+                self.abridged = self.abridge(&pending, &batch, chosen, &reading);
+
+                let (stage, copies) = self.propose(pending, &batch).await?;
                 (Term { rank, receipts: batch.receipts, stage }, copies)
             }
         };
@@ -132,8 +139,7 @@ impl Leader<'_> {
         Ok(Served { ballot, copies, results })
     }
 
-    async fn propose(&mut self, rank: Rank, batch: &Batch) -> Result<(Stage, Copies), Halt> {
-        let pending = Pending { rank, batch: batch.encode().into() };
+    async fn propose(&mut self, pending: Pending, batch: &Batch) -> Result<(Stage, Copies), Halt> {
         let mut record_sizes = batch.changes.iter().map(|change| change.record.bytes().len());
         if pending.batch.len() > BATCH_BYTES_MAX || record_sizes.any(|size| size > RECORD_BYTES_MAX)
         {

@@ -247,7 +247,7 @@ impl<'a> Poll<'a> {
         // A large batch keeps its owners busy, and the next leader would have to repeat it.
         let leniency = match self.motion {
             Motion::Prepare(_) | Motion::Read { .. } => 1,
-            Motion::Accept(_) | Motion::Write { .. } => 4,
+            Motion::Accept(_) | Motion::AcceptAbridged(_) | Motion::Write { .. } => 4,
         };
         let is_late = node.now.mono.since(self.began) >= node.config.timeout / 2;
         match voter.state {

@@ -148,6 +148,20 @@ impl Record {
         self.lease = Some(Lease { stamp, deadline_ms });
     }
 
+    /// Whether it is `old` with a new deadline.
+    pub(crate) fn only_renews(&self, old: &Record) -> bool {
+        self.lease > old.lease
+            && self.generation == old.generation
+            && self.plain == old.plain
+            && self.merging == old.merging
+            && self.split == old.split
+    }
+
+    /// The part that a change of the deadline has added.
+    pub(crate) fn deadline_alone(&self) -> Record {
+        Record { lease: self.lease, ..Record::default() }
+    }
+
     pub fn has_expired(&self, wall_ms: u64) -> bool {
         self.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= wall_ms)
     }

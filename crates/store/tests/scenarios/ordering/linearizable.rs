@@ -218,7 +218,7 @@ impl World {
         assert_eq!(self.copy_at(b), text("1"));
     }
 
-    fn copy_at(&self, owner: usize) -> Option<Value> {
+    pub(super) fn copy_at(&self, owner: usize) -> Option<Value> {
         self.store(owner).record(KEY.as_bytes()).unwrap()?.value()
     }
 }

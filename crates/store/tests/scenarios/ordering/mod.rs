@@ -4,6 +4,7 @@ mod commands;
 mod leaders;
 mod linearizable;
 mod races;
+mod renewals;
 mod reservations;
 mod sorted_drafts;
 mod time;
