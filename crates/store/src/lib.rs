@@ -19,7 +19,7 @@
 //! | `receipts` | the results of ordered commands that may be sent again |
 //! | `message`, `ballot`, `abridged` | what nodes send to each other |
 //! | `lies` | packets that no honest node sends; only for tests |
-//! | `shelf` | the records of this node: the disk, the writes that wait for it, and their sums |
+//! | `shelf` | the records of this node: the disk, the writes that wait for it, their sums and their index |
 //! | `node` | the state of this node, its calls to others, and its answers to theirs |
 //! | `order` | the leader that puts the commands of a partition into one order |
 //! | `request` | reads and writes of clients |
@@ -59,5 +59,7 @@ pub use io::Disk;
 #[cfg(feature = "_trials")]
 pub use lies::Lie;
 pub use message::sender_of;
+#[cfg(feature = "_trials")]
+pub use shelf::audit::{audit, parse_as_ledger};
 pub use store::Store;
 pub use tidings_proto::wire::record::{Bytes, Wire};

@@ -1,4 +1,4 @@
-//! Checks every file before fjall sees it, and changes none.
+//! Checks the files before fjall sees them, and changes none but the stamps.
 //!
 //! fjall trusts its folder: it cuts a journal at the first damage, deletes a tree that lacks one
 //! small file, and panics at an unexpected name.
@@ -19,6 +19,7 @@ use super::journal::{self, Batch, SEAL, Seal};
 use super::manifest::{self, TABLES};
 use super::progress::Meter;
 use super::sidecars::{Head, Papers, Sidecar};
+use super::tables::{Stamp, Stamps, Tables};
 use super::tree::{KEYSPACE, storage};
 use crate::io::notes::IDENTITY;
 
@@ -36,6 +37,7 @@ pub(super) struct Findings {
     pub(super) mark: Option<u64>,
     /// The copy of `notes::IDENTITY`, or nothing.
     pub(super) identity: Vec<Bytes>,
+    pub(super) tables: Tables,
 }
 
 /// What the intact tables of a tree contain.
@@ -46,6 +48,7 @@ struct Summary {
     notes: Vec<InternalValue>,
     /// Those that the manifest does not list.
     orphans: Vec<PathBuf>,
+    tables: Tables,
 }
 
 struct Journal<'a> {
@@ -58,6 +61,7 @@ struct Journal<'a> {
 struct Check<'a> {
     directory: &'a Directory,
     findings: Findings,
+    stamps: Stamps,
 }
 
 /// Whether nothing was ever stored here.
@@ -95,12 +99,27 @@ pub(super) fn strays(directory: &Directory) -> io::Result<Vec<PathBuf>> {
 }
 
 pub(super) fn run(directory: &Directory, meter: &mut Meter<'_>) -> io::Result<Findings> {
-    let mut check = Check { directory, findings: Findings::default() };
+    let findings = run_once(directory, meter)?;
+    if findings.damage.is_empty() || findings.tables.unhashed.is_empty() {
+        return Ok(findings);
+    }
+
+    // A salvage must take nothing from a replaced table. The stamps are gone now.
+    run_once(directory, meter)
+}
+
+fn run_once(directory: &Directory, meter: &mut Meter<'_>) -> io::Result<Findings> {
+    let mut check = Check { directory, findings: Findings::default(), stamps: Stamps::default() };
     let (papers, head) = (Papers::load(directory)?, Head::load(directory)?);
     if let Some(text) = directory::read(&directory.salvage_marker())? {
         check.findings.damage.push(String::from_utf8_lossy(&text).into_owned());
     }
     check.frame(meter)?;
+
+    // The worker saves them again. If the opening fails before that, the next one reads everything.
+    check.stamps = Stamps::load(directory)?.unwrap_or_default();
+    Stamps::remove(directory)?;
+
     let summary = check.tree(&directory.tree(), &[&SEAL, &IDENTITY[0], &IDENTITY[1]], meter)?;
     let mut files = Vec::new();
     for (number, path) in numbered(&directory.records(), journal::SUFFIX)? {
@@ -126,6 +145,7 @@ pub(super) fn run(directory: &Directory, meter: &mut Meter<'_>) -> io::Result<Fi
     check.chain(&journals, flushed, head);
     // Nothing says whose they are.
     check.findings.foreign.extend(summary.orphans);
+    check.findings.tables = summary.tables;
     Ok(check.findings)
 }
 
@@ -186,6 +206,18 @@ impl Check<'_> {
         for (done, (number, &checksum)) in listed.iter().enumerate() {
             meter.show("checked", done, listed.len())?;
             let path = tree.join(TABLES).join(number.to_string());
+            let stamp = Stamp::of(&path, checksum)?;
+            summary.tables.stamps.extend(stamp.map(|stamp| (*number, stamp)));
+
+            // After an error here, the whole file shows what is wrong.
+            if stamp.is_some_and(|stamp| self.stamps.tables.get(number) == Some(&stamp))
+                && matches!(blocks::has_ending(&path), Ok(true))
+                && summary.add(path.clone(), checksum, keys).is_ok()
+            {
+                summary.tables.unhashed.insert(*number, checksum);
+                continue;
+            }
+
             match directory::read(&path)? {
                 Some(bytes) if xxh3_128(&bytes) == checksum => {
                     summary.add(path, checksum, keys).map_err(storage)?;
@@ -315,7 +347,7 @@ impl Check<'_> {
 }
 
 impl Summary {
-    /// The file has the right checksum.
+    /// The file has the right checksum, or a known stamp.
     fn add(&mut self, path: PathBuf, checksum: u128, keys: &[&[u8]]) -> lsm_tree::Result<()> {
         let (checksum, cache) =
             (Checksum::from_raw(checksum), lsm_tree::Cache::with_capacity_bytes(0));

@@ -9,11 +9,13 @@ use fjall::AbstractTree;
 use super::directory::{Directory, is_bad_sector};
 use super::patrol;
 use super::space::Space;
+use super::tables::Tables;
 use super::tree::Tree;
 
 pub(super) struct Engine {
     pub(super) tree: Tree,
     space: Mutex<Space>,
+    tables: Mutex<Tables>,
     /// Why the files have to be opened, and so checked, again.
     suspicion: OnceLock<String>,
     /// Why the worker cannot flush or compact now.
@@ -24,10 +26,11 @@ pub(super) struct Engine {
 }
 
 impl Engine {
-    pub(super) fn new(tree: Tree, directory: Arc<Directory>) -> Engine {
+    pub(super) fn new(tree: Tree, tables: Tables, directory: Arc<Directory>) -> Engine {
         Engine {
             tree,
             space: Mutex::new(Space::new(directory.path())),
+            tables: Mutex::new(tables),
             suspicion: OnceLock::new(),
             stall: Mutex::default(),
             is_closing: AtomicBool::new(false),
@@ -37,6 +40,11 @@ impl Engine {
 
     pub(super) fn space(&self) -> MutexGuard<'_, Space> {
         self.space.lock().expect("no measurement has panicked")
+    }
+
+    /// Only for the worker.
+    pub(super) fn tables(&self) -> MutexGuard<'_, Tables> {
+        self.tables.lock().expect("no hashing has panicked")
     }
 
     pub(super) fn stall(&self) -> MutexGuard<'_, Option<String>> {
@@ -79,16 +87,25 @@ impl Engine {
         self.with_room(self.tree.sealed_bytes(), || self.tree.flush())
     }
 
+    /// As [`Tree::compact`]. A new table would give the entries of a false one a right checksum.
+    pub(super) fn compact(&self) -> io::Result<bool> {
+        self.tables().require(&self.directory, self.tree.next_to_compact())?;
+        self.tree.compact()
+    }
+
     /// Runs a job that writes tables of about so many bytes.
     pub(super) fn with_room<T>(
         &self,
         bytes: u64,
         job: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T> {
+        let version = self.tree.inner().current_version().id();
         let lent = self.space().lend(bytes);
         let result = lent.and_then(|()| job());
         let cleared = match result {
-            Ok(_) => Ok(()),
+            Ok(_) if self.tree.inner().current_version().id() == version => Ok(()),
+            // A later stamp could be that of a file which has replaced a new table.
+            Ok(_) => self.tables().save(&self.directory),
             Err(_) => patrol::remove_unfinished(&self.directory, &self.tree),
         };
         let taken = self.space().take_back(&self.tree);

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use tidings_proto::wire::record::{Bytes, Wire, record};
+use tidings_proto::wire::record::{Appended, Bytes, Wire, record};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The key of the seal. The tables keep the latest one, as they do for any key.
@@ -19,6 +19,8 @@ pub(super) struct Seal {
     pub(super) seqno: u64,
     /// The sequence number of the commit before this one. It may be 0 if that is in a table.
     pub(super) previous: u64,
+    /// Whether `notes::TOTALS` counts. Release 0.5 keeps that note, but writes no such field.
+    pub(super) keeps_totals: Appended<bool>,
 }
 
 /// A batch whose items have the right checksum.
@@ -132,7 +134,7 @@ pub(super) fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
     rest.split_off(..N)?.try_into().ok()
 }
 
-record!(Seal { mark, seqno, previous });
+record!(Seal { mark, seqno, previous, keeps_totals });
 
 const START: u8 = 1;
 const ITEM: u8 = 2;

@@ -27,6 +27,7 @@ mod patrol;
 mod pool;
 mod reclaim;
 mod space;
+mod tables;
 mod tree;
 mod view;
 mod worker;
@@ -51,6 +52,7 @@ pub use self::pool::Pool;
 use self::progress::Meter;
 pub use self::progress::Observer;
 use self::space::Space;
+use self::tables::Tables;
 use self::tree::Tree;
 use self::view::Shared;
 pub use self::writer::Writer;
@@ -75,6 +77,9 @@ pub fn parse_as_any_file(bytes: &[u8]) {
     }
     assert!(blocks::find(bytes).data.iter().all(|block| block.end <= bytes.len()));
     assert!(!matches!((Head::parse(bytes), Papers::parse(bytes)), (Ok(Some(_)), Ok(Some(_)))));
+    if let Ok(Some(stamps)) = tables::Stamps::parse(bytes) {
+        assert!(stamps.tables.len() < bytes.len());
+    }
 }
 
 /// A directory. It stays locked until this, its reader and its writer are dropped.
@@ -93,7 +98,7 @@ impl Files {
         Directory::lock(path).map(Arc::new).map(Files).map_err(|error| named(path, &error))
     }
 
-    /// Reads and checks all files. If one is damaged, it salvages them and adds
+    /// Checks the files. If one is damaged, it salvages them and adds
     /// [`DAMAGE_FOUND`](crate::io::notes::DAMAGE_FOUND). Fails with [`io::ErrorKind::Unsupported`]
     /// if they have a later format. An earlier writer has to be closed.
     pub fn open(&self, observer: &mut dyn Observer) -> io::Result<(Reader, Writer)> {
@@ -106,8 +111,9 @@ impl Files {
     }
 
     fn try_open(&self, observer: &mut dyn Observer) -> io::Result<(Reader, Writer)> {
-        let mark = prepare(&self.0, &mut Meter::new(observer))?;
-        let engine = Arc::new(Engine::new(Tree::open(&self.0.records(), mark)?, self.0.clone()));
+        let (mark, tables) = prepare(&self.0, &mut Meter::new(observer))?;
+        let tree = Tree::open(&self.0.records(), mark)?;
+        let engine = Arc::new(Engine::new(tree, tables, self.0.clone()));
         let shared = Arc::new(Shared::new(&engine));
         let writer = Writer::start(engine, shared.clone(), mark)?;
         if writer.is_copy {
@@ -185,14 +191,14 @@ impl Disk for Reader {
     }
 }
 
-/// Leaves files that fjall can be trusted with. Returns the mark of the store.
-fn prepare(directory: &Directory, meter: &mut Meter<'_>) -> io::Result<u64> {
+/// Leaves files that fjall can be trusted with. Returns the mark of the store, and its tables.
+fn prepare(directory: &Directory, meter: &mut Meter<'_>) -> io::Result<(u64, Tables)> {
     directory.check_in_place()?;
     if check::is_new(directory)? {
         fs::rename(tree::create_draft(directory)?, directory.records())?;
         sync_folder(directory.path())?;
     }
-    let findings = check::run(directory, meter)?;
+    let mut findings = check::run(directory, meter)?;
     check::strays(directory)?.iter().try_for_each(|stray| directory.move_stray(stray))?;
     let mark = findings.mark.unwrap_or_else(|| RandomState::new().hash_one(directory.path()));
     if findings.damage.is_empty() {
@@ -205,10 +211,11 @@ fn prepare(directory: &Directory, meter: &mut Meter<'_>) -> io::Result<u64> {
         }
     } else {
         salvage::run(directory, &findings, mark, meter)?;
+        findings.tables = Tables::default();
     }
     // fjall chooses the modes of its files, so this folder is what keeps them private.
     private::restrict(&directory.records())?;
-    Ok(mark)
+    Ok((mark, findings.tables))
 }
 
 fn named(path: &Path, error: &io::Error) -> io::Error {

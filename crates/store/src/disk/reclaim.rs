@@ -1,7 +1,7 @@
 //! Gives back the space of deleted and overwritten records, without waiting for new writes.
 //!
-//! Some time after a write, a survey adds up the live records. If much of the store is dead, a
-//! small one is compacted at once, and a large one table by table, which needs little room.
+//! Some time after a write, a survey adds the notes to the store's totals of its records. If much is
+//! dead, a small store is compacted at once, and a large one table by table, which needs little room.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,6 +14,7 @@ use lsm_tree::{InternalValue, Slice, Table};
 use super::engine::Engine;
 use super::space::COMPACTION_BYTES;
 use super::tree::{ALL_VERSIONS, MEMTABLE_BYTES, TABLE_BYTES, storage};
+use crate::io::notes::{INDEX, INDEX_END, TOTALS, Totals};
 
 pub(super) struct Reclaim {
     phase: Phase,
@@ -21,6 +22,9 @@ pub(super) struct Reclaim {
     surveyed: Option<u64>,
     /// The committed bytes when its last work ended.
     rested_at: u64,
+    /// The dead bytes that the last thinning could not free, less the writes since. Looking for them
+    /// again would read the whole store after each pause.
+    stuck_bytes: u64,
 }
 
 enum Phase {
@@ -31,18 +35,25 @@ enum Phase {
     /// The tables of the last level up to this key are done.
     Thinning {
         after: Slice,
+        dead_bytes: u64,
     },
 }
 
 struct Survey {
     next: Vec<u8>,
+    end: [u8; 2],
     live_bytes: u64,
     stored_at_start: u64,
 }
 
 impl Reclaim {
     pub(super) fn new() -> Reclaim {
-        Reclaim { phase: Phase::Resting { since: Instant::now() }, surveyed: None, rested_at: 0 }
+        Reclaim {
+            phase: Phase::Resting { since: Instant::now() },
+            surveyed: None,
+            rested_at: 0,
+            stuck_bytes: 0,
+        }
     }
 
     pub(super) fn is_resting(&self) -> bool {
@@ -60,9 +71,9 @@ impl Reclaim {
         let committed = engine.tree.committed_bytes();
         let resting = Phase::Resting { since: Instant::now() };
         let next = match std::mem::replace(&mut self.phase, resting) {
-            Phase::Resting { since } => Ok(Some(self.rest(engine, since))),
+            Phase::Resting { since } => self.rest(engine, since),
             Phase::Surveying(survey) => self.survey(engine, survey),
-            Phase::Thinning { after } => self.thin_next(engine, &after),
+            Phase::Thinning { after, dead_bytes } => self.thin_next(engine, &after, dead_bytes),
         };
         if !matches!(next, Ok(Some(_))) {
             self.rested_at = committed;
@@ -73,22 +84,50 @@ impl Reclaim {
         Ok(())
     }
 
-    fn rest(&mut self, engine: &Engine, since: Instant) -> Phase {
+    fn rest(&mut self, engine: &Engine, since: Instant) -> io::Result<Option<Phase>> {
         let (stored, committed) = (engine.tree.stored_bytes(), engine.tree.committed_bytes());
         let pause = REST + Duration::from_secs(stored / SURVEYED_BYTES_PER_SECOND);
         let pause = if engine.space().is_low() { pause / 10 } else { pause };
         let is_due = since.elapsed() >= pause || self.is_urgent(engine);
         if stored < DEAD_BYTES_MIN || self.surveyed == Some(committed) || !is_due {
-            return Phase::Resting { since };
+            return Ok(Some(Phase::Resting { since }));
         }
         self.surveyed = Some(committed);
-        Phase::Surveying(Survey { next: Vec::new(), live_bytes: 0, stored_at_start: stored })
+        self.stuck_bytes = self.stuck_bytes.saturating_sub(committed - self.rested_at);
+
+        // The totals are missing only while the store builds its index anew.
+        let (next, end, live_bytes) =
+            match engine.tree.get(&TOTALS)?.as_deref().and_then(Totals::parse) {
+                Some(totals) => (vec![0xFF], INDEX, size_of_all(totals.entries, totals.bytes)),
+                None => (Vec::new(), INDEX_END, 0),
+            };
+        let survey = Survey { next, end, live_bytes, stored_at_start: stored };
+        Ok(self.worthwhile(engine, &survey).map(|_| Phase::Surveying(survey)))
+    }
+
+    /// The bytes that may be dead, unless they are too few. The rest of a survey only lowers them.
+    fn worthwhile(&mut self, engine: &Engine, survey: &Survey) -> Option<u64> {
+        let live = survey.live_bytes;
+        let dead = engine.tree.stored_bytes().min(survey.stored_at_start).saturating_sub(live);
+        let is_low = engine.space().is_low();
+        self.stuck_bytes = if is_low { 0 } else { self.stuck_bytes.min(dead) };
+        if dead - self.stuck_bytes < DEAD_BYTES_MIN.max(live / 16) {
+            return None;
+        }
+
+        // Under a stream of writes, the ordinary compactions do most of this work.
+        let is_busy = engine.tree.committed_bytes() - self.rested_at > MEMTABLE_BYTES / 8;
+        if is_busy && !is_low && dead < live {
+            self.surveyed = None;
+            return None;
+        }
+        Some(dead)
     }
 
     fn survey(&mut self, engine: &Engine, mut survey: Survey) -> io::Result<Option<Phase>> {
         let (tree, start) = (&engine.tree, std::mem::take(&mut survey.next));
         let (mut bytes, mut entries) = (0, 0);
-        tree.scan(&start, &[0xFF], &mut |key, value| {
+        tree.scan(&start, &survey.end, &mut |key, value| {
             if bytes >= TABLE_BYTES || entries >= SLICE_ENTRIES {
                 survey.next = key.to_vec();
                 return false;
@@ -97,42 +136,45 @@ impl Reclaim {
             true
         })?;
         survey.live_bytes += bytes;
+        let Some(dead_bytes) = self.worthwhile(engine, &survey) else { return Ok(None) };
         if !survey.next.is_empty() {
             return Ok(Some(Phase::Surveying(survey)));
         }
         let live = survey.live_bytes;
-        let dead = tree.stored_bytes().min(survey.stored_at_start).saturating_sub(live);
-        // Under a stream of writes, the ordinary compactions do most of this work.
-        let is_busy = tree.committed_bytes() - self.surveyed.unwrap_or(0) > MEMTABLE_BYTES / 8;
-        let tolerated = if is_busy && !engine.space().is_low() { live } else { live / 16 };
-        if dead < tolerated.max(DEAD_BYTES_MIN) {
-            return Ok(None);
-        }
         tree.seal()?;
         engine.flush()?;
         let is_small = tree.stored_bytes() <= COMPACTION_BYTES || live <= TABLE_BYTES;
         if !is_small || !engine.space().has_room_for(live)? {
-            return Ok(Some(Phase::Thinning { after: Slice::empty() }));
+            return Ok(Some(Phase::Thinning { after: Slice::empty(), dead_bytes }));
         }
+        let all = Vec::from_iter(tree.inner().current_version().iter_tables().map(Table::id));
+        engine.tables().require(&engine.directory, all)?;
+        self.stuck_bytes = 0;
         let compact = || tree.inner().major_compact(TABLE_BYTES, ALL_VERSIONS).map_err(storage);
         engine.with_room(live, compact).map(|()| None)
     }
 
-    fn thin_next(&mut self, engine: &Engine, after: &Slice) -> io::Result<Option<Phase>> {
+    fn thin_next(
+        &mut self,
+        engine: &Engine,
+        after: &Slice,
+        dead_bytes: u64,
+    ) -> io::Result<Option<Phase>> {
         let version = engine.tree.inner().current_version();
         let last_level = version.iter_levels().last().into_iter().flat_map(|level| level.iter());
         let ranges = last_level.flat_map(|run| run.iter()).map(|table| &table.metadata.key_range);
         let Some(range) = ranges.filter(|range| range.min() > after).min_by_key(|it| it.min())
         else {
+            self.stuck_bytes = if self.surveyed.is_some() { dead_bytes } else { 0 };
             return Ok(None);
         };
         let (first, last) = (range.min().clone(), range.max().clone());
         // The files of the tables go only when nobody holds them.
         drop(version);
-        if !engine.has_many_runs() && thin(engine, &first, &last)? {
+        if engine.has_many_runs() || thin(engine, &first, &last)? {
             self.surveyed = None;
         }
-        Ok(Some(Phase::Thinning { after: last }))
+        Ok(Some(Phase::Thinning { after: last, dead_bytes }))
     }
 }
 
@@ -156,7 +198,9 @@ fn thin(engine: &Engine, first: &Slice, last: &Slice) -> io::Result<bool> {
     if before > COMPACTION_BYTES / 2 {
         return Ok(false);
     }
-    let Some(entries) = survivors(&doomed, &others, first, last).map_err(storage)? else {
+    let require = |table: &Table| engine.tables().require(&engine.directory, [table.id()]);
+    doomed.iter().try_for_each(require)?;
+    let Some(entries) = survivors(&doomed, &others, first, last, require).map_err(storage)? else {
         return Ok(false);
     };
     drop((doomed, others));
@@ -178,11 +222,13 @@ fn thin(engine: &Engine, first: &Slice, last: &Slice) -> io::Result<bool> {
 }
 
 /// What the tree would miss without `doomed`, and the entry after `last`. `None` if there is none.
+/// `require` checks each of the others before it is used.
 fn survivors(
     doomed: &[Table],
     others: &[Table],
     first: &Slice,
     last: &Slice,
+    require: impl Fn(&Table) -> io::Result<()>,
 ) -> lsm_tree::Result<Option<Vec<InternalValue>>> {
     // With each entry, whether it is needed: a value, or a tombstone that hides one elsewhere.
     let mut latest = BTreeMap::<Slice, (InternalValue, bool)>::new();
@@ -201,6 +247,7 @@ fn survivors(
         if beyond.as_ref().is_some_and(|it| it.key.user_key < *table.metadata.key_range.min()) {
             break;
         }
+        require(table)?;
         for entry in table.range((Bound::Included(first.clone()), Bound::Unbounded)) {
             let entry = entry?;
             if entry.key.user_key > *last {
@@ -219,9 +266,13 @@ fn survivors(
     Ok(beyond.map(|beyond| needed.chain([beyond]).collect()))
 }
 
-/// With the lengths and the sequence number, and a share of the headers of blocks.
 fn size_on_disk(key: &[u8], value: &[u8]) -> u64 {
-    let bytes = (key.len() + value.len() + 12) as u64;
+    size_of_all(1, (key.len() + value.len()) as u64)
+}
+
+/// With the lengths and the sequence numbers, and a share of the headers of blocks.
+fn size_of_all(entries: u64, bytes: u64) -> u64 {
+    let bytes = bytes + 12 * entries;
     bytes + bytes / 50
 }
 

@@ -52,7 +52,7 @@ pub(super) fn run(
             note(key, findings.identity.get(at).map(|value| &**value));
         }
     }
-    let seal = Seal { mark, seqno, previous: 0 }.encode();
+    let seal = Seal { mark, seqno, previous: 0, keeps_totals: false.into() }.encode();
     note(&DAMAGE_FOUND, Some(text.as_bytes()));
     note(&SEAL, Some(&seal));
     let tables = merge::run(directory, inputs, latest.into_values().collect(), meter)?;

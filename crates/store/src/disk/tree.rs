@@ -6,12 +6,13 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use fjall::compaction::Leveled;
 use fjall::config::{PartitioningPolicy, PinningPolicy, RestartIntervalPolicy};
 use fjall::{AbstractTree, AnyTree, Database, Keyspace, KeyspaceCreateOptions, SeqNo};
+use lsm_tree::compaction::Choice;
 use tidings_files::{if_present, private};
 use tidings_proto::wire::record::Wire;
 
@@ -20,6 +21,7 @@ use super::journal::{SEAL, Seal};
 use super::log::{self, Log};
 use super::sidecars::Head;
 use crate::Bytes;
+use crate::io::notes::TOTALS;
 
 pub(super) const KEYSPACE: &str = "records";
 /// A memtable is sealed at this size, and then written to level 0. Unit tests fill many.
@@ -39,6 +41,8 @@ pub(super) struct Tree {
     log: Mutex<Log>,
     mark: u64,
     last_seqno: AtomicU64,
+    /// False from a salvage or a commit of an earlier release, until [`TOTALS`] is replaced.
+    keeps_totals: AtomicBool,
     /// Of keys and values, since the tree was opened.
     committed_bytes: AtomicU64,
     sealed_bytes: AtomicU64,
@@ -55,6 +59,8 @@ impl Tree {
         database.supervisor.seqno.fetch_max(1);
         let seal = records.get(SEAL).map_err(plain)?.and_then(|seal| Seal::decode(&seal).ok());
         let mut last_seqno = seal.map_or(0, |seal| seal.seqno);
+        let keeps_totals = seal.is_some_and(|seal| seal.keeps_totals.0 == Some(true))
+            && records.tree.get_highest_seqno() == Some(last_seqno);
         let mut sealed_bytes = database.write_buffer_size();
         // An earlier release has committed last. The next seal names that commit, whose number
         // must then stay in the tables even if all its entries are compacted away.
@@ -73,6 +79,7 @@ impl Tree {
             log,
             mark,
             last_seqno: last_seqno.into(),
+            keeps_totals: keeps_totals.into(),
             committed_bytes: AtomicU64::new(0),
         })
     }
@@ -83,6 +90,9 @@ impl Tree {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        if key == TOTALS && !self.keeps_totals.load(Ordering::Acquire) {
+            return Ok(None);
+        }
         Ok(self.records.get(key).map_err(plain)?.map(|value| Bytes::from(&*value)))
     }
 
@@ -108,7 +118,10 @@ impl Tree {
     pub(super) fn commit(&self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<Head> {
         let mut log = self.log();
         let (mark, seqno) = (self.mark, self.database.supervisor.seqno.next());
-        let seal = Seal { mark, seqno, previous: self.last_seqno.load(Ordering::Relaxed) };
+        let previous = self.last_seqno.load(Ordering::Relaxed);
+        let keeps_totals = self.keeps_totals.load(Ordering::Acquire)
+            || changes.iter().any(|(key, _)| **key == TOTALS);
+        let seal = Seal { mark, seqno, previous, keeps_totals: keeps_totals.into() };
         let journal = log.append(changes, seal)?;
         for (key, value) in changes {
             match value {
@@ -119,6 +132,7 @@ impl Tree {
         self.inner().insert(SEAL, seal.encode(), seqno);
         self.database.supervisor.snapshot_tracker.publish(seqno);
         self.last_seqno.store(seqno, Ordering::Relaxed);
+        self.keeps_totals.store(keeps_totals, Ordering::Release);
         self.committed_bytes.fetch_add(bytes_of(changes), Ordering::Relaxed);
         Ok(Head { mark, seqno, journal })
     }
@@ -149,6 +163,17 @@ impl Tree {
         self.sealed_bytes.fetch_sub(flushed.unwrap_or(0), Ordering::Relaxed);
         drop(log);
         log::remove_below(&self.folder, sealed_below)
+    }
+
+    /// The tables that [`Tree::compact`] would replace now. Only the worker changes the answer.
+    pub(super) fn next_to_compact(&self) -> Vec<u64> {
+        let tree = self.inner();
+        let strategy = &self.records.config.compaction_strategy;
+        match strategy.choose(&tree.current_version(), tree.tree_config(), &Default::default()) {
+            Choice::Merge(input) => Vec::from_iter(input.table_ids),
+            Choice::Drop(tables) => Vec::from_iter(tables),
+            Choice::Move(_) | Choice::DoNothing => Vec::new(),
+        }
     }
 
     /// Runs the compaction that the levels need most. Returns false if they need none.

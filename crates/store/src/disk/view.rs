@@ -170,9 +170,9 @@ impl View {
         self.fetched.commit(changes);
     }
 
-    /// Pending batches would only displace records.
+    /// Pending batches, the ledger and the index would only displace records.
     fn remember(&mut self, key: &[u8], value: Option<&[u8]>) {
-        if !key.starts_with(&notes::PENDING) {
+        if ![notes::PENDING, notes::LEDGER, notes::INDEX].iter().any(|kind| key.starts_with(kind)) {
             self.recent.set(key, value);
         }
     }

@@ -12,6 +12,7 @@ use super::engine::Engine;
 use super::patrol::{self, Patrol};
 use super::reclaim::Reclaim;
 use super::space::COMPACTION_BYTES;
+use super::tables::Stamps;
 
 /// Dropping it waits for the end of the present job.
 pub(super) struct Worker {
@@ -61,8 +62,17 @@ impl Drop for Worker {
     fn drop(&mut self) {
         self.engine.close();
         self.nudge();
-        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
+        let has_panicked = self.thread.take().is_some_and(|thread| thread.join().is_err());
+        if has_panicked {
             tracing::error!("a compaction of the store has panicked");
+        }
+
+        // A table that decays keeps its stamp, so the next check would pass it again.
+        if (has_panicked || self.engine.check_trusted().is_err())
+            && let Err(error) = Stamps::remove(&self.engine.directory)
+        {
+            let path = self.engine.directory.path().display();
+            tracing::error!("{path}: cannot remove the file `stamps`: {error}");
         }
     }
 }
@@ -86,6 +96,7 @@ impl Work {
         let now = Instant::now();
         if now >= self.next_patrol {
             self.walk()?;
+            self.engine.tables().hash_some(&self.engine.directory, HASHED_BYTES)?;
         }
         if now >= self.next_try {
             match self.keep_up(must_flush) {
@@ -117,6 +128,7 @@ impl Work {
         let (engine, started) = (&self.engine, Instant::now());
         self.next_patrol = started + PATROL_PAUSE;
         self.patrol.walk(&engine.directory, &engine.tree)?;
+        engine.tables().save(&engine.directory)?;
         let bytes = patrol::bytes_below(engine.directory.path())?;
         engine.space().files_bytes = bytes;
         self.next_patrol =
@@ -134,7 +146,7 @@ impl Work {
             let level_0 = tree.inner().current_version().l0().size();
             let bytes = tree.inner().disk_space().min(COMPACTION_BYTES / 2 + level_0);
             let has_room = engine.space().has_room_for(bytes)?;
-            let has_compacted = has_room && engine.with_room(bytes, || tree.compact())?;
+            let has_compacted = has_room && engine.with_room(bytes, || engine.compact())?;
             match engine.has_many_runs() {
                 true if !has_compacted => {
                     return Err(io::Error::new(
@@ -153,5 +165,7 @@ impl Work {
 /// Unit tests wait for the worker, so it hurries there.
 const SECOND: Duration = Duration::from_millis(if cfg!(test) { 10 } else { 1000 });
 const PATROL_PAUSE: Duration = SECOND.saturating_mul(5);
+/// After each patrol, of the tables that the start has not read.
+const HASHED_BYTES: u64 = 1 << 20;
 const RETRY_PAUSE: Duration = SECOND.saturating_mul(3);
 const RECLAIM_PAUSE: Duration = SECOND;

@@ -40,7 +40,8 @@ impl Writer {
         if let Err(error) = writer.commit(&[]) {
             tracing::warn!("the store cannot write yet: {error}");
         }
-        writer.forget_damage()?;
+        // Unless this is noted, the next check would trust the stamp of a decayed table again.
+        writer.forget_damage().inspect_err(|error| writer.engine.note(error))?;
         Ok(writer)
     }
 

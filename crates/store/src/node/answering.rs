@@ -335,7 +335,7 @@ impl Node {
                     .any(|it| it.name == *self.peers.name()),
             lacking,
             conflicts: self.shadows.conflicts().into(),
-            split_values: (self.shelf.sums.families().count() as u64).into(),
+            split_values: (self.shelf.sums.family_count() as u64).into(),
             unfinished_batches: self.count_earlier_batches().into(),
             has_oversized: self.oversized_key().is_some().into(),
             slow_disk: self.speeds.trouble().into(),

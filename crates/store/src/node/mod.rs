@@ -166,7 +166,7 @@ impl Node {
         now: Now,
     ) -> io::Result<Node> {
         let is_restored = disk.as_ref().is_some_and(|it| config.assumes_restore || it.is_copy());
-        let mut shelf = Shelf::new(disk);
+        let mut shelf = Shelf::open(disk)?;
         let id = identity(&mut shelf, &mut rng)?;
         let (ring, standings) = (shelf.note(Note::Ring)?, Standing::load(&mut shelf, &mut rng)?);
         let pledges = voting::load(&mut shelf)?;
@@ -285,7 +285,7 @@ impl Node {
             standing.is_owned = ring.owns(self.id, partition);
         }
         self.outputs.push(Output::Adopted(Arc::clone(&ring)));
-        self.shelf.sums.ring_id = ring.id;
+        self.shelf.set_ring_id(ring.id);
         self.ring = Some(ring);
         self.tasks.rouse();
     }
@@ -381,7 +381,7 @@ impl Node {
         if is_due && self.retry_commit.is_none_or(|at| at <= self.now.mono) {
             self.retry_commit = self.retry_commit.map(|_| Time::NEVER);
             let bytes = self.shelf.journal.unwritten_bytes();
-            if let Some(changes) = self.shelf.journal.begin_commit() {
+            if let Some(changes) = self.shelf.begin_commit() {
                 self.speeds.own.begin(self.now.mono, bytes);
                 self.outputs.push(Output::Persist(changes));
             }

@@ -153,9 +153,13 @@ impl Journal {
         commit <= self.done
     }
 
+    pub(super) fn can_begin_commit(&self) -> bool {
+        self.committing.is_empty() && !self.staged.is_empty()
+    }
+
     /// `None` if there is nothing to commit, or a commit runs.
     pub(crate) fn begin_commit(&mut self) -> Option<Vec<(Bytes, Option<Bytes>)>> {
-        (self.committing.is_empty() && !self.staged.is_empty()).then(|| {
+        self.can_begin_commit().then(|| {
             self.committing = std::mem::take(&mut self.staged);
             self.due = Time::NEVER;
             self.committing

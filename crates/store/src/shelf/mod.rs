@@ -3,12 +3,21 @@
 //! On disk, the key of a record is six bytes of its position and then the client's key. The keys of
 //! notes begin with 0xFF.
 
+#[cfg(feature = "_trials")]
+pub(crate) mod audit;
 mod census;
 mod decoded;
+mod index;
 mod journal;
+mod ledger;
 pub(crate) mod names;
 mod shadows;
 mod sums;
+mod sweeping;
+#[cfg(test)]
+mod tests;
+mod times;
+mod watches;
 
 use std::io;
 use std::ops::Range;
@@ -17,8 +26,13 @@ use tidings_proto::anti_entropy::merkle::MerkleTree;
 use tidings_proto::wire::record::{Bytes, Wire};
 
 use self::decoded::Decoded;
+pub(crate) use self::index::{Cursor, Entry, List};
+use self::index::{Place, Searched};
 use self::journal::Journal;
+use self::ledger::Ledger;
 pub(crate) use self::sums::{Summary, Sums};
+pub(crate) use self::sweeping::Stage;
+use self::watches::Watches;
 use crate::io::{Disk, notes};
 use crate::record::Encoded;
 use crate::slot::{Partition, Position};
@@ -26,6 +40,10 @@ use crate::slot::{Partition, Position};
 pub(crate) struct Shelf {
     pub(crate) journal: Journal,
     pub(crate) sums: Sums,
+    watches: Watches,
+    stage: Stage,
+    ledger: Option<Ledger>,
+    searched: Searched,
     /// The last key that was used. A request uses its key several times in a row.
     recent: Option<Recent>,
     decoded: Decoded,
@@ -83,6 +101,10 @@ impl Shelf {
         Shelf {
             journal: Journal::new(disk),
             sums: Sums::new(0),
+            watches: Watches::default(),
+            stage: Stage::Counting,
+            ledger: None,
+            searched: Searched::default(),
             recent: None,
             decoded: Decoded::default(),
             damaged: Vec::new(),
@@ -112,7 +134,11 @@ impl Shelf {
         {
             self.set_text(Note::HasSortedSets, Some(""));
         }
-        self.sums.replace(position, key, [old.as_ref(), record.as_ref()]);
+
+        let both = [old.as_ref(), record.as_ref()];
+        self.sums.replace(position, key, both);
+        self.watches.note(position.slot(), &self.sums);
+        self.relist(key, both.map(|record| Place::of(position, record?)));
         self.journal.put(name, record.map(|record| record.bytes().clone()));
         Ok(())
     }
@@ -193,14 +219,6 @@ impl Shelf {
         }
         let page = self.page(partition.positions(), Size { records: 1, bytes: 1 }, |_| true)?;
         Ok(page.records.is_empty())
-    }
-
-    /// Continues the sweep that computes the sums, and finds the slots whose sums were wrong.
-    pub(crate) fn sweep(&mut self, size: Size) -> io::Result<()> {
-        self.recent = None;
-        let page = self.page(self.shorten(self.sums.swept()..Position::END), size, |_| true)?;
-        self.damaged.extend(self.sums.sweep(&page.records, page.end));
-        Ok(())
     }
 
     /// A note that is plain text.
@@ -294,7 +312,7 @@ impl Shelf {
             }
         }
         self.recent = None;
-        self.sums = Sums::new(self.sums.ring_id);
+        self.count_again();
         io::Error::new(io::ErrorKind::InvalidData, "a record is damaged")
     }
 }

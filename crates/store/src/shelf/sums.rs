@@ -1,11 +1,14 @@
 //! A summary of each slot, which every write keeps current.
 //!
-//! They are not stored. A sweep through the disk computes them after the start, and then again and
-//! again to find damage.
+//! The ledger stores them. A sweep through the disk computes them if it has none, and then again
+//! and again to find damage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::census::{Census, Share};
+use tidings_proto::wire::record::record;
+
+use super::census::{self, Census, Shares, Subject};
+use super::{Found, index};
 use crate::key::{Database, Family};
 use crate::record::Encoded;
 use crate::slot::{PARTITION_SLOTS, Partition, Position, SLOTS};
@@ -20,22 +23,38 @@ pub(crate) struct Summary {
     /// Pieces that hold something.
     pieces: u64,
     pub(crate) bytes: u64,
-    /// No record expires earlier.
-    first_deadline_ms: Option<u64>,
+    /// Records with a deadline.
+    pub(crate) deadlines: u64,
+    pub(super) index_bytes: u64,
 }
 
+#[derive(Default)]
 pub(crate) struct Sums {
     /// Only those that have had a record.
-    partitions: BTreeMap<Partition, Box<[Summary; PARTITION_SLOTS]>>,
+    partitions: BTreeMap<Partition, Box<Slots>>,
+    pub(super) total: Summary,
+    pub(super) census: Census,
+    pub(super) unsaved: Unsaved,
     is_loaded: bool,
     /// The sweep has seen everything before this position.
     swept: Position,
     /// What it has seen of the slot in which it is.
     partial: Summary,
-    /// Of the slots that need one, and of `partial`.
-    others: BTreeMap<u16, Census>,
-    partial_others: Option<Census>,
+    partial_census: Census,
     pub(crate) ring_id: u64,
+}
+
+/// What has changed since the ledger was last written.
+#[derive(Default)]
+pub(super) struct Unsaved {
+    pub(super) slots: BTreeSet<u16>,
+    pub(super) subjects: BTreeSet<Subject>,
+}
+
+#[derive(Default)]
+struct Slots {
+    total: Summary,
+    each: [Summary; PARTITION_SLOTS],
 }
 
 impl Summary {
@@ -43,47 +62,45 @@ impl Summary {
         self.keys + self.pieces + self.tombstones
     }
 
-    pub(crate) fn may_have_expired(&self, wall_ms: u64) -> bool {
-        self.first_deadline_ms.is_some_and(|first| first <= wall_ms)
-    }
-
     fn of(key: &[u8], record: &Encoded, ring_id: u64) -> Summary {
         let is_piece = Family::in_name(key, ring_id).is_some();
+        let has_value = record.has_value();
+        let has_deadline = record.deadline_ms().is_some();
+        let is_listed = has_deadline || !has_value;
         Summary {
             sum: record.digest(key),
-            keys: (record.has_value() && !is_piece).into(),
-            pieces: (record.has_value() && is_piece).into(),
-            tombstones: (!record.has_value()).into(),
+            keys: (has_value && !is_piece).into(),
+            pieces: (has_value && is_piece).into(),
+            tombstones: (!has_value).into(),
             bytes: (key.len() + record.bytes().len()) as u64,
-            first_deadline_ms: record.deadline_ms(),
+            deadlines: has_deadline.into(),
+            index_bytes: if is_listed { (index::HEAD_BYTES + key.len()) as u64 } else { 0 },
         }
     }
 
-    fn add(&mut self, other: &Summary) {
-        self.sum = self.sum.wrapping_add(other.sum);
-        self.keys += other.keys;
-        self.pieces += other.pieces;
-        self.tombstones += other.tombstones;
-        self.bytes += other.bytes;
-        let deadlines = self.first_deadline_ms.into_iter().chain(other.first_deadline_ms);
-        self.first_deadline_ms = deadlines.min();
-    }
-
     /// The counts saturate, because a damaged disk can return a record that was never added.
-    fn subtract(&mut self, other: &Summary) {
-        self.sum = self.sum.wrapping_sub(other.sum);
-        self.keys = self.keys.saturating_sub(other.keys);
-        self.pieces = self.pieces.saturating_sub(other.pieces);
-        self.tombstones = self.tombstones.saturating_sub(other.tombstones);
-        self.bytes = self.bytes.saturating_sub(other.bytes);
-        self.first_deadline_ms = self.first_deadline_ms.filter(|_| self.records() > 0);
+    fn replace(&mut self, old: &Summary, new: &Summary) {
+        let count = |own: u64, old, new| own.saturating_sub(old).saturating_add(new);
+        *self = Summary {
+            sum: self.sum.wrapping_sub(old.sum).wrapping_add(new.sum),
+            keys: count(self.keys, old.keys, new.keys),
+            tombstones: count(self.tombstones, old.tombstones, new.tombstones),
+            pieces: count(self.pieces, old.pieces, new.pieces),
+            bytes: count(self.bytes, old.bytes, new.bytes),
+            deadlines: count(self.deadlines, old.deadlines, new.deadlines),
+            index_bytes: count(self.index_bytes, old.index_bytes, new.index_bytes),
+        };
     }
 }
 
 impl Sums {
-    pub(crate) fn new(ring_id: u64) -> Sums {
-        let (partitions, swept, partial, others, partial_others) = Default::default();
-        Sums { partitions, is_loaded: false, swept, partial, others, partial_others, ring_id }
+    pub(super) fn new(ring_id: u64) -> Sums {
+        Sums { ring_id, ..Sums::default() }
+    }
+
+    /// For the ledger to fill. The sweep goes on at this partition.
+    pub(super) fn loaded(ring_id: u64, swept: Partition) -> Sums {
+        Sums { is_loaded: true, swept: swept.positions().start, ..Sums::new(ring_id) }
     }
 
     pub(crate) fn is_loaded(&self) -> bool {
@@ -95,28 +112,29 @@ impl Sums {
         self.partitions.keys().copied()
     }
 
+    pub(crate) fn slot(&self, slot: u16) -> Summary {
+        let slots = self.partitions.get(&Partition::of_slot(slot));
+        slots.map(|slots| slots.each[usize::from(slot) % PARTITION_SLOTS]).unwrap_or_default()
+    }
+
     pub(crate) fn slots(&self, partition: Partition) -> [Summary; PARTITION_SLOTS] {
-        self.partitions.get(&partition).map(|slots| **slots).unwrap_or_default()
+        self.partitions.get(&partition).map(|slots| slots.each).unwrap_or_default()
     }
 
     pub(crate) fn has_records(&self, partition: Partition) -> bool {
-        self.partitions.get(&partition).is_some_and(|slots| slots.iter().any(|it| it.records() > 0))
+        self.partition(partition).records() > 0
     }
 
     pub(crate) fn partition(&self, partition: Partition) -> Summary {
-        let mut total = Summary::default();
-        if let Some(slots) = self.partitions.get(&partition) {
-            slots.iter().for_each(|slot| total.add(slot));
-        }
-        total
+        self.partitions.get(&partition).map(|slots| slots.total).unwrap_or_default()
     }
 
     /// The keys outside database 0.
     pub(crate) fn others(&self) -> BTreeMap<(Partition, Database), u64> {
         let mut all = BTreeMap::new();
-        for (&slot, census) in &self.others {
-            for (database, count) in Database::all().zip(&census.keys).filter(|(_, it)| **it > 0) {
-                *all.entry((Partition::of_slot(slot), database)).or_default() += count;
+        for (subject, held) in self.census.within(0..SLOTS) {
+            if let Subject::Keys { start, database } = subject {
+                *all.entry((start.partition(), database)).or_default() += held.keys;
             }
         }
         all
@@ -127,7 +145,7 @@ impl Sums {
         let may_have = |(slot, summary): &(u16, Summary)| {
             let keys = match database {
                 Database::ZERO => summary.keys,
-                _ => self.others.get(slot).map_or(0, |census| census.keys[database.index()]),
+                _ => self.census.get(Subject::keys(*slot, database)).keys,
             };
             keys + summary.tombstones > 0
         };
@@ -141,35 +159,50 @@ impl Sums {
 
     /// The split values of which this node has a record.
     pub(crate) fn families(&self) -> impl Iterator<Item = Family> {
-        self.others.values().flat_map(|it| it.families.keys().copied())
+        self.census.within(0..SLOTS).filter_map(|(subject, _)| match subject {
+            Subject::Split(family) => Some(family),
+            Subject::Keys { .. } => None,
+        })
+    }
+
+    pub(crate) fn family_count(&self) -> usize {
+        self.census.families
     }
 
     /// The elements or fields in this node's pieces.
     pub(crate) fn parts_of(&self, family: Family) -> usize {
-        let census = self.others.get(&family.head.slot());
-        census.and_then(|it| it.families.get(&family)).map_or(0, |held| held.parts)
+        self.census.get(Subject::Split(family)).parts as usize
     }
 
-    pub(super) fn replace(&mut self, at: Position, key: &[u8], [old, new]: [Option<&Encoded>; 2]) {
-        let shares = [old, new].map(|record| Share::of(key, record?, self.ring_id));
-        let is_counted = shares.iter().any(Option::is_some);
-        let [old, new] = [old, new].map(|record| Some(Summary::of(key, record?, self.ring_id)));
-        let update = |summary: &mut Summary| {
-            old.iter().for_each(|old| summary.subtract(old));
-            new.iter().for_each(|new| summary.add(new));
-        };
+    pub(super) fn replace(&mut self, at: Position, key: &[u8], records: [Option<&Encoded>; 2]) {
+        let shares_of = |record| census::shares(at, key, record, self.ring_id);
+        let shares = records.map(|record| record.map(shares_of).unwrap_or_default());
+        let summary_of = |record| Summary::of(key, record, self.ring_id);
+        let [old, new] = records.map(|record| record.map(summary_of).unwrap_or_default());
+
         if at.slot() == self.swept.slot() && at < self.swept {
-            update(&mut self.partial);
-            if is_counted {
-                self.partial_others.get_or_insert_default().replace(shares);
-            }
+            self.partial.replace(&old, &new);
+            self.partial_census.replace(shares);
         }
         if self.is_loaded || at.slot() < self.swept.slot() {
-            update(self.slot_mut(at.slot()));
-            if is_counted {
-                self.others.entry(at.slot()).or_default().replace(shares);
+            self.change_slot(at.slot(), |summary| summary.replace(&old, &new));
+            if shares[0] != shares[1] {
+                self.census.replace(shares);
+                let subjects = shares.into_iter().flatten().flatten().map(|(subject, _)| subject);
+                self.unsaved.subjects.extend(subjects);
             }
         }
+    }
+
+    pub(super) fn change_slot(&mut self, slot: u16, change: impl FnOnce(&mut Summary)) {
+        let slots = self.partitions.entry(Partition::of_slot(slot)).or_default();
+        let summary = &mut slots.each[usize::from(slot) % PARTITION_SLOTS];
+        let before = *summary;
+        change(summary);
+
+        slots.total.replace(&before, summary);
+        self.total.replace(&before, summary);
+        self.unsaved.slots.insert(slot);
     }
 
     pub(crate) fn swept(&self) -> Position {
@@ -178,14 +211,13 @@ impl Sums {
 
     /// Takes the next records of the sweep, which are all before `end`. Returns the slots whose sums
     /// were wrong.
-    pub(super) fn sweep(&mut self, records: &[super::Found], end: Position) -> Vec<u16> {
+    pub(super) fn sweep(&mut self, records: &[Found], end: Position) -> Vec<u16> {
         let mut damaged = Vec::new();
-        for found in records {
-            self.sweep_to(found.position, &mut damaged);
-            self.partial.add(&Summary::of(&found.key, &found.record, self.ring_id));
-            if let Some(share) = Share::of(&found.key, &found.record, self.ring_id) {
-                self.partial_others.get_or_insert_default().replace([None, Some(share)]);
-            }
+        for Found { position, key, record } in records {
+            self.sweep_to(*position, &mut damaged);
+            self.partial.replace(&Summary::default(), &Summary::of(key, record, self.ring_id));
+            let shares = census::shares(*position, key, record, self.ring_id);
+            self.partial_census.replace([Shares::default(), shares]);
         }
         self.sweep_to(end, &mut damaged);
         if end == Position::END {
@@ -203,21 +235,30 @@ impl Sums {
                 slot = next.map_or(SLOTS, |(next, _)| next.slots().start);
                 continue;
             }
-            let found = std::mem::take(&mut self.partial);
-            if std::mem::replace(self.slot_mut(slot), found).sum != found.sum && self.is_loaded {
+            if self.is_loaded && self.slot(slot).sum != self.partial.sum {
                 damaged.push(slot);
             }
-            match self.partial_others.take() {
-                Some(counts) => self.others.insert(slot, counts),
-                None => self.others.remove(&slot),
-            };
+            self.adopt_partial(slot);
             slot += 1;
         }
         self.swept = position;
     }
 
-    fn slot_mut(&mut self, slot: u16) -> &mut Summary {
-        let slots = self.partitions.entry(Partition::of_slot(slot)).or_default();
-        &mut slots[usize::from(slot) % PARTITION_SLOTS]
+    fn adopt_partial(&mut self, slot: u16) {
+        let found = std::mem::take(&mut self.partial);
+        if self.slot(slot) != found {
+            self.change_slot(slot, |summary| *summary = found);
+        }
+
+        let counted = std::mem::take(&mut self.partial_census);
+        let both = self.census.within(slot..slot + 1).chain(counted.within(slot..slot + 1));
+        for (subject, _) in Vec::from_iter(both) {
+            if self.census.get(subject) != counted.get(subject) {
+                self.census.set(subject, counted.get(subject));
+                self.unsaved.subjects.insert(subject);
+            }
+        }
     }
 }
+
+record!(Summary { sum, keys, tombstones, pieces, bytes, deadlines, index_bytes });

@@ -1,20 +1,19 @@
-//! Searches a partition for dead records: tombstones, and values that have expired.
+//! Searches the index of a partition for dead records: tombstones, and values that have expired.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
 use super::BREATH;
 use crate::io::Refusal;
 use crate::node::Task;
 use crate::record::Record;
-use crate::shelf::{Found, Size, Summary};
-use crate::slot::{Partition, Position};
+use crate::shelf::{Cursor, Entry, Found, List, Size, Summary};
+use crate::slot::Partition;
 
 pub(super) struct Search {
     wanted: Wanted,
-    /// What is left of the slots that may have such records.
-    spans: VecDeque<Range<Position>>,
-    found: VecDeque<Found>,
+    cursors: Vec<Cursor>,
+    /// Their records are not read yet.
+    entries: VecDeque<Entry>,
 }
 
 #[derive(Clone, Copy)]
@@ -25,45 +24,60 @@ pub(super) enum Wanted {
     Both(u64),
 }
 
-const PAGE: Size = Size { records: 1024, bytes: 1 << 20 };
+/// So many records are fetched together.
+const RECORDS_AT_ONCE: usize = 16;
 /// A group ends once it has so many records, or so many bytes of them.
 const GROUP: Size = Size { records: 1024, bytes: 256 << 10 };
 
 impl Search {
     pub(super) fn new(task: &Task, partition: Partition, wanted: Wanted) -> Search {
-        let summaries = task.node().shelf.sums.slots(partition);
-        let slots = partition.slots().zip(summaries).filter(|(_, slot)| wanted.may_be_in(slot));
-        let spans = slots.map(|(slot, _)| Position::first_of(slot)..Position::first_of(slot + 1));
-        Search { wanted, spans: spans.collect(), found: VecDeque::new() }
+        let cursor = |list, until_ms| task.node().shelf.cursor(list, partition, until_ms);
+        let tombstones = cursor(List::Tombstones, u64::MAX);
+        let cursors = match wanted {
+            Wanted::Tombstones => vec![tombstones],
+            Wanted::Expired(wall_ms) => vec![cursor(List::Deadlines, wall_ms)],
+            Wanted::Both(wall_ms) => vec![cursor(List::Deadlines, wall_ms), tombstones],
+        };
+        Search { wanted, cursors, entries: VecDeque::new() }
     }
 
     pub(super) async fn next_group(&mut self, task: &Task) -> Result<Option<Vec<Found>>, Refusal> {
         let mut group = Vec::new();
         let mut bytes = 0;
-        while group.len() < GROUP.records && bytes <= GROUP.bytes {
-            if let Some(found) = self.found.pop_front() {
+        let mut warm = 0;
+        while group.len() < GROUP.records && bytes <= GROUP.bytes && self.has_entry(task).await? {
+            if warm == 0 {
+                warm = self.entries.len().min(RECORDS_AT_ONCE);
+                let next = || self.entries.iter().take(warm);
+                task.warm(|needs| next().for_each(|entry| needs.record(&entry.key))).await;
+            }
+
+            warm -= 1;
+            let entry = self.entries.pop_front().expect("it has one");
+            let found = task.node().with_shelf(|shelf| shelf.listed(entry))?;
+            if let Some(found) = found.filter(|found| self.wanted.includes(&found.record)) {
                 bytes += found.key.len() + found.record.bytes().len();
                 group.push(found);
-            } else if let Some(span) = self.spans.pop_front() {
-                self.read_page(task, span).await?;
-            } else {
-                break;
             }
         }
         Ok((!group.is_empty()).then_some(group))
     }
 
-    async fn read_page(&mut self, task: &Task, span: Range<Position>) -> Result<(), Refusal> {
-        let page = task.page(span.clone(), PAGE).await?;
-        if page.end < span.end {
-            self.spans.push_front(page.end..span.end);
-        }
+    /// Reads the index until it has one.
+    async fn has_entry(&mut self, task: &Task) -> Result<bool, Refusal> {
+        while self.entries.is_empty()
+            && let Some(cursor) = self.cursors.last_mut()
+        {
+            let Some(names) = task.node().shelf.names_ahead(cursor) else {
+                self.cursors.pop();
+                continue;
+            };
 
-        // The search takes a small share of the thread, however large the store is.
-        task.pause(BREATH * (1 + page.records.len() as u32 / 64)).await;
-        let records = page.records.into_iter();
-        self.found.extend(records.filter(|found| self.wanted.includes(&found.record)));
-        Ok(())
+            task.pause(BREATH).await;
+            task.warm(|needs| needs.range(&names.start, &names.end, cursor.page)).await;
+            self.entries = task.node().with_shelf(|shelf| shelf.entries(cursor))?.into();
+        }
+        Ok(!self.entries.is_empty())
     }
 }
 
@@ -71,8 +85,8 @@ impl Wanted {
     pub(super) fn may_be_in(self, summary: &Summary) -> bool {
         match self {
             Wanted::Tombstones => summary.tombstones > 0,
-            Wanted::Expired(wall_ms) => summary.may_have_expired(wall_ms),
-            Wanted::Both(wall_ms) => summary.tombstones > 0 || summary.may_have_expired(wall_ms),
+            Wanted::Expired(_) => summary.deadlines > 0,
+            Wanted::Both(_) => summary.tombstones + summary.deadlines > 0,
         }
     }
 

@@ -13,7 +13,7 @@ use super::pull::Source;
 use super::sources::Heard;
 use crate::io::Refusal;
 use crate::message::{Answer, Question, Trust};
-use crate::node::{Ask, Scope};
+use crate::node::{Ask, Node, Scope};
 use crate::slot::{PARTITION_SLOTS, Partition};
 
 pub(super) struct Difference {
@@ -26,6 +26,8 @@ const LOOKS: u32 = 5;
 const LOOKS_BEFORE_HANDING: u32 = 3;
 /// The pause grows by this with each look.
 const PAUSE: Duration = Duration::from_millis(3);
+/// Reading less is cheaper than looking again.
+const CHEAP_BYTES: u64 = 16 << 10;
 /// Further tombstones are left to the pull.
 const HANDED_MAX: usize = 32;
 
@@ -50,10 +52,9 @@ pub(super) async fn difference(
         if look == LOOKS_BEFORE_HANDING {
             difference.hand_tombstones(source).await?;
         }
-        task.pause(PAUSE * look).await;
 
         // A source that has become lacking in between may have lost what it vouched for.
-        let trust = difference.narrow(source).await?;
+        let trust = difference.narrow(source, PAUSE * (look + 1)).await?;
         if trust == Trust::Lacking && Heard::new(source.member.id, &theirs).is_whole() {
             return Err(Refusal::Unready);
         }
@@ -68,22 +69,64 @@ pub(super) async fn difference(
 }
 
 impl Difference {
-    /// Drops the slots whose sums at the source are this node's before or after the call.
-    async fn narrow(&mut self, source: &Source<'_>) -> Result<Trust, Refusal> {
-        let scope = self.scope;
-        let own = || source.task.node().shelf.sums.slots(scope.partition).map(|slot| slot.sum);
+    /// The slots that a pull has to read, and the trust of the source.
+    pub(super) async fn for_pull(
+        source: &Source<'_>,
+        partition: Partition,
+    ) -> Result<(Difference, Trust), Refusal> {
+        let scope = source.task.node().scope(partition);
+        let mut difference = Difference { scope, slots: partition.slots().collect() };
+        let trust = difference.narrow(source, Duration::ZERO).await?;
 
-        let before = own();
-        let Answer::Sums { sums, trust } = source.ask(Some(scope), Question::Slots).await? else {
-            return Err(Refusal::Invalid);
-        };
-        let after = own();
+        for look in 1..LOOKS {
+            if !difference.is_worth_a_look(&source.task.node()) {
+                break;
+            }
+            // A source that has become lacking may have lost what it had at the first look.
+            if difference.narrow(source, PAUSE * look).await? == Trust::Lacking {
+                return Ok((difference, Trust::Lacking));
+            }
+        }
+        Ok((difference, trust))
+    }
 
-        self.slots.retain(|&slot| {
-            let place = usize::from(slot) % PARTITION_SLOTS;
-            sums.get(place).is_none_or(|sum| ![0, before[place], after[place]].contains(sum))
-        });
+    /// A node that has just started, or has to copy, does lack records, and others wait for it.
+    fn is_worth_a_look(&self, node: &Node) -> bool {
+        let bytes: u64 = self.slots.iter().map(|&slot| node.shelf.sums.slot(slot).bytes).sum();
+        bytes > CHEAP_BYTES && node.is_warm && !node.must_copy(self.scope.partition)
+    }
+
+    /// Drops the slots whose sums at the source this node has at any moment of the call, or of a
+    /// pause after it.
+    async fn narrow(&mut self, source: &Source<'_>, pause: Duration) -> Result<Trust, Refusal> {
+        let task = source.task;
+        let partition = self.scope.partition;
+        let secret = task.node().standing(partition).secret;
+
+        task.node().shelf.watch(partition, task.id());
+        let answer = source.ask(Some(self.scope), Question::Slots).await;
+        let seen = task.node().shelf.unwatch(partition, task.id());
+        let Answer::Sums { sums, trust } = answer? else { return Err(Refusal::Invalid) };
+        self.drop_seen(&sums, &seen);
+
+        if !self.slots.is_empty() && !pause.is_zero() {
+            task.node().shelf.watch(partition, task.id());
+            task.pause(pause).await;
+            self.drop_seen(&sums, &task.node().shelf.unwatch(partition, task.id()));
+        }
+
+        // After a loss of records, an earlier sum says nothing about what this node has.
+        if task.node().standing(partition).secret != secret {
+            self.slots = partition.slots().collect();
+        }
         Ok(trust)
+    }
+
+    fn drop_seen(&mut self, theirs: &[u128], seen: &[(u16, u128)]) {
+        self.slots.retain(|&slot| {
+            let sum = theirs.get(usize::from(slot) % PARTITION_SLOTS);
+            sum.is_none_or(|&sum| sum != 0 && !seen.contains(&(slot, sum)))
+        });
     }
 
     /// The source does the same meanwhile, so slots that differ only in tombstones become equal.

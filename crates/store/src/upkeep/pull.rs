@@ -10,6 +10,7 @@ use tidings_proto::wire::record::Appended;
 use tidings_proto::wire::record::Reader;
 
 use super::BREATH;
+use super::differing::Difference;
 use super::sources::Heard;
 use crate::ballot::Pledge;
 use crate::config::Fault;
@@ -109,14 +110,7 @@ impl Source<'_> {
     }
 
     async fn pull_slots(&self, partition: Partition) -> Result<Trust, Refusal> {
-        let scope = self.task.node().scope(partition);
-        let Answer::Sums { sums, trust } = self.ask(Some(scope), Question::Slots).await? else {
-            return Err(Refusal::Invalid);
-        };
-        let own = self.task.node().shelf.sums.slots(partition);
-        let all = partition.slots().zip(own).zip(sums);
-        let differing = all.filter(|((_, own), theirs)| ![0, own.sum].contains(theirs));
-        let slots = Vec::from_iter(differing.map(|((slot, _), _)| slot));
+        let (Difference { scope, slots }, trust) = Difference::for_pull(self, partition).await?;
         self.fetch_slots(scope, &slots).await.map(|()| trust)
     }
 

@@ -1,7 +1,7 @@
 //! Keeps split values in shape: it empties the backlogs of heads, corrects their tallies, and
 //! deletes the pieces of values that are gone. The first owner of a partition looks after them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use tidings_proto::Time;
 use tidings_proto::wire::record::{Appended, Bytes};
@@ -16,9 +16,11 @@ use crate::request::{barrier, tidy};
 use crate::ring::Ring;
 use crate::shelf::Size;
 
-/// What has to show in two passes in a row. Until then, a write or a read may be under way.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// A flaw has to show in two passes in a row. Until then, a write or a read may be under way.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Finding {
+    /// The head is not read again while its slot has this sum.
+    InShape(u128),
     WrongTally,
     NoHead,
 }
@@ -28,7 +30,7 @@ const BATCHES_MAX: usize = 256;
 const PIECES_AT_ONCE: usize = 64;
 
 pub(crate) async fn run(task: Task) {
-    let (mut findings, mut due) = (BTreeSet::new(), Time::ZERO);
+    let (mut findings, mut due) = (BTreeMap::new(), Time::ZERO);
     loop {
         let ring = ready(&task).await;
         if task.now() >= due {
@@ -51,15 +53,22 @@ pub(crate) async fn run(task: Task) {
 async fn pass(
     task: &Task,
     ring: &Ring,
-    earlier: &BTreeSet<(Family, Finding)>,
-) -> BTreeSet<(Family, Finding)> {
-    let (own, mut findings) = (task.node().id, BTreeSet::new());
+    earlier: &BTreeMap<Family, Finding>,
+) -> BTreeMap<Family, Finding> {
+    let (own, mut findings) = (task.node().id, BTreeMap::new());
     let first_owner = |it: &Family| ring.layout.owners(it.head.partition()).next().map(|it| it.id);
     let families =
         Vec::from_iter(task.node().shelf.sums.families().filter(|it| first_owner(it) == Some(own)));
     for family in families {
+        let is_known = |finding| earlier.get(&family) == Some(&finding);
+        let unchanged = in_shape(task, family);
+        if is_known(unchanged) {
+            findings.insert(family, unchanged);
+            continue;
+        }
+
         // The next pass finds again what has failed, and the status names a member that is down.
-        let found = inspect(task, ring, family, |it| earlier.contains(&(family, it))).await;
+        let found = inspect(task, ring, family, is_known).await;
         findings.extend(found.ok().flatten().map(|it| (family, it)));
         task.pause(BREATH).await;
     }
@@ -86,8 +95,10 @@ async fn inspect(
     let mut recounts = false;
     if head.record.backlog() == 0 {
         recounts = head.record.size_of_pieces().0 != task.node().shelf.sums.parts_of(family);
-        if !recounts || !is_known(Finding::WrongTally) {
-            return Ok(recounts.then_some(Finding::WrongTally));
+        if !recounts {
+            return Ok(Some(in_shape(task, family)));
+        } else if !is_known(Finding::WrongTally) {
+            return Ok(Some(Finding::WrongTally));
         }
     }
     for batch in 0..BATCHES_MAX {
@@ -96,6 +107,10 @@ async fn inspect(
         }
     }
     Ok(None)
+}
+
+fn in_shape(task: &Task, family: Family) -> Finding {
+    Finding::InShape(task.node().shelf.sums.slot(family.head.slot()).sum)
 }
 
 /// Fails while an owner, a pending batch or a shadow may still have the head.

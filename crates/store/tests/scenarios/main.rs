@@ -14,6 +14,7 @@ mod format;
 mod hidden;
 mod history;
 mod hostile;
+mod index;
 mod linear;
 mod ordering;
 mod oversized;

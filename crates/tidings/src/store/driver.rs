@@ -86,16 +86,23 @@ impl Driver {
     pub(super) fn open(parts: Parts) -> io::Result<Driver> {
         let Parts { name, offer, attached, consensus, link, network, gate } = parts;
         let (host, (dir, weight)) = (network.streams.host.clone(), offer.unzip());
-        let (thread, opened) =
-            dir.map(|dir| files::open(&host, &dir, &attached)).transpose()?.unzip();
-        let (disk, jobs, no_files) = match opened {
-            Some(Ok(Opened { disk, jobs })) => (Some(disk), Some(jobs), None),
-            Some(Err(reason)) => (None, None, Some(Arrival::Files(Err(reason)))),
-            None => (None, None, None),
+        let clock = Clock::new(host.clone());
+        let mut is_first_try = true;
+        let (thread, store, jobs, no_files) = loop {
+            let (thread, opened) =
+                dir.as_ref().map(|dir| files::open(&host, dir, &attached)).transpose()?.unzip();
+            let (disk, jobs, no_files) = match opened {
+                Some(Ok(Opened { disk, jobs })) => (Some(disk), Some(jobs), None),
+                Some(Err(reason)) => (None, None, Some(Arrival::Files(Err(reason)))),
+                None => (None, None, None),
+            };
+            let config = attached.config.get().cloned().unwrap_or_default();
+            match Store::open(config, &name, attached.seed, disk, clock.now()) {
+                // A note may lie in a decayed table, which only the next check reads and salvages.
+                Err(_) if is_first_try => is_first_try = false,
+                store => break (thread, store?, jobs, no_files),
+            }
         };
-        let (clock, config) =
-            (Clock::new(host), attached.config.get().cloned().unwrap_or_default());
-        let store = Store::open(config, &name, attached.seed, disk, clock.now())?;
         *locked(&attached.shown) = Some((store.stats(), store.report()));
         let arrivals = attached.ring().map(Arrival::Ring).into_iter().chain(no_files).collect();
         store.ring().inspect(|ring| attached.follow(ring));

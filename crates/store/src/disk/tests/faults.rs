@@ -10,7 +10,7 @@ fn journal_of(path: &Path) -> PathBuf {
 }
 
 /// The store has one table with most of the keys.
-fn with_a_table() -> (tempfile::TempDir, Model, PathBuf) {
+pub(super) fn with_a_table() -> (tempfile::TempDir, Model, PathBuf) {
     let (dir, mut model) = (tempfile::tempdir().unwrap(), Model::new());
     let changes = batch(0, 2000, 104);
     open(dir.path()).unwrap().1.commit(&changes).unwrap();
@@ -30,7 +30,7 @@ pub(super) fn wait_for_flush(path: &Path) {
     wait_until("a flush", || journals().len() == 1);
 }
 
-fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+pub(super) fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = fs::read(path).unwrap();
     change(&mut bytes);
     fs::write(path, bytes).unwrap();

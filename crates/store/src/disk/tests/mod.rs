@@ -5,6 +5,8 @@ mod earlier;
 mod faults;
 mod fetches;
 mod room;
+#[cfg(unix)]
+mod starts;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -5,6 +5,7 @@
 
 mod answered;
 mod cells;
+mod counted;
 mod deleted;
 mod expiry;
 mod explained;
@@ -22,6 +23,7 @@ use crate::world::World;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
     Answered,
+    Counted,
     Deleted,
     Expiry,
     Explained,
@@ -40,6 +42,7 @@ pub(crate) fn conclude(world: &mut World, history: &mut History) -> Findings {
     let unsettled = settled::wait(world, history);
     let mut findings = Findings::from_iter(unsettled.map(|text| (Rule::Settled, text)));
     findings.extend(answered::check(world, history).map(|text| (Rule::Answered, text)));
+    findings.extend(counted::check(world).map(|text| (Rule::Counted, text)));
     findings.extend(explained::check(history).map(|text| (Rule::Explained, text)));
     findings.extend(linear::check(history).map(|text| (Rule::Linear, text)));
     for sight in cells::sights(history) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Bound;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tidings_proto::base::rng::Rng;
@@ -13,11 +14,22 @@ pub(crate) type Content = BTreeMap<Bytes, Bytes>;
 pub(crate) type Changes = Vec<(Bytes, Option<Bytes>)>;
 
 #[derive(Clone, Default)]
-pub(crate) struct MemoryDisk(Arc<Mutex<Content>>);
+pub(crate) struct MemoryDisk {
+    content: Arc<Mutex<Content>>,
+    records_read: Arc<AtomicU64>,
+}
 
 impl MemoryDisk {
     pub(crate) fn content(&self) -> MutexGuard<'_, Content> {
-        self.0.lock().unwrap()
+        self.content.lock().unwrap()
+    }
+
+    pub(crate) fn records_read(&self) -> u64 {
+        self.records_read.load(Ordering::Relaxed)
+    }
+
+    fn count_read(&self, key: &[u8]) {
+        self.records_read.fetch_add((key[0] != 0xFF).into(), Ordering::Relaxed);
     }
 
     /// As salvaged files are: some keys are missing, and some have the values of an earlier state.
@@ -49,6 +61,7 @@ impl MemoryDisk {
 
 impl Disk for MemoryDisk {
     fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        self.count_read(key);
         Ok(self.content().get(key).cloned())
     }
 
@@ -59,7 +72,10 @@ impl Disk for MemoryDisk {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> io::Result<()> {
         let span = (Bound::Included(start), Bound::Excluded(end));
-        self.content().range::<[u8], _>(span).all(|(key, value)| visit(key, value));
+        self.content().range::<[u8], _>(span).all(|(key, value)| {
+            self.count_read(key);
+            visit(key, value)
+        });
         Ok(())
     }
 }

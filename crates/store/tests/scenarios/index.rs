@@ -1,0 +1,121 @@
+//! Upkeep and starts read what has changed, and the sweep checks the stored sums and the index.
+
+use tidings_store::io::{Command, Level, Lifetime, Operation, Trouble, notes};
+use tidings_store::record::Value;
+use tidings_store::{Bytes, Config};
+
+use crate::bytes;
+use crate::world::{Mode, World, ms};
+
+const SESSIONS: u64 = 2000;
+const SESSION_BYTES: usize = 5000;
+/// What the sweep may read of them in a second.
+const SWEPT: u64 = 28;
+const DAY: Lifetime = Lifetime::For { ms: 86_400_000 };
+const SECOND: Lifetime = Lifetime::For { ms: 1000 };
+
+#[test]
+fn expiry_reads_no_live_value_and_ends() {
+    for mode in [Mode::Unordered, Mode::Linearizable] {
+        let mut world = with_sessions(mode, 1);
+        let before = world.disk(0).records_read();
+        for number in 0..10 {
+            world.submit(0, set(&format!("short{number}"), 1, SECOND));
+            world.run(ms(1000));
+        }
+        world.run(ms(10_000));
+
+        let report = world.store(0).report();
+        assert_eq!((report.keys, report.tombstones), (SESSIONS, 0));
+        let read = world.disk(0).records_read() - before;
+        assert!(read < 21 * SWEPT + 200, "{read} records");
+    }
+}
+
+#[test]
+fn a_member_counts_in_full_after_a_crash_without_reading_its_records() {
+    let mut world = with_sessions(Mode::Linearizable, 3);
+    world.crash(0);
+    let before = world.disk(0).records_read();
+    world.start(0);
+    assert_eq!(world.store(0).report().keys, SESSIONS);
+
+    assert!(world.run_until(ms(1000), |world| world.store(0).report().is_warm));
+    let read = world.disk(0).records_read() - before;
+    assert!(read < SESSIONS / 4, "{read} records");
+}
+
+#[test]
+fn comparisons_read_no_slot_for_writes_on_their_way() {
+    let mut world = with_sessions(Mode::Linearizable, 3);
+    let before = world.count(|stats| stats.slots_pulled);
+    for number in 0..2500 {
+        world.submit(number % 3, set(&format!("hot{}", number % 20), 1, DAY));
+        world.run(ms(2));
+    }
+    assert_eq!(world.count(|stats| stats.slots_pulled), before);
+}
+
+#[test]
+fn the_sweep_adds_a_lost_entry_to_the_index() {
+    let mut world = with_one_key(1, Lifetime::For { ms: 100_000 });
+    let (name, _) = world.disk(0).content().pop_last().unwrap();
+    assert!(name.starts_with(&notes::INDEX));
+    assert!(world.run_until(ms(200_000), |world| world.store(0).report().keys == 0));
+}
+
+#[test]
+fn the_sweep_finds_a_record_that_was_lost_while_the_member_was_down() {
+    let mut world = with_one_key(3, DAY);
+    world.crash(0);
+    let (name, record) = world.disk(0).content().pop_first().unwrap();
+    world.start(0);
+    world.run(ms(60_000));
+
+    assert!(matches!(world.troubles[..], [Trouble::Damaged { .. }]));
+    assert_eq!(world.snapshot(0).get(&name), Some(&record));
+    assert!(tidings_store::audit(Box::new(world.disk(0))).unwrap());
+}
+
+#[test]
+fn a_low_disk_gets_no_whole_index_and_still_loses_its_expired_keys() {
+    let is_entry = |name: &Bytes| name.starts_with(&notes::INDEX);
+    let mut world = with_sessions(Mode::Linearizable, 1);
+    world.command(0, set("short", 1, SECOND)).unwrap();
+    world.finish_commits();
+    world.crash(0);
+    world.disk(0).content().retain(|name, _| !is_entry(name) && **name != notes::TOTALS);
+    world.start(0);
+    world.set_low(0, true);
+    world.run(ms(6000));
+    assert_eq!(world.store(0).report().keys, SESSIONS);
+    assert!(world.snapshot(0).into_keys().filter(is_entry).count() <= 1);
+
+    world.set_low(0, false);
+    world.run(ms(3000));
+    assert!(tidings_store::audit(Box::new(world.disk(0))).unwrap());
+}
+
+/// All keys are in one slot.
+fn set(key: &str, length: usize, lifetime: Lifetime) -> Command {
+    let operation = Operation::Set { value: Value::Bytes(vec![1; length].into()), lifetime };
+    Command::Key { key: bytes(&format!("{{a}}{key}")).into(), operation, level: Level::default() }
+}
+
+fn with_one_key(members: usize, lifetime: Lifetime) -> World {
+    let mut world = World::cluster(1, Config::default(), members, 0);
+    world.command(0, set("key", 1, lifetime)).unwrap();
+    world.run(ms(100));
+    world
+}
+
+fn with_sessions(mode: Mode, members: usize) -> World {
+    let config = Config { upkeep: ms(500), gathering: ms(0), ..Config::default() };
+    let mut world = World::cluster_with(mode, 1, config, members, 0);
+    for number in 0..SESSIONS {
+        world.submit(0, set(&number.to_string(), SESSION_BYTES, DAY));
+        world.run(ms(1));
+    }
+    world.run(ms(2000));
+    world
+}
