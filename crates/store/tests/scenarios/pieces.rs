@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use tidings_store::io::{Command, Entry, Error, Level, Lifetime, Operation, Reply};
+use tidings_store::io::{Command, Entry, Error, Level, Lifetime, Operation, Reply, notes};
 use tidings_store::limits::COLLECTION_BYTES_MAX;
 use tidings_store::record::{Edit, EditError, PIECES, Selection, Value};
 use tidings_store::slot::Partition;
@@ -350,6 +350,8 @@ fn the_count_is_corrected_after_all_owners_have_lost_a_piece() {
     for node in 0..3 {
         let mut content = world.snapshot(node);
         content.retain(|_, record| !record.windows(12).any(|it| *it == *name(29)));
+        // As after a salvage. With its stored sums, each owner would report damage and wait.
+        content.remove(&notes::TOTALS[..]);
         world.crash(node);
         *world.disk(node).content() = content;
     }
