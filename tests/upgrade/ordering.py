@@ -52,6 +52,15 @@ class Ordering:
 
     def expect_linearizable(self) -> None:
         require(self.is_linearizable(), "the store is no longer linearizable")
+        self.renew_sessions()
+
+    def renew_sessions(self) -> None:
+        """An older owner would count a deadline without its value as a malformed packet."""
+        session = "x" * 1000
+        for key in (f"session:{number}" for number in range(6)):
+            wait(f"{key} is set", lambda key=key: "OK" in self.ask_all("SET", key, session))
+            wait(f"{key} is renewed", lambda key=key: "1" in self.ask_all("EXPIRE", key, "600"))
+            wait(f"{key} is whole", lambda key=key: set(self.ask_all("GET", key)) == {session})
 
     def begin_linearizable(self) -> None:
         require(not self.is_linearizable(), "linearizable before the operator has asked for it")
