@@ -80,8 +80,11 @@ impl Node {
 
     /// Whether a new batch can be decided now, and is worth it.
     pub(crate) fn should_settle(&self, partition: Partition) -> bool {
+        // A sole owner never hears another, and would leave its batch unwritten until a read.
+        let is_alone = self.ring.as_ref().is_some_and(|ring| ring.owners(partition).count() == 1);
+
         // A ballot of an owner that has just started may be blind. Only a client is worth that risk.
-        (self.has_heard_owners(partition) || self.holding.has(partition))
+        (is_alone || self.has_heard_owners(partition) || self.holding.has(partition))
             && self.admit_voting(partition).is_ok()
             && self.has_live_majority(partition)
             && !self.config.has(Fault::NeverSettles)

@@ -1,10 +1,10 @@
 //! Plain reads and writes take part in the order of their slot.
 
-use tidings_store::Fault;
 use tidings_store::io::{Command, Error, Level, Operation, Reply};
 use tidings_store::record::Value;
 use tidings_store::slot::Position;
 use tidings_store::transaction::{Action, If};
+use tidings_store::{Config, Fault};
 
 use super::{COUNT, DELETE, GUEST, KEY, OTHER};
 use super::{command, first, guarded, needs, needs_in, on_key, plain, set};
@@ -102,6 +102,21 @@ fn an_interrupted_transaction_is_settled_without_a_further_command() {
         world.count_other(a);
         world.get(b, KEY) == Ok(settled)
     });
+}
+
+#[test]
+fn a_sole_owner_writes_its_interrupted_batch_without_a_read() {
+    let mut world = World::new(0, Config::default(), 1);
+    world.mode = Mode::Linearizable;
+    world.form(&[0], 1);
+    world.set(0, KEY, "value").unwrap();
+
+    world.crash(0);
+    world.start(0);
+    assert_eq!(world.copy_at(0), None);
+
+    world.run(ms(3000));
+    assert_eq!(world.copy_at(0), text("value"));
 }
 
 #[test]
