@@ -33,6 +33,8 @@ struct Case<'a> {
     witnesses: Vec<&'a Member>,
     /// The latest mark for which one of them vouches.
     mark: Mark,
+    /// Tombstones up to this time may be gone without this node having seen them.
+    removed_upto: u64,
     /// No write that this node has acknowledged since its disk went back is stamped below the mark.
     is_fenced: bool,
 }
@@ -66,16 +68,24 @@ pub(super) async fn review(task: &Task, ring: &Ring, group: &[Partition], progre
             continue;
         }
         let latest = heard.iter().map(|it| it.vouched).max().unwrap_or_default();
-        if !is_empty && (latest > before.stored.reviewed || is_hasty) {
-            let knows = |member: &&Member| {
-                let knows = |it: &Heard| it.is_whole() || it.vouched == latest;
-                !is_hasty && heard.iter().any(|it| it.id == member.id && knows(it))
-            };
-            let witnesses: Vec<_> = ring.read_layout().owners(partition).filter(knows).collect();
+        let has_missed_deletes = latest > before.stored.reviewed;
+
+        // The owners may be about to vouch and remove. Unless this node takes their tombstones now,
+        // it would later pass on the deleted values under the new fence.
+        let is_removal_open = latest < settled && heard.iter().any(Heard::is_whole);
+        if !is_empty && (has_missed_deletes || is_removal_open || is_hasty) {
+            let knows =
+                |owner: &&Heard| owner.is_whole() || has_missed_deletes && owner.vouched == latest;
+            let knowing = Vec::from_iter(heard.iter().filter(knows).filter(|_| !is_hasty));
+            let mark = knowing.iter().map(|owner| owner.vouched).max().unwrap_or_default();
+            let is_witness = |member: &&Member| knowing.iter().any(|owner| owner.id == member.id);
+            let witnesses = ring.read_layout().owners(partition).filter(is_witness).collect();
+
             // With so many whole owners, every acknowledged write has passed the fence.
             let is_fenced =
                 heard.iter().filter(|it| it.is_whole()).count() >= ring.read_layout().cover();
-            let case = Case { partition, witnesses, mark: latest, is_fenced };
+            let removed_upto = if has_missed_deletes { latest.time } else { 0 };
+            let case = Case { partition, witnesses, mark, removed_upto, is_fenced };
             if drop_deleted(task, ring, case, progress).await.is_err() {
                 continue;
             }
@@ -126,7 +136,7 @@ async fn ask_owners(task: &Task, ring: &Ring, group: &[Partition]) -> BTreeMap<P
 async fn drop_deleted(
     task: &Task,
     ring: &Ring,
-    Case { partition, witnesses, mark, is_fenced }: Case<'_>,
+    Case { partition, witnesses, mark, removed_upto, is_fenced }: Case<'_>,
     progress: &mut Progress,
 ) -> Result<(), Refusal> {
     let mut span = partition.positions();
@@ -139,9 +149,9 @@ async fn drop_deleted(
             node.admit_commit()?;
             match node.config.has(Fault::DiscardsFirst) {
                 true => node.fence(partition).settled.time,
-                // A witness has been rolled back since its first answer.
-                false if evidence.vouched < mark => return Err(Refusal::Unready),
-                false => mark.time,
+                // Since its first answer, a witness was rolled back, or has removed further tombstones.
+                false if evidence.vouched != mark => return Err(Refusal::Unready),
+                false => removed_upto,
             }
         };
         span.start = evidence.end;

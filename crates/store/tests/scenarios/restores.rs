@@ -10,11 +10,12 @@ use tidings_proto::Time;
 use tidings_proto::base::rng::Rng;
 use tidings_store::io::{Command, Input, Operation, Reply, Trouble, notes};
 use tidings_store::ring::Step;
+use tidings_store::slot::Partition;
 use tidings_store::{Config, Fault};
 use tidings_sweep::sized;
 
 use crate::scenario::config;
-use crate::world::{Content, World, ms};
+use crate::world::{Content, Mode, World, ms};
 use crate::{bytes, text};
 
 #[test]
@@ -66,6 +67,39 @@ fn a_node_without_roles_is_not_left_alone_with_a_ring_that_a_restore_has_undone(
     world.run(ms(1000));
     assert_eq!(world.ring().epoch, 1);
     assert_eq!(world.get(3, "{a}kept"), Ok(text("value")));
+}
+
+#[test]
+fn a_former_owner_that_returns_just_before_the_owners_vouch_revives_nothing() {
+    let mut world = World::cluster_with(Mode::Ordered, 0, config(None), 3, 1);
+    let owners = [1, 2, 3];
+    world.set(1, "key", "value").unwrap();
+    world.finish_commits();
+    world.crash(0);
+    world.change_to(&owners, 3);
+    assert!(world.run_until(ms(20_000), |world| world.ring().step().is_none()));
+    world.strict(1, "key", Operation::Delete).unwrap();
+
+    // The mark is promised, and then settled.
+    await_two_standings(&mut world, 1);
+    for from in owners {
+        world.network.detours.extend(owners.map(|to| ((from, to), ms(80))));
+    }
+
+    // Its records become outdated, and are then reviewed.
+    world.network.detours.extend(owners.map(|to| ((0, to), ms(10))));
+    world.start(0);
+    world.input(0, Input::Ring(world.ring()));
+    await_two_standings(&mut world, 0);
+    assert_eq!(world.count(|stats| stats.tombstones_removed), 0);
+    assert_eq!(world.store(0).report().strays, 1);
+
+    // The owners remove the tombstone before the former one can hand anything over.
+    world.isolate(&[0]);
+    assert!(world.run_until(ms(1000), |world| world.count(|stats| stats.tombstones_removed) == 3));
+    world.reconnect();
+    assert!(world.run_until(ms(10_000), |world| world.store(0).report().strays == 0));
+    assert_eq!(world.get(1, "key"), Ok(None));
 }
 
 #[test]
@@ -405,6 +439,21 @@ fn collect(world: &mut World, key: &str) {
     assert!(world.run_until(ms(10_000), |world| !owners.iter().any(|&node| has(world, node))));
     world.run(ms(100));
     assert_eq!(world.get(guest, key), Ok(None));
+}
+
+/// Runs until this disk's note about the partition of `key` has changed twice.
+fn await_two_standings(world: &mut World, node: usize) {
+    let [high, low] = Partition::of(b"key").slots().start.to_be_bytes();
+    let disk = world.disk(node);
+    let standing = || disk.content().get(&[0xFF, b'p', high, low][..]).cloned();
+
+    let end = world.now + ms(10_000);
+    for _ in 0..2 {
+        let before = standing();
+        while standing() == before {
+            assert!(world.step(end), "the standing at n{node} stays the same");
+        }
+    }
 }
 
 /// Starts a machine with files from which only this content could be read.
