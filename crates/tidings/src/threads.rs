@@ -130,7 +130,7 @@ fn serve(own: &mpsc::Sender<Job>, jobs: &mpsc::Receiver<Job>) {
     loop {
         if let Ok(job) = jobs.recv_timeout(IDLE_TIME) {
             job();
-            // Other work may keep this thread alive for ever.
+            // Other work may keep this thread alive indefinitely.
             drop_unused(Instant::now());
             locked(&IDLE).push((id, own.clone()));
             continue;

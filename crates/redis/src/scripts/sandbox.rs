@@ -45,7 +45,7 @@ pub(super) struct Fuel {
     began: Cell<Instant>,
     /// Why the script has to end without any effect.
     failure: OnceCell<Failure>,
-    /// The last call that a library has refused. Whoever counts it takes it.
+    /// The last call that a library has refused. It is cleared when it is counted.
     pub(super) refusal: Cell<Option<Failure>>,
 }
 

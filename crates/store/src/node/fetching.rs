@@ -80,7 +80,7 @@ impl Fetching {
         if let Some(wait) = self.waits.remove(&id) {
             self.lines.iter_mut().for_each(|line| _ = line.places.remove(&wait.place));
 
-            // A disk that hangs would otherwise gather ids for ever.
+            // A disk that hangs would otherwise gather ids without limit.
             self.running.values_mut().for_each(|ids| ids.retain(|other| *other != id));
         }
     }

@@ -88,7 +88,7 @@ impl Node {
             return self.serve(peer, rights, call);
         }
 
-        // Whoever may not ask a question must not keep the disk busy with it.
+        // A peer that may not ask a question must not keep the disk busy with it.
         let screened = peer.as_ref().and_then(|peer| self.screen(peer, rights, &call.question));
         if screened.is_some() || !self.parking.has_room() {
             return self.reply(Caller::new(peer, call.id), screened.unwrap_or(Err(Refusal::Busy)));

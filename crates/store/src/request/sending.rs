@@ -161,7 +161,7 @@ impl Request<'_> {
                     return Some(owner);
                 }
 
-                // B6: each batch would wait for its disk. The ping tells of a recovery, after which
+                // B6: each batch would wait for its disk. The ping reveals a recovery, after which
                 // this node would otherwise keep deposing the leader that the others ask.
                 node.ping(owner);
                 last_resort = last_resort.or(Some(owner));
