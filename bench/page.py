@@ -3,9 +3,8 @@
 
   bench/page.py docs/results/serf.md bench/results/FILE.jsonl
 
-Rows that were not measured again stay as they are, with their dates.
+Rows that were not measured again stay as they are, with their releases.
 """
-import datetime
 import json
 import pathlib
 import sys
@@ -23,23 +22,23 @@ def place(cells):
     return nodes != 100, nodes, ROWS.index(row), len(name), name
 
 
-def table(records, day, old):
+def table(records, release, old):
     rows = {tuple(cells[:2]): cells for cells in (line[2:-2].split(" | ") for line in old.splitlines())}
     for name, nodes, theirs, ours, row in lines(records):
         key = (str(nodes), name)
         # A run of Tidings alone does not replace a comparison.
         if ours and (theirs or key not in rows or rows[key][2] == cell([])):
             ratio, _, _ = judge(row._replace(ratio=None), theirs, ours)
-            rows[key] = [*key, cell(theirs), cell(ours), ratio, day]
+            rows[key] = [*key, cell(theirs), cell(ours), ratio, release]
     return "\n".join("| %s |" % " | ".join(cells) for cells in sorted(rows.values(), key=place))
 
 
 def main(page, *files):
     records = [json.loads(line) for file in files for line in file.read_text().splitlines()]
-    day = datetime.date.fromtimestamp(files[-1].stat().st_mtime).isoformat()
+    release = ", ".join(sorted({record["release"] for record in records if "release" in record}))
     before, rest = page.read_text().split(RULE)
     old, after = rest.split("\n\n", 1)
-    page.write_text(before + RULE + table(records, day, old) + "\n\n" + after)
+    page.write_text(before + RULE + table(records, release, old) + "\n\n" + after)
 
 
 if __name__ == "__main__":

@@ -344,7 +344,7 @@ def main():
         fail("TIDINGS_BIN %r: expected the program" % options.binary)
     version = subprocess.run([options.binary, "--version"], check=True, capture_output=True, text=True).stdout.strip()
     print("# Predictions compared with real agents\n\nWritten by `make predict` (%s, %d cores, Linux %s). %s" % (
-        version, os.cpu_count(), os.uname().release, PAGE), flush=True)
+        version.capitalize(), os.cpu_count(), os.uname().release, PAGE), flush=True)
     with tempfile.TemporaryDirectory(prefix="tidings-predict-") as folder:
         met = [compare(options, int(count), folder) for count in options.nodes.split(",")]
     sys.exit(0 if all(met) else 1)

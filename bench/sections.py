@@ -1,7 +1,6 @@
 """Pages of results on which each part of a benchmark replaces its own section."""
 
 import argparse
-import datetime
 import os
 import resource
 import sys
@@ -12,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 import predict
+from provenance import conditions
 
 from tests.harness import CHECKOUT
 
@@ -55,10 +55,7 @@ def measure(title: str, work: Callable[[], str]) -> str:
     before = jiffies()
     table, *method = work().split("\n\n")
     total, others = (now - then for now, then in zip(jiffies(), before, strict=True))
-    method.append(
-        f"Measured on {datetime.date.today()}, on a machine with {os.cpu_count()} cores. "
-        f"Other programs used {max(0, others / total):.0%} of it."
-    )
+    method.append(conditions(others / total))
     paragraphs = [textwrap.fill(it.strip(), 120, break_on_hyphens=False) for it in method]
     return "\n\n".join([title, table, *paragraphs]) + "\n"
 

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
+from provenance import release
 from secured import INSTANCES, LOOKUP, Server, add_instances, consul, tidings
 
 from tests.harness import CHECKOUT, peers, real_consul, require, wait
@@ -111,7 +112,8 @@ def measure(page: Path | None) -> None:
     files = make_certificates(Path.cwd())
     text = f"""# TLS and ACLs
 
-Written by `make bench-access`, on loopback and {os.cpu_count()} cores, which the client shares.
+Written by `make bench-access`, with {release()}, on loopback and {os.cpu_count()} cores, \
+which the client shares.
 Figures are medians, with their range.
 {rates(files)}{deletes(files)}"""
     print(text)

@@ -23,6 +23,7 @@ import network
 from agents import Agent, Tidings
 from cluster import Cluster
 from experiments import EXPERIMENTS
+from provenance import release
 from serf import Serf
 
 SYSTEMS: dict[str, type[Agent]] = {"serf": Serf, "tidings": Tidings}
@@ -79,6 +80,8 @@ def run_inside(options: argparse.Namespace) -> bool:
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
     record = {name: getattr(options, name) for name in ["system", "nodes", "experiment"]}
     record |= {"params": vars(options), "load": os.getloadavg()}
+    if options.system == "tidings":
+        record["release"] = release(Path(options.binary))
     try:
         network.create()
         record |= asyncio.run(measure(options))

@@ -15,6 +15,7 @@ from statistics import median
 from typing import NamedTuple, TypeVar
 
 import trials
+from provenance import release
 from voters import ETCD_VERSION, FAILURES, Cluster, Consul, Etcd, Tidings
 
 from tests.harness import real_consul
@@ -129,7 +130,8 @@ def page(plan: Plan, rows: list[str]) -> str:
     return f"""\
 # Consensus, beside Consul and etcd
 
-Written by `make bench-consensus`: three voters, three servers of Consul {real_consul.VERSION} and \
+Written by `make bench-consensus`: three voters of {release()}, \
+three servers of Consul {real_consul.VERSION} and \
 three of etcd {ETCD_VERSION},
 on loopback and on one disk, on a machine with {os.cpu_count()} cores. Cells have the median and \
 the range.

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from crowd import CONFLICTS, EARLY_MEMBERS, FLAGS, LOCKS, TRACED_KEY, Crowd, key, report
+from provenance import release
 
 from tests.dashboard import browser
 from tests.dashboard.tab import Tab
@@ -117,7 +118,8 @@ def measure(chromium: browser.Browser, crowd: Crowd, seconds: float) -> str:
     return f"""\
 # The dashboard in a large cluster
 
-Written by `make bench-dashboard`. {alive:,} real agents and headless Chromium {version} share a
+Written by `make bench-dashboard`, with {release()}. \
+{alive:,} real agents and headless Chromium {version} share a
 machine with {os.cpu_count()} cores, and talk over loopback without encryption.
 The first {min(alive, EARLY_MEMBERS)} agents have one service instance each.
 There are {FLAGS} flags, {CONFLICTS} conflicts, three voters and {LOCKS} locks.

@@ -20,6 +20,7 @@ import strong_watchers
 from bystander import CHECK_TTL, PERIOD, Bystander, Experience
 from contenders import PATIENCE, Client, Refused, Server, consul, register, tidings, valkey
 from costly import Load, Request
+from provenance import release
 
 from tests.harness import CHECKOUT, isolation, peers
 
@@ -121,7 +122,7 @@ PARTS: dict[str, Callable[[], str]] = {
 
 INTRODUCTION = f"""# Costly requests and a bystander
 
-Written by `make bench-fairness`, with Consul {peers.version("consul")} and Valkey \
+Written by `make bench-fairness`, with {release()}, Consul {peers.version("consul")} and Valkey \
 {peers.version("valkey")}. Each system has one server, which shares {os.cpu_count()} cores with \
 the clients.
 The agent of Tidings is its own voter and store, and keeps its files in memory, as Consul does here.

@@ -8,6 +8,8 @@ import sys
 import time
 from pathlib import Path
 
+from provenance import release
+
 from tests.harness import CHECKOUT, isolation, peers, wait_long
 from tests.kubernetes.reporter.apiserver import VERSION, ApiServer
 from tests.kubernetes.reporter.cluster import VOTERS, Cluster
@@ -17,7 +19,8 @@ NODES = 20
 KILLED, SILENT = "`kill -9`: the port is closed", "the host is silent: its packets are dropped"
 PAGE = """# The Kubernetes reporter
 
-Written by `make bench-kubernetes`: kube-apiserver {version}, {nodes} Nodes with an agent each, and
+Written by `make bench-kubernetes`, with {release}: \
+kube-apiserver {version}, {nodes} Nodes with an agent each, and
 three more agents with a [reporter](../guides/kubernetes-reporter.md) each, on loopback on a machine
 with {cores} cores. The agents have default timers, and the reporters have the arguments and rights
 of the manifests. No kubelet ran.
@@ -61,7 +64,9 @@ def measure(trials: dict[str, int], file: Path | None) -> None:
         f"| {failure} | {len(it)} | {statistics.median(it):.1f} | {max(it):.1f} |"
         for failure, it in seconds.items()
     )
-    page = PAGE.format(version=VERSION, nodes=NODES, cores=os.cpu_count(), rows=rows)
+    page = PAGE.format(
+        release=release(), version=VERSION, nodes=NODES, cores=os.cpu_count(), rows=rows
+    )
     print(page)
     if file:
         file.write_text(page)

@@ -7,7 +7,6 @@ nft, serf and the Python package msgpack. TIDINGS_BIN and SERF_BIN name other bi
 
 import argparse
 import asyncio
-import datetime
 import math
 import os
 import random
@@ -28,6 +27,7 @@ import network
 import predict
 from askers import HANDLER, TIMEOUT_SECONDS, Asker, SerfAsker, TidingsAsker
 from cluster import Cluster
+from provenance import conditions
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 SIDE = network.SIDES[0]
@@ -124,8 +124,7 @@ def page(options: argparse.Namespace, measured: Measured, others: float) -> str:
     return f"""\
 # Queries, beside Serf
 
-Written by `make bench-queries` on {datetime.date.today()}, on a machine with {os.cpu_count()} \
-cores. Other programs used {others:.0%} of it.
+Written by `make bench-queries`. {conditions(others, options.inside / "tidings")}
 The table has the time until all {options.nodes} agents have answered, over {options.queries} \
 queries for each system and case.
 

@@ -1,7 +1,6 @@
 """Fills three agents with keys under a cap on their memory, and times services meanwhile."""
 
 import argparse
-import datetime
 import itertools
 import os
 import re
@@ -16,6 +15,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
+from provenance import release
 from secure_hosts import HTTP_PORT, Member, start_cluster, wait_until_formed
 
 from tests.harness import CHECKOUT, Agent, Failed, call, isolation, network_of, require, wait
@@ -47,7 +47,7 @@ the growth of its anonymous resident memory.
 A peak is the highest resident memory of any agent, including its program.
 [The limits](../internals/protocol/state.md#memory) explain where writes stop.
 
-Measured by `make bench-room` on {datetime.datetime.now(datetime.UTC).date()}, on \
+Measured by `make bench-room` with {release()}, on \
 {os.cpu_count()} cores that the agents and the clients share.
 
 | cluster | bytes of a value | keys accepted | full after, s | registrations | refused | \

@@ -17,6 +17,7 @@ from beside_kvrocks import commands
 from beside_peers import progress
 from large_values import collections
 from loads import CLIENTS, Load, Result
+from provenance import release
 from rounds import (
     FAULTY,
     FULL,
@@ -238,6 +239,10 @@ A fault is an error, a miss, or a value \
 that is damaged, belongs to another
 key, or is older than a write that was acknowledged in the same round. Rates count only correct \
 replies.
+
+**Plan with the rates of [Writes and reads](#writes-and-reads)**, whose keys do not all fit into \
+the cache. Those of [Commands](#commands-beside-kvrocks) come from
+fewer keys, which do fit, and only serve to compare commands and systems.
 """ + "".join(f"\n## {title}\n\n{text}" for title, text in sections.items())
 
 
@@ -261,6 +266,7 @@ def main() -> None:
             # /tmp may be in memory, where a flush costs nothing.
             root = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
             measured[title] = measure(QUICK if options.quick else FULL, root, stack)
+        measured[title] += f"\nMeasured with {release()}.\n"
         print(f"## {title}\n\n{measured[title]}", flush=True)
         if options.page:
             old = options.page.read_text() if options.page.exists() else ""

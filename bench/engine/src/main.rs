@@ -59,10 +59,11 @@ fn head() -> io::Result<String> {
     let model = models.first().and_then(|line| line.split_once(": ")).map_or("?", |it| it.1);
     let loads = fs::read_to_string("/proc/loadavg")?;
     let (cores, load) = (models.len(), loads.split(' ').nth(1).unwrap_or("?"));
+    let version = tidings_bench_report::version();
     Ok(format!(
         "# The storage engine of the store
 
-Written by `make bench-engine` ([how](../../bench/README.md)). Do not edit this page by hand. The machine had {cores} cores
+Written by `make bench-engine` ([how](../../bench/README.md)), with Tidings {version}. Do not edit this page by hand. The machine had {cores} cores
 ({model}) and a load average of {load}. Rates and times suffer from other load; counts and bytes do not.
 
 The store keeps its records with fjall 3. Here a process writes through the store's own `disk` module, in batches of {BATCH_WRITES}

@@ -19,8 +19,15 @@ pub struct Comparison {
     pub parts: &'static [&'static str],
     pub measure: Measure,
     pub statistic: Statistic,
-    /// The results page, up to the first row of its table.
+    /// The results page, up to the first row of its table. `{version}` stands for [`version`].
     pub head: &'static str,
+}
+
+/// The version of Tidings in this checkout. The benchmarks are outside its workspace.
+pub fn version() -> &'static str {
+    let manifest = include_str!("../../../Cargo.toml");
+    let quoted = manifest.lines().find_map(|line| line.strip_prefix("version = "));
+    quoted.expect("the workspace has a version").trim_matches('"')
 }
 
 impl Comparison {
@@ -75,6 +82,7 @@ impl Comparison {
     }
 
     fn page(&self, rows: &[Row]) -> String {
-        rows.iter().fold(self.head.to_owned(), |page, row| page + &row.markdown(self.statistic))
+        let head = self.head.replace("{version}", version());
+        rows.iter().fold(head, |page, row| page + &row.markdown(self.statistic))
     }
 }
