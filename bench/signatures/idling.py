@@ -98,6 +98,7 @@ def section(quick: bool, faults: Faults) -> str:
         both = off, require = list(threads.map(run, ["off", "require"]))
     cpu = compared([[it.cpu_ms for it in costs.settled] for costs in both], 3)
     sent = compared([[it.bytes for it in costs.settled] for costs in both], 0)
+    added_mib = statistics.median(require.rss_mib) - statistics.median(off.rss_mib)
     first = f"first {plan.first_seconds} s"
     return f"""\
 | for each of {plan.size} agents | `off` | `require` | ratio of means |
@@ -106,7 +107,7 @@ def section(quick: bool, faults: Faults) -> str:
 | settled: bytes/s | {sent} |
 | {first}: CPU time, ms/s | {compared([[it.first.cpu_ms] for it in both], 3)} |
 | {first}: bytes/s | {compared([[it.first.bytes] for it in both], 0)} |
-| RSS at the end, MiB | {compared([it.rss_mib for it in both], 2)} |
+| median RSS beyond that of `off`, MiB | | {added_mib:.2f} | |
 | reports that a member has failed, in all | {faults.cell(off.false_failures)} \
 | {faults.cell(require.false_failures)} | |
 
@@ -114,7 +115,7 @@ Both clusters run at the same time. Each agent has one service, one open watch a
 directory. The {first} begin when all agents list all services; in them, most pairs of agents meet
 and agree on their key. The {plan.windows} settled windows of {plan.window_seconds} s begin
 {plan.settle_seconds} s after the joins. nftables counts the bytes of UDP and TCP with their IP
-headers, without HTTP.
+headers, without HTTP. [The comparison with Serf](serf.md) has the whole memory of an idle agent.
 
 Alarms, with the number of agents that logged them: {named(off.alarms)} with `off`, and
 {named(require.alarms)} with `require`.
