@@ -23,6 +23,7 @@ def test(user: User) -> None:
     secret = create_token(user, tab)
     as_a_reader(user, tab, secret)
     delete_all(user, tab, agent, secret)
+    without_a_description(user, tab)
     as_a_stranger(user, tab, agent)
 
     urls = [tab.call("Page.getNavigationHistory"), [sent["url"] for sent in tab.requests()]]
@@ -124,6 +125,21 @@ def delete_all(user: User, tab: Tab, agent: Agent, secret: str) -> None:
     # A single host always warns, and offers the command that repeats the delete.
     tab.require(*user.shell(tab.text(".notice .command")))
     tab.require(status() == 403, "the deleted token still works")
+
+
+def without_a_description(user: User, tab: Tab) -> None:
+    tab.click("button", "New token")
+    tab.click("label", "global-management")
+    tab.click("button", "Create")
+    tab.sees("policy global-management", within=ROW)
+    [accessor] = tab.texts(f"{ROW}:has(button) .name")
+    user.look(tab, "bare-token")
+
+    tab.click("button", "Delete")
+    tab.sees(accessor, within="dialog")
+    for place in [ROW, "dialog"]:
+        tab.require(tab.text(place).count(accessor) == 1, f"`{place}` repeats the accessor")
+    tab.click("button", "Keep it")
 
 
 def as_a_stranger(user: User, tab: Tab, agent: Agent) -> None:

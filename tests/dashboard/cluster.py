@@ -21,7 +21,7 @@ from tests.harness import (
 
 from .user import WRITE_TOKEN, write_tokens
 
-ZONES = {"ant": "eu", "bee": "eu", "cat": "us", "dog": "us", "elk": "asia"}
+ZONES = {"ant": "eu", "bee": "asia", "cat": "us", "dog": "us", "elk": "asia"}
 VOTERS = ["ant", "bee", "cat"]
 SETTINGS = """
 name = "{name}"

@@ -30,7 +30,7 @@ def test(user: User) -> None:
     tab.click("main a", "Go to the overview.")
     try_step(user, tab, "Register a service:")
     tab.sees("1 of 1 service has no healthy instance: web.", within="h1")
-    try_step(user, tab, "See why web is not healthy:")
+    try_advice(user, tab, first, "tidings why --service web")
     maintain(user, tab, first)
     first.put("/v1/agent/service/deregister/web")
     second = user.agent("n2", join=first)
@@ -38,8 +38,8 @@ def test(user: User) -> None:
     second.stop(signal.SIGKILL)
     tab.sees("1 of 2 members has failed: n2.", within="h1")
     shows_the_verdict(tab, first)
-    tab.sees("tidings why n2", within="#steps")
-    try_step(user, tab, "See why n2 is considered failed:")
+    tab.sees("1", within=".counts a.warn")
+    try_advice(user, tab, first, "tidings why n2")
     tab.finish()
     lose_the_agent(user, first)
 
@@ -49,7 +49,7 @@ def omits_what_is_off(tab: Tab) -> None:
     tab.require(not tab.texts("#tiles, #sites"), "there is a tile or a menu for what is off")
 
     urls = " ".join(sent["url"] for sent in tab.requests())
-    needless = re.findall("/v1/(?:acl|catalog|tidings/(?:consensus|ring|sites))", urls)
+    needless = re.findall("/v1/(?:acl|catalog|tidings/(?:consensus|ring|signatures|sites))", urls)
     tab.require(not needless, f"the page asks for {needless}")
 
 
@@ -73,6 +73,13 @@ def try_step(user: User, tab: Tab, text: str) -> None:
     [command] = tab.until(f"the page suggests {text!r}", steps)
     succeeded, printed = user.shell(command)
     tab.require(succeeded, f"`{command}` fails: {printed}")
+
+
+def try_advice(user: User, tab: Tab, agent: Agent, command: str) -> None:
+    """During a problem, the page suggests only its remedy."""
+    tab.sees(command, within="#verdict code")
+    tab.sees(without="Try next")
+    tab.require(*user.shell(f"{command} --http-addr {agent.http}"))
 
 
 def lose_the_agent(user: User, agent: Agent) -> None:

@@ -37,7 +37,7 @@ def test(user: User) -> None:
     tab.sees(shown(NODE), within=".top")
     tab.sees(shown(WILD), within="tbody")
     inspect(user, tab, "overview")
-    tab.sees(HTML, "Run tidings why --service NAME", within="#problems")
+    tab.sees(HTML, SHELL, "Run tidings why --service NAME", within="#verdict")
     tab.click("tbody th a", shown(WILD))
     tab.sees(f"in zone {shown(WILD)}", f"{shown(WILD)}={shown(WILD)}")
     inspect(user, tab, "members", "bold")

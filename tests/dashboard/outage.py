@@ -12,6 +12,7 @@ from .user import READ_TOKEN, ROW, User, follow, go_to
 
 # Each page asks once before it has the token.
 NO_TOKEN = "status of 403 .*/overview"
+PROBLEM = "#verdict, #problems li"
 
 
 def test(user: User) -> None:
@@ -81,7 +82,7 @@ def pause(user: User, tab: Tab, cluster: Cluster) -> None:
     dog.signal(signal.SIGCONT)
     wait_long("dog refutes", lambda: has_refuted(ant, dog))
     own = user.visit(dog.http, token=READ_TOKEN)
-    own.sees("paused", "What to do: look for swapping", within=ROW)
+    own.sees("paused", "What to do: Look for swapping", within=PROBLEM)
     user.run_commands(own, ["paused", "Look for swapping"])
     user.look(own, "alarm")
     own.open("/#/members/dog")
@@ -137,14 +138,16 @@ def break_things(tab: Tab, cluster: Cluster) -> None:
     for member in rest:
         member.change(pause_tolerated="10m")
     ant.put("/v1/kv/app/release", "2.4.1")
-    tab.sees("2 of 5 members have failed: cat and elk.", "database and web", within="#problems")
+    tab.sees("2 of 5 members have failed: cat and elk.", within=PROBLEM)
+    tab.sees("tidings why cat", within=PROBLEM)
+    tab.sees("database and web", within=PROBLEM)
 
 
 def on_the_island(user: User, cluster: Cluster) -> None:
     tab = user.visit(cluster.elk.http, token=READ_TOKEN)
     tab.sees("The agent elk may be cut off: it has lost 4 of 5 members.", within="h1")
     tab.sees("The Raft log has no quorum", within="#problems")
-    tab.sees("eu 0 0 2 0", "us 0 0 2 0", "asia 1 0 0 0", within="tbody")
+    tab.sees("eu 0 0 1 0", "us 0 0 2 0", "asia 1 0 1 0", within="tbody")
     user.look(tab, "island-overview")
     go_to(tab, "Services")
     tab.sees("web 1 of 5 passing", within=ROW)

@@ -33,7 +33,7 @@ def test(user: User) -> None:
     user.run_commands(tab)
     user.look(tab, "sites")
     go_to(tab, "Overview")
-    tab.sees("Raft log", "Store", "2 of 2 sites answered", within="#tiles")
+    tab.sees("Raft log", "Store", "Sites 2 of 2 answered", within="#tiles")
     user.look(tab, "tiles")
 
     read_the_other_site(user, tab, west)

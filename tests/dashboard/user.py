@@ -22,8 +22,7 @@ COMMANDS = """[...document.querySelectorAll("main section > footer .command")].m
   [...line.closest("section").querySelectorAll(".row > .name")].map((it) => it.textContent),
 ])"""
 ROWS_OF_TABS = "new Set([...document.querySelectorAll('.top nav a')].map(it => it.offsetTop)).size"
-HEADER_WRAPS = """[...document.querySelectorAll(".top > * + *")].some((part) =>
-  part.getBoundingClientRect().left < part.previousElementSibling.getBoundingClientRect().right)"""
+HEADER_HEIGHT = "document.querySelector('.top').offsetHeight"
 # Cards hide what overflows them, so a page that does not scroll can still cut off its content.
 TOO_WIDE = """[...document.querySelectorAll("#page *:not(.clipped *, .chart *)")]
   .filter((it) => it.getBoundingClientRect().right > (it.parentElement.closest("section")
@@ -52,22 +51,30 @@ def follow(tab: Tab, name: str) -> None:
     tab.click("main a.name", name)
 
 
-def shows_the_verdict(tab: Tab, agent: Agent) -> None:
-    """The overview has the agent's verdict on the whole cluster, word for word."""
+def unfold_problems(tab: Tab) -> None:
+    """Without the mouse, because a problem can end between the look and the click."""
+    tab.ask("document.querySelectorAll('.explanation details').forEach(fold => fold.open = true)")
 
-    def row(problem: dict[str, Any]) -> str:
-        members = problem["members"]
-        reporters = f" Reported by {', '.join(members)}." if len(members) > 1 else ""
-        text = "{name} {level} {what} {cost}{reporters} What to do: ".format(
-            **problem, reporters=reporters
-        )
-        return text + str(problem["next"]).replace("`", "")
+
+def shows_the_verdict(tab: Tab, agent: Agent) -> None:
+    """The overview has the agent's verdict on the cluster word for word, and each problem once."""
+
+    def is_told(problem: dict[str, Any], shown: str) -> bool:
+        what, cost, remedy = (problem[part].replace("`", "") for part in ["what", "cost", "next"])
+        names = [problem["name"], *problem.get("includes", [])]
+        is_whole = all(part in shown for part in [what, cost, f"What to do: {remedy}", *names])
+        return is_whole and problem["level"] in shown.lower() and tab.text().count(what) == 1
 
     def agrees() -> bool:
         verdict = agent.ask("GET", "/v1/tidings/verdict")["cluster"]
-        rows = [row(problem) for problem in verdict["problems"]]
-        shown = [tab.text("#verdict .level").lower(), tab.text("h1"), tab.texts("#problems li")]
-        return shown == [verdict["level"], verdict["summary"], rows]
+        unfold_problems(tab)
+        places = tab.texts("#verdict:has(.explanation), #problems li")
+        return (
+            tab.text("#verdict .level").lower() == verdict["level"]
+            and tab.text("h1") == verdict["summary"].replace("`", "")
+            and len(places) == len(verdict["problems"])
+            and all(map(is_told, verdict["problems"], places))
+        )
 
     tab.until("the page shows the cluster's verdict", agrees)
 
@@ -93,6 +100,7 @@ class User:
         self.browser, self.pictures = browser, pictures
         self.agents: list[Agent] = []
         self.variables: dict[str, str] = {}
+        self.header_heights: dict[int, int] = {}  # by the width of the window
         self.temporary = tempfile.TemporaryDirectory()
         self.directory = Path(self.temporary.name)
 
@@ -162,7 +170,10 @@ class User:
         for width in [PHONE, TABLET, DESKTOP]:
             fit(tab, width)
             tab.require(tab.ask(ROWS_OF_TABS) == 1, f"the tabs wrap at {width} px")
-            tab.require(width < DESKTOP or not tab.ask(HEADER_WRAPS), "the header wraps")
+            tab.require(tab.text("#product") == "Tidings", "the product's name is missing")
+            height = tab.ask(HEADER_HEIGHT)
+            usual = self.header_heights.setdefault(width, height)
+            tab.require(height == usual, f"the header has {height} px, and had {usual}")
             if self.pictures and width != TABLET:
                 self.pictures.mkdir(parents=True, exist_ok=True)
                 for theme in ["dark", "light"]:

@@ -46,6 +46,7 @@ pub(super) async fn overview(
         version: env!("CARGO_PKG_VERSION"),
         now_ms: os::unix_ms(),
         acl: app.acl.is_some(),
+        signatures: app.about.signs,
         members: states,
         zones,
         zones_total,

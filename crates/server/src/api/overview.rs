@@ -34,6 +34,9 @@ pub struct Overview {
     /// Whether ACLs are on.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub acl: bool,
+    /// Whether this agent has a certificate and signs with it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub signatures: bool,
     /// The newest first.
     pub alarms: Vec<Alarm>,
     pub warnings: Vec<String>,

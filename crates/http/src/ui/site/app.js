@@ -4,12 +4,14 @@ import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { render } from "./vendor/preact.js";
 import { POLL_MS, hasToken, isDots, path, setToken, usePoll } from "./agent.js";
 import { Command, command } from "./command.js";
+import { verdictOf } from "./levels.js";
 import { SiteMenu, useSites } from "./menu.js";
 import { Card, Empty, Notice, Tabs, Text, html } from "./parts.js";
 import { link, useRoute } from "./route.js";
 import { clock, visible } from "./text.js";
 import { Headline } from "./verdict.js";
 import { Acls } from "./views/acls.js";
+import { Certificates } from "./views/certificates.js";
 import { Conflicts } from "./views/conflicts.js";
 import { Flags } from "./views/flags.js";
 import { Key } from "./views/key.js";
@@ -34,6 +36,7 @@ const VIEWS = new Map(Object.entries({
   services: { all: Services, one: Service },
   members: { all: Members, one: Member },
   nodes: { all: Members, one: Member, tab: "members" }, // for old links
+  certificates: { all: Certificates, tab: "members" },
   keys: { all: Keys },
   key: { all: Key, tab: "keys" },
   conflicts: { all: Conflicts, tab: "keys" },
@@ -62,7 +65,7 @@ function Page() {
   const isOld = useIsOld(poll.at) || Boolean(poll.error);
   const sites = useSites(cluster, route.parameters.site);
   const site = sites.other;
-  const verdict = verdictOf(poll, isOld, site);
+  const verdict = headlineOf(poll, isOld, site);
   const tab = VIEWS.get(route.view)?.tab ?? route.view;
   const isOffered = ([, view]) => (site ? REMOTE_VIEWS.has(view) : !OPTIONAL[view] || cluster?.[OPTIONAL[view]]);
   const tabs = TABS.filter(isOffered);
@@ -77,16 +80,17 @@ function Page() {
   }
   return html`
     <header class="top">
+      <a id="product" href="#/">Tidings</a>
       <div id="where">
         ${cluster && (cluster.sites || site) && html`<${SiteMenu} sites=${sites} view=${REMOTE_VIEWS.has(tab) ? tab : "services"} />`}
-        <${Source} cluster=${cluster} sites=${sites} />
+        ${cluster && html`<span class="clipped"><${Source} cluster=${cluster} sites=${sites} /></span>`}
       </div>
-      <${Tabs} label="Views" of=${tabs.map(([name, view]) => [name, link(view, null, { site }), view === tab])} />
       <span id="live">
         <span>${cluster && !isLocked && (isOld ? "not live" : html`live${!site && html`<span class="version"> · version ${cluster.version}</span>`}`)}</span>
         ${(hasToken() || cluster?.acl) && !isLocked && html` <button class="plain" aria-expanded=${changesToken}
           onClick=${() => setChangesToken(!changesToken)}>Change token</button>`}
       </span>
+      <${Tabs} label="Views" of=${tabs.map(([name, view]) => [name, link(view, null, { site }), view === tab])} />
     </header>
     <${Headline} of=${verdict} isBrief=${(route.view || cluster?.limited) && !isOld} />
     ${(isLocked || changesToken) && html`<${TokenForm} refusal=${poll.error?.message} enter=${enter} />`}
@@ -99,19 +103,18 @@ function Page() {
 }
 
 function Source({ cluster, sites: { own, other } }) {
-  if (!cluster) return html`<strong>Tidings</strong>`;
   if (other) return html`through agent <${Text} of=${cluster.name} />${own && html` of <${Text} of=${own} />`}`;
   return html`Cluster <strong><${Text} of=${cluster.cluster} /></strong>, agent <${Text} of=${cluster.name} />`;
 }
 
 // The cluster's verdict, or why the page has none.
-function verdictOf({ data, error }, isOld, site) {
+function headlineOf({ data, error }, isOld, site) {
   if (error?.status === 403) return { summary: "This agent needs a token." };
   if (error) return { summary: "This page has lost its agent." };
   if (!data) return { summary: "Loading…" };
   if (isOld) return { summary: "Waiting for the agent…" };
   if (site) return { summary: `You are reading the site ${site}. For its verdict and for changes, open one of its own agents.` };
-  return data.limited ? { summary: "This token may not read the verdict." } : data.verdict.cluster ?? data.verdict;
+  return data.limited ? { summary: "This token may not read the verdict." } : verdictOf(data);
 }
 
 // An answer also grows old without an error: while a request hangs, or the page is hidden.

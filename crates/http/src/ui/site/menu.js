@@ -39,7 +39,7 @@ export function SiteMenu({ sites: { names, own, other, again }, view }) {
   </li>`;
 
   return html`<details id="sites" ref=${menu} onToggle=${() => menu.current.open && again()}>
-    <summary>Site <strong><${Text} of=${chosen ?? "…"} /></strong></summary>
+    <summary class="clipped">Site <strong><${Text} of=${chosen ?? "…"} /></strong></summary>
     <ul>${names.map(choice)}<li><a href=${link("sites")}>All sites and gateways</a></li></ul>
   </details>`;
 }

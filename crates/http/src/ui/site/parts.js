@@ -23,6 +23,27 @@ export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 export const Notice = ({ children }) => html`<p class="notice" role="alert">${children}</p>`;
 export const MemberLink = ({ name }) => html`<a href=${link("members", name)}><${Text} of=${name} /></a>`;
 
+// A command or a setting in backticks. Quoted names match too, so that their backticks stay text.
+const MARKED = /("(?:[^"\\]|\\.)*"|(?<=^|[ (])`(?:tidings [^`]+|[a-z_-]+)`)/;
+
+// A sentence of the agent, which may contain anybody's names.
+export function Prose({ of }) {
+  const shown = (part, place) => (place % 2 && part[0] === "`" ? html`<code>${part.slice(1, -1)}</code>` : part);
+  return html`<bdi>${visible(of).split(MARKED).map(shown)}</bdi>`;
+}
+
+// Commands stand between backticks. The agent puts no name into a remedy that contains one.
+export function Advice({ of }) {
+  const parts = of.split("`").map((part) => html`<${Text} of=${part} />`);
+  return html`<span class="line">
+    <strong>What to do:</strong> ${parts.map((part, place) => (place % 2 ? html`<code>${part}</code>` : part))}
+  </span>`;
+}
+
+export const Bar = ({ share, tone }) => html`<div class="bar">
+  <span class=${tone} style=${{ flexGrow: share }} /><span class="rest" style=${{ flexGrow: 1 - share }} />
+</div>`;
+
 export const joined = (parts, between = " · ") =>
   parts.filter(Boolean).flatMap((part, place) => (place ? [between, part] : [part]));
 
@@ -57,7 +78,7 @@ const IsFiltered = createContext(false);
 
 // Shows the answer of `usePoll` through the function `show`, or why there is none.
 export function Answer({ of, show }) {
-  if (of.error?.status) return html`<${Notice}><${Text} of=${of.error.message} /><//>`;
+  if (of.error?.status) return html`<${Notice}><${Prose} of=${of.error.message} /><//>`;
   if (!of.at) return of.error ? html`<${Notice}>${of.error.message}<//>` : html`<${Empty}>Loading…<//>`;
   return html`
     ${of.error && html`<p class="notice lag">No answer from the agent. This is from ${clock(of.at)}.</p>`}

@@ -25,6 +25,8 @@ export function size(bytes) {
 }
 
 export const clock = (ms) => new Date(ms).toLocaleTimeString("en-GB");
+export const day = (ms) => new Date(ms).toLocaleDateString("en-GB", { dateStyle: "medium" });
+export const expiry = (ms, now) => (ms > now ? `expires in ${duration(ms - now)}` : "expired");
 
 // Both times come from the agent's clock, because the browser's may differ.
 export function ago(ms, now) {

@@ -1,61 +1,47 @@
-// The cluster's verdict: its summary above every view, its problems, and the alarms behind them.
+// The cluster's verdict: its headline above every view, and its problems on the overview.
 
-import { Command, command } from "./command.js";
-import { Card, List, Row, State, Text, html } from "./parts.js";
-import { ago, clock, many, some } from "./text.js";
+import { LEVELS } from "./levels.js";
+import { Advice, Card, Prose, State, Text, html } from "./parts.js";
+import { many, some } from "./text.js";
 
-const LEVELS = new Map(Object.entries({
-  ok: ["good", "OK"], warning: ["warn", "Warning"], critical: ["bad", "Critical"],
-}));
+// The headline is about the worst problem, so the rest of that problem stands here too.
+export function Headline({ of: { level, summary, problems = [] }, isBrief }) {
+  const { tone = "calm", word } = LEVELS.get(level) ?? {};
+  const [worst] = problems;
 
-export function Headline({ of: { level, summary, problems }, isBrief }) {
-  const [tone, word] = LEVELS.get(level) ?? ["calm"];
-  return html`<div id="verdict" role="status" class="${tone} ${isBrief ? "brief" : ""}">
-    ${word && html`<span class="level">${word}</span>`}
-    <h1><${Text} of=${summary} /></h1>
-    ${isBrief && problems?.length > 0 && html`<a href="#/">See ${many(problems.length, "problem")}</a>`}
+  return html`<div id="verdict" class="${tone} ${isBrief ? "brief" : ""}">
+    <div role="status">
+      ${word && html`<span class="level">${word}</span>`}
+      <h1><${Prose} of=${summary} /></h1>
+      ${worst && isBrief && html`<a href="#/">See ${many(problems.length, "problem")}</a>`}
+    </div>
+    ${worst && !isBrief && html`<${Explanation} of=${worst} heading=${summary} />`}
   </div>`;
 }
 
-export function Problems({ of }) {
-  const row = ({ name, level, what, cost, next, members = [] }) => html`
-    <${Row} name=${name} state=${html`<${State} of=${level} />`}>
-      <span class="line"><${Text} of=${what} /> <${Text} of=${cost} /></span>
-      ${members.length > 1 && html`<span class="line">Reported by <${Text} of=${some(members)} />.</span>`}
-      <${Advice} of=${next} />
-    <//>`;
-  return of.length > 0 && html`<${Card} title="Problems" total=${of.length} wide>
-    <ul id="problems">${of.map(row)}</ul>
-    <${Command} line=${command("status")} />
+export function OtherProblems({ of: { problems: [, ...others] } }) {
+  const row = (problem) => html`<li key=${problem.name} class="row">
+    <strong><${Prose} of=${problem.headline ?? problem.what} /></strong>
+    <${State} of=${problem.level} />
+    <${Explanation} of=${problem} heading=${problem.headline ?? problem.what} />
+  </li>`;
+
+  return others.length > 0 && html`<${Card} title="Other problems" total=${others.length} wide>
+    <ul id="problems">${others.map(row)}</ul>
   <//>`;
 }
 
-export function Alarms({ cluster: { alarms, warnings, now_ms } }) {
-  const all = [...alarms, ...warnings.map((text) => ({ alarm: "warning", text }))];
-  const [open, ended] = [all.filter((it) => !it.ended_ms), all.filter((it) => it.ended_ms)];
-  const when = ({ began_ms, ended_ms }) => ended_ms
-    ? html`<span class="when">${clock(began_ms)} to ${clock(ended_ms)} · ended ${ago(ended_ms, now_ms)}</span>`
-    : html`<${State} of=${began_ms ? `open, began ${ago(began_ms, now_ms)}` : "open"} tone="warn" />`;
-  // Some alarms end with the beginning of their remedy, because the agent's log has nothing else.
-  const cause = ({ text, remedy }) => text.replace(/: ([^:]+)$/, (end, advice) => (remedy?.startsWith(advice) ? "" : end));
-  const row = (it) => html`<${Row} name=${it.alarm} state=${when(it)}>
-    <span class="line"><${Text} of=${cause(it)} /></span>
-    ${!it.ended_ms && it.remedy && html`<${Advice} of="${it.remedy}." />`}
-  <//>`;
-  return html`<${Card} title="Alarms" total=${open.length} wide>
-    <div id="open" class="long" tabindex=${open.length ? 0 : null}>
-      <${List} of=${open} row=${row} none="This agent has no open alarm." />
-    </div>
-    ${ended.length > 0 && html`<details id="ended">
-      <summary>${many(ended.length, "ended alarm")}</summary><ul>${ended.map(row)}</ul>
-    </details>`}
-  <//>`;
-}
+function Explanation({ of: { name, what, cost, next, members = [], includes = [] }, heading }) {
+  const reporters = members.length > 1 ? ` · reported by ${some(members)}` : "";
+  const names = html`<span class="more"><${Text} of=${[name, ...includes].join(", ") + reporters} /></span>`;
+  const details = what !== heading && html`<div class="line"><${Prose} of=${what} /></div>`;
+  // The text of joined problems tells again, one by one, what their heading sums up.
+  const isFolded = details && includes.length > 0;
 
-// Commands stand between backticks. The agent puts no name there that contains one.
-function Advice({ of }) {
-  const parts = of.split("`").map((it) => html`<${Text} of=${it} />`);
-  return html`<span class="line">
-    <strong>What to do:</strong> ${parts.map((it, place) => (place % 2 ? html`<code>${it}</code>` : it))}
-  </span>`;
+  return html`<div class="explanation">
+    ${!isFolded && details}
+    <span class="line"><${Prose} of=${cost} /></span>
+    <${Advice} of=${next} />
+    ${isFolded ? html`<details><summary class="more">Details</summary>${details}${names}</details>` : names}
+  </div>`;
 }

@@ -5,10 +5,10 @@ import { SLOW_POLL_MS, encoded, hasToken, path, request, usePoll } from "../agen
 import { Confirmation, WRITE_PATIENCE_MS, attempt } from "../changes.js";
 import { Command, command } from "../command.js";
 import {
-  Answer, Card, Empty, Notice, Output, PagedList, Row, Search, Tabs, Text, Toolbar, html, joined,
+  Answer, Card, Empty, Notice, Output, PagedList, Prose, Row, Search, Tabs, Text, Toolbar, html, joined,
 } from "../parts.js";
 import { link } from "../route.js";
-import { contains, duration } from "../text.js";
+import { contains, expiry } from "../text.js";
 import { NewRecord, Secret } from "./granting.js";
 
 // By the view, whose name is also that of the list's route. `loss` is what a delete costs.
@@ -22,6 +22,7 @@ const BUILT_IN = ["00000000-0000-0000-0000-000000000001", "00000000-0000-0000-00
 
 const idOf = (record) => record.AccessorID ?? record.ID;
 const nameOf = (record) => record.Name ?? (record.Description || record.AccessorID);
+const isDescribedToken = (record) => Boolean(record.AccessorID && record.Description);
 
 export function Acls(properties) {
   if (properties.cluster.acl) return html`<${Records} ...${properties} />`;
@@ -90,25 +91,25 @@ function Records({ cluster, view, parameters }) {
 
 // Several tokens can have one description, so the question also has the accessor.
 const question = (record, { noun, loss }, cluster) => html`
-  Delete the ${noun} <strong><${Text} of=${nameOf(record)} /></strong>${record.AccessorID && ` (${record.AccessorID})`}
+  Delete the ${noun} <strong><${Text} of=${nameOf(record)} /></strong>${isDescribedToken(record) && ` (${record.AccessorID})`}
   ${" "}in the cluster <strong><${Text} of=${cluster.cluster} /></strong>? ${loss} You cannot undo this.`;
 
 const Outcome = ({ of: { isBusy, done, error } }) => html`
   ${(isBusy || done) && html`<p class="notice good" role="status"><${Text} of=${done?.text ?? "Deleting…"} /></p>`}
   ${done?.warning && html`<${Notice}>
-    Warning: <${Text} of=${done.warning} />${done.repeat && html`<code class="command">${done.repeat}</code>`}
+    Warning: <${Prose} of=${done.warning} />${done.repeat && html`<code class="command">${done.repeat}</code>`}
   <//>`}
-  ${error && html`<${Notice}><${Text} of=${error} /><//>`}`;
+  ${error && html`<${Notice}><${Prose} of=${error} /><//>`}`;
 
 function Record({ of: record, noun, isOwn, now, remove }) {
   const grants = grantsOf(record);
-  const left = Date.parse(record.ExpirationTime) - now;
   const facts = [
-    record.Name ? record.Description : `accessor ${record.AccessorID}`,
+    record.Name && record.Description,
+    isDescribedToken(record) && `accessor ${record.AccessorID}`,
     ...grants,
     noun !== "policy" && grants.length === 0 && "no policy",
     record.Datacenters?.length > 0 && `only in ${record.Datacenters.join(", ")}`,
-    record.ExpirationTime && (left > 0 ? `expires in ${duration(left)}` : "expired"),
+    record.ExpirationTime && expiry(Date.parse(record.ExpirationTime), now),
   ].filter(Boolean);
 
   const action = BUILT_IN.includes(idOf(record))

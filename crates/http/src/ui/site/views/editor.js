@@ -2,7 +2,7 @@
 
 import { useState } from "../vendor/hooks.js";
 import { Confirmation, attempt } from "../changes.js";
-import { Notice, Text, html } from "../parts.js";
+import { Notice, Prose, Text, html } from "../parts.js";
 import { asText, fromBase64, utf8 } from "../text.js";
 import { Value } from "../value.js";
 
@@ -60,7 +60,7 @@ export function Editor({ entry, cluster, change }) {
       Delete this key on all members of the cluster <strong><${Text} of=${cluster} /></strong>?
       ${doomed.Session && " Its holder loses the lock."}
     <//>`}
-    ${outcome.error && html`<${Notice}><${Text} of=${outcome.error} /><//>`}`;
+    ${outcome.error && html`<${Notice}><${Prose} of=${outcome.error} /><//>`}`;
 }
 
 // A text area has only line feeds. A value is edited only if that changes none of its other bytes.

@@ -3,7 +3,7 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { path, request, usePoll } from "../agent.js";
 import { WRITE_PATIENCE_MS, attempt } from "../changes.js";
-import { Answer, Card, Notice, Text, html } from "../parts.js";
+import { Answer, Card, Notice, Prose, Text, html } from "../parts.js";
 
 const EXAMPLE_RULES = 'key_prefix "shop/" { policy = "write" }\nservice "shop" { policy = "read" }';
 
@@ -38,7 +38,7 @@ export function NewRecord({ noun, created, cancel }) {
         <button type="button" class="quiet" onClick=${cancel}>Cancel</button>
       </div>
     </form>
-    ${outcome.error && html`<${Notice}><${Text} of=${outcome.error} /><//>`}
+    ${outcome.error && html`<${Notice}><${Prose} of=${outcome.error} /><//>`}
   <//>`;
 }
 

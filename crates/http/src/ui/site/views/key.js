@@ -4,7 +4,7 @@ import { useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { encoded, isDots, path, request, usePoll } from "../agent.js";
 import { WRITE_PATIENCE_MS, attempt } from "../changes.js";
 import { Command, command } from "../command.js";
-import { Answer, Card, Empty, Facts, MemberLink, Notice, Search, Text, Toolbar, html } from "../parts.js";
+import { Answer, Card, Empty, Facts, MemberLink, Notice, Prose, Search, Text, Toolbar, html } from "../parts.js";
 import { link } from "../route.js";
 import { ago, clock, duration, fromBase64, size, utf8 } from "../text.js";
 import { ConflictList } from "./conflicts.js";
@@ -108,7 +108,7 @@ function NewKey({ cluster, keyspace, prefix }) {
         <textarea id="value" ref=${value} rows="6" spellcheck=${false} />
         <div class="buttons"><button aria-disabled=${outcome.isBusy}>Create</button></div>
       </form>
-      ${outcome.error && html`<${Notice}><${Text} of=${outcome.error} /><//>`}
+      ${outcome.error && html`<${Notice}><${Prose} of=${outcome.error} /><//>`}
       <${Command} line=${command("kv put", [`${prefix}KEY`, "VALUE"], keyspaceFlag(keyspace))} />
     <//>`;
 }

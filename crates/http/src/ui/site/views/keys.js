@@ -3,7 +3,7 @@
 import { encoded, path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import {
-  Answer, Card, List, Notice, PAGE, Row, Search, Tabs, Text, Title, Toolbar, html, joined,
+  Answer, Card, List, Notice, PAGE, Prose, Row, Search, Tabs, Text, Title, Toolbar, html, joined,
 } from "../parts.js";
 import { changed, link } from "../route.js";
 import { size } from "../text.js";
@@ -54,7 +54,7 @@ export function KeyList({ keyspace, prefix, search, after, limit, ...card }) {
     <//>`;
   };
   const show = ({ items, next, warning }) => html`
-    ${warning && html`<${Notice}><${Text} of=${warning} /><//>`}
+    ${warning && html`<${Notice}><${Prose} of=${warning} /><//>`}
     <${List} of=${items} row=${row} search=${search} none="There are no keys here." />
     ${after != null && (after || next) && html`<nav class="pages" aria-label="Pages">
       <span />

@@ -2,8 +2,9 @@
 
 import { path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
+import { toneOfProblem } from "../levels.js";
 import {
-  Answer, Card, Empty, List, MemberLink, Notice, PAGE, Row, Search, State, Text, Toolbar, html, joined,
+  Answer, Card, Empty, List, MemberLink, PAGE, Prose, Row, Search, State, Text, Toolbar, html, joined,
 } from "../parts.js";
 import { link } from "../route.js";
 import { contains, count, duration, many } from "../text.js";
@@ -12,7 +13,7 @@ import { keyLink } from "./keys.js";
 export function Locks({ cluster, search }) {
   return html`
     <${Toolbar}><${Search} label="Search keys, sessions and members" value=${search} /><//>
-    ${cluster.consensus?.log ? html`<${Log} search=${search} />` : html`<${Card} title="Locks" wide>
+    ${cluster.consensus?.log ? html`<${Log} cluster=${cluster} search=${search} />` : html`<${Card} title="Locks" wide>
       <${Empty}>
         Locks need a Raft log, and this agent knows none. Start three agents with${" "}
         <code>--voter --data-dir DIR</code>, and name them in this command:
@@ -21,39 +22,50 @@ export function Locks({ cluster, search }) {
     <//>`}`;
 }
 
-function Log({ search }) {
+function Log({ cluster, search }) {
   const filter = { search: search || null };
   const log = usePoll(path("tidings/consensus", { brief: "" }));
   const held = usePoll(path("tidings/consensus/locks", { ...filter, limit: PAGE }));
   const list = (name, row, none) => html`<${Answer} of=${held} show=${(found) => html`
-    ${found.stale && html`<${Notice}>There is no quorum. This is one voter's copy, which may be out of date.<//>`}
     <${List} of=${found[name]} row=${row} search=${search} none=${none} />
     ${found[`${name}_total`] > PAGE &&
       html`<${Empty}>${count(found[`${name}_total`] - PAGE)} more; the search finds them.<//>`}`} />`;
   const line = command("consensus locks", [], filter);
-  return html`
-    <${Card} title="Voters" wide>
-      <${Answer} of=${log} show=${(status) => voters(status, search)} />
-      <${Command} line=${command("consensus status")} />
-    <//>
+  const lists = html`
+    ${held.data?.stale && html`<p class="wide when">These locks and sessions are one voter's copy, which may be out of date.</p>`}
     <${Card} title="Locks" total=${held.data?.locks_total}>
       ${list("locks", lock, "Nobody holds a lock.")}<${Command} line=${line} />
     <//>
     <${Card} title="Sessions" total=${held.data?.sessions_total}>
       ${list("sessions", session, "There are no sessions.")}<${Command} line=${line} />
     <//>`;
+  const refusal = html`<${Card} title="Locks and sessions" wide><${Answer} of=${held} /><${Command} line=${line} /><//>`;
+
+  return html`
+    <${Card} title="Voters" wide>
+      <${Answer} of=${log} show=${(status) => voters(status, search, cluster)} />
+      <${Command} line=${command("consensus status")} />
+    <//>
+    ${held.error?.status ? refusal : lists}`;
 }
 
-function voters({ leader, term, voters: all, prefixes, withholds_locks }, search) {
-  const row = ({ name, id, role, applied, trouble }) => html`
-    <${Row} key=${id} name=${name} href=${link("members", name)}
-      state=${html`<${State} of=${trouble ? `${role} in trouble` : role} tone=${trouble ? "bad" : "good"} />`}
-      more=${trouble ? html`<${Text} of=${trouble} />` : role !== "spare" && `has applied ${count(applied)}`} />`;
+function voter({ name, id, role, applied, trouble }, cluster) {
+  const row = (state, tone, more) => html`<${Row} key=${id} name=${name} href=${link("members", name)}
+    state=${html`<${State} of=${state} tone=${tone} />`} more=${more} />`;
+  if (!trouble) return row(role, "good", role !== "spare" && `has applied ${count(applied)}`);
+
+  // The agent calls every voter that does not lead a follower, even a dead one.
+  const tone = toneOfProblem(cluster, "consensus_no_quorum", "consensus_stuck", "consensus_storage", "consensus_voter_silent");
+  return row(html`<${Prose} of=${trouble} />`, tone ?? "warn", role !== "follower" && role);
+}
+
+function voters({ leader, term, voters: all, prefixes, withholds_locks }, search, cluster) {
+  const row = (listed) => voter(listed, cluster);
   const strong = joined(prefixes.map((it) => html`<code><${Text} of=${it.prefix} /></code>`), ", ");
   return html`
     <p class="summary">
       ${leader === null
-        ? html`<span class="bad">There is no leader, so no lock can be taken or released.</span>`
+        ? "There is no leader, so no lock can be taken or released."
         : html`The leader is <${MemberLink} name=${leader} />, in term ${term}.`}
       ${withholds_locks && " After a recovery, it gives out no locks for a while."}
       ${strong.length > 0 && html` Strong keys are under ${strong}.`}

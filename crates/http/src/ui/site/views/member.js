@@ -37,7 +37,7 @@ export function Member({ cluster, name, search }) {
       <${Title}><a href=${link("members")}>Members</a> / <${Text} of=${name} /><//>
       <${Search} label="Search accusers, outcomes, services" value=${search} />
     <//>
-    <${Card} title="Member">${card((it) => facts(it, rolesOf(it)))}<${Command} line=${command("why", [name])} /><//>
+    <${Card} title="Member">${card((it) => facts(it, rolesOf(it), cluster))}<${Command} line=${command("why", [name])} /><//>
     ${found.at && !found.error?.status && html`
       <${Card} title="Round trips from this agent">${card((member) => roundTrips(member, cluster))}<//>
       <${Card} title="Time line" wide>${card((member) => timeLine(member, search, now))}<//>
@@ -46,9 +46,9 @@ export function Member({ cluster, name, search }) {
       <//>`}`;
 }
 
-function facts(member, roles) {
+function facts(member, roles, cluster) {
   return html`<${Facts} of=${{
-    state: html`<${MemberState} of=${member} />${member.suppressed && ", flapping"}`,
+    state: html`<${MemberState} of=${member} cluster=${cluster} />${member.suppressed && ", flapping"}`,
     roles: joined(roles),
     address: member.addr,
     release: html`<${Text} of=${member.release} />`,

@@ -2,6 +2,7 @@
 
 import { path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
+import { toneOfFailed } from "../levels.js";
 import {
   Answer, Card, List, PAGE, Pages, Row, Search, State, Tabs, Text, Toolbar, html, joined, offsetOf, tagsOf,
   toneOf,
@@ -12,7 +13,8 @@ import { duration } from "../text.js";
 export function Members({ cluster, parameters, search }) {
   const { status = null, zone } = parameters;
   const tab = (it) => [it ?? "all", changed({ status: it, offset: null }), it === status];
-  const action = zone != null && html`<span>
+  const certificates = cluster.signatures && html`<a href=${link("certificates")}>Certificates</a>`;
+  const inZone = zone != null && html`<span>
     ${zone ? html`in zone <${Text} of=${zone} />` : "without a zone"}${" · "}
     <a href=${changed({ zone: null, offset: null })}>All zones</a>
   </span>`;
@@ -22,7 +24,7 @@ export function Members({ cluster, parameters, search }) {
       <${Search} label="Search names, addresses and tags" value=${search} />
     <//>
     <${MemberList} cluster=${cluster} search=${search} status=${status} zone=${zone} limit=${PAGE}
-      offset=${offsetOf(parameters)} action=${action} wide />`;
+      offset=${offsetOf(parameters)} action=${inZone || certificates} wide />`;
 }
 
 // Without `offset`, it shows only the first page.
@@ -31,7 +33,7 @@ export function MemberList({ cluster, search, status, zone, limit, offset, ...ca
   const found = usePoll(path("tidings/members", { ...filter, limit, offset }));
   const rolesOf = useRoles(cluster);
   const show = (members) => html`
-    <${List} of=${members} row=${(it) => row(it, rolesOf(it))} search=${search} none="There is no such member." />
+    <${List} of=${members} row=${(it) => row(it, rolesOf(it), cluster)} search=${search} none="There is no such member." />
     ${offset != null && html`<${Pages} offset=${offset} total=${found.total} />`}`;
   return html`<${Card} title="Members" total=${found.total} ...${card}>
     <${Answer} of=${found} show=${show} />
@@ -47,16 +49,17 @@ export function useRoles(cluster) {
 }
 
 // A member that is alive is green only if its checks pass.
-export function MemberState({ of: { status, condition } }) {
+export function MemberState({ of: { status, condition }, cluster }) {
+  if (status === "failed") return html`<${State} of=${status} tone=${toneOfFailed(cluster)} />`;
   if (status !== "alive" || !condition) return html`<${State} of=${status} />`;
   return html`<${State} of=${condition === "maintenance" ? "alive, maintenance" : `alive, ${condition} check`} tone=${toneOf(condition)} />`;
 }
 
-function row(member, roles) {
+function row(member, roles, cluster) {
   const { id, name, status, addr, release, rtt_ms, suppressed } = member;
   const rtt = status === "alive" && rtt_ms != null && `round trip ${duration(rtt_ms)}`;
   const more = [addr, `release ${release}`, rtt, suppressed && "flapping", ...tagsOf(member)].filter(Boolean);
   const badge = (role) => html`<span class="badge">${role}</span>${" "}`;
-  return html`<${Row} key=${id} name=${name} href=${link("members", name)} state=${html`<${MemberState} of=${member} />`}
+  return html`<${Row} key=${id} name=${name} href=${link("members", name)} state=${html`<${MemberState} of=${member} cluster=${cluster} />`}
     more=${[roles.map(badge), joined(more.map((it) => html`<${Text} of=${it} />`))]} />`;
 }

@@ -3,10 +3,12 @@
 import { path, usePoll } from "../agent.js";
 import { Chart } from "../chart.js";
 import { Command, command } from "../command.js";
+import { toneOfFailed, verdictOf } from "../levels.js";
 import { Answer, Card, Empty, Search, Text, Toolbar, html, toneOf } from "../parts.js";
 import { link } from "../route.js";
 import { count, duration, size } from "../text.js";
-import { Alarms, Problems } from "../verdict.js";
+import { OtherProblems } from "../verdict.js";
+import { Alarms } from "./alarms.js";
 import { KeyList } from "./keys.js";
 import { MemberList } from "./members.js";
 import { Next } from "./next.js";
@@ -17,20 +19,21 @@ const STATES = ["alive", "suspect", "failed", "left"];
 const SHOWN = 6;
 
 export function Overview({ cluster, search }) {
+  const verdict = verdictOf(cluster);
   const all = (view) => html`<a href=${link(view, null, { search: search || null })}>All ${view}</a>`;
   const found = html`
     <${MemberList} cluster=${cluster} search=${search} limit=${SHOWN} action=${all("members")} />
-    <${ServiceList} search=${search} limit=${SHOWN} action=${all("services")} />
+    <${ServiceList} cluster=${cluster} search=${search} limit=${SHOWN} action=${all("services")} />
     <${KeyList} keyspace="kv" prefix="" search=${search} limit=${SHOWN} action=${all("keys")} wide />`;
   const summary = () => html`
-    <${Problems} of=${(cluster.verdict.cluster ?? cluster.verdict).problems} />
     <${Tiles} cluster=${cluster} />
     <${Zones} cluster=${cluster} action=${all("members")} />
-    <${ServiceList} search="" limit=${SHOWN} action=${all("services")} />
-    <${Alarms} cluster=${cluster} />
+    <${ServiceList} cluster=${cluster} search="" limit=${SHOWN} action=${all("services")} />
     <${History} expected=${cluster.spread_ms} />
-    <${Next} cluster=${cluster} />`;
+    <${Alarms} cluster=${cluster} />
+    ${verdict.level === "ok" && html`<${Next} cluster=${cluster} />`}`;
   return html`
+    ${verdict && html`<${OtherProblems} of=${verdict} />`}
     <${Toolbar}><${Search} label="Search members, services and keys" value=${search} /><//>
     ${cluster.limited && html`<p class="wide when">
       Problems, alarms and charts need a token with <code>agent</code> read.
@@ -38,16 +41,18 @@ export function Overview({ cluster, search }) {
     ${search || cluster.limited ? found : summary()}`;
 }
 
-function Zones({ cluster: { zones, zones_total, members }, action }) {
+function Zones({ cluster, action }) {
+  const { zones, zones_total, members } = cluster;
+  const tone = (status) => (status === "failed" ? toneOfFailed(cluster) : toneOf(status));
   const cell = (zone, status) => zone[status]
-    ? html`<a class=${toneOf(status)} href=${link("members", null, { zone: zone.zone, status })}
+    ? html`<a class=${tone(status)} href=${link("members", null, { zone: zone.zone, status })}
         aria-label="${zone[status]} ${status} in ${zone.zone || "no zone"}">${count(zone[status])}</a>`
     : html`<span class="none">0</span>`;
   const row = (zone) => html`<tr key=${zone.zone}>
     <th scope="row">
       <a href=${link("members", null, { zone: zone.zone })}><${Text} of=${zone.zone || "no zone"} /></a>
       <div class="bar">${STATES.map((status) => zone[status] > 0 &&
-        html`<span class=${toneOf(status)} style=${{ flexGrow: zone[status] }} />`)}</div>
+        html`<span class=${tone(status)} style=${{ flexGrow: zone[status] }} />`)}</div>
     </th>
     ${STATES.map((status) => html`<td>${cell(zone, status)}</td>`)}
   </tr>`;

@@ -2,24 +2,25 @@
 
 import { path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
+import { problemOf, toneOfFailed } from "../levels.js";
 import {
   Answer, Card, List, PAGE, Pages, Row, Search, State, Text, Toolbar, html, offsetOf,
 } from "../parts.js";
 import { link } from "../route.js";
 import { count } from "../text.js";
 
-export function Services({ parameters, search }) {
+export function Services({ cluster, parameters, search }) {
   return html`
     <${Toolbar}><${Search} label="Search names and tags" value=${search} /><//>
-    <${ServiceList} search=${search} limit=${PAGE} offset=${offsetOf(parameters)} wide />`;
+    <${ServiceList} cluster=${cluster} search=${search} limit=${PAGE} offset=${offsetOf(parameters)} wide />`;
 }
 
 // Without `offset`, it shows only the first page.
-export function ServiceList({ search, limit, offset, ...card }) {
+export function ServiceList({ cluster, search, limit, offset, ...card }) {
   const filter = { search: search || null };
   const found = usePoll(path("tidings/services", { ...filter, limit, offset }));
   const show = (services) => html`
-    <${List} of=${services} row=${row} search=${search} none="No service is registered." />
+    <${List} of=${services} row=${(service) => row(service, cluster)} search=${search} none="No service is registered." />
     ${offset != null && html`<${Pages} offset=${offset} total=${found.total} />`}`;
   return html`<${Card} title="Services" total=${found.total} ...${card}>
     <${Answer} of=${found} show=${show} />
@@ -27,11 +28,22 @@ export function ServiceList({ search, limit, offset, ...card }) {
   <//>`;
 }
 
-function row({ name, tags, passing, warning, critical, avoided }) {
+function toneOfService({ passing, warning, critical, avoided }, cluster) {
+  if (warning || avoided) return "warn";
+  if (!critical) return "good";
+  if (!passing) return "bad";
+
+  // Instances also count as critical in maintenance, and on a host whose loss is no problem.
+  const isProblem = problemOf(cluster, "service_degraded") || toneOfFailed(cluster) !== "calm";
+  return isProblem ? "warn" : "calm";
+}
+
+function row(service, cluster) {
+  const { name, tags, passing, warning, critical, avoided } = service;
   const all = passing + warning + critical;
   const text = passing < all ? `${count(passing)} of ${count(all)} passing` : `${count(all)} passing`;
   const silent = avoided ? `, ${count(avoided)} not answering` : "";
-  const state = html`<${State} of=${text + silent} tone=${critical ? "bad" : warning || avoided ? "warn" : "good"} />`;
+  const state = html`<${State} of=${text + silent} tone=${toneOfService(service, cluster)} />`;
   return html`<${Row} key=${name} name=${name} href=${link("services", name)} state=${state}
     more=${tags.length > 0 && html`<${Text} of=${tags.slice(0, 20).join(" · ")} />`} />`;
 }

@@ -2,17 +2,18 @@
 
 import { SITE_PATIENCE_MS, path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
-import { Answer, Card, List, Row, Search, State, Text, Toolbar, html, joined } from "../parts.js";
+import { toneOfProblem } from "../levels.js";
+import { Answer, Card, List, Prose, Row, Search, State, Text, Toolbar, html, joined } from "../parts.js";
 import { link } from "../route.js";
 import { contains, count, duration, many } from "../text.js";
 
-export function Sites({ search }) {
+export function Sites({ cluster, search }) {
   const found = usePoll(path("tidings/sites"), { patience: SITE_PATIENCE_MS });
   const matches = (site) => contains(search, site.name, ...site.gateways.flatMap((it) => [it.name, it.addr]));
   const troubleFirst = (a, b) => Boolean(b.fault) - Boolean(a.fault);
   const show = (sites) => html`
     ${summary(sites)}
-    <${List} of=${sites.filter(matches).sort(troubleFirst)} row=${(it) => row(it, it === sites[0])} search=${search} />`;
+    <${List} of=${sites.filter(matches).sort(troubleFirst)} row=${(it) => row(it, it === sites[0], cluster)} search=${search} />`;
   return html`
     <${Toolbar}><${Search} label="Search sites and gateways" value=${search} /><//>
     <${Card} title="Sites" total=${found.data?.length} wide>
@@ -31,10 +32,11 @@ function summary(sites) {
 
 const members = (alive, failed) => `${many(alive, "member")} alive${failed ? `, ${count(failed)} failed` : ""}`;
 
-function row({ name, gateways, round_trip_ms, alive, failed, fault }, isOwn) {
+function row({ name, gateways, round_trip_ms, alive, failed, fault }, isOwn, cluster) {
   const shown = gateways.filter((it) => (it.is_namesake ? it.status === "alive" : it.status !== "left"));
-  const isWeak = failed > 0 || shown.some(troubleOf);
-  const [text, tone] = fault ? ["unreachable", "bad"] : [members(alive, failed), isWeak ? "warn" : "good"];
+  const isWeak = shown.some(troubleOf);
+  const toneOfFault = toneOfProblem(cluster, "site_unreachable", "site_conflict", "gateways_lost") ?? "warn";
+  const [text, tone] = fault ? ["unreachable", toneOfFault] : [members(alive, failed), isWeak ? "warn" : failed ? "calm" : "good"];
   const more = joined([
     isOwn && "this site",
     !fault && round_trip_ms != null && `round trip ${duration(round_trip_ms)}`,
@@ -43,7 +45,7 @@ function row({ name, gateways, round_trip_ms, alive, failed, fault }, isOwn) {
   const href = link("services", null, { site: isOwn ? null : name });
   return html`<${Row} key=${name} name=${name} href=${href} state=${html`<${State} of=${text} tone=${tone} />`} more=${more}>
     ${shown.map(gateway)}
-    ${fault && html`<span class="line"><strong>Why:</strong> <${Text} of=${fault} /></span>`}
+    ${fault && html`<span class="line"><strong>Why:</strong> <${Prose} of=${fault} /></span>`}
   <//>`;
 }
 

@@ -2,7 +2,8 @@
 
 import { path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
-import { Answer, Card, List, Notice, Row, Search, State, Text, Toolbar, html, joined } from "../parts.js";
+import { toneOfProblem } from "../levels.js";
+import { Answer, Bar, Card, Empty, List, Prose, Row, Search, State, Text, Toolbar, html, joined } from "../parts.js";
 import { link } from "../route.js";
 import { contains, count, many, size } from "../text.js";
 import { Lookup } from "./lookup.js";
@@ -13,13 +14,16 @@ const STEPS = new Map(Object.entries({
   releasing: "The members that leave are handing over their records",
 }));
 
-export function Store({ parameters, search }) {
+export function Store({ cluster, parameters, search }) {
   const found = usePoll(path("tidings/ring"));
   const matches = (it) => contains(search, it.name, it.zone);
+  const toneOfFault = toneOfProblem(cluster, "store_no_quorum", "store_copies_missing", "store_full") ?? "warn";
   const show = (ring) => html`
     ${summary(ring)}
-    ${ring.warnings.map((text) => html`<${Notice}><${Text} of=${text} /><//>`)}
-    <${List} of=${ring.members.filter(matches)} row=${member} search=${search} />`;
+    <${List} of=${ring.members.filter(matches)} row=${(listed) => member(listed, toneOfFault)} search=${search} />
+    ${ring.warnings.length > 0 && html`<${Empty}>
+      ${joined(ring.warnings.map((text) => html`<${Prose} of=${text} />`), html`<br />`)}
+    <//>`}`;
   const offers = found.data?.offers ?? [];
   return html`
     <${Lookup} parameters=${parameters} mayHaveDatabases=${found.data?.databases || found.error?.status === 403} />
@@ -35,28 +39,22 @@ export function Store({ parameters, search }) {
 }
 
 function summary({ epoch, copies, step, progress, without_quorum, missing_copies, partitions }) {
-  const state = without_quorum
-    ? html`<span class="bad">${count(without_quorum)} of ${count(partitions)} partitions have no quorum.</span>`
-    : "Every partition has a quorum.";
+  const share = (part) => `${count(part)} of ${count(partitions)} partitions`;
+  const state = without_quorum ? `${share(without_quorum)} have no quorum.` : "Every partition has a quorum.";
   const all = copies === 1 ? "one copy" : `${copies} copies`;
-  const held = missing_copies
-    ? html`<span class="warn">${count(missing_copies)} of ${count(partitions)} partitions have fewer than ${all} in service.</span>`
-    : `Each key has ${all}.`;
+  const held = !missing_copies ? `Each key has ${all}.`
+    : missing_copies > without_quorum && `${share(missing_copies)} have fewer than ${all} in service.`;
   return html`<div class="summary">
     ${state} ${held} The ring is in epoch ${epoch}.
-    ${step && html`<p>${STEPS.get(step) ?? step}: ${Math.floor(100 * progress)} %.</p>${bar(progress, "warn")}`}
+    ${step && html`<p>${STEPS.get(step) ?? step}: ${Math.floor(100 * progress)} %.</p><${Bar} share=${progress} tone="figure" />`}
   </div>`;
 }
 
-const bar = (share, tone) => html`<div class="bar">
-  <span class=${tone} style=${{ flexGrow: share }} /><span class="rest" style=${{ flexGrow: 1 - share }} />
-</div>`;
-
-function member({ id, name, zone, weight, partitions, share, leaving, silent, report }) {
-  const [text, tone] = silent ? [silent, "bad"]
-    : report.damaged ? ["damaged", "bad"]
+function member({ id, name, zone, weight, partitions, share, leaving, silent, report }, toneOfFault) {
+  const [text, tone] = silent ? [silent, toneOfFault]
+    : report.damaged ? ["damaged", toneOfFault]
     : report.full ? ["full", "bad"]
-    : report.lacking ? ["may have lost writes", "bad"]
+    : report.lacking ? ["may have lost writes", toneOfFault]
     : leaving ? ["leaving", "warn"]
     : report.to_copy ? [`${many(report.to_copy, "partition")} to copy`, "warn"]
     : report.ready ? ["ready", "good"] : ["starting", "warn"];
@@ -70,7 +68,7 @@ function member({ id, name, zone, weight, partitions, share, leaving, silent, re
   ];
   const more = joined([...placeOf(zone, weight), many(partitions, "partition"), ...(held ?? [])]);
   return html`<${Row} key=${id} name=${name} href=${link("members", name)} more=${more}
-    state=${html`<${State} of=${text} tone=${tone} />`}>${bar(share, tone)}<//>`;
+    state=${html`<${State} of=${text} tone=${tone} />`}><${Bar} share=${share} tone=${tone} /><//>`;
 }
 
 const placeOf = (zone, weight) => [zone && html`zone <${Text} of=${zone} />`, weight !== 1 && `weight ${weight}`];
