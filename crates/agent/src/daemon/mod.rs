@@ -128,11 +128,13 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     let (reload_orders, reloads) = mpsc::channel(RELOADS_WAITING_MAX);
     systemd::reload::serve(reload_orders.clone())?;
     let about = ports.about(&loaded.settings);
-    let app = App::start(node.clone(), setup, about, reload_orders).await?;
+    let app = App::start(node.clone(), setup, about, reload_orders.clone()).await?;
     app.restart.files.send_replace(fingerprints);
     note_start(&app, flags, &loaded);
-    if let Some(it) = enrolled {
-        tokio::spawn(it.keep(node.clone(), Arc::clone(&app.registrar), Arc::clone(&app.enrolment)));
+    if let Some(enrolled) = enrolled {
+        let registrar = Arc::clone(&app.registrar);
+        let reload = move || reloading::follow_issuer(reload_orders.clone());
+        tokio::spawn(enrolled.keep(node.clone(), registrar, Arc::clone(&app.enrolment), reload));
     }
     joining.end_alarms_in(Arc::clone(&app.journal), node.clone());
     let (routes, watches) = mpsc::channel(1);

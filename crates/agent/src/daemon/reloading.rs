@@ -6,15 +6,17 @@ use tidings::config::Zones;
 use tidings::errors::CommandError;
 use tidings::keyring::Rekeyed;
 use tidings::{Config, Node};
-use tidings_http::{App, Guard};
+use tidings_http::{App, Guard, ReloadRequest};
 use tidings_server::api::reload::Reloaded;
 use tidings_server::checks::{Defined, check_services};
 use tidings_server::config::flags::Agent;
 use tidings_server::config::{self, Loaded, Settings};
+use tidings_server::enrolment::{self, Issuing};
 use tidings_server::failure::Failure;
 use tidings_server::handlers::Handlers;
 use tidings_server::joining::Joining;
 use tidings_server::log::Log;
+use tokio::sync::{mpsc, oneshot};
 
 use super::aside::aside;
 use super::{networks, signatures};
@@ -54,6 +56,17 @@ impl Reloader {
     }
 }
 
+/// Asks for a reload of the files that an issuer has given. It is forced, because the cluster has
+/// changed already: a host that waited for a straggler would keep an old secret, or stay cut off.
+pub(super) async fn follow_issuer(orders: mpsc::Sender<ReloadRequest>) -> Result<(), String> {
+    const ENDING: &str = "the agent is shutting down";
+    let (answer, answered) = oneshot::channel();
+    orders.send(ReloadRequest { force: true, answer }).await.map_err(|_| ENDING)?;
+
+    let reloaded = answered.await.map_err(|_| ENDING)?;
+    reloaded.map(drop).map_err(|failure| format!("its reload is refused: {failure}"))
+}
+
 /// Takes over what can change while running. An error says what changed all the same.
 async fn reload(
     flags: &Agent,
@@ -89,7 +102,9 @@ async fn reload_security(
     force: bool,
     done: &mut Reloaded,
 ) -> Result<Loaded, Failure> {
-    let (newer, settings) = (config::load(flags), &mut running.settings);
+    let settings = &mut running.settings;
+    let newer = config::load(flags)
+        .and_then(|newer| enrolment::derive_files(&newer.settings).map(|()| newer));
     let wanted = newer.as_ref().ok().map(|newer| &newer.settings.signatures);
     let signed =
         signatures::reload(&mut settings.signatures, wanted, app, force, &mut done.changed).await;
@@ -132,6 +147,7 @@ async fn reload_settings(
     log: &Log,
 ) -> Result<Reloaded, Failure> {
     let guard = Guard::new(&newer, &running.settings)?;
+    let issuing = Issuing::read(&newer.settings)?;
     #[cfg(feature = "store")]
     let logins = tidings_redis::Logins::load(&newer, &running.settings)?;
     let services =
@@ -159,6 +175,7 @@ async fn reload_settings(
     if app.registrar.replace_files(services) && !changed.iter().any(|key| key == "services") {
         changed.push("services".to_owned()); // the same path with other services
     }
+    changed.extend(app.enrolment.replace(issuing).then(|| "issuer_groups".to_owned()));
     parts.handlers.apply(&newer.settings.handlers).await;
     let mut warnings = app.registrar.file_warnings();
     warnings.extend(app.registrar.hidden());

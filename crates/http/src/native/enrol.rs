@@ -1,27 +1,42 @@
-//! The routes of an issuer: a host enrols with a token, and renews with its key.
+//! The routes of an issuer: a host enrols with a token, renews with its key, and needs both for
+//! secrets.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
-use tidings::signatures::enrolment::{Application, Denial, Issuer};
+use axum::response::Response;
+use tidings::Status;
+use tidings::signatures::enrolment::{Application, Denial};
 use tidings_proto::trust::delegation::Scope;
 use tidings_server::acl::{Resource, Rights};
+use tidings_server::config::fingerprints::Fingerprints;
+use tidings_server::enrolment::{Claim, Issuing, is_enrolled};
+use tidings_server::tls::Secured;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
-use crate::server::{ApiError, App, Caller, body_within};
+use crate::server::query::Query;
+use crate::server::reported::{Inquiry, inquire};
+use crate::server::{ApiError, App, Caller, body_within, json};
+
+/// Further hosts are asked once these have answered.
+const ASKED_AT_ONCE: usize = 32;
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) async fn enrol(
     State(app): State<Arc<App>>,
     caller: Caller,
     body: Body,
 ) -> Result<String, ApiError> {
-    // No default policy or default token lets a stranger become a member.
-    if !caller.has_token() {
-        let text = "Permission denied: an enrolment needs a token that this agent knows";
-        return Err(ApiError::new(StatusCode::FORBIDDEN, text));
-    }
-    let (issuer, asked) = read(&app, body).await?;
+    let token = token(&caller)?;
+    let asked = read(&app, body).await?;
+    let issuer =
+        app.enrolment.issuer(&app.node, &asked, Claim::Token(token)).await.map_err(refused)?;
     caller.write(Resource::Node, asked.name())?;
     let services = services(issuer.scope(), caller.rights());
     let answer = issuer.enrol(&asked, services.clone()).await.map_err(refused)?;
@@ -30,22 +45,85 @@ pub(super) async fn enrol(
 }
 
 pub(super) async fn renew(State(app): State<Arc<App>>, body: Body) -> Result<String, ApiError> {
-    let (issuer, asked) = read(&app, body).await?;
-    issuer.renew(&asked).await.map_err(refused)
+    let asked = read(&app, body).await?;
+    let issuer = app.enrolment.issuer(&app.node, &asked, Claim::Certificate).await;
+    issuer.map_err(refused)?.renew(&asked).await.map_err(refused)
 }
 
-async fn read(app: &App, body: Body) -> Result<(Issuer<'_>, Application), ApiError> {
+pub(super) async fn succession(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
+    json(&issuing(&app)?.notice, false)
+}
+
+pub(super) async fn secrets(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    secured: Option<Extension<Secured>>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let token = token(&caller)?;
+    let issuing = issuing(&app)?;
+    if secured.is_none() {
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "no secrets: expected HTTPS"));
+    }
+
+    let asked = read(&app, body).await?;
+    caller.write(Resource::Node, asked.name())?;
+    let handout = issuing.secrets(&app.node, &asked, token).await.map_err(refused)?;
+    tracing::info!("gave {:?} the secrets of its group", asked.name());
+    json(&handout, false)
+}
+
+/// Asks each live host with a certificate from an issuer which files it has loaded.
+pub(super) async fn enrolled(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let names = app.node.query(|view, _| {
+        let live = view
+            .members()
+            .filter(|member| matches!(member.status, Status::Alive | Status::Suspect));
+        Vec::from_iter(live.map(|member| member.name).filter(|name| is_enrolled(view, name)))
+    });
+
+    let places = Arc::new(Semaphore::new(ASKED_AT_ONCE));
+    let mut asked = JoinSet::new();
+    for name in names.await? {
+        let place = Arc::clone(&places).acquire_owned().await.expect("nobody closes it");
+        let node = app.node.clone();
+        asked.spawn(async move {
+            let _place = place;
+            let files: Option<Fingerprints> =
+                inquire(&node, &name, Inquiry::Files, ANSWER_WAIT).await;
+            (name, files)
+        });
+    }
+    json(&BTreeMap::from_iter(asked.join_all().await), query.pretty())
+}
+
+/// No default policy or default token lets a stranger become a member.
+fn token(caller: &Caller) -> Result<&[u8], ApiError> {
+    let text = "Permission denied: an enrolment needs a token that this agent knows";
+    let known = caller.secret().filter(|_| caller.has_token());
+    known.ok_or_else(|| ApiError::new(StatusCode::FORBIDDEN, text))
+}
+
+fn issuing(app: &App) -> Result<Arc<Issuing>, ApiError> {
+    let missing = || ApiError::new(StatusCode::NOT_FOUND, "this agent has no issuer_groups");
+    app.enrolment.issuing().ok_or_else(missing)
+}
+
+async fn read(app: &App, body: Body) -> Result<Application, ApiError> {
     let body = body_within(body, Application::BYTES_MAX, "application").await?;
-    let Some(issuer) = app.enrolment.issuer(&app.node).await else {
+    if !app.enrolment.is_issuer() {
         return Err(ApiError::new(StatusCode::NOT_FOUND, "this agent has no issuer_key"));
-    };
+    }
     // Until then it knows neither the members nor the revocations.
     if !app.has_joined() {
         return Err(refused(Denial::Unavailable("this agent has not joined yet".to_owned())));
     }
     let asked = Application::read(&String::from_utf8_lossy(&body));
     let malformed = || ApiError::bad("expected the signed application that an agent sends");
-    Ok((issuer.map_err(refused)?, asked.ok_or_else(malformed)?))
+    asked.ok_or_else(malformed)
 }
 
 /// The names and patterns of either side that both allow in full.

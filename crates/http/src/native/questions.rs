@@ -36,5 +36,11 @@ async fn describe(app: &App, inquiry: Inquiry) -> Result<Vec<u8>, ApiError> {
     Ok(match inquiry {
         Inquiry::Problems => encoded(&own_problems(app, &*app.polls.latest().await).await?),
         Inquiry::Restart => encoded(&app.restart.outlook().await),
+        Inquiry::Files => {
+            // Any member may ask, and could test guesses of a password against the other hashes.
+            let mut files = app.restart.files.borrow().clone();
+            files.retain(|key, _| !["http_tokens", "redis_users"].contains(&key.as_str()));
+            encoded(&files)
+        }
     })
 }

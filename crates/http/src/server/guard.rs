@@ -32,8 +32,9 @@ use super::query::Query;
 use super::{ApiError, App, SHARED_ADDRESS_GUIDE};
 
 /// Orchestrators probe two of these without a token. The dashboard's files contain no data.
-/// A renewal proves the key of its node in the body.
-const OPEN: [&str; 5] = ["/", "/ui", "/healthz", "/readyz", "/v1/tidings/renew"];
+/// A renewal proves the key of its node in the body, and the succession is public.
+const OPEN: [&str; 6] =
+    ["/", "/ui", "/healthz", "/readyz", "/v1/tidings/renew", "/v1/tidings/succession"];
 const OPEN_FOLDER: &str = "/ui/";
 /// Pages of other sites may read these, and may link to the dashboard.
 const READ_BY_ANY_SITE: [&str; 6] = ["/", "/ui", OPEN_FOLDER, "/healthz", "/readyz", "/metrics"];

@@ -21,6 +21,8 @@ use tokio::time::Instant;
 pub(crate) enum Inquiry {
     Problems,
     Restart,
+    /// Since release 0.6.
+    Files,
 }
 
 /// The last reports, so that many viewers cause no more questions than one.

@@ -120,3 +120,16 @@ fn a_blocking_query_that_the_delete_of_its_own_token_wakes_is_refused() {
     assert!(deleted.header("x-tidings-warning").is_some(), "no second member has the delete");
     assert_eq!(parked.answer().status, 403);
 }
+
+#[test]
+fn a_rule_for_keys_with_a_leading_slash_gets_a_warning() {
+    let agent = start();
+    for (kind, is_doubtful) in [("key", true), ("key_prefix", true), ("store_prefix", false)] {
+        let rules = json!({kind: {"/shop/admin/": {"policy": "deny"}}}).to_string();
+        let policy = json!({"Name": kind, "Rules": rules}).to_string();
+        let answer = agent.put("/v1/acl/policy", policy.as_bytes());
+
+        let warning = answer.header("x-tidings-warning").unwrap_or_default();
+        assert_eq!((answer.status, warning.contains("slash")), (200, is_doubtful), "{warning}");
+    }
+}

@@ -1,6 +1,8 @@
 //! Who gets a certificate from an issuer, and what ends one.
 
 mod fleet;
+mod groups;
+mod succession;
 mod trials;
 
 use tidings::signatures::{Authority, Role, read_certificate};

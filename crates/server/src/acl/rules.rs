@@ -106,6 +106,21 @@ impl Rules {
 
     /// A rule that is valid, but probably does not do what its author means. It is one line of ASCII.
     pub fn doubt(&self) -> Option<String> {
+        let doubts = Vec::from_iter(self.star().into_iter().chain(self.leading_slash()));
+        (!doubts.is_empty()).then(|| doubts.join("; "))
+    }
+
+    fn leading_slash(&self) -> Option<String> {
+        let mut of_keys = self.0.iter().filter(|rule| rule.resource == Resource::Key);
+        let rule = of_keys.find(|rule| rule.name.starts_with('/'))?;
+        let name = String::from_iter(rule.name.escape_default().take(200));
+        Some(format!(
+            "the rule for \"{name}\" begins with a slash, but the key at /v1/kv/a/b is \"a/b\": \
+             leave out the first slash"
+        ))
+    }
+
+    fn star(&self) -> Option<String> {
         let rule = self.0.iter().find(|rule| rule.name.contains('*'))?;
         let name = String::from_iter(rule.name.escape_default().take(200));
         Some(format!(

@@ -1,12 +1,12 @@
 //! Hashes of the files with secrets and certificates, so that `tidings setup` sees what a host has loaded.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::Settings;
 use crate::text;
 
-/// By the setting that names each file.
+/// By the setting that names each file. A host that enrols also has some for parts of files.
 pub type Fingerprints = BTreeMap<String, String>;
 
 pub fn of_files(settings: &Settings) -> Fingerprints {
@@ -18,16 +18,45 @@ pub fn of_files(settings: &Settings) -> Fingerprints {
         ("redis_users", &settings.redis_users),
         ("tls_cert_file", &settings.tls.cert_file),
         ("tls_ca_file", &settings.tls.ca_file),
+        ("issuer_groups", &settings.signatures.issuer_groups),
+        ("enrol_token_file", &settings.signatures.enrolment.token_file),
     ];
-    files
-        .into_iter()
-        .filter_map(|(key, file)| Some((key.to_owned(), of(file.as_ref()?)?)))
-        .collect()
+    let whole =
+        files.into_iter().filter_map(|(key, file)| Some((key.to_owned(), of(file.as_ref()?)?)));
+    if settings.signatures.enrolment.issuers.is_empty() {
+        return whole.collect();
+    }
+
+    let parts = [
+        ("dns_token", &settings.http_tokens, "dns"),
+        ("metrics_tokens", &settings.http_tokens, "metrics"),
+        ("authority_keys", &settings.signatures.authorities, "authority"),
+    ];
+    let parts = parts.into_iter().filter_map(|(key, file, kind)| {
+        Some((key.to_owned(), of_lines(&read(file.as_ref()?)?, kind)?))
+    });
+    whole.chain(parts).collect()
 }
 
 /// It ignores the encoding and the ends of lines. `None` unless the path is a readable file.
 pub fn of(path: &Path) -> Option<String> {
-    let text = path.is_file().then(|| text::read(path))?.ok()?;
+    read(path).as_deref().map(of_text)
+}
+
+pub fn of_text(text: &str) -> String {
     let words = Vec::from_iter(text.split_whitespace()).join(" ");
-    Some(blake3::hash(words.as_bytes()).to_hex()[..16].to_owned())
+    blake3::hash(words.as_bytes()).to_hex()[..16].to_owned()
+}
+
+/// Of the values in the lines that begin with this word, in any order. `None` if there are none.
+pub fn of_lines(text: &str, kind: &str) -> Option<String> {
+    let values = BTreeSet::from_iter(text.lines().filter_map(|line| {
+        let mut words = line.split_whitespace();
+        words.next().filter(|first| first.eq_ignore_ascii_case(kind)).and(words.next())
+    }));
+    (!values.is_empty()).then(|| of_text(&Vec::from_iter(values).join(" ")))
+}
+
+fn read(path: &Path) -> Option<String> {
+    path.is_file().then(|| text::read(path))?.ok()
 }

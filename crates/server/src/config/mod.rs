@@ -6,6 +6,7 @@ pub mod consul;
 pub mod dns;
 pub mod fingerprints;
 pub mod flags;
+pub(crate) mod following;
 pub(crate) mod handlers;
 mod interfaces;
 pub(crate) mod join;
@@ -186,9 +187,10 @@ pub fn load(flags: &Agent) -> Result<Loaded, Failure> {
 /// refused keeps its default.
 pub fn examine(path: &Path) -> (Loaded, Vec<Failure>) {
     let mut failures = Vec::new();
-    let loaded =
+    let mut loaded =
         load_all(&Agent { config: Some(path.to_owned()), ..Agent::default() }, &mut failures);
     failures.extend(loaded.check_dns().err());
+    following::use_image(&mut loaded.settings);
     (loaded, failures)
 }
 
@@ -208,6 +210,7 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     loaded.slips = slips;
     slips::check_paths(&mut loaded, failures);
     interfaces::resolve(&mut loaded, failures);
+    failures.extend(following::redirect(&mut loaded).err());
     failures.extend(signatures::check(&loaded).err());
     failures.extend(restrict_to_loopback(&mut loaded).err());
     bind_ipv6_if_needed(&mut loaded);

@@ -6,7 +6,8 @@ use tidings::signatures::{Signatures, Signing};
 use tidings_proto::limits::{KEYSPACE_BYTES_MAX, PROTECTED_MAX};
 use tidings_proto::signed::Authorship;
 
-use super::table::{Setting, secret_file, setting};
+use super::following::Following;
+use super::table::{BOOLEAN_EXPECTED, Setting, secret_file, setting};
 use super::{Loaded, Origin, Settings};
 use crate::failure::Failure;
 use crate::text;
@@ -18,6 +19,7 @@ pub struct SignatureSettings {
     pub authorities: Option<PathBuf>,
     /// In order, and each only once.
     pub protected: Vec<String>,
+    pub issuer_groups: Option<PathBuf>,
     pub enrolment: EnrolmentSettings,
 }
 
@@ -28,6 +30,10 @@ pub struct EnrolmentSettings {
     /// `HOST:PORT` of each agent that this one asks for its certificates.
     pub issuers: Vec<String>,
     pub token_file: Option<PathBuf>,
+    pub succession: Option<PathBuf>,
+    pub gets_secrets: bool,
+    /// It follows from `succession` and other settings.
+    pub following: Option<Following>,
 }
 
 impl SignatureSettings {
@@ -48,7 +54,7 @@ impl SignatureSettings {
     }
 }
 
-pub(super) fn rows() -> [Setting; 7] {
+pub(super) fn rows() -> [Setting; 10] {
     [
         setting("signatures", Some("--signatures"), "off, warn or require", read_mode, |s| {
             s.signatures.mode.to_string()
@@ -65,6 +71,9 @@ pub(super) fn rows() -> [Setting; 7] {
         setting("issuer_key", None, ISSUER_KEY, read_issuer_key, |s| {
             shown(s.signatures.enrolment.issuer_key.as_deref())
         }),
+        setting("issuer_groups", None, OF_SETUP, read_issuer_groups, |s| {
+            shown(s.signatures.issuer_groups.as_deref())
+        }),
         setting("enrol", None, ISSUERS, read_issuers, |s| {
             let urls = s.signatures.enrolment.issuers.iter().map(|addr| format!("https://{addr}"));
             urls.collect::<Vec<_>>().join(",")
@@ -75,6 +84,12 @@ pub(super) fn rows() -> [Setting; 7] {
                 Some(path) if !path.exists() => "(no such file)".to_owned(),
                 path => shown(path),
             }
+        }),
+        setting("enrol_succession", None, OF_SETUP, read_succession, |s| {
+            shown(s.signatures.enrolment.succession.as_deref())
+        }),
+        setting("enrol_secrets", None, BOOLEAN_EXPECTED, read_gets_secrets, |s| {
+            s.signatures.enrolment.gets_secrets.to_string()
         }),
     ]
 }
@@ -154,6 +169,21 @@ fn read_issuer_key(settings: &mut Settings, text: &str) -> Option<()> {
     Some(())
 }
 
+fn read_issuer_groups(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.signatures.issuer_groups = Some(secret_file(text)?);
+    Some(())
+}
+
+fn read_succession(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.signatures.enrolment.succession = Some(secret_file(text)?);
+    Some(())
+}
+
+fn read_gets_secrets(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.signatures.enrolment.gets_secrets = text.parse().ok()?;
+    Some(())
+}
+
 fn read_token_file(settings: &mut Settings, text: &str) -> Option<()> {
     settings.signatures.enrolment.token_file = Some(secret_file(text)?);
     Some(())
@@ -172,6 +202,7 @@ fn read_issuers(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 const ISSUER_KEY: &str = "the path of a file that `tidings authority delegate NAME` makes";
+const OF_SETUP: &str = "the path of a file that `tidings setup apply` writes for groups";
 const ISSUERS: &str = "the addresses of issuers, each as https://HOST:PORT";
 const TOKEN_FILE: &str = "the path of a file that holds one token";
 const CERTIFICATE: &str = "the path of a file that `tidings authority issue NAME` makes";

@@ -63,7 +63,7 @@ pub(super) fn is_live(key: &str) -> bool {
         .contains(&key)
         || ["gossip_allow", "join_command_timeout", "leave_on_terminate"].contains(&key)
         || key.starts_with("tls_")
-        || key == "redis_users"
+        || ["issuer_groups", "redis_users"].contains(&key)
         || of_core(name)
 }
 

@@ -163,6 +163,14 @@ impl Tokens {
 
 /// Reads a file of secrets. An error says what was expected, and never what is in the file.
 pub fn read_private(path: &Path, what: &str) -> Result<String, String> {
+    read_private_within(path, what, crate::text::CREDENTIALS_BYTES_MAX)
+}
+
+pub(crate) fn read_private_within(
+    path: &Path,
+    what: &str,
+    bytes_max: u64,
+) -> Result<String, String> {
     let unreadable = |error| format!("a readable file of {what} ({error})");
     // Opening a named pipe would wait for a writer.
     if !std::fs::metadata(path).map_err(unreadable)?.is_file() {
@@ -176,5 +184,5 @@ pub fn read_private(path: &Path, what: &str) -> Result<String, String> {
              and not 0{mode:03o}"
         ));
     }
-    crate::text::read_from(file, crate::text::CREDENTIALS_BYTES_MAX).map_err(unreadable)
+    crate::text::read_from(file, bytes_max).map_err(unreadable)
 }

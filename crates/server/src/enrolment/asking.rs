@@ -1,21 +1,31 @@
-//! Asks the issuers in turn: first for a renewal, which needs no token, and then for an enrolment.
+//! The requests of a host to its issuers.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::header::{HOST, HeaderValue};
+use hyper::http::request::Builder;
 use hyper::{Request, StatusCode};
+use serde::de::DeserializeOwned;
 use tidings::signatures::enrolment::Applicant;
 use tokio::task::JoinSet;
 
+use super::groups::{Handout, Notice};
 use crate::config::Settings;
 use crate::config::access::TlsSettings;
 use crate::outbound::ClientTls;
 use crate::text;
 
 pub type Call = Request<Full<Bytes>>;
+pub(super) type Clock<'a> = &'a (dyn Fn() -> u64 + Sync);
+
+/// The extension of a call that may go to a server with any certificate.
+#[derive(Clone)]
+struct Unverified;
 
 /// The way to the issuers. Tests have one without sockets.
 pub trait Transport: Send + Sync + 'static {
@@ -31,7 +41,12 @@ pub struct Https(pub(super) TlsSettings);
 
 impl Transport for Https {
     async fn send(&self, addr: &str, call: Call) -> Result<(StatusCode, Bytes), String> {
-        let (client, mut connections) = (ClientTls::of_agent(&self.0)?, JoinSet::new());
+        let client = match call.extensions().get() {
+            Some(Unverified) => ClientTls::for_any_server(&self.0)?,
+            None => ClientTls::of_agent(&self.0)?,
+        };
+
+        let mut connections = JoinSet::new();
         let response = client.send(addr, call, &mut connections).await;
         let (head, body) = response.map_err(|error| error.to_string())?.into_parts();
         let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
@@ -40,33 +55,61 @@ impl Transport for Https {
 }
 
 pub(super) struct Issuers<T> {
-    transport: T,
+    transport: Arc<T>,
     addrs: Vec<String>,
     token_file: Option<PathBuf>,
 }
 
-/// Why there is no new certificate.
+/// Why there is no new certificate, or no new secrets.
 pub(super) struct Refusal {
     pub(super) text: String,
     /// Waiting will not help.
     pub(super) is_final: bool,
 }
 
+impl Refusal {
+    pub(super) fn passing(text: String) -> Refusal {
+        Refusal { text, is_final: false }
+    }
+
+    pub(super) fn of_all(refusals: &[Refusal]) -> Refusal {
+        let texts = BTreeSet::from_iter(refusals.iter().map(|refusal| refusal.text.as_str()));
+        let is_final = refusals.iter().all(|refusal| refusal.is_final);
+        Refusal { text: Vec::from_iter(texts).join("; "), is_final }
+    }
+
+    fn at(addr: &str, why: &str) -> Refusal {
+        Refusal::passing(format!("{addr}: {}", why.trim_start_matches(&format!("{addr}: "))))
+    }
+}
+
 impl<T: Transport> Issuers<T> {
     pub(super) fn new(settings: &Settings, transport: T) -> Issuers<T> {
         let enrolment = settings.signatures.enrolment.clone();
+        let transport = Arc::new(transport);
         Issuers { transport, addrs: enrolment.issuers, token_file: enrolment.token_file }
     }
 
     pub(super) async fn ask(
         &self,
         applicant: &mut Applicant,
-        clock: &(dyn Fn() -> u64 + Sync),
+        clock: Clock<'_>,
+    ) -> Result<(), Refusal> {
+        self.ask_at(&self.addrs, applicant, clock).await
+    }
+
+    /// Asks in turn: first for a renewal, which needs no token, and then for an enrolment.
+    pub(super) async fn ask_at(
+        &self,
+        addrs: &[String],
+        applicant: &mut Applicant,
+        clock: Clock<'_>,
     ) -> Result<(), Refusal> {
         let (mut refusals, mut enrol_at) = (Vec::new(), Vec::new());
-        for addr in &self.addrs {
+        for addr in addrs {
             if applicant.lifetime().is_some() {
-                let Err(refusal) = self.ask_one(addr, None, applicant, clock).await else {
+                let call = Request::put("/v1/tidings/renew");
+                let Err(refusal) = self.apply(addr, call, applicant, clock).await else {
                     return Ok(());
                 };
                 enrol_at.extend(refusal.is_final.then_some(addr));
@@ -76,47 +119,110 @@ impl<T: Transport> Issuers<T> {
             }
         }
         for addr in enrol_at {
-            let asked = match read_token(self.token_file.as_deref()) {
-                Ok(token) => self.ask_one(addr, Some(token), applicant, clock).await,
-                Err(text) => Err(Refusal { text, is_final: true }),
-            };
-            let Err(refusal) = asked else { return Ok(()) };
+            let Err(refusal) = self.enrol(addr, applicant, clock).await else { return Ok(()) };
             refusals.push(refusal);
         }
-        let is_final = refusals.iter().all(|refusal| refusal.is_final);
-        let mut texts: Vec<String> = refusals.into_iter().map(|refusal| refusal.text).collect();
-        texts.dedup();
-        Err(Refusal { text: texts.join("; "), is_final })
+        Err(Refusal::of_all(&refusals))
     }
 
-    async fn ask_one(
+    pub(super) async fn enrol(
         &self,
         addr: &str,
-        token: Option<HeaderValue>,
         applicant: &mut Applicant,
-        clock: &(dyn Fn() -> u64 + Sync),
+        clock: Clock<'_>,
     ) -> Result<(), Refusal> {
-        let failed = |why: String| {
-            let why = why.trim_start_matches(&format!("{addr}: "));
-            Refusal { text: format!("{addr}: {why}"), is_final: false }
-        };
-        let call = match token {
-            Some(token) => Request::put("/v1/tidings/enrol").header("x-consul-token", token),
-            None => Request::put("/v1/tidings/renew"),
-        };
-        let call = call.header(HOST, addr).body(Full::from(applicant.application(clock())));
-        let call = call.map_err(|error| failed(error.to_string()))?;
-        let answer = tokio::time::timeout(ANSWER_WAIT, self.transport.send(addr, call)).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_WAIT:?}")));
-        let (status, body) = answer.map_err(failed)?;
-        let body = String::from_utf8_lossy(&body);
-        if status == StatusCode::OK {
-            return applicant.accept(&body, clock()).map_err(failed);
-        }
-        let reason: String = body.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
-        let is_final = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-        Err(Refusal { is_final, ..failed(format!("{} {reason}", status.as_u16())) })
+        self.apply(addr, self.with_token("/v1/tidings/enrol")?, applicant, clock).await
     }
+
+    /// Asks those of the settings and those that the host has learnt, all at once. It verifies none,
+    /// or a host that has missed a change of the TLS authority could never learn of it.
+    pub(super) async fn notices(&self, learnt: &[String]) -> (Vec<(String, Notice)>, Vec<Refusal>) {
+        let addrs = BTreeSet::from_iter(learnt.iter().take(LEARNT_MAX).chain(&self.addrs).cloned());
+        let mut asked = JoinSet::new();
+        for addr in addrs {
+            let transport = Arc::clone(&self.transport);
+            asked.spawn(async move {
+                let call = Request::get(NOTICE).extension(Unverified);
+                let answer = send(&*transport, &addr, call, String::new()).await?;
+                parse(&addr, &answer).map(|notice| (addr, notice))
+            });
+        }
+
+        let mut notices = Vec::new();
+        let mut refusals = Vec::new();
+        for answer in asked.join_all().await {
+            match answer {
+                Ok(notice) => notices.push(notice),
+                Err(Refusal { text, .. }) => refusals.push(Refusal::passing(text)),
+            }
+        }
+        (notices, refusals)
+    }
+
+    pub(super) async fn verified_notice(&self, addr: &str) -> Result<Handout, Refusal> {
+        parse(addr, &send(&*self.transport, addr, Request::get(NOTICE), String::new()).await?)
+    }
+
+    pub(super) async fn secrets(
+        &self,
+        addr: &str,
+        applicant: &Applicant,
+        clock: Clock<'_>,
+    ) -> Result<Handout, Refusal> {
+        let call = self.with_token("/v1/tidings/secrets")?;
+        let answer = send(&*self.transport, addr, call, applicant.application(clock())).await?;
+        let handout: Handout = parse(addr, &answer)?;
+
+        let lacking = |what: &str| Refusal::at(addr, &format!("expected {what} in the answer"));
+        let secrets = handout.secrets.as_ref().ok_or_else(|| lacking("secrets"))?;
+        secrets.check().map_err(|what| lacking(&what))?;
+        Ok(handout)
+    }
+
+    async fn apply(
+        &self,
+        addr: &str,
+        call: Builder,
+        applicant: &mut Applicant,
+        clock: Clock<'_>,
+    ) -> Result<(), Refusal> {
+        let answer = send(&*self.transport, addr, call, applicant.application(clock())).await?;
+        applicant.accept(&answer, clock()).map_err(|why| Refusal::at(addr, &why))
+    }
+
+    fn with_token(&self, path: &str) -> Result<Builder, Refusal> {
+        let token = read_token(self.token_file.as_deref());
+        let token = token.map_err(|text| Refusal { text, is_final: true })?;
+        Ok(Request::put(path).header("x-consul-token", token))
+    }
+}
+
+/// Returns the body of a success.
+async fn send(
+    transport: &impl Transport,
+    addr: &str,
+    call: Builder,
+    body: String,
+) -> Result<String, Refusal> {
+    let call = call.header(HOST, addr).body(Full::from(body));
+    let call = call.map_err(|error| Refusal::at(addr, &error.to_string()))?;
+    let answer = tokio::time::timeout(ANSWER_WAIT, transport.send(addr, call)).await;
+    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_WAIT:?}")));
+
+    let (status, body) = answer.map_err(|why| Refusal::at(addr, &why))?;
+    let body = String::from_utf8_lossy(&body);
+    if status == StatusCode::OK {
+        return Ok(body.into_owned());
+    }
+
+    let reason: String = body.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
+    let is_final = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+    Err(Refusal { is_final, ..Refusal::at(addr, &format!("{} {reason}", status.as_u16())) })
+}
+
+/// The error of the parser could quote a secret.
+fn parse<A: DeserializeOwned>(addr: &str, answer: &str) -> Result<A, Refusal> {
+    serde_json::from_str(answer).map_err(|_| Refusal::at(addr, "expected the answer of an issuer"))
 }
 
 /// An error shows neither the content nor the path, which may be the token by mistake.
@@ -141,6 +247,9 @@ pub(super) fn read_token(file: Option<&Path>) -> Result<HeaderValue, String> {
     Ok(value)
 }
 
+const NOTICE: &str = "/v1/tidings/succession";
+/// Further addresses that an issuer has named are not asked.
+const LEARNT_MAX: usize = 16;
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
 /// An issuer leaves out the revocations that would make its answer longer.
 const ANSWER_BYTES_MAX: usize = 8 << 20;

@@ -1,14 +1,16 @@
-//! When an agent asks for a certificate: before its node starts, and whenever a renewal is due.
+//! When an agent asks its issuers: before its node starts, when a renewal is due, and after news.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings::Node;
 use tidings::signatures::enrolment::Applicant;
+use tidings::{Node, Stopped};
 use tokio::time::sleep;
 
 use super::Enrolment;
-use super::asking::{Https, Issuers, Refusal, Transport, read_token};
+use super::asking::{Clock, Https, Issuers, Refusal, Transport, read_token};
+use super::following::{Follower, Occasion};
+use super::listening::Listener;
 use crate::checks::Registrar;
 use crate::config::Settings;
 use crate::failure::Failure;
@@ -18,6 +20,7 @@ use crate::os;
 pub struct Enrolled<T> {
     applicant: Applicant,
     issuers: Issuers<T>,
+    follower: Option<Follower>,
 }
 
 impl Enrolled<Https> {
@@ -34,66 +37,129 @@ impl<T: Transport> Enrolled<T> {
         transport: T,
         clock: &(dyn Fn() -> u64 + Sync),
     ) -> Result<Option<Self>, Failure> {
-        let Some(mut applicant) = applicant(settings)? else { return Ok(None) };
-        let (issuers, mut pause) = (Issuers::new(settings, transport), PAUSE_MIN);
-        let can_start = || {
-            let signing = settings.signatures.signing();
-            signing
-                .is_some_and(|it| it.check_for(&settings.name, &settings.gossip, clock()).is_ok())
-        };
-        let outcome = loop {
-            match issuers.ask(&mut applicant, clock).await {
-                Ok(()) => break applicant.save().map_err(|error| error.to_string()),
-                Err(Refusal { text, is_final }) if is_final || can_start() => break Err(text),
-                Err(Refusal { text, .. }) => tracing::warn!("waiting for a certificate: {text}"),
+        let follower = Follower::open(settings).map_err(Failure::Misuse)?;
+        let Some(applicant) = applicant(settings)? else { return Ok(None) };
+        let mut enrolled =
+            Enrolled { applicant, issuers: Issuers::new(settings, transport), follower };
+
+        let mut pause = PAUSE_MIN;
+        loop {
+            let asked = enrolled.ask(Occasion::Renewal, clock).await;
+            let saved = enrolled.applicant.save();
+            let saved = saved.map_err(|error| Refusal { text: error.to_string(), is_final: true });
+            let Err(Refusal { text, is_final }) = saved.and(asked) else {
+                tracing::info!("got a certificate from an issuer");
+                break;
+            };
+            if enrolled.can_start(settings, clock()) {
+                tracing::warn!("keeping the earlier certificate: {text}");
+                break;
             }
+            if is_final {
+                return Err(Failure::Failed(format!("cannot enrol: {text}")));
+            }
+
+            tracing::warn!("waiting for a certificate: {text}");
             sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
-        };
-        match outcome {
-            Ok(()) => tracing::info!("got a certificate from an issuer"),
-            Err(text) if can_start() => tracing::warn!("keeping the earlier certificate: {text}"),
-            Err(text) => return Err(Failure::Failed(format!("cannot enrol: {text}"))),
         }
-        Ok(Some(Enrolled { applicant, issuers }))
+
+        if let Some(follower) = &mut enrolled.follower {
+            follower.needs_reload = false;
+        }
+        Ok(Some(enrolled))
     }
 
-    /// Renews the certificate until the node stops.
-    pub async fn keep(mut self, node: Node, registrar: Arc<Registrar>, shown: Arc<Enrolment>) {
-        loop {
-            let lifetime = self.applicant.lifetime().unwrap_or_default();
-            sleep((lifetime / LOOKS).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-            let Ok(is_due) = self.applicant.is_due(node.for_enrolment()).await else { return };
-            let trouble = self.look(is_due, &node, &registrar).await.err();
+    /// Renews the certificate until the node stops. It awaits `reload` only after it has changed other
+    /// files.
+    pub async fn keep<F: Future<Output = Result<(), String>>>(
+        mut self,
+        node: Node,
+        registrar: Arc<Registrar>,
+        shown: Arc<Enrolment>,
+        reload: impl Fn() -> F,
+    ) {
+        let running = node.for_enrolment();
+        let mut listener = Listener::default();
+        let mut refusal = None;
+
+        while let Ok(occasion) = self.wait(&node, &mut listener).await {
+            match occasion {
+                Some(occasion) => {
+                    let asked = self.ask(occasion, &|| running.wall_ms()).await;
+                    refusal = asked.err().map(|refusal| refusal.text);
+                }
+                // Otherwise the problem would vanish between two attempts.
+                None if listener.is_waiting() => {}
+                None => refusal = None,
+            }
+
+            let applied = self.apply(&node, &registrar, reload()).await;
+            let trouble = refusal.clone().or(applied.err());
             let before = shown.trouble.send_replace(trouble.clone());
             if let Some(text) = trouble.filter(|text| before.as_ref() != Some(text)) {
-                tracing::error!("cannot renew the certificate: {text}");
+                tracing::error!("cannot renew the certificate or the secrets: {text}");
             }
         }
     }
 
-    /// Each step runs although another has failed, so that a full disk ends no membership.
-    async fn look(
+    fn can_start(&self, settings: &Settings, wall_ms: u64) -> bool {
+        let is_certified = settings.signatures.signing().is_some_and(|signing| {
+            signing.check_for(&settings.name, &settings.gossip, wall_ms).is_ok()
+        });
+        is_certified && !self.follower.as_ref().is_some_and(Follower::lacks_secrets)
+    }
+
+    /// `None` if it is only time to look at the files.
+    async fn wait(
         &mut self,
-        is_due: bool,
+        node: &Node,
+        listener: &mut Listener,
+    ) -> Result<Option<Occasion>, Stopped> {
+        let lifetime = self.applicant.lifetime().unwrap_or_default();
+        let pause = (lifetime / LOOKS).clamp(PAUSE_MIN, PAUSE_MAX);
+        let heard = if let Some(follower) = &self.follower {
+            listener.next(node, follower.edition(), pause).await?
+        } else {
+            sleep(pause).await;
+            None
+        };
+
+        let is_due = self.applicant.is_due(node.for_enrolment()).await?;
+        Ok(if is_due { Some(Occasion::Renewal) } else { heard })
+    }
+
+    async fn ask(&mut self, occasion: Occasion, clock: Clock<'_>) -> Result<(), Refusal> {
+        let Enrolled { applicant, issuers, follower } = self;
+        match follower {
+            Some(follower) => follower.ask(issuers, applicant, clock, occasion).await,
+            None => issuers.ask(applicant, clock).await,
+        }
+    }
+
+    /// The node gets the certificate before the file does, so that a full disk ends no membership.
+    async fn apply(
+        &mut self,
         node: &Node,
         registrar: &Registrar,
+        reload: impl Future<Output = Result<(), String>>,
     ) -> Result<(), String> {
-        let running = node.for_enrolment();
-        let asked = match is_due {
-            true => self.issuers.ask(&mut self.applicant, &|| running.wall_ms()).await,
-            false => Ok(()),
-        };
-        let installed = self.applicant.install(running).await;
+        let installed = self.applicant.install(node.for_enrolment()).await;
         if matches!(installed, Ok(true)) {
             registrar.publish_again();
             tracing::info!("renewed the certificate");
         }
         let applicant = self.applicant.clone();
         let saved = tidings::threads::run(move || applicant.save()).await;
-        asked.map_err(|refusal| refusal.text)?;
-        installed.map_err(|error| error.to_string())?;
-        saved.map_err(|error| error.to_string())
+        saved.map_err(|error| error.to_string())?;
+
+        // The node refuses a certificate of a new authority, until the reload brings it both.
+        if let Some(follower) = self.follower.as_mut().filter(|follower| follower.needs_reload) {
+            reload.await?;
+            follower.needs_reload = false;
+            return Ok(());
+        }
+        installed.map(drop).map_err(|error| error.to_string())
     }
 }
 

@@ -33,6 +33,12 @@ impl ClientTls {
         ClientTls::read(settings.ca_file.as_deref(), pair)
     }
 
+    /// Verifies no server. This is only for a request without secrets, whose answer is signed.
+    pub(crate) fn for_any_server(settings: &TlsSettings) -> Result<ClientTls, String> {
+        let client = ClientTls::of_agent(&TlsSettings { ca_file: None, ..settings.clone() })?;
+        Ok(ClientTls { files: client.files.for_any_server(), ..client })
+    }
+
     /// Starts TLS on a connection to `HOST:PORT`.
     pub async fn start(&self, stream: TcpStream, addr: &str) -> io::Result<Box<dyn Stream>> {
         Ok(Box::new(self.files.handshake(stream, addr, self.server_name.as_deref()).await?))

@@ -43,7 +43,7 @@ pub(super) async fn handshake(
 /// The authorities that a client trusts instead of those of the system, and its certificate.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ClientFiles {
-    trusted: Option<Arc<Trusted>>,
+    trusted: Option<Arc<dyn ServerCertVerifier>>,
     pair: Option<Arc<SingleCertAndKey>>,
 }
 
@@ -63,13 +63,17 @@ impl ClientFiles {
         Ok(files)
     }
 
+    pub(super) fn for_any_server(self) -> Self {
+        ClientFiles { trusted: Some(Arc::new(AnyServer)), ..self }
+    }
+
     pub(super) async fn handshake(
         &self,
         stream: TcpStream,
         addr: &str,
         server_name: Option<&str>,
     ) -> io::Result<TlsStream<TcpStream>> {
-        let verifier = match &self.trusted {
+        let verifier: Arc<dyn ServerCertVerifier> = match &self.trusted {
             Some(own) => Arc::clone(own),
             None => trusted().await?,
         };

@@ -28,6 +28,10 @@ impl ClientFiles {
         Err(WITHOUT_TLS.to_owned())
     }
 
+    pub(super) fn for_any_server(self) -> Self {
+        self
+    }
+
     pub(super) async fn handshake(
         &self,
         _: TcpStream,

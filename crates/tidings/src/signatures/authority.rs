@@ -337,7 +337,7 @@ pub(super) fn random_seed() -> io::Result<Zeroizing<[u8; 32]>> {
     Ok(seed)
 }
 
-fn millis(time: SystemTime) -> u64 {
+pub(super) fn millis(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 

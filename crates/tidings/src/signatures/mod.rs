@@ -36,6 +36,7 @@ pub mod growth;
 mod issued;
 mod issuers;
 mod joined;
+mod links;
 mod losses;
 mod offers;
 mod reload;

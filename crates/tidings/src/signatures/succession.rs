@@ -11,6 +11,7 @@ use super::editing::Editor;
 use super::files::{self, Authorities, line, unwritable};
 use super::growth::SizeLimit;
 use super::issued::List;
+pub use super::links::{Link, extended, leads_on};
 use super::{Authority, CertificateStatus, FileError};
 
 /// The last certificate of a name.

@@ -9,6 +9,7 @@ use super::enrolment::messages::{Answer, Application};
 use super::files::{AUTHORITY, CERTIFICATE, ISSUER, REVOCATION, line, lines};
 use super::issued::Entries;
 use super::joined::{Joined, records};
+use super::links::{Link, signed};
 use crate::transport::secure::curve::SigningKey;
 
 /// A record is found only in a line that has its digits, and a damaged line makes a list incomplete.
@@ -36,6 +37,11 @@ pub(crate) fn authority_files(data: &[u8]) {
             assert_eq!(again.expect("an accepted scope").scope, it.scope);
         }
     }
+    if let Some(read) = Link::last_of(&text) {
+        assert_eq!(Link::last_of(&read.text()), Some(read));
+        let reached = Link::last_of(&link(1)).expect("a link").follow(&text, "c");
+        assert!([link(1), link(2)].contains(&reached.text()), "a forgery counts");
+    }
     let entries = Entries::parse(&text, LISTED);
     assert!(entries.certificates.iter().all(|it| it.authority == LISTED));
     assert!(!Entries::parse(&format!("{text}\ncertificate 0"), LISTED).is_complete);
@@ -50,6 +56,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
         format!("# end{}", *revoked),
         format!("list 01{LISTED}01\n{}", *listed),
         application(),
+        link(1) + &link(2),
         [listed.as_str(), &authority, &issuer(), &revoked].concat(),
     ];
     texts.map(String::into_bytes).into()
@@ -71,6 +78,10 @@ fn application() -> String {
     let certificate = certificate().bytes().to_vec();
     Application { cluster, name, key, wall_ms: 8, certificate, has_authorities: false }
         .text(&authority())
+}
+
+fn link(serial: u64) -> String {
+    signed(&authority(), "c", serial, &[authority().public_key()], "tls")
 }
 
 fn issuer() -> String {

@@ -231,3 +231,27 @@ fn an_authority_is_read_as_people_save_it_but_its_key_reaches_no_host() {
     desk.edit(PRESENT[0], |text| text + &desk.read("given"));
     desk.refuses("setup renew x", 1, "no key among the certificates");
 }
+
+#[test]
+fn validate_warns_of_a_server_certificate_that_is_only_for_clients() {
+    let Some(desk) = Desk::with_openssl() else { return };
+    let settings = "https = '127.0.0.1:1'\ntls_cert_file = 'own.pem'\ntls_key_file = 'own.key'";
+    fs::write(desk.path("own.toml"), settings).unwrap();
+    desk.make("root", CA);
+
+    for (of_authority, own, is_refused) in
+        [("server", "server", false), ("server", "client", true), ("client", "server", true)]
+    {
+        let usage = "-addext extendedKeyUsage";
+        desk.make("mid", &format!("-CA root.pem -CAkey root.key {CA} {usage}={of_authority}Auth"));
+        desk.make("own", &format!("-CA mid.pem -CAkey mid.key {LEAF} {usage}={own}Auth"));
+        if of_authority == "client" {
+            fs::write(desk.path("own.pem"), desk.read("own.pem") + &desk.read("mid.pem")).unwrap();
+        }
+
+        let output =
+            tidings().args(["validate", "own.toml"]).current_dir(&desk.0).output().unwrap();
+        let warnings = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(warnings.contains("another purpose"), is_refused, "{warnings}");
+    }
+}

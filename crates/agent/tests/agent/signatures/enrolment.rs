@@ -102,7 +102,7 @@ fn start_issuer(site: &Site, lifetime_ms: u64) -> (Agent, String) {
     (site.start("admin", "require", &settings, None), enrol)
 }
 
-fn write_secret(site: &Site, name: &str, text: &str) {
+pub(super) fn write_secret(site: &Site, name: &str, text: &str) {
     site.write(name, text);
     fs::set_permissions(site.path(name), fs::Permissions::from_mode(0o600)).unwrap();
 }

@@ -4,6 +4,8 @@ mod cluster;
 #[cfg(feature = "tls")]
 mod enrolment;
 mod files;
+#[cfg(feature = "tls")]
+mod following;
 mod publishing;
 mod upkeep;
 

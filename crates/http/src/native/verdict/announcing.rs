@@ -7,6 +7,7 @@ use std::time::Duration;
 use tidings::Error;
 use tidings::errors::{CommandError, Stopped};
 use tidings_server::api::verdict::Problem;
+use tidings_server::enrolment::groups;
 use tidings_server::verdict::announced;
 use tidings_server::verdict::differences::{self, Shared};
 use tokio::time::timeout;
@@ -30,11 +31,14 @@ struct Announcement {
 pub(crate) async fn keep_announcing(app: Arc<App>) -> Result<(), ApiError> {
     let mut problems = Announcement::new(announced::TAG);
     let mut settings = Announcement::new(differences::TAG);
+    let mut edition = Announcement::new(groups::TAG);
     let mut reloads = app.restart.facts.subscribe();
     let mut earlier = Vec::new();
 
     loop {
         settings.set(&app, shared_settings(&app).await?).await;
+        let issued = app.enrolment.edition().map(|edition| edition.to_string());
+        edition.set(&app, issued.unwrap_or_default()).await;
         let _ = timeout(INTERVAL, reloads.changed()).await; // it looks in both cases
 
         let found = own_problems(&app, &app.polls.last()).await?;

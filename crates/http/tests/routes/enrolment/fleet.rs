@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use axum::body::{Body, Bytes, to_bytes};
-use axum::http::StatusCode;
+use axum::http::{Request, StatusCode};
 use tempfile::TempDir;
 use tidings::signatures::enrolment::Applicant;
 use tidings::signatures::{
@@ -14,6 +15,7 @@ use tidings::signatures::{
 };
 use tidings_http::Pipeline;
 use tidings_server::enrolment::{Call, Enrolled, Transport};
+use tidings_server::tls::Secured;
 
 use crate::support::{self, Agent, Answer, PATIENCE, block_on, eventually, private_file, sleep};
 
@@ -28,12 +30,14 @@ pub(super) struct Fleet {
     dir: TempDir,
 }
 
-/// The routers that hosts can reach, by address.
+/// The routers that hosts can reach, by address, and the number of calls.
 #[derive(Clone, Default)]
-struct Wires(Arc<Mutex<BTreeMap<String, Arc<Pipeline>>>>);
+struct Wires(Arc<Mutex<BTreeMap<String, Arc<Pipeline>>>>, Arc<AtomicUsize>);
 
 impl Transport for Wires {
-    async fn send(&self, addr: &str, call: Call) -> Result<(StatusCode, Bytes), String> {
+    async fn send(&self, addr: &str, mut call: Call) -> Result<(StatusCode, Bytes), String> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        call.extensions_mut().insert(Secured::default());
         let router = self.0.lock().unwrap().get(addr).cloned().ok_or("connection refused")?;
         let response = router.answer(call.map(Body::new), ([127, 0, 0, 1], 1).into()).await;
         Ok((response.status(), to_bytes(response.into_body(), usize::MAX).await.unwrap()))
@@ -108,7 +112,11 @@ impl Fleet {
             self.path("token")
         );
         let file = settings(&self.dir, name, &format!("{name}.authorities"), &more);
-        let flags = ["--config", &file, "--join", &self.admin.gossip];
+        self.start_host(name, &file)
+    }
+
+    pub(super) fn start_host(&self, name: &str, file: &str) -> Result<Agent, String> {
+        let flags = ["--config", file, "--join", &self.admin.gossip];
         let (loaded, node) = (support::load(name, &flags), self.admin.app().node.clone());
         let clock = || node.for_enrolment().wall_ms();
         let begin = Enrolled::begin_with(&loaded.settings, self.wires.clone(), &clock);
@@ -117,8 +125,14 @@ impl Fleet {
         let agent = Agent::start_with_acl(name, "deny", &flags);
         let app = agent.app();
         if let Some(enrolled) = enrolled {
-            let keep =
-                enrolled.keep(app.node.clone(), app.registrar.clone(), app.enrolment.clone());
+            // Only a real agent can reload.
+            let reload = || async { Ok(()) };
+            let keep = enrolled.keep(
+                app.node.clone(),
+                app.registrar.clone(),
+                app.enrolment.clone(),
+                reload,
+            );
             block_on(async { drop(tokio::spawn(keep)) });
         }
         agent.wait_until_ready();
@@ -134,6 +148,18 @@ impl Fleet {
     pub(super) fn send(&self, route: &str, token: &str, applicant: &Applicant) -> Answer {
         let body = applicant.application(self.now_ms());
         self.admin.request_as(token, "PUT", &format!("/v1/tidings/{route}"), body.as_bytes())
+    }
+
+    /// As over HTTPS.
+    pub(super) fn ask_for_secrets(&self, token: &str, applicant: &Applicant) -> (u16, String) {
+        let call = Request::put("/v1/tidings/secrets").header("x-consul-token", token);
+        let call = call.body(applicant.application(self.now_ms()).into()).unwrap();
+        let (status, body) = block_on(self.wires.send("127.0.0.1:2", call)).unwrap();
+        (status.as_u16(), String::from_utf8(body.to_vec()).unwrap())
+    }
+
+    pub(super) fn calls(&self) -> usize {
+        self.wires.1.load(Ordering::Relaxed)
     }
 
     /// Applies with a new key.

@@ -24,6 +24,7 @@ use crate::driver::signing::SigningRequest;
 use crate::errors::Stopped;
 use crate::signatures::authority::random_seed;
 use crate::signatures::files::{self, Holder, line, unwritable};
+use crate::signatures::links::Link;
 use crate::signatures::{FileError, Signing, SigningError};
 use crate::transport::secure::curve::{self, SigningKey};
 
@@ -76,6 +77,16 @@ impl Applicant {
     /// That of its certificate, if it has one.
     pub fn lifetime(&self) -> Option<Duration> {
         self.held.as_ref().map(|held| Duration::from_millis(held.delegation.scope.lifetime_ms))
+    }
+
+    /// The id of the issuer of its certificate, if it has one.
+    pub fn issuer(&self) -> Option<String> {
+        self.held.as_ref().map(|held| held.delegation.id.to_string())
+    }
+
+    /// Checks answers against these authorities, which its node may not have yet.
+    pub fn trust(&mut self, link: &Link) {
+        self.authorities.clone_from(&link.keys);
     }
 
     /// The text to send to an issuer.

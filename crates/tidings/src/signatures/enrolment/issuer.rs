@@ -23,12 +23,16 @@ use crate::transport::secure::curve::SigningKey;
 #[derive(Debug)]
 pub struct Issuer<'a> {
     node: Running<'a>,
-    key: SigningKey,
+    key: Arc<SigningKey>,
     scope: Scope,
     cluster: String,
     authorities: Vec<PublicKey>,
     verifier: Arc<Verifier>,
 }
+
+/// The private key of an issuer.
+#[derive(Clone, Debug)]
+pub struct IssuerKey(Arc<SigningKey>);
 
 /// Why a host gets no certificate.
 #[derive(Debug, thiserror::Error)]
@@ -50,17 +54,39 @@ impl From<Stopped> for Denial {
     }
 }
 
-impl<'a> Issuer<'a> {
-    /// Checks the form of the file.
-    pub fn check_file(key_file: &Path) -> Result<(), FileError> {
-        files::read_issuer_key(key_file).map(drop)
+impl IssuerKey {
+    /// Reads the file that [`Authority::delegate`](crate::signatures::Authority::delegate) writes.
+    pub fn read(file: &Path) -> Result<IssuerKey, FileError> {
+        files::read_issuer_key(file).map(|key| IssuerKey(Arc::new(key)))
     }
 
+    /// Reads the text of such a file.
+    pub fn parse(text: &str) -> Option<IssuerKey> {
+        let mut key = None;
+        let mut take = |word: &str, seed: &[u8]| {
+            let read = SigningKey::new(seed.try_into().ok()?)?;
+            (word == files::ISSUER_KEY && key.replace(read).is_none()).then_some(())
+        };
+        files::parse_lines(text, &mut take).ok()?;
+        key.map(|key| IssuerKey(Arc::new(key)))
+    }
+
+    /// Sixteen hexadecimal digits that name it.
+    pub fn id(&self) -> String {
+        AuthorityId::of(&self.0.public_key()).to_string()
+    }
+
+    /// Whether the host claims to have a certificate from this issuer.
+    pub fn is_named_in(&self, asked: &Application) -> bool {
+        claimed(&self.0, asked).is_some()
+    }
+}
+
+impl<'a> Issuer<'a> {
     /// Fails unless the node knows a delegation to this key that counts.
-    pub async fn open(key_file: &Path, node: Running<'a>) -> Result<Issuer<'a>, Denial> {
-        let unavailable = |why: &str| Denial::Unavailable(format!("issuer_key: {why}"));
-        let key =
-            files::read_issuer_key(key_file).map_err(|e| unavailable(&e.fault.to_string()))?;
+    pub async fn open(key: &IssuerKey, node: Running<'a>) -> Result<Issuer<'a>, Denial> {
+        let unavailable = |why: &str| Denial::Unavailable(why.to_owned());
+        let key = Arc::clone(&key.0);
         let known = node.0.query(|view, _| {
             let (trust, verifier) = view.trust().zip(view.verifier())?;
             Some((view.settings().cluster.clone(), trust.authorities.clone(), Arc::clone(verifier)))
@@ -100,10 +126,7 @@ impl<'a> Issuer<'a> {
     /// that member would end all enrolled hosts.
     pub async fn renew(&self, asked: &Application) -> Result<String, Denial> {
         // By a renewal at another issuer, a certificate would escape the revocation of its own.
-        let id = AuthorityId::of(&self.key.public_key());
-        let held = NodeCertificate::decode(&asked.certificate).ok();
-        let held =
-            held.filter(|it| it.authority == id && it.key == asked.key && it.name() == asked.name);
+        let held = claimed(&self.key, asked);
         let refused = |why: &str| Denial::Forbidden(format!("no renewal: the certificate {why}"));
         let held = held.ok_or_else(|| refused("is for another issuer, key or name"))?;
         match self.verifier.check(&held, self.node.wall_ms().saturating_sub(GRACE_MS)) {
@@ -113,6 +136,16 @@ impl<'a> Issuer<'a> {
         }
     }
 
+    /// Fails unless the host has just proved that it holds a valid certificate from this issuer.
+    pub fn check_holder(&self, asked: &Application) -> Result<(), Denial> {
+        let now_ms = self.node.wall_ms();
+        self.check_application(asked, now_ms)?;
+
+        let held = claimed(&self.key, asked).ok_or(Flaw::Foreign);
+        held.and_then(|held| self.verifier.check(&held, now_ms))
+            .map_err(|flaw| Denial::Forbidden(format!("the certificate is {}", flaw.as_str())))
+    }
+
     async fn issue(&self, asked: &Application, services: Vec<String>) -> Result<String, Denial> {
         let issued_ms = self.node.wall_ms();
         self.check_application(asked, issued_ms)?;
@@ -120,7 +153,7 @@ impl<'a> Issuer<'a> {
         self.node.0.query(move |view, _| check_name(view, &name, &key)).await??;
         let (name, expires_ms) = (asked.name.clone(), issued_ms + self.scope.lifetime_ms);
         let grant = Grant { name, issued_ms, expires_ms, roles: Vec::new(), services };
-        let certificate = NodeCertificate::issue(&self.key, key, grant).map_err(|error| {
+        let certificate = NodeCertificate::issue(&*self.key, key, grant).map_err(|error| {
             Denial::Forbidden(format!("{error}: expected a token with fewer rules for services"))
         })?;
         let mut listed = Authorities {
@@ -162,6 +195,13 @@ impl<'a> Issuer<'a> {
         }
         Ok(())
     }
+}
+
+/// The certificate in an application, if it names this issuer and the applicant. It may be forged.
+fn claimed(issuer: &SigningKey, asked: &Application) -> Option<NodeCertificate> {
+    let held = NodeCertificate::decode(&asked.certificate).ok()?;
+    let is_own = held.key == asked.key && held.name() == asked.name;
+    (is_own && held.authority == AuthorityId::of(&issuer.public_key())).then_some(held)
 }
 
 /// Failed members count, because they may return. Those that do not sign check no certificate.

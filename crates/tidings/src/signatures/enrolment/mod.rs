@@ -6,9 +6,16 @@ mod issuer;
 pub(super) mod messages;
 
 pub use self::applicant::Applicant;
-pub use self::issuer::{Denial, Issuer};
+pub use self::issuer::{Denial, Issuer, IssuerKey};
 pub use self::messages::Application;
 use crate::driver::Handle;
+use crate::errors::keyring::KeyringFault;
+use crate::transport::secure::keyring::Keyring;
+
+/// Fails unless a node could start with a keyring of this text.
+pub fn check_keyring(text: &str) -> Result<(), KeyringFault> {
+    Keyring::parse(text, "").map(drop)
+}
 
 /// The running node on which an [`Issuer`] or an [`Applicant`] works.
 #[derive(Clone, Copy)]
