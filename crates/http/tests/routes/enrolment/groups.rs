@@ -71,7 +71,8 @@ fn a_host_asks_only_after_a_change_and_never_goes_back() {
     fleet.write("groups", &older);
     load(&fleet).unwrap();
     assert_eq!(certificate_of(&follower(&fleet)).authority, second);
-    assert_eq!(read(&fleet, "data/enrolled/tokens"), "dns the-second-dns-token\n");
+    let tokens = read(&fleet, "data/enrolled/tokens");
+    assert_eq!(tokens, format!("management {MANAGEMENT}\ndns the-second-dns-token\n"));
 }
 
 #[test]
@@ -173,7 +174,9 @@ fn load(fleet: &Fleet) -> Result<bool, String> {
 }
 
 fn follower(fleet: &Fleet) -> Agent {
+    fleet.write("own-tokens", &format!("management {MANAGEMENT}"));
     let files = [
+        ("http_tokens", "own-tokens"),
         ("data_dir", "data"),
         ("certificate", "web-1.cert"),
         ("authorities", "without-issuers"),
