@@ -100,6 +100,40 @@ fn a_cluster_with_only_gossip_is_asked_about_once_it_has_keys() {
 }
 
 #[test]
+fn a_series_keeps_its_newest_backups_and_everything_that_is_none() {
+    let dir = TempDir::new().unwrap();
+    let mut site = Site::start("a", dir.path(), &[]);
+    let [killed, foreign] =
+        ["2020-01-01T00-00-00.000Z", "2020-01-01"].map(|name| dir.path().join("all").join(name));
+    fs::create_dir_all(&killed).unwrap();
+    fs::create_dir_all(&foreign).unwrap();
+
+    for value in ["first", "second", "third"] {
+        site.ok(&format!("kv put k {value}"));
+        assert_eq!(site.ok("backup all --keep 2").contains("removed "), value == "third");
+    }
+    assert!(!killed.exists() && foreign.exists());
+    site.ok("kv put k later");
+    assert_eq!(site.ok("restore all --yes").matches("found ").count(), 1);
+    assert_eq!(site.ok("kv get k").trim(), "third");
+
+    site.ok("backup all/2999-01-01T00-00-00.000Z");
+    site.fails("backup all/2999-01-01T00-00-00.000Z --keep 1", 2, "not a backup itself");
+    site.ok("backup all --keep 1");
+    let listed = site.ok("restore all --dry-run");
+    assert!(listed.starts_with("taking the newest") && !listed.contains("all/2999"), "{listed}");
+
+    let lock = fs::File::open(dir.path().join("all/.lock")).unwrap();
+    lock.lock().unwrap();
+    site.fails("backup all --keep 1", 1, "another backup");
+    lock.unlock().unwrap();
+
+    site.agent.kill();
+    assert!(!site.run("backup all --keep 1").status.success());
+    assert_eq!(site.ok("restore all --dry-run"), listed);
+}
+
+#[test]
 fn a_failed_backup_can_be_repeated_in_the_same_folder() {
     let dir = TempDir::new().unwrap();
     let voter = Site::member("a", dir.path());

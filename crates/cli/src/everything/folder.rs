@@ -86,10 +86,10 @@ fn kind_of(path: &Path) -> io::Result<Option<Kind>> {
     Ok(Kind::of(&head))
 }
 
-fn invalid(path: &Path, why: &str) -> Failure {
+pub(super) fn invalid(path: &Path, why: &str) -> Failure {
     Failure::Misuse(format!("{path:?}: {why}"))
 }
 
-fn failed(path: &Path, error: &io::Error) -> Failure {
+pub(super) fn failed(path: &Path, error: &io::Error) -> Failure {
     Failure::Failed(format!("{path:?}: {error}"))
 }

@@ -8,7 +8,9 @@ mod restore;
 #[cfg(feature = "store")]
 mod ring;
 mod save;
+mod series;
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use tidings_server::api::status::Status;
@@ -19,13 +21,16 @@ use crate::{block_on, plain, read_json};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Backup {
-    /// A new or empty folder.
+    /// A new or empty folder, or with --keep the folder of all backups.
     folder: PathBuf,
+    /// Save into a new subfolder that is named after the time, and then keep only the newest N.
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
 }
 
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Restore {
-    /// A folder of `tidings backup`.
+    /// A folder of `tidings backup`. Of one that --keep has filled, the newest backup is taken.
     folder: PathBuf,
     /// A voter for a cluster that has no Raft log yet; may be repeated [default: as in the backup].
     #[arg(long = "voter", value_name = "NAME")]
@@ -40,12 +45,19 @@ pub(crate) struct Restore {
 
 pub(crate) fn save(agent: &Client, flags: &Backup) -> Result<(), Failure> {
     let rights = "a backup needs `acl` write, `agent` read and `operator` read";
-    save::save(agent, flags).map_err(|failure| with_rights(failure, rights))
+    let saved = match flags.keep {
+        Some(keep) => series::extend(&flags.folder, keep, |folder| save::save(agent, folder)),
+        None => save::save(agent, &flags.folder),
+    };
+    saved.map_err(|failure| with_rights(failure, rights))
 }
 
 pub(crate) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
     let rights = "a restore needs `acl` write, `agent` read and `operator` write";
-    restore::restore(agent, flags).map_err(|failure| with_rights(failure, rights))
+    let folder = series::choose(&flags.folder)
+        .map_err(|failure| unfinished(failure, "nothing was restored"))?;
+    restore::restore(agent, &Restore { folder, ..flags.clone() })
+        .map_err(|failure| with_rights(failure, rights))
 }
 
 /// The agent names only the right for one request, so each try would reveal one more.

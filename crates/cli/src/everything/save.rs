@@ -6,11 +6,11 @@ use tidings_server::backup::manifest::{Manifest, SNAPSHOT_FILE};
 use tidings_server::failure::Failure;
 use tidings_server::os;
 
-use super::{Backup, Cluster, check_build, folder, unfinished};
+use super::{Cluster, check_build, folder, unfinished};
 use crate::client::Client;
 use crate::{backup, print_line};
 
-pub(super) fn save(agent: &Client, Backup { folder }: &Backup) -> Result<(), Failure> {
+pub(super) fn save(agent: &Client, folder: &Path) -> Result<(), Failure> {
     let cluster = Cluster::of(agent)?;
     check_build(cluster.has_log, cluster.has_ring)?;
     folder::create(folder)?;
