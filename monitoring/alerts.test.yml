@@ -110,6 +110,23 @@ tests:
           - {labels: '{alertname="TidingsMembersFailed", job="tidings-eu", problem="members_failed", severity="warning"}', value: 1}
           - {labels: '{alertname="TidingsAgentsUnreachable", job="tidings-us", severity="warning"}', value: 1}
 
+  - name: autoscaled hosts keep dying in two clusters, of which one also loses and refuses another
+    interval: 1m
+    input_series:
+      - {series: 'tidings_members{job="tidings-1", instance="a", status="failed"}', values: 1+1x20}
+      - {series: 'tidings_expected_losses{job="tidings-1", instance="a"}', values: 1+1x20}
+      - {series: 'tidings_alarm_age_seconds{job="tidings-1", instance="a", alarm="uncertified"}', values: 30x20}
+      - {series: 'tidings_members{job="tidings-2", instance="a", status="failed"}', values: 2+1x20}
+      - {series: 'tidings_expected_losses{job="tidings-2", instance="a"}', values: 1+1x20}
+      - {series: 'tidings_alarm_age_seconds{job="tidings-2", instance="a", alarm="uncertified"}', values: 30x20}
+      - {series: 'tidings_problem{job="tidings-2", instance="a", name="uncertified", level="warning"}', values: 1x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsMembersFailed", job="tidings-2", problem="members_failed", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsAlarmRepeats", job="tidings-2", alarm="uncertified", problem="uncertified", severity="warning"}', value: 1}
+
   - name: two agents cannot join, and two have full disks
     interval: 1m
     input_series:
@@ -219,12 +236,12 @@ tests:
           - {labels: '{alertname="TidingsAlarm", job="tidings", alarm="name_conflict", problem="name_conflict", severity="warning"}', value: 1}
           - {labels: '{alertname="TidingsAlarmRepeats", job="tidings", alarm="foreign_cluster", problem="foreign_cluster", severity="warning"}', value: 1}
 
-  # The tests begin at Unix time 0, and 1209600 s are 14 days.
-  - name: a certificate comes within 14 days of its end, one is renewed at once, and one has a year
+  # The tests begin at Unix time 0, and 2592000 s are 30 days.
+  - name: a certificate comes within 30 days of its end, one is renewed at once, and one has a year
     interval: 1m
     input_series:
-      - {series: 'tidings_certificate_expiry_seconds{job="tidings-1", instance="a"}', values: 1209900x20}
-      - {series: 'tidings_certificate_expiry_seconds{job="tidings-2", instance="a"}', values: 1209900x9 31536000x10}
+      - {series: 'tidings_certificate_expiry_seconds{job="tidings-1", instance="a"}', values: 2592300x20}
+      - {series: 'tidings_certificate_expiry_seconds{job="tidings-2", instance="a"}', values: 2592300x9 31536000x10}
       - {series: 'tidings_certificate_expiry_seconds{job="tidings-3", instance="a"}', values: 31536000x20}
     promql_expr_test:
       - eval_time: 20m

@@ -36,9 +36,13 @@ groups:
             If they were never one cluster, use `tidings join ADDRESS`.
 
       # A member that stops cleanly has left, not failed. The rule above must come first.
+      # Agents before 0.6 do not count the ordinary losses of autoscaled hosts.
       - alert: TidingsMembersFailed
         expr: |
-          floor(quantile by (job) (0.5, tidings_members{status="failed"})) > 0
+          floor(quantile by (job) (0.5,
+            tidings_members{status="failed"} - ignoring (status) tidings_expected_losses
+              or ignoring (status) tidings_members{status="failed"}
+          )) > 0
             unless on (job) ALERTS{alertname="TidingsClusterSplit"}
         for: 2m
         labels: {severity: warning, problem: members_failed}
@@ -206,7 +210,7 @@ groups:
       - alert: TidingsCertificateExpiring
         expr: |
           count by (job) (
-            tidings_certificate_expiry_seconds - time() < 14 * 86400 unless on (job, instance) (
+            tidings_certificate_expiry_seconds - time() < 30 * 86400 unless on (job, instance) (
               tidings_verdict unless on (job, instance)
                 tidings_problem{name=~"certificate_expires|certificate_expired"}
             )
@@ -216,8 +220,9 @@ groups:
         annotations:
           summary: "Agents of {{ $labels.job }} whose certificate expires soon: {{ $value }}."
           action: >-
-            `tidings certificates` shows the dates. Run `tidings authority issue NAME` again, which keeps
-            the terms, and copy the file there. A member with an expired certificate is refused.
+            `tidings certificates` shows the dates. Run `tidings setup renew FOLDER`, or without
+            such a folder `tidings authority issue NAME`, and copy the files there. A member with an
+            expired certificate is refused.
             A host that has enrolled renews by itself, and `tidings status` there says why it cannot.
 
       - alert: TidingsDataRejected
@@ -280,6 +285,7 @@ groups:
             alarm with its cause.
 
       # A port scan or a short overload raises these alarms too, so they matter only if they last.
+      # The certificates of dead autoscaled hosts expire one by one, so there the verdict has to agree.
       - alert: TidingsAlarmRepeats
         expr: |
           count by (job, alarm) ((
@@ -287,7 +293,11 @@ groups:
             or tidings_alarm_age_seconds{alarm=~"packet_loss|link_cut|transfer_slow"}
             or tidings_alarm_age_seconds{alarm=~"foreign_cluster|stranger|unknown_key|flapping"}
             or tidings_alarm_age_seconds{alarm=~"broken_packet|unproven_connection|flood"}
-            or tidings_alarm_age_seconds{alarm=~"uncertified|certificate_refused|network_refused"}
+            or tidings_alarm_age_seconds{alarm=~"certificate_refused|network_refused"}
+            or tidings_alarm_age_seconds{alarm=~"uncertified"} unless on (job, instance) (
+              tidings_expected_losses > 0
+                unless on (job, instance) max_over_time(tidings_problem{name="uncertified"}[5m])
+            )
           ) < 5 * 60)
         for: 15m
         labels: {severity: warning, problem: "{{ $labels.alarm }}"}

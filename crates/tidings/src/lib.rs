@@ -106,6 +106,8 @@
 #[doc(hidden)]
 pub mod acl;
 pub mod aggregate;
+#[doc(hidden)]
+pub mod alarms;
 #[cfg(feature = "consensus")]
 #[doc(hidden)]
 pub mod consensus;

@@ -20,7 +20,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/tidings/src",
-        "mutex members merge < errors owners threads watch < host < transport < driver \
+        "alarms mutex members merge < errors owners threads watch < host < transport < driver \
          < aggregate member_keys questions receipt < acl kv < flags services session signatures \
          < consensus queries sites < relay < store strong < node < builder < targets testing \
          < lib < deprecated",

@@ -8,7 +8,7 @@ use tidings_server::acl::WAN_POLICY;
 use tidings_server::api::members::Member;
 use tidings_server::api::sites::Site;
 use tidings_server::api::status::Status;
-use tidings_server::api::verdict::{Level, Verdict};
+use tidings_server::api::verdict::Verdict;
 use tidings_server::api::{consensus, ring};
 use tidings_server::config::strong::ALL_KEYS;
 use tidings_server::failure::{Failure, print_error};
@@ -200,8 +200,8 @@ async fn works(agent: &Client) -> Result<([String; 2], Verdict), Failure> {
     let log: consensus::Status = get(agent, LOG).await?;
     let store: ring::Status = get(agent, RING).await?;
     let verdict: Verdict = get(agent, VERDICT).await?;
-    if verdict.widest().level != Level::Ok {
-        return Err(Failure::Failed(plain(&verdict.widest().summary)));
+    if let Some(worst) = verdict.widest().problems.first() {
+        return Err(Failure::Failed(plain(&worst.what)));
     }
     let Some(leader) = log.leader.filter(|_| crate::ring::waiting::has_started(&store)) else {
         return Err(Failure::Failed("the Raft log or the store has no quorum".to_owned()));

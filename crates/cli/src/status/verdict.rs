@@ -51,7 +51,10 @@ pub(super) fn lines(verdict: &Verdict) -> Vec<Line> {
 fn problem(problem: &Problem) -> Vec<Line> {
     let label = if problem.level == Level::Critical { "CRITICAL" } else { "WARNING" };
     let names = Vec::from_iter(problem.names()).join(", ");
-    let mut lines = vec![(label, format!("{} ({names})", problem.what))];
+    let mut lines = vec![(label, format!("{} ({names})", problem.headline()))];
+    if problem.headline() != problem.what {
+        lines.push(("  details", problem.what.clone()));
+    }
 
     match problem.members.split_at(problem.members.len().min(MEMBERS_SHOWN)) {
         ([] | [_], _) => {}

@@ -59,6 +59,7 @@ pub use self::readiness::Readiness;
 pub use self::retiring::Remainder;
 use self::shared::Shared;
 use self::survey::Absent;
+pub use self::tokens::NO_TOKEN;
 use crate::Error;
 use crate::access::Access;
 use crate::cluster::{Cluster, Health, Later, Stream};

@@ -254,5 +254,6 @@ fn denied(why: &str) -> Refusal {
 }
 
 const NO_RIGHT: &str = "a voter has checked the token, which lacks a right for this request";
-const NO_TOKEN: &str = "it has no token: an agent needs acl_recheck, its watches an `agent` line \
+/// The reason of the alarm about a request without a token.
+pub const NO_TOKEN: &str = "it has no token: an agent needs acl_recheck, its watches an `agent` line \
     in http_tokens, and a program `Builder::token`";

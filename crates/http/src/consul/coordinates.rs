@@ -125,7 +125,7 @@ async fn read(
     caller: &Caller,
     query: &Query,
 ) -> Result<ReadResult<Vec<Placed>>, ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(app)?;
     let base = app.index_base;
     // All members are in the segment without a name.
     let is_empty = query.bytes("segment").is_some_and(|name| !matches!(name, b"" | b"_all"));

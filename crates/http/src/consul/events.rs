@@ -56,7 +56,7 @@ pub(super) async fn fire(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(&app)?;
     let name = String::from_utf8(path_bytes(uri.path(), "/v1/event/fire/"))
         .map_err(|_| ApiError::bad("the name of the event: expected UTF-8"))?;
     let payload = body_within(body, PAYLOAD_READ_MAX, "event payload").await?;

@@ -89,7 +89,7 @@ pub(super) fn routes(endpoints: &'static [Endpoint]) -> Routes {
 /// Checks the parameters that all lookups share, and that this agent knows the catalog. After an
 /// empty answer, a proxy would drop all its backends; after an error, it keeps them.
 pub(super) async fn may_look_up(app: &App, query: &Query) -> Result<(), ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(app)?;
     if app.has_joined() {
         return Ok(());
     }

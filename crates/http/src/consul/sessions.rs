@@ -63,7 +63,7 @@ async fn create(
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_BYTES_MAX, "session").await?;
-    query.check_common(app.datacenter())?;
+    query.check_at(&app)?;
     let mut spec = session::parse(&body, app.node.name())?;
     spec.node = member_name(&app, spec.node);
     caller.write(Resource::Session, &spec.node)?;
@@ -82,7 +82,7 @@ async fn destroy(
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(&app)?;
     let id = id(&uri, "/v1/session/destroy/")?;
     if may_change(&app, &caller, id).await? {
         app.node.consensus().destroy_session(id).await?;
@@ -96,7 +96,7 @@ async fn renew(
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(&app)?;
     let id = id(&uri, "/v1/session/renew/")?;
     let renewed = match may_change(&app, &caller, id).await? {
         true => app.node.consensus().renew_session(id).await,
@@ -157,7 +157,7 @@ async fn read(
     scope: SessionScope,
     query: &Query,
 ) -> Result<Response, ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(app)?;
     let wait = Wait::parse(query)?.in_log();
     let consistency = strong::consistency(query, Consistency::Linearizable);
     let found = app.node.consensus().sessions(scope, consistency, wait).await?;

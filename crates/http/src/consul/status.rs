@@ -15,7 +15,7 @@ pub(super) async fn leader(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(&app)?;
     #[cfg(feature = "consensus")]
     if app.about.is_voter && app.node.consensus().lacks_quorum().await {
         return json(&"", query.pretty());
@@ -29,7 +29,7 @@ pub(super) async fn peers(
     caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(&app)?;
     let me = app.node.id();
     let live = move |view: &tidings_proto::View<'_>| -> Vec<_> {
         let live = view.members().filter(|m| view.is_live(m.id));

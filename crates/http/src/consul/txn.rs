@@ -48,7 +48,7 @@ async fn transact(
     if !only_reads {
         guard::check_write(&app, &caller)?;
     }
-    query.check_common(app.datacenter())?;
+    query.check_at(&app)?;
     let denied = (0..).zip(&operations).filter(|(_, operation)| !is_allowed(&caller, operation));
     let denied: Vec<_> = denied.map(|(at, _)| (at, Some(ApiError::denied().text))).collect();
     if !denied.is_empty() {

@@ -53,7 +53,7 @@ pub(crate) fn quick_read(app: &App, caller: &Caller, uri: &Uri) -> Option<Respon
     let query = Query::parse(uri.query().unwrap_or(""));
     let key = query.key(path_bytes(uri.path(), PATH));
     let scope = scope(CONSUL_KEYSPACE, &key, &query);
-    query.check_common(app.datacenter()).ok()?;
+    query.check_at(app).ok()?;
     if scope.is_prefix || !caller.sees_whole(scope) || Wait::parse(&query).ok()?.may_block() {
         return None;
     }

@@ -173,7 +173,7 @@ pub(super) fn check_read(
     scope: Scope<'_>,
     query: &Query,
 ) -> Result<Wait, ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(app)?;
     let wait = Wait::parse(query)?;
     if !scope.is_prefix && scope.key.is_empty() {
         return Err(ApiError::bad("Missing key name"));
@@ -183,7 +183,7 @@ pub(super) fn check_read(
 }
 
 pub(super) fn check_write(app: &App, key: &[u8], query: &Query) -> Result<(), ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(app)?;
     match NEEDS_CONSENSUS.iter().find(|name| query.has(name)) {
         Some(name) => Err(ApiError::needs_consensus(app, name)),
         None => check_key(key),

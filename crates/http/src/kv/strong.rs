@@ -231,7 +231,7 @@ impl Write {
 
 /// At most one of the `exclusive` parameters may be present.
 fn check_change(app: &App, query: &Query, exclusive: &[&str]) -> Result<(), ApiError> {
-    query.check_common(app.datacenter())?;
+    query.check_at(app)?;
     let mut given = exclusive.iter().filter(|name| query.has(name));
     if let (Some(first), Some(second)) = (given.next(), given.next()) {
         return Err(ApiError::bad(format!("Conflicting flags: expected {first} or {second}")));

@@ -265,6 +265,9 @@ impl Page {
             let name = format!("tidings_problem{{name=\"{name}\",level=\"{level}\"}}");
             self.gauge(&name, "1 while the verdict has this problem.", 1.0);
         }
+        let help = "Failed members that are ordinary losses of autoscaled hosts.";
+        self.gauge("tidings_expected_losses", help, facts.expected_losses as f64);
+
         let Some(ring) = &facts.quorums.ring else { return };
         let help = "Partitions of which too few owners answer and count.";
         self.gauge("tidings_store_partitions_without_quorum", help, ring.without_quorum as f64);

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use serde_json::json;
+use tidings::alarms::with_names;
 use tidings::{Members, Status};
 use tidings_proto::View;
 use tidings_proto::base::policy::is_reserved;
 use tidings_server::acl::Resource;
 use tidings_server::api::overview::{Overview, ServiceCounts, States, Zone};
-use tidings_server::api::remedies::remedy;
 use tidings_server::api::status::Alarm;
 use tidings_server::os;
+use tidings_server::verdict::rows::Row;
 
 use super::ready::why_not_ready;
 use super::redaction;
@@ -104,14 +105,15 @@ pub(super) async fn history(
 
 /// The latest alarms, oldest first.
 pub(super) fn alarms(app: &App) -> impl DoubleEndedIterator<Item = Alarm> {
-    app.journal.alarms().into_iter().map(|it| Alarm {
+    let members = app.node.members();
+    app.journal.alarms().into_iter().map(move |it| Alarm {
         at_ms: it.at_ms,
         began_ms: Some(it.began_ms),
         ended_ms: it.ended_ms,
         open: it.is_open(),
         alarm: it.alarm.name().to_owned(),
-        text: it.alarm.to_string(),
-        remedy: remedy(it.alarm.name()).to_owned(),
+        text: with_names(it.alarm.to_string(), &it.alarm, members.iter()),
+        remedy: Row::of(&it.alarm).remedy.to_owned(),
     })
 }
 

@@ -34,6 +34,10 @@ pub(crate) async fn answer(app: Arc<App>, mut questions: mpsc::Receiver<Question
 /// It fails only if the node has stopped.
 async fn describe(app: &App, inquiry: Inquiry) -> Result<Vec<u8>, ApiError> {
     Ok(match inquiry {
+        #[cfg(feature = "sites")]
+        Inquiry::UnreachableSites => {
+            encoded(&crate::server::can_stop::gateways::unreachable_here(&app.node))
+        }
         Inquiry::Problems => encoded(&own_problems(app, &*app.polls.latest().await).await?),
         Inquiry::Restart => encoded(&app.restart.outlook().await),
         Inquiry::Files => {

@@ -8,24 +8,11 @@ use tidings_server::api::overview::Overview;
 use tidings_server::api::signatures::Signatures;
 use tidings_server::api::status::{Alarm, Consensus, Status};
 use tidings_server::api::verdict::{Problem, Verdict};
+use tidings_server::verdict::rows::{Mentions, Row};
 
 use crate::server::Caller;
 
 const WITHHELD: &str = "The details can name nodes, services or keys that this token may not read.";
-/// The alarms whose text has a key or a keyspace.
-const ABOUT_KEYS: [&str; 11] = [
-    "acl_delete_lost",
-    "bit_rot",
-    "bit_rot_mended",
-    "consensus_hidden_key",
-    "kept_prefix_behind",
-    "memory_low",
-    "merge_hook",
-    "nearly_full",
-    "policy_conflict",
-    "two_values",
-    "value_oversized",
-];
 
 pub(super) fn withhold(text: &mut String) {
     WITHHELD.clone_into(text);
@@ -38,12 +25,13 @@ pub(super) fn node(caller: &Caller, name: String) -> String {
 
 /// Whether the caller may read the sentences of the alarm or problem with this name.
 pub(super) fn sees_text(caller: &Caller, name: &str) -> bool {
-    // The key can be in any keyspace.
-    let sees_keys = || caller.rights().may_back_up();
-    let sees_queries = !name.starts_with("query_") || caller.sees_all(Resource::Query);
-    caller.noting(
-        caller.sees_catalog() && sees_queries && (!ABOUT_KEYS.contains(&name) || sees_keys()),
-    )
+    let sees_rest = match Row::named(name).map(|row| row.mentions) {
+        Some(Mentions::Nodes) => true,
+        Some(Mentions::Queries) => caller.sees_all(Resource::Query),
+        // The key can be in any keyspace, and a problem of a later release may name one too.
+        Some(Mentions::Keys) | None => caller.rights().may_back_up(),
+    };
+    caller.noting(caller.sees_catalog() && sees_rest)
 }
 
 pub(super) fn verdict(caller: &Caller, mut verdict: Verdict) -> Verdict {
@@ -59,9 +47,10 @@ pub(super) fn verdict(caller: &Caller, mut verdict: Verdict) -> Verdict {
         nodes(caller, &mut problem.members);
 
         let what = format!("{reporter} reports the problem `{}`.", problem.name);
-        if verdict.summary == problem.what {
+        if verdict.summary == problem.headline() {
             verdict.summary.clone_from(&what);
         }
+        problem.headline = problem.headline.as_ref().map(|_| what.clone());
         problem.what = what;
         withhold(&mut problem.cost);
         problem.next = "Ask with a token that may read all of them.".to_owned();

@@ -110,6 +110,8 @@ pub struct App {
     pub(crate) samples: Samples,
     #[cfg(feature = "sites")]
     pub(crate) crossings: super::crossings::Crossings,
+    /// The `datacenter` of most members, if this agent has another.
+    pub(crate) foreign_site: watch::Sender<Option<String>>,
     pub(crate) polls: Polls,
     pub(crate) reported: Reported,
     pub restart: Restart,
@@ -196,6 +198,7 @@ impl App {
             queries: Queries::new(node.clone(), acl.clone(), &about.datacenter),
             registrar,
             polls: Polls::new(about.votes_or_stores),
+            foreign_site: watch::Sender::new(None),
             reported: Reported::default(),
             restart: Restart::default(),
             free_space: FreeSpace::new(data_dir),

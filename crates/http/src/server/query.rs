@@ -101,6 +101,21 @@ impl Query {
         }
         Ok(())
     }
+
+    /// The same for a request that this agent answers from its own cluster. If it has joined
+    /// another site by mistake, it must not pass off the data of that site as its own site's.
+    pub(crate) fn check_at(&self, app: &super::App) -> Result<(), ApiError> {
+        self.check_common(app.datacenter())?;
+        if let Some(dc) = self.text("dc").filter(|dc| !dc.is_empty())
+            && let Some(site) = &*app.foreign_site.borrow()
+        {
+            return Err(ApiError::internal(format!(
+                "No path to datacenter {dc:?}: this agent has joined the members of {site:?}; \
+                 correct its `join` or its `datacenter`"
+            )));
+        }
+        Ok(())
+    }
 }
 
 /// The part of a path after `prefix`, percent-decoded to bytes.

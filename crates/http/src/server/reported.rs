@@ -19,6 +19,9 @@ use tokio::time::Instant;
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Inquiry {
+    /// The sites that a gateway does not reach. Release 0.5 gives no answer either.
+    #[cfg(feature = "sites")]
+    UnreachableSites,
     Problems,
     Restart,
     /// Since release 0.6.

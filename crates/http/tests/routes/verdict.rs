@@ -6,6 +6,7 @@ mod cluster;
 #[cfg(feature = "store")]
 mod quorums;
 mod room;
+mod rows;
 mod signed;
 
 use std::time::Duration;

@@ -21,7 +21,6 @@ pub mod overview;
 pub mod query;
 pub mod receipt;
 pub mod reload;
-pub mod remedies;
 #[cfg(feature = "store")]
 pub mod ring;
 pub mod search;

@@ -9,6 +9,9 @@ pub struct Verdict {
     pub summary: String,
     /// The worst first. No name appears twice.
     pub problems: Vec<Problem>,
+    /// How many failed members are ordinary losses of autoscaled hosts, and so no problem.
+    #[serde(default)]
+    pub expected_losses: usize,
     /// The same for all members together, with one problem for each cause. Release 0.4 lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Box<Verdict>>,
@@ -24,7 +27,10 @@ pub struct Problem {
     pub cost: String,
     /// What the operator should do.
     pub next: String,
-    /// In the verdict of the cluster: the members that report it.
+    /// In the verdict of the cluster: `what` in about a dozen words. Release 0.5 lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headline: Option<String>,
+    /// There too: the members that report it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<String>,
     /// There too: the names of further problems with the same cause.
@@ -53,6 +59,10 @@ impl Verdict {
 }
 
 impl Problem {
+    pub fn headline(&self) -> &str {
+        self.headline.as_ref().unwrap_or(&self.what)
+    }
+
     pub fn names(&self) -> impl Iterator<Item = &str> {
         [&self.name].into_iter().chain(&self.includes).map(String::as_str)
     }

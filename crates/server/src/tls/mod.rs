@@ -77,10 +77,11 @@ pub enum Ending {
 }
 
 impl Health {
-    /// Whether at most 30 days are left. If a renewal helps, it waits for the last fifth of the life.
+    /// Whether at most 30 days are left. If a renewal helps, it waits for the last quarter of the
+    /// life, as the warning about the certificate for signatures does.
     pub fn expires_soon(&self, now_ms: u64) -> bool {
         let notice_ms = match self.ending {
-            Ending::Certificate => (self.life_ms() / 5).min(NOTICE_MS_MAX),
+            Ending::Certificate => (self.life_ms() / 4).min(NOTICE_MS_MAX),
             Ending::Authority => NOTICE_MS_MAX,
         };
         self.expires_ms.saturating_sub(now_ms) <= notice_ms
@@ -160,14 +161,15 @@ impl Tls {
         Ok(changed)
     }
 
-    /// Reads the files again before the certificate's life and in its last quarter, because a
+    /// Reads the files again before the certificate's life and in its last third, because a
     /// Secret of Kubernetes or a timer replaces them and tells nobody. Run it on the thread
     /// that reloads.
     pub async fn follow_files(self) {
         while let Some((shared, health)) = self.0.as_ref().zip(self.health()) {
             let now_ms = os::unix_ms();
             let left_ms = health.expires_ms.saturating_sub(now_ms);
-            if health.is_early(now_ms) || left_ms <= health.life_ms() / 4 {
+            // This begins before `expires_soon`, or a timely renewal would raise a warning.
+            if health.is_early(now_ms) || left_ms <= health.life_ms() / 3 {
                 let settings = shared.state().settings.clone();
                 let tls = self.clone();
                 match tidings::threads::run(move || tls.reload(&settings)).await {

@@ -6,7 +6,7 @@
 use tidings_proto::base::policy::PROBLEMS_TAG;
 
 use super::facts::Facts;
-use super::words::problem;
+use super::rows::{Row, Spread};
 use crate::api::verdict::{Level, Problem};
 
 pub const TAG: &str = PROBLEMS_TAG;
@@ -15,20 +15,12 @@ const TAG_BYTES_MAX: usize = 96;
 /// The most that it takes of a member's record, with its name and both lengths.
 pub const RECORD_BYTES_MAX: usize = TAG.len() + TAG_BYTES_MAX + 2;
 
-/// Every member finds these by itself. If all announced them, one fault would change every record.
-const SEEN_BY_ALL: &str = "acl_duplicates acl_full acl_nearly_full alone flapping flood forged_accusation \
-    gateways_lost incarnation_jump name_conflict no_majority older_release policy_conflict revoked \
-    many_revocations nearly_full packet_loss stranger uncertified unreachable_address";
-/// These end by themselves within moments, or come from an agent that nobody hears.
-const PASSING: &str = "cut_off not_ready paused";
-
 /// The problems of this agent that it announces, the worst first.
 pub fn problems(facts: &Facts) -> Vec<Problem> {
-    let is_left_out =
-        |name: &str| SEEN_BY_ALL.split(' ').chain(PASSING.split(' ')).any(|other| other == name);
-
     let mut problems = super::judge(facts).problems;
-    problems.retain(|problem| !is_left_out(&problem.name));
+    problems.retain(|problem| {
+        Row::named(&problem.name).is_some_and(|row| row.spread == Spread::Announced)
+    });
     problems
 }
 
@@ -52,11 +44,21 @@ pub fn read(tag: &str) -> Vec<Problem> {
         let is_name =
             !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
 
-        let what = format!("the agent announces {name}, but has not given the details");
-        let next = "run `tidings status` on that host";
-        is_name.then(|| problem(name, level, &what, "only that agent knows the cost", next))
+        is_name.then(|| stand_in(name).at(level))
     });
     named.take(NAMES_MAX).collect()
+}
+
+fn stand_in(name: &str) -> Problem {
+    let found = match Row::named(name) {
+        Some(row) => row.problem(row.title),
+        None => {
+            let what = format!("The agent announces {name}, but has not given the details.");
+            Problem { name: name.to_owned(), what, ..Problem::default() }
+                .costing("only that agent knows the cost")
+        }
+    };
+    found.advising("run `tidings status` on that host")
 }
 
 /// Further names in a tag are not read.

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::words::{listed, problem};
-use crate::api::verdict::Level::Warning;
+use super::rows;
+use super::words::listed;
 use crate::api::verdict::Problem;
 
 /// Its value has words such as `datacenter=east`.
@@ -61,6 +61,19 @@ pub fn among<'a>(members: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<Diffe
         .collect()
 }
 
+/// The value that more than half of the `live` members announce for this setting.
+pub fn value_of_most<'a>(
+    key: &str,
+    tags: impl Iterator<Item = &'a str>,
+    live: usize,
+) -> Option<&'a str> {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for (_, value) in tags.flat_map(pairs).filter(|(announced, _)| *announced == key) {
+        *counts.entry(value).or_default() += 1;
+    }
+    counts.into_iter().find(|(_, count)| 2 * count > live).map(|(value, _)| value)
+}
+
 pub(super) fn problem_of(differences: &[Difference]) -> Option<Problem> {
     let Difference { key, values } = differences.first()?;
     let sides = values.iter().take(VALUES_SHOWN_MAX).map(|(value, names)| {
@@ -72,10 +85,9 @@ pub(super) fn problem_of(differences: &[Difference]) -> Option<Problem> {
         "datacenter" => "requests and DNS names with one of these sites fail at the other agents",
         "split_policy" => "after a cut, both sides may own, or neither",
         "wan_access" => "other sites are refused or not, depending on the gateway that they use",
-        _ => "agents give different answers",
+        _ => rows::SETTINGS_DIFFER.cost,
     };
-    let next = "give these agents the same value, and restart those that change";
-    Some(problem("settings_differ", Warning, &what, cost, next))
+    Some(rows::SETTINGS_DIFFER.problem(&what).costing(cost))
 }
 
 fn pairs(tag: &str) -> impl Iterator<Item = (&str, &str)> {

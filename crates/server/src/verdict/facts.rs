@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use tidings::Members;
 use tidings::signatures::growth::Fullness;
 use tidings::watch::Alarm;
 use tidings_proto::state::memory::ProcessMemory;
@@ -10,6 +11,7 @@ use tidings_proto::state::room::Occupancy;
 
 use super::differences::Difference;
 use super::gaps::Gaps;
+use super::zones::Concentration;
 use crate::api::keyspace::KeyspaceUsage;
 use crate::tls::Ending;
 
@@ -21,6 +23,11 @@ pub struct Facts {
     /// Those that have not left, including the failed ones.
     pub members: usize,
     pub failed: Vec<String>,
+    /// The ordinary losses of autoscaled hosts, which are in neither of the two above.
+    pub expected_losses: usize,
+    /// It has the names for the alarms.
+    pub roster: Members,
+    pub zones: Concentration,
     pub services: Services,
     pub queries: Queries,
     pub quorums: Quorums,
@@ -36,6 +43,8 @@ pub struct Own {
     pub name: String,
     /// Why it takes no part in the cluster.
     pub outside: Option<String>,
+    /// That is because the name of a seed does not resolve.
+    pub is_seed_unresolved: bool,
     pub has_disk_failed: bool,
     /// On the disk of its data directory.
     pub free_bytes: Option<u64>,

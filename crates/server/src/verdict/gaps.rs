@@ -2,9 +2,9 @@
 
 use tidings::acl::Announced;
 
-use super::words::{listed, problem};
-use crate::api::verdict::Level::{Critical, Warning};
-use crate::api::verdict::Problem;
+use super::rows;
+use super::words::listed;
+use crate::api::verdict::{Level, Problem};
 use crate::config::access::{DefaultPolicy, Recheck};
 use crate::config::stance::Stance;
 
@@ -61,33 +61,22 @@ pub(super) fn problems(gaps: &Gaps) -> [Option<Problem>; 4] {
     let at = |names: &[String]| (!names.is_empty()).then(|| listed(names));
     let unapplied = at(&gaps.unapplied).map(|names| {
         let what = format!("the cluster has ACLs, but they are not applied at {names}");
-        let cost = "clients there can read and write what the policies forbid";
-        let next = "set `acl_default_policy` there as on the other agents, or to `off` if you want \
-            no ACLs there, and restart";
-        problem("acl_not_applied", Critical, &what, cost, next)
+        rows::ACL_NOT_APPLIED.problem(&what)
     });
     let allowing = at(&gaps.allowing).map(|names| {
         let what = format!("other agents deny by default, but the default is `allow` at {names}");
-        let cost = "clients there need no token for whatever no rule forbids";
-        let next = "give all agents the same `acl_default_policy`, and restart those that change";
-        problem("acl_defaults_differ", Warning, &what, cost, next)
+        rows::ACL_DEFAULTS_DIFFER.problem(&what)
     });
     let unchecked = at(&gaps.unchecked).zip(gaps.rechecking.as_ref()).map(|(names, (by, mode))| {
-        let what = format!("`acl_recheck` is on at {by}, but tokens are not checked again at {names}");
-        let cost = "root on any member reaches strong keys or the store there without a token";
-        let next = "once all agents have `acl_recheck`, set it to `require` and \
-            `acl_default_policy` to `deny` there, and restart one at a time. Upgrade an older agent \
-            first. If you want no rechecks, remove the setting from all agents";
+        let what =
+            format!("`acl_recheck` is on at {by}, but tokens are not checked again at {names}");
         // While agents only send, nobody has been promised the protection yet.
-        let level = if *mode == Recheck::Require { Critical } else { Warning };
-        problem("acl_recheck_missing", level, &what, cost, next)
+        let level = if *mode == Recheck::Require { Level::Critical } else { Level::Warning };
+        rows::ACL_RECHECK_MISSING.problem(&what).at(level)
     });
     let tokenless = at(&gaps.tokenless).map(|names| {
         let what = format!("voters or owners require tokens, but none are sent by {names}");
-        let next = "set `acl_recheck = \"send\"` there, and restart";
-        problem("acl_tokens_not_sent", Critical, &what, TOKENLESS_COST, next)
+        rows::ACL_TOKENS_NOT_SENT.problem(&what)
     });
     [unapplied, unchecked, tokenless, allowing]
 }
-
-pub(super) const TOKENLESS_COST: &str = "clients there cannot use strong keys, locks or the store";

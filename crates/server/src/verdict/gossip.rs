@@ -4,17 +4,20 @@ use std::time::Duration;
 
 use tidings::watch::Alarm;
 use tidings_proto::base::shell::word;
-use tidings_proto::io::JoinFailure;
 
 use super::facts::{Cut, Facts, Outnumbered, Overdue, Own, Services, SignedLag};
-use super::words::{expiry, listed, problem, renewal, some_have};
-use crate::api::remedies::remedy;
-use crate::api::verdict::Level::{Critical, Warning};
-use crate::api::verdict::Problem;
+use super::rows::{self, Row};
+use super::words::{expiry, listed, renewal, some_have};
+use crate::api::verdict::{Level, Problem};
 
 /// The alarms that explain why an agent cannot join, the most telling first.
-const OBSTACLES: [&str; 5] =
-    ["certificate_refused", "join_command_failed", "too_few_seeds", "unknown_key", "no_seed"];
+const OBSTACLES: [&Row; 5] = [
+    rows::CERTIFICATE_REFUSED,
+    rows::JOIN_COMMAND_FAILED,
+    rows::TOO_FEW_SEEDS,
+    rows::UNKNOWN_KEY,
+    rows::NO_SEED,
+];
 const RENEWAL_REMEDY: &str =
     "correct what `renewal_failing` reports; the agent then renews by itself";
 /// A disk with less free space counts as full.
@@ -23,8 +26,7 @@ const FREE_BYTES_MIN: u64 = 16 << 20;
 pub(super) fn disk(own: &Own) -> Option<Problem> {
     own.has_disk_failed.then(|| {
         let what = format!("the data directory of {} refuses writes", own.name);
-        let cost = "writes of gossip keys fail at this agent";
-        problem("disk_failed", Critical, &what, cost, remedy("disk_failed"))
+        rows::DISK_FAILED.problem(&what)
     })
 }
 
@@ -32,35 +34,27 @@ pub(super) fn disk(own: &Own) -> Option<Problem> {
 pub(super) fn space(own: &Own) -> Option<Problem> {
     let kib = own.free_bytes.filter(|free| *free < FREE_BYTES_MIN)? / 1024;
     let what = format!("the data directory of {} has only {kib} KiB free", own.name);
-    let cost = "writes fail at this agent if they need more space";
-    Some(problem("disk_full", Warning, &what, cost, "free space on that disk, or enlarge it"))
+    Some(rows::DISK_FULL.problem(&what))
 }
 
 pub(super) fn threads(own: &Own) -> Option<Problem> {
     own.lacks_threads.then(|| {
         let what = format!("the system refuses further threads to {}", own.name);
-        let cost = "reloads, scripts, registrations and lookups of host names wait";
-        let next = "raise its limit of processes (TasksMax, pids.max or `ulimit -u`), or that of \
-                    its memory (`ulimit -d` or `-v`), because each thread needs a stack";
-        problem("threads_refused", Warning, &what, cost, next)
+        rows::THREADS_REFUSED.problem(&what)
     })
 }
 
 pub(super) fn oversized_record(own: &Own) -> Option<Problem> {
     own.has_oversized_record.then(|| {
         let what = format!("a set or hash in the store of {} is too large to merge", own.name);
-        let cost = "its copies differ, and a change of the ring may wait for it";
-        let next = "delete or replace the key that the log of that agent names";
-        problem("store_oversized", Warning, &what, cost, next)
+        rows::STORE_OVERSIZED.problem(&what)
     })
 }
 
 pub(super) fn slow_disk(own: &Own) -> Option<Problem> {
     let ms = own.slow_commit?.as_millis();
     let what = format!("the disk of {} is slow: its store takes {ms} ms for a commit", own.name);
-    let cost = "requests avoid that member, and become as slow if another owner fails";
-    let next = "stop what else uses that disk, raise its limit of operations, or replace it";
-    Some(problem("store_slow_disk", Warning, &what, cost, next))
+    Some(rows::STORE_SLOW_DISK.problem(&what))
 }
 
 pub(super) fn certificate(Facts { own, access, .. }: &Facts) -> Option<Problem> {
@@ -71,41 +65,34 @@ pub(super) fn certificate(Facts { own, access, .. }: &Facts) -> Option<Problem> 
             renewal(&format!("run `tidings authority issue {}`, and copy that file", word(name)))
         }
     };
-    let (level, cost) = match (own.requires_signatures, left.is_zero()) {
-        (true, true) => (Critical, "its peers refuse it, so its clients get old data or errors"),
-        (true, false) => (Warning, "nothing fails until then; afterwards its peers refuse it"),
-        (false, _) => (Warning, "nothing fails until its peers require signatures"),
-    };
-    let kind = if left.is_zero() { "certificate_expired" } else { "certificate_expires" };
-    Some(problem(kind, level, &format!("the certificate of {name} {}", expiry(left)), cost, &next))
-}
 
-/// The alarm that explains this one better.
-pub(super) fn cause_of<'a>(alarm: &Alarm, facts: &'a Facts) -> Option<&'a Alarm> {
-    failed_command(facts).filter(|_| is_unresolved(&alarm.to_string()) && alarm.name() == "no_seed")
-}
-
-fn failed_command(facts: &Facts) -> Option<&Alarm> {
-    facts.alarms.iter().rfind(|it| matches!(it, Alarm::JoinCommandFailed { .. }))
+    let row = if left.is_zero() { rows::CERTIFICATE_EXPIRED } else { rows::CERTIFICATE_EXPIRES };
+    let found = row.problem(&format!("the certificate of {name} {}", expiry(left))).advising(&next);
+    Some(match own.requires_signatures {
+        true => found,
+        false => {
+            found.at(Level::Warning).costing("nothing fails until its peers require signatures")
+        }
+    })
 }
 
 /// The node takes a failed `join_command` for a seed whose name does not resolve.
-fn is_unresolved(why: &str) -> bool {
-    why.contains(&JoinFailure::Unresolved.to_string())
+pub(super) fn failed_command(facts: &Facts) -> Option<&Alarm> {
+    facts.alarms.iter().rfind(|alarm| matches!(alarm, Alarm::JoinCommandFailed { .. }))
 }
 
 pub(super) fn not_ready(facts @ Facts { own, alarms, .. }: &Facts) -> Option<Problem> {
     let why = own.outside.as_ref()?;
-    let command = failed_command(facts).filter(|_| is_unresolved(why)).map(Alarm::to_string);
+    let command = failed_command(facts).filter(|_| own.is_seed_unresolved).map(Alarm::to_string);
     let what = format!("the agent {} is not ready: {}", own.name, command.as_ref().unwrap_or(why));
-    let cost = "its clients get errors or old data";
-    let cause = OBSTACLES.into_iter().find(|name| alarms.iter().any(|it| it.name() == *name));
+
+    let cause = OBSTACLES.into_iter().find(|row| alarms.iter().any(|alarm| Row::of(alarm) == *row));
     let next = match own.certificate_left {
         Some(Duration::ZERO) if facts.access.renewal_fault.is_some() => RENEWAL_REMEDY,
-        Some(Duration::ZERO) if own.requires_signatures => remedy("certificate_expires"),
-        _ => cause.map_or("wait; if this lasts, read this agent's log", remedy),
+        Some(Duration::ZERO) if own.requires_signatures => rows::CERTIFICATE_EXPIRES.remedy,
+        _ => cause.unwrap_or(rows::NOT_READY).remedy,
     };
-    Some(problem("not_ready", Critical, &what, cost, next))
+    Some(rows::NOT_READY.problem(&what).advising(next))
 }
 
 pub(super) fn cut_off(Facts { own, members, failed, .. }: &Facts) -> Option<Problem> {
@@ -132,12 +119,7 @@ pub(super) fn cut_off(Facts { own, members, failed, .. }: &Facts) -> Option<Prob
         _ => return None,
     };
     let what = format!("the agent {} may be cut off: it {why}", own.name);
-    let cost = "its clients see only the changes of this side, and may get old instances";
-    let next = "check the network of this host, and compare `tidings members` on another one. If \
-        the missing members are gone for good, or are back without their data directory or at new \
-        addresses, run \
-        `tidings force-leave --failed`";
-    Some(problem("cut_off", Critical, &what, cost, next))
+    Some(rows::CUT_OFF.problem(&what))
 }
 
 /// Discovery needs no majority, so the lack of one is no problem by itself.
@@ -154,20 +136,18 @@ pub(super) fn no_majority(own: &Own) -> Option<Problem> {
             "a value with many past writers has over half the size at which its writes fail"
         }
     };
-    let next = "if they are gone for good, run `tidings force-leave --failed`";
-    Some(problem("no_majority", Warning, &what, cost, next))
+    Some(rows::NO_MAJORITY.problem(&what).costing(cost))
 }
 
 pub(super) fn failed(Facts { members, failed, .. }: &Facts) -> Option<Problem> {
     let first = word(failed.first()?);
     let what =
         format!("{} failed: {}", some_have(failed.len(), *members, "member"), listed(failed));
-    let cost = "lookups leave out the services of a failed member";
     let next = format!(
         "start {first} or repair its network; `tidings why {first}` has the evidence. If it is \
          gone for good, run `tidings force-leave {first}`"
     );
-    Some(problem("members_failed", Warning, &what, cost, &next))
+    Some(rows::MEMBERS_FAILED.problem(&what).advising(&next))
 }
 
 pub(super) fn signed_lag(own: &Own) -> Option<Problem> {
@@ -177,31 +157,28 @@ pub(super) fn signed_lag(own: &Own) -> Option<Problem> {
         None => "compare its signed state with members that differ".to_owned(),
     };
     let what = format!("for {} s, {} has been unable to {failure}", lasted.as_secs(), own.name);
-    let cost = "it may offer failed instances, and accept deleted tokens";
     let next = format!(
         "check that TCP from {} to the gossip ports of the others is open and fast enough. \
          `tidings status --wait` names the members that differ",
         own.name
     );
-    Some(problem("signed_state_behind", Warning, &what, cost, &next))
+    Some(rows::SIGNED_STATE_BEHIND.problem(&what).advising(&next))
 }
 
 pub(super) fn services(facts: &Facts) -> [Option<Problem>; 2] {
     let Services { total, unavailable, ailing, .. } = &facts.services;
-    let of = |names: &[String], kind, level, state: &str, cost| {
+    let of = |names: &[String], row: &Row, state: &str| {
         let next =
             format!("run `tidings why --service {}` to see the checks", word(names.first()?));
         let what =
             format!("{} {state}: {}", some_have(names.len(), *total, "service"), listed(names));
-        Some(problem(kind, level, &what, cost, &next))
+        Some(row.problem(&what).advising(&next))
     };
-    let none = match facts.own.cut {
-        Some(_) => "lookups find at most the instances from before the cut",
-        None => "lookups find no instance",
-    };
-    let fewer = "lookups may find fewer instances";
-    [
-        of(unavailable, "service_unavailable", Critical, "no healthy instance", none),
-        of(ailing, "service_degraded", Warning, "a check that does not pass", fewer),
-    ]
+
+    let none = of(unavailable, rows::SERVICE_UNAVAILABLE, "no healthy instance");
+    let none = none.map(|found| match facts.own.cut {
+        Some(_) => found.costing("lookups find at most the instances from before the cut"),
+        None => found,
+    });
+    [none, of(ailing, rows::SERVICE_DEGRADED, "a check that does not pass")]
 }

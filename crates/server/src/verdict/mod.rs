@@ -8,15 +8,19 @@ pub mod differences;
 pub mod facts;
 pub mod gaps;
 mod gossip;
+pub mod losses;
+mod outage;
 mod queries;
 mod quorums;
 mod room;
+pub mod rows;
 mod settings;
 #[cfg(feature = "sites")]
 mod sites;
 #[cfg(test)]
 mod tests;
 mod words;
+pub mod zones;
 
 use std::cmp::Reverse;
 
@@ -50,6 +54,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         }
         found.push(cut_off.or_else(|| gossip::no_majority(own)));
         found.extend(losses);
+        found.push(zones::problem_of(&facts.zones));
         found.push(gossip::signed_lag(own));
         found.extend(gossip::services(facts));
         found.extend(queries::problems(&facts.queries));
@@ -57,9 +62,9 @@ pub fn judge(facts: &Facts) -> Verdict {
         found.extend(sites::problems(&facts.sites));
     }
     let mut problems = Vec::from_iter(found.into_iter().flatten());
-    for alarm in facts.alarms.iter().rev().filter(|it| gossip::cause_of(it, facts).is_none()) {
+    for alarm in facts.alarms.iter().rev() {
         if problems.iter().all(|known| known.name != alarm.name()) {
-            problems.extend(alarms::problem_of(alarm));
+            problems.extend(alarms::problem_of(alarm, facts));
         }
     }
     problems.sort_by_key(|problem| Reverse(problem.level));
@@ -67,7 +72,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         Some(worst) => (worst.level, worst.what.clone()),
         None => (Level::Ok, all_is_well(facts)),
     };
-    Verdict { level, summary, problems, cluster: None }
+    Verdict { level, summary, problems, expected_losses: facts.expected_losses, cluster: None }
 }
 
 fn all_is_well(facts: &Facts) -> String {
@@ -78,6 +83,7 @@ fn all_is_well(facts: &Facts) -> String {
     };
     match facts.members {
         1 => format!("One member is alive{services}."),
+        count if facts.expected_losses > 0 => format!("{count} members are alive{services}."),
         count => format!("All {count} members are alive{services}."),
     }
 }

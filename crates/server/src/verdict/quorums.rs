@@ -3,9 +3,8 @@
 use tidings_proto::base::shell::word;
 
 use super::facts::{Absent, Log, Need, Quorums, Ring, Tombstones};
-use super::words::{listed, problem, some_have};
-use crate::api::remedies::remedy;
-use crate::api::verdict::Level::{Critical, Warning};
+use super::rows;
+use super::words::{listed, some_have};
 use crate::api::verdict::Problem;
 
 pub(super) fn problems(quorums: &Quorums, members: usize) -> Vec<Option<Problem>> {
@@ -24,9 +23,7 @@ pub(super) fn problems(quorums: &Quorums, members: usize) -> Vec<Option<Problem>
 }
 
 fn not_founded() -> Problem {
-    let next = "run `tidings consensus init VOTER...`, or instead `tidings restore FOLDER` to \
-                begin with a backup";
-    problem("consensus_not_founded", Warning, "there is no Raft log yet", LOCKS_FAIL, next)
+    rows::CONSENSUS_NOT_FOUNDED.problem("there is no Raft log yet")
 }
 
 fn voters(log: &Log) -> Option<Problem> {
@@ -44,7 +41,7 @@ fn voters(log: &Log) -> Option<Problem> {
             None => SEE_LOG.to_owned(),
         };
         let what = format!("the Raft log has no quorum{why}");
-        return Some(problem("consensus_no_quorum", Critical, &what, LOCKS_FAIL, &next));
+        return Some(rows::CONSENSUS_NO_QUORUM.problem(&what).advising(&next));
     }
     log.absent.first()?;
     let what = format!("{} trouble{why}", some_have(log.absent.len(), log.voters.len(), "voter"));
@@ -56,7 +53,7 @@ fn voters(log: &Log) -> Option<Problem> {
         true => link(&log.absent).unwrap_or_else(|| SEE_LOG.to_owned()),
         false => start("To replace a voter, run `tidings consensus voters set VOTER...`"),
     };
-    Some(problem("consensus_voter_silent", Warning, &what, cost, &next))
+    Some(rows::CONSENSUS_VOTER_SILENT.problem(&what).costing(cost).advising(&next))
 }
 
 fn recovery(log: &Log) -> String {
@@ -69,24 +66,20 @@ fn recovery(log: &Log) -> String {
 fn stuck(log: &Log) -> Option<Problem> {
     let next = log.remedy.as_ref().filter(|_| log.has_quorum)?;
     let what = "the Raft log has a leader, but the disks of its voters hang or were rolled back";
-    let cost = "locks and strong keys fail, or give wrong answers";
-    Some(problem("consensus_stuck", Critical, what, cost, next))
+    Some(rows::CONSENSUS_STUCK.problem(what).advising(next))
 }
 
 fn withheld(log: &Log) -> Option<Problem> {
     let what = "the Raft log was recovered a short time ago";
-    let next = "wait, or run `tidings consensus allow-locks` if all former holders have stopped";
-    log.withholds_locks
-        .then(|| problem("consensus_locks_withheld", Warning, what, "no lock is granted", next))
+    log.withholds_locks.then(|| rows::CONSENSUS_LOCKS_WITHHELD.problem(what))
 }
 
 fn closed(log: &Log) -> Option<Problem> {
     let first = word(log.closed_prefixes.first().filter(|_| log.has_quorum)?);
     let what = format!("a strong prefix is not open: {}", listed(&log.closed_prefixes));
-    let cost = "its keys and locks fail, and so do backups";
     let next =
         format!("run `tidings consensus prefix add {first}`, or correct the setting `strong`");
-    Some(problem("consensus_prefix_not_open", Warning, &what, cost, &next))
+    Some(rows::CONSENSUS_PREFIX_NOT_OPEN.problem(&what).advising(&next))
 }
 
 fn few_voters(log: &Log) -> Option<Problem> {
@@ -95,45 +88,37 @@ fn few_voters(log: &Log) -> Option<Problem> {
         return None;
     }
     let what = "the Raft log has fewer than three voters, although it has enough spares";
-    let cost = "nothing fails yet, but locks and strong keys stop if one voter fails";
     let next = format!("run `tidings consensus voters set {}`", three.join(" "));
-    Some(problem("consensus_few_voters", Warning, what, cost, &next))
+    Some(rows::CONSENSUS_FEW_VOTERS.problem(what).advising(&next))
 }
 
 /// A cluster of one agent is taken to be deliberate.
 fn few_owners(Ring { copies, copies_wanted, .. }: &Ring, members: usize) -> Option<Problem> {
     (copies < copies_wanted && members > 1).then(|| {
         let what = format!("the store has owners for only {copies} of {copies_wanted} copies");
-        let cost = "nothing fails yet, but its keys survive fewer failures";
         let next = format!(
             "start more agents with `--store` and run `tidings ring commit`, or accept this with \
              `tidings ring commit --copies {copies}`"
         );
-        problem("store_few_owners", Warning, &what, cost, &next)
+        rows::STORE_FEW_OWNERS.problem(&what).advising(&next)
     })
 }
 
 fn no_layout() -> Problem {
-    let (what, cost) = ("the store has no layout yet", "all requests to the store fail");
-    let next = "start all of its members, and run `tidings ring commit`";
-    problem("store_no_layout", Warning, what, cost, next)
+    let what = "the store has no layout yet";
+    rows::STORE_NO_LAYOUT.problem(what)
 }
 
 fn copies(ring: &Ring) -> Option<Problem> {
-    let (fail, fragile) = (
-        "reads and writes of their keys fail",
-        "requests go on, but their keys survive fewer failures. If another owner has restarted, \
-         a set or hash may stop growing at 512 KiB",
-    );
-    let (name, level, count, state, cost) = match (ring.without_quorum, ring.missing_copies) {
+    let (row, count, state) = match (ring.without_quorum, ring.missing_copies) {
         (0, 0) => return None,
-        (0, count) => ("store_copies_missing", Warning, count, "too few copies", fragile),
-        (count, _) => ("store_no_quorum", Critical, count, "no quorum", fail),
+        (0, count) => (rows::STORE_COPIES_MISSING, count, "too few copies"),
+        (count, _) => (rows::STORE_NO_QUORUM, count, "no quorum"),
     };
     let some = some_have(count, ring.partitions, "partition");
     let what = format!("in the store, {some} {state}{}", reasons(&ring.absent));
     let next = ring.remedy.clone().unwrap_or_else(|| way_to_copies(ring));
-    Some(problem(name, level, &what, cost, &next))
+    Some(row.problem(&what).advising(&next))
 }
 
 fn way_to_copies(ring: &Ring) -> String {
@@ -166,14 +151,14 @@ fn disks(ring: &Ring) -> Option<Problem> {
     ring.failed_disks.first()?;
     let what = format!("the store cannot use its disk on {}", listed(&ring.failed_disks));
     let cost = "keys fail unless most of their owners have a working disk";
-    Some(problem("store_disk", Critical, &what, cost, remedy("store_disk")))
+    Some(rows::STORE_DISK.problem(&what).costing(cost))
 }
 
 fn full(ring: &Ring) -> Option<Problem> {
     ring.full.first()?;
     let what = format!("the disk of the store is nearly full on {}", listed(&ring.full));
     let cost = "additions get fewer copies, and fail if most owners of the key are full";
-    Some(problem("store_full", Critical, &what, cost, remedy("store_full")))
+    Some(rows::STORE_FULL.problem(&what).costing(cost))
 }
 
 /// Only all members together remove tombstones, and only between changes of the ring.
@@ -197,8 +182,7 @@ fn tombstones(ring: &Ring) -> Option<Problem> {
     let what = format!(
         "up to {most} tombstones are filling the disk on {names}, and cannot be removed{obstacle}"
     );
-    let cost = "each deleted or expired key adds one, and additions fail once the disks are full";
-    Some(problem("store_tombstones", Warning, &what, cost, &next))
+    Some(rows::STORE_TOMBSTONES.problem(&what).advising(&next))
 }
 
 /// Begins with a colon, unless it is empty.
@@ -215,5 +199,4 @@ fn in_need(absent: &[Absent], need: Need) -> Vec<String> {
 const TOMBSTONE_BYTES: u64 = 100;
 /// Of the free space. It is low, so that the warning is in time for much longer keys too.
 const TOMBSTONES_PERCENT: u64 = 5;
-const LOCKS_FAIL: &str = "locks, sessions, strong keys and changes of the ring fail";
 const SEE_LOG: &str = "run `tidings consensus status`";

@@ -4,8 +4,8 @@ use tidings_proto::state::memory::ProcessMemory;
 use tidings_proto::state::room::Occupancy;
 
 use super::facts::{Crowding, Room};
-use super::words::{listed, problem};
-use crate::api::verdict::Level::Warning;
+use super::rows;
+use super::words::listed;
 use crate::api::verdict::Problem;
 use crate::memory::in_units;
 
@@ -23,8 +23,7 @@ fn nearly_full(crowding: &Crowding) -> Problem {
     };
 
     let what = format!("{used} of {max} {what} are in use. {}", largest(crowding));
-    let cost = "additions fail at the limit, but keys cannot take the room of services";
-    problem("nearly_full", Warning, &what, cost, &format!("{MAKE_ROOM}{otherwise}"))
+    rows::NEARLY_FULL.problem(&what).advising(&format!("{}{otherwise}", rows::NEARLY_FULL.remedy))
 }
 
 fn memory_low(room: &Room) -> Option<Problem> {
@@ -41,21 +40,13 @@ fn memory_low(room: &Room) -> Option<Problem> {
 
     let what =
         of_process.into_iter().chain(of_entries).reduce(|first, second| first + ". " + &second)?;
-    let cost = "at the limit it refuses additions, also those that other members accept";
-    Some(problem(
-        "memory_low",
-        Warning,
-        &what,
-        cost,
-        &format!("{MAKE_ROOM}, or give the agent more memory"),
-    ))
+    Some(rows::MEMORY_LOW.problem(&what))
 }
 
 fn tags_full(refused: &[String]) -> Option<Problem> {
     (!refused.is_empty()).then(|| {
         let what = format!("the tags of this agent leave no room for {}", listed(refused));
-        let cost = "the other members do not learn of that role, port or key";
-        problem("tags_full", Warning, &what, cost, "shorten its tags, and restart it")
+        rows::TAGS_FULL.problem(&what)
     })
 }
 
@@ -63,6 +54,3 @@ fn largest(Crowding { keyspace, usage, .. }: &Crowding) -> String {
     let memory = in_units(usage.memory_bytes);
     format!("The keyspace {keyspace} takes {memory} of memory, written by {}", usage.busiest())
 }
-
-const MAKE_ROOM: &str =
-    "find the writers with `tidings keyspace list`, and delete what you do not need";

@@ -4,16 +4,8 @@ use std::time::Duration;
 
 use tidings_proto::io::one_line;
 
-use crate::api::verdict::{Level, Problem};
-
 /// Further items of a list are only counted.
 const LISTED_MAX: usize = 5;
-
-/// No text may begin with a name, because its first letter becomes a capital.
-pub(super) fn problem(name: &str, level: Level, what: &str, cost: &str, next: &str) -> Problem {
-    let [what, cost, next] = [what, cost, next].map(sentence);
-    Problem { name: name.to_owned(), level, what, cost, next, ..Problem::default() }
-}
 
 pub(super) fn listed(items: &[String]) -> String {
     match items {

@@ -83,6 +83,7 @@ impl Driver {
             }
             Event::Alarm(alarm) => {
                 if let Some(line) = self.readers.alarms.line(alarm, Instant::now()) {
+                    let line = crate::alarms::with_names(line, alarm, self.core.view().members());
                     tracing::warn!("alarm: {line}");
                 }
                 self.react_to(alarm);

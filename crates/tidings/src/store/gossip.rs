@@ -144,10 +144,7 @@ fn in_words(overstep: Overstep) -> (&'static str, &'static str) {
         Overstep::Timestamp => {
             ("a write to the store", "it is stamped over an hour ahead: check its clock")
         }
-        Overstep::NoLogin => (
-            "a request to the store",
-            "it has no token: an agent needs acl_recheck, and a program `Builder::token`",
-        ),
+        Overstep::NoLogin => ("a request to the store", crate::alarms::NO_LOGIN),
         Overstep::Ring => ("a ring", "its certificate lacks the role voter"),
     }
 }

@@ -43,7 +43,7 @@ impl FromRequestParts<Arc<App>> for Call {
         };
         let caller = Caller::from_request_parts(parts, app).await?;
         let Ok(query) = Query::from_request_parts(parts, app).await;
-        query.check_common(app.datacenter())?;
+        query.check_at(app)?;
         let path = RawPathParams::from_request_parts(parts, app).await;
         let path = path.map_err(|_| ApiError::bad("expected a path in UTF-8"))?;
         let named = path.iter().next().map(|(_, value)| value.to_owned()).unwrap_or_default();

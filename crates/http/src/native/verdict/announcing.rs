@@ -39,6 +39,7 @@ pub(crate) async fn keep_announcing(app: Arc<App>) -> Result<(), ApiError> {
         settings.set(&app, shared_settings(&app).await?).await;
         let issued = app.enrolment.edition().map(|edition| edition.to_string());
         edition.set(&app, issued.unwrap_or_default()).await;
+        app.foreign_site.send_replace(foreign_site(&app).await?);
         let _ = timeout(INTERVAL, reloads.changed()).await; // it looks in both cases
 
         let found = own_problems(&app, &app.polls.last()).await?;
@@ -61,8 +62,8 @@ pub(in crate::native) async fn own_problems(
     // Other agents know only what gossip says about the quorums, as every member does.
     if app.polls.are_taken {
         facts.quorums = quorums::known(app, poll).await?;
-        super::causes::review(app, &facts.quorums).await?;
     }
+    super::causes::review(app, &facts.quorums).await?;
     facts.alarms = super::open_alarms(app);
     Ok(announced::problems(&facts))
 }
@@ -84,6 +85,14 @@ async fn shared_settings(app: &App) -> Result<String, Stopped> {
         differences::tag_of(&own, &tags)
     });
     tag.await
+}
+
+async fn foreign_site(app: &App) -> Result<Option<String>, Stopped> {
+    let of_most = app.node.query(|view, _| {
+        let tags = live_tags(view, differences::TAG).map(|(_, tag)| tag);
+        differences::value_of_most("datacenter", tags, view.alive()).map(str::to_owned)
+    });
+    Ok(of_most.await?.filter(|site| !site.eq_ignore_ascii_case(app.datacenter())))
 }
 
 /// An alarm has a line of its own.

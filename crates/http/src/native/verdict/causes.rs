@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use tidings::Status;
+use tidings::alarms::has_flaw;
 use tidings::errors::Stopped;
 use tidings::watch::Alarm;
 use tidings_proto::View;
 use tidings_proto::base::policy::DEFAULT_KEYSPACE;
 use tidings_proto::limits::VALUE_BYTES_MAX;
+use tidings_proto::trust::Flaw;
 use tidings_server::journal::{AlarmRecord, Cause};
 use tidings_server::verdict::facts::{Absent, Quorums};
 
@@ -21,13 +23,33 @@ pub(super) async fn review(app: &App, quorums: &Quorums) -> Result<(), Stopped> 
     if open.is_empty() {
         return Ok(());
     }
+
+    let members = app.node.members();
+    let lost = super::losses::expected(app, &members).await?;
+    let is_lost = |name: &str| members.get(name).is_some_and(|member| lost.contains(&member.id));
     let judged = app.node.query(|view, _| {
         let causes = Vec::from_iter(open.into_iter().map(|it| (in_gossip(&it.alarm, view), it)));
         (causes, view.now().wall_ms)
     });
     let (causes, now_ms) = judged.await?;
     for (cause, record) in causes {
-        let cause = in_quorums(app, &record, quorums).unwrap_or(cause);
+        let cause = match &record.alarm {
+            // A dying host raises these, which would otherwise outlast each ordinary loss.
+            Alarm::PubsubLost { name, .. }
+            | Alarm::StreamsBlocked { name }
+            | Alarm::DatagramsBlocked { name }
+                if is_lost(name) =>
+            {
+                Cause::Gone
+            }
+            // Its certificate runs out while it is still listed.
+            Alarm::Uncertified { name: Some(name), .. }
+                if is_lost(name) && has_flaw(&record.alarm, Flaw::Expired) =>
+            {
+                Cause::Gone
+            }
+            _ => in_quorums(app, &record, quorums).unwrap_or(cause),
+        };
         if app.journal.review(&record, cause, now_ms) {
             app.node.end_alarm(record.alarm).await;
         }

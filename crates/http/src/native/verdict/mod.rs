@@ -8,10 +8,12 @@ mod announcing;
 mod causes;
 #[cfg(feature = "consensus")]
 mod log;
+mod losses;
 mod quorums;
 #[cfg(feature = "sites")]
 mod sites;
 mod watching;
+mod zones;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +24,7 @@ use tidings::Status;
 use tidings::watch::Alarm;
 use tidings_proto::View;
 use tidings_proto::config::SplitPolicy;
-use tidings_proto::io::Ownership;
+use tidings_proto::io::{CommandError, JoinFailure, Ownership};
 use tidings_proto::node::Majority;
 use tidings_proto::trust::certificate::Role;
 use tidings_server::api::verdict::Verdict;
@@ -67,7 +69,6 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
     let quorums = quorums::known(app, &*app.polls.latest().await).await?;
     causes::review(app, &quorums).await?;
 
-    let members = app.node.members();
     let has_acls = app.acl.is_some();
     let mut facts = own_facts(app).await?;
     facts.access.gaps = access::gaps(app).await?;
@@ -85,10 +86,17 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
     });
     let facts = facts.await?;
 
-    let failed = members.iter().filter(|it| it.status == Status::Failed);
+    let members = facts.roster.clone();
+    let expected = losses::expected(app, &members).await?;
+    let counted = members
+        .iter()
+        .filter(|member| member.status != Status::Left && !expected.contains(&member.id));
+    let failed = counted.clone().filter(|member| member.status == Status::Failed);
     Ok(Facts {
-        members: members.iter().filter(|it| it.status != Status::Left).count(),
-        failed: failed.map(|it| it.name.clone()).collect(),
+        members: counted.count(),
+        failed: failed.map(|member| member.name.clone()).collect(),
+        expected_losses: expected.len(),
+        zones: zones::concentration(app, &members, &quorums),
         services: Services {
             total: services.total(),
             unavailable: services.unavailable.clone(),
@@ -111,6 +119,10 @@ async fn own_facts(app: &App) -> Result<Facts, ApiError> {
     let own = app.node.query(move |view, _| Own {
         name: view.me().name,
         outside: why_outside(view),
+        is_seed_unresolved: matches!(
+            view.why_not_synced(),
+            Some(CommandError::NoSeed { reason: JoinFailure::Unresolved, .. })
+        ),
         has_disk_failed: view.writes_refused(),
         free_bytes,
         lacks_threads: tidings::threads::are_refused(),
@@ -132,6 +144,7 @@ async fn own_facts(app: &App) -> Result<Facts, ApiError> {
         own: own.await?,
         access: access::known(app).await?,
         settings,
+        roster: app.node.members(),
         #[cfg(feature = "sites")]
         sites: sites::known(app).await,
         ..Facts::default()

@@ -1,12 +1,16 @@
-//! Whether this site keeps a gateway that serves, without a member.
+//! Whether this site still reaches each other site without a member.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use tidings::{Node, Status, Stopped};
 use tidings_server::verdict::announced;
+use tidings_server::verdict::rows::{self, Row};
 
 use super::Obstacle;
-use crate::server::reported::live_tags;
+use crate::server::reported::{Inquiry, inquire, live_tags};
+
+const ANSWER_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) async fn obstacle(node: &Node, name: &str) -> Result<Option<Obstacle>, Stopped> {
     let gateways = node.sites().gateways();
@@ -15,18 +19,15 @@ pub(crate) async fn obstacle(node: &Node, name: &str) -> Result<Option<Obstacle>
         return Ok(None);
     }
 
-    let idle = node.query(|view, _| {
-        let tags =
-            live_tags(view, announced::TAG).filter(|(_, tag)| tag.contains("gateway_not_serving"));
-        BTreeSet::from_iter(tags.map(|(name, _)| name.to_owned()))
-    });
-    let idle = idle.await?;
-
+    let idle = announcing(node, rows::GATEWAY_NOT_SERVING).await?;
     let live = gateways.iter().filter(|(_, status)| *status == Status::Alive);
-    let serving =
-        live.map(|(gateway, _)| gateway.as_str()).filter(|gateway| !idle.contains(*gateway));
-    if !serving.eq([name]) {
+    let mut serving = BTreeSet::from_iter(live.map(|(gateway, _)| gateway.as_str()));
+    serving.retain(|gateway| !idle.contains(*gateway));
+    if !serving.remove(name) {
         return Ok(None);
+    }
+    if !serving.is_empty() {
+        return last_way(node, name, &serving).await;
     }
 
     let is_lasting = gateways.iter().all(|(gateway, _)| gateway == name);
@@ -35,4 +36,55 @@ pub(crate) async fn obstacle(node: &Node, name: &str) -> Result<Option<Obstacle>
         reason: format!("requests between sites would fail, because {why}"),
         is_lasting,
     }))
+}
+
+pub(crate) fn unreachable_here(node: &Node) -> BTreeSet<String> {
+    node.sites().health().unreachable.keys().map(|site| site.to_ascii_lowercase()).collect()
+}
+
+/// The obstacle if `name` reaches a site that none of the `others` does.
+async fn last_way(
+    node: &Node,
+    name: &str,
+    others: &BTreeSet<&str>,
+) -> Result<Option<Obstacle>, Stopped> {
+    let mut sites =
+        BTreeSet::from_iter(node.sites().remembered().iter().map(|site| site.to_ascii_lowercase()));
+    sites.remove(&node.sites().name().unwrap_or_default().to_ascii_lowercase());
+
+    let troubled = announcing(node, rows::SITE_UNREACHABLE).await?;
+    for gateway in others {
+        match unreachable_at(node, gateway).await {
+            Some(missed) => sites.retain(|site| missed.contains(site)),
+            // An earlier release announces only that it misses some site, so that can be any.
+            None if troubled.contains(*gateway) => {}
+            None => sites.clear(),
+        }
+        if sites.is_empty() {
+            return Ok(None);
+        }
+    }
+
+    // Otherwise a site that is down would keep every gateway from restarting.
+    let missed = unreachable_at(node, name).await.unwrap_or_default();
+    let lost = Vec::from_iter(sites.difference(&missed).map(|site| format!("{site:?}")));
+    let reason = format!("it is the last gateway that reaches {}", lost.join(", "));
+    Ok((!lost.is_empty()).then(|| Obstacle::passing(reason)))
+}
+
+async fn unreachable_at(node: &Node, gateway: &str) -> Option<BTreeSet<String>> {
+    match gateway == node.name() {
+        true => Some(unreachable_here(node)),
+        false => inquire(node, gateway, Inquiry::UnreachableSites, ANSWER_WAIT).await,
+    }
+}
+
+/// The live members that announce this problem.
+async fn announcing(node: &Node, row: &'static Row) -> Result<BTreeSet<String>, Stopped> {
+    let names = node.query(move |view, _| {
+        let has_problem = |tag| announced::read(tag).iter().any(|problem| problem.is(row));
+        let tags = live_tags(view, announced::TAG).filter(|(_, tag)| has_problem(tag));
+        BTreeSet::from_iter(tags.map(|(name, _)| name.to_owned()))
+    });
+    names.await
 }

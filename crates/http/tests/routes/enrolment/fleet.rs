@@ -26,6 +26,7 @@ pub(super) struct Fleet {
     /// It has the key of the issuer `first`, which covers all names but `admin-*`.
     pub(super) admin: Agent,
     pub(super) token: String,
+    profile: &'static str,
     wires: Wires,
     dir: TempDir,
 }
@@ -50,21 +51,26 @@ impl Fleet {
     }
 
     pub(super) fn under(policy: &str) -> Fleet {
+        Fleet::with(policy, LIFETIME, "local")
+    }
+
+    pub(super) fn with(policy: &str, lifetime: Duration, profile: &'static str) -> Fleet {
         let dir = tempfile::tempdir().unwrap();
         let path = |name| dir.path().join(name);
         tidings::keyring::add_key(&path("keyring"), "").unwrap();
         let authority = Authority::create(&path("key"), &path("authorities")).unwrap();
         std::fs::copy(path("authorities"), path("without-issuers")).unwrap();
-        authority.delegate(&scope("first"), &path("issuer")).unwrap();
+        authority.delegate(&scope("first").lifetime(lifetime), &path("issuer")).unwrap();
         authority
             .issue(&terms("admin-1").role(Role::Administrator), &path("admin-1.cert"))
             .unwrap();
         let more = format!("issuer_key = {:?}", path("issuer"));
         let file = settings(&dir, "admin-1", "authorities", &more);
-        let admin = Agent::start_with_acl("admin-1", policy, &["--config", &file]);
+        let admin =
+            Agent::start_with_acl("admin-1", policy, &["--config", &file, "--profile", profile]);
         admin.wait_until_ready();
         let token = admin.token_with(RULES);
-        let fleet = Fleet { authority, admin, token, wires: Wires::default(), dir };
+        let fleet = Fleet { authority, admin, token, profile, wires: Wires::default(), dir };
         fleet.write("token", &fleet.token);
         fleet.connect(&fleet.admin);
         fleet
@@ -101,6 +107,17 @@ impl Fleet {
         agent
     }
 
+    #[cfg(feature = "store")]
+    pub(super) fn voter(&self, name: &str) -> Agent {
+        let certificate = self.path(&format!("{name}.cert"));
+        self.authority.issue(&terms(name).role(Role::Voter), &certificate).unwrap();
+
+        let more = format!("voter = true\ndata_dir = {:?}", self.path(name));
+        let file = settings(&self.dir, name, "authorities", &more);
+        let flags = ["--config", &file, "--profile", self.profile, "--join", &self.admin.gossip];
+        Agent::start_with_acl(name, "deny", &flags)
+    }
+
     pub(super) fn host(&self, name: &str) -> Agent {
         self.try_host(name).unwrap()
     }
@@ -116,7 +133,7 @@ impl Fleet {
     }
 
     pub(super) fn start_host(&self, name: &str, file: &str) -> Result<Agent, String> {
-        let flags = ["--config", file, "--join", &self.admin.gossip];
+        let flags = ["--config", file, "--profile", self.profile, "--join", &self.admin.gossip];
         let (loaded, node) = (support::load(name, &flags), self.admin.app().node.clone());
         let clock = || node.for_enrolment().wall_ms();
         let begin = Enrolled::begin_with(&loaded.settings, self.wires.clone(), &clock);

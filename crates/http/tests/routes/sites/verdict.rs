@@ -25,6 +25,31 @@ fn the_last_gateway_that_serves_cannot_stop() {
 }
 
 #[test]
+fn the_last_gateway_that_reaches_a_site_cannot_stop() {
+    let sites = Sites::start(Site::default(), Site::default());
+    let second =
+        Site::default().gateway("wg2", "west", &sites.dirs, &["--join", &sites.west.gossip]);
+    let reasons = |agent: &Agent, name| {
+        agent.get(&format!("/v1/tidings/can-stop?name={name}")).json()["reasons"].to_string()
+    };
+    let cut_off = |gateway| {
+        second.network().cut_link(gateway, "eg.east");
+        second.network().cut_link("eg.east", gateway);
+        sleep(40 * SECOND);
+    };
+    sleep(30 * SECOND);
+
+    cut_off("wg2.west");
+    for agent in [&sites.west, &second] {
+        assert_eq!(reasons(agent, "wg"), r#"["it is the last gateway that reaches \"east\""]"#);
+        assert_eq!(reasons(agent, "wg2"), "[]");
+    }
+
+    cut_off("wg.west");
+    assert_eq!(reasons(&sites.west, "wg"), "[]");
+}
+
+#[test]
 fn a_site_that_was_never_reached_is_a_problem() {
     let dirs = tempfile::tempdir().unwrap();
     let west = Site::default().gateway("wg", "west", &dirs, &[]);

@@ -112,3 +112,74 @@ fn rolling_restarts_raise_nothing_that_outlasts_a_restart() {
         }
     }
 }
+
+#[test]
+fn a_headline_names_the_cause_once_and_then_what_has_stopped() {
+    let (mut voters, x) = storing(3);
+    wait_for_yes(&x, "c");
+
+    for (place, headline) in [
+        (2, "1 of 4 members has failed: c."),
+        (1, "b and c are down, so locks and the store have stopped."),
+    ] {
+        voters.agents[place].kill();
+        sleep(15 * SECOND);
+        for agent in [&x, &voters.agents[0]] {
+            let cluster = verdict(agent)["cluster"].take();
+            assert_eq!(cluster["summary"], headline);
+
+            let what = cluster["problems"][0]["what"].as_str().unwrap();
+            assert_eq!(what.split([' ', '.']).filter(|word| *word == "c").count(), 1, "{what}");
+        }
+    }
+}
+
+#[test]
+fn a_long_reason_stays_out_of_the_headline() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    let why = "many words ".repeat(10);
+    b.app().restart.facts.send_modify(|facts| facts.refusal = Some(why.clone()));
+
+    let problem = expect_in_cluster(&a, "reload_refused", why.trim());
+    assert_eq!(problem["headline"], "At b: This agent has refused its last reload.");
+}
+
+#[test]
+fn a_quorum_in_one_zone_is_a_note_with_two_zones_and_a_problem_with_three() {
+    let (voters, x) = storing(3);
+    wait_for_yes(&x, "c");
+    let place = |agent: &Agent, zone: &str| {
+        block_on(agent.app().node.set_tag("zone", zone)).unwrap();
+        sleep(2 * SECOND);
+    };
+    let notes = || x.get("/v1/tidings/ring/plan").json()["warnings"].to_string();
+
+    for (agent, zone) in voters.agents.iter().zip(["east", "east", "west"]) {
+        place(agent, zone);
+    }
+    assert!(notes().contains(r#"east\" holds the quorum of 1024 partitions"#), "{}", notes());
+    expect_calm_cluster(&x, 10);
+
+    place(&x, "north");
+    expect_in_cluster(&x, "quorum_in_one_zone", "east holds the quorums of the Raft log and the");
+
+    place(&voters.agents[1], "north");
+    assert_eq!(notes(), "[]");
+    expect_calm_cluster(&x, 1);
+}
+
+#[test]
+fn an_agent_among_the_members_of_another_site_does_not_answer_for_its_own() {
+    let a = Agent::start("a", &["--datacenter", "west"]);
+    let _b = Agent::start("b", &["--datacenter", "west", "--join", &a.gossip]);
+    let stray = Agent::start("stray", &["--datacenter", "east", "--join", &a.gossip]);
+    sleep(5 * SECOND);
+
+    for (method, path) in [("GET", "catalog/nodes"), ("PUT", "kv/key"), ("GET", "kv/key")] {
+        let refusal = stray.request(method, &format!("/v1/{path}?dc=east"), b"");
+        assert_eq!(refusal.status, 500);
+        assert!(refusal.text().contains(r#"the members of "west""#), "{}", refusal.text());
+        assert_eq!(a.request(method, &format!("/v1/{path}?dc=west"), b"").status, 200);
+    }
+}

@@ -304,7 +304,24 @@ fn layout_warnings(layout: &Layout) -> Vec<Warning> {
     let least = heaviest.map_or(u64::MAX, |&percent| percent.min(OVERLOADED_PERCENT));
     let uneven = loads.into_iter().zip(layout.members()).filter(|(percent, _)| *percent >= least);
     let uneven = uneven.map(|(percent, it)| Warning::Uneven { name: it.name.to_string(), percent });
-    few.into_iter().chain(uneven).collect()
+    few.into_iter().chain(uneven).chain(zone_warnings(layout)).collect()
+}
+
+/// One zone, or fewer than three copies, promise nothing about the loss of a zone.
+fn zone_warnings(layout: &Layout) -> Vec<Warning> {
+    let zones = BTreeSet::from_iter(layout.members().iter().map(|member| &*member.zone));
+    if zones.len() < 2 || layout.copies() < 3 {
+        return Vec::new();
+    }
+
+    let warning = |zone: &str| {
+        let copies =
+            |partition| layout.owners(partition).filter(|owner| *owner.zone == *zone).count();
+        let partitions =
+            Partition::all().filter(|&partition| copies(partition) >= layout.majority()).count();
+        (partitions > 0).then(|| Warning::QuorumInZone { zone: zone.to_owned(), partitions })
+    };
+    zones.into_iter().filter(|zone| !zone.is_empty()).filter_map(warning).collect()
 }
 
 fn load(layout: &Layout, member: &Member) -> usize {

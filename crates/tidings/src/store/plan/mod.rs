@@ -118,6 +118,13 @@ pub enum Warning {
         /// Their names.
         names: Vec<String>,
     },
+    /// One of several zones has most copies of some partitions, so they fail without it.
+    QuorumInZone {
+        /// The name of the zone.
+        zone: String,
+        /// The number of those partitions.
+        partitions: usize,
+    },
 }
 
 impl Change {
@@ -212,6 +219,11 @@ impl fmt::Display for Warning {
             Warning::Uneven { name, percent } => {
                 write!(f, "{name} gets {percent} % of its share, because the zones are uneven")
             }
+            Warning::QuorumInZone { zone, partitions } => write!(
+                f,
+                "the zone {zone:?} holds the quorum of {partitions} partitions, which fail without \
+                 it: only members in three zones outlast the loss of any"
+            ),
             Warning::Down { name } => {
                 write!(f, "{name} is down, and the change waits for it: start it, or remove it")
             }

@@ -1,0 +1,65 @@
+//! Gathers the facts about autoscaled hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidings::{Member, Members, NodeId, Status, Stopped};
+use tidings_proto::View;
+use tidings_proto::membership::retention::asked_retention;
+use tidings_server::verdict::losses::{self, Autoscaled, Fate};
+
+use super::zones::{live_zones, zone_of};
+use crate::server::App;
+
+/// The failed members that are no problem.
+pub(super) async fn expected(app: &App, members: &Members) -> Result<BTreeSet<NodeId>, Stopped> {
+    if members.iter().all(|member| member.status != Status::Failed) {
+        return Ok(BTreeSet::new());
+    }
+
+    let members = members.clone();
+    let failures = app.journal.failures();
+    let found = app.node.query(move |view, _| {
+        // Behind a cut, they may all be running.
+        if view.connectivity().is_cut_off() {
+            return BTreeSet::new();
+        }
+
+        let hosts =
+            Vec::from_iter(members.iter().filter_map(|member| autoscaled(view, member, &failures)));
+        losses::expected(&hosts, &live_zones(&members), view.now().wall_ms)
+    });
+    found.await
+}
+
+/// `None` unless the member has enrolled, or says by a tag that it is short-lived.
+fn autoscaled<'a>(
+    view: &View<'a>,
+    member: &'a Member,
+    failures: &BTreeMap<NodeId, u64>,
+) -> Option<Autoscaled<'a>> {
+    let facts = view.facts(member.id)?;
+    let certificate = facts.proof.as_ref().map(|proof| &proof.certificate);
+    let issuer = certificate.and_then(|signed| view.verifier()?.issuer(signed.authority).ok());
+    if issuer.is_none() && asked_retention(&facts).is_none() {
+        return None;
+    }
+
+    let had_expired = |at_ms| certificate.is_some_and(|signed| signed.grant.expires_ms <= at_ms);
+    let fate = match (member.status, failures.get(&member.id)) {
+        // That host may still run, so nothing replaces it.
+        (Status::Failed, Some(&at_ms)) if had_expired(at_ms) => return None,
+        (Status::Failed, Some(&at_ms)) => Fate::Failed { at_ms },
+        (Status::Failed, None) => Fate::FoundFailed,
+        (Status::Leaving | Status::Left, _) => Fate::Left,
+        (Status::Alive | Status::Suspect, _) => Fate::Live,
+    };
+    Some(Autoscaled {
+        id: member.id,
+        group: issuer.map(|issuer| &issuer.scope.names[..]),
+        zone: zone_of(member),
+        joined_ms: facts.accepted.wall_ms(),
+        fate,
+        has_lapsed_services: had_expired(view.now().wall_ms)
+            && certificate.is_some_and(|signed| !signed.grant.services.is_empty()),
+    })
+}

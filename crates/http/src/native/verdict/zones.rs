@@ -1,0 +1,57 @@
+//! Finds the zones that hold a quorum by themselves.
+
+use std::collections::BTreeSet;
+
+use tidings::{Member, Members, Status};
+use tidings_server::verdict::facts::Quorums;
+use tidings_server::verdict::zones::Concentration;
+
+use crate::server::App;
+
+/// With fewer zones, voters or copies, no placement outlasts the loss of each zone.
+const ENOUGH: usize = 3;
+
+pub(super) fn concentration(app: &App, members: &Members, quorums: &Quorums) -> Concentration {
+    if live_zones(members).len() < ENOUGH {
+        return Concentration::default();
+    }
+
+    let voters = quorums.log.iter().flat_map(|log| &log.voters).map(String::as_str);
+    Concentration { log: zone_of_most(voters, members), store: of_store(app, members) }
+}
+
+pub(super) fn live_zones(members: &Members) -> BTreeSet<&str> {
+    let live =
+        members.iter().filter(|member| matches!(member.status, Status::Alive | Status::Suspect));
+    live.filter_map(zone_of).collect()
+}
+
+pub(super) fn zone_of(member: &Member) -> Option<&str> {
+    member.tag("zone")
+}
+
+/// It goes by the tags, because the ring has the zones of its last commit.
+#[cfg(feature = "store")]
+fn of_store(app: &App, members: &Members) -> Option<String> {
+    let ring = app.node.ring().current()?;
+    tidings_store::slot::Partition::all().find_map(|partition| {
+        zone_of_most(ring.layout.owners(partition).map(|owner| &*owner.name), members)
+    })
+}
+
+#[cfg(not(feature = "store"))]
+fn of_store(_: &App, _: &Members) -> Option<String> {
+    None
+}
+
+fn zone_of_most<'a>(names: impl Iterator<Item = &'a str>, members: &Members) -> Option<String> {
+    let zones = Vec::from_iter(names.map(|name| members.get(name).and_then(zone_of)));
+    if zones.len() < ENOUGH {
+        return None;
+    }
+
+    let known = zones.iter().flatten().copied();
+    let has_most =
+        |zone: &&str| 2 * known.clone().filter(|other| other == zone).count() > zones.len();
+    known.clone().find(has_most).map(str::to_owned)
+}

@@ -1,0 +1,793 @@
+//! One row for each problem and each alarm. Among rows with one cause, the earlier gives the remedy.
+
+use super::{Cause, Mentions, Row, Spread};
+use crate::api::verdict::Level;
+
+macro_rules! rows {
+    ($($row:ident = $name:literal, $level:ident, $spread:ident, $cause:ident, $mentions:ident {
+        title: $title:literal, cost: $cost:literal, remedy: $remedy:literal,
+    })*) => {
+        $(pub const $row: &Row = &Row {
+            name: $name,
+            level: Level::$level,
+            spread: Spread::$spread,
+            cause: Cause::$cause,
+            mentions: Mentions::$mentions,
+            title: $title,
+            cost: $cost,
+            remedy: $remedy,
+        };)*
+
+        pub const ALL: &[&Row] = &[$($row),*];
+    };
+}
+
+rows! {
+    // Members that are down, and what follows from that.
+    CUT_OFF = "cut_off", Critical, Passing, Outage, Nodes {
+        title: "this agent may be cut off from its cluster",
+        cost: "its clients see only the changes of this side, and may get old instances",
+        remedy: "check the network of this host, and compare `tidings members` on another one. If \
+            the missing members are gone for good, or are back without their data directory or at \
+            new addresses, run `tidings force-leave --failed`",
+    }
+    CONSENSUS_NO_QUORUM = "consensus_no_quorum", Critical, Announced, Outage, Nodes {
+        title: "the Raft log has no quorum",
+        cost: "locks, sessions, strong keys and changes of the ring fail",
+        remedy: "start the voters that the alarm names, or repair the network. If they run, \
+            `tidings consensus status` says what they lack. If a majority is lost for good, use \
+            `tidings consensus recover`",
+    }
+    STORE_NO_QUORUM = "store_no_quorum", Critical, Announced, Outage, Nodes {
+        title: "in the store, partitions have no quorum",
+        cost: "reads and writes of their keys fail",
+        remedy: "start those members, or run the command that `tidings status` names",
+    }
+    MEMBERS_FAILED = "members_failed", Warning, SeenByAll, Outage, Nodes {
+        title: "several members have failed",
+        cost: "lookups leave out the services of a failed member",
+        remedy: "start them, or run `tidings force-leave --failed` if they are gone for good",
+    }
+    CONSENSUS_VOTER_SILENT = "consensus_voter_silent", Warning, Announced, Outage, Nodes {
+        title: "not all voters of the Raft log work",
+        cost: "the Raft log survives fewer failures",
+        remedy: "start it, or replace it with `tidings consensus voters set`. If there is a spare, \
+            `tidings force-leave` does that at once, and the leader after \
+            `replace_failed_voter_after`",
+    }
+    STORE_COPIES_MISSING = "store_copies_missing", Warning, Announced, Outage, Nodes {
+        title: "in the store, partitions have too few copies",
+        cost: "requests go on, but their keys survive fewer failures. If another owner has \
+            restarted, a set or hash may stop growing at 512 KiB",
+        remedy: "start those members, or run the command that `tidings status` names",
+    }
+    STORE_TOMBSTONES = "store_tombstones", Warning, Announced, Outage, Nodes {
+        title: "tombstones are filling a disk of the store",
+        cost: "each deleted or expired key adds one, and additions fail once the disks are full",
+        remedy: "run `tidings ring status`, which shows what their removal waits for",
+    }
+    SERVICE_UNAVAILABLE = "service_unavailable", Critical, SeenByAll, Outage, Nodes {
+        title: "several services have no healthy instance",
+        cost: "lookups find no instance",
+        remedy: "run `tidings why --service NAME` to see the checks",
+    }
+    GATEWAY_IN_DOUBT = "gateway_in_doubt", Warning, Announced, Outage, Nodes {
+        title: "this gateway may be cut off from members of its site",
+        cost: "unless another gateway reaches them, other sites get old lists of their services",
+        remedy: "check the network between this host and the failed members. If they are gone for \
+            good, run `tidings force-leave --failed`",
+    }
+    GATEWAYS_LOST = "gateways_lost", Warning, SeenByAll, Outage, Nodes {
+        title: "this agent reaches no gateway of its site",
+        cost: "requests for other sites fail, and DNS and reads with `stale` get old answers",
+        remedy: "start a gateway, or run `tidings status` on one that runs. To give up all other \
+            sites, remove them there with `tidings sites remove NAME` once it is cut off from \
+            them",
+    }
+
+    // Certificates.
+    GATEWAY_OFF = "gateway_off", Warning, Announced, Expiry, Nodes {
+        title: "this gateway is off, because its certificate had expired",
+        cost: "requests between sites fail, unless another gateway of this site serves",
+        remedy: "run `tidings setup renew FOLDER` or issue that certificate yourself, copy it to \
+            that host, and restart its agent",
+    }
+    CERTIFICATE_EXPIRED = "certificate_expired", Critical, Announced, Expiry, Nodes {
+        title: "the certificate of this agent has expired",
+        cost: "its peers refuse it, so its clients get old data or errors",
+        remedy: "renew that certificate, and run `tidings reload`",
+    }
+    CERTIFICATE_EXPIRES = "certificate_expires", Warning, Announced, Expiry, Nodes {
+        title: "the certificate of this agent expires soon",
+        cost: "nothing fails until then; afterwards its peers refuse it",
+        remedy: "if this host has enrolled, correct what `renewal_failing` reports; otherwise run \
+            `tidings setup renew FOLDER`, or without such a folder `tidings authority issue`, and \
+            copy the files to this host",
+    }
+    TLS_EXPIRED = "tls_expired", Critical, Announced, Expiry, Nodes {
+        title: "the TLS certificate of this agent has expired",
+        cost: "clients cannot connect with TLS",
+        remedy: "renew that certificate, and run `tidings reload`",
+    }
+    TLS_EXPIRING = "tls_expiring", Warning, Announced, Expiry, Nodes {
+        title: "the TLS certificate of this agent expires soon",
+        cost: "afterwards, clients cannot connect with TLS",
+        remedy: "renew that certificate, and run `tidings reload`",
+    }
+    GATEWAY_CERTIFICATE = "gateway_certificate", Warning, Announced, Expiry, Nodes {
+        title: "this gateway needs a new certificate for the pool",
+        cost: "without one, other gateways refuse it",
+        remedy: "renew that certificate, and run `tidings reload`",
+    }
+    REVOKED = "revoked", Warning, SeenByAll, Revocation, Nodes {
+        title: "a revoked host still has the keyring",
+        cost: "if that node is refused, clients see neither its services nor its writes",
+        remedy: "copy the file of authorities to all hosts, and change the key of the keyring, as \
+            `tidings setup rotate FOLDER keyring` does",
+    }
+    UNCERTIFIED = "uncertified", Warning, SeenByAll, Revocation, Nodes {
+        title: "a node has no valid certificate",
+        cost: "if that node is refused, clients see neither its services nor its writes",
+        remedy: "do what the alarm says if that node is to be a member; otherwise stop it. A \
+            member that is alive with a valid certificate is not that node: leave it running",
+    }
+    CERTIFICATE_REFUSED = "certificate_refused", Warning, Announced, Own, Nodes {
+        title: "a peer refuses the certificate of this agent",
+        cost: "this agent may be unable to join its cluster",
+        remedy: "issue a certificate from an authority that the cluster trusts, and compare the \
+            files of authorities and the clocks",
+    }
+    REJECTED = "rejected", Critical, Announced, Own, Nodes {
+        title: "a peer has sent something unsigned or forbidden",
+        cost: "what that peer has sent has no effect",
+        remedy: "examine the host that sent it, and revoke its certificate if it is compromised",
+    }
+    RENEWAL_FAILING = "renewal_failing", Warning, Announced, Own, Nodes {
+        title: "this agent cannot renew its certificate or secrets",
+        cost: "once it expires, the other members drop this agent and its services",
+        remedy: "correct that; the agent keeps trying",
+    }
+    ISSUER_BLOCKED = "issuer_blocked", Warning, Announced, Own, Nodes {
+        title: "this issuer enrols no hosts",
+        cost: "new hosts wait unless another issuer answers",
+        remedy: "correct that, or remove `issuer_key`",
+    }
+    MANY_REVOCATIONS = "many_revocations", Warning, SeenByAll, Own, Nodes {
+        title: "the revocations are filling the file of authorities",
+        cost: "at the limit, no further host can be revoked",
+        remedy: "run `tidings status` on that host, which says how to make room",
+    }
+    SIGNED_STATE_BEHIND = "signed_state_behind", Warning, Announced, Own, Nodes {
+        title: "this agent cannot fetch signed changes",
+        cost: "it may offer failed instances, and accept deleted tokens",
+        remedy: "check its TCP connections to the gossip ports of the others",
+    }
+    TLS_NOT_YET_VALID = "tls_not_yet_valid", Critical, Announced, Own, Nodes {
+        title: "the TLS certificate of this agent is not valid yet",
+        cost: "clients cannot connect with TLS, unless this host's clock is behind",
+        remedy: "compare the clocks of this host and the certificate's issuer. If this one is \
+            right, replace `tls_cert_file` and `tls_key_file`, and run `tidings reload`",
+    }
+    TLS_WITHOUT_NAMES = "tls_without_names", Warning, Announced, Own, Nodes {
+        title: "the TLS certificate of this agent names no host",
+        cost: "commands and most other clients refuse it",
+        remedy: "issue it again with the names and addresses of the host in `subjectAltName`, and \
+            run `tidings reload`",
+    }
+    TLS_INVALID = "tls_invalid", Warning, Announced, Own, Nodes {
+        title: "the TLS certificate of this agent is invalid",
+        cost: "clients that verify its whole chain refuse it",
+        remedy: "renew that certificate, and run `tidings reload`",
+    }
+
+    // Settings and the host.
+    RELOAD_REFUSED = "reload_refused", Warning, Announced, Reload, Nodes {
+        title: "this agent has refused its last reload",
+        cost: "it runs with its earlier files, and may be unable to start again",
+        remedy: "correct the files on that host, and run `tidings reload` there",
+    }
+    TLS_FILES_REFUSED = "tls_files_refused", Warning, Announced, Reload, Nodes {
+        title: "this agent has refused its new files for TLS",
+        cost: "clients still get the old certificate, and a restart may fail",
+        remedy: "correct the files, and run `tidings reload`",
+    }
+    RELOAD_STUCK = "reload_stuck", Warning, Announced, Own, Nodes {
+        title: "a reload of this agent does not finish",
+        cost: "it takes no new settings, keys or certificates, and may be unable to start again",
+        remedy: "look on that host for a mount that hangs, or for a pipe in place of a file",
+    }
+    RESTART_PENDING = "restart_pending", Warning, Announced, Own, Nodes {
+        title: "changed settings await a restart",
+        cost: "the agent uses the earlier value until it restarts, for whatever reason",
+        remedy: "restart that agent after `tidings can-stop --wait`, or undo the change and \
+            reload",
+    }
+    SETTINGS_DIFFER = "settings_differ", Warning, SeenByAll, Own, Nodes {
+        title: "agents differ in a setting that they must share",
+        cost: "agents give different answers",
+        remedy: "give these agents the same value, and restart those that change",
+    }
+    DNS_PORT_TAKEN = "dns_port_taken", Warning, Announced, Own, Nodes {
+        title: "this agent runs without DNS, because its port is taken",
+        cost: "queries to that address get no answer, or that of another program",
+        remedy: "free the port, or set `dns` to another address or to `off`, and restart",
+    }
+    DISK_FULL = "disk_full", Warning, Announced, Disk, Nodes {
+        title: "the disk of the data directory is nearly full",
+        cost: "writes fail at this agent if they need more space",
+        remedy: "free space on that disk, or enlarge it",
+    }
+    STORE_FULL = "store_full", Critical, Announced, Disk, Nodes {
+        title: "a disk of the store is nearly full",
+        cost: "the keys of this member depend on their other owners",
+        remedy: "delete keys, enlarge the disk, or add a member",
+    }
+    DISK_FAILED = "disk_failed", Critical, Announced, Disk, Nodes {
+        title: "the data directory refuses writes",
+        cost: "writes of gossip keys fail at this agent",
+        remedy: "free space on the disk. If the agent's log says that the directory was deleted or \
+            replaced, restart the agent",
+    }
+    DISK_RECOVERED = "disk_recovered", Warning, Announced, Own, Nodes {
+        title: "the data directory accepts writes again",
+        cost: "writes have failed until now",
+        remedy: "free space on the disk. If the agent's log says that the directory was deleted or \
+            replaced, restart the agent",
+    }
+    MEMORY_LOW = "memory_low", Warning, Announced, Memory, Keys {
+        title: "this agent is running out of memory",
+        cost: "at the limit it refuses additions, also those that other members accept",
+        remedy: "find the writers with `tidings keyspace list`, and delete what you do not need, \
+            or give the agent more memory",
+    }
+    NEARLY_FULL = "nearly_full", Warning, SeenByAll, Memory, Keys {
+        title: "keys or services are close to a limit",
+        cost: "additions fail at the limit, but keys cannot take the room of services",
+        remedy: "find the writers with `tidings keyspace list`, and delete what you do not need",
+    }
+    FULL = "full", Critical, Announced, Memory, Nodes {
+        title: "keys or services have reached a limit",
+        cost: "additions fail, and agents may give different answers",
+        remedy: "delete what you do not need; `tidings keyspace list` shows sizes and writers",
+    }
+    TAGS_FULL = "tags_full", Warning, Announced, Own, Nodes {
+        title: "the tags of this agent are too long",
+        cost: "the other members do not learn of that role, port or key",
+        remedy: "shorten its tags, and restart it",
+    }
+    THREADS_REFUSED = "threads_refused", Warning, Announced, Own, Nodes {
+        title: "the system refuses further threads to this agent",
+        cost: "reloads, scripts, registrations and lookups of host names wait",
+        remedy: "raise its limit of processes (TasksMax, pids.max or `ulimit -u`), or that of its \
+            memory (`ulimit -d` or `-v`), because each thread needs a stack",
+    }
+    PAUSED = "paused", Warning, Passing, Own, Nodes {
+        title: "this agent has stood still",
+        cost: "requests to this agent have waited as long",
+        remedy: "look for swapping, suspended machines, or a lack of CPU",
+    }
+    AUDIT_FAILED = "audit_failed", Warning, Announced, Own, Nodes {
+        title: "the audit log of this agent fails",
+        cost: "requests are answered, but may leave no record",
+        remedy: "free or repair the disk of `audit_log`, and check the rights to its folder. If \
+            the disk is too slow, turn off `audit_store_writes`",
+    }
+    WATCH_FAILED = "watch_failed", Warning, Announced, Own, Nodes {
+        title: "a handler cannot read what it watches",
+        cost: "the handler does not run for changes",
+        remedy: "correct that handler and reload. For a strong key, run `tidings consensus \
+            status`",
+    }
+
+    // Tokens and policies.
+    ACL_NOT_APPLIED = "acl_not_applied", Critical, SeenByAll, Own, Nodes {
+        title: "some agents do not apply the ACLs of the cluster",
+        cost: "clients there can read and write what the policies forbid",
+        remedy: "set `acl_default_policy` there as on the other agents, or to `off` if you want no \
+            ACLs there, and restart",
+    }
+    ACL_DEFAULTS_DIFFER = "acl_defaults_differ", Warning, SeenByAll, Own, Nodes {
+        title: "some agents allow by default, while others deny",
+        cost: "clients there need no token for whatever no rule forbids",
+        remedy: "give all agents the same `acl_default_policy`, and restart those that change",
+    }
+    ACL_RECHECK_MISSING = "acl_recheck_missing", Critical, SeenByAll, Own, Nodes {
+        title: "some voters or owners do not check tokens again",
+        cost: "root on any member reaches strong keys or the store there without a token",
+        remedy: "once all agents have `acl_recheck`, set it to `require` and `acl_default_policy` \
+            to `deny` there, and restart one at a time. Upgrade an older agent first. If you want \
+            no rechecks, remove the setting from all agents",
+    }
+    ACL_TOKENS_NOT_SENT = "acl_tokens_not_sent", Critical, SeenByAll, Own, Nodes {
+        title: "some agents send no tokens to voters and owners",
+        cost: "clients there cannot use strong keys, locks or the store",
+        remedy: "set `acl_recheck = \"send\"` there, and restart",
+    }
+    ACL_NO_COPY = "acl_no_copy", Critical, Announced, Own, Nodes {
+        title: "this agent has not received the tokens and policies",
+        cost: "it accepts only the tokens of its file",
+        remedy: "let it reach a member of its cluster",
+    }
+    ACL_UNREADABLE = "acl_unreadable", Critical, Announced, Own, Nodes {
+        title: "this agent cannot read some tokens, policies or roles",
+        cost: "it refuses the tokens that depend on them",
+        remedy: "upgrade this agent, or update or delete the records that its log names",
+    }
+    ACL_DUPLICATES = "acl_duplicates", Warning, SeenByAll, Own, Nodes {
+        title: "some ACL records have the same name or secret",
+        cost: "links by that name are refused, and only one of those tokens counts",
+        remedy: "rename one of them, which `tidings acl policy list` or `role list` shows. Replace \
+            such tokens, and delete them",
+    }
+    ACL_DELETE_LOST = "acl_delete_lost", Critical, Announced, Own, Keys {
+        title: "a deleted token, policy or role is back",
+        cost: "agents that have not seen it, or have restarted since, accept what was deleted",
+        remedy: "repeat each delete with `--force`",
+    }
+    ACL_NEARLY_FULL = "acl_nearly_full", Warning, SeenByAll, Own, Nodes {
+        title: "the ACL records are close to their limit",
+        cost: "at the limit, no token, policy or role can be created",
+        remedy: "delete those that you do not need, and forget old deletes with `tidings acl \
+            prune`",
+    }
+    ACL_FULL = "acl_full", Critical, SeenByAll, Own, Nodes {
+        title: "the ACL records have reached their limit",
+        cost: "no token, policy or role can be created",
+        remedy: "delete those that you do not need, and forget old deletes with `tidings acl \
+            prune`",
+    }
+    DNS_TOKEN_LOST = "dns_token_lost", Critical, Announced, Own, Nodes {
+        title: "the token for DNS does not work",
+        cost: "DNS answers SERVFAIL",
+        remedy: "run `tidings setup rotate FOLDER dns-token`, or in a new cluster `tidings setup \
+            finish FOLDER`. Without a folder of `setup`, put the secret of a token from `tidings \
+            acl token create` into that line, and run `tidings reload`",
+    }
+    DEFAULT_TOKEN_LOST = "default_token_lost", Critical, Announced, Own, Nodes {
+        title: "the default token does not work",
+        cost: "requests without a token are refused",
+        remedy: "put the secret of a token from `tidings acl token create` into that line, and run \
+            `tidings reload`",
+    }
+    AGENT_TOKEN_LOST = "agent_token_lost", Critical, Announced, Own, Nodes {
+        title: "the agent's own token does not work",
+        cost: "watches cannot read strong keys",
+        remedy: "put the secret of a token from `tidings acl token create` into that line, and run \
+            `tidings reload`",
+    }
+
+    // Joining and membership.
+    NOT_READY = "not_ready", Critical, Passing, Own, Nodes {
+        title: "this agent is not ready",
+        cost: "its clients get errors or old data",
+        remedy: "wait; if this lasts, read this agent's log",
+    }
+    NO_MAJORITY = "no_majority", Warning, SeenByAll, Own, Nodes {
+        title: "too many members are missing for a majority",
+        cost: "work that needs a majority waits",
+        remedy: "if they are gone for good, run `tidings force-leave --failed`",
+    }
+    NO_SEED = "no_seed", Warning, Announced, Own, Nodes {
+        title: "no seed or known member answers",
+        cost: "this agent may be unable to join its cluster",
+        remedy: "correct `join` and reload, or start the missing member. The first agent of a \
+            cluster starts without `join`, or with its own address in it",
+    }
+    TOO_FEW_SEEDS = "too_few_seeds", Warning, Announced, Own, Nodes {
+        title: "this agent waits for most of its seeds",
+        cost: "this agent may be unable to join its cluster",
+        remedy: "start them or repair the network. If they are gone for good, remove them from \
+            `join` and reload",
+    }
+    JOIN_COMMAND_FAILED = "join_command_failed", Warning, Announced, Own, Nodes {
+        title: "the command that finds the seeds has failed",
+        cost: "this agent may be unable to join its cluster",
+        remedy: "run the program as the agent's user, correct it, and run `tidings reload`",
+    }
+    ALONE = "alone", Warning, SeenByAll, Own, Nodes {
+        title: "no known member answers, so this agent continues alone",
+        cost: "clients of this agent may see only a part of the data",
+        remedy: "if other members are running, check the network",
+    }
+    STARTED_ALONE = "started_alone", Warning, Announced, Own, Nodes {
+        title: "this agent has begun a cluster without most of its seeds",
+        cost: "clients of this agent may see only a part of the data",
+        remedy: "nothing, if the cluster is new. Otherwise keep writers away from it until it \
+            reaches the others, and set `seed_majority`",
+    }
+    NAME_CONFLICT = "name_conflict", Warning, SeenByAll, Own, Nodes {
+        title: "two live nodes have the same name",
+        cost: "if that node is refused, clients see neither its services nor its writes",
+        remedy: "rename one of them",
+    }
+    IDENTITY_TAKEN = "identity_taken", Warning, Announced, Own, Nodes {
+        title: "another process may use the identity of this agent",
+        cost: "the agent joins again, so lookups may miss its services for a moment",
+        remedy: "nothing, if the agent moved to another address after a crash, or was removed with \
+            `force-leave --prune`; otherwise find the copy of the data directory",
+    }
+    OLDER_RELEASE = "older_release", Warning, SeenByAll, Own, Nodes {
+        title: "a node is too old to join",
+        cost: "if that node is refused, clients see neither its services nor its writes",
+        remedy: "upgrade that node",
+    }
+    STRANGER = "stranger", Warning, SeenByAll, Own, Nodes {
+        title: "another cluster has the address of a lost member",
+        cost: "if that node is refused, clients see neither its services nor its writes",
+        remedy: "give each cluster its own `cluster`, and `force-leave` the lost member. If the \
+            two should be one cluster, `tidings join` that address",
+    }
+    FLAPPING = "flapping", Warning, SeenByAll, Own, Nodes {
+        title: "a member keeps failing and returning",
+        cost: "updates to and from that member may be late",
+        remedy: "check that host and its network",
+    }
+    INCARNATION_JUMP = "incarnation_jump", Warning, SeenByAll, Own, Nodes {
+        title: "an implausible record of a member was refused",
+        cost: "this agent may list that member with an old state",
+        remedy: "look for a defective or foreign program",
+    }
+    FORGED_ACCUSATION = "forged_accusation", Warning, SeenByAll, Own, Nodes {
+        title: "a packet has an accusation that this agent never made",
+        cost: "others may take a healthy member for failed",
+        remedy: "find out who else can send to UDP port 7946",
+    }
+
+    // The network.
+    FOREIGN_CLUSTER = "foreign_cluster", Warning, Announced, Own, Nodes {
+        title: "packets of another cluster arrive",
+        cost: "if that node is refused, clients see neither its services nor its writes",
+        remedy: "check `--join` and `--cluster` there",
+    }
+    UNKNOWN_KEY = "unknown_key", Warning, Announced, Own, Nodes {
+        title: "packets arrive without a key of this cluster",
+        cost: "if that node is refused, clients see neither its services nor its writes",
+        remedy: "give that host the keyring and the name of this cluster (`--keyring`, \
+            `--cluster`), or stop what runs there",
+    }
+    NETWORK_REFUSED = "network_refused", Warning, Announced, Own, Nodes {
+        title: "an address is outside the networks that gossip may use",
+        cost: "if that node is refused, clients see neither its services nor its writes",
+        remedy: "add its network to `gossip_allow` if it is a member; otherwise stop what runs \
+            there",
+    }
+    BROKEN_PACKET = "broken_packet", Warning, Announced, Own, Nodes {
+        title: "forged or damaged packets arrive",
+        cost: "those packets are dropped, so updates from that address may be late",
+        remedy: "look for a defective network card, or for the program that sends them",
+    }
+    UNPROVEN_CONNECTION = "unproven_connection", Warning, Announced, Own, Nodes {
+        title: "somebody opens connections without a key",
+        cost: "they are closed, and cost this agent only time and open files",
+        remedy: "stop the program that does that, or close TCP port 7946 for it",
+    }
+    FLOOD = "flood", Warning, SeenByAll, Own, Nodes {
+        title: "an address sends more than a member may",
+        cost: "updates to and from that member may be late",
+        remedy: "look for a defective or foreign program there. A burst of thousands of writes \
+            that are [gossiped](../operating/tuning.md#the-tree-or-gossip) can also raise it for a \
+            healthy member; syncs then deliver what was dropped",
+    }
+    UNREACHABLE_ADDRESS = "unreachable_address", Warning, SeenByAll, Own, Nodes {
+        title: "a member never answers at the address that it advertises",
+        cost: "updates to and from that member may be late",
+        remedy: "set `advertise` on that member, or open the path to it",
+    }
+    DATAGRAMS_BLOCKED = "datagrams_blocked", Warning, Announced, Own, Nodes {
+        title: "a member answers only over TCP",
+        cost: "updates to and from that member may be late",
+        remedy: "open UDP port 7946 in both directions. If it is open, that host is overloaded or \
+            attacked and loses datagrams: look at its CPU, and at its `tidings anomalies`",
+    }
+    STREAMS_BLOCKED = "streams_blocked", Warning, Announced, Own, Nodes {
+        title: "a member answers only over UDP",
+        cost: "large values and repairs do not reach that member",
+        remedy: "open TCP port 7946 in both directions",
+    }
+    STREAMS_RESTORED = "streams_restored", Warning, Announced, Own, Nodes {
+        title: "a member answers over TCP again",
+        cost: "it may lack large values until its next sync",
+        remedy: "open TCP port 7946 in both directions",
+    }
+    TRANSFER_SLOW = "transfer_slow", Warning, Announced, Own, Nodes {
+        title: "a transfer from a member has stalled",
+        cost: "joins, large values and repairs over that link are late or fail",
+        remedy: "give the link to that member more bandwidth, or repair its losses",
+    }
+    PACKET_LOSS = "packet_loss", Warning, SeenByAll, Own, Nodes {
+        title: "many packets are lost",
+        cost: "requests over that link may be slow or fail",
+        remedy: "check the link, the network card and the load of the host that the alarm names. \
+            If many agents name themselves, check the network between them",
+    }
+    LINK_CUT = "link_cut", Warning, Announced, Own, Nodes {
+        title: "this agent reaches some members only through others",
+        cost: "lookups give instances that clients on this side may be unable to reach",
+        remedy: "repair the routes and firewalls between those hosts or zones, for UDP and TCP \
+            port 7946",
+    }
+
+    // Keys, events and services.
+    CLOCK_AHEAD = "clock_ahead", Warning, Announced, Own, Nodes {
+        title: "the clock of a member is ahead of this agent's",
+        cost: "the writes of that host may be late, or replace newer ones",
+        remedy: "correct the clock of that host, or of this one; no restart is needed",
+    }
+    UNREADABLE = "unreadable", Warning, Announced, Own, Nodes {
+        title: "the data directory has damaged records",
+        cost: "agents may give different answers for some keys",
+        remedy: "check the disk. A lone agent has lost these records: restore them from a backup",
+    }
+    STATE_FAULT = "state_fault", Warning, Announced, Own, Nodes {
+        title: "two members have differed unexpectedly",
+        cost: "agents may give different answers for some keys",
+        remedy: "report it: it is a bug or damaged data",
+    }
+    TWO_VALUES = "two_values", Warning, Announced, Own, Keys {
+        title: "two copies of one write differ",
+        cost: "agents may give different answers for some keys",
+        remedy: "look for a copied data directory, or a defective or foreign program",
+    }
+    BIT_ROT = "bit_rot", Warning, Announced, Own, Keys {
+        title: "an entry has changed in memory",
+        cost: "agents may give different answers for some keys",
+        remedy: "replace the memory of the host if it happens again",
+    }
+    BIT_ROT_MENDED = "bit_rot_mended", Warning, Announced, Own, Keys {
+        title: "a damaged entry was fetched again",
+        cost: "clients may have read a wrong value until now",
+        remedy: "replace the memory of the host if it happens again",
+    }
+    MERGE_HOOK = "merge_hook", Warning, Announced, Own, Keys {
+        title: "the merge function of the program has failed",
+        cost: "agents may give different answers for some keys",
+        remedy: "correct the program",
+    }
+    POLICY_CONFLICT = "policy_conflict", Warning, SeenByAll, Own, Keys {
+        title: "a keyspace was declared in two ways",
+        cost: "agents may give different answers for some keys",
+        remedy: "use the same settings on all nodes",
+    }
+    DIVERGED = "diverged", Warning, Announced, Own, Nodes {
+        title: "the keys of this agent differ from those of its peers",
+        cost: "clients of this agent may read old values",
+        remedy: "check that long TCP packets pass between the hosts: a tunnel with a wrong MTU \
+            drops them. If they pass, look for other alarms here and on that member",
+    }
+    VALUE_OVERSIZED = "value_oversized", Warning, Announced, Own, Keys {
+        title: "concurrent writes have made a value too large",
+        cost: "writes that do not shrink it fail, and members before 0.6 may lack it",
+        remedy: "remove parts of that value, assign a shorter one, or delete the key. Then spread \
+            such data over several keys",
+    }
+    EVENTS_MISSED = "events_missed", Warning, Announced, Own, Nodes {
+        title: "this agent has missed user events",
+        cost: "handlers and watchers at this agent never get those events",
+        remedy: "repeat what the events should have caused. To cover longer cuts or a slow agent, \
+            raise `events_per_origin` and `event_window` on all members",
+    }
+    SERVICE_DEGRADED = "service_degraded", Warning, SeenByAll, Own, Nodes {
+        title: "several services have a check that does not pass",
+        cost: "lookups may find fewer instances",
+        remedy: "run `tidings why --service NAME` to see the checks",
+    }
+    QUERY_DUPLICATE = "query_duplicate", Warning, SeenByAll, Own, Queries {
+        title: "several prepared queries have the same name",
+        cost: "only that with the lowest ID answers to the name",
+        remedy: "list them with `GET /v1/query`, and remove all but one with `DELETE \
+            /v1/query/ID`",
+    }
+    QUERY_UNREADABLE = "query_unreadable", Warning, SeenByAll, Own, Queries {
+        title: "this agent cannot read some prepared queries",
+        cost: "it does not find them",
+        remedy: "upgrade this agent. If it is the newest, remove each with `DELETE /v1/query/ID`",
+    }
+    QUERY_TOKEN_LOST = "query_token_lost", Warning, SeenByAll, Own, Queries {
+        title: "the token of some prepared queries does not work",
+        cost: "they fail",
+        remedy: "give each another `Token` with `PUT /v1/query/ID`",
+    }
+
+    // The Raft log and the store.
+    CONSENSUS_NOT_FOUNDED = "consensus_not_founded", Warning, Announced, Founding, Nodes {
+        title: "there is no Raft log yet",
+        cost: "locks, sessions, strong keys and changes of the ring fail",
+        remedy: "run `tidings consensus init VOTER...`, or instead `tidings restore FOLDER` to \
+            begin with a backup",
+    }
+    STORE_NO_LAYOUT = "store_no_layout", Warning, Announced, Founding, Nodes {
+        title: "the store has no layout yet",
+        cost: "all requests to the store fail",
+        remedy: "start all of its members, and run `tidings ring commit`",
+    }
+    QUORUM_IN_ONE_ZONE = "quorum_in_one_zone", Warning, SeenByAll, Own, Nodes {
+        title: "one zone holds a whole quorum",
+        cost: "nothing fails yet, but what needs that quorum stops if this zone is lost",
+        remedy: "spread the voters and the members of the store over three zones",
+    }
+    CONSENSUS_STUCK = "consensus_stuck", Critical, Announced, Own, Nodes {
+        title: "the disks of the voters hang or were rolled back",
+        cost: "locks and strong keys fail, or give wrong answers",
+        remedy: "run `tidings consensus status`",
+    }
+    CONSENSUS_LOCKS_WITHHELD = "consensus_locks_withheld", Warning, Announced, Own, Nodes {
+        title: "the Raft log was recovered a short time ago",
+        cost: "no lock is granted",
+        remedy: "wait, or run `tidings consensus allow-locks` if all former holders have stopped",
+    }
+    CONSENSUS_PREFIX_NOT_OPEN = "consensus_prefix_not_open", Warning, Announced, Own, Nodes {
+        title: "a strong prefix is not open",
+        cost: "its keys and locks fail, and so do backups",
+        remedy: "run `tidings consensus prefix add PREFIX`, or correct the setting `strong`",
+    }
+    CONSENSUS_FEW_VOTERS = "consensus_few_voters", Warning, Announced, Own, Nodes {
+        title: "the Raft log has fewer than three voters",
+        cost: "nothing fails yet, but locks and strong keys stop if one voter fails",
+        remedy: "run `tidings consensus voters set VOTER...`",
+    }
+    CONSENSUS_VOTER_REPLACED = "consensus_voter_replaced", Warning, Announced, Own, Nodes {
+        title: "the leader has replaced a voter",
+        cost: "nothing fails, but there may be no spare for the next loss",
+        remedy: "start another spare with `--voter`, or find out why the data directory was lost",
+    }
+    CONSENSUS_VOTER_ROLLED_BACK = "consensus_voter_rolled_back", Warning, Announced, Own, Nodes {
+        title: "the disk of a voter was rolled back",
+        cost: "the latest writes of strong keys may be lost",
+        remedy: "run the command that `tidings consensus status` names, if any. Delete \
+            `consensus.redb` of a restored voter only while a majority was not restored",
+    }
+    CONSENSUS_FOREIGN_LOG = "consensus_foreign_log", Critical, Announced, Own, Nodes {
+        title: "the cluster has a second Raft log",
+        cost: "two clients may hold the same lock",
+        remedy: "compare `tidings consensus status` on the agents, choose one Raft log, and start \
+            the agents of the other with empty data directories",
+    }
+    CONSENSUS_STORAGE = "consensus_storage", Critical, Announced, Own, Nodes {
+        title: "this voter cannot use its files",
+        cost: "the Raft log survives fewer failures",
+        remedy: "free space or repair the disk; the agent tries again every 5 s. It sets damaged \
+            files aside by itself. If it does not vote again, run the command that `tidings \
+            consensus status` names",
+    }
+    CONSENSUS_NEARLY_FULL = "consensus_nearly_full", Warning, Announced, Own, Nodes {
+        title: "strong keys and sessions are close to their limit",
+        cost: "additions of strong keys will fail at the limit",
+        remedy: "delete strong keys that you do not need",
+    }
+    CONSENSUS_HIDDEN_KEY = "consensus_hidden_key", Warning, Announced, Own, Keys {
+        title: "a strong prefix hides a gossip key",
+        cost: "clients do not see that key",
+        remedy: "upgrade that agent and give it `--strong`. Read and delete the key with `tidings \
+            kv get` and `delete`, with `--gossip-only`",
+    }
+    STORE_FEW_OWNERS = "store_few_owners", Warning, Announced, Own, Nodes {
+        title: "the store has fewer owners than copies",
+        cost: "nothing fails yet, but its keys survive fewer failures",
+        remedy: "start more agents with `--store`, and run `tidings ring commit`",
+    }
+    STORE_DISK = "store_disk", Critical, Announced, Own, Nodes {
+        title: "the store cannot use a disk",
+        cost: "the keys of this member depend on their other owners",
+        remedy: "free space or repair the disk; the agent tries again every second. If the agent's \
+            log says that `store/` was deleted or replaced, put it back or restart that agent",
+    }
+    STORE_SLOW_DISK = "store_slow_disk", Warning, Announced, Own, Nodes {
+        title: "the disk of this member of the store is slow",
+        cost: "requests avoid that member, and become as slow if another owner fails",
+        remedy: "stop what else uses that disk, raise its limit of operations, or replace it",
+    }
+    STORE_DAMAGED = "store_damaged", Warning, Announced, Own, Nodes {
+        title: "files of the store were damaged",
+        cost: "the keys of this member depend on their other owners",
+        remedy: "nothing unless `tidings ring status` names a command; replace the disk if it \
+            happens again",
+    }
+    STORE_OUTDATED = "store_outdated", Warning, Announced, Own, Nodes {
+        title: "this member of the store has missed deletes",
+        cost: "the keys of this member depend on their other owners",
+        remedy: "nothing after a restore or a return to the ring; otherwise find out why the disk \
+            went back",
+    }
+    STORE_WAITING = "store_waiting", Warning, Announced, Own, Nodes {
+        title: "this member of the store waits for writes that it has lost",
+        cost: "the keys of this member depend on their other owners",
+        remedy: "start those owners, or run the command that `tidings ring status` names",
+    }
+    STORE_DELETES_LOST = "store_deletes_lost", Critical, Announced, Own, Nodes {
+        title: "the store may have lost recent writes and deletes",
+        cost: "clients may read old values and deleted keys",
+        remedy: "repeat the writes and deletes that matter, such as revoked sessions",
+    }
+    STORE_CONFLICTS = "store_conflicts", Warning, Announced, Own, Nodes {
+        title: "older records may have replaced writes in the store",
+        cost: "clients may read older values of those keys",
+        remedy: "run `tidings store conflicts` at this agent, and choose the values with --keep",
+    }
+    STORE_OVERSIZED = "store_oversized", Warning, Announced, Own, Nodes {
+        title: "a set or hash is too large to merge",
+        cost: "its copies differ, and a change of the ring may wait for it",
+        remedy: "delete or replace the key that the log of that agent names",
+    }
+    STORE_CLOCK = "store_clock", Warning, Announced, Own, Nodes {
+        title: "a clock is too far off for the store",
+        cost: "keys may expire at the wrong time",
+        remedy: "set that clock, and run NTP on the host",
+    }
+    STORE_FOREIGN_RING = "store_foreign_ring", Warning, Announced, Own, Nodes {
+        title: "the cluster has a second ring",
+        cost: "agents that follow different rings have different keys",
+        remedy: "if the files belong to another cluster, stop the agent and move `store/` away",
+    }
+    REDIS_REFUSED = "redis_refused", Warning, Announced, Own, Nodes {
+        title: "the Redis port has refused a command",
+        cost: "the client has got an error, which its framework may hide",
+        remedy: "after CROSSSLOT, give the library a key prefix in braces. Over a limit, store or \
+            ask for less at once. For sorted sets or ordering, run `tidings ring commit \
+            --linearizable`. Otherwise do without that command, or use a Redis server",
+    }
+    PUBSUB_LOST = "pubsub_lost", Warning, Announced, Own, Nodes {
+        title: "published messages have not reached another agent",
+        cost: "missed messages are not sent again",
+        remedy: "check that agent and its network. If it is gone for good, run `tidings \
+            force-leave NAME`",
+    }
+    PUBSUB_SLOW_SUBSCRIBER = "pubsub_slow_subscriber", Warning, Announced, Own, Nodes {
+        title: "a slow subscriber was disconnected",
+        cost: "missed messages are not sent again",
+        remedy: "let the client that the agent's log names read faster, or publish less",
+    }
+
+    // Other sites.
+    SITE_NEVER_REACHED = "site_never_reached", Warning, Announced, Pool, Nodes {
+        title: "this gateway has never reached another site",
+        cost: "requests for other sites fail, and DNS denies their names",
+        remedy: "start the gateways of the other site, check the addresses in `wan_join`, and open \
+            their port (7947 by default) for UDP and TCP",
+    }
+    GATEWAY_NOT_SERVING = "gateway_not_serving", Warning, Announced, Pool, Nodes {
+        title: "this gateway does not serve",
+        cost: "requests between sites fail, unless another gateway of this site serves",
+        remedy: "check `wan_join`, `wan_keyring`, `wan_certificate` and the way to the other \
+            members. If its part in the pool has ended, restart it",
+    }
+    SITE_UNREACHABLE = "site_unreachable", Warning, Announced, Site, Nodes {
+        title: "another site does not answer",
+        cost: "requests for it fail, and DNS and reads with `stale` get old answers",
+        remedy: "run `tidings sites`, and check those gateways and the way to them. If a site is \
+            gone for good, run `tidings sites remove NAME` on a gateway",
+    }
+    KEPT_PREFIX_BEHIND = "kept_prefix_behind", Warning, Announced, Site, Keys {
+        title: "a kept prefix of another site is not up to date",
+        cost: "during a cut, reads of it may get old keys or none",
+        remedy: "if its site is unreachable, run `tidings sites`. Otherwise check that site's \
+            `wan_access` and its policy `wan-access`, and the disk of this gateway",
+    }
+    SITE_CONFLICT = "site_conflict", Critical, Announced, Own, Nodes {
+        title: "the name of a site is in conflict",
+        cost: "other sites send this cluster no requests",
+        remedy: "give each cluster its own `datacenter`, and all its agents the same",
+    }
+    SITE_COPY_TOO_LARGE = "site_copy_too_large", Warning, Announced, Own, Nodes {
+        title: "a copy of another site exceeds a limit",
+        cost: "requests for it fail, and DNS and reads with `stale` get old answers",
+        remedy: "split that service or prefix, or read fewer of them through this agent",
+    }
+    GATEWAY_BUSY = "gateway_busy", Warning, Announced, Own, Nodes {
+        title: "too many requests of other sites wait at this gateway",
+        cost: "further requests get 503",
+        remedy: "add a gateway, or let the other sites keep the keys that they watch with \
+            `wan_keep`",
+    }
+    WAN_POLICY_MISSING = "wan_policy_missing", Warning, Announced, Own, Nodes {
+        title: "this site has no policy for other sites",
+        cost: "other sites find none of its services, and prepared queries skip it",
+        remedy: "run `tidings acl policy create wan-access --rules FILE`, with read on the nodes \
+            and services that other sites may see. Without rules, it keeps them out on purpose",
+    }
+    WAN_POLICY_UNKNOWN = "wan_policy_unknown", Warning, Announced, Own, Nodes {
+        title: "this gateway cannot tell what other sites may do",
+        cost: "it refuses the requests of other sites",
+        remedy: "make sure that `tidings acl policy list` shows one policy of that name, and that \
+            this agent can read all policies",
+    }
+}
