@@ -33,6 +33,7 @@ def test(user: User) -> None:
     try_advice(user, tab, first, "tidings why --service web")
     maintain(user, tab, first)
     first.put("/v1/agent/service/deregister/web")
+    lose_an_autoscaled_host(user, tab, first)
     second = user.agent("n2", join=first)
     tab.sees("All 2 members are alive.", within="h1")
     second.stop(signal.SIGKILL)
@@ -64,6 +65,22 @@ def maintain(user: User, tab: Tab, agent: Agent) -> None:
     follow(tab, "web")
     tab.sees("It is out for maintenance.")
     go_to(tab, "Overview")
+
+
+def lose_an_autoscaled_host(user: User, tab: Tab, first: Agent) -> None:
+    """The verdict sees no problem in that, so no card may show one."""
+    host = user.agent("spot", "--tag=member-retention=2h", join=first)
+    for agent in [first, host]:
+        agent.put("/v1/agent/service/register", {"Name": "shop"})
+    tab.sees("shop 2 passing", within=ROW)
+
+    host.kill()
+    tab.sees("1", within=".counts a.calm")
+    tab.sees("1 of 2 passing", within=".state.calm")
+    user.look(tab, "autoscaled")
+
+    first.run("force-leave spot")
+    first.put("/v1/agent/service/deregister/shop")
 
 
 def try_step(user: User, tab: Tab, text: str) -> None:

@@ -22,10 +22,11 @@ def test(user: User) -> None:
 
     go_to(tab, "Overview")
     tab.sees("1 of 3 voters working", "open alarm", within="main", without="quorum")
-    shows_the_verdict(tab, ant)
+    tab.sees("bee and cat are down", within="#verdict", without="have failed")
     tab.require(not tab.texts("#steps"), "the page suggests first steps during an outage")
     user.look(tab, "no-quorum")
 
+    shows_the_verdict(tab, ant)
     tab.click("#open summary")
     tab.sees("consensus_no_quorum", "the voters …cat", within="#open li", without="What to do")
     tab.require(not {"`", "["} & set(tab.text()), "the page has backticks or a raw list")

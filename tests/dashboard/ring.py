@@ -21,7 +21,7 @@ def test(user: User) -> None:
     second.stop(9)
     tab.sees("1,024 of 1,024 partitions have no quorum.", "s2 does not answer")
     tab.sees("have no quorum. The ring is in epoch", without="Each key has")
-    tab.sees("Critical", "partitions have no quorum", "s2", within="#verdict.bad")
+    tab.sees("Critical", "s2 is down, so the store has stopped.", within="#verdict.bad")
     user.look(tab, "ring")
     tab.fill("#search", "S2")
     tab.until("the search finds s2", lambda: tab.texts(f"{ROW} .name") == ["s2"])
