@@ -6,7 +6,7 @@ import signal
 from tests.harness import Agent
 
 from .tab import Tab
-from .user import ROW, User, follow, go_to, shows_the_verdict
+from .user import LOST_AGENT, ROW, User, follow, go_to, shows_the_verdict
 
 EMPTY = {
     "Services": "No service is registered.",
@@ -115,7 +115,7 @@ def lose_the_agent(user: User, agent: Agent) -> None:
     go_to(tab, "KV")
     agent.start()
     is_back(tab, agent, "after-the-kill")
-    tab.finish("net::ERR_(CONNECTION_|EMPTY_RESPONSE|SOCKET_NOT_CONNECTED)")
+    tab.finish(LOST_AGENT)
 
 
 def is_lost(tab: Tab) -> None:

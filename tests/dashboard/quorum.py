@@ -3,7 +3,7 @@
 from tests.harness import Agent, wait_long
 
 from .tab import Tab
-from .user import ROW, User, go_to, shows_the_verdict
+from .user import LOST_AGENT, ROW, User, go_to, shows_the_verdict
 
 
 def test(user: User) -> None:
@@ -32,7 +32,10 @@ def test(user: User) -> None:
     tab.require(not {"`", "["} & set(tab.text()), "the page has backticks or a raw list")
     tab.require(not tab.texts("#open .state, #tiles .state"), "a card has a level of its own")
     user.look(tab, "no-quorum-alarms")
-    tab.finish("status of 500 .*/consensus/locks")
+
+    ant.kill()
+    tab.sees("Last known problems", "bee and cat are down", within="main.old")
+    tab.finish("status of 500 .*/consensus/locks", LOST_AGENT)
 
 
 def has_one_colour(tab: Tab, dead: Agent, tone: str) -> None:

@@ -16,6 +16,7 @@ READ_TOKEN, WRITE_TOKEN = "r-3f9c0b7a51e2", "w-81d6e4c09b3a"
 PHONE, TABLET, DESKTOP = 360, 800, 1280
 MARKUP = "<img src=x onerror=broken=1>"
 ROW = "main li.row"
+LOST_AGENT = "net::ERR_(CONNECTION_|EMPTY_RESPONSE|SOCKET_NOT_CONNECTED)"
 # The commands of the visible cards, each with the names of the rows above it.
 COMMANDS = """[...document.querySelectorAll("main section > footer .command")].map((line) => [
   line.textContent,

@@ -148,7 +148,7 @@ function View({ route, cluster, site, isOld, hidden }) {
   }, [place]);
   return html`<main ref=${main} tabindex="-1" class=${isOld ? "old" : null} hidden=${hidden}>
     <${Shown} key=${place} cluster=${cluster} site=${site} view=${view} name=${name} parameters=${parameters}
-      search=${parameters.search ?? ""} />
+      search=${parameters.search ?? ""} isOld=${isOld} />
   </main>`;
 }
 

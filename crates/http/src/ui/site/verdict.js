@@ -19,14 +19,16 @@ export function Headline({ of: { level, summary, problems = [] }, isBrief }) {
   </div>`;
 }
 
-export function OtherProblems({ of: { problems: [, ...others] } }) {
+// While the answer is old, the headline says that instead, and the worst problem would be lost.
+export function OtherProblems({ of: { problems }, isOld }) {
+  const others = isOld ? problems : problems.slice(1);
   const row = (problem) => html`<li key=${problem.name} class="row">
     <strong><${Prose} of=${problem.headline ?? problem.what} /></strong>
     <${State} of=${problem.level} />
     <${Explanation} of=${problem} heading=${problem.headline ?? problem.what} />
   </li>`;
 
-  return others.length > 0 && html`<${Card} title="Other problems" total=${others.length} wide>
+  return others.length > 0 && html`<${Card} title=${isOld ? "Last known problems" : "Other problems"} total=${others.length} wide>
     <ul id="problems">${others.map(row)}</ul>
   <//>`;
 }

@@ -18,7 +18,7 @@ import { Tiles } from "./tiles.js";
 const STATES = ["alive", "suspect", "failed", "left"];
 const SHOWN = 6;
 
-export function Overview({ cluster, search }) {
+export function Overview({ cluster, search, isOld }) {
   const verdict = verdictOf(cluster);
   const all = (view) => html`<a href=${link(view, null, { search: search || null })}>All ${view}</a>`;
   const found = html`
@@ -33,7 +33,7 @@ export function Overview({ cluster, search }) {
     <${Alarms} cluster=${cluster} />
     ${verdict.level === "ok" && html`<${Next} cluster=${cluster} />`}`;
   return html`
-    ${verdict && html`<${OtherProblems} of=${verdict} />`}
+    ${verdict && html`<${OtherProblems} of=${verdict} isOld=${isOld} />`}
     <${Toolbar}><${Search} label="Search members, services and keys" value=${search} /><//>
     ${cluster.limited && html`<p class="wide when">
       Problems, alarms and charts need a token with <code>agent</code> read.
