@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidings::{Member, Members, NodeId, Status, Stopped};
 use tidings_proto::View;
 use tidings_proto::membership::retention::asked_retention;
+use tidings_proto::trust::certificate::NodeCertificate;
+use tidings_proto::trust::delegation::Delegation;
 use tidings_server::verdict::losses::{self, Autoscaled, Fate};
 
 use super::zones::{live_zones, zone_of};
@@ -39,7 +41,7 @@ fn autoscaled<'a>(
 ) -> Option<Autoscaled<'a>> {
     let facts = view.facts(member.id)?;
     let certificate = facts.proof.as_ref().map(|proof| &proof.certificate);
-    let issuer = certificate.and_then(|signed| view.verifier()?.issuer(signed.authority).ok());
+    let issuer = certificate.and_then(|signed| issuer_of(view, signed));
     if issuer.is_none() && asked_retention(&facts).is_none() {
         return None;
     }
@@ -62,4 +64,17 @@ fn autoscaled<'a>(
         has_lapsed_services: had_expired(view.now().wall_ms)
             && certificate.is_some_and(|signed| !signed.grant.services.is_empty()),
     })
+}
+
+fn issuer_of<'a>(view: &View<'a>, certificate: &NodeCertificate) -> Option<&'a Delegation> {
+    let verifier = view.verifier()?;
+    if verifier.authorities().any(|authority| authority == certificate.authority) {
+        return None;
+    }
+
+    // Otherwise a change of the authority would turn all earlier losses into problems. A host that
+    // still runs with such a certificate is reported as `uncertified`.
+    let successor =
+        || verifier.delegations().find(|issuer| issuer.scope.covers(certificate.name()));
+    verifier.issuer(certificate.authority).ok().or_else(successor)
 }
