@@ -20,6 +20,8 @@ class Cluster:
         self.objects, self.network = around.objects, around.network
         # By a name that a pod shares with its replacement: its own, or that of its Node.
         self.pods: dict[str, Pod] = {}
+        # The finished pod of each Job.
+        self.jobs: dict[str, Pod] = {}
         self.freed: list[str] = []
         self.last_address: dict[str, str] = {}
 
@@ -100,6 +102,28 @@ class Cluster:
             meanwhile()
             self.create(places)
             self.wait_until_ready(places)
+
+    def run_job(self, job: Object) -> None:
+        self.route("tidings-voters")
+        name = job["metadata"]["name"]
+        self.jobs[name] = Pod(self.around, job, name, NODES[0], next(self.network.unused))
+        self.jobs[name].finish()
+
+    def route(self, name: str) -> None:
+        """Without kube-proxy, the name of a Service leads straight to one of its ready pods."""
+        service = self.objects["Service", name]
+        pods = [pod for pod in self.pods.values() if pod.ready and selects(service, pod)]
+        require(pods, f"{name} has a ready pod")
+
+        for port in service["spec"]["ports"]:
+            require(pods[-1].port_number(port["targetPort"]) == port["port"], f"{name} maps {port}")
+        self.network.publish(f"{name}.{service['metadata']['namespace']}", pods[-1].address, lag=0)
+
+    def labelled(self, label: str) -> list[Pod]:
+        """The running and the finished pods that have a label, given as KEY=VALUE."""
+        key, value = label.split("=")
+        pods = [*self.pods.values(), *self.jobs.values()]
+        return [pod for pod in pods if selects({"spec": {"selector": {key: value}}}, pod)]
 
     def endpoint(self, name: str, port: int, protocol: str, node: str) -> tuple[str, int]:
         """Where a Service leads the pods of a Node."""

@@ -39,9 +39,10 @@ class Image:
         for library in re.findall(r"(/\S+) \(0x", needed.stdout):
             self.inside(library).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(library, self.inside(library))
-        for folder in ["proc", "etc"]:
+        for folder in ["proc", "etc", "dev"]:
             self.inside(folder).mkdir()
         self.inside("etc/resolv.conf").touch()
+        self.inside("dev/stdout").symlink_to("/proc/self/fd/1")
 
     def inside(self, path: str) -> Path:
         return self.root / path.removeprefix("/")
@@ -52,6 +53,15 @@ def create_volume(path: Path, group: int, mode: int) -> None:
     path.mkdir(parents=True)
     os.chown(path, 0, group)
     path.chmod(0o2000 | mode)
+
+
+def attach_claim(path: Path, group: int) -> None:
+    """Prepares a volume that outlasts its pod."""
+    if not path.exists():
+        create_volume(path, group, 0o775)
+        (path / "lost+found").mkdir(0o700)
+    # Some storage drivers apply fsGroup to all files at each mount.
+    call(["chmod", "--recursive", "g+rwX", path])
 
 
 def contents(source: Object) -> dict[str, bytes]:

@@ -100,8 +100,12 @@ class Guide:
                 return apply(Path(directory, path).read_text())
             case ["-n", "tidings", "create", "secret", *rest] if "--dry-run=client" in rest:
                 return 0, offline(*words), ""
-            case ["-n", "tidings", "get", "pods", "-o", "name"]:
-                return 0, "".join(f"pod/{name}\n" for name in pods), ""
+            case ["-n", "tidings", "get", "pods", "-l", label, "-o", "name"]:
+                return 0, "".join(f"pod/{pod.name}\n" for pod in self.cluster.labelled(label)), ""
+            case ["-n", "tidings", "logs", "-l", label, "-c", "agent", "--tail=-1", "--prefix"]:
+                return 0, "".join(pod.log.read_text() for pod in self.cluster.labelled(label)), ""
+            case ["patch", "--local", *_]:
+                return 0, offline(*words, given=given), ""
             case ["-n", "tidings", "rollout", "status", owner]:
                 wanted = self.cluster.wanted().items()
                 places = [place for place, (it, _) in wanted if reference(it) == owner]
@@ -116,6 +120,28 @@ class Guide:
             ):
                 done = pods[name.removeprefix("pod/")].execute(command)
                 return done.returncode, done.stdout, done.stderr
+            case ["-n", "tidings", *rest]:
+                return self.kubectl_for_jobs(rest, given)
+        return 1, "", f"the stand-in for kubectl does not know {words}"
+
+    def kubectl_for_jobs(self, words: list[str], given: str) -> tuple[int, str, str]:
+        match words:
+            case ["create", "job", name, source, "--dry-run=client", "-o", "json"]:
+                cron = self.cluster.objects["CronJob", source.removeprefix("--from=cronjob/")]
+                metadata = {"name": name, "namespace": cron["metadata"]["namespace"]}
+                job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata}
+                return 0, json.dumps(cron["spec"]["jobTemplate"] | job), ""
+            case ["create", "-f", "-"]:
+                self.cluster.run_job(json.loads(given))
+                return 0, "", ""
+            case ["get", name, "-o", "jsonpath={.status.conditions[*].type}"]:
+                code = self.cluster.jobs[name.removeprefix("job/")].process.returncode
+                return 0, "FailureTarget Failed" if code else "SuccessCriteriaMet Complete", ""
+            case ["logs", name]:
+                return 0, self.cluster.jobs[name.removeprefix("job/")].log.read_text(), ""
+            case ["patch", "cronjob", name, "-p", patch]:
+                self.cluster.objects["CronJob", name]["spec"] |= json.loads(patch)["spec"]
+                return 0, "", ""
         return 1, "", f"the stand-in for kubectl does not know {words}"
 
 

@@ -11,9 +11,9 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.harness import Failed, Sandbox, call, require
+from tests.harness import LONG_PATIENCE, Failed, Sandbox, call, require
 
-from .files import Image, Object, contents, create_volume, project
+from .files import Image, Object, attach_claim, contents, create_volume, project
 from .network import Network, authority
 
 
@@ -58,15 +58,16 @@ class Pod:
         bind(self.directory / "resolv.conf", "/etc/resolv.conf", True)
         volumes, group = {}, self.security.get("fsGroup", 0)
         for volume in self.spec["volumes"]:
-            volumes[volume["name"]] = self.directory / volume["name"]
-            create_volume(volumes[volume["name"]], group, 0o777)
+            if name := volume.get("persistentVolumeClaim", {}).get("claimName"):
+                require(("PersistentVolumeClaim", name) in self.around.objects, f"{name} exists")
+                volumes[volume["name"]] = Path("claims", name).resolve()
+                attach_claim(volumes[volume["name"]], group)
+            else:
+                volumes[volume["name"]] = self.directory / volume["name"]
+                create_volume(volumes[volume["name"]], group, 0o777)
         for claim in self.owner["spec"].get("volumeClaimTemplates", []):
             volumes[claim["metadata"]["name"]] = path = self.claims() / claim["metadata"]["name"]
-            if not path.exists():
-                create_volume(path, group, 0o775)
-                (path / "lost+found").mkdir(0o700)
-            # Some storage drivers apply fsGroup to all files at each mount.
-            call(["chmod", "--recursive", "g+rwX", path])
+            attach_claim(path, group)
         self.project()
         for mount in self.container["volumeMounts"]:
             self.around.image.inside(mount["mountPath"]).mkdir(parents=True, exist_ok=True)
@@ -84,6 +85,9 @@ class Pod:
                 if source := volume.get(field):
                     mode = source.get("defaultMode", 0o644)
                     found = self.around.objects[kind, source[name]]
+                    if items := source.get("items"):
+                        chosen = {item["path"]: found["data"][item["key"]] for item in items}
+                        found = found | {"data": chosen}
                     project(found, self.directory / volume["name"], mode)
 
     def variables(self) -> dict[str, str]:
@@ -115,16 +119,31 @@ class Pod:
         command = self.container.get("command", self.around.image.entrypoint)
         command = [expand(word, self.env) for word in command + self.container["args"]]
         first = ["unshare", "--pid", "--fork", f"--mount-proc={self.root}/proc"]
+
+        # As with runc, the output is a pipe of the container's user, who can so open /dev/stdout.
+        reader, writer = os.pipe()
+        os.fchown(writer, self.security["runAsUser"], -1)
         with self.log.open("ab") as log:
+            self.logger = subprocess.Popen(["cat"], stdin=reader, stdout=log)
             self.process = subprocess.Popen(
                 [*self.inside, *first, *self.as_user(), *command],
                 env=self.env,
                 stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
+                stdout=writer,
+                stderr=writer,
             )
+        os.close(reader)
+        os.close(writer)
+
         self.stopping = threading.Event()
-        threading.Thread(target=self.supervise, args=[self.stopping], daemon=True).start()
+        if self.owner["kind"] != "Job":
+            threading.Thread(target=self.supervise, args=[self.stopping], daemon=True).start()
+
+    def finish(self) -> None:
+        """Waits until the pod of a Job has ended, and all its output is in the log."""
+        self.process.wait(LONG_PATIENCE)
+        self.logger.wait(LONG_PATIENCE)
+        self.disconnect()
 
     def execute(self, command: list[str], given: str = "") -> subprocess.CompletedProcess[str]:
         # Unlike chroot, this can enter a directory. It keeps only the user's own group.

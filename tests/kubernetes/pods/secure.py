@@ -3,15 +3,19 @@
 import base64
 import json
 import socket
+import ssl
 import subprocess
 
 from tests.harness import eventually, require
 
+from . import backups
 from .cluster import NODES
 from .files import contents
+from .store import Store
 from .story import EVERYONE, VOTERS, Story
 
 SECTION = "Install with TLS, ACLs and signatures"
+USERS = "redis-users"
 RULES = """
     key_prefix "locks/" { policy = "write" }
     session_prefix "" { policy = "write" }
@@ -26,12 +30,15 @@ class SecureStory(Story):
         self.check_secrets()
         self.check_workload()
         self.scrape()
+        self.undo_a_delete(self.log_in())
+        self.report("a backup has brought back a key of the store")
         self.replace([NODES[0]])
         self.check_verdict()
         self.report("a crashed pod has enrolled again under the name of its Node")
         for event in events:
             getattr(self, event)()
             self.check_verdict()
+            self.check_store()
             self.report(event.replace("_", " "))
 
     def upgrade(self) -> None:
@@ -80,7 +87,7 @@ class SecureStory(Story):
         pod, voters = self.cluster.pods[NODES[0]], self.guide.directory / "voters"
         files = contents(self.cluster.objects["Secret", "tidings"]).values()
         held = b"".join(files) + "".join(pod.env.values()).encode()
-        for name in ["management-token", "nodes.issuer", "tls.key", f"{VOTERS[0]}.cert"]:
+        for name in ["management-token", "nodes.issuer", "tls.key", f"{VOTERS[0]}.cert", USERS]:
             require((voters / name).read_bytes() not in held, f"each Node gets {name}")
         file = "--config=/etc/tidings/agent.toml"
         shown = pod.execute(["/tidings", "config", "show", "--json", file])
@@ -90,6 +97,8 @@ class SecureStory(Story):
         for pod in self.cluster.pods.values():
             with socket.socket() as plain:
                 require(plain.connect_ex((pod.address, 8500)), f"{pod.name} has a plain port")
+            with socket.socket() as plain:
+                require(plain.connect_ex((pod.address, 6379)), f"{pod.name} has plain Redis")
 
     def check_workload(self) -> None:
         self.at_voter("acl policy create web --rules -", RULES)
@@ -111,6 +120,32 @@ class SecureStory(Story):
         server = self.cluster.endpoint("tidings", 53, "UDP", NODES[2])
         found = eventually(lambda: self.cluster.network.look_up("web.service.consul", server))
         require(found == own, f"web is at {found}")
+
+    def log_in(self) -> Store:
+        authority = self.guide.directory / "shared/ca.pem"
+        password = (self.guide.directory / "voters/app-password").read_text()
+        tls = ["-p", "6380", "--tls", "--cacert", str(authority)]
+        self.store = Store(self.cluster, [*tls, "--user", "app", "--pass", password])
+        self.store.write()
+
+        reply = Store(self.cluster, tls).ask("get", "app:0")
+        require(reply.startswith("NOAUTH"), f"a client without a password got {reply}")
+
+        # Unlike most libraries, valkey-cli does not compare the name with the certificate.
+        context = ssl.create_default_context(cafile=authority)
+        for name in ["tidings-store.tidings", "tidings-store.tidings.svc.cluster.local"]:
+            with socket.create_connection((name, 6380)) as plain:
+                context.wrap_socket(plain, server_hostname=name).close()
+        return self.store
+
+    def undo_a_delete(self, store: Store) -> None:
+        name = backups.save(self.guide)
+        require((backups.VOLUME / name / "acl.snapshot").exists(), "the backup has the ACLs")
+
+        store.delete_all()
+        backups.restore(self.guide, name)
+        eventually(store.check_data)
+        eventually(lambda: backups.check_audit_log(self.guide))
 
     def scrape(self) -> None:
         self.guide.run("kubectl apply -k kubernetes/secure/prometheus", {})

@@ -6,9 +6,11 @@ import time
 
 from tests.harness import eventually, require
 
+from . import backups
 from .cluster import NODES, Cluster
 from .guide import Guide
 from .network import LAG
+from .store import Store
 from .workload import Workload
 
 VOTERS = [f"tidings-voter-{at}" for at in range(3)]
@@ -19,9 +21,17 @@ class Story:
     def __init__(self, name: str, cluster: Cluster, guide: Guide) -> None:
         self.name, self.cluster, self.guide = name, cluster, guide
         self.began = time.monotonic()
+        self.store: Store | None = None
 
     def play(self, events: list[str]) -> None:
-        self.install()
+        self.guide.follow("Install", 0)
+        self.guide.follow("Install", 1)
+        if "add_the_store" in events:
+            self.guide.run("sed -i /^components:/d kustomization.yaml", {})
+            self.install()
+        else:
+            self.install()
+            self.create_the_store()
         for event in events:
             # Through a voter, because only its disk outlasts the pod.
             eventually(lambda: self.workload.write(self.http(VOTERS[0]), "gossip"))
@@ -31,7 +41,10 @@ class Story:
         self.report(f"refused the held lock {self.workload.refusals} times, then passed it on")
 
     def recover(self) -> None:
+        self.guide.follow("Install", 0)
+        self.guide.follow("Install", 1)
         self.install()
+        self.create_the_store()
         eventually(lambda: require(self.workload.refusals, "a rival has written and tried"))
         self.workload.pass_lock_on()
         self.replace(VOTERS[1:], keep_volumes=False)
@@ -41,7 +54,15 @@ class Story:
         eventually(self.check_voters)
         lost = self.workload.acknowledged - set(self.workload.ask("GET", "/v1/kv/?keys&consistent"))
         require(not lost, f"the recovery has lost {sorted(lost)}")
+        eventually(self.check_copies)
+        self.check_store()
         self.report(f"recovered from one volume, {len(self.workload.acknowledged)} keys kept")
+
+        self.lose_all_volumes()
+        self.check_store()
+        lost = self.workload.acknowledged - set(self.workload.ask("GET", "/v1/kv/?keys&consistent"))
+        require(not lost, f"the restore has lost {sorted(lost)}")
+        self.report("restored a backup on empty volumes")
 
     def report(self, text: str) -> None:
         print(f"{time.monotonic() - self.began:4.0f} s  {self.name}: {text}", flush=True)
@@ -55,7 +76,18 @@ class Story:
         eventually(self.check_members)
         eventually(self.check_voters)
         eventually(self.workload.check_data)
+        self.check_store()
         self.report(f"{event}: one encrypted cluster, {len(self.workload.acknowledged)} keys kept")
+
+    def check_store(self) -> None:
+        if self.store:
+            eventually(self.store.check_data)
+            self.store.write()
+
+    def check_copies(self) -> None:
+        printed = self.cluster.pods[VOTERS[0]].execute(["/tidings", "ring", "status"]).stdout
+        working = sorted(line.split()[0] for line in printed.splitlines() if line.endswith(" ok"))
+        require(working == VOTERS, f"the store lacks a copy: {printed}")
 
     def check_members(self) -> None:
         expected = sorted(
@@ -88,7 +120,7 @@ class Story:
         require(not early, f"{early} are ready {when}")
 
     def install(self) -> None:
-        self.guide.follow("Install")
+        self.guide.follow("Install", 2)
         token = (self.guide.directory / "secret/write-token").read_text()
         self.workload = Workload(self.cluster, token)
         # The other voters wait for their volumes.
@@ -102,6 +134,26 @@ class Story:
         for pod in self.cluster.pods.values():
             doubts = [line for line in pod.log.read_text().splitlines() if "/data" in line]
             require(not any("WARN" in line for line in doubts), f"{pod.name} logs {doubts}")
+
+    def create_the_store(self) -> None:
+        eventually(lambda: self.guide.follow("Use the store", 0))
+        self.store = Store(self.cluster, ["--pass", self.workload.token])
+        self.store.write()
+        eventually(lambda: self.guide.follow("Use the store", 1, TOKEN=self.workload.token))
+
+        reply = Store(self.cluster, []).ask("get", "app:0")
+        require(reply.startswith("NOAUTH"), f"a client without a token got {reply}")
+
+    def add_the_store(self) -> None:
+        """An installation without the components gets them with an upgrade."""
+        self.guide.follow("Install", 1)
+        self.upgrade()
+        self.create_the_store()
+
+    def keep_backups(self) -> None:
+        backups.save(self.guide)
+        backups.check_retention(self.guide)
+        eventually(lambda: backups.check_audit_log(self.guide))
 
     def use_the_service(self) -> None:
         network, node = self.cluster.network, NODES[0]
@@ -166,6 +218,7 @@ class Story:
         def write_with_two_voters() -> None:
             voter = next(place for place in VOTERS if place in self.cluster.pods)
             eventually(lambda: self.workload.write(self.http(voter), "service"))
+            self.check_store()
 
         before = dict(self.cluster.pods)
         with (self.guide.directory / "agent.toml").open("a") as settings:
@@ -193,6 +246,17 @@ class Story:
 
     def lose_a_volume(self) -> None:
         self.replace([VOTERS[-1]], keep_volumes=False)
+        self.cluster.wait_until_ready(EVERYONE)
+        eventually(lambda: self.guide.follow("Use the store", 0))
+        eventually(self.check_copies)
+
+    def lose_all_volumes(self) -> None:
+        name = backups.save(self.guide)
+        self.cluster.delete(NODES, crash=True)
+        self.replace(VOTERS, keep_volumes=False)
+        self.cluster.create(NODES)
+        self.cluster.wait_until_ready(VOTERS)
+        backups.restore(self.guide, name)
 
     def crash_all_pods(self) -> None:
         """Where addresses are reused, voters get those of other voters."""

@@ -1,8 +1,10 @@
 """What the manifests and the reporter must do."""
 
 import json
+import shutil
 import signal
 import time
+from pathlib import Path
 
 from tests.harness import CHECKOUT, require, wait_long
 
@@ -21,6 +23,7 @@ def play() -> None:
         a_graceful_leave_is_no_failure,
         the_minority_side_is_silent,
         restarted_reporters_clear_a_stale_condition_and_then_rest,
+        an_installation_accepts_the_store_and_the_backup,
     ]:
         began = time.monotonic()
         step(cluster)
@@ -52,6 +55,18 @@ def the_pods_are_restricted_and_only_the_sidecars_get_a_token(cluster: Cluster) 
         for system, processor in [("windows", "amd64"), ("linux", "s390x")]:
             labels = {"kubernetes.io/os": system, "kubernetes.io/arch": processor}
             cluster.add_node(f"{system}-{processor}-{at}", labels)
+
+
+def an_installation_accepts_the_store_and_the_backup(cluster: Cluster) -> None:
+    """The API server would refuse a changed selector or claim, and a Job that is not restricted."""
+    folder = Path("installation")
+    shutil.copytree(CHECKOUT / "packaging/kubernetes", folder / "kubernetes")
+
+    # The secure components include the plain ones.
+    components = ["kubernetes/secure/store", "kubernetes/secure/backup"]
+    wanted = {"namespace": "tidings", "resources": ["kubernetes/secure"], "components": components}
+    (folder / "kustomization.yaml").write_text(json.dumps(wanted))
+    cluster.api.apply(folder)
 
 
 def selector_of(pod: Object) -> str:

@@ -1,0 +1,12 @@
+# The store for the secure overlay: its Redis port has TLS and users.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+components:
+  - ../../store
+patches:
+  - path: voters.yaml
+  - target: {kind: Service, name: tidings-store}
+    patch: |-
+      - op: replace
+        path: /spec/ports
+        value: [{name: redis-tls, port: 6380, protocol: TCP, targetPort: redis-tls}]

@@ -1,0 +1,7 @@
+# Makes the voters members of the store, and opens their Redis port. See docs/guides/kubernetes.md.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources:
+  - service.yaml
+patches:
+  - path: voters.yaml
