@@ -16,7 +16,12 @@ fn main() -> ExitCode {
         Ok(args) => args,
         Err(code) => return code,
     };
-    let daemon = Daemon { run: daemon::run, check_http: daemon::check_http };
+    let daemon = Daemon {
+        run: daemon::run,
+        check_http: daemon::check_http,
+        #[cfg(feature = "store")]
+        check_users: tidings_redis::check_users,
+    };
     let prepared = name_service::use_built_in().map_err(Failure::Failed);
     match prepared.and_then(|()| tidings_cli::run(args, &daemon)) {
         Ok(()) | Err(Failure::PipeClosed) => ExitCode::SUCCESS,

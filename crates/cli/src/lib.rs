@@ -85,6 +85,9 @@ pub struct Daemon {
     pub run: fn(&Agent) -> Result<(), Failure>,
     /// Fails if the HTTP port would refuse these settings.
     pub check_http: fn(&Loaded) -> Result<(), Failure>,
+    /// Says what the Redis port expects, if it would refuse this file of users.
+    #[cfg(feature = "store")]
+    pub check_users: fn(&str) -> Result<(), String>,
 }
 
 /// Runs the command of a command line.
@@ -122,7 +125,7 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         Command::ForceLeave(flags) => force_leave::run(&agent?, &flags),
         Command::Reload(flags) => reload::run(&agent?, &flags),
         #[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
-        Command::Setup(command) => setup::run(command),
+        Command::Setup(command) => setup::run(command, daemon),
         #[cfg(not(all(feature = "store", feature = "encryption", feature = "tls")))]
         Command::WithoutSetup { .. } => Err(not_built("`setup` is")),
         Command::Acl(command) => acl::run(&agent?, command),

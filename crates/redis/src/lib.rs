@@ -84,7 +84,7 @@ use tidings_server::config::redis::RedisMode;
 use tidings_server::connections::Connections;
 use tidings_server::tls::Listeners;
 
-pub use self::logins::{Gate, Logins};
+pub use self::logins::{Gate, Logins, check_users};
 #[cfg(feature = "scripts")]
 pub use self::scripts::trials as script_trials;
 pub use self::service::{Arrival, Service, Setup};

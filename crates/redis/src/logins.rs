@@ -116,6 +116,11 @@ impl Logins {
     }
 }
 
+/// Says what is expected, if the text is no file of users.
+pub fn check_users(text: &str) -> Result<(), String> {
+    Users::parse(text).map(drop)
+}
+
 impl UserFile {
     /// An error says what was expected.
     fn read(self) -> Result<Logins, String> {

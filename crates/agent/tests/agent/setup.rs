@@ -1,5 +1,7 @@
 //! The files of `tidings setup`. `tests/guides/production.py` runs a cluster with them.
 
+mod applying;
+mod groups;
 mod limits;
 mod tls;
 mod upkeep;

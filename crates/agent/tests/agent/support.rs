@@ -147,7 +147,9 @@ impl Agent {
             if let Some(status) = process.try_wait().expect("a child") {
                 panic!("{name} ended: {status}: {:?}", log.lock().unwrap());
             }
-            log.lock().unwrap().iter().find(|line| line.contains("started")).cloned()
+            // On a busy host, the alarm `started_alone` can come first.
+            let is_start = |line: &&String| line.contains("started") && line.contains("gossip");
+            log.lock().unwrap().iter().find(is_start).cloned()
         });
         let field = |name: &str| {
             if let Ok(line) = serde_json::from_str::<Value>(&started) {

@@ -1,24 +1,167 @@
 //! Finds out whether the hosts have taken the last step of a rotation, so that the next shuts nobody out.
 
-use std::collections::BTreeSet;
+mod members;
 
-use aws_lc_rs::digest::{SHA256, digest};
-use tidings_server::api::members::Member;
-use tidings_server::api::security::KeyStatus;
-use tidings_server::api::signatures::Signatures;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use tidings_server::api::status::Status;
 use tidings_server::config::fingerprints;
 use tidings_server::failure::Failure;
+use tokio::task::LocalSet;
 
+pub(super) use self::members::strangers;
 use super::asking::{STATUS, client, get};
 use super::files::Files;
-use super::folder::{Folder, OPERATOR_TOKEN};
-use super::inventory::{Host, Inventory, Rotation, Secret};
-use crate::client::Client;
+use super::folder::{Folder, OPERATOR_TOKEN, TOKENS, USERS, next};
+use super::inventory::{Group, Host, Inventory};
+use super::obstacle::{Obstacle, Remedy};
+use super::report::Report;
+use super::state::{Rotation, Secret, Step};
+use super::tokens::words;
+use super::users::hash_of;
 use crate::progress::Progress;
 
+#[derive(Clone, Copy)]
+pub(super) struct Check<'a> {
+    pub(super) folder: &'a Folder,
+    pub(super) inventory: &'a Inventory,
+    pub(super) rotation: &'a Rotation,
+    /// `None` ends the rotation.
+    pub(super) next: Option<Step>,
+    pub(super) skip: &'a [String],
+}
+
+impl Check<'_> {
+    /// Finds all obstacles, so that none hides behind another.
+    pub(super) async fn run(self) -> Result<Report, Failure> {
+        let mut found = BTreeSet::from_iter(self.outdated_hosts().await?);
+        for (secret, file) in words(self.inventory) {
+            if self.drops(secret) && self.folder.has(&next(&file)) {
+                found.extend(self.copies_of(&file)?);
+            }
+        }
+
+        let is_refused = found.iter().any(|obstacle| !self.skips(obstacle));
+        match self.ask_cluster(if is_refused { Duration::ZERO } else { PATIENCE }).await {
+            Ok(more) => found.extend(more),
+            Err(failure) => {
+                let reason = format!("the other members cannot be checked ({failure})");
+                found.insert(Obstacle { remedy: Remedy::AskAgain, host: None, reason });
+            }
+        }
+
+        let (skipped, obstacles) = found.into_iter().partition(|obstacle| self.skips(obstacle));
+        Ok(Report { obstacles, skipped, ..Report::default() })
+    }
+
+    fn skips(self, obstacle: &Obstacle) -> bool {
+        obstacle.host.as_ref().is_some_and(|host| {
+            self.skip.contains(host)
+                || self.group_of(host).is_some_and(|group| self.skip.contains(&group.name))
+        })
+    }
+
+    fn group_of(&self, host: &str) -> Option<&Group> {
+        self.inventory.groups.iter().find(|group| group.covers(host))
+    }
+
+    fn drops(self, secret: Secret) -> bool {
+        self.next == Some(Step::Drop) && self.rotation.has(secret)
+    }
+
+    fn concerns_hosts(self) -> bool {
+        !self.rotation.replaces_just(&[Secret::OperatorToken])
+    }
+
+    /// The hosts that do not use the files of their folders.
+    async fn outdated_hosts(self) -> Result<Vec<Obstacle>, Failure> {
+        let hosts = Vec::from_iter(self.inventory.members().filter(|_| self.concerns_hosts()));
+        let tasks = LocalSet::new();
+        let mut found = Vec::new();
+        let mut progress = Progress::new();
+
+        for some in hosts.chunks(ASKED_AT_ONCE) {
+            let mut answers = Vec::new();
+            for host in some {
+                let agent = client(self.folder, host, OPERATOR_TOKEN)?;
+                answers.push(tasks.spawn_local(async move { get(&agent, STATUS).await }));
+            }
+
+            for (host, answer) in some.iter().zip(answers) {
+                progress.show(format_args!("asking {}", host.name));
+                let status = tasks.run_until(answer).await.expect("a request does not panic");
+                found.extend(
+                    self.fault_of(host, status)
+                        .map(|what| Obstacle::at(&host.name, &what, Remedy::Deploy)),
+                );
+            }
+        }
+        Ok(found)
+    }
+
+    fn fault_of(self, host: &Host, status: Result<Status, Failure>) -> Option<String> {
+        let loaded = match status {
+            Ok(Status { files, .. }) if !files.is_empty() => files,
+            Ok(_) => return Some("cannot be checked (it runs a release before 0.5)".to_owned()),
+            Err(failure) => return Some(format!("cannot be checked ({failure})")),
+        };
+        let written = |name: &str| fingerprints::of(&self.folder.of_host(host).join(name));
+
+        let differing = FILES.iter().filter(|(secret, name, setting)| {
+            let both = written(name).zip(loaded.get(*setting));
+            self.rotation.has(*secret) && both.is_some_and(|(written, loaded)| written != *loaded)
+        });
+        let mut names = BTreeSet::from_iter(differing.map(|(_, name, _)| *name));
+        if written("groups.json").is_some_and(|own| loaded.get("issuer_groups") != Some(&own)) {
+            names.insert("groups.json");
+        }
+
+        let names = Vec::from_iter(names).join(" and ");
+        (!names.is_empty()).then(|| format!("has not loaded this folder's {names}"))
+    }
+
+    /// Each line that an operator has given a secret, or its hash. The last step would miss it.
+    fn copies_of(self, secret_file: &str) -> Result<Vec<Obstacle>, Failure> {
+        let secret = self.folder.secret(secret_file)?;
+        let hash = hash_of(&secret);
+        let start = |line: &str| Vec::from_iter(line.split_whitespace().take(2)).join(" ");
+
+        let mut found = Vec::new();
+        for (host, name) in
+            self.inventory.members().flat_map(|host| [(host, TOKENS), (host, USERS)])
+        {
+            let files = Files::open(self.folder, &self.folder.of_host(host));
+            let written = files.written(name)?.unwrap_or_default();
+            let is_derived = |line: &str| {
+                written.lines().any(|own| own.contains(&secret) && start(own) == start(line))
+            };
+
+            let present = files.present(name)?.unwrap_or_default();
+            for (line, number) in
+                present.lines().zip(1..).filter(|(line, _)| !line.starts_with('#'))
+            {
+                if line.contains(&hash) || line.contains(&secret) && !is_derived(line) {
+                    // It names no host to skip, because no later check would find it.
+                    let reason = format!(
+                        "line {number} of {:?} has the old {secret_file}",
+                        files.path(name)
+                    );
+                    found.push(Obstacle { remedy: Remedy::Edit, host: None, reason });
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Each silent host takes seconds.
+const ASKED_AT_ONCE: usize = 32;
+/// Gossip and enrolled hosts get this long to follow the last reload.
+const PATIENCE: Duration = Duration::from_secs(15);
+
 /// The file in which a host has each secret, and the setting that names it.
-const FILES: [(Secret, &str, &str); 9] = [
+const FILES: [(Secret, &str, &str); 10] = [
     (Secret::Keyring, "keyring", "keyring"),
     (Secret::RecoveryToken, "tokens", "http_tokens"),
     (Secret::MetricsToken, "tokens", "http_tokens"),
@@ -28,138 +171,5 @@ const FILES: [(Secret, &str, &str); 9] = [
     (Secret::Authority, "node.cert", "certificate"),
     (Secret::TlsAuthority, "tls-ca.pem", "tls_ca_file"),
     (Secret::TlsAuthority, "tls.pem", "tls_cert_file"),
+    (Secret::Issuer, "authorities.txt", "authorities"),
 ];
-
-/// Further hosts are not asked, because each silent one takes seconds.
-const OBSTACLES_MAX: usize = 5;
-
-pub(super) fn concerns_hosts(rotation: &Rotation) -> bool {
-    FILES.iter().any(|(secret, ..)| rotation.has(*secret))
-}
-
-/// A sentence for each host that does not use the files of its folder.
-pub(super) async fn outdated_hosts(
-    folder: &Folder,
-    inventory: &Inventory,
-    rotation: &Rotation,
-) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut progress = Progress::new();
-
-    for host in inventory.members().filter(|_| concerns_hosts(rotation)) {
-        progress.show(format_args!("asking {}", host.name));
-        match other_files(folder, host, rotation).await {
-            Ok(names) if names.is_empty() => {}
-            Ok(names) => found.push(format!(
-                "{} has not loaded this folder's {}",
-                host.name,
-                names.join(" and ")
-            )),
-            Err(failure) => found.push(format!("{} cannot be checked ({failure})", host.name)),
-        }
-        if found.len() == OBSTACLES_MAX {
-            break;
-        }
-    }
-    found
-}
-
-/// A sentence for each member or document that still needs the old key or authority. Enrolled hosts and
-/// programs are no part of the folder.
-pub(super) async fn dependents(
-    agent: &Client,
-    folder: &Folder,
-    rotation: &Rotation,
-) -> Result<Vec<String>, Failure> {
-    let mut found = BTreeSet::new();
-    if rotation.has(Secret::Keyring) {
-        let keys: Vec<KeyStatus> = get(agent, "/v1/tidings/keys").await?;
-        let newest = keys.into_iter().find(|key| key.in_keyring);
-        let lacking = newest.into_iter().flat_map(|key| key.missing);
-        found.extend(lacking.map(|name| format!("{name} lacks the new key")));
-    }
-
-    if rotation.has(Secret::Authority) {
-        let Signatures { members, documents, issuers, .. } =
-            get(agent, "/v1/tidings/signatures").await?;
-        let new = folder.open_keys()?.id();
-        let is_new = |id: &String| {
-            *id == new || issuers.iter().any(|by| by.id == *id && by.authority == new)
-        };
-
-        let members = members.into_iter().flatten().map(|signer| signer.certificate);
-        let members = members.filter(|certificate| !is_new(&certificate.authority));
-        found.extend(
-            members.map(|old| format!("{} has a certificate of the old authority", old.name)),
-        );
-
-        let documents =
-            documents.into_iter().flatten().filter(|document| !is_new(&document.authority));
-        found.extend(documents.map(|old| format!("{} has not signed its data again", old.author)));
-    }
-    Ok(found.into_iter().take(OBSTACLES_MAX).collect())
-}
-
-/// A sentence for each line that an operator has given a secret, or its hash. The last step would miss it.
-pub(super) fn copies_of(
-    folder: &Folder,
-    inventory: &Inventory,
-    secret_file: &str,
-) -> Result<Vec<String>, Failure> {
-    let secret = folder.secret(secret_file)?;
-    let hash = String::from_iter(
-        digest(&SHA256, secret.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")),
-    );
-    let start = |line: &str| Vec::from_iter(line.split_whitespace().take(2)).join(" ");
-
-    let mut found = Vec::new();
-    for (host, name) in
-        inventory.members().flat_map(|host| [(host, "tokens"), (host, "redis-users")])
-    {
-        let files = Files::open(&folder.of_host(host))?;
-        let written = files.written(name)?.unwrap_or_default();
-        let is_derived = |line: &str| {
-            written.lines().any(|own| own.contains(&secret) && start(own) == start(line))
-        };
-
-        let present = files.present(name)?.unwrap_or_default();
-        for (line, number) in present.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')) {
-            if line.contains(&hash) || line.contains(&secret) && !is_derived(line) {
-                found.push(format!(
-                    "line {number} of {:?} has the old {secret_file}",
-                    files.path(name)
-                ));
-            }
-        }
-    }
-    Ok(found)
-}
-
-/// The live members that the folder has no files for.
-pub(super) async fn strangers(
-    agent: &Client,
-    inventory: &Inventory,
-) -> Result<Vec<String>, Failure> {
-    let alive: Vec<Member> = get(agent, "/v1/tidings/members?status=alive").await?;
-    let known = BTreeSet::from_iter(inventory.hosts.iter().map(|host| &host.name));
-    Ok(alive.into_iter().map(|member| member.name).filter(|name| !known.contains(name)).collect())
-}
-
-async fn other_files(
-    folder: &Folder,
-    host: &Host,
-    rotation: &Rotation,
-) -> Result<Vec<&'static str>, Failure> {
-    let Status { files, .. } = get(&client(folder, host, OPERATOR_TOKEN)?, STATUS).await?;
-    if files.is_empty() {
-        return Err(Failure::Failed("it runs a release before 0.5".to_owned()));
-    }
-
-    let differing = FILES.iter().filter(|(secret, name, setting)| {
-        let both = fingerprints::of(&folder.of_host(host).join(name)).zip(files.get(*setting));
-        rotation.has(*secret) && both.is_some_and(|(written, loaded)| written != *loaded)
-    });
-    let mut names = Vec::from_iter(differing.map(|(_, name, _)| *name));
-    names.dedup();
-    Ok(names)
-}

@@ -2,25 +2,25 @@
 
 use std::path::{Path, PathBuf};
 
+use tidings::signatures::{Authority, Terms};
 use tidings_server::failure::Failure;
 
-use super::folder::{SECRET, create_folder, failed, quoted, read_if_present, write};
+use super::folder::{Folder, SECRET, create_folder, quoted, refused, set_mode};
 use super::merging;
-use crate::warn;
 
 /// The folder with what was derived last. A `*` in a shell leaves it out.
 const WRITTEN: &str = ".written";
 
-pub(super) struct Files {
+pub(super) struct Files<'a> {
+    folder: &'a Folder,
     root: PathBuf,
     /// The names of those with a new content.
     pub(super) changed: Vec<&'static str>,
 }
 
-impl Files {
-    pub(super) fn open(root: &Path) -> Result<Files, Failure> {
-        create_folder(&root.join(WRITTEN))?;
-        Ok(Files { root: root.to_owned(), changed: Vec::new() })
+impl<'a> Files<'a> {
+    pub(super) fn open(folder: &'a Folder, root: &Path) -> Files<'a> {
+        Files { folder, root: root.to_owned(), changed: Vec::new() }
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -28,17 +28,53 @@ impl Files {
     }
 
     pub(super) fn present(&self, name: &str) -> Result<Option<String>, Failure> {
-        read_if_present(&self.path(name))
+        self.folder.load(&self.path(name))
     }
 
     /// `None` in a folder of release 0.4.
     pub(super) fn written(&self, name: &str) -> Result<Option<String>, Failure> {
-        read_if_present(&self.path(WRITTEN).join(name))
+        self.folder.load(&self.path(WRITTEN).join(name))
     }
 
     pub(super) fn forget(&self, name: &str) -> Result<(), Failure> {
-        let path = self.path(WRITTEN).join(name);
-        tidings_files::if_present(std::fs::remove_file(&path)).map(drop).map_err(failed(&path))
+        self.folder.delete(&self.path(WRITTEN).join(name))
+    }
+
+    pub(super) fn remember(&self, name: &str, derived: &str) -> Result<(), Failure> {
+        self.folder.store(&self.path(WRITTEN).join(name), derived, SECRET)
+    }
+
+    /// Deletes a derived file that is no longer needed, because no rotation would reach its secrets.
+    pub(super) fn discard(&mut self, name: &'static str) -> Result<(), Failure> {
+        if self.written(name)?.is_none() {
+            return Ok(());
+        }
+        if self.is_edited(name)? {
+            self.set_aside(name, "is no longer needed")?;
+        }
+
+        self.folder.delete(&self.path(name))?;
+        self.changed.push(name);
+        self.forget(name)
+    }
+
+    /// Writes a certificate for signatures with a new key. A rehearsal needs no authority.
+    pub(super) fn certify(
+        &mut self,
+        name: &'static str,
+        by: Option<&Authority>,
+        terms: &Terms,
+    ) -> Result<(), Failure> {
+        self.changed.push(name);
+        self.folder.note_change();
+        if self.folder.is_rehearsal() {
+            return Ok(());
+        }
+
+        create_folder(&self.root)?;
+        let authority = by.expect("the authority is opened when a certificate is due");
+        authority.issue(terms, &self.path(name)).map_err(refused)?;
+        set_mode(&self.path(name), SECRET)
     }
 
     pub(super) fn is_edited(&self, name: &str) -> Result<bool, Failure> {
@@ -57,13 +93,10 @@ impl Files {
         mode: u32,
     ) -> Result<(), Failure> {
         if self.present(name)?.as_deref() != Some(text) {
-            write(&self.path(name), text, mode)?;
+            self.folder.store(&self.path(name), text, mode)?;
             self.changed.push(name);
         }
-        if self.written(name)?.as_deref() != Some(derived) {
-            write(&self.path(WRITTEN).join(name), derived, SECRET)?;
-        }
-        Ok(())
+        self.remember(name, derived)
     }
 
     /// For a file that has to be the same on all hosts.
@@ -127,12 +160,12 @@ impl Files {
     /// Keeps a copy of a file that is about to lose an edit, and says so.
     pub(super) fn set_aside(&self, name: &str, why: &str) -> Result<(), Failure> {
         let copy = self.path(WRITTEN).join(format!("{name}.edited"));
-        write(&copy, &self.present(name)?.unwrap_or_default(), SECRET)?;
+        self.folder.store(&copy, &self.present(name)?.unwrap_or_default(), SECRET)?;
         self.warn(name, &format!("{why}; the earlier file is {}", quoted(&copy)));
         Ok(())
     }
 
     pub(super) fn warn(&self, name: &str, what: &str) {
-        warn(&format!("{} {what}", quoted(&self.path(name))));
+        self.folder.warn(&format!("{} {what}", quoted(&self.path(name))));
     }
 }

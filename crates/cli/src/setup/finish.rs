@@ -14,25 +14,39 @@ use tidings_server::config::strong::ALL_KEYS;
 use tidings_server::failure::{Failure, print_error};
 
 use super::asking::{first_ready, get, voters};
-use super::folder::{ENV, Folder, WAN_RULES, quoted, read_if_present};
+use super::folder::{ENV, Folder, TLS_CA, WAN_RULES, quoted, read_if_present};
 use super::host::Sources;
 use super::inventory::Inventory;
-use super::settings;
-use super::tokens::{DNS, OPERATOR, Token, create_policy};
+use super::report::{Output, Report};
+use super::tokens::{Token, create_policy, update_policy};
+use super::{settings, validating};
 use crate::client::{Client, segment};
 use crate::progress::Progress;
-use crate::{block_on, plain, print_line, read_json, to_json, warn};
+use crate::{Daemon, block_on, plain, read_json, to_json, warn};
 
-pub(super) fn run(path: &Path, timeout: Duration) -> Result<(), Failure> {
-    let (folder, mut inventory) = Folder::open(path)?;
-    Sources { folder: &folder, inventory: &inventory, pool: None }.update_env(folder.root())?;
+pub(super) fn run(
+    path: &Path,
+    timeout: Duration,
+    output: Output,
+    daemon: &Daemon,
+) -> Result<(), Failure> {
+    let (folder, mut inventory) = validating::open(path, daemon)?;
+    if inventory.groups.iter().any(|group| inventory.state.issuer_of(&group.name).is_none())
+        || !folder.has(TLS_CA)
+    {
+        return Err(Failure::Failed(format!(
+            "run `tidings setup apply {}` first",
+            quoted(folder.root())
+        )));
+    }
+    Sources { folder: &folder, inventory: &inventory, pool: None }.update_env()?;
 
     let voters = voters(&folder, &inventory)?;
     block_on(async {
         let (agent, status) = until("the agents", timeout, || ready(&voters, &inventory)).await?;
         let has_log = status.consensus.is_some_and(|it| it.log.is_some());
         let has_ring = status.store.is_some_and(|it| it.epoch.is_some());
-        if !inventory.founded {
+        if !inventory.state.founded {
             step("creating the tokens", create_tokens(agent, &folder)).await?;
             if inventory.wan.is_some() {
                 let rules = folder.read(WAN_RULES)?;
@@ -42,7 +56,7 @@ pub(super) fn run(path: &Path, timeout: Duration) -> Result<(), Failure> {
             if !has_ring {
                 step("making the ring", make_ring(agent, &inventory)).await?;
             }
-            inventory.founded = true;
+            inventory.state.founded = true;
             folder.save(&inventory)?;
         } else if !has_log {
             // A second log would grant the same locks as the first.
@@ -51,15 +65,17 @@ pub(super) fn run(path: &Path, timeout: Duration) -> Result<(), Failure> {
                   docs/start/production.md#restore-the-cluster, or begin again with `tidings setup init`",
             ));
         }
+        step("admitting the groups", admit_groups(agent, &folder, &mut inventory)).await?;
         check_tokens(agent, &folder, &inventory).await?;
         if inventory.gateways().next().is_some() {
             let expected = usize::from(has_seeds(&folder, &inventory)?);
             let reached = until("a gateway", timeout, || sites(agent, expected)).await;
-            print_line(&reached.map_err(|failure| failure.after("the cluster is founded"))?)?;
+            output.line(&reached.map_err(|failure| failure.after("the cluster is founded"))?)?;
         }
-        report(agent, timeout).await
+        report(agent, timeout, output).await
     })?;
-    print_line(&format!("next: run `. {}` to use the cluster", quoted(&folder.path(ENV))))
+    output.line(&format!("next: run `. {}` to use the cluster", quoted(&folder.path(ENV))))?;
+    output.end(&folder, &inventory, &Report::default())
 }
 
 /// The first voter that is ready. Before the founding, it must see all voters and stores.
@@ -68,7 +84,7 @@ async fn ready<'a>(
     inventory: &Inventory,
 ) -> Result<(&'a Client, Status), Failure> {
     let (agent, status) = first_ready(voters).await?;
-    if !inventory.founded {
+    if !inventory.state.founded {
         sees_founders(agent, inventory).await?;
     }
     Ok((agent, status))
@@ -88,9 +104,27 @@ async fn sees_founders(agent: &Client, inventory: &Inventory) -> Result<(), Fail
 }
 
 async fn create_tokens(agent: &Client, folder: &Folder) -> Result<(), Failure> {
-    for token in [OPERATOR, DNS] {
+    for token in [Token::of_operator(), Token::of_dns()] {
         token.replace_restored(agent, folder).await?;
-        token.create(agent, folder, &folder.secret(token.file)?).await?;
+        token.create(agent, folder, &folder.secret(&token.file)?).await?;
+    }
+    Ok(())
+}
+
+/// Each token is created only once, because an operator may have deleted it after a theft.
+async fn admit_groups(
+    agent: &Client,
+    folder: &Folder,
+    inventory: &mut Inventory,
+) -> Result<(), Failure> {
+    for group in &inventory.groups {
+        update_policy(agent, folder, group).await?;
+        if inventory.state.admitted.insert(group.name.clone()) {
+            let token = Token::of_group(&group.name);
+            token.replace_restored(agent, folder).await?;
+            token.create(agent, folder, &folder.secret(&token.file)?).await?;
+            folder.save(inventory)?;
+        }
     }
     Ok(())
 }
@@ -101,21 +135,24 @@ async fn check_tokens(
     inventory: &Inventory,
 ) -> Result<(), Failure> {
     let check = async |token: Token| {
-        if inventory.has_rotated {
+        if inventory.state.has_rotated {
             token.replace_restored(agent, folder).await?;
         }
         // During a rotation, the backup may lack the next token too.
-        for next in &folder.secrets(token.file)?[1..] {
+        for next in &folder.secrets(&token.file)?[1..] {
             token.create(agent, folder, next).await?;
         }
         token.check(agent, folder).await
     };
 
-    // The hosts may have got another one, or use no DNS.
-    if let Err(failure) = check(DNS).await {
-        warn(&failure.to_string());
+    // The hosts may have got another one or use no DNS, and a group may be closed on purpose.
+    let operator = Token::of_operator();
+    for token in Token::all(inventory).filter(|token| token.file != operator.file) {
+        if let Err(failure) = check(token).await {
+            warn(&failure.to_string());
+        }
     }
-    check(OPERATOR).await
+    check(operator).await
 }
 
 async fn found_log(agent: &Client, inventory: &Inventory, exists: bool) -> Result<(), Failure> {
@@ -180,20 +217,18 @@ async fn sites(agent: &Client, expected: usize) -> Result<String, Failure> {
 }
 
 /// Prints the verdict in any case, and fails unless it is good.
-async fn report(agent: &Client, timeout: Duration) -> Result<(), Failure> {
+async fn report(agent: &Client, timeout: Duration, output: Output) -> Result<(), Failure> {
     let (lines, verdict) = match until("a good verdict", timeout, || works(agent)).await {
         Ok(found) => found,
         Err(failure) => {
-            return match crate::status::print_verdict(
-                get::<Verdict>(agent, VERDICT).await?.widest(),
-            ) {
+            return match output.verdict(get::<Verdict>(agent, VERDICT).await?.widest()) {
                 Ok(()) | Err(Failure::PipeClosed) => Err(failure.after("the cluster is founded")),
                 other => other,
             };
         }
     };
-    lines.iter().try_for_each(|line| print_line(&plain(line)))?;
-    crate::status::print_verdict(&verdict)
+    lines.iter().try_for_each(|line| output.line(&plain(line)))?;
+    output.verdict(&verdict)
 }
 
 async fn works(agent: &Client) -> Result<([String; 2], Verdict), Failure> {

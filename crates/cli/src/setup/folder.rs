@@ -1,5 +1,6 @@
 //! The operator's folder: where its files are, and how they are read and written.
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, Permissions};
@@ -14,9 +15,11 @@ use tidings_files::{DirectoryLock, if_present, private};
 use tidings_server::failure::Failure;
 use tidings_server::text;
 
-use super::inventory::{Host, Inventory};
+use super::inventory::{Host, Inventory, parse_versioned};
 
 pub(super) const INVENTORY: &str = "setup.toml";
+const STATE: &str = "state.toml";
+pub(super) const GROUPS: &str = "groups";
 pub(super) const HOSTS: &str = "hosts";
 pub(super) const AUTHORITY: &str = "authority";
 pub(super) const KEYRING: &str = "keyring";
@@ -35,6 +38,13 @@ pub(super) const TLS_KEY: &str = "authority/tls-ca.key";
 pub(super) const NEXT: &str = "next";
 const LOCK: &str = ".lock";
 
+// These are in the folder of a host.
+pub(super) const SETTINGS: &str = "agent.toml";
+pub(super) const TOKENS: &str = "tokens";
+pub(super) const USERS: &str = "redis-users";
+pub(super) const NODE_CERT: &str = "node.cert";
+pub(super) const AUTHORITIES: &str = "authorities.txt";
+
 // `tidings authority` finds these two if it runs in that folder.
 pub(super) const KEY: &str = "authority/authority.key";
 pub(super) const LIST: &str = "authority/authorities.txt";
@@ -49,7 +59,23 @@ const KEYRING_BYTES_MAX: u64 = 64 * 1024;
 /// It is locked, so that two commands do not lose each other's changes.
 pub(super) struct Folder {
     root: PathBuf,
-    _lock: DirectoryLock,
+    /// Where it will be, once it is no draft any more.
+    pub(super) place: PathBuf,
+    mode: Mode,
+    /// What a rehearsal would have written, or with `None` deleted.
+    pretended: RefCell<BTreeMap<PathBuf, Option<String>>>,
+    has_changed: Cell<bool>,
+    /// A rehearsal relies on the lock of its original.
+    _lock: Option<DirectoryLock>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Mode {
+    Write,
+    /// A rehearsal, which keeps its files in memory.
+    DryRun,
+    /// The same without warnings, because the real run follows.
+    Check,
 }
 
 impl Folder {
@@ -57,11 +83,15 @@ impl Folder {
         let root = text::path(typed);
         let file = root.join(INVENTORY);
         if !file.try_exists().map_err(failed(&file))? {
-            let text = format!("{root:?}: expected a folder of `tidings setup init`");
+            let text = format!(
+                "{root:?}: expected a folder of `tidings setup init`, or with a {INVENTORY}"
+            );
             return Err(Failure::Misuse(text));
         }
         let folder = Folder::lock(&root)?;
         let mut inventory = Inventory::parse(&folder.read(INVENTORY)?).map_err(failed(&file))?;
+        inventory.check().map_err(failed(&file))?;
+        folder.read_state(&mut inventory)?;
 
         // While the authority is offline, the last command that had it knows best.
         if folder.has(LIST) {
@@ -75,12 +105,80 @@ impl Folder {
         Ok((folder, inventory))
     }
 
+    fn read_state(&self, inventory: &mut Inventory) -> Result<(), Failure> {
+        let file = self.path(STATE);
+        if let Some(text) = self.load(&file)? {
+            inventory.state = parse_versioned(&text).map_err(failed(&file))?;
+        } else {
+            let certified =
+                inventory.hosts.iter().filter(|host| self.of_host(host).join(NODE_CERT).exists());
+            inventory.state.hosts = certified.map(|host| host.name.clone()).collect();
+
+            // Otherwise `finish` could found a second log, and a rotation would be forgotten.
+            if !inventory.state.hosts.is_empty() && !inventory.has_own_state() {
+                return Err(failed(&file)(
+                    "it is missing: put it back; if it is lost, see docs/reference/setup.md",
+                ));
+            }
+        }
+
+        for host in &mut inventory.hosts {
+            host.revoked |= inventory.state.revoked.contains(&host.name);
+        }
+        Ok(())
+    }
+
+    pub(super) fn rehearsal(&self, mode: Mode) -> Folder {
+        Folder { place: self.place.clone(), ..Folder::unlocked(&self.root, mode) }
+    }
+
+    fn unlocked(root: &Path, mode: Mode) -> Folder {
+        Folder {
+            root: root.to_owned(),
+            place: root.to_owned(),
+            mode,
+            pretended: RefCell::default(),
+            has_changed: Cell::new(false),
+            _lock: None,
+        }
+    }
+
+    /// The library writes keys and certificates itself, so a rehearsal must not ask it for any.
+    pub(super) fn is_rehearsal(&self) -> bool {
+        self.mode != Mode::Write
+    }
+
+    /// Gives a file of a rehearsal a new content, in place of what the library would write.
+    pub(super) fn pretend_change(&self, name: &str) -> Result<(), Failure> {
+        assert!(self.is_rehearsal(), "{name} would get a placeholder");
+        self.write(name, &(self.load(&self.path(name))?.unwrap_or_default() + "\n# changed\n"))
+    }
+
+    /// Whether this command has changed a file or the cluster.
+    pub(super) fn has_changed(&self) -> bool {
+        self.has_changed.get()
+    }
+
+    pub(super) fn note_change(&self) {
+        self.has_changed.set(true);
+    }
+
+    pub(super) fn warn(&self, text: &str) {
+        if self.mode != Mode::Check {
+            crate::warn(text);
+        }
+    }
+
+    /// It is empty while the authority is offline.
     pub(super) fn latest_certificates(
         &self,
         of: &Inventory,
     ) -> Result<BTreeMap<String, Latest>, Failure> {
-        let files =
-            Vec::from_iter(of.hosts.iter().map(|host| self.of_host(host).join("node.cert")));
+        if !self.path(LIST).exists() {
+            return Ok(BTreeMap::new());
+        }
+
+        let files = Vec::from_iter(of.hosts.iter().map(|host| self.of_host(host).join(NODE_CERT)));
         latest_certificates(&self.path(AUTHORITY), &self.path(LIST), &files).map_err(refused)
     }
 
@@ -106,12 +204,13 @@ impl Folder {
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
-        self.path(name).exists()
+        let path = self.path(name);
+        self.pretended.borrow().get(&path).map_or_else(|| path.exists(), Option::is_some)
     }
 
     pub(super) fn lock(root: &Path) -> Result<Folder, Failure> {
-        let _lock = DirectoryLock::take(&root.join(LOCK)).map_err(failed(root))?;
-        Ok(Folder { root: root.to_owned(), _lock })
+        let lock = DirectoryLock::take(&root.join(LOCK)).map_err(failed(root))?;
+        Ok(Folder { _lock: Some(lock), ..Folder::unlocked(root, Mode::Write) })
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -119,13 +218,55 @@ impl Folder {
     }
 
     pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
-        text::read(&self.path(name)).map_err(failed(&self.path(name)))
+        let path = self.path(name);
+        self.load(&path)?.ok_or_else(|| failed(&path)("there is no such file"))
+    }
+
+    pub(super) fn load(&self, path: &Path) -> Result<Option<String>, Failure> {
+        self.pretended.borrow().get(path).cloned().map_or_else(|| read_if_present(path), Ok)
+    }
+
+    /// It does not touch a file that has this text already.
+    pub(super) fn store(&self, path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
+        if self.load(path).is_ok_and(|present| present.as_deref() == Some(text)) {
+            return Ok(());
+        }
+        check_size(path, text)?;
+        self.note_change();
+
+        if self.is_rehearsal() {
+            self.pretended.borrow_mut().insert(path.to_owned(), Some(text.to_owned()));
+            return Ok(());
+        }
+        path.parent().filter(|parent| !parent.exists()).map_or(Ok(()), create_folder)?;
+        tidings_files::replace(path, text.as_bytes()).map_err(failed(path))?;
+        set_mode(path, mode)
+    }
+
+    pub(super) fn delete(&self, path: &Path) -> Result<(), Failure> {
+        if !path.exists() {
+            return Ok(());
+        }
+        self.note_change();
+
+        if self.is_rehearsal() {
+            self.pretended.borrow_mut().insert(path.to_owned(), None);
+            return Ok(());
+        }
+        fs::remove_file(path).map_err(failed(path))
+    }
+
+    /// While the authority is offline, the longest copy for a host has all revocations.
+    pub(super) fn list_or_copy(&self, inventory: &Inventory) -> PathBuf {
+        let copies = inventory.members().map(|host| self.of_host(host).join(AUTHORITIES));
+        let longest = copies.max_by_key(|copy| copy.metadata().map_or(0, |file| file.len()));
+        longest.filter(|_| !self.has(LIST)).unwrap_or_else(|| self.path(LIST))
     }
 
     /// The file of authorities for the hosts. Release 0.5 may have left one that stops its own agents.
     pub(super) fn authorities(&self) -> Result<String, Failure> {
         let text = self.read(LIST)?;
-        if is_within_limit(&text) {
+        if is_within_limit(&text) || self.is_rehearsal() {
             return Ok(text);
         }
 
@@ -135,7 +276,7 @@ impl Folder {
 
     pub(super) fn secret(&self, name: &str) -> Result<String, Failure> {
         let secret = text::trim(&self.read(name)?).to_owned();
-        match secret.len() >= 12 && secret.bytes().all(|it| it.is_ascii_graphic()) {
+        match is_secret(&secret) {
             true => Ok(secret),
             false => Err(failed(&self.path(name))("expected one word of at least 12 characters")),
         }
@@ -147,7 +288,15 @@ impl Folder {
         [name].into_iter().chain(next.as_deref()).map(|file| self.secret(file)).collect()
     }
 
+    pub(super) fn newest_secret(&self, name: &str) -> Result<String, Failure> {
+        Ok(self.secrets(name)?.pop().expect("there is at least the present one"))
+    }
+
+    /// It keeps one that is there.
     pub(super) fn create_secret(&self, name: &str) -> Result<(), Failure> {
+        if self.has(name) {
+            return Ok(());
+        }
         let secret = tidings_server::acl::new_id().map_err(failed(&self.path(name)))?;
         self.write(name, &format!("{secret}\n"))
     }
@@ -160,11 +309,24 @@ impl Folder {
     }
 
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
-        write(&self.path(name), text, 0o600)
+        self.store(&self.path(name), text, 0o600)
     }
 
     pub(super) fn save(&self, inventory: &Inventory) -> Result<(), Failure> {
-        self.write(INVENTORY, &toml::to_string(inventory).map_err(failed(&self.path(INVENTORY)))?)
+        let mut state = inventory.state.clone();
+        state.cluster = Some(inventory.cluster.clone());
+        for host in &inventory.hosts {
+            state.revoked.remove(&host.name);
+            state.revoked.extend(host.revoked.then(|| host.name.clone()));
+        }
+
+        // This comes first, because the file of an earlier release is about to lose its state.
+        let state = toml::to_string(&state).map_err(failed(&self.path(STATE)))?;
+        self.write(STATE, &format!("# Written by `tidings setup`. Do not edit it.\n{state}"))?;
+
+        // It may be a link into a repository.
+        let file = self.path(INVENTORY);
+        self.store(&file.canonicalize().unwrap_or(file), &inventory.text, PUBLIC)
     }
 }
 
@@ -176,15 +338,8 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn begin(path: &Path) -> Result<Draft, Failure> {
-        let entries = if_present(fs::read_dir(path)).map_err(failed(path))?;
-        let target = match entries.map(Iterator::count) {
-            None => std::path::absolute(path),
-            Some(0) => path.canonicalize(),
-            Some(_) => {
-                let expected = "expected a new or empty folder, because nothing is overwritten";
-                return Err(Failure::Misuse(format!("{path:?}: {expected}")));
-            }
-        };
+        check_empty(path)?;
+        let target = if path.exists() { path.canonicalize() } else { std::path::absolute(path) };
         let target = target.map_err(failed(path))?;
         // The user's shell would stay in the folder that this one replaces.
         if std::env::current_dir().is_ok_and(|it| it == target) {
@@ -192,6 +347,8 @@ impl Draft {
         }
         let parent = target.parent().unwrap_or(&target);
         create_folder(parent)?;
+        let parent = &parent.canonicalize().map_err(failed(parent))?;
+        let target = parent.join(target.file_name().unwrap_or_default());
         let temporary = tempfile::Builder::new()
             .prefix(".setup-")
             .permissions(Permissions::from_mode(0o700))
@@ -217,6 +374,30 @@ impl Draft {
     }
 }
 
+pub(super) fn check_empty(path: &Path) -> Result<(), Failure> {
+    if names_in(path)?.is_empty() {
+        return Ok(());
+    }
+    let expected = "expected a new or empty folder, because nothing is overwritten";
+    Err(Failure::Misuse(format!("{path:?}: {expected}")))
+}
+
+/// A folder that does not exist has none.
+pub(super) fn names_in(path: &Path) -> Result<Vec<String>, Failure> {
+    let entries = if_present(fs::read_dir(path)).map_err(failed(path))?.into_iter().flatten();
+    entries
+        .map(|entry| Ok(entry.map_err(failed(path))?.file_name().to_string_lossy().into_owned()))
+        .collect()
+}
+
+pub(super) fn is_secret(word: &str) -> bool {
+    word.len() >= 12 && word.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+pub(super) fn enrol_token(group: &str) -> String {
+    format!("enrol-{group}.token")
+}
+
 pub(super) fn next(name: &str) -> String {
     format!("{NEXT}/{name}")
 }
@@ -229,7 +410,7 @@ pub(super) fn read_if_present(path: &Path) -> Result<Option<String>, Failure> {
     path.exists().then(|| text::read(path)).transpose().map_err(failed(path))
 }
 
-pub(super) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
+fn check_size(path: &Path, text: &str) -> Result<(), Failure> {
     let most = bytes_max(path);
     if text.len() as u64 > most {
         return Err(failed(path)(format!(
@@ -238,18 +419,14 @@ pub(super) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
             text.len()
         )));
     }
-
-    tidings_files::replace(path, text.as_bytes()).map_err(failed(path))?;
-    set_mode(path, mode)
+    Ok(())
 }
 
 /// What every agent or command reads of such a file.
 fn bytes_max(path: &Path) -> u64 {
     match path.file_name().and_then(|name| name.to_str()) {
         Some(KEYRING | "wan-keyring") => KEYRING_BYTES_MAX,
-        Some(TLS_CA | CLIENT_CERT | "tls.pem" | "tokens" | "redis-users") => {
-            text::CREDENTIALS_BYTES_MAX
-        }
+        Some(TLS_CA | CLIENT_CERT | "tls.pem" | TOKENS | USERS) => text::CREDENTIALS_BYTES_MAX,
         _ => text::FILE_BYTES_MAX,
     }
 }

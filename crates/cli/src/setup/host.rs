@@ -1,24 +1,23 @@
 //! Derives the settings and secrets of each host, and the operator's `env`, from the rest of the folder.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
 
-use tidings::signatures::growth::size_warning;
+use tidings_server::config::elsewhere;
 use tidings_server::failure::Failure;
 use toml::{Table, Value};
 
 use super::files::Files;
 use super::folder::{
-    CLIENT_CERT, DNS_TOKEN, ENV, Folder, HOSTS, KEYRING, LIST, METRICS_TOKEN, PUBLIC,
-    RECOVERY_TOKEN, REDIS_PASSWORD, SECRET, TLS_CA, failed, quoted,
+    AUTHORITIES, CLIENT_CERT, DNS_TOKEN, ENV, Folder, KEYRING, LIST, METRICS_TOKEN, PUBLIC,
+    RECOVERY_TOKEN, SECRET, SETTINGS, TLS_CA, TOKENS, USERS, failed,
 };
 use super::inventory::{Host, Inventory, explain};
+use super::issuers::ISSUED_GROUPS;
 use super::merging::{self, Merged};
 use super::pool::Pool;
-use super::settings;
-use crate::progress::Progress;
-use crate::{print_line, table, warn};
+use super::report::Action;
+use super::settings::{self, Wanted};
+use super::users;
 
 /// What the files of the hosts follow from.
 #[derive(Clone, Copy)]
@@ -29,59 +28,53 @@ pub(super) struct Sources<'a> {
     pub(super) pool: Option<&'a Pool>,
 }
 
-/// The names of the files with a new content, by host.
-pub(super) struct Changes(pub(super) BTreeMap<String, Vec<&'static str>>);
-
-const SETTINGS: &str = "agent.toml";
-const TOKENS: &str = "tokens";
-const USERS: &str = "redis-users";
-
 impl Sources<'_> {
-    /// Brings all hosts up to date. `certify` may give each of them new certificates too.
-    pub(super) fn update_all(
-        self,
-        certify: impl Fn(&Host, &mut Files) -> Result<(), Failure>,
-    ) -> Result<Changes, Failure> {
-        let mut changes = BTreeMap::new();
-        let mut progress = Progress::new();
+    /// Returns what the change of its settings calls for.
+    pub(super) fn update(self, host: &Host, files: &mut Files<'_>) -> Result<Action, Failure> {
+        let earlier = files.written(SETTINGS)?.or(files.present(SETTINGS)?);
+        let earlier = earlier.map(|text| parse(files, &text)).transpose()?;
+        let wanted = Wanted::of_host(self.inventory, host, self.seeds(earlier.as_ref()));
+        let action = update_settings(&wanted, files)?;
 
-        for host in self.inventory.members() {
-            progress.show(format_args!("writing {}", host.name));
-            let mut files = Files::open(&self.folder.of_host(host))?;
-            self.update(host, &mut files)?;
-            certify(host, &mut files)?;
-            changes.insert(host.name.clone(), files.changed);
+        // Root on an administrator could sign itself such a token anyway.
+        let recovery = host.voter.then(|| token_lines(self.folder, "management", RECOVERY_TOKEN));
+        self.update_tokens(&recovery.transpose()?.unwrap_or_default(), files)?;
+        match host.store {
+            true => users::update(self.folder, self.inventory, files)?,
+            false => files.discard(USERS)?,
+        }
+        match host.voter && !self.inventory.groups.is_empty() {
+            true => files.copy("groups.json", &self.folder.read(ISSUED_GROUPS)?, SECRET)?,
+            false => files.discard("groups.json")?,
         }
 
-        self.update_env(self.folder.root())?;
-        changes.retain(|_, names| !names.is_empty());
-        Ok(Changes(changes))
-    }
-
-    pub(super) fn update(self, host: &Host, files: &mut Files) -> Result<(), Failure> {
-        self.update_settings(host, files)?;
-        self.update_tokens(host, files)?;
-        if host.store {
-            self.update_users(files)?;
-        }
-
-        files.copy(TLS_CA, &self.folder.read(TLS_CA)?, PUBLIC)?;
         files.copy(KEYRING, &self.folder.read(KEYRING)?, SECRET)?;
-        if self.folder.has(LIST) {
-            files.copy("authorities.txt", &self.folder.authorities()?, PUBLIC)?;
-        }
-        self.pool.filter(|_| host.gateway).map_or(Ok(()), |pool| pool.share(files))
+        self.update_authorities(files)?;
+        self.pool.filter(|_| host.gateway).map_or(Ok(()), |pool| pool.share(files))?;
+        Ok(action)
     }
 
-    /// `place` is where the folder will be.
-    pub(super) fn update_env(self, place: &Path) -> Result<(), Failure> {
-        let place = std::path::absolute(place).map_err(failed(place))?;
+    pub(super) fn update_authorities(self, files: &mut Files<'_>) -> Result<(), Failure> {
+        files.copy(TLS_CA, &self.folder.read(TLS_CA)?, PUBLIC)?;
+        if self.folder.has(LIST) {
+            files.copy(AUTHORITIES, &self.folder.authorities()?, PUBLIC)?;
+        } else if !files.path(AUTHORITIES).exists() {
+            self.folder.check_online()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn update_env(self) -> Result<(), Failure> {
+        // Every way to spell the folder has to give the same file.
+        let place = &self.folder.place;
+        let place =
+            place.canonicalize().or_else(|_| std::path::absolute(place)).map_err(failed(place))?;
         let mut wanted = settings::of_shell(&place, self.inventory);
         if self.folder.has(CLIENT_CERT) {
             wanted += &settings::of_client(&place);
         }
 
-        let mut files = Files::open(self.folder.root())?;
+        let mut files = Files::open(self.folder, self.folder.root());
         let kinds = [
             "export TIDINGS_HTTP_ADDR=",
             "export TIDINGS_AGENTS=",
@@ -89,35 +82,6 @@ impl Sources<'_> {
             "export TIDINGS_TOKEN=",
         ];
         files.put(ENV, &files.merge_lines(ENV, &wanted, &kinds)?.concat(), &wanted, 0o600)
-    }
-
-    fn update_settings(self, host: &Host, files: &mut Files) -> Result<(), Failure> {
-        let parse = |text: &str| {
-            text.parse::<Table>()
-                .map_err(|error| failed(&files.path(SETTINGS))(explain(text, &error)))
-        };
-        let present = files.present(SETTINGS)?;
-        let written = files.written(SETTINGS)?;
-        let earlier = written.as_deref().or(present.as_deref()).map(parse).transpose()?;
-
-        let text = settings::of_agent(self.inventory, host, self.seeds(earlier.as_ref()));
-        let wanted = parse(&text)?;
-        let Some((present, earlier)) = present.zip(earlier) else {
-            return files.put(SETTINGS, &text, &text, PUBLIC);
-        };
-
-        let written = if written.is_some() { earlier } else { guess_written(&earlier, &wanted) };
-        let Merged { text: merged, conflicts } = merging::settings(&written, &present, &wanted)
-            .map_err(|error| failed(&files.path(SETTINGS))(explain(&present, &error)))?;
-        for setting in conflicts {
-            files.warn(
-                SETTINGS,
-                &format!("keeps your edit, although the cluster calls for {setting}"),
-            );
-        }
-
-        let merged = merged.replace(settings::FORMER_HEADING, settings::HEADING);
-        files.put(SETTINGS, &merged, &text, PUBLIC)
     }
 
     /// A change of `wan_join` needs a restart, so it stays while any of its gateways does.
@@ -133,25 +97,15 @@ impl Sources<'_> {
         }
     }
 
-    fn update_tokens(self, host: &Host, files: &mut Files) -> Result<(), Failure> {
-        let lines = |kind: &str, name| -> Result<Vec<String>, Failure> {
-            Ok(self
-                .folder
-                .secrets(name)?
-                .iter()
-                .map(|secret| format!("{kind} {secret}\n"))
-                .collect())
-        };
-        let mut wanted = lines("metrics", METRICS_TOKEN)?.concat();
+    pub(super) fn update_tokens(
+        self,
+        management: &[String],
+        files: &mut Files<'_>,
+    ) -> Result<(), Failure> {
+        let [metrics, dns] = common_tokens(self.folder)?;
+        let wanted = format!("{metrics}{dns}{}", management.concat());
         let mut kinds = vec!["metrics ", "dns "];
-
-        let dns = lines("dns", DNS_TOKEN)?.pop().expect("there is at least the present one");
-        wanted += &dns;
-        if host.voter {
-            // Root on an administrator could sign itself such a token anyway.
-            wanted += &lines("management", RECOVERY_TOKEN)?.concat();
-            kinds.push("management ");
-        }
+        kinds.extend(management.first().map(|_| "management "));
 
         // An agent refuses a second line for DNS.
         let mut merged = files.merge_lines(TOKENS, &wanted, &kinds)?;
@@ -161,54 +115,57 @@ impl Sources<'_> {
         }
         files.put(TOKENS, &merged.concat(), &wanted, SECRET)
     }
+}
 
-    /// Only the passwords of the user `app` follow the folder.
-    fn update_users(self, files: &mut Files) -> Result<(), Failure> {
-        let passwords = Vec::from_iter(
-            self.folder.secrets(REDIS_PASSWORD)?.iter().map(|word| format!(">{word}")),
-        );
-        let wanted =
-            format!("user default off\nuser app on {} ~* &* +@all -@admin\n", passwords.join(" "));
-        let present = files.present(USERS)?.unwrap_or_else(|| wanted.clone());
+/// The lines for metrics, and the one for DNS.
+pub(super) fn common_tokens(folder: &Folder) -> Result<[String; 2], Failure> {
+    let metrics = token_lines(folder, "metrics", METRICS_TOKEN)?.concat();
+    Ok([metrics, format!("dns {}\n", folder.newest_secret(DNS_TOKEN)?)])
+}
 
-        let Some(line) = line_of_app(&present) else {
-            return files.put(USERS, &present, &wanted, SECRET);
-        };
-        let written = files.written(USERS)?;
-        let own = passwords_in(written.as_deref().unwrap_or(&present));
-        if written.is_none() && own.iter().any(|old| !passwords.iter().any(|new| new == old)) {
-            files.set_aside(
-                USERS,
-                "had another password for `app` than redis.password, which is replaced",
-            )?;
-        }
+pub(super) fn update_settings(wanted: &Wanted, files: &mut Files<'_>) -> Result<Action, Failure> {
+    let text = wanted.text();
+    let Some(present) = files.present(SETTINGS)? else {
+        return files.put(SETTINGS, &text, &text, PUBLIC).map(|()| Action::Start);
+    };
+    let written = match files.written(SETTINGS)? {
+        Some(written) => parse(files, &written)?,
+        None => guess_written(&parse(files, &present)?, &wanted.usual),
+    };
 
-        let before = passwords_in(&present);
-        let after = merging::items(&own, &before, &passwords_in(&wanted));
-        let kept =
-            line.split_whitespace().filter(|word| !before.contains(word) || after.contains(word));
-        let words = kept.chain(after.iter().copied().filter(|word| !before.contains(word)));
-        files.put(USERS, &present.replace(line, &Vec::from_iter(words).join(" ")), &wanted, SECRET)
+    let Merged { text: merged, mut conflicts } =
+        merging::settings(&written, &present, &wanted.table())
+            .map_err(|error| failed(&files.path(SETTINGS))(explain(&present, &error)))?;
+    conflicts.extend(merging::overridden(&parse(files, &merged)?, &wanted.chosen));
+    conflicts.sort();
+    conflicts.dedup();
+    for setting in conflicts {
+        files.warn(SETTINGS, &format!("keeps your edit, although the cluster calls for {setting}"));
+    }
+
+    let action = action_for(&present, &merged).map_err(failed(&files.path(SETTINGS)))?;
+    let merged = merged.replace(settings::FORMER_HEADING, settings::HEADING);
+    files.put(SETTINGS, &merged, &text, PUBLIC).map(|()| action)
+}
+
+fn action_for(before: &str, after: &str) -> Result<Action, String> {
+    if before == after {
+        return Ok(Action::None);
+    }
+    match (elsewhere::read(before), elsewhere::read(after)) {
+        (Ok(old), Ok(new)) if !elsewhere::needs_restart(&old, &new) => Ok(Action::Reload),
+        (Ok(_), Err(why)) => Err(format!("your edits do not go with setup.toml: {why}")),
+        // A file that was incomplete before may be completed by the environment of its host.
+        _ => Ok(Action::Restart),
     }
 }
 
-impl Changes {
-    pub(super) fn print(&self, folder: &Folder) -> Result<(), Failure> {
-        if let Some(warning) = size_warning(&folder.path(LIST)) {
-            warn(&warning);
-        }
-        if self.0.is_empty() {
-            return Ok(());
-        }
+fn parse(files: &Files<'_>, text: &str) -> Result<Table, Failure> {
+    text.parse().map_err(|error| failed(&files.path(SETTINGS))(explain(text, &error)))
+}
 
-        let rows = self.0.iter().map(|(host, names)| vec![host.clone(), names.join(" ")]);
-        print_line(&table(&["HOST", "CHANGED FILES"], rows.collect()))?;
-        print_line(&format!(
-            "next: copy them from {}/HOST to /etc/tidings, and run `systemctl reload tidings` on each host\n\
-             note: that undoes what was edited only on a host, so make such edits in this folder",
-            quoted(&folder.path(HOSTS))
-        ))
-    }
+fn token_lines(folder: &Folder, kind: &str, file: &str) -> Result<Vec<String>, Failure> {
+    Ok(folder.secrets(file)?.iter().map(|secret| format!("{kind} {secret}\n")).collect())
 }
 
 /// Release 0.4 kept no copy of what it wrote. Only its `join` goes out of date, which was a list of
@@ -222,13 +179,4 @@ fn guess_written(present: &Table, wanted: &Table) -> Table {
 
 fn addresses(list: &Value) -> Option<Vec<SocketAddr>> {
     list.as_array()?.iter().map(|item| item.as_str()?.parse().ok()).collect()
-}
-
-fn line_of_app(users: &str) -> Option<&str> {
-    users.lines().find(|line| line.split_whitespace().take(2).eq(["user", "app"]))
-}
-
-fn passwords_in(users: &str) -> Vec<&str> {
-    let words = line_of_app(users).unwrap_or_default().split_whitespace();
-    words.filter(|word| word.starts_with('>')).collect()
 }

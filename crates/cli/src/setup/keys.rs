@@ -13,9 +13,10 @@ use tidings_server::tls::issuing;
 use super::files::Files;
 use super::folder::{
     AUTHORITY, Folder, KEY, KEYRING, LIST, PUBLIC, TLS_CA, TLS_KEY, create_folder, failed, next,
-    read_if_present, refused, write,
+    read_if_present, refused,
 };
-use super::inventory::{DAY, Inventory, Step};
+use super::inventory::{DAY, Inventory};
+use super::state::Step;
 
 const NEXT_KEY: &str = "authority/next.key";
 const FORMER_KEY: &str = "authority/former.key";
@@ -23,11 +24,26 @@ const NEXT_TLS_CA: &str = "authority/next-tls-ca.pem";
 const NEXT_TLS_KEY: &str = "authority/next-tls-ca.key";
 
 impl Folder {
-    /// Makes the keyring and the authority for gossip.
-    pub(super) fn create_keys(&self) -> Result<Authority, Failure> {
-        self.add_key(KEYRING)?;
-        create_folder(&self.path(AUTHORITY))?;
-        Authority::create(&self.path(KEY), &self.path(LIST)).map_err(refused)
+    /// Makes the keyring and the authority for gossip, unless they are there.
+    pub(super) fn create_keys(&self) -> Result<(), Failure> {
+        if self.is_rehearsal() {
+            return [KEYRING, LIST].iter().try_for_each(|name| self.pretend_change(name));
+        }
+
+        if !self.has(KEYRING) {
+            self.add_key(KEYRING)?;
+        }
+        if !self.has(KEY) {
+            create_folder(&self.path(AUTHORITY))?;
+            Authority::create(&self.path(KEY), &self.path(LIST)).map_err(refused)?;
+        }
+        Ok(())
+    }
+
+    /// The authority that issues certificates. The rehearsal for a new folder has none.
+    pub(super) fn signer(&self) -> Result<Option<Authority>, Failure> {
+        let is_pretended = self.has(LIST) && !self.path(LIST).exists();
+        (!is_pretended).then(|| self.open_keys()).transpose()
     }
 
     /// Checks the keyring, and opens the authority that issues certificates.
@@ -74,7 +90,7 @@ impl Folder {
         let made = made.map_err(Failure::Failed)?;
 
         self.write(key, &made.pair().key)?;
-        write(&self.path(certificate), &made.pair().certificate, PUBLIC)
+        self.store(&self.path(certificate), &made.pair().certificate, PUBLIC)
     }
 
     pub(super) fn open_tls(&self) -> Result<issuing::Authority, Failure> {
@@ -144,14 +160,14 @@ impl Folder {
                     self.create_tls(NEXT_TLS_CA, NEXT_TLS_KEY)?;
                 }
 
-                write(&self.path(TLS_CA), &self.with_appended(TLS_CA, NEXT_TLS_CA)?, PUBLIC)
+                self.store(&self.path(TLS_CA), &self.with_appended(TLS_CA, NEXT_TLS_CA)?, PUBLIC)
             }
             Step::Reissue => self.rename(NEXT_TLS_KEY, TLS_KEY),
             // A rename would fail if the folder is a link to another disk.
             Step::Drop => {
                 let file = self.path(NEXT_TLS_CA);
                 let Some(new) = read_if_present(&file)? else { return Ok(()) };
-                write(&self.path(TLS_CA), &self.with_foreign_roots(new, inventory)?, PUBLIC)?;
+                self.store(&self.path(TLS_CA), &self.with_foreign_roots(new, inventory)?, PUBLIC)?;
                 fs::remove_file(&file).map_err(failed(&file))
             }
         }
@@ -164,7 +180,7 @@ impl Folder {
         inventory: &Inventory,
     ) -> Result<String, Failure> {
         for host in inventory.members() {
-            let files = Files::open(&self.of_host(host))?;
+            let files = Files::open(self, &self.of_host(host));
             if !files.is_edited("tls.pem")? {
                 continue;
             }
@@ -189,12 +205,8 @@ impl Folder {
             return Ok(());
         }
 
-        let copies = inventory
-            .members()
-            .map(|host| read_if_present(&self.of_host(host).join("authorities.txt")));
-        let copies = copies.collect::<Result<Vec<_>, _>>()?;
-        match copies.into_iter().flatten().max_by_key(String::len) {
-            Some(list) => write(&self.path(LIST), &list, PUBLIC),
+        match read_if_present(&self.list_or_copy(inventory))? {
+            Some(list) => self.store(&self.path(LIST), &list, PUBLIC),
             None => Err(failed(&self.path(LIST))("copy it from /etc/tidings on a host")),
         }
     }

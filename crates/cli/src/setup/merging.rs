@@ -2,9 +2,11 @@
 //!
 //! Each function compares what `setup` has written last, what the file has now, and what is wanted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use toml::{Spanned, Table, Value};
+use toml::{Table, Value};
+
+use super::document;
 
 pub(super) struct Merged {
     pub(super) text: String,
@@ -29,32 +31,54 @@ pub(super) fn settings(
     present: &str,
     wanted: &Table,
 ) -> Result<Merged, toml::de::Error> {
-    let mut merged = Merged { text: present.to_owned(), conflicts: Vec::new() };
-    let keys = BTreeSet::from_iter(written.keys().chain(wanted.keys()));
+    let mut conflicts = Vec::new();
+    let before = present.parse()?;
+    let after = section("", [written, &before, wanted], &mut conflicts);
+    Ok(Merged { text: document::change(present, &before, &after), conflicts })
+}
 
-    for key in keys.into_iter().filter(|key| written.get(*key) != wanted.get(*key)) {
-        let text = &mut merged.text;
-        let found = toml::from_str::<BTreeMap<String, Spanned<Value>>>(text)?.remove(key);
-        let value = found.as_ref().map(Spanned::get_ref);
+/// The values of `wanted` for which `present` has others.
+pub(super) fn overridden(present: &Table, wanted: &Table) -> Vec<String> {
+    let mut conflicts = Vec::new();
+    section("", [&Table::new(), present, wanted], &mut conflicts);
+    conflicts
+}
 
-        match (found.as_ref().map(Spanned::span), wanted.get(key)) {
-            (_, new) if new == value => {}
-            (_, new) if written.get(key) != value => {
-                merged
-                    .conflicts
-                    .push(new.map_or(format!("no {key}"), |new| format!("{key} = {new}")));
-            }
-            (Some(span), Some(new)) => text.replace_range(span, &new.to_string()),
-            (Some(span), None) => {
-                let line = text[..span.start].rfind('\n').map_or(0, |end| end + 1);
-                text.replace_range(line..span.end, "");
-            }
-            // At the end of the file, it could become part of a table.
-            (None, Some(new)) => text.insert_str(0, &format!("{key} = {new}\n")),
-            (None, None) => unreachable!("the first case covers equal values"),
-        }
+/// Sections are merged key by key, and lists of sections, such as handlers, item by item.
+fn section(prefix: &str, all: [&Table; 3], conflicts: &mut Vec<String>) -> Table {
+    let [written, present, wanted] = all;
+    let mut merged = present.clone();
+    let empty = Table::new();
+
+    for key in BTreeSet::from_iter(written.keys().chain(wanted.keys())) {
+        let values @ [old, own, new] = all.map(|table| table.get(key));
+        let value = if new == old || new == own {
+            continue;
+        } else if own == old {
+            new.cloned()
+        } else if values.into_iter().flatten().all(Value::is_table) {
+            let tables = values.map(|value| value.and_then(Value::as_table).unwrap_or(&empty));
+            Some(section(&format!("{prefix}{key}."), tables, conflicts).into())
+        } else if values.into_iter().flatten().all(document::is_list_of_sections) {
+            Some(list(
+                values.map(|value| value.and_then(Value::as_array).map_or(&[][..], Vec::as_slice)),
+            ))
+        } else {
+            let name = format!("{prefix}{key}");
+            conflicts.push(new.map_or(format!("no {name}"), |new| format!("{name} = {new}")));
+            continue;
+        };
+
+        merged.remove(key);
+        merged.extend(value.map(|value| (key.clone(), value)));
     }
-    Ok(merged)
+    merged
+}
+
+fn list([written, present, wanted]: [&[Value]; 3]) -> Value {
+    let kept = present.iter().filter(|item| wanted.contains(item) || !written.contains(item));
+    let added = wanted.iter().filter(|item| !present.contains(item) && !written.contains(item));
+    Value::Array(kept.chain(added).cloned().collect())
 }
 
 #[cfg(test)]
@@ -78,7 +102,7 @@ mod tests {
         let present = "join = [\n  'a',\n] # é\nstore = false\nredis = 'x'\nhttp = 'mine'\n[tags]\njoin = 'a'\n[[handlers]]\na.b = 1\n";
 
         let Merged { text, conflicts } = settings(&written, present, &wanted).unwrap();
-        let expected = "recheck = 1\njoin = [\"b\"] # é\nstore = false\n\nhttp = 'mine'\n[tags]\njoin = 'a'\n[[handlers]]\na.b = 1\n";
+        let expected = "join = [\"b\"] # é\nstore = false\nhttp = 'mine'\nrecheck = 1\n[tags]\njoin = 'a'\n[[handlers]]\na.b = 1\n";
         assert_eq!(text, expected);
         assert_eq!(conflicts, ["http = \"i\""]);
     }

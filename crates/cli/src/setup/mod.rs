@@ -2,25 +2,40 @@
 //! agents run.
 
 // Each part uses only those in the groups above its own.
+mod document;
+mod obstacle;
+mod state;
+
 mod inventory;
 mod merging;
 
 mod folder;
 
 mod files;
+mod report;
 
 mod keys;
 mod settings;
+mod strays;
+mod users;
 
 mod asking;
 mod pool;
 
 mod certificates;
-mod host;
+mod edits;
+mod guidance;
+mod issuers;
 mod tls;
 mod tokens;
 
+mod host;
+
 mod checking;
+mod image;
+mod validating;
+
+mod applying;
 
 mod finish;
 mod removing;
@@ -32,13 +47,26 @@ use std::time::Duration;
 
 use tidings_server::failure::Failure;
 
-use self::inventory::{Access, DAY, Host, Secret};
+use self::inventory::{Access, DAY, DAYS_MAX, Host};
+use self::report::Output;
+use self::state::Secret;
+use crate::Daemon;
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Setup {
     /// Write a folder for each host of a new cluster: settings, keys, certificates and tokens.
     Init(Init),
-    /// Create the Raft log and the ring once the agents run, and print the verdict.
+    /// Derive the files of all hosts and groups from setup.toml.
+    Apply {
+        /// A folder with a setup.toml.
+        folder: PathBuf,
+        /// Only list what would change.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Create the Raft log, the ring and the tokens once the agents run, and print the verdict.
     Finish {
         /// The folder of `setup init`.
         folder: PathBuf,
@@ -46,6 +74,8 @@ pub(crate) enum Setup {
         #[arg(long, value_name = "DURATION", default_value = "2m")]
         #[arg(value_parser = crate::flags::timeout)]
         timeout: Duration,
+        #[command(flatten)]
+        output: Output,
     },
     /// Write the folders of further hosts.
     Add(Add),
@@ -56,8 +86,10 @@ pub(crate) enum Setup {
         /// The hosts [default: all that are not revoked].
         #[arg(value_name = "NAME")]
         names: Vec<String>,
+        #[command(flatten)]
+        output: Output,
     },
-    /// Revoke hosts, and take them out of the files of all others.
+    /// Revoke hosts or groups, and take them out of the files of all others.
     Remove(Remove),
     /// Replace secrets or authorities, step by step, while the cluster goes on serving.
     Rotate(Rotate),
@@ -67,7 +99,7 @@ pub(crate) enum Setup {
 pub(crate) struct Remove {
     /// The folder of `setup init`.
     folder: PathBuf,
-    /// The hosts.
+    /// The hosts or groups.
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
     /// Their disks are wiped, so they need no revocation. An administrator still gets one.
@@ -76,6 +108,8 @@ pub(crate) struct Remove {
     /// Do not ask the cluster whether they still vote, keep keys of the store, or run although wiped.
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    output: Output,
 }
 
 #[derive(clap::Args, Debug)]
@@ -85,9 +119,20 @@ pub(crate) struct Rotate {
     /// What to replace. Repeating it changes nothing; leave it out to take the next step.
     #[arg(value_name = "WHAT", value_delimiter = ',')]
     what: Vec<Secret>,
-    /// Go on although some hosts lack the files of the last step, and will be shut out.
+    /// Take this step, unless it is taken already. The one after the last ends the rotation.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
+    step: Option<u8>,
+    /// A name for this rotation. Once it has ended, no call with that name begins another.
+    #[arg(long, value_name = "NAME", value_parser = inventory::name)]
+    id: Option<String>,
+    /// Go on without this host or group, which may be shut out. May be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    skip: Vec<String>,
+    /// Skip all checks. Hosts that lack the files of the last step will be shut out.
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    output: Output,
 }
 
 #[derive(clap::Args, Debug)]
@@ -97,7 +142,7 @@ pub(crate) struct Init {
     #[command(flatten)]
     new: NewHosts,
     /// Name of the cluster.
-    #[arg(long, value_name = "NAME", default_value = "production", value_parser = inventory::name)]
+    #[arg(long, value_name = "NAME", default_value = inventory::CLUSTER, value_parser = inventory::name)]
     cluster: String,
     /// Its name among other sites [default: dc1].
     #[arg(long, alias = "dc", value_name = "SITE", value_parser = crate::flags::site)]
@@ -106,7 +151,7 @@ pub(crate) struct Init {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
     voters: Option<u8>,
     /// A prefix whose keys are in the Raft log, for good; may be repeated.
-    #[arg(long, value_name = "PREFIX", default_values = ["locks/", "service/"])]
+    #[arg(long, value_name = "PREFIX", default_values = inventory::STRONG)]
     #[arg(value_parser = crate::consensus::prefix)]
     strong: Vec<String>,
     /// The longest life of a certificate, in whole days.
@@ -119,6 +164,8 @@ pub(crate) struct Init {
     /// Let voters and the store check each token again, so that root on another host needs one.
     #[arg(long)]
     recheck: bool,
+    #[command(flatten)]
+    output: Output,
 }
 
 #[derive(clap::Args, Debug)]
@@ -133,6 +180,8 @@ pub(crate) struct Add {
     /// They offer their disks to the store, and open its Redis port.
     #[arg(long)]
     store: bool,
+    #[command(flatten)]
+    output: Output,
 }
 
 #[derive(clap::Args, Debug)]
@@ -155,14 +204,18 @@ struct NewHosts {
     wan_access: Option<Access>,
 }
 
-pub(crate) fn run(command: Setup) -> Result<(), Failure> {
+pub(crate) fn run(command: Setup, daemon: &Daemon) -> Result<(), Failure> {
     match command {
-        Setup::Init(flags) => writing::init(flags),
-        Setup::Finish { folder, timeout } => finish::run(&folder, timeout),
-        Setup::Add(flags) => writing::add(flags),
-        Setup::Renew { folder, names } => writing::renew(&folder, &names),
-        Setup::Remove(flags) => removing::run(&flags),
-        Setup::Rotate(flags) => rotating::run(&flags),
+        Setup::Init(flags) => writing::init(flags, daemon),
+        Setup::Apply { folder, dry_run, output } => {
+            let mode = if dry_run { folder::Mode::DryRun } else { folder::Mode::Write };
+            writing::apply(&folder, mode, output, daemon)
+        }
+        Setup::Finish { folder, timeout, output } => finish::run(&folder, timeout, output, daemon),
+        Setup::Add(flags) => writing::add(flags, daemon),
+        Setup::Renew { folder, names, output } => writing::renew(&folder, &names, output, daemon),
+        Setup::Remove(flags) => removing::run(&flags, daemon),
+        Setup::Rotate(flags) => rotating::run(&flags, daemon),
     }
 }
 
@@ -172,5 +225,3 @@ fn whole_days(text: &str) -> Result<u16, String> {
     let days = (1..=DAYS_MAX).find(|days| lifetime == Some(DAY * u32::from(*days)));
     days.ok_or_else(|| format!("expected whole days from 1d to {DAYS_MAX}d, such as 90d"))
 }
-
-const DAYS_MAX: u16 = 3650;

@@ -9,9 +9,11 @@ use tidings::signatures::{Authority, Terms};
 use tidings_server::failure::Failure;
 
 use super::files::Files;
-use super::folder::{Draft, Folder, KEYRING, PUBLIC, SECRET, failed, refused, set_mode};
+use super::folder::{AUTHORITY, Draft, Folder, KEYRING, PUBLIC, SECRET, failed, refused};
 use super::inventory::{Host, Inventory, VERSION, parse_versioned};
 use super::settings::WAN;
+
+pub(super) const WAN_CERT: &str = "wan.cert";
 
 pub(super) struct Pool {
     folder: Folder,
@@ -56,11 +58,16 @@ impl Pool {
         Ok(Pool { authority: folder.open_keys()?, folder, listed, draft: None })
     }
 
+    pub(super) fn is_online(path: &Path) -> bool {
+        path.join(AUTHORITY).exists()
+    }
+
     fn create(path: &Path) -> Result<Pool, Failure> {
         let draft = Draft::begin(path)?;
         let folder = Folder::lock(draft.path())?;
         let listed = Listed { version: VERSION, sites: BTreeMap::new() };
-        Ok(Pool { authority: folder.create_keys()?, folder, listed, draft: Some(draft) })
+        folder.create_keys()?;
+        Ok(Pool { authority: folder.open_keys()?, folder, listed, draft: Some(draft) })
     }
 
     /// Lists the gateways of this site, if those of the others can reach them.
@@ -105,16 +112,14 @@ impl Pool {
         &self,
         of: &Inventory,
         host: &Host,
-        to: &mut Files,
+        to: &mut Files<'_>,
     ) -> Result<(), Failure> {
         let terms = Terms::new(of.name_in_pool(host)).lifetime(of.lifetime(host));
-        self.authority.issue(&terms, &to.path("wan.cert")).map_err(refused)?;
-        to.changed.push("wan.cert");
-        set_mode(&to.path("wan.cert"), SECRET)
+        to.certify(WAN_CERT, Some(&self.authority), &terms)
     }
 
     /// Writes the files that all gateways share.
-    pub(super) fn share(&self, to: &mut Files) -> Result<(), Failure> {
+    pub(super) fn share(&self, to: &mut Files<'_>) -> Result<(), Failure> {
         to.copy("wan-keyring", &self.folder.read(KEYRING)?, SECRET)?;
         to.copy("wan-authorities.txt", &self.folder.authorities()?, PUBLIC)
     }

@@ -1,56 +1,136 @@
-//! `setup remove`: takes hosts out of the folder, and revokes them unless they are wiped.
+//! `setup remove`: takes hosts and groups out of the folder, and revokes them unless they are wiped.
+
+use std::collections::BTreeSet;
 
 use tidings::signatures::{Authority, Role, read_certificate};
-use tidings_files::if_present;
 use tidings_server::api::ring;
 use tidings_server::failure::Failure;
 
-use super::Remove;
+use super::applying::{self, Renewal};
 use super::asking::{first_ready, get, voters};
 use super::checking::strangers;
-use super::folder::{ENV, Folder, HOSTS, create_folder, failed, quoted, refused};
-use super::host::Sources;
-use super::inventory::{Host, Inventory};
+use super::folder::{
+    ENV, Folder, GROUPS, HOSTS, INVENTORY, create_folder, enrol_token, failed, next, quoted,
+    refused,
+};
+use super::inventory::{Host, Inventory, covers};
 use super::pool::Pool;
-use crate::{block_on, print_line, warn};
+use super::report::Output;
+use super::state::Issuer;
+use super::tokens::Token;
+use super::{Remove, issuers, strays, validating};
+use crate::{Daemon, block_on, warn};
 
 /// The folders of removed hosts, which may have an operator's edits.
 const REMOVED: &str = "removed";
 const ADMINISTRATOR: &str =
     "is revoked all the same, because members would keep what it has signed as an administrator";
 
-pub(super) fn run(Remove { folder, names, wiped, force }: &Remove) -> Result<(), Failure> {
-    let (folder, mut inventory) = Folder::open(folder)?;
-    folder.check_names(&inventory, names)?;
-    let removed = Vec::from_iter(inventory.hosts.extract_if(.., |host| names.contains(&host.name)));
+pub(super) fn run(flags: &Remove, daemon: &Daemon) -> Result<(), Failure> {
+    let Remove { folder, names, wiped, force, output } = flags;
+    let (folder, mut inventory) = validating::open(folder, daemon)?;
+    let hosts = take_out(&folder, &mut inventory, flags)?;
+    let is_named = |issuer: &&Issuer| names.contains(&issuer.group);
+    let issuers = Vec::from_iter(inventory.state.issuers.iter().filter(is_named).cloned());
+
+    applying::check(&folder, &inventory, &Renewal::default())?;
+    if !hosts.is_empty() || !issuers.is_empty() {
+        folder.check_online()?;
+        folder.note_change();
+    }
+    let unchanged = |failure: Failure| {
+        Failure::Failed(format!("nothing was changed: {failure}; --force skips this check"))
+    };
+    let is_checked = inventory.state.founded && !force;
+    if is_checked && hosts.iter().any(|host| host.voter || host.store) {
+        block_on(check_duties(&folder, &inventory, names)).map_err(unchanged)?;
+    }
+    if is_checked && (*wiped && !hosts.is_empty() || !issuers.is_empty()) {
+        block_on(check_stopped(&folder, &inventory, flags, &issuers)).map_err(unchanged)?;
+    }
+
+    if !hosts.is_empty() {
+        shut_out(&folder, &inventory, &hosts, flags)?;
+    }
+    let groups = BTreeSet::from_iter(issuers.iter().map(|issuer| &issuer.group));
+    issuers::revoke(&folder, &mut inventory.state, &issuers)?;
+    groups.iter().try_for_each(|name| close_group(&folder, &mut inventory, name, *output))?;
+
+    let state = &mut inventory.state;
+    state.hosts.retain(|name| !names.contains(name));
+    state.revoked.retain(|name| !names.contains(name));
+    state.removed.extend(names.iter().cloned());
+    if let Some(rotation) = state.rotation.as_mut().filter(|_| !wiped) {
+        rotation.removed.extend(hosts.iter().map(|host| &host.name).chain(groups).cloned());
+    }
+
+    let report = applying::derive(&folder, &mut inventory, &Renewal::default())?;
+    output.changes(&folder, &report)?;
+    if !hosts.is_empty() || !issuers.is_empty() {
+        print_tasks(&folder, &inventory, &hosts, flags)?;
+    }
+    output.end(&folder, &inventory, &report)
+}
+
+/// Deletes the entries, and returns the hosts that have yet to be shut out.
+fn take_out(
+    folder: &Folder,
+    inventory: &mut Inventory,
+    flags: &Remove,
+) -> Result<Vec<Host>, Failure> {
+    let latest = folder.latest_certificates(inventory)?;
+    let mut hosts = Vec::new();
+
+    for name in BTreeSet::from_iter(&flags.names) {
+        let state = &inventory.state;
+        let is_valid = latest.get(name).is_some_and(|last| !last.is_revoked);
+
+        if let Some(host) = inventory.hosts.iter().find(|host| host.name == *name) {
+            hosts.push(host.clone());
+        } else if strays::known_hosts(folder, inventory)?.contains(name)
+            // It was removed as wiped, and is to be revoked after all.
+            || state.removed.contains(name) && is_valid && !flags.wiped
+        {
+            hosts.push(strays::entry_of(folder, name, latest.get(name)));
+        } else if !state.removed.contains(name)
+            && state.issuer_of(name).is_none()
+            && inventory.names().all(|listed| listed != name)
+        {
+            let file = folder.path(INVENTORY);
+            return Err(Failure::Misuse(format!(
+                "NAME {name:?}: expected a host or a group of {file:?}"
+            )));
+        }
+        inventory.remove(name);
+    }
+
     if inventory.voters().next().is_none() {
         return Err(Failure::Misuse(
             "no voter would be left: run `tidings setup add --voter` first".to_owned(),
         ));
     }
+    inventory.check_text().map_err(failed(&folder.path(INVENTORY)))?;
+    Ok(hosts)
+}
 
+fn shut_out(
+    folder: &Folder,
+    inventory: &Inventory,
+    removed: &[Host],
+    Remove { wiped, output, .. }: &Remove,
+) -> Result<(), Failure> {
     let keys = folder.trusted_keys()?;
     let wan = inventory.wan.as_ref().filter(|_| removed.iter().any(|host| host.gateway));
-    let pool = wan.map(|wan| Pool::open(&wan.pool)?.with_gateways(&inventory)).transpose()?;
-    let has_duties = removed.iter().any(|host| host.voter || host.store);
-    let unchanged = |failure: Failure| {
-        Failure::Failed(format!("nothing was changed: {failure}; --force skips this check"))
-    };
-    if inventory.founded && !force && has_duties {
-        block_on(check_duties(&folder, &inventory, names)).map_err(unchanged)?;
-    }
-    if inventory.founded && !force && *wiped {
-        block_on(check_stopped(&folder, &inventory, names)).map_err(unchanged)?;
-    }
+    let pool = wan.map(|wan| Pool::open(&folder.place.join(&wan.pool))).transpose()?;
 
-    for host in &removed {
-        if *wiped && !is_administrator(&folder, host) {
-            delete_keys(&folder, host)?;
-            print_line(&format!("deleted the key of {}, which is not revoked", host.name))?;
+    for host in removed {
+        if *wiped && !is_administrator(folder, host) {
+            delete_keys(folder, host)?;
+            output.line(&format!("deleted the key of {}, which is not revoked", host.name))?;
             continue;
         }
         if *wiped {
-            print_line(&format!("note: {} {ADMINISTRATOR}", host.name))?;
+            output.line(&format!("note: {} {ADMINISTRATOR}", host.name))?;
         }
 
         revoke(&keys, &host.name)?;
@@ -58,35 +138,67 @@ pub(super) fn run(Remove { folder, names, wiped, force }: &Remove) -> Result<(),
             revoke(&pool.trusted_keys()?, &inventory.name_in_pool(host))?;
         }
     }
+    removed.iter().try_for_each(|host| put_away(folder, HOSTS, &host.name))
+}
 
-    let sources = Sources { folder: &folder, inventory: &inventory, pool: pool.as_ref() };
-    let changes = sources.update_all(|_, _| Ok(()))?;
-    pool.map_or(Ok(()), Pool::save)?;
-    put_away(&folder, &removed)?;
-    if let Some(rotation) = inventory.rotation.as_mut().filter(|_| !wiped) {
-        rotation.removed.extend(names.clone());
+/// Deletes its tokens. Its issuers are revoked already, so a cluster that is down must not stop this.
+fn close_group(
+    folder: &Folder,
+    inventory: &mut Inventory,
+    name: &str,
+    output: Output,
+) -> Result<(), Failure> {
+    let file = enrol_token(name);
+    if inventory.state.admitted.remove(name) && folder.has(&file) {
+        let voters = voters(folder, inventory)?;
+        for secret in folder.secrets(&file)? {
+            let deleting = async { Token::delete(first_ready(&voters).await?.0, &secret).await };
+            if let Err(failure) = block_on(deleting) {
+                warn(&format!(
+                    "delete the token of {name} with `tidings acl token delete`: {failure}"
+                ));
+            }
+        }
     }
-    folder.save(&inventory)?;
 
-    changes.print(&folder)?;
+    folder.delete(&folder.path(&next(&file)))?;
+    folder.delete(&folder.path(&file))?;
+    put_away(folder, GROUPS, name)?;
+    output.line(&format!("revoked the issuer of {name}, with all its hosts"))
+}
+
+fn print_tasks(
+    folder: &Folder,
+    inventory: &Inventory,
+    removed: &[Host],
+    Remove { wiped, output, .. }: &Remove,
+) -> Result<(), Failure> {
     if removed.iter().any(|host| host.voter) {
-        print_line(&format!("then: run `. {}` in each open shell", quoted(&folder.path(ENV))))?;
+        output.task(&format!("then: run `. {}` in each open shell", quoted(&folder.path(ENV))))?;
     }
     if !wiped && removed.iter().any(|host| host.gateway) {
-        print_line("then: change the keyring of the pool (docs/operating/rotating.md)")?;
+        output.task("then: change the keyring of the pool (docs/operating/rotating.md)")?;
     }
-    if inventory.rotation.is_some() {
-        print_line("then: finish the rotation that is under way")?;
+    if inventory.state.rotation.is_some() {
+        output.task("then: finish the rotation that is under way")?;
     }
 
     if *wiped {
-        return print_line("then: run `tidings force-leave NAME` for any that is listed as failed");
+        return output
+            .line("then: run `tidings force-leave NAME` for any that is listed as failed");
     }
-    print_line("note: a host whose disk is wiped needs no revocation: remove it with --wiped")?;
-    print_line(&format!(
+    output.task("note: a host whose disk is wiped needs no revocation: remove it with --wiped")?;
+    if !inventory.groups.is_empty() && removed.iter().any(|host| host.voter) {
+        let root = quoted(folder.root());
+        output.task(&format!(
+            "then: unless their disks are wiped, run `tidings setup rotate {root} enrol-token` to \
+             its end, because voters see those tokens"
+        ))?;
+    }
+    output.task(&format!(
         "then: unless their disks are wiped, run `tidings setup rotate {} {}`",
         quoted(folder.root()),
-        secrets_of(&removed).join(" ")
+        secrets_of(inventory, removed).join(" ")
     ))
 }
 
@@ -124,15 +236,23 @@ async fn check_duties(
 async fn check_stopped(
     folder: &Folder,
     inventory: &Inventory,
-    names: &[String],
+    flags: &Remove,
+    issuers: &[Issuer],
 ) -> Result<(), Failure> {
     let voters = voters(folder, inventory)?;
     let (agent, _) = first_ready(&voters).await?;
 
-    match strangers(agent, inventory).await?.iter().find(|name| names.contains(name)) {
-        Some(name) => Err(Failure::Failed(format!("{name} is still alive, so it is not wiped"))),
-        None => Ok(()),
+    for name in strangers(agent, inventory).await? {
+        if flags.wiped && flags.names.contains(&name) {
+            return Err(Failure::Failed(format!("{name} is still alive, so it is not wiped")));
+        }
+        if issuers.iter().any(|issuer| covers(&issuer.names, &name)) {
+            return Err(Failure::Failed(format!(
+                "{name:?} is still alive: stop the hosts of its group"
+            )));
+        }
     }
+    Ok(())
 }
 
 /// An interrupted removal may have deleted the certificate.
@@ -144,8 +264,7 @@ fn is_administrator(folder: &Folder, host: &Host) -> bool {
 /// Without a revocation, these copies would stay valid.
 fn delete_keys(folder: &Folder, host: &Host) -> Result<(), Failure> {
     for name in ["node.cert", "wan.cert"] {
-        let path = folder.of_host(host).join(name);
-        if_present(std::fs::remove_file(&path)).map_err(failed(&path))?;
+        folder.delete(&folder.of_host(host).join(name))?;
     }
     Ok(())
 }
@@ -171,17 +290,18 @@ fn revoke(keys: &[Authority], name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-fn put_away(folder: &Folder, removed: &[Host]) -> Result<(), Failure> {
+fn put_away(folder: &Folder, parent: &str, name: &str) -> Result<(), Failure> {
     create_folder(&folder.path(REMOVED))?;
     let now = jiff::Timestamp::now().as_millisecond();
-    removed.iter().try_for_each(|Host { name, .. }| {
-        folder.rename(&format!("{HOSTS}/{name}"), &format!("{REMOVED}/{name}-{now}"))
-    })
+    folder.rename(&format!("{parent}/{name}"), &format!("{REMOVED}/{name}-{now}"))
 }
 
-fn secrets_of(removed: &[Host]) -> Vec<&'static str> {
+fn secrets_of(inventory: &Inventory, removed: &[Host]) -> Vec<&'static str> {
     let mut secrets = vec!["keyring", "metrics-token", "dns-token"];
     secrets.extend(removed.iter().any(|host| host.voter).then_some("recovery-token"));
     secrets.extend(removed.iter().any(|host| host.store).then_some("redis-password"));
+
+    let has_issued = !inventory.groups.is_empty() && removed.iter().any(|host| host.voter);
+    secrets.extend(has_issued.then_some("issuer"));
     secrets
 }

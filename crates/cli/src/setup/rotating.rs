@@ -1,151 +1,186 @@
 //! `setup rotate`: replaces secrets and authorities. A call with WHAT takes the first step. A call without
 //! it checks that the hosts have taken the last step, and writes the files of the next one.
 
-use std::time::Duration;
-
-use clap::ValueEnum;
 use tidings_server::failure::Failure;
 
-use super::Rotate;
+use super::applying::{self, Renewal};
 use super::asking::{first_ready, voters};
-use super::certificates::for_gossip;
-use super::checking::{concerns_hosts, copies_of, dependents, outdated_hosts, strangers};
-use super::folder::{
-    DNS_TOKEN, ENV, Folder, HOSTS, METRICS_TOKEN, NEXT, OPERATOR_TOKEN, RECOVERY_TOKEN,
-    REDIS_PASSWORD, TLS_CA, create_folder, next, quoted,
-};
-use super::host::{Changes, Sources};
-use super::inventory::{Inventory, Rotation, Secret, Step};
+use super::checking::Check;
+use super::folder::{Folder, NEXT, create_folder, next};
+use super::guidance::{conclusion, print_tasks, progress, report_repetition, title};
+use super::inventory::Inventory;
+use super::obstacle::refusal;
+use super::report::{Output, Report};
+use super::state::{Rotation, Secret, State, Step};
 use super::tls::TlsCertificates;
-use super::tokens::{DNS, OPERATOR};
-use crate::{block_on, counted, plain, print_line, warn};
+use super::tokens::{Token, update_policy, words};
+use super::{Rotate, issuers, users, validating};
+use crate::{Daemon, block_on, plain};
 
-/// The secrets that are one word in a file.
-const WORDS: [(Secret, &str); 5] = [
-    (Secret::OperatorToken, OPERATOR_TOKEN),
-    (Secret::DnsToken, DNS_TOKEN),
-    (Secret::RecoveryToken, RECOVERY_TOKEN),
-    (Secret::MetricsToken, METRICS_TOKEN),
-    (Secret::RedisPassword, REDIS_PASSWORD),
-];
-
-/// Gossip gets so many pauses to bring the news of the last reload.
-const PAUSES_MAX: usize = 20;
-const PAUSE: Duration = Duration::from_millis(250);
-
-pub(super) fn run(flags: &Rotate) -> Result<(), Failure> {
-    let (folder, mut inventory) = Folder::open(&flags.folder)?;
-    let mut rotation = under_way(&inventory, &flags.what)?;
-    // A retried job may finish the first step, which it has begun itself, but must take no other.
-    if !flags.what.is_empty() && (rotation.is_written || rotation.step != Step::Add) {
-        return report_repetition(&folder, &rotation);
+pub(super) fn run(flags: &Rotate, daemon: &Daemon) -> Result<(), Failure> {
+    let (folder, mut inventory) = validating::open(&flags.folder, daemon)?;
+    let output = flags.output;
+    if has_ended(&inventory.state, flags)? {
+        output.line("Nothing was changed, because this rotation has ended.")?;
+        return output.end(&folder, &inventory, &Report { is_complete: true, ..Report::default() });
     }
 
-    let place = rotation.place() + usize::from(rotation.is_written);
-    let step = rotation.steps().get(place).copied();
+    let rotation = under_way(&inventory, flags)?;
+    if is_repetition(&rotation, flags)? {
+        report_repetition(&folder, &inventory, &rotation, output)?;
+        return output.end(&folder, &inventory, &Report::default());
+    }
 
-    if step.is_some() && rotation.steps().contains(&Step::Reissue) {
+    let step = rotation.steps().get(rotation.taken()).copied();
+    step.map_or(Ok(()), |step| check_keys(&folder, &inventory, &rotation, step))?;
+
+    // An interrupted step has passed its check, and has changed the files since.
+    let mut found = Report::default();
+    if !flags.force && (rotation.is_written || inventory.state.rotation.is_none()) {
+        let check = Check {
+            folder: &folder,
+            inventory: &inventory,
+            rotation: &rotation,
+            next: step,
+            skip: &flags.skip,
+        };
+        found = block_on(check.run())?;
+    }
+    if !found.obstacles.is_empty() {
+        // A closed output must not turn the refusal into a success.
+        return match output.end(&folder, &inventory, &found) {
+            Ok(()) | Err(Failure::PipeClosed) => Err(refusal(&found.obstacles)),
+            other => other,
+        };
+    }
+    for obstacle in &found.skipped {
+        folder.warn(&plain(&format!("skipped: {}", obstacle.reason)));
+    }
+
+    let report = match step {
+        Some(step) => take(&folder, &mut inventory, &Rotation { step, ..rotation }, output)?,
+        None => {
+            inventory.state.ended.extend(
+                rotation.id.clone().map(|id| (id, rotation.what.iter().copied().collect())),
+            );
+            inventory.state.last_rotation = inventory.state.rotation.take();
+            folder.save(&inventory)?;
+            output.task(&conclusion(&folder, &inventory, &rotation, &found.skipped, flags)?)?;
+            Report { is_complete: true, ..Report::default() }
+        }
+    };
+    output.end(&folder, &inventory, &Report { skipped: found.skipped, ..report })
+}
+
+/// Without an id, only a later step can belong to the last rotation: the first begins another.
+fn has_ended(state: &State, flags: &Rotate) -> Result<bool, Failure> {
+    if let Some(id) = &flags.id {
+        let Some(what) = state.ended.get(id) else { return Ok(false) };
+        if !flags.what.iter().all(|secret| what.contains(secret)) {
+            let why = "that rotation has replaced other secrets: expected a new name";
+            return Err(Failure::Misuse(format!("--id {id}: {why}")));
+        }
+        return Ok(true);
+    }
+    let is_meant = |last: &Rotation| flags.what.is_empty() || last.replaces_just(&flags.what);
+    Ok(state.rotation.is_none()
+        && flags.step > Some(1)
+        && state.last_rotation.as_ref().is_some_and(is_meant))
+}
+
+/// A retried job may finish the step that it has begun itself, but must take no other.
+fn is_repetition(rotation: &Rotation, flags: &Rotate) -> Result<bool, Failure> {
+    let next = rotation.taken() + 1;
+    let usual = if flags.what.is_empty() { next } else { 1 };
+    let asked = flags.step.map_or(usual, usize::from);
+    if asked > next {
+        return Err(Failure::Misuse(format!("--step {asked}: expected step {next} first")));
+    }
+
+    // A job that counts from 1 would otherwise never get to the step that it has to finish.
+    let resumes = flags.step.is_some() && !rotation.is_written;
+    Ok(asked < next && !resumes)
+}
+
+/// A rotation cannot be taken back, so it must not begin with an authority that is of no use.
+fn check_keys(
+    folder: &Folder,
+    inventory: &Inventory,
+    rotation: &Rotation,
+    step: Step,
+) -> Result<(), Failure> {
+    if rotation.has(Secret::Issuer) || rotation.has(Secret::TlsAuthority) {
         folder.check_online()?;
     }
-    if let Some(step) = step.filter(|_| rotation.has(Secret::TlsAuthority))
+    if rotation.has(Secret::Issuer) && !rotation.has(Secret::Authority) {
+        folder.open_keys()?;
+    }
+    if rotation.has(Secret::TlsAuthority)
         && let Some(next) = folder.next_tls(step)?
     {
-        // A rotation cannot be taken back, so it must not begin with an authority that is of no use.
-        TlsCertificates::issue(next, &folder, &inventory, inventory.members())?
-            .warn(&folder, &inventory);
-    }
-    // An interrupted step has passed its check, and has changed the files since.
-    if !flags.force && (rotation.is_written || inventory.rotation.is_none()) {
-        block_on(check(&folder, &inventory, &rotation, step))?;
-    }
-
-    let Some(step) = step else {
-        inventory.rotation = None;
-        folder.save(&inventory)?;
-        if !rotation.removed.is_empty() {
-            let names = rotation.removed.join(", ");
-            return print_line(&format!(
-                "This rotation has ended, but removed hosts may have the new secrets too: {names}\n\
-                 next: run `tidings setup rotate {} all`",
-                quoted(folder.root())
-            ));
+        let issued = TlsCertificates::issue(next, folder, inventory, inventory.members())?;
+        if step == Step::Add {
+            issued.warn(folder, inventory);
         }
+    }
+    Ok(())
+}
 
-        let hosts = if flags.force {
-            "The hosts were not checked."
-        } else {
-            "No host of this folder accepts the old secrets."
-        };
-        return print_line(&format!("The rotation is complete. {hosts}"));
-    };
+fn take(
+    folder: &Folder,
+    inventory: &mut Inventory,
+    rotation: &Rotation,
+    output: Output,
+) -> Result<Report, Failure> {
+    inventory.state.has_rotated = true;
+    inventory.state.rotation = Some(Rotation { is_written: false, ..rotation.clone() });
+    folder.save(inventory)?;
 
-    rotation.step = step;
-    inventory.has_rotated = true;
-    inventory.rotation = Some(Rotation { is_written: false, ..rotation.clone() });
-    folder.save(&inventory)?;
-
-    let changes = write_step(&folder, &inventory, &rotation).map_err(|failure| {
+    let report = write_step(folder, inventory, rotation).map_err(|failure| {
         Failure::Failed(format!("{failure}; `tidings setup rotate` resumes here"))
     })?;
-    inventory.rotation = Some(Rotation { is_written: true, ..rotation.clone() });
-    folder.save(&inventory)?;
+    inventory.state.rotation = Some(Rotation { is_written: true, ..rotation.clone() });
+    folder.save(inventory)?;
 
-    print_line(&format!("Step {} of {}: {}", place + 1, rotation.steps().len(), title(step)))?;
-    changes.print(&folder)?;
-    print_tasks(&folder, &rotation)
-}
-
-fn report_repetition(folder: &Folder, rotation: &Rotation) -> Result<(), Failure> {
-    // After a success, a script would deploy the files of half a step.
-    if !rotation.is_written {
-        return Err(Failure::Failed(format!(
-            "nothing was changed: this rotation was interrupted ({}); `tidings setup rotate {}` \
-             resumes there",
-            progress(rotation),
-            quoted(folder.root())
-        )));
+    if rotation.has(Secret::RedisPassword) {
+        users::warn_of_unlisted(folder, inventory)?;
     }
-
-    print_line(&format!(
-        "Nothing was changed, because this rotation is under way ({}): {}\n\
-         next: unless you have done so, copy the files from {}/HOST to each host, and reload",
-        progress(rotation),
-        title(rotation.step),
-        quoted(&folder.path(HOSTS))
+    output.line(&format!(
+        "Step {} of {}: {}",
+        rotation.place() + 1,
+        rotation.steps().len(),
+        title(rotation.step)
     ))?;
-    print_tasks(folder, rotation)
-}
-
-/// Such as `keyring dns-token, at step 1 of 2`.
-fn progress(rotation: &Rotation) -> String {
-    let values = rotation.what.iter().filter_map(Secret::to_possible_value);
-    let names = Vec::from_iter(values.map(|value| value.get_name().to_owned()));
-    format!("{}, at step {} of {}", names.join(" "), rotation.place() + 1, rotation.steps().len())
-}
-
-fn print_tasks(folder: &Folder, rotation: &Rotation) -> Result<(), Failure> {
-    for task in tasks(folder, rotation) {
-        print_line(&format!("then: {task}"))?;
-    }
-    print_line(&format!("then: run `tidings setup rotate {}`", quoted(folder.root())))
+    output.changes(folder, &report)?;
+    print_tasks(folder, inventory, rotation, output).map(|()| report)
 }
 
 /// The rotation that this call continues or begins.
-fn under_way(inventory: &Inventory, what: &[Secret]) -> Result<Rotation, Failure> {
-    let refusal = match &inventory.rotation {
-        Some(rotation) if what.is_empty() || rotation.replaces_just(what) => {
-            return Ok(rotation.clone());
-        }
+fn under_way(inventory: &Inventory, Rotate { what, id, .. }: &Rotate) -> Result<Rotation, Failure> {
+    let is_meant = |rotation: &Rotation| {
+        (what.is_empty() || rotation.replaces_just(what)) && (id.is_none() || *id == rotation.id)
+    };
+    let is_of_groups = |secret: &Secret| [Secret::Issuer, Secret::EnrolToken].contains(secret);
+
+    let refusal = match &inventory.state.rotation {
+        Some(rotation) if is_meant(rotation) => return Ok(rotation.clone()),
         Some(rotation) => &format!(
-            "another rotation is under way ({}): leave out WHAT to continue that one first",
+            "another rotation is under way ({}): leave out WHAT and --id to continue that one first",
             progress(rotation)
         ),
         None if what.is_empty() => {
             "no rotation is under way: expected WHAT, such as keyring or all"
         }
+        None if what.iter().any(is_of_groups) && inventory.groups.is_empty() => {
+            "issuer and enrol-token belong to groups: expected [[groups]] in setup.toml"
+        }
+        None if what.contains(&Secret::EnrolToken) && what.len() > 1 => {
+            "rotate enrol-token alone and first, because the old token could fetch the new secrets"
+        }
         None => {
             return Ok(Rotation {
-                what: what.to_vec(),
+                id: id.clone(),
+                what: what.clone(),
                 step: Step::Add,
                 is_written: false,
                 removed: Vec::new(),
@@ -155,68 +190,14 @@ fn under_way(inventory: &Inventory, what: &[Secret]) -> Result<Rotation, Failure
     Err(Failure::Misuse(refusal.to_owned()))
 }
 
-async fn check(
-    folder: &Folder,
-    inventory: &Inventory,
-    rotation: &Rotation,
-    next: Option<Step>,
-) -> Result<(), Failure> {
-    let refuse = |reasons: Vec<String>, remedy: &str| {
-        let reasons = plain(&reasons.join("; "));
-        Err(Failure::Failed(format!(
-            "nothing was changed: {reasons}. {remedy}, or go on with --force"
-        )))
-    };
-
-    for (_, file) in
-        WORDS.iter().filter(|(secret, _)| next == Some(Step::Drop) && rotation.has(*secret))
-    {
-        let copies = copies_of(folder, inventory, file)?;
-        if !copies.is_empty() {
-            return refuse(copies, "Put the secret from the folder `next` there and deploy");
-        }
-    }
-
-    let outdated = outdated_hosts(folder, inventory, rotation).await;
-    if !outdated.is_empty() {
-        return refuse(
-            outdated,
-            "Bring any edits from those hosts into this folder, copy the files and reload. If one \
-             is gone for good, run `tidings setup remove`",
-        );
-    }
-
-    let voters = voters(folder, inventory)?;
-    let (agent, _) = first_ready(&voters).await?;
-    let strangers = strangers(agent, inventory).await?;
-    if let Some(first) = strangers.first().filter(|_| concerns_hosts(rotation)) {
-        let some = counted(strangers.len(), "member");
-        warn(&format!(
-            "this folder has no files for {some}, such as {first:?}: make each step there yourself"
-        ));
-    }
-
-    if next != Some(Step::Drop) {
-        return Ok(());
-    }
-    let mut left = Vec::new();
-    for _ in 0..PAUSES_MAX {
-        left = dependents(agent, folder, rotation).await?;
-        if left.is_empty() {
-            return Ok(());
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
-    refuse(left, "Bring those members up to date or revoke them")
-}
-
 fn write_step(
     folder: &Folder,
-    inventory: &Inventory,
+    inventory: &mut Inventory,
     rotation: &Rotation,
-) -> Result<Changes, Failure> {
+) -> Result<Report, Failure> {
     let step = rotation.step;
     create_folder(&folder.path(NEXT))?;
+    applying::create_secrets(folder, inventory)?;
 
     // This comes first, while the folder still has all that it needs to reach the voters.
     block_on(rotate_words(folder, inventory, rotation))?;
@@ -229,24 +210,26 @@ fn write_step(
     if rotation.has(Secret::TlsAuthority) {
         folder.rotate_tls(step, inventory)?;
     }
+    if rotation.has(Secret::Issuer) && step == Step::Drop {
+        let former = Vec::from_iter(inventory.state.former_issuers().cloned());
+        issuers::revoke(folder, &mut inventory.state, &former)?;
+    }
 
-    let reissues = |secret| step == Step::Reissue && rotation.has(secret);
-    let issue =
-        || TlsCertificates::issue(folder.open_tls()?, folder, inventory, inventory.members());
-    let tls = reissues(Secret::TlsAuthority).then(issue).transpose()?;
-    let nodes = reissues(Secret::Authority).then(|| folder.open_keys()).transpose()?;
-    let latest = nodes.as_ref().map(|_| folder.latest_certificates(inventory)).transpose()?;
-    tls.iter().try_for_each(|tls| tls.write_for_operator(folder))?;
-
-    Sources { folder, inventory, pool: None }.update_all(|host, files| {
-        tls.iter().try_for_each(|tls| tls.write_for(host, files))?;
-        let Some((nodes, latest)) = nodes.as_ref().zip(latest.as_ref()) else { return Ok(()) };
-
-        let unknown =
-            || Failure::Failed(format!("copy node.cert from {0} to the folder of {0}", host.name));
-        let earlier = &latest.get(&host.name).ok_or_else(unknown)?.certificate;
-        for_gossip(nodes, (inventory, host), (&earlier.roles, &earlier.services), files)
-    })
+    let reissued = |secret| {
+        let due = inventory.members().filter(|_| step == Step::Reissue && rotation.has(secret));
+        due.map(|host| host.name.clone()).collect()
+    };
+    // An issuer of a new authority is of no use until all members trust that.
+    let delegates_at = if rotation.has(Secret::Authority) { Step::Reissue } else { Step::Add };
+    let groups =
+        inventory.groups.iter().filter(|_| rotation.has(Secret::Issuer) && step == delegates_at);
+    let renewal = Renewal {
+        nodes: reissued(Secret::Authority),
+        tls: reissued(Secret::TlsAuthority),
+        issuers: groups.map(|group| group.name.clone()).collect(),
+        ..Renewal::default()
+    };
+    applying::run(folder, inventory, &renewal)
 }
 
 async fn rotate_words(
@@ -255,77 +238,25 @@ async fn rotate_words(
     rotation: &Rotation,
 ) -> Result<(), Failure> {
     let voters = voters(folder, inventory)?;
-    for (_, file) in WORDS.into_iter().filter(|(secret, _)| rotation.has(*secret)) {
-        let token = [OPERATOR, DNS].into_iter().find(|token| token.file == file);
-        let new = next(file);
+    for group in inventory.groups.iter().filter(|_| rotation.has(Secret::EnrolToken)) {
+        update_policy(first_ready(&voters).await?.0, folder, group).await?;
+    }
+
+    for (_, file) in words(inventory).into_iter().filter(|(secret, _)| rotation.has(*secret)) {
+        let token = Token::all(inventory).find(|token| token.file == file);
+        let new = next(&file);
 
         if rotation.step == Step::Add {
-            if !folder.has(&new) {
-                folder.create_secret(&new)?;
-            }
+            folder.create_secret(&new)?;
             if let Some(token) = token {
                 token.create(first_ready(&voters).await?.0, folder, &folder.secret(&new)?).await?;
             }
         } else if rotation.step == Step::Drop && folder.has(&new) {
-            if let Some(token) = token {
-                token.delete(first_ready(&voters).await?.0, folder).await?;
+            if token.is_some() {
+                Token::delete(first_ready(&voters).await?.0, &folder.secret(&file)?).await?;
             }
-            folder.rename(&new, file)?;
+            folder.rename(&new, &file)?;
         }
     }
     Ok(())
-}
-
-fn title(step: Step) -> &'static str {
-    match step {
-        Step::Add => "the hosts accept both the old and the new.",
-        Step::Reissue => "the hosts get new certificates.",
-        Step::Drop => "the hosts accept only the new.",
-    }
-}
-
-/// What the operator has to do beyond the hosts.
-fn tasks(folder: &Folder, rotation: &Rotation) -> Vec<String> {
-    let file = |name: &str| quoted(&folder.path(name));
-    let all = [
-        (
-            Step::Add,
-            Secret::MetricsToken,
-            format!("give Prometheus the token in {}", file(&next(METRICS_TOKEN))),
-        ),
-        (
-            Step::Add,
-            Secret::RedisPassword,
-            format!("give clients of Redis the password in {}", file(&next(REDIS_PASSWORD))),
-        ),
-        (
-            Step::Add,
-            Secret::OperatorToken,
-            format!("give other operators the token in {}", file(&next(OPERATOR_TOKEN))),
-        ),
-        (
-            Step::Add,
-            Secret::TlsAuthority,
-            format!("let all clients trust {}, which has both authorities", file(TLS_CA)),
-        ),
-        (
-            Step::Reissue,
-            Secret::Authority,
-            "if hosts enrol, replace their issuers (docs/operating/enrolment.md)".to_owned(),
-        ),
-        (
-            Step::Drop,
-            Secret::TlsAuthority,
-            format!("give all clients {} again, without the old authority", file(TLS_CA)),
-        ),
-        (
-            Step::Drop,
-            Secret::OperatorToken,
-            format!("run `. {}` again, because the old token is deleted", file(ENV)),
-        ),
-    ];
-
-    let due =
-        all.into_iter().filter(|(step, secret, _)| *step == rotation.step && rotation.has(*secret));
-    due.map(|(.., task)| task).collect()
 }

@@ -4,22 +4,130 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use serde_json::json;
+use toml::{Table, Value};
 
+use super::document;
 use super::folder::{CLIENT_CERT, CLIENT_KEY, OPERATOR_TOKEN, TLS_CA, quoted};
-use super::inventory::{Access, Host, Inventory};
+use super::inventory::{Access, Group, Host, Inventory, SecretsFrom};
 
 pub(super) const HEADING: &str =
     "# Written by `tidings setup`. Edit the copy in its folder, where your edits are kept.";
 pub(super) const FORMER_HEADING: &str =
     "# Written by `tidings setup`, which never changes this file again.";
 
-/// `seeds` are those of the pool.
-pub(super) fn of_agent(inventory: &Inventory, host: &Host, seeds: Vec<String>) -> String {
+/// The settings of a host or of an image.
+pub(super) struct Wanted {
+    /// What every cluster gets, with comments.
+    text: String,
+    pub(super) usual: Table,
+    /// What `setup.toml` adds or replaces.
+    pub(super) chosen: Table,
+}
+
+impl Wanted {
+    /// `seeds` are those of the pool.
+    pub(super) fn of_host(inventory: &Inventory, host: &Host, seeds: Vec<String>) -> Wanted {
+        let mut wanted = Wanted::new(of_agent(inventory, host, seeds), inventory, &host.settings);
+        if let Some(zone) = &host.zone {
+            let tags = Table::from_iter([("zone".to_owned(), zone.trim().into())]);
+            overlay(&mut wanted.chosen, &Table::from_iter([("tags".to_owned(), tags.into())]));
+        }
+        if host.voter && !inventory.groups.is_empty() {
+            wanted.chosen.insert("issuer_groups".to_owned(), "/etc/tidings/groups.json".into());
+        }
+        wanted
+    }
+
+    pub(super) fn of_group(inventory: &Inventory, group: &Group) -> Wanted {
+        Wanted::new(of_image(inventory, group), inventory, &group.settings)
+    }
+
+    fn new(text: String, inventory: &Inventory, own: &Table) -> Wanted {
+        let mut chosen = inventory.settings.clone();
+        overlay(&mut chosen, own);
+        Wanted { usual: text.parse().expect("all names in it are checked"), text, chosen }
+    }
+
+    pub(super) fn table(&self) -> Table {
+        let mut all = self.usual.clone();
+        overlay(&mut all, &self.chosen);
+        all
+    }
+
+    pub(super) fn text(&self) -> String {
+        document::change(&self.text, &self.usual, &self.table())
+    }
+}
+
+/// Sections are merged key by key, and handlers add up.
+fn overlay(lower: &mut Table, upper: &Table) {
+    for (key, value) in upper {
+        match (lower.get_mut(key), value) {
+            (Some(Value::Table(section)), Value::Table(more)) => overlay(section, more),
+            (Some(Value::Array(list)), Value::Array(more)) if key == "handlers" => {
+                list.extend(more.iter().cloned());
+            }
+            _ => drop(lower.insert(key.clone(), value.clone())),
+        }
+    }
+}
+
+fn of_image(inventory: &Inventory, group: &Group) -> String {
+    let cluster = &inventory.cluster;
+    let chosen = group.settings.get("data_dir").or(inventory.settings.get("data_dir"));
+    let usual = format!("/var/lib/tidings/cluster-{cluster}");
+    let data_dir = chosen.and_then(Value::as_str).unwrap_or(&usual);
+    let certificate = Value::from(format!("{data_dir}/node.cert"));
+
+    let join = Value::from(Vec::from_iter(inventory.voters().map(|host| address(host, GOSSIP))));
+    let enrol = Value::from(Vec::from_iter(inventory.voters().map(url)));
+    let strong = Value::from(inventory.strong.clone());
+    let secrets = match group.secrets {
+        SecretsFrom::Image => {
+            "keyring = \"/etc/tidings/keyring\"\nhttp_tokens = \"/etc/tidings/tokens\""
+        }
+        SecretsFrom::Issuer => "enrol_secrets = true",
+    };
+
+    // It lacks `seed_majority`, so that an image still starts when most of its voters are replaced.
+    let mut text = format!(
+        r#"{HEADING}
+cluster = "{cluster}"
+data_dir = "{usual}"
+join = {join}
+strong = {strong}
+
+# The agent has the name of its host, and writes its certificate itself.
+signatures = "require"
+certificate = {certificate}
+authorities = "/etc/tidings/authorities.txt"
+tls_ca_file = "/etc/tidings/tls-ca.pem"
+enrol = {enrol}
+enrol_token_file = "/etc/tidings/enrol.token"
+enrol_succession = "/etc/tidings/succession.txt"
+{secrets}
+
+# For clients on this host, which need a token.
+http = "127.0.0.1:8500"
+acl_default_policy = "deny"
+audit_log = "/var/log/tidings/audit.log"
+"#
+    );
+    if inventory.recheck {
+        text += "acl_recheck = \"require\"\n";
+    }
+    if let Some(site) = &inventory.datacenter {
+        text += &format!("datacenter = \"{site}\"\n");
+    }
+    text
+}
+
+fn of_agent(inventory: &Inventory, host: &Host, seeds: Vec<String>) -> String {
     let (Inventory { cluster, .. }, Host { name, voter, store, .. }) = (inventory, host);
     let [bind, redis] = [GOSSIP, REDIS_TLS].map(|port| address(host, port));
     let any = if host.address.is_ipv4() { "0.0.0.0" } else { "[::]" };
     let join = Vec::from_iter(inventory.voters().map(|it| address(it, GOSSIP)));
-    let [join, strong] = [join, inventory.strong.clone()].map(toml::Value::from);
+    let [join, strong] = [join, inventory.strong.clone()].map(Value::from);
     let mut text = format!(
         r#"{HEADING}
 name = "{name}"
@@ -68,7 +176,7 @@ store = {store}
 }
 
 fn of_gateway(host: &Host, access: Access, seeds: Vec<String>) -> String {
-    let (bind, seeds, access) = (address(host, WAN), toml::Value::from(seeds), json!(access));
+    let (bind, seeds, access) = (address(host, WAN), Value::from(seeds), json!(access));
     format!(
         r#"wan = "{bind}"
 wan_join = {seeds}

@@ -1,14 +1,15 @@
 //! Issues and verifies all TLS certificates of a command, before it writes the first one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use tidings_server::failure::Failure;
-use tidings_server::tls::issuing::{Authority, Pair, Verified};
+use tidings_server::tls::issuing::{Authority, Pair, Verified, names_in};
 
 use super::files::Files;
-use super::folder::{CLIENT_CERT, CLIENT_KEY, Folder, PUBLIC, SECRET, failed, quoted, write};
+use super::folder::{CLIENT_CERT, CLIENT_KEY, Folder, PUBLIC, SECRET, failed, quoted};
 use super::inventory::{DAY, Host, Inventory};
-use crate::{counted, timestamp, warn};
+use crate::{counted, timestamp};
 
 pub(super) struct TlsCertificates {
     authority: Authority,
@@ -36,9 +37,7 @@ impl TlsCertificates {
 
         let mut hosts = BTreeMap::new();
         for host in due {
-            // Opening the files would create the folder of a new host.
-            let place = folder.of_host(host);
-            if place.join(CERTIFICATE).exists() && Files::open(&place)?.is_edited(CERTIFICATE)? {
+            if Files::open(folder, &folder.of_host(host)).is_edited(CERTIFICATE)? {
                 continue;
             }
 
@@ -62,7 +61,7 @@ impl TlsCertificates {
         if !omitted.is_empty() {
             let first = Vec::from_iter(omitted.iter().take(NAMED_MAX).map(|name| name.as_str()));
             let more = if omitted.len() > NAMED_MAX { ", ..." } else { "" };
-            warn(&format!(
+            folder.warn(&format!(
                 "the TLS certificates lack {} that their authority forbids: {}{more}",
                 counted(omitted.len(), "name"),
                 first.join(", ")
@@ -71,25 +70,30 @@ impl TlsCertificates {
 
         // Most clusters ask for no client certificate, so this must not stop their renewal.
         if let Err(why) = self.authority.verify_client(&self.operator) {
-            warn(&format!("{CLIENT_CERT} does not work with tls_verify_clients: {why}"));
+            folder.warn(&format!("{CLIENT_CERT} does not work with tls_verify_clients: {why}"));
         }
 
         if self.authority.ends_within(DAY * inventory.days.into()) {
-            warn(&format!(
+            folder.warn(&format!(
                 "the TLS authority expires at {:.0}, and no certificate outlasts it: run `tidings \
                  setup rotate {} tls-authority` before that",
                 timestamp(self.authority.expires_ms()),
-                quoted(folder.root())
+                quoted(&folder.place)
             ));
         }
     }
 
     pub(super) fn write_for_operator(&self, folder: &Folder) -> Result<(), Failure> {
         folder.write(CLIENT_KEY, &self.operator.key)?;
-        write(&folder.path(CLIENT_CERT), &self.operator.certificate, PUBLIC)
+        folder.store(&folder.path(CLIENT_CERT), &self.operator.certificate, PUBLIC)
     }
 
-    pub(super) fn write_for(&self, host: &Host, files: &mut Files) -> Result<(), Failure> {
+    pub(super) fn write_for(
+        &self,
+        folder: &Folder,
+        host: &Host,
+        files: &mut Files<'_>,
+    ) -> Result<(), Failure> {
         let Some(Verified { pair, .. }) = self.hosts.get(&host.name) else {
             files.warn(
                 CERTIFICATE,
@@ -100,18 +104,49 @@ impl TlsCertificates {
 
         // After an interruption, a stale copy would make the new certificate look like an edit.
         files.forget(CERTIFICATE)?;
-        write(&files.path("tls.key"), &pair.key, SECRET)?;
+        folder.store(&files.path("tls.key"), &pair.key, SECRET)?;
         files.changed.push("tls.key");
-        files.put(CERTIFICATE, &pair.certificate, &pair.certificate, PUBLIC)
-    }
-
-    /// When the certificate in a host's folder stops working, whoever has issued it.
-    pub(super) fn expires_ms(&self, files: &Files) -> Result<u64, Failure> {
-        let expiry = self.authority.expiry_of(&files.present(CERTIFICATE)?.unwrap_or_default());
-        Ok(expiry.map_err(failed(&files.path(CERTIFICATE)))?.at_ms)
+        files.put(CERTIFICATE, &pair.certificate, &pair.certificate, PUBLIC)?;
+        files.remember(NAMES, &own_names(host).join("\n"))
     }
 }
 
+/// Whether a host lacks a certificate with the names of its entry.
+pub(super) fn is_due(host: &Host, files: &Files<'_>) -> Result<bool, Failure> {
+    let Some(present) = files.present(CERTIFICATE)? else { return Ok(true) };
+    if files.is_edited(CERTIFICATE)? {
+        return Ok(false);
+    }
+
+    let wanted = own_names(host);
+    if let Some(asked) = files.written(NAMES)? {
+        return Ok(asked != wanted.join("\n") || !files.path("tls.key").exists());
+    }
+
+    // Release 0.4 kept no copy, so further names may mean that it is the operator's own.
+    let found = names_in(&present).map_err(failed(&files.path(CERTIFICATE)))?;
+    let is_wanted = |name: &String| {
+        wanted.contains(name) || *name == host.name || LOOPBACK.contains(&name.as_str())
+    };
+    let has_more = files.written(CERTIFICATE)?.is_some() && !found.iter().all(is_wanted);
+    Ok(has_more || wanted.iter().any(|name| !found.contains(name)))
+}
+
+/// When the certificate in a host's folder stops working, whoever has issued it.
+pub(super) fn expires_ms(authority: &Authority, files: &Files<'_>) -> Result<u64, Failure> {
+    let expiry = authority.expiry_of(&files.present(CERTIFICATE)?.unwrap_or_default());
+    Ok(expiry.map_err(failed(&files.path(CERTIFICATE)))?.at_ms)
+}
+
+/// The address and the aliases, in an order and a spelling that do not depend on the file.
+fn own_names(host: &Host) -> Vec<String> {
+    let spelt = |alias: &String| alias.parse::<IpAddr>().map_or(alias.clone(), |ip| ip.to_string());
+    let all = host.aliases.iter().map(spelt).chain([host.address.to_string()]);
+    Vec::from_iter(BTreeSet::from_iter(all))
+}
+
 const CERTIFICATE: &str = "tls.pem";
+/// The names that were asked for. Those that the authority forbids would be due for ever.
+const NAMES: &str = "tls.names";
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const NAMED_MAX: usize = 10;

@@ -1,4 +1,4 @@
-//! Creates and deletes the two ACL tokens whose secrets are in the folder.
+//! Creates and deletes the ACL tokens whose secrets are in the folder.
 
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
@@ -6,25 +6,59 @@ use serde_json::{Value, json};
 use tidings_server::failure::Failure;
 
 use super::asking::get;
-use super::folder::{DNS_TOKEN, Folder, OPERATOR_TOKEN, quoted};
+use super::folder::{
+    DNS_TOKEN, Folder, METRICS_TOKEN, OPERATOR_TOKEN, RECOVERY_TOKEN, enrol_token, quoted,
+};
+use super::inventory::{Group, Inventory};
+use super::state::Secret;
+use super::users;
 use crate::client::{Client, segment};
 use crate::{plain, read_json, to_json, warn};
 
 pub(super) struct Token {
-    pub(super) file: &'static str,
-    description: &'static str,
-    policy: &'static str,
+    pub(super) file: String,
+    /// Its name for `setup rotate`.
+    what: &'static str,
+    description: String,
+    policy: String,
 }
-
-pub(super) const OPERATOR: Token =
-    Token { file: OPERATOR_TOKEN, description: "operator", policy: "global-management" };
-pub(super) const DNS: Token =
-    Token { file: DNS_TOKEN, description: "DNS of all agents", policy: "dns" };
 
 const DNS_RULES: &str =
     r#"{"node_prefix":{"":{"policy":"read"}},"service_prefix":{"":{"policy":"read"}}}"#;
 
 impl Token {
+    pub(super) fn of_operator() -> Token {
+        Token {
+            file: OPERATOR_TOKEN.to_owned(),
+            what: "operator-token",
+            description: "operator".to_owned(),
+            policy: "global-management".to_owned(),
+        }
+    }
+
+    pub(super) fn of_dns() -> Token {
+        Token {
+            file: DNS_TOKEN.to_owned(),
+            what: "dns-token",
+            description: "DNS of all agents".to_owned(),
+            policy: "dns".to_owned(),
+        }
+    }
+
+    pub(super) fn of_group(name: &str) -> Token {
+        Token {
+            file: enrol_token(name),
+            what: "enrol-token",
+            description: format!("enrolment of the group {name}"),
+            policy: format!("enrol-{name}"),
+        }
+    }
+
+    pub(super) fn all(inventory: &Inventory) -> impl Iterator<Item = Token> {
+        let groups = inventory.groups.iter().map(|group| Token::of_group(&group.name));
+        [Token::of_operator(), Token::of_dns()].into_iter().chain(groups)
+    }
+
     /// The new token gets the rights of the folder's present one, which an operator may have changed.
     pub(super) async fn create(
         &self,
@@ -37,22 +71,22 @@ impl Token {
         }
 
         let mut token = json!({"SecretID": secret, "Description": self.description});
-        if let Some(present) = find(agent, &folder.secret(self.file)?).await? {
+        if let Some(present) = find(agent, &folder.secret(&self.file)?).await? {
             for field in ["Policies", "Roles", "ServiceIdentities", "NodeIdentities"] {
                 token[field] = present[field].clone();
             }
         } else {
             if self.file == DNS_TOKEN {
-                create_policy(agent, self.policy, DNS_RULES).await?;
+                create_policy(agent, &self.policy, DNS_RULES).await?;
             }
             token["Policies"] = json!([{"Name": self.policy}]);
         }
+        folder.note_change();
         agent.put("/v1/acl/token", to_json(&token)?).await.map(drop)
     }
 
-    /// Deletes the token of the folder's present secret.
-    pub(super) async fn delete(&self, agent: &Client, folder: &Folder) -> Result<(), Failure> {
-        match find(agent, &folder.secret(self.file)?).await? {
+    pub(super) async fn delete(agent: &Client, secret: &str) -> Result<(), Failure> {
+        match find(agent, secret).await? {
             Some(token) => delete(agent, &token).await,
             None => Ok(()),
         }
@@ -64,7 +98,7 @@ impl Token {
         agent: &Client,
         folder: &Folder,
     ) -> Result<(), Failure> {
-        let secret = folder.secret(self.file)?;
+        let secret = folder.secret(&self.file)?;
         if find(agent, &secret).await?.is_some() {
             return Ok(());
         }
@@ -87,16 +121,63 @@ impl Token {
 
     /// A token that was deleted is not created again, because it may have leaked.
     pub(super) async fn check(&self, agent: &Client, folder: &Folder) -> Result<(), Failure> {
-        if find(agent, &folder.secret(self.file)?).await?.is_some() {
+        if find(agent, &folder.secret(&self.file)?).await?.is_some() {
             return Ok(());
         }
         Err(Failure::Failed(format!(
             "the token in {} does not work; if it was deleted, run `tidings setup rotate {} {}`",
-            quoted(&folder.path(self.file)),
+            quoted(&folder.path(&self.file)),
             quoted(folder.root()),
-            self.file.replace('.', "-")
+            self.what
         )))
     }
+}
+
+/// The secrets that are one word in a file, each with the name of that file.
+pub(super) fn words(inventory: &Inventory) -> Vec<(Secret, String)> {
+    let tokens = [
+        (Secret::OperatorToken, OPERATOR_TOKEN),
+        (Secret::DnsToken, DNS_TOKEN),
+        (Secret::RecoveryToken, RECOVERY_TOKEN),
+        (Secret::MetricsToken, METRICS_TOKEN),
+    ];
+    let mut all = Vec::from(tokens.map(|(secret, file)| (secret, file.to_owned())));
+    all.extend(
+        users::all(inventory)
+            .keys()
+            .map(|name| (Secret::RedisPassword, users::password_file(name))),
+    );
+    all.extend(inventory.groups.iter().map(|group| (Secret::EnrolToken, enrol_token(&group.name))));
+    all
+}
+
+/// Makes the policy of a group allow just its names and services.
+pub(super) async fn update_policy(
+    agent: &Client,
+    folder: &Folder,
+    group: &Group,
+) -> Result<(), Failure> {
+    let mut rules = json!({});
+    let services = group.services.iter().map(|service| ("service", service));
+    for (kind, name) in services.chain([("node", &group.names())]) {
+        let rule = match name.strip_suffix('*') {
+            Some(start) => &mut rules[format!("{kind}_prefix")][start],
+            None => &mut rules[kind][name],
+        };
+        *rule = json!({"policy": "write"});
+    }
+    let wanted = json!({"Name": Token::of_group(&group.name).policy, "Rules": rules.to_string()});
+
+    let mut path = "/v1/acl/policy".to_owned();
+    let policies: Vec<Value> = get(agent, "/v1/acl/policies").await?;
+    if let Some(policy) = policies.iter().find(|policy| policy["Name"] == wanted["Name"]) {
+        path = format!("{path}/{}", segment(policy["ID"].as_str().unwrap_or_default()));
+        if get::<Value>(agent, &path).await?["Rules"] == wanted["Rules"] {
+            return Ok(());
+        }
+    }
+    folder.note_change();
+    agent.put(&path, to_json(&wanted)?).await.map(drop)
 }
 
 pub(super) async fn create_policy(agent: &Client, name: &str, rules: &str) -> Result<(), Failure> {

@@ -4,6 +4,7 @@
 pub mod access;
 pub mod consul;
 pub mod dns;
+pub mod elsewhere;
 pub mod fingerprints;
 pub mod flags;
 pub(crate) mod following;

@@ -172,20 +172,24 @@ pub(super) fn from_file(path: &Path, failures: &mut Vec<Failure>) -> Content {
         failures.push(Failure::Misuse(unreadable));
         String::new()
     });
+    from_text(path, &text, failures)
+}
+
+pub(super) fn from_text(path: &Path, text: &str, failures: &mut Vec<Failure>) -> Content {
     let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
     let mut file = File {
         path,
         line_ends,
-        text: &text,
+        text,
         content: Content::default(),
         spellings: BTreeMap::new(),
         failures,
     };
-    match DeTable::parse(&text) {
+    match DeTable::parse(text) {
         Ok(document) => file.section("", document.get_ref()),
         Err(error) => {
             let at = error.span().map_or(0, |span| span.start);
-            let (origin, cause) = (file.origin(at), text::lookalike_near(&text, at));
+            let (origin, cause) = (file.origin(at), text::lookalike_near(text, at));
             let invalid = format!("{origin}: {}: expected TOML{cause}", error.message());
             file.failures.push(Failure::Misuse(invalid));
         }

@@ -1,6 +1,7 @@
 //! Reads what rustls does not tell of a certificate. Nothing here verifies one.
 
 use std::error::Error;
+use std::net::IpAddr;
 
 use rcgen::{KeyPair, SigningKey};
 use x509_cert::certificate::{CertificateInner, Raw, Version};
@@ -9,6 +10,7 @@ use x509_cert::der::oid::db::rfc5280::{
     ANY_EXTENDED_KEY_USAGE, ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH,
 };
 use x509_cert::der::{Any, Decode, Encode};
+use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{
     AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName,
     SubjectKeyIdentifier,
@@ -103,6 +105,24 @@ impl Certificate {
     pub(crate) fn has_names(&self) -> bool {
         let names = self.0.tbs_certificate().get_extension::<SubjectAltName>();
         !matches!(names, Ok(None))
+    }
+
+    /// The DNS names and IP addresses in `subjectAltName`.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let Ok(Some((_, SubjectAltName(names)))) = self.0.tbs_certificate().get_extension() else {
+            return Vec::new();
+        };
+
+        let shown = |name: &GeneralName| match name {
+            GeneralName::DnsName(name) => Some(name.to_string()),
+            GeneralName::IpAddress(address) => {
+                let short = <[u8; 4]>::try_from(address.as_bytes()).map(IpAddr::from);
+                let long = <[u8; 16]>::try_from(address.as_bytes()).map(IpAddr::from);
+                Some(short.or(long).ok()?.to_string())
+            }
+            _ => None,
+        };
+        names.iter().filter_map(shown).collect()
     }
 
     /// A certificate that names no purpose serves all.

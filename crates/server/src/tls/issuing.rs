@@ -197,6 +197,11 @@ pub fn needed_by(chain: &str, trusted: &str) -> Result<Vec<String>, String> {
     Ok(needed)
 }
 
+/// The DNS names and IP addresses of a server's certificate in PEM format.
+pub fn names_in(certificate: &str) -> Result<Vec<String>, String> {
+    Ok(Chain::of(&pem::certificates(certificate)?, &[])?.own().names())
+}
+
 fn to_pem(der: &[u8]) -> String {
     let lines = der.chunks(48).map(|line| BASE64_STANDARD.encode(line) + "\n");
     format!("-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n", String::from_iter(lines))

@@ -57,6 +57,11 @@ pub fn latest_certificates(
         .collect())
 }
 
+/// Says what is expected, if no authority would issue a certificate with these terms.
+pub fn check_terms(terms: &super::Terms) -> Result<(), String> {
+    terms.check()
+}
+
 /// Drops the lines of a file of authorities that have no effect. Fails if it stays beyond its limit.
 pub fn compact(authorities: &Path) -> Result<(), FileError> {
     Editor::open(authorities)?.compact()

@@ -20,7 +20,7 @@ impl Desk {
     }
 
     /// Release 0.4 wrote the same files, without these.
-    fn forget_written(&self) {
+    pub(super) fn forget_written(&self) {
         for folder in ["", "hosts/a", "hosts/b", "hosts/c", "hosts/web"] {
             fs::remove_dir_all(self.path(&format!("x/{folder}/.written"))).unwrap();
         }

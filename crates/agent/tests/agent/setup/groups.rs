@@ -1,0 +1,185 @@
+//! Rotations with a real voter, and with hosts from the images of groups.
+
+use std::fs;
+
+use serde_json::Value;
+
+use super::applying::FILE;
+use super::{Desk, files};
+use crate::network::in_a_network;
+use crate::support::{Agent, eventually, tidings};
+
+const CLUSTER: &str = "version = 1
+[[hosts]]
+name = 'a'
+address = '127.0.0.1'
+voter = true
+store = true
+[[groups]]
+name = 'web'
+services = ['web', 'api-*']
+";
+
+impl Desk {
+    fn found(secrets: &str) -> (Desk, Agent) {
+        let desk = Desk::with_file(&format!("{CLUSTER}secrets = '{secrets}'\n"));
+        desk.run("setup apply x");
+        let voter = desk.start("a", "x/hosts/a", "127.0.0.1:7946");
+        desk.twice("finish x");
+        (desk, voter)
+    }
+
+    /// Starts a host from a copy of the image as it is now.
+    fn boot(&self, name: &str) -> Agent {
+        fs::create_dir(self.path(name)).unwrap();
+        for file in self.path("x/groups/web").read_dir().unwrap().map(Result::unwrap) {
+            if file.path().is_file() {
+                fs::copy(file.path(), self.path(name).join(file.file_name())).unwrap();
+            }
+        }
+
+        let agent = self.start(name, name, "127.0.0.1:0");
+        eventually("it has joined", || {
+            self.at_voter("members --status alive").contains(name).then_some(())
+        });
+        agent
+    }
+
+    fn start(&self, name: &str, etc: &str, bind: &str) -> Agent {
+        let settings = self.read(&format!("{etc}/agent.toml")).replace("/etc/tidings", etc);
+        let settings = settings.replace("/var/lib/tidings", name).replace("/var/log/tidings", name);
+        let file = format!("{name}.toml");
+        fs::write(self.path(&file), settings).unwrap();
+        fs::create_dir_all(self.path(name)).unwrap();
+
+        let mut command = tidings();
+        command.current_dir(&self.0);
+        Agent::start_by(command, name, &["--config", &file, "--bind", bind, "--profile", "lan"])
+    }
+
+    fn at_voter(&self, line: &str) -> String {
+        let mut command = tidings();
+        command.args(["--http-addr", "https://127.0.0.1:8501"]).args(line.split(' '));
+        command.env("TIDINGS_CACERT", self.path("x/tls-ca.pem"));
+        command.env("TIDINGS_TOKEN", self.read("x/operator.token").trim());
+
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Takes a step as soon as nothing is in its way, and reloads the voter.
+    fn step(&self, words: &str) -> String {
+        let mut attempts =
+            (1..=4).map(|number| (number, self.attempt(&format!("setup rotate x {words}"))));
+        let (_, output) =
+            attempts.find(|(number, output)| output.status.success() || *number == 4).unwrap();
+        assert!(output.status.success(), "{words}: {output:?}");
+
+        self.at_voter("reload");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn obstacles(&self, words: &str) -> Vec<String> {
+        let before = files(&self.path("x"));
+        let output = self.attempt(&format!("setup rotate x {words} --json"));
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(files(&self.path("x")) == before);
+
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let all = report["obstacles"].as_array().unwrap().iter();
+        all.map(|obstacle| obstacle["host"].as_str().unwrap().to_owned()).collect()
+    }
+}
+
+#[test]
+fn an_untouched_host_follows_a_rotation_of_everything() {
+    in_a_network(|| {
+        let (desk, _voter) = Desk::found("issuer");
+        let _host = desk.boot("web-1");
+        let held = || {
+            String::from_iter(files(&desk.path("web-1/cluster-production/enrolled")).into_values())
+        };
+        let secrets = || ["dns", "metrics"].map(|name| desk.read(&format!("x/{name}.token")));
+        let old = secrets();
+
+        let printed = [1, 2, 3, 4].map(|number| desk.step(&format!("all --step {number}")));
+        assert!(printed[3].contains("is complete"), "{printed:?}");
+        assert!(old.iter().all(|secret| !held().contains(secret.trim())));
+        assert!(secrets().iter().all(|secret| held().contains(secret.trim())));
+
+        let printed = [1, 2, 3].map(|number| desk.step(&format!("issuer --step {number}")));
+        assert!(printed[2].contains("is complete"), "{printed:?}");
+        assert!(desk.read("x/hosts/a/authorities.txt").contains("\nrevo"));
+        assert!(desk.at_voter("members --status alive").contains("web-1"));
+    });
+}
+
+#[test]
+fn a_step_lists_all_its_obstacles_and_skips_only_the_named_ones() {
+    in_a_network(|| {
+        let (desk, _voter) = Desk::found("image");
+        let _host = desk.boot("web-1");
+        // The voter listens on all addresses, but its certificate is not good for this one.
+        desk.run("setup add x dead=127.0.0.2");
+
+        assert!(desk.step("dns-token --skip dead").contains("build the image of web"));
+        assert_eq!(desk.obstacles("--step 2"), ["dead", "web-1"]);
+        assert_eq!(desk.obstacles("--skip dead"), ["web-1"]);
+        desk.step("--skip dead,web-1");
+
+        assert_eq!(desk.obstacles("--skip dead"), ["web-1"]);
+        let printed = desk.step("--skip dead,web");
+        assert!(
+            printed.contains("secrets: dead, web-1") && !printed.contains("complete"),
+            "{printed}"
+        );
+    });
+}
+
+#[test]
+fn the_token_and_the_policy_of_a_group_follow_the_folder() {
+    in_a_network(|| {
+        let (desk, _voter) = Desk::found("issuer");
+        let tokens = || desk.at_voter("acl token list").matches("group web").count();
+        desk.edit(FILE, |text| text.replace("api-*", "mail"));
+        desk.run("setup apply x");
+        desk.twice("finish x");
+        desk.at_voter("reload");
+
+        let _old = desk.boot("web-1");
+        assert!(desk.run("authority show web-1/cluster-production/node.cert").contains("mail"));
+        desk.step("enrol-token");
+        let _new = desk.boot("web-2");
+        assert_eq!(tokens(), 2);
+        assert_eq!(desk.obstacles("--step 2"), ["web-1"]);
+        desk.step("--skip web-1");
+        assert_eq!(tokens(), 1);
+
+        assert!(!desk.attempt("setup remove x web").status.success());
+        desk.twice("remove x web --force");
+        assert_eq!(tokens(), 0);
+    });
+}
+
+#[test]
+fn an_issuer_that_was_made_by_hand_does_not_end_unnoticed_with_its_authority() {
+    in_a_network(|| {
+        let (desk, _voter) = Desk::found("image");
+        desk.run(
+            "authority delegate pods --names pod-* --key x/authority/authority.key \
+             --authorities x/authority/authorities.txt",
+        );
+        desk.run("setup apply x");
+        desk.at_voter("reload");
+
+        desk.step("authority");
+        desk.step("--step 2");
+        assert_eq!(desk.obstacles("--step 3"), ["pods"]);
+
+        desk.edit(FILE, |text| text + "[[groups]]\nname = 'pod'\n");
+        desk.run("setup apply x");
+        desk.at_voter("reload");
+        assert!(desk.step("--step 3").contains("Step 3 of 3"));
+    });
+}

@@ -1,0 +1,150 @@
+//! Tells an operator where a rotation stands, and what to do next.
+
+use std::collections::BTreeSet;
+
+use clap::ValueEnum;
+use tidings_server::failure::Failure;
+
+use super::folder::{ENV, Folder, HOSTS, METRICS_TOKEN, OPERATOR_TOKEN, TLS_CA, next, quoted};
+use super::inventory::Inventory;
+use super::obstacle::Obstacle;
+use super::report::Output;
+use super::state::{Rotation, Secret, Step};
+use super::{Rotate, users};
+use crate::plain;
+
+pub(super) fn conclusion(
+    folder: &Folder,
+    inventory: &Inventory,
+    rotation: &Rotation,
+    skipped: &[Obstacle],
+    flags: &Rotate,
+) -> Result<String, Failure> {
+    let authorities = folder.load(&folder.list_or_copy(inventory))?.unwrap_or_default();
+    let has_issuers = authorities.lines().any(|line| line.starts_with("issuer "));
+    let skipped =
+        BTreeSet::from_iter(skipped.iter().filter_map(|obstacle| obstacle.host.as_deref()));
+
+    Ok(if !rotation.removed.is_empty() {
+        format!(
+            "This rotation has ended, but removed hosts may have the new secrets too: {}\n\
+             next: run `tidings setup rotate {} all`",
+            rotation.removed.join(", "),
+            quoted(folder.root())
+        )
+    } else if !skipped.is_empty() {
+        let names = plain(&Vec::from_iter(skipped).join(", "));
+        format!("This rotation has ended, but these hosts may still accept old secrets: {names}")
+    } else if flags.force && has_issuers {
+        "This rotation has ended unchecked, so enrolled hosts may still accept old secrets."
+            .to_owned()
+    } else if flags.force {
+        "The rotation is complete. The hosts were not checked.".to_owned()
+    } else {
+        "The rotation is complete. No host of this folder accepts the old secrets.".to_owned()
+    })
+}
+
+pub(super) fn report_repetition(
+    folder: &Folder,
+    inventory: &Inventory,
+    rotation: &Rotation,
+    output: Output,
+) -> Result<(), Failure> {
+    // After a success, a script would deploy the files of half a step.
+    if !rotation.is_written {
+        return Err(Failure::Failed(format!(
+            "nothing was changed: this rotation was interrupted ({}); `tidings setup rotate {}` \
+             resumes there",
+            progress(rotation),
+            quoted(folder.root())
+        )));
+    }
+
+    output.line(&format!(
+        "Nothing was changed, because this rotation is under way ({}): {}\n\
+         next: unless you have done so, copy the files from {}/HOST to each host, and reload",
+        progress(rotation),
+        title(rotation.step),
+        quoted(&folder.path(HOSTS))
+    ))?;
+    print_tasks(folder, inventory, rotation, output)
+}
+
+/// Such as `keyring dns-token, at step 1 of 2`.
+pub(super) fn progress(rotation: &Rotation) -> String {
+    let values = rotation.what.iter().filter_map(Secret::to_possible_value);
+    let names = Vec::from_iter(values.map(|value| value.get_name().to_owned()));
+    format!("{}, at step {} of {}", names.join(" "), rotation.place() + 1, rotation.steps().len())
+}
+
+pub(super) fn print_tasks(
+    folder: &Folder,
+    inventory: &Inventory,
+    rotation: &Rotation,
+    output: Output,
+) -> Result<(), Failure> {
+    for task in tasks(folder, inventory, rotation) {
+        output.task(&format!("then: {task}"))?;
+    }
+    output.line(&format!("then: run `tidings setup rotate {}`", quoted(folder.root())))
+}
+
+pub(super) fn title(step: Step) -> &'static str {
+    match step {
+        Step::Add => "the hosts accept both the old and the new.",
+        Step::Reissue => "the hosts get new certificates.",
+        Step::Drop => "the hosts accept only the new.",
+    }
+}
+
+/// What the operator has to do beyond the hosts.
+fn tasks(folder: &Folder, inventory: &Inventory, rotation: &Rotation) -> Vec<String> {
+    let file = |name: &str| quoted(&folder.path(name));
+    let passwords =
+        users::all(inventory).into_keys().map(|user| file(&next(&users::password_file(user))));
+    let all = [
+        (
+            Step::Add,
+            Secret::MetricsToken,
+            format!("give Prometheus the token in {}", file(&next(METRICS_TOKEN))),
+        ),
+        (
+            Step::Add,
+            Secret::RedisPassword,
+            format!(
+                "give clients of Redis the password in {}",
+                Vec::from_iter(passwords).join(" or ")
+            ),
+        ),
+        (
+            Step::Add,
+            Secret::OperatorToken,
+            format!("give other operators the token in {}", file(&next(OPERATOR_TOKEN))),
+        ),
+        (
+            Step::Add,
+            Secret::TlsAuthority,
+            format!("let all clients trust {}, which has both authorities", file(TLS_CA)),
+        ),
+        (
+            Step::Add,
+            Secret::EnrolToken,
+            "replace the hosts of each group from its new image".to_owned(),
+        ),
+        (
+            Step::Drop,
+            Secret::TlsAuthority,
+            format!("give all clients {} again, without the old authority", file(TLS_CA)),
+        ),
+        (
+            Step::Drop,
+            Secret::OperatorToken,
+            format!("run `. {}` again, because the old token is deleted", file(ENV)),
+        ),
+    ];
+
+    let due =
+        all.into_iter().filter(|(step, secret, _)| *step == rotation.step && rotation.has(*secret));
+    due.map(|(.., task)| task).collect()
+}

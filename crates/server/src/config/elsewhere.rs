@@ -1,0 +1,36 @@
+//! Judges the settings of another host, without the environment, files or interfaces of this one.
+
+use std::path::Path;
+
+use super::sources::from_text;
+use super::{
+    Loaded, access, assemble, following, or_first, signatures, sites, slips, store, strong,
+};
+
+/// An error names the setting but no line, because the text is in no file yet.
+pub fn read(text: &str) -> Result<Loaded, String> {
+    let loaded = or_first(|failures| {
+        let mut loaded = assemble(&from_text(Path::new(""), text, failures).given, failures);
+        slips::check_paths(&mut loaded, failures);
+        failures.extend(following::redirect(&mut loaded).err());
+
+        let checks = [signatures::check, strong::check, store::check, sites::check, access::check];
+        failures.extend(checks.iter().filter_map(|check| check(&loaded).err()));
+        failures.extend(loaded.check_dns().err());
+        loaded
+    });
+
+    let is_of_origin = |letter| matches!(letter, ':' | ' ' | '0'..='9');
+    loaded.map_err(|failure| failure.to_string().trim_start_matches(is_of_origin).to_owned())
+}
+
+/// Whether a reload would leave some of the differences unapplied.
+pub fn needs_restart(old: &Loaded, new: &Loaded) -> bool {
+    let (_, others) = old.differing(new);
+    old.settings.signatures.is_on() != new.settings.signatures.is_on()
+        || others.iter().any(|key| !APPLIED_FIRST.contains(&key.as_str()))
+}
+
+/// A reload takes these over before it compares the others.
+const APPLIED_FIRST: [&str; 4] =
+    ["signatures", "certificate", "authorities", "protected_keyspaces"];
