@@ -356,6 +356,7 @@ impl Loaded {
         self.settings.audit_store_writes = old.settings.audit_store_writes;
         self.settings.redis_mode = old.settings.redis_mode;
         self.settings.redis_split_transactions = old.settings.redis_split_transactions;
+        self.settings.log_format = old.settings.log_format;
         self.settings.keyring = old.settings.keyring;
         self.settings.plaintext = old.settings.plaintext;
         self.settings.signatures = old.settings.signatures; // a reload applies them first
