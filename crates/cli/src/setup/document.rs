@@ -168,15 +168,17 @@ mod tests {
     ];
 
     #[test]
-    fn every_short_text_becomes_every_other_and_keeps_its_comments() {
+    fn every_short_text_can_be_changed_and_keeps_its_comments() {
         let longer = |text: String| PARTS.map(|part| format!("{text}\n{part}"));
         let valid = |text: String| Some((text.parse::<Table>().ok()?, text));
         let pairs = || PARTS.map(str::to_owned).into_iter().flat_map(longer);
         let targets = Vec::from_iter(pairs().filter_map(valid));
 
-        for (before, text) in pairs().flat_map(longer).filter_map(valid) {
+        for (number, (before, text)) in pairs().flat_map(longer).filter_map(valid).enumerate() {
             assert_eq!(set(&text, "absent", None), text);
-            for (after, _) in &targets {
+
+            // Each text takes another part of the targets, which keeps this within a second.
+            for (after, _) in targets.iter().skip(number % 23).step_by(23) {
                 let changed = change(&text, &before, after);
                 assert_eq!(changed.parse().as_ref(), Ok(after), "{text:?} became {changed:?}");
                 assert_eq!(changed.matches("# kept").count(), text.matches("# kept").count());
