@@ -186,8 +186,8 @@ soak-store: $(if $(TIDINGS_BIN),,build) ## fifteen minutes of faults for five ag
 soak-troubles: $(if $(TIDINGS_BIN),,build) ## the verdict, the alerts and the advice in each kind of trouble (needs root); ONLY="NAME..." selects some
 	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/monitoring/run troubles $(ONLY)
 
-soak-year: $(if $(TIDINGS_BIN),,build) ## a cluster from `setup` gets new hosts, secrets and authorities, and is restored (needs root)
-	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/run guides/year
+soak-year: $(if $(TIDINGS_BIN),,build) ## the playbook takes a cluster through new hosts, secrets, authorities and restores (needs root)
+	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/run guides/ansible-faults guides/year
 
 results-store:              ## what hints, read repair and Merkle repair each contribute
 	$(CARGO) test --workspace --locked --test scenarios -- --ignored write_the_page

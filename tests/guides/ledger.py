@@ -62,7 +62,7 @@ class Ledger:
         require(len(self.failures) - before <= failures_max, f"writes failed: {self.failures}")
 
     def keep_writing(self, stop: threading.Event) -> None:
-        while not stop.wait(0.02):
+        while not stop.wait(0.1):
             self.attempts += 1
             command = WRITES[self.attempts % len(WRITES)]
             number = str(self.attempts)

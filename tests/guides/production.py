@@ -26,9 +26,15 @@ from tests.harness import (
 )
 
 ADDRESSES = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "web-1": "10.0.0.4"}
+SERVICES = ". cluster/env; tidings services web"
 SYSTEMCTL = """#!/bin/sh
 as_user="setpriv --reuid {User} --regid {Group} --init-groups --no-new-privs env {Environment}"
-[ "$1" = reload ] && exec $as_user {ExecReload}
+case "$1" in
+reload) exec $as_user {ExecReload} ;;
+show) [ -e /run/tidings.pid ] && exec cat /run/tidings.pid || exec echo 0 ;;
+start | stop | restart) ;;
+*) exec /usr/bin/systemctl --root / "$@" ;;
+esac
 if [ -e /run/tidings.pid ]; then
     pid=$(cat /run/tidings.pid)
     kill "$pid"
@@ -38,38 +44,53 @@ fi
 [ "$1" = stop ] && exit
 install -d -o {User} /run/{RuntimeDirectory} /var/lib/{StateDirectory} /var/log/{LogsDirectory}
 umask {UMask}
-$as_user {ExecStart} >> "{logs}/agent-$(hostname).log" 2>&1 &
+# Ansible ends the process group of a task.
+setsid $as_user {ExecStart} >> "{logs}/agent-$(hostname).log" 2>&1 &
 echo $! > /run/tidings.pid
 [ "$2" = --no-block ] && exit
 timeout 60 sh -c 'until curl -sf 127.0.0.1:8500/readyz; do sleep 0.1; done' > /dev/null
 """
 SSH = """#!/bin/sh
+# Ansible passes options, then the host and one command.
+case "$1" in -*) shift $(($# - 2)) ;; esac
 host=${1#root@}; shift
 exec env -i "PATH=$PATH" "on-$host" "$*"
 """
 SCP = """#!/bin/bash
-[ "$1" = -p ] && shift && keep=--preserve=mode
+[[ $1 = -p* ]] && keep="--preserve=mode" && { [ "$1" = -pr ] && keep+=" -r"; shift; }
 to=${!#}; to=${to#root@}
 exec cp $keep "${@:1:$#-1}" "../${to%%:*}${to#*:}"
 """
 
 
-def install(addresses: dict[str, str] = ADDRESSES, variables: str = "") -> dict[str, Host]:
-    # The unit's user may have no access to the checkout.
-    program = Path("program").resolve()
-    program.touch()
-    call(["mount", "--no-mtab", "--bind", TIDINGS, program])
+def make_hosts(addresses: dict[str, str], program: Path, variables: str = "") -> dict[str, Host]:
     unit = (CHECKOUT / "packaging/tidings.service").read_text()
     unit = unit.replace("\nEnvironment=", f"\nEnvironment={variables} ")
     lines = re.findall(r"(?m)^(\w+)=(.*)$", unit.replace("/usr/bin/tidings", str(program)))
     peers.add_script("systemctl", SYSTEMCTL.format(logs=LOGS, **dict(lines)))
     peers.add_script("ssh", SSH)
     peers.add_script("scp", SCP)
+
     hosts = {name: Host(name, address) for name, address in addresses.items()}
     for name, host in hosts.items():
         peers.add_script(f"on-{name}", f'#!/bin/sh\nexec {shlex.join(host.inside)} sh -c "$1"\n')
-        host.write("/etc/tidings/agent.toml", (CHECKOUT / "packaging/agent.toml").read_text())
+        Path(f"bin/on-{host.address}").symlink_to(f"on-{name}")
         host.run("mkdir var/log && mount --no-mtab --bind var/log /var/log")
+    return hosts
+
+
+def mount_program(name: str) -> Path:
+    """The unit's user may have no access to the checkout. Only later hosts see the mount."""
+    program = Path(name).resolve()
+    program.touch()
+    call(["mount", "--no-mtab", "--bind", TIDINGS, program])
+    return program
+
+
+def install(addresses: dict[str, str] = ADDRESSES) -> dict[str, Host]:
+    hosts = make_hosts(addresses, mount_program("program"))
+    for host in hosts.values():
+        host.write("/etc/tidings/agent.toml", (CHECKOUT / "packaging/agent.toml").read_text())
         host.run(f"sh {CHECKOUT}/packaging/deb/postinst configure && systemctl restart tidings")
     return hosts
 
@@ -88,6 +109,10 @@ class Operator(Host):
         """Goes on up to the command with these words, and returns its output."""
         while True:
             _, command, expected = self.steps.pop(0)
+            if command == "cluster/setup.toml":
+                self.write(command, f"\n{expected}", "a")
+                continue
+
             # These lines appear only if the agents are slow.
             printed = re.sub(r"(?m)^tidings: waiting for .*\n", "", self.type(command))
             pattern = re.escape(expected or "…").replace("…", ".*")
@@ -138,7 +163,7 @@ def check_rights(me: Operator, host: Host, shop: str) -> None:
 
 def check_renewal(me: Operator) -> None:
     def expiries() -> dict[str, int]:
-        members = json.loads(me.type("tidings certificates --json"))["members"]
+        members = json.loads(me.type("tidings certificates --json 2> /dev/null"))["members"]
         return {it["name"]: it["expires_ms"] for it in members}
 
     before, old = expiries(), me.read("hosts/a/tls.pem")
@@ -162,7 +187,7 @@ def lose_all_disks(me: Operator, shop: str) -> None:
     me.type(f"for host in a b c web-1; do ssh $host '{wipe}' & done; wait")
     me.type("for host in a b; do ssh $host systemctl start & done; wait")
     me.fails("tidings setup finish cluster", "was founded before")
-    me.run("sed -i 's/founded = true/founded = false/' cluster/setup.toml")
+    me.run("sed -i 's/founded = true/founded = false/' cluster/state.toml")
     me.fails("tidings setup finish cluster --timeout 0s", "not joined: c;")
     me.type("ssh c systemctl start")
     me.follow("setup finish")
@@ -189,17 +214,19 @@ def main() -> None:
     require("NOAUTH" in redis[1], f"without a password, Redis answers {redis}")
 
     # As after an interruption just before the end, and with the authority offline.
-    me.run("sed -i 's/founded = true/founded = false/' cluster/setup.toml; mv cluster/authority .")
+    me.run("sed -i 's/founded = true/founded = false/' cluster/state.toml; mv cluster/authority .")
     me.run("tidings setup finish cluster && tidings setup finish cluster && mv authority cluster")
     me.run("cp -rp cluster stale && cat /proc/sys/kernel/random/uuid > stale/operator.token")
     me.fails("tidings setup finish stale", "if it was deleted")
 
-    me.follow("ssh root@web-1")
+    me.follow("deploy web-1")
+    wait("the service file is loaded", lambda: ":8080" in me.attempt(SERVICES)[1], 0.5)
     for host in hosts.values():
         check_rights(me, host, shop)
     added = "tidings --http-addr https://web-1:8501"
     printed = me.type(f"{added} lock locks/report -- {added} store get session/7")
     require(printed == "ada", f"the added host answers {printed}")
+    me.follow("deploy")
     check_renewal(me)
     me.follow("setup remove")
     me.follow("deploy")

@@ -1,5 +1,6 @@
-"""Takes a cluster from `tidings setup` through a year under load, with the commands of the manual.
+"""Takes a cluster from `tidings setup` through a year under load, with the plays of Ansible.
 
+Each play runs twice. Where the manual says `deploy`, deploy.yml runs.
 After each step, all data must be there, no earlier secret may work, and the verdict must be OK.
 libfaketime moves the clocks of all hosts together.
 """
@@ -11,27 +12,27 @@ import time
 from functools import partial
 from pathlib import Path
 
-from tests.harness import add_switches, eventually, peers, require, steps, wait
+from tests.harness import Host, add_switches, eventually, peers, require, steps, wait
 from tests.store.trials import faketime
 
+from . import enrolled
 from .ledger import AGENT, Ledger
-from .production import Operator, install
+from .playbook import Player, bare_hosts, running_version, secret_words
 
-NAMES = ["a", "b", "c", "web-1", "d", "e", "f", "web-2"]
+NAMES = ["a", "b", "c", "web-1", "d", "e", "f", "web-2", "app-1", "app-2"]
 ADDRESSES = {name: f"10.0.0.{place + 1}" for place, name in enumerate(NAMES)}
 TOKENS = ["operator.token", "recovery.token", "metrics.token", "dns.token"]
 SECRETS = [*TOKENS, "redis.password", "keyring", "tls-ca.pem"]
+VOTER_SECRETS = "keyring,metrics-token,dns-token,recovery-token,redis-password,issuer"
+DEPLOY = "deploy.yml -e tidings_package=tidings.deb"
 PRODUCTION = list(steps("start/production"))
 ROTATING = list(steps("operating/rotating"))
 REQUEST = "openssl req -x509 -newkey rsa:2048 -nodes -days 3650"
-PREPARATIONS = {
-    "after the loss of their keys": "rm -r cluster/authority && mkdir -m 700 cluster/authority",
-    "with a company's intermediate authority": f"""set -e; next=cluster/authority/next-tls-ca
-        {REQUEST} -subj /O=Company/CN=Root -keyout root.key -out root.pem
-        {REQUEST} -subj /DC=com/DC=example/CN=Hosts -CA root.pem -CAkey root.key \\
-            -keyout $next.key -out $next.pem
-        cat root.pem >> $next.pem""",
-}
+COMPANY = f"""set -e; next=cluster/authority/next-tls-ca
+    {REQUEST} -subj /O=Company/CN=Root -keyout root.key -out root.pem
+    {REQUEST} -subj /DC=com/DC=example/CN=Hosts -CA root.pem -CAkey root.key \\
+        -keyout $next.key -out $next.pem
+    cat root.pem >> $next.pem"""
 CLOCK = Path("clock").resolve()
 
 
@@ -42,15 +43,30 @@ class Year:
         variables = f"LD_PRELOAD={library} FAKETIME_TIMESTAMP_FILE={CLOCK} FAKETIME_DISABLE_SHM=1"
         variables += " FAKETIME_CACHE_DURATION=1 DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1"
 
-        self.hosts = install(ADDRESSES, variables)
-        self.me = Operator()
+        self.hosts = bare_hosts(ADDRESSES, variables)
+        self.me = Player()
         self.me.inside += variables.split()
         self.began = time.monotonic()
         self.earlier: set[tuple[str, str]] = set()
+        self.all_secrets: set[str] = set()
+        self.enrolled: list[Host] = []
+        self.rotations = 0
 
-        self.follow("setup init", ". cluster/env")
-        self.follow("setup add", "deploy()")
+        self.me.follow("cp -r")
+        self.describe_cluster()
+        self.me.play_twice(DEPLOY)
+        self.follow(". cluster/env", ". cluster/env")
+        self.follow("deploy()", "deploy()")
         self.ledger = Ledger(self.me)
+
+    def describe_cluster(self) -> None:
+        self.follow("setup init", "setup init")
+        for _, path, text in PRODUCTION:
+            if path == "cluster/setup.toml":
+                self.me.write(path, f"\n{text}", "a")
+
+        self.follow("setup apply", "setup apply")
+        self.follow("mkdir", "web.json")
 
     def members(self) -> list[str]:
         return self.me.run("ls cluster/hosts").split()
@@ -60,8 +76,19 @@ class Year:
         words = names | {ADDRESSES[old]: ADDRESSES[new] for old, new in names.items()}
         for label, command, expected in commands:
             adapted = re.sub(r"[\w.-]+", lambda word: words.get(word[0], word[0]), command)
-            self.me.steps = [(label, adapted, expected)]
-            self.me.follow(adapted)
+            if command.split()[0] == "deploy":
+                self.deploy()
+            else:
+                self.me.steps = [(label, adapted, expected)]
+                self.me.follow(adapted)
+
+    def deploy(self) -> None:
+        self.me.play_twice(f"{DEPLOY} --skip-tags finish")
+
+    def rotate(self, what: str) -> None:
+        self.rotations += 1
+        label = f"rotation-{self.rotations}"
+        self.me.play_twice(f"rotate.yml -e what={what} -e id={label} -e clients_ready=true")
 
     def follow(self, first: str, last: str, names: dict[str, str] | None = None) -> None:
         """The commands of the production page from one with these words to one with those."""
@@ -74,25 +101,39 @@ class Year:
 
     def check(self, step: str) -> None:
         present = {(name, self.me.read(name)) for name in SECRETS}
-        for name in self.members():
-            eventually(partial(self.ledger.check, self.hosts[name]))
+        for host in self.running():
+            eventually(partial(self.ledger.check, host))
         for name, secret in self.earlier | present:
             works = self.accepts(name, secret)
             require(works == ((name, secret) in present), f"{name} {secret}: accepted is {works}")
         self.earlier |= present
 
+        self.all_secrets |= self.me.secrets()
+        for host in self.enrolled:
+            eventually(partial(self.check_secrets, host))
+
         eventually(lambda: self.me.type("tidings status --check --cluster"), 2)
         print(f"{time.monotonic() - self.began:3.0f} s: {step}", flush=True)
 
+    def running(self) -> list[Host]:
+        return [self.hosts[name] for name in self.members()] + self.enrolled
+
+    def check_secrets(self, host: Host) -> None:
+        """Of all secrets that the folder has ever had, an enrolled host has just these four."""
+        names = ["keyring", "dns.token", "metrics.token", "enrol-app.token"]
+        expected = {word for name in names for word in secret_words(self.me.read(name))}
+        held = enrolled.held(host, self.all_secrets)
+        require(held == expected, f"{host} has {held - expected}, and lacks {expected - held}")
+
     def accepts(self, name: str, secret: str) -> bool:
-        hosts = [self.hosts[member] for member in self.members()]
+        hosts = self.running()
         if name in TOKENS:
             path = "/v1/acl/token/self" if name == "dns.token" else "/metrics"
             return any(host.ask(AGENT, "GET", path, token=secret)[0] == 200 for host in hosts)
         if name == "keyring":
             used = json.loads(self.me.type("tidings keyring list --json 2> /dev/null"))
             require(len(used) == 1, f"the members have the keys {used}")
-            return any(secret in host.run("cat /etc/tidings/keyring") for host in hosts)
+            return any(enrolled.held(host, set(secret_words(secret))) for host in hosts)
 
         self.me.write("secret", secret)
         redis = "valkey-cli -e --tls --insecure -p 6380 --user app --pass $(cat secret)"
@@ -109,27 +150,66 @@ class Year:
                 self.ledger.change_records(self.hosts[row[0]])
                 self.me.fails(f"tidings setup remove cluster {row[0]}", "still votes")
                 self.do("replace", dict(zip("abcd", row, strict=True)))
-                self.do("secrets")
+                self.rotate(VOTER_SECRETS)
+            self.use_common_user(row[3])
             self.check(f"{row[3]} has replaced {row[0]}, and its secrets are changed")
 
         with self.ledger.load():
-            self.follow("setup add", "ssh", {"web-1": "web-2"})
+            self.me.type(f"tidings setup add cluster web-2={ADDRESSES['web-2']} --service web")
+            self.deploy()
             self.follow("systemctl stop", "deploy")
             self.do("secrets")
         self.check("web-2 has replaced web-1")
 
-    def change_authorities(self) -> None:
-        for case, how in PREPARATIONS.items():
-            before = self.authorities()
-            self.me.run(how)
-            with self.ledger.load():
-                self.do("all")
-            require(not before & self.authorities(), "the old authority is still trusted")
-            kept = [name for name in SECRETS if (name, self.me.read(name)) in self.earlier]
-            require(not kept, f"these are not replaced: {kept}")
-            self.check(f"all secrets and both authorities are changed, {case}")
+    def use_common_user(self, name: str) -> None:
+        login = "--user shop --pass $(cat cluster/redis-shop.password) --no-auth-warning"
+        redis = f"LD_PRELOAD= valkey-cli --tls --insecure -p 6380 -h {ADDRESSES[name]} {login}"
+        printed = self.me.run(f"{redis} set shop:open yes")
+        require(printed == "OK", f"{name} answers the common user with {printed}")
 
+    def enrol(self) -> None:
+        self.enrolled = [self.hosts["app-1"], self.hosts["app-2"]]
+        for host in self.enrolled:
+            enrolled.boot(self.me, host)
+        self.check("two hosts have enrolled")
+
+    def rotate_without_enrolled_host(self) -> None:
+        self.me.run("ssh app-2 systemctl stop")
+        with self.ledger.load():
+            self.rotate("keyring")
+
+        key = set(secret_words(self.me.read("keyring")))
+        require(not enrolled.held(self.hosts["app-2"], key), "app-2 has not missed the rotation")
+        self.me.run("ssh app-2 systemctl start")
+        self.check("app-2 was off while the keyring changed, and has returned")
+
+    def upgrade(self) -> None:
+        # Each voter that stops may cut off one request.
+        with self.ledger.load(failures_max=3):
+            self.me.play_twice("upgrade.yml -e tidings_package=tidings-new.deb")
+
+        versions = {running_version(self.hosts[name]) for name in self.members()}
+        require(versions == {"2"}, f"the hosts run {versions}")
+        self.check("all hosts of the folder are upgraded")
+
+    def lose_keys(self) -> None:
+        self.me.run("rm -r cluster/authority && mkdir -m 700 cluster/authority")
+        self.change_authorities("after the loss of their keys")
+
+    def adopt_company_authority(self) -> None:
+        self.me.run(COMPANY)
+        self.change_authorities("with a company's intermediate authority")
         require(self.accepts("tls-ca.pem", self.me.run("cat root.pem")), "the chain is incomplete")
+
+    def change_authorities(self, case: str) -> None:
+        before = self.authorities()
+        with self.ledger.load():
+            self.rotate("all")
+
+        require(not before & self.authorities(), "the old authority is still trusted")
+        kept = [name for name in SECRETS if (name, self.me.read(name)) in self.earlier]
+        require(not kept, f"these are not replaced: {kept}")
+        self.check(f"all secrets and both authorities are changed, {case}")
 
     def authorities(self) -> set[str]:
         return set(
@@ -137,11 +217,11 @@ class Year:
         )
 
     def rotate_without_voter(self) -> None:
+        """By hand, because the last step may need `reload --force`."""
         self.me.type("ssh f systemctl stop")
         for what in ["authority", "", ""]:
-            printed = self.me.type(f"tidings setup rotate cluster {what} --force; deploy || true")
+            printed = self.me.type(f"tidings setup rotate cluster {what} --skip f; deploy || true")
             require(not re.search("drop .*(policies|external)", printed), printed)
-            time.sleep(2)  # --force does not wait for gossip
 
         for name in ["d", "e", "web-2"]:
             self.me.type(f"tidings --http-addr https://{ADDRESSES[name]}:8501 reload --force")
@@ -158,7 +238,7 @@ class Year:
         self.me.type("tidings setup rotate cluster dns-token")
         repeated = self.me.type("tidings setup rotate cluster dns-token")
         require("at step 1 of 2" in repeated, repeated)
-        self.me.fails("tidings setup rotate cluster", "d has not loaded this folder's tokens")
+        self.me.fails("tidings setup rotate cluster", "web-2 has not loaded this folder's tokens")
         self.me.type("deploy; tidings setup rotate cluster; tidings setup rotate cluster")
         self.check("the lost token of DNS is replaced")
 
@@ -180,6 +260,7 @@ class Year:
     def lose_disks(self) -> None:
         wipe = "systemctl stop; rm -rf /var/lib/tidings /etc/tidings/*"
         self.me.type(f"for host in {' '.join(NAMES)}; do ssh $host '{wipe}' & done; wait")
+        self.enrolled = []
 
     def restore(self, voters: dict[str, str]) -> None:
         hosts = [self.hosts[name] for name in self.members()]
@@ -192,15 +273,16 @@ class Year:
         self.do("all")
 
         self.lose_disks()
-        self.follow("scp", "ssh", voters)
-        self.follow("hosts/web-1", "ssh", {"web-1": "web-2"})
+        self.deploy()
         self.restore(voters)
         self.check("the cluster is restored from a backup that is older than its secrets")
+        self.enrol()
 
         self.lose_disks()
         self.me.run("rm -r cluster")
         self.me.before = "set -e"
-        self.follow("setup init", "ssh")
+        self.follow("setup init", "setup init")
+        self.deploy()
         self.restore({})
         self.check("the cluster is restored from the backup alone")
 
@@ -214,9 +296,20 @@ def main() -> None:
         eventually(lambda: require(all(year.ledger.written.values()), "no write has succeeded"))
     year.check("the cluster is founded")
 
-    year.replace_hosts()
-    year.change_authorities()
-    year.rotate_without_voter()
+    # Enrolled hosts cannot follow an authority that no trusted key has signed, so they come later.
+    year.lose_keys()
+    printer = {"Node": "printer", "Address": "192.0.2.200"}
+    year.ledger.ask(year.hosts["a"], "PUT catalog/register", printer)
+    year.enrol()
+
+    with enrolled.answering_dns(year.hosts["app-1"], "printer.node.consul", printer["Address"]):
+        year.rotate_without_enrolled_host()
+        year.replace_hosts()
+        year.upgrade()
+        year.adopt_company_authority()
+        year.rotate_without_voter()
+
+    # These two stop DNS on every host. The enrolled ones must recover untouched.
     year.lose_dns_token()
     year.let_certificates_expire()
     year.restore_twice()

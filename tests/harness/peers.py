@@ -156,6 +156,8 @@ PEERS = {
         conda, "valkey-server=9.1.0", "bin/valkey-server bin/valkey-cli bin/valkey-benchmark"
     ),
     "vault": Peer(conda, "vault=2.0.1 --no-deps", "bin/vault"),
+    "ansible": Peer(pip, "ansible==12.3.0 --no-deps --no-compile"),  # for community.general
+    "ansible-core": Peer(pip, "ansible-core==2.19.15"),
     "grpcio-health-checking": Peer(pip, "grpcio-health-checking"),
     "py-consul": Peer(pip, "py-consul"),
     "python-consul": Peer(pip, "python-consul"),

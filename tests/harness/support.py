@@ -64,7 +64,8 @@ def steps(page):
         if file:
             yield rest, file[1], "\n".join(lines) + "\n"
         elif kind == "toml":
-            yield rest, "/etc/tidings/agent.toml", "\n".join(lines) + "\n"
+            path = rest if rest.endswith(".toml") else "/etc/tidings/agent.toml"
+            yield rest, path, "\n".join(lines) + "\n"
         elif kind == "console":
             yield from ((rest, *command) for command in commands(lines))
 

@@ -1,0 +1,65 @@
+# Makes the hosts match setup.toml. With -e tidings_package=FILE, new hosts also get the package.
+- name: Deploy the files
+  hosts: tidings
+  gather_facts: false
+  become: true
+  tasks:
+    - name: Derive the files from setup.toml
+      tidings_command:
+        argv: [setup, apply, "{{ tidings_folder }}", --json]
+      run_once: true
+      register: applied
+
+    # Otherwise running hosts would move to a new issuer under the old policy, and lack a new service.
+    # A failure must not stop the files that may repair the cluster. The last task reports it.
+    - name: Update the policies of the groups
+      tidings_command:
+        argv: [setup, finish, "{{ tidings_folder }}", --json, --timeout, 0s]
+      run_once: true
+      when: applied.report.founded and applied.report.groups | length > 0
+      ignore_errors: true
+
+    - name: Look for the package
+      ansible.builtin.raw: dpkg-query --show --showformat '${db:Status-Status}' tidings | grep -x installed
+      when: tidings_package is defined
+      register: package
+      check_mode: false
+      changed_when: false
+      failed_when: package.rc not in [0, 1]
+
+    - name: Install the package where it is missing
+      when: tidings_package is defined and package.rc == 1
+      block:
+        - ansible.builtin.import_tasks: tasks/upload.yml
+        - ansible.builtin.import_tasks: tasks/install.yml
+
+    - name: Copy the files, and reload or start the agent
+      tidings_files:
+      register: deployed
+
+- name: Restart one host at a time, where a setting needs it
+  hosts: tidings
+  gather_facts: false
+  become: true
+  serial: 1
+  any_errors_fatal: true
+  tags: restart
+  tasks:
+    - when: deployed.needs_restart | length > 0
+      block:
+        - ansible.builtin.import_tasks: tasks/can-stop.yml
+
+        - name: Restart the agent
+          ansible.builtin.raw: systemctl restart tidings
+
+        - ansible.builtin.import_tasks: tasks/ready.yml
+
+- name: Finish
+  hosts: tidings
+  gather_facts: false
+  tags: finish
+  tasks:
+    - name: Found the cluster, admit its groups, and wait for a good verdict
+      tidings_command:
+        argv: [setup, finish, "{{ tidings_folder }}", --json]
+      run_once: true
