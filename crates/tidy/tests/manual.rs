@@ -102,6 +102,19 @@ fn an_index_lists_every_page() {
 }
 
 #[test]
+fn every_page_of_results_names_its_release() {
+    let names_release =
+        |page: &str| page.split("Tidings ").skip(1).any(|rest| rest.starts_with(char::is_numeric));
+
+    let unnamed: Vec<_> = texts(&root().join("docs/results"))
+        .into_iter()
+        .filter(|(path, _)| is_markdown(path) && !path.ends_with("README.md"))
+        .filter_map(|(path, page)| (!names_release(&page)).then_some(path))
+        .collect();
+    assert!(unnamed.is_empty(), "expected words such as \"Tidings 0.5.0\" in {unnamed:?}");
+}
+
+#[test]
 fn a_missing_file_or_heading_is_found() {
     let readme = root().join("README.md");
     assert!(resolves(&readme, "#install") && resolves(&readme, "README.md#when-to-use-it"));
