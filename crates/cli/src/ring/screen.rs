@@ -122,6 +122,10 @@ fn member(member: &Member, epoch: u64) -> Vec<String> {
         Some(Report { full: true, .. }) => "full".to_owned(),
         Some(_) => "ok".to_owned(),
     };
+    let state = match member.report.as_ref().and_then(|report| report.rebuilt_percent) {
+        Some(percent) => format!("{state}, builds its index ({percent} %)"),
+        None => state,
+    };
     vec![
         plain(&member.name),
         zone(&member.zone),

@@ -84,6 +84,9 @@ pub struct Report {
     /// It lacks them because its files were damaged.
     #[serde(default)]
     pub damaged: bool,
+    /// How far it is, while it builds its sums and its index anew.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuilt_percent: Option<u64>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -59,6 +59,8 @@ pub struct Condition {
     /// True during [`Trouble::Oversized`].
     pub has_oversized: Appended<bool>,
     pub slow_disk: Appended<Option<SlowDisk>>,
+    /// How far it is, while it builds its sums and its index anew.
+    pub rebuilt_percent: Appended<Option<u64>>,
 }
 
 /// How long the commits of a slow member take at least, and those of most others at most.
@@ -190,6 +192,7 @@ record!(Condition {
     split_values,
     unfinished_batches,
     has_oversized,
-    slow_disk
+    slow_disk,
+    rebuilt_percent
 });
 record!(SlowDisk { own_ms, usual_ms });

@@ -339,6 +339,7 @@ impl Node {
             unfinished_batches: self.count_earlier_batches().into(),
             has_oversized: self.oversized_key().is_some().into(),
             slow_disk: self.speeds.trouble().into(),
+            rebuilt_percent: self.shelf.rebuilt_percent().into(),
         };
         report.condition = condition.into();
         for partition in self.shelf.sums.used() {

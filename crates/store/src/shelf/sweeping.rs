@@ -10,7 +10,7 @@ use super::ledger::Ledger;
 use super::{Found, Note, Shelf, Size, Sums};
 use crate::io::Disk;
 use crate::io::notes::{INDEX_END, LEDGER, TOTALS};
-use crate::slot::Position;
+use crate::slot::{Position, SLOTS};
 
 /// What the sweep does next. The stages follow each other in this order.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,6 +69,17 @@ impl Shelf {
 
     pub(crate) fn stage(&self) -> &Stage {
         &self.stage
+    }
+
+    /// `None` unless the sums or the index are being built. Each takes one half.
+    pub(crate) fn rebuilt_percent(&self) -> Option<u64> {
+        let slots_done = match &self.stage {
+            Stage::Counting => self.sums.swept().slot(),
+            Stage::Clearing(_) => SLOTS,
+            Stage::Listing(from) => SLOTS + from.slot(),
+            Stage::Checking => return None,
+        };
+        Some(50 * u64::from(slots_done) / u64::from(SLOTS))
     }
 
     /// Counts or checks a page, and notes the slots whose sums were wrong. Returns its records.

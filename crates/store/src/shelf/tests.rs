@@ -241,3 +241,24 @@ fn no_damaged_note_upsets_a_parser() {
         }
     }
 }
+
+#[test]
+fn a_rebuild_shows_its_progress() {
+    let memory = Memory::default();
+    let mut shelf = memory.build();
+    let mut rng = Rng::from_u64(1);
+    (0..300).for_each(|_| write_any(&mut shelf, &mut rng, 1000));
+    memory.commit(&mut shelf);
+    assert_eq!(memory.open().rebuilt_percent(), None);
+
+    memory.content().is_copy = true;
+    let mut shelf = memory.open();
+    let mut shown = Vec::new();
+    while let Some(percent) = shelf.rebuilt_percent() {
+        shown.push(percent);
+        step(&mut shelf);
+    }
+
+    assert!(shown.is_sorted() && shown[0] == 0, "{shown:?}");
+    assert!((90..100).contains(shown.last().unwrap()), "{shown:?}");
+}

@@ -216,6 +216,7 @@ fn shape_report(report: &Report) -> api::Report {
         full: condition.is_some_and(|it| it.room.is_low),
         lacking: condition.map_or(0, |it| it.lacking.len()),
         damaged: condition.is_some_and(|it| !it.damaged.is_empty()),
+        rebuilt_percent: condition.and_then(|condition| condition.rebuilt_percent.0?),
     }
 }
 
