@@ -20,6 +20,7 @@ mod salvage;
 // What uses them.
 mod cache;
 mod engine;
+mod excerpt;
 mod fetched;
 mod log;
 mod pace;

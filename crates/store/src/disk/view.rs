@@ -10,7 +10,8 @@ use fjall::AbstractTree;
 
 use super::cache::Cache;
 use super::engine::Engine;
-use super::fetched::{Excerpt, Fetched};
+use super::excerpt::Excerpt;
+use super::fetched::Fetched;
 use super::named;
 use super::pace::Pace;
 use super::tree::Tree;
@@ -107,29 +108,33 @@ impl Shared {
     }
 
     pub(super) fn read_excerpt(&self, engine: &Engine, fetch: &Fetch) -> io::Result<Excerpt> {
-        let mut range = range_of(fetch);
+        let mut excerpt = Excerpt::new(range_of(fetch));
         let Fetch::Page { start, end, keys, bytes, patience } = fetch else {
-            let value = self.pace.measure(|| engine.tree.get(&range.start))?;
-            let entries = [(range.start.clone(), value)].into();
-            return Ok(Excerpt::new(range, entries));
+            let key = excerpt.range.start.clone();
+            if let Some(value) = self.pace.measure(|| engine.tree.get(&key))? {
+                excerpt.push(&key, &value);
+            }
+            return Ok(excerpt);
         };
 
         let began = Instant::now();
-        let mut entries = Vec::new();
-        let mut taken = 0;
+        let mut keys_taken = 0;
+        let mut bytes_taken = 0;
         engine.tree.scan(start, end, &mut |key, value| {
             // One more key is taken, because a reader learns from it where its next page begins.
-            let is_late = !entries.is_empty() && began.elapsed() > *patience;
+            let is_late = keys_taken > 0 && began.elapsed() > *patience;
             let is_last =
-                entries.len() >= *keys || taken >= *bytes || is_late || engine.is_closing();
-            taken += key.len() + value.len();
-            entries.push((key.into(), Some(value.into())));
+                keys_taken >= *keys || bytes_taken >= *bytes || is_late || engine.is_closing();
+
+            keys_taken += 1;
+            bytes_taken += key.len() + value.len();
+            excerpt.push(key, value);
             if is_last {
-                range.end = after(key);
+                excerpt.range.end = after(key);
             }
             !is_last
         })?;
-        Ok(Excerpt::new(range, entries.into_iter().collect()))
+        Ok(excerpt)
     }
 }
 
