@@ -103,7 +103,7 @@ fn each_kind_of_repair_contributes() {
 #[test]
 #[ignore = "writes docs/results/store-repair.md"]
 fn write_the_page() {
-    let mut page = INTRODUCTION.to_owned();
+    let mut page = INTRODUCTION.replace("VERSION", env!("CARGO_PKG_VERSION"));
     for (outage, title) in [
         (Outage::CutOff, "The owner was cut off"),
         (
@@ -136,7 +136,7 @@ fn write_the_page() {
 
 const INTRODUCTION: &str = "# What each kind of repair contributes
 
-Written by `make results-store`, from simulated stores in virtual time, so the hardware does not matter. Each figure is the mean
+Written by `make results-store`, with Tidings VERSION, from simulated stores in virtual time, so the hardware does not matter. Each figure is the mean
 of five seeds. [The store's rules](../internals/store.md#repair) describe the three kinds of repair.
 
 Five members with default settings hold 2,000 keys with values of 100 bytes, in three copies. A packet takes up to 2 ms, and a commit

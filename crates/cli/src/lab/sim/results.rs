@@ -88,7 +88,7 @@ fn paper_page(paper: &Paper, found: &Table) -> String {
     let title = if found.title.is_empty() { about } else { found.title.as_str() };
     format!(
         "# {}\n\n{}.\n\nSource: {}.\nCommand: `tidings sim paper {name}`. \
-         This page is written by `make results`.\n\n{}\n\n{}",
+         This page is written by `make results`, with {RELEASE}.\n\n{}\n\n{}",
         plain(title),
         plain(&sentence(about)),
         plain(source.trim_end_matches('.')),
@@ -124,7 +124,8 @@ fn questions_page(flags: &Flags, pictures: &mut BTreeSet<PathBuf>) -> Result<Str
     }
     Ok(format!(
         "# Twenty questions, answered by experiments\n\nTwenty common questions about \
-         gossip, each answered by an experiment. This page is written by `make results`.\n\n\
+         gossip, each answered by an experiment. This page is written by `make results`, \
+         with {RELEASE}.\n\n\
          {}\n{body}",
         verdict((passed, of)),
     ))
@@ -136,6 +137,7 @@ fn verdict((passed, of): (usize, usize)) -> String {
 
 /// The part of the index before this heading lists the benchmarks, and stays as it is.
 const PUBLISHED: &str = "## Published results, repeated in the simulator";
+const RELEASE: &str = concat!("Tidings ", env!("CARGO_PKG_VERSION"));
 
 /// Reads the number of passed rows from the pages, so that a single page can be rewritten.
 fn index(out: &Path) -> String {
@@ -158,7 +160,7 @@ fn index(out: &Path) -> String {
     let measured = old.split_once(PUBLISHED).map_or("# Results\n\n", |(before, _)| before);
     format!(
         "{measured}{PUBLISHED}\n\n\
-         Written by `make results` from seed 1: the same seed writes the same pages. \
+         Written by `make results` from seed 1: the same release and seed write the same pages. \
          A row passes if our value is within the accepted range; the paper's value is \
          shown if there is one.\n\n| page | shows | passes | command |\n|---|---|--:|---|\n{rows}\
          | | all | {passed} of {of} | |\n"
