@@ -157,7 +157,7 @@ PEERS = {
     ),
     "vault": Peer(conda, "vault=2.0.1 --no-deps", "bin/vault"),
     "ansible": Peer(pip, "ansible==12.3.0 --no-deps --no-compile"),  # for community.general
-    "ansible-core": Peer(pip, "ansible-core==2.19.15"),
+    "ansible-core": Peer(pip, "ansible-core==2.19.15 cryptography==51.0.1"),
     "grpcio-health-checking": Peer(pip, "grpcio-health-checking"),
     "py-consul": Peer(pip, "py-consul"),
     "python-consul": Peer(pip, "python-consul"),

@@ -3,3 +3,4 @@
     src: "{{ tidings_package }}"
     dest: /var/cache/tidings.deb
     mode: "0644"
+  diff: false
