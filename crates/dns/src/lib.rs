@@ -49,6 +49,7 @@ use tidings_server::config::dns::DnsAnswers;
 use tidings_server::failure::{Failure, bind_reason};
 use tidings_server::prepared::Queries;
 use tidings_server::traffic::PortTraffic;
+use tokio::sync::watch;
 
 use self::clients::Clients;
 use self::socket::Socket;
@@ -109,6 +110,7 @@ impl Dns {
         node: Node,
         acl: Option<Arc<Acl>>,
         queries: Arc<Queries>,
+        foreign_site: watch::Receiver<Option<String>>,
         traffic: &PortTraffic,
         files_max: usize,
     ) -> io::Result<()> {
@@ -118,7 +120,8 @@ impl Dns {
             (Socket::new(self.datagrams)?, tokio::net::TcpListener::from_std(self.streams)?)
         };
         let recursors = Recursors::new(&self.answers);
-        let zone = Zone::new(node, &self.datacenter, self.answers)?.under(acl, queries);
+        let mut zone = Zone::new(node, &self.datacenter, self.answers)?.under(acl, queries);
+        zone.foreign_site = Some(foreign_site);
         let responder = Arc::new(Responder::new(zone, recursors));
         let traffic = QueryTraffic::new(traffic);
         let answer = async move {

@@ -58,6 +58,18 @@ impl Domain {
         })
     }
 
+    /// Such as `web.service.dc1.consul.` Nodes do not count, because SRV records lead to them.
+    pub(super) fn names_instances_in_site(&self, name: &Name) -> bool {
+        let texts = self.labels(name).unwrap_or_default();
+        let labels: Vec<&str> = texts.iter().map(String::as_str).collect();
+
+        without_datacenter(&labels).is_none()
+            && matches!(
+                self.subject(name),
+                Some(Subject::Service(_) | Subject::Protocol { .. } | Subject::Query(_))
+            )
+    }
+
     /// Reads a name as one of another datacenter, and returns the domain of that.
     #[cfg(feature = "sites")]
     pub(super) fn elsewhere(&self, name: &Name) -> Option<(Domain, Subject)> {

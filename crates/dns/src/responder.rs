@@ -54,6 +54,9 @@ impl Responder {
         if !matches!(asked.query_class, DNSClass::IN | DNSClass::ANY) {
             return Outcome::Ready(reply.encode(Answer::error(ResponseCode::Refused)));
         }
+        if self.zone.is_misplaced(&asked.name) {
+            return Outcome::Ready(reply.encode(Answer::error(ResponseCode::ServFail)));
+        }
         if let Some(prepared) = Prepared::named_in(asked, &self.zone) {
             return Box::pin(self.respond_prepared(query, transport, reply, prepared, client))
                 .await;

@@ -13,6 +13,7 @@ use tidings::services::last_known::CutOff;
 use tidings_server::acl::{Acl, Resource};
 use tidings_server::config::dns::DnsAnswers;
 use tidings_server::prepared::Queries;
+use tokio::sync::watch;
 
 #[cfg(feature = "sites")]
 use super::addresses::Addresses;
@@ -30,6 +31,8 @@ pub struct Zone {
     /// The main domain comes first.
     domains: Vec<Domain>,
     settings: DnsAnswers,
+    /// The `datacenter` of most members, while this agent has another.
+    pub(super) foreign_site: Option<watch::Receiver<Option<String>>>,
 }
 
 /// Where a chain of aliases ends.
@@ -52,13 +55,20 @@ impl Zone {
         };
         let names = [&settings.domain].into_iter().chain(&settings.alt_domain);
         let domains = names.map(domain).collect::<io::Result<_>>()?;
-        Ok(Zone { services: Services::new(node, datacenter, &settings), domains, settings })
+        let services = Services::new(node, datacenter, &settings);
+        Ok(Zone { services, domains, settings, foreign_site: None })
     }
 
     /// With ACLs, a name exists only if the token for DNS may read it.
     pub fn under(mut self, acl: Option<Arc<Acl>>, queries: Arc<Queries>) -> Zone {
         (self.services.directory.acl, self.services.queries) = (acl, queries);
         self
+    }
+
+    /// Whether the name asks for instances in this agent's site, although it has joined another.
+    pub(super) fn is_misplaced(&self, name: &Name) -> bool {
+        self.foreign_site.as_ref().is_some_and(|site| site.borrow().is_some())
+            && self.domain_of(name).is_some_and(|domain| domain.names_instances_in_site(name))
     }
 
     fn node_name(&self) -> &str {

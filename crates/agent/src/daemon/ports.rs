@@ -88,8 +88,16 @@ impl Ports {
         if let Some(dns) = self.dns {
             tracing::info!(dns = %dns.addr(), "answering DNS queries");
             let queries = Arc::clone(&app.queries);
-            dns.start(node.clone(), app.acl.clone(), queries, &app.traffic.dns, self.shares.dns)
-                .map_err(|error| Failure::Failed(format!("dns: {error}")))?;
+            let site = app.foreign_site.subscribe();
+            dns.start(
+                node.clone(),
+                app.acl.clone(),
+                queries,
+                site,
+                &app.traffic.dns,
+                self.shares.dns,
+            )
+            .map_err(|error| Failure::Failed(format!("dns: {error}")))?;
         }
         #[cfg(feature = "store")]
         {

@@ -111,7 +111,7 @@ pub struct App {
     #[cfg(feature = "sites")]
     pub(crate) crossings: super::crossings::Crossings,
     /// The `datacenter` of most members, if this agent has another.
-    pub(crate) foreign_site: watch::Sender<Option<String>>,
+    pub foreign_site: watch::Sender<Option<String>>,
     pub(crate) polls: Polls,
     pub(crate) reported: Reported,
     pub restart: Restart,

@@ -102,3 +102,19 @@ fn a_gateway_needs_a_data_directory_and_beyond_loopback_a_keyring() {
         assert!(refusal.contains(expected), "{refusal}");
     }
 }
+
+#[test]
+fn an_agent_in_the_wrong_site_does_not_pass_off_the_services_there() {
+    let (west, west_dns) = start("a", &["--datacenter", "west"]);
+    let _second = start("b", &["--datacenter", "west", "--join", &west.gossip]);
+    let (_stray, dns) = start("c", &["--datacenter", "east", "--join", &west.gossip]);
+    assert_eq!(west.put("/v1/agent/service/register", br#"{"Name": "web"}"#).status, 200);
+
+    let is_found = |dns: &str, name: &str| (answers(dns, name, A) == ["127.0.0.1"]).then_some(());
+    eventually("a plain name works", || is_found(&dns, "web.service.consul."));
+    for name in ["web.service.east", "_web._tcp.service.east.dc", "any.query.east"] {
+        let code = || ask(&dns, &format!("{name}.consul."), A).metadata.response_code;
+        eventually(name, || (code() == ServFail).then_some(()));
+    }
+    eventually("the others answer", || is_found(&west_dns, "web.service.west.consul."));
+}
