@@ -62,7 +62,7 @@ pub(super) fn update(
             }
             (old, None) if old == Some(line) => {}
             (_, None) => {
-                files.set_aside(USERS, &format!("loses the user {user}, with your edit"))?
+                files.set_aside(USERS, &format!("loses the user {user}, with your edit"))?;
             }
         }
     }
