@@ -87,7 +87,11 @@ pub(super) fn print_tasks(
     for task in tasks(folder, inventory, rotation) {
         output.task(&format!("then: {task}"))?;
     }
-    output.line(&format!("then: run `tidings setup rotate {}`", quoted(folder.root())))
+
+    // Whoever has given an id runs a job, which must be able to repeat the command.
+    let step = rotation.id.as_ref().map(|_| format!(" --step {}", rotation.place() + 2));
+    let root = quoted(folder.root());
+    output.line(&format!("then: run `tidings setup rotate {root}{}`", step.unwrap_or_default()))
 }
 
 pub(super) fn title(step: Step) -> &'static str {

@@ -187,7 +187,10 @@ fn print_tasks(
         return output
             .line("then: run `tidings force-leave NAME` for any that is listed as failed");
     }
-    output.task("note: a host whose disk is wiped needs no revocation: remove it with --wiped")?;
+    if removed.iter().any(|host| !host.voter) {
+        output
+            .task("note: a host whose disk is wiped needs no revocation: remove it with --wiped")?;
+    }
     if !inventory.groups.is_empty() && removed.iter().any(|host| host.voter) {
         let root = quoted(folder.root());
         output.task(&format!(

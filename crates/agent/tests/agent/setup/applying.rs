@@ -246,6 +246,9 @@ fn a_retried_job_takes_each_step_once() {
 
     for number in [1, 2] {
         assert_eq!(desk.twice(&step(number))["rotation"]["step"], number);
+
+        let advice = desk.run(&format!("setup {}", step(number)));
+        assert!(advice.contains(&format!(" --step {}`", number + 1)), "{advice}");
     }
     assert_eq!(desk.twice(&step(3))["complete"], true);
     assert_eq!(desk.json("rotate x --step 3")["complete"], true);

@@ -138,3 +138,10 @@ fn setup_gives_a_host_no_file_beyond_its_limit() {
     let prefixes = Vec::from_iter((0..65).map(|number| format!("--strong {number}/"))).join(" ");
     Desk::with_cluster().refuses(&format!("setup init y a=127.0.0.1 {prefixes}"), 2, "at most 64");
 }
+
+#[test]
+fn only_a_host_without_a_vote_gets_the_advice_to_remove_it_as_wiped() {
+    let desk = Desk::with_cluster();
+    assert!(desk.run("setup remove x web").contains("--wiped"));
+    assert!(!desk.run("setup remove x c").contains("--wiped"));
+}
