@@ -130,7 +130,7 @@ fn update_hosts(
         progress.show(format_args!("deriving the files of {}", host.name));
         let mut files = Files::open(folder, &folder.of_host(host));
 
-        // This comes before the settings, whose last copy tells which role has to go.
+        // This comes before the settings, whose last copy shows which role has to go.
         if let Some(terms) = nodes.get(&host.name) {
             files.certify(NODE_CERT, authority.as_ref(), terms)?;
         }

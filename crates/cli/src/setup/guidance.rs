@@ -88,7 +88,7 @@ pub(super) fn print_tasks(
         output.task(&format!("then: {task}"))?;
     }
 
-    // Whoever has given an id runs a job, which must be able to repeat the command.
+    // An id comes from a job, which must be able to repeat the command.
     let step = rotation.id.as_ref().map(|_| format!(" --step {}", rotation.place() + 2));
     let root = quoted(folder.root());
     output.line(&format!("then: run `tidings setup rotate {root}{}`", step.unwrap_or_default()))

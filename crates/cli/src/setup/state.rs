@@ -16,7 +16,7 @@ pub(super) struct State {
     /// The hosts that have got a certificate, and were not removed since.
     pub(super) hosts: BTreeSet<String>,
     pub(super) revoked: BTreeSet<String>,
-    /// Hosts and groups. It tells a repeated removal from a misspelt name.
+    /// Hosts and groups. Without it, a repeated removal would look like a misspelt name.
     pub(super) removed: BTreeSet<String>,
     /// The groups whose token `finish` has created.
     pub(super) admitted: BTreeSet<String>,

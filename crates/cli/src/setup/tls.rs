@@ -146,7 +146,7 @@ fn own_names(host: &Host) -> Vec<String> {
 }
 
 const CERTIFICATE: &str = "tls.pem";
-/// The names that were asked for. Those that the authority forbids would be due for ever.
+/// The names that were asked for. Those that the authority forbids would always be due.
 const NAMES: &str = "tls.names";
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const NAMED_MAX: usize = 10;

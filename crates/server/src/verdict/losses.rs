@@ -1,4 +1,4 @@
-//! Tells the ordinary losses of autoscaled hosts from those that need an operator.
+//! Separates the ordinary losses of autoscaled hosts from those that need an operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
