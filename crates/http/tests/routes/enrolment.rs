@@ -170,6 +170,7 @@ fn hosts_move_to_a_new_issuer_without_a_gap_but_only_with_a_token() {
     fleet.authority.revoke_issuer("first").unwrap();
     fleet.reload();
     fleet.assert_stay(&["web-1"], LIFETIME / 3);
+    assert_eq!(fleet.admin.get("/v1/tidings/verdict").json()["problems"], serde_json::json!([]));
 }
 
 #[test]

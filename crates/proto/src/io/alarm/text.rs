@@ -243,7 +243,12 @@ impl Alarm {
             }
             Alarm::ConsensusNoQuorum { silent } => {
                 f.write_str("no leader has a majority, so strong requests fail: ")?;
-                write!(f, "start the voters {silent:?}, or see `tidings consensus status`")
+                let names = Vec::from_iter(silent.iter().map(|name| format!("{name:?}")));
+                write!(
+                    f,
+                    "start the voters {}, or see `tidings consensus status`",
+                    names.join(", ")
+                )
             }
             Alarm::ConsensusVoterSilent { name } => {
                 write!(f, "the voter {name:?} does not answer the leader: ")?;
@@ -398,7 +403,7 @@ impl Alarm {
             }
             Alarm::Revoked { name } => {
                 write!(f, "the certificate of {name:?} is revoked, but that host still has the ")?;
-                f.write_str("keyring: change the key (`tidings keyring add`)")
+                f.write_str("keyring: change its key")
             }
             Alarm::Rejected { what, reason, sender, from } => {
                 write!(f, "rejected {what} from {}: {reason}", peer(sender, from))

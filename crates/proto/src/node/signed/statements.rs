@@ -7,7 +7,7 @@ use crate::node::signed::SignedCx;
 use crate::signed::inventory::{Inventory, Statement};
 use crate::trust::Flaw;
 use crate::trust::certificate::AuthorityId;
-use crate::trust::delegation::Delegation;
+use crate::trust::delegation::{Delegation, REVOKED_ISSUER};
 use crate::trust::revocation::Revocation;
 use crate::wire::codec::Decoded;
 
@@ -65,7 +65,10 @@ impl SignedCx<'_> {
         if let Some(earlier) = earlier.map(Statement::revoking) {
             self.change_inventory(|inventory| inventory.remove_statement(&earlier));
         }
-        if self.pass_on(Statement::revoking(&revocation)) {
+
+        // Each rotation revokes an issuer, which is no host and has never had the keyring.
+        let is_news = self.pass_on(Statement::revoking(&revocation));
+        if is_news && !revocation.name.starts_with(REVOKED_ISSUER) {
             let alarm = Alarm::Revoked { name: revocation.name.clone() };
             self.env.out.event(Event::Alarm(alarm));
         }

@@ -29,8 +29,5 @@ export function Alarms({ cluster }) {
 const when = ({ began_ms, ended_ms }, now) =>
   (ended_ms ? `${clock(began_ms)} to ${clock(ended_ms)} · ended ${ago(ended_ms, now)}` : `began ${ago(began_ms, now)}`);
 
-// The text is written for the agent's log. It may end with the beginning of its remedy, and may
-// list names as ["a", "b"].
-const cause = ({ text, remedy }) => text
-  .replace(/: ([^:]+)$/, (end, advice) => (remedy?.startsWith(advice) ? "" : end))
-  .replace(/ \["([^"\\]+(?:", "[^"\\]+)*)"\]/, (_, names) => ` ${names.replaceAll('"', "")}`);
+// The text is written for the agent's log, so it may end with the beginning of its remedy.
+const cause = ({ text, remedy }) => text.replace(/: ([^:]+)$/, (end, advice) => (remedy?.startsWith(advice) ? "" : end));
