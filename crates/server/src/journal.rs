@@ -7,15 +7,15 @@ mod members;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tidings::Event;
 use tidings::watch::{Alarm, Change, UserEvent, What};
-use tidings::{Event, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use self::alarms::Alarms;
 pub use self::alarms::{AlarmRecord, Cause};
 pub use self::filter::EventFilter;
-use self::members::{MemberChanges, Source};
+use self::members::MemberChanges;
 
 /// User events kept, as many as in Consul.
 const EVENTS_MAX: usize = 256;
@@ -52,7 +52,7 @@ impl Journal {
             What::Event(Event::Alarm(alarm)) => self.note_alarm(change.at_ms, alarm),
             What::Event(Event::User(event)) => self.list(event),
             What::Event(Event::Member { change: kind, member }) => {
-                self.members().note(change.at_ms, member, *kind, Source::Event);
+                self.members().note(change.at_ms, member, *kind);
             }
             What::Snapshot(members) => self.members().catch_up(change.at_ms, members),
             _ => {}
@@ -62,11 +62,6 @@ impl Journal {
     /// When the members with this name joined, failed, recovered and left, oldest first.
     pub fn changes_of(&self, name: &str) -> Vec<(u64, &'static str)> {
         self.members().of(name)
-    }
-
-    /// When this agent last saw each member fail.
-    pub fn failures(&self) -> BTreeMap<NodeId, u64> {
-        self.members().failures()
     }
 
     pub fn alarms(&self) -> Vec<AlarmRecord> {

@@ -209,6 +209,12 @@ impl<'a> View<'a> {
         self.node.swim.avoided(&self.node.env)
     }
 
+    /// How long ago a member has failed, even if that was before this node started. It is `None`
+    /// if the member has not failed, or has been missing since all members restarted.
+    pub fn failed_for(&self, id: NodeId) -> Option<Duration> {
+        self.node.swim.failed_for(id, self.node.env.now.mono)
+    }
+
     /// Whether a member that is not live still counts for a [`Majority`].
     pub fn still_counts(&self, id: NodeId) -> bool {
         self.node

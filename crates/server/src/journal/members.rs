@@ -18,37 +18,17 @@ struct Noted {
     id: NodeId,
     name: Box<str>,
     change: MemberChange,
-    source: Source,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
-    Event,
-    /// The change may be much older than the time at which it was noted.
-    Snapshot,
 }
 
 impl MemberChanges {
-    pub(super) fn note(
-        &mut self,
-        at_ms: u64,
-        member: &Member,
-        change: MemberChange,
-        source: Source,
-    ) {
+    pub(super) fn note(&mut self, at_ms: u64, member: &Member, change: MemberChange) {
         if !matches!(change, MemberChange::Join | MemberChange::Failed | MemberChange::Leave) {
             return;
         }
         if self.0.len() == CHANGES_MAX {
             self.0.pop_front();
         }
-        self.0.push_back(Noted {
-            at_ms,
-            id: member.id,
-            name: member.name.as_str().into(),
-            change,
-            source,
-        });
+        self.0.push_back(Noted { at_ms, id: member.id, name: member.name.as_str().into(), change });
     }
 
     /// Notes what happened before the first event, or while events were lost.
@@ -62,15 +42,9 @@ impl MemberChanges {
                 _ => MemberChange::Join,
             };
             if last.get(&member.id).map_or(!has_dropped, |last| *last != change) {
-                self.note(at_ms, member, change, Source::Snapshot);
+                self.note(at_ms, member, change);
             }
         }
-    }
-
-    pub(super) fn failures(&self) -> BTreeMap<NodeId, u64> {
-        let seen = self.0.iter().filter(|noted| noted.source == Source::Event);
-        let failures = seen.filter(|noted| noted.change == MemberChange::Failed);
-        failures.map(|noted| (noted.id, noted.at_ms)).collect()
     }
 
     /// The changes of all identities with this name, oldest first.

@@ -23,7 +23,7 @@ pub enum Fate {
     Failed {
         at_ms: u64,
     },
-    /// It had failed before this agent heard of it.
+    /// It has been missing since all members restarted, so nobody knows when it failed.
     FoundFailed,
 }
 

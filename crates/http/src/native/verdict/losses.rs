@@ -1,6 +1,6 @@
 //! Gathers the facts about autoscaled hosts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use tidings::{Member, Members, NodeId, Status, Stopped};
 use tidings_proto::View;
@@ -19,26 +19,20 @@ pub(super) async fn expected(app: &App, members: &Members) -> Result<BTreeSet<No
     }
 
     let members = members.clone();
-    let failures = app.journal.failures();
     let found = app.node.query(move |view, _| {
         // Behind a cut, they may all be running.
         if view.connectivity().is_cut_off() {
             return BTreeSet::new();
         }
 
-        let hosts =
-            Vec::from_iter(members.iter().filter_map(|member| autoscaled(view, member, &failures)));
+        let hosts = Vec::from_iter(members.iter().filter_map(|member| autoscaled(view, member)));
         losses::expected(&hosts, &live_zones(&members), view.now().wall_ms)
     });
     found.await
 }
 
 /// `None` unless the member has enrolled, or says by a tag that it is short-lived.
-fn autoscaled<'a>(
-    view: &View<'a>,
-    member: &'a Member,
-    failures: &BTreeMap<NodeId, u64>,
-) -> Option<Autoscaled<'a>> {
+fn autoscaled<'a>(view: &View<'a>, member: &'a Member) -> Option<Autoscaled<'a>> {
     let facts = view.facts(member.id)?;
     let certificate = facts.proof.as_ref().map(|proof| &proof.certificate);
     let issuer = certificate.and_then(|signed| issuer_of(view, signed));
@@ -47,10 +41,12 @@ fn autoscaled<'a>(
     }
 
     let had_expired = |at_ms| certificate.is_some_and(|signed| signed.grant.expires_ms <= at_ms);
-    let fate = match (member.status, failures.get(&member.id)) {
+    let age = view.failed_for(member.id);
+    let failed_ms = age.map(|age| view.now().wall_ms.saturating_sub(age.as_millis() as u64));
+    let fate = match (member.status, failed_ms) {
         // That host may still run, so nothing replaces it.
-        (Status::Failed, Some(&at_ms)) if had_expired(at_ms) => return None,
-        (Status::Failed, Some(&at_ms)) => Fate::Failed { at_ms },
+        (Status::Failed, Some(at_ms)) if had_expired(at_ms) => return None,
+        (Status::Failed, Some(at_ms)) => Fate::Failed { at_ms },
         (Status::Failed, None) => Fate::FoundFailed,
         (Status::Leaving | Status::Left, _) => Fate::Left,
         (Status::Alive | Status::Suspect, _) => Fate::Live,

@@ -119,6 +119,20 @@ fn a_mass_loss_is_a_problem_until_the_hosts_are_replaced() {
 }
 
 #[test]
+fn an_agent_that_starts_after_a_mass_loss_judges_it_as_its_peers_do() {
+    let mut group = Group::of(4);
+    group.hosts.truncate(1);
+    sleep(3 * MINUTE);
+
+    group.grow();
+    expect(&group.hosts[1], "warning", "members_failed", "web-");
+
+    (0..2).for_each(|_| group.grow());
+    expect_calm_cluster(&group.hosts[3], 5);
+    assert_eq!(verdict(&group.hosts[3])["expected_losses"], 3);
+}
+
+#[test]
 fn a_lost_zone_is_a_problem_although_its_hosts_are_replaced_elsewhere() {
     let mut group = Group::of(3);
     let move_west = |host: &Agent| block_on(host.app().node.set_tag("zone", "west")).unwrap();

@@ -51,6 +51,15 @@ impl Swim {
         now.since(self.table.since(slot)) + before.copied().unwrap_or_default()
     }
 
+    pub(crate) fn failed_for(&self, member: NodeId, now: Time) -> Option<Duration> {
+        let slot = self.table.find(member)?;
+        let has_failed =
+            self.table.standing(slot) == Standing::Failed || self.table.is_unconfirmed(slot);
+
+        // Only a disk gives the incarnation 0, and it records no time of a failure.
+        (has_failed && self.table.incarnation(slot) > 0).then(|| self.gone_for(slot, now))
+    }
+
     fn departed(&self) -> impl Iterator<Item = Slot> + '_ {
         self.table.slots().filter(|&slot| slot != ME && !self.table.is_live(slot))
     }
