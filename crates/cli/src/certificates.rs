@@ -126,7 +126,8 @@ fn faults(report: &Signatures, most: usize) -> Vec<(&'static str, String)> {
     let unlisted =
         report.unlisted_services.iter().map(|it| format!("{} on {}", it.service, it.node));
     if let unlisted @ [_, ..] = &unlisted.collect::<Vec<_>>()[..] {
-        let remedy = "the certificate does not list it: issue one with --service";
+        let remedy = "the certificate does not list it: add it to `services` in setup.toml, or \
+                      issue one with --service";
         lines.push(("would hide", format!("{}: {remedy}", named(unlisted))));
     }
     if report.unsigned_externals {

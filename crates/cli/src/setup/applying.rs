@@ -62,8 +62,7 @@ pub(super) fn derive(
     create_secrets(folder, inventory)?;
     let regrouped = issuers::update(folder, inventory, &renewal.issuers)?;
 
-    let mut report =
-        Report { tasks: group_tasks(folder, inventory, &regrouped), ..Report::default() };
+    let mut report = group_tasks(folder, inventory, &regrouped);
     let gateways = due_gateways(folder, inventory, renewal)?;
     let pool = open_pool(folder, inventory, &gateways, &mut report.tasks)?;
     let sources = Sources { folder, inventory, pool: pool.as_ref() };
@@ -272,21 +271,20 @@ fn open_pool(
     Ok(pool)
 }
 
-fn group_tasks(folder: &Folder, inventory: &Inventory, changed: &[String]) -> Vec<String> {
+fn group_tasks(folder: &Folder, inventory: &Inventory, changed: &[String]) -> Report {
     let state = &inventory.state;
     let root = quoted(folder.root());
-    let mut tasks = Vec::new();
+    let mut report = Report::default();
 
     let lacks_token = inventory.groups.iter().any(|group| !state.admitted.contains(&group.name));
     if state.founded && (lacks_token || !changed.is_empty()) {
-        tasks.push(format!(
-            "note: before you copy any file, run `tidings setup finish {root}` for the groups"
-        ));
+        report.preparation =
+            Some(format!("first: run `tidings setup finish {root}` for the groups"));
     }
     if state.rotation.is_none() && state.former_issuers().next().is_some() {
-        tasks.push(format!(
+        report.tasks.push(format!(
             "note: a group's earlier limits hold until `tidings setup rotate {root} issuer`"
         ));
     }
-    tasks
+    report
 }

@@ -166,6 +166,6 @@ fn for_voters(folder: &Folder, state: &State, group: &Group) -> Result<groups::G
     })
 }
 
-fn key_file(issuer: &Issuer) -> String {
+pub(super) fn key_file(issuer: &Issuer) -> String {
     format!("{ISSUERS}/{}.issuer", issuer.name)
 }

@@ -2,6 +2,7 @@
 //! agents run.
 
 // Each part uses only those in the groups above its own.
+mod damage;
 mod document;
 mod obstacle;
 mod state;

@@ -25,7 +25,9 @@ pub(super) struct Report {
     pub(super) hosts: BTreeMap<String, Change>,
     /// The changed files of each.
     pub(super) groups: BTreeMap<String, Vec<&'static str>>,
-    /// What the operator has to do besides copying them.
+    /// What the operator has to do before copying them.
+    pub(super) preparation: Option<String>,
+    /// What is left to do afterwards.
     pub(super) tasks: Vec<String>,
     pub(super) obstacles: Vec<Obstacle>,
     pub(super) skipped: Vec<Obstacle>,
@@ -82,6 +84,7 @@ impl Output {
             return self.line("This was a dry run, so no file was written.");
         }
 
+        report.preparation.iter().try_for_each(|task| self.task(task))?;
         if !report.hosts.is_empty() {
             self.line(&format!(
                 "next: copy them from {}/HOST to /etc/tidings, and reload or restart each host\n\

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use tidings_server::failure::Failure;
-use tidings_server::tls::issuing::{Authority, Pair, Verified, names_in};
+use tidings_server::tls::issuing::{Authority, Pair, Verified, check_certificates, names_in};
 
 use super::files::Files;
 use super::folder::{CLIENT_CERT, CLIENT_KEY, Folder, PUBLIC, SECRET, failed, quoted};
@@ -111,16 +111,21 @@ impl TlsCertificates {
     }
 }
 
-/// Whether a host lacks a certificate with the names of its entry.
+/// Whether a host lacks a certificate with the names of its entry, or the key to it.
 pub(super) fn is_due(host: &Host, files: &Files<'_>) -> Result<bool, Failure> {
     let Some(present) = files.present(CERTIFICATE)? else { return Ok(true) };
     if files.is_edited(CERTIFICATE)? {
+        if let Err(why) = check_certificates(&present) {
+            files.warn(CERTIFICATE, &format!("is damaged ({why}): delete it to get a new one"));
+        }
         return Ok(false);
     }
 
     let wanted = own_names(host);
     if let Some(asked) = files.written(NAMES)? {
-        return Ok(asked != wanted.join("\n") || !files.path("tls.key").exists());
+        let pair =
+            Pair { certificate: present, key: files.present("tls.key")?.unwrap_or_default() };
+        return Ok(asked != wanted.join("\n") || !pair.is_matching());
     }
 
     // Release 0.4 kept no copy, so further names may mean that it is the operator's own.

@@ -10,6 +10,7 @@ use tidings_server::failure::Failure;
 use tidings_server::text;
 use toml::{Table, Value};
 
+use super::damage;
 use super::folder::{Folder, INVENTORY, KEYRING, failed, is_secret, next};
 use super::inventory::{Inventory, check_name};
 use super::settings::Wanted;
@@ -36,6 +37,7 @@ pub(super) fn open(path: &Path, daemon: &Daemon) -> Result<(Folder, Inventory), 
     // This comes first, because other errors show the value that they refuse.
     check_secrets(&folder, &inventory)?;
     check(&inventory, daemon).map_err(failed(&folder.path(INVENTORY)))?;
+    damage::check(&folder, &inventory)?;
     Ok((folder, inventory))
 }
 

@@ -41,5 +41,8 @@ pub fn check_services<'a>(
 
 /// The cause and the remedy.
 fn unlisted(Service { name, .. }: &Service) -> String {
-    format!("the certificate does not list the service {name:?}: issue one with --service {name:?}")
+    format!(
+        "the certificate does not list the service {name:?}: add it to `services` in setup.toml, \
+         or issue one with --service {name:?}"
+    )
 }

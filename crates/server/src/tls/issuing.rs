@@ -43,6 +43,18 @@ pub struct Authority {
     intermediates: String,
 }
 
+impl Pair {
+    /// Whether both can be read, and the key is that of the first certificate.
+    pub fn is_matching(&self) -> bool {
+        let Ok(key) = pem::key(&self.key) else { return false };
+        let Ok(key) = KeyPair::try_from(&key) else { return false };
+        let Ok(certificates) = pem::certificates(&self.certificate) else { return false };
+
+        Chain::of(&certificates, &[])
+            .is_ok_and(|chain| chain.own().public_key() == key.public_key_raw())
+    }
+}
+
 impl Authority {
     pub fn new(name: &str, lifetime: Duration) -> Result<Authority, String> {
         let (mut params, key) = (params(name, &[], lifetime)?, new_key()?);
@@ -195,6 +207,11 @@ pub fn needed_by(chain: &str, trusted: &str) -> Result<Vec<String>, String> {
         }
     }
     Ok(needed)
+}
+
+/// Fails unless the text has certificates in PEM format, all of which can be read.
+pub fn check_certificates(text: &str) -> Result<(), String> {
+    Link::parse_all(&pem::certificates(text)?).map(drop)
 }
 
 /// The DNS names and IP addresses of a server's certificate in PEM format.

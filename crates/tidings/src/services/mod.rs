@@ -116,7 +116,8 @@ impl Services {
             return Ok(());
         }
         let expected = format!(
-            "a name that the certificate of this node lists, not {:?}: issue one with --service",
+            "a name that the certificate of this node lists, not {:?}: add it to `services` in \
+             setup.toml, or issue one with --service",
             service.name
         );
         Err(Error::Service { id: service.id.clone(), expected })

@@ -103,10 +103,19 @@ fn an_untouched_host_follows_a_rotation_of_everything() {
         let secrets = || ["dns", "metrics"].map(|name| desk.read(&format!("x/{name}.token")));
         let old = secrets();
 
+        drop(desk.boot("web-2"));
+        eventually("it has failed", || {
+            desk.at_voter("members --status failed").contains("web-2").then_some(())
+        });
+
         let printed = [1, 2, 3, 4].map(|number| desk.step(&format!("all --step {number}")));
         assert!(printed[3].contains("is complete"), "{printed:?}");
         assert!(old.iter().all(|secret| !held().contains(secret.trim())));
         assert!(secrets().iter().all(|secret| held().contains(secret.trim())));
+
+        // The loss stays ordinary, although the issuer of that host has ended with its authority.
+        let status = desk.at_voter("status --json");
+        assert!(status.contains("\"expected_losses\":1"), "{status}");
 
         let printed = [1, 2, 3].map(|number| desk.step(&format!("issuer --step {number}")));
         assert!(printed[2].contains("is complete"), "{printed:?}");
@@ -143,7 +152,8 @@ fn the_token_and_the_policy_of_a_group_follow_the_folder() {
         let (desk, _voter) = Desk::found("issuer");
         let tokens = || desk.at_voter("acl token list").matches("group web").count();
         desk.edit(FILE, |text| text.replace("api-*", "mail"));
-        desk.run("setup apply x");
+        let printed = desk.run("setup apply x");
+        assert!(printed.find("setup finish").unwrap() < printed.find("copy them").unwrap());
         desk.twice("finish x");
         desk.at_voter("reload");
 
