@@ -7,6 +7,7 @@ mod calls;
 mod clocks;
 mod collecting;
 mod confirming;
+mod contest;
 mod damage;
 mod draining;
 mod fetching;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
+use super::contest::Contest;
 use super::reservations::Reservations;
 use super::{ByPartition, Caller, Node, TaskId};
 use crate::ballot::{Ballot, Order, Rank};
@@ -37,6 +38,7 @@ pub(crate) struct Leading {
     pub(crate) resting: BTreeMap<Bytes, Time>,
     pub(crate) reservations: Reservations,
     pub(crate) term: Option<Term>,
+    pub(crate) contest: Contest,
     /// The numbers of this node's own commands that have not ended.
     pub(crate) open: BTreeSet<u64>,
     /// The one that serves the queue.
@@ -179,9 +181,16 @@ impl Node {
     }
 
     pub(crate) fn note_leader(&mut self, partition: Partition, ballot: Ballot) {
-        if ballot.epoch == self.epoch() && ballot >= self.leader_of(partition) {
-            self.orders.of(partition).latest = (ballot, self.now.mono + TENURE);
+        let in_use = self.leader_of(partition);
+        if ballot.epoch != self.epoch() || ballot < in_use {
+            return;
         }
+
+        let leading = self.orders.of(partition);
+        if in_use != Ballot::default() && in_use.leader != ballot.leader {
+            leading.contest.note_take_over(self.now.mono);
+        }
+        leading.latest = (ballot, self.now.mono + TENURE);
     }
 
     /// `None` if this node has no ballot, or knows that it has ended.

@@ -225,7 +225,7 @@ impl<'a> Poll<'a> {
     /// Whether one commit hangs, for which the verdict of `node/speeds.rs` would come too late.
     ///
     /// The wait grows with that for the others. Where all disks are slow, no leader would be faster.
-    fn is_own_disk_stalled(&mut self, node: &Node) -> bool {
+    fn is_own_disk_stalled(&mut self, node: &mut Node) -> bool {
         if self.voters[LEADER].vote().is_some() || !self.are_enough(|voter| voter.vote().is_some())
         {
             return false;
@@ -239,7 +239,13 @@ impl<'a> Poll<'a> {
 
         // If this node lacks CPU, its commits seem to be late, and so do the answers to its pings.
         let extra = self.voters.iter().map(|voter| node.extra_patience(voter.member)).max();
-        node.speeds.own.stalled_for() >= 2 * node.config.heartbeat + extra.unwrap_or_default()
+        let mut limit = 2 * node.config.heartbeat + extra.unwrap_or_default();
+
+        // The others have done no better, so a disk that is merely slow would restart their duel.
+        if node.orders.of(self.partition).contest.is_in_truce(now) {
+            limit = limit.max(node.config.timeout / 4);
+        }
+        node.speeds.own.stalled_for() >= limit
     }
 
     /// Why no vote can be expected from this owner, if so.

@@ -26,7 +26,7 @@ struct Attempts {
     count: u32,
     /// Each makes the next one more patient, in case the command itself keeps its leader busy.
     unanswered: u32,
-    /// The owners that have failed since the last time that all had.
+    /// The owners that have failed since all last had, or since the lead has moved.
     failed: Vec<StoreId>,
     blamed: Vec<Silent>,
     denial: Option<Error>,
@@ -151,13 +151,19 @@ impl Request<'_> {
             owners.clone().next().is_some_and(|owner| node.speeds.has_just_recovered(&owner.name));
         let first = in_use.filter(|_| !is_first_back).unwrap_or(0);
 
+        // The slow owner may be the only one that all senders reach. If they went on avoiding it,
+        // the others would depose each other for as long as the link between them is cut.
+        let now = node.now.mono;
+        let takes_any =
+            in_use.is_some() && node.orders.of(order.partition).contest.is_in_truce(now);
+
         let mut last_resort = None;
         for owner in owners.cycle().skip(first).take(layout.copies()) {
             if node.suspects(owner) {
                 node.ping(owner);
                 attempts.blame(owner, Refusal::Silent);
             } else if !attempts.failed.contains(&owner.id) {
-                if !node.speeds.is_slow(&owner.name) {
+                if takes_any || !node.speeds.is_slow(&owner.name) {
                     return Some(owner);
                 }
 
@@ -250,7 +256,10 @@ impl Attempts {
                 order.is_repeated |= may_have_run;
 
                 // An owner that blames nobody has only named another leader, and may be asked again.
-                if !silent.is_empty() {
+                // So may the others, or one hiccup could rule out the only owner that all senders reach.
+                if silent.is_empty() {
+                    self.failed.clear();
+                } else {
                     self.failed.push(from.id);
                     self.blamed = silent;
                 }

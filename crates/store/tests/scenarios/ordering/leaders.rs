@@ -60,6 +60,34 @@ fn a_cut_link_starts_no_duel() {
 }
 
 #[test]
+fn a_slow_owner_leads_for_as_long_as_it_is_the_only_one_that_all_reach() {
+    for seed in 0..12 {
+        let (mut world, mut owners) = cluster(seed, Config::default());
+        owners.rotate_left(seed as usize % 3);
+        let [slow, left, right] = owners;
+        let longest = count(&mut world, &[slow, left, right, GUEST], ms(60_000), |world| {
+            world.machines[slow].least_commit = ms(150);
+            world.network.cuts.extend([(left, right), (right, left)]);
+        });
+
+        // Each command has succeeded, and the senders have only tried the others now and then.
+        let ballots = world.count(|stats| stats.ballots);
+        println!("seed {seed}: {ballots} ballots, {longest:?}");
+        assert!(ballots <= 30);
+
+        world.reconnect();
+        let healed = world.now;
+        while world.now < healed + ms(12_000) {
+            world.act(GUEST, COUNT).unwrap();
+            world.run(ms(100));
+        }
+        let led = world.store(slow).stats().batches;
+        world.act(GUEST, COUNT).unwrap();
+        assert_eq!(world.store(slow).stats().batches, led);
+    }
+}
+
+#[test]
 fn without_a_quorum_a_command_names_the_silent_owners_and_never_runs() {
     let (mut world, [a, b, c]) = cluster(1, Config::default());
     world.act(a, COUNT).unwrap();
