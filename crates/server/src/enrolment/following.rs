@@ -98,6 +98,13 @@ impl Follower {
         Ok(())
     }
 
+    /// Without its state, a reload would go back to the authorities of the image.
+    pub(super) async fn mend_files(&mut self) -> Result<(), Refusal> {
+        let place = self.place.clone();
+        let is_intact = tidings::threads::run(move || Kept::is_intact(&place)).await;
+        if is_intact { Ok(()) } else { self.keep(self.kept.clone()).await }
+    }
+
     fn is_behind(&self, occasion: Occasion, notices: &[(String, Notice)]) -> bool {
         matches!(occasion, Occasion::News(announced) if announced > self.edition())
             || notices.iter().any(|(_, notice)| notice.edition > self.edition())

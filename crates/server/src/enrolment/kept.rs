@@ -61,6 +61,10 @@ impl Kept {
         Ok(self.derive(place)? || is_new)
     }
 
+    pub(super) fn is_intact(place: &Following) -> bool {
+        fs::read(place.folder.join(STATE)).is_ok_and(|bytes| Kept::parse(&bytes).is_some())
+    }
+
     fn parse(bytes: &[u8]) -> Option<Kept> {
         let (json, hash) = str::from_utf8(bytes).ok()?.trim_end().split_once('\n')?;
         let state: StateFile = serde_json::from_str(json).ok()?;

@@ -148,10 +148,15 @@ impl<T: Transport> Enrolled<T> {
         if matches!(installed, Ok(true)) {
             registrar.publish_again();
             tracing::info!("renewed the certificate");
+            registrar.hidden().iter().for_each(|warning| tracing::warn!("{warning}"));
         }
         let applicant = self.applicant.clone();
         let saved = tidings::threads::run(move || applicant.save()).await;
         saved.map_err(|error| error.to_string())?;
+
+        if let Some(follower) = &mut self.follower {
+            follower.mend_files().await.map_err(|refusal| refusal.text)?;
+        }
 
         // The node refuses a certificate of a new authority, until the reload brings it both.
         if let Some(follower) = self.follower.as_mut().filter(|follower| follower.needs_reload) {

@@ -39,6 +39,9 @@ fn likely_cause(error: &Error) -> Option<&'static str> {
             "the certificate or its authority is for another purpose: expected clientAuth for a \
              client, and serverAuth for a server"
         }
+        Error::InvalidCertificate(CertificateError::NotValidYetContext { .. }) => {
+            "a certificate is not valid yet: check the clock of this host"
+        }
         Error::InvalidCertificate(CertificateError::UnhandledCriticalExtension) => CRITICAL,
         _ => match of_certificate(error)? {
             webpki::Error::UnsupportedCriticalExtension => CRITICAL,

@@ -90,6 +90,13 @@ fn a_host_repairs_its_files_and_starts_without_issuers() {
     let host = follower(&fleet);
     fleet.assert_stay(&["web-1"], Duration::from_secs(20));
     assert_eq!(host.app().enrolment.trouble(), None);
+
+    fs::remove_dir_all(fleet.path("data/enrolled")).unwrap();
+    sleep(Duration::from_secs(15));
+    eventually("it writes them again", || {
+        fleet.path("data/enrolled/tokens").exists().then_some(())
+    });
+    assert_eq!(read(&fleet, "data/enrolled/state"), state);
 }
 
 #[test]
