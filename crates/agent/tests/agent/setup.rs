@@ -1,6 +1,7 @@
 //! The files of `tidings setup`. `tests/guides/production.py` runs a cluster with them.
 
 mod applying;
+mod damage;
 mod groups;
 mod limits;
 mod tls;

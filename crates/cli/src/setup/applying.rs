@@ -11,8 +11,8 @@ use tidings_server::failure::Failure;
 use super::certificates::NodeCertificate;
 use super::files::Files;
 use super::folder::{
-    CLIENT_CERT, Folder, LIST, Mode, NODE_CERT, TLS_CA, TLS_KEY, WAN_RULES, enrol_token, failed,
-    quoted, refused, set_mode,
+    CLIENT_CERT, CLIENT_KEY, Folder, LIST, Mode, NODE_CERT, TLS_CA, TLS_KEY, WAN_RULES,
+    enrol_token, failed, quoted, refused, set_mode,
 };
 use super::host::Sources;
 use super::inventory::{Access, Host, Inventory};
@@ -105,7 +105,7 @@ pub(super) fn create_secrets(folder: &Folder, inventory: &Inventory) -> Result<(
     }
     words(inventory).iter().try_for_each(|(_, file)| folder.create_secret(file))?;
     folder.create_keys()?;
-    if !folder.has(TLS_CA) && !folder.has(TLS_KEY) {
+    if folder.lacks_tls(TLS_CA, TLS_KEY) {
         folder.create_tls(TLS_CA, TLS_KEY)?;
     }
     Ok(())
@@ -121,7 +121,10 @@ fn update_hosts(
     let authority = if nodes.is_empty() { None } else { folder.signer()? };
     let certified = || inventory.members().filter(|host| nodes.contains_key(&host.name));
     authority.iter().try_for_each(|authority| check_beyond_issuers(authority, certified()))?;
-    let tls = (!servers.is_empty()).then(|| issue_tls(sources, &servers, renewal)).transpose()?;
+
+    let is_interrupted = folder.has(CLIENT_KEY) && !folder.has(CLIENT_CERT);
+    let needs_tls = !servers.is_empty() || is_interrupted && folder.has(TLS_KEY);
+    let tls = needs_tls.then(|| issue_tls(sources, &servers, renewal)).transpose()?;
 
     let mut changes = BTreeMap::new();
     let mut progress = Progress::new();
@@ -283,7 +286,7 @@ fn group_tasks(folder: &Folder, inventory: &Inventory, changed: &[String]) -> Re
     }
     if state.rotation.is_none() && state.former_issuers().next().is_some() {
         report.tasks.push(format!(
-            "note: a group's earlier limits hold until `tidings setup rotate {root} issuer`"
+            "note: a group's earlier issuer stays valid until `tidings setup rotate {root} issuer`"
         ));
     }
     report

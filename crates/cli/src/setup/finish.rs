@@ -117,6 +117,10 @@ async fn admit_groups(
     folder: &Folder,
     inventory: &mut Inventory,
 ) -> Result<(), Failure> {
+    if !inventory.groups.is_empty() {
+        check_releases(agent, inventory).await?;
+    }
+
     for group in &inventory.groups {
         update_policy(agent, folder, group).await?;
         if inventory.state.admitted.insert(group.name.clone()) {
@@ -127,6 +131,22 @@ async fn admit_groups(
         }
     }
     Ok(())
+}
+
+/// An older voter would refuse its new settings, and so could not start again.
+async fn check_releases(agent: &Client, inventory: &Inventory) -> Result<(), Failure> {
+    let mut older: Vec<Member> = get(agent, "/v1/tidings/members?status=alive").await?;
+    older.retain(|member| {
+        member.protocol < GROUPS_SINCE && inventory.voters().any(|host| host.name == member.name)
+    });
+    if older.is_empty() {
+        return Ok(());
+    }
+
+    let names = Vec::from_iter(older.into_iter().map(|member| member.name)).join(", ");
+    Err(Failure::Failed(format!(
+        "groups need voters of release 0.6 or later: upgrade {names} before you deploy these files"
+    )))
 }
 
 async fn check_tokens(
@@ -176,7 +196,7 @@ async fn found_log(agent: &Client, inventory: &Inventory, exists: bool) -> Resul
 async fn make_ring(agent: &Client, inventory: &Inventory) -> Result<(), Failure> {
     // Otherwise the verdict would ask for more owners than the operator has chosen.
     let owners = inventory.members().filter(|host| host.store).count();
-    let is_deliberate = owners < 3 && inventory.hosts.len() > 1;
+    let is_deliberate = owners < 3 && inventory.hosts.len() + inventory.groups.len() > 1;
     let copies = if is_deliberate { format!("?copies={owners}") } else { String::new() };
 
     let plan: ring::Plan =
@@ -278,6 +298,8 @@ where
     }
 }
 
+/// The version of the protocol that came with release 0.6.
+const GROUPS_SINCE: u8 = 5;
 const LOG: &str = "/v1/tidings/consensus";
 const RING: &str = "/v1/tidings/ring";
 const VERDICT: &str = "/v1/tidings/verdict";

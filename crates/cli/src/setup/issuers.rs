@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidings::signatures::succession::{extended, leads_on};
-use tidings::signatures::{Authority, IssuerTerms};
+use tidings::signatures::{Authority, IssuerStatus, IssuerTerms};
 use tidings_server::enrolment::groups::{self, Groups, Secrets, token_hash};
 use tidings_server::failure::Failure;
 
@@ -52,6 +52,45 @@ pub(super) fn update(
     let earlier = folder.load(&folder.path(ISSUED_GROUPS))?;
     folder.write(ISSUED_GROUPS, &groups.text(earlier.as_deref()))?;
     Ok(changed)
+}
+
+/// Records the valid issuers that `setup` has made, but an older `state.toml` lacks. Otherwise no
+/// rotation or removal would revoke them.
+pub(super) fn recall(folder: &Folder, inventory: &mut Inventory) -> Result<(), Failure> {
+    if !folder.has(ISSUERS) || !folder.has(LIST) {
+        return Ok(());
+    }
+    let Some(authority) = folder.trusted_keys()?.pop() else { return Ok(()) };
+
+    for listed in authority.issuers().map_err(refused)? {
+        let is_recorded = inventory.state.issuers.iter().any(|known| known.name == listed.name);
+        if listed.is_revoked || is_recorded {
+            continue;
+        }
+        let Some(issuer) = as_made_for_group(&listed) else { continue };
+
+        // Its key is missing if all but the folder `authority` has come from a backup.
+        let is_its = |group: &Group| group.name == issuer.group && group.names() == issuer.names;
+        if folder.has(&key_file(&issuer)) || inventory.groups.iter().any(is_its) {
+            inventory.state.issuers.insert(0, issuer);
+        }
+    }
+    Ok(())
+}
+
+/// `None` unless it has the form that [`delegate`] gives.
+fn as_made_for_group(listed: &IssuerStatus) -> Option<Issuer> {
+    let [names] = &listed.names[..] else { return None };
+    let (group, digits) = listed.name.rsplit_once('-')?;
+
+    let has_digits =
+        digits.len() == ISSUER_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    has_digits.then(|| Issuer {
+        name: listed.name.clone(),
+        group: group.to_owned(),
+        names: names.clone(),
+        services: listed.services.iter().cloned().collect(),
+    })
 }
 
 /// An issuer whose authority is no longer trusted needs no revocation.

@@ -33,11 +33,22 @@ impl Folder {
         if !self.has(KEYRING) {
             self.add_key(KEYRING)?;
         }
-        if !self.has(KEY) {
-            create_folder(&self.path(AUTHORITY))?;
-            Authority::create(&self.path(KEY), &self.path(LIST)).map_err(refused)?;
+        create_folder(&self.path(AUTHORITY))?;
+        self.create_authority(KEY)
+    }
+
+    /// It keeps one that the file of authorities lists.
+    fn create_authority(&self, key: &str) -> Result<(), Failure> {
+        let Err(error) = Authority::open(&self.path(key), &self.path(LIST)) else { return Ok(()) };
+
+        // An interruption has left it before it was listed, so it has signed nothing.
+        if self.has(key) {
+            let unused = format!("{key}.unused-{}", jiff::Timestamp::now().as_millisecond());
+            self.rename(&format!("{key}.issued"), &format!("{unused}.issued"))?;
+            self.rename(key, &unused)?;
+            self.warn(&format!("{error}; a new key takes its place, and that one is now {unused}"));
         }
-        Ok(())
+        Authority::create(&self.path(key), &self.path(LIST)).map(drop).map_err(refused)
     }
 
     /// The authority that issues certificates. The rehearsal for a new folder has none.
@@ -89,8 +100,23 @@ impl Folder {
         let made = issuing::Authority::new(&format!("Tidings {id}"), 20 * 365 * DAY);
         let made = made.map_err(Failure::Failed)?;
 
+        // The draft tells an interruption from an operator who has supplied only a key.
+        let draft =
+            if self.is_rehearsal() { certificate.to_owned() } else { draft_of(certificate) };
+        self.store(&self.path(&draft), &made.pair().certificate, PUBLIC)?;
         self.write(key, &made.pair().key)?;
-        self.store(&self.path(certificate), &made.pair().certificate, PUBLIC)
+        if self.is_rehearsal() { Ok(()) } else { self.rename(&draft, certificate) }
+    }
+
+    /// Whether this authority has yet to be made, perhaps after an interruption.
+    pub(super) fn lacks_tls(&self, certificate: &str, key: &str) -> bool {
+        !self.has(certificate) && (!self.has(key) || self.has(&draft_of(certificate)))
+    }
+
+    /// A rotation whose `state.toml` was lost can leave the next certificate, which is in use by now.
+    fn has_spent_next_tls(&self) -> Result<bool, Failure> {
+        let Some(next) = self.load(&self.path(NEXT_TLS_CA))? else { return Ok(false) };
+        Ok(!self.has(NEXT_TLS_KEY) && self.read(TLS_CA)?.contains(&next))
     }
 
     pub(super) fn open_tls(&self) -> Result<issuing::Authority, Failure> {
@@ -101,7 +127,9 @@ impl Folder {
     /// The authority that this step would bring in, if its files are there already.
     pub(super) fn next_tls(&self, step: Step) -> Result<Option<issuing::Authority>, Failure> {
         let is_waiting = match step {
-            Step::Add => self.has(NEXT_TLS_CA) || self.has(NEXT_TLS_KEY),
+            Step::Add => {
+                !self.lacks_tls(NEXT_TLS_CA, NEXT_TLS_KEY) && !self.has_spent_next_tls()?
+            }
             Step::Reissue => self.has(NEXT_TLS_KEY),
             Step::Drop => false,
         };
@@ -133,12 +161,9 @@ impl Folder {
         inventory: &Inventory,
     ) -> Result<(), Failure> {
         match step {
-            Step::Add if !self.has(NEXT_KEY) => {
-                self.recover_list(inventory)?;
-                Authority::create(&self.path(NEXT_KEY), &self.path(LIST)).map(drop).map_err(refused)
-            }
             Step::Add => {
-                Authority::open(&self.path(NEXT_KEY), &self.path(LIST)).map(drop).map_err(refused)
+                self.recover_list(inventory)?;
+                self.create_authority(NEXT_KEY)
             }
             Step::Reissue => [".issued", ""].iter().try_for_each(|ending| {
                 let [new, own, old] =
@@ -156,7 +181,10 @@ impl Folder {
     pub(super) fn rotate_tls(&self, step: Step, inventory: &Inventory) -> Result<(), Failure> {
         match step {
             Step::Add => {
-                if !self.has(NEXT_TLS_CA) && !self.has(NEXT_TLS_KEY) {
+                if self.has_spent_next_tls()? {
+                    self.delete(&self.path(NEXT_TLS_CA))?;
+                }
+                if self.lacks_tls(NEXT_TLS_CA, NEXT_TLS_KEY) {
                     self.create_tls(NEXT_TLS_CA, NEXT_TLS_KEY)?;
                 }
 
@@ -234,6 +262,10 @@ impl Folder {
         let second = self.read(second)?;
         Ok(if first.contains(&second) { first } else { format!("{}\n{second}", first.trim_end()) })
     }
+}
+
+fn draft_of(name: &str) -> String {
+    format!("{name}.draft")
 }
 
 /// An agent refuses a keyring with more.

@@ -84,6 +84,8 @@ impl TlsCertificates {
     }
 
     pub(super) fn write_for_operator(&self, folder: &Folder) -> Result<(), Failure> {
+        // After an interruption, a certificate beside another key would stop every command.
+        folder.delete(&folder.path(CLIENT_CERT))?;
         folder.write(CLIENT_KEY, &self.operator.key)?;
         folder.store(&folder.path(CLIENT_CERT), &self.operator.certificate, PUBLIC)
     }

@@ -10,11 +10,11 @@ use tidings_server::failure::Failure;
 use tidings_server::text;
 use toml::{Table, Value};
 
-use super::damage;
 use super::folder::{Folder, INVENTORY, KEYRING, failed, is_secret, next};
 use super::inventory::{Inventory, check_name};
 use super::settings::Wanted;
 use super::tokens::words;
+use super::{damage, issuers};
 use crate::Daemon;
 
 /// These follow from other keys of the file. So does each setting that names a derived file.
@@ -33,10 +33,12 @@ const DERIVED: [&str; 11] = [
 ];
 
 pub(super) fn open(path: &Path, daemon: &Daemon) -> Result<(Folder, Inventory), Failure> {
-    let (folder, inventory) = Folder::open(path)?;
+    let (folder, mut inventory) = Folder::open(path)?;
     // This comes first, because other errors show the value that they refuse.
     check_secrets(&folder, &inventory)?;
     check(&inventory, daemon).map_err(failed(&folder.path(INVENTORY)))?;
+
+    issuers::recall(&folder, &mut inventory)?;
     damage::check(&folder, &inventory)?;
     Ok((folder, inventory))
 }

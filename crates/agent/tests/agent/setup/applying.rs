@@ -53,7 +53,7 @@ impl Desk {
     }
 }
 
-fn example() -> String {
+pub(super) fn example() -> String {
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/", "reference/setup.md");
     fs::read_to_string(page).unwrap().split("```").nth(1).unwrap().replacen("toml\n", "", 1)
 }
@@ -256,46 +256,4 @@ fn a_retried_job_takes_each_step_once() {
     desk.rotate("metrics-token", 2);
     assert_eq!(desk.json(&step(1))["changed"], false);
     desk.refuses("setup rotate x all --id spring", 2, "other secrets");
-}
-
-#[test]
-fn a_damaged_file_is_not_written_over_its_good_copies() {
-    let desk = Desk::with_file(&example());
-    desk.run("setup apply x");
-    let mut names =
-        desk.path("x/issuers").read_dir().unwrap().map(|file| file.unwrap().file_name());
-    let issuer = names.find(|name| name.to_str().unwrap().ends_with(".issuer")).unwrap();
-    let issuer = format!("x/issuers/{}", issuer.display());
-
-    for file in ["x/keyring", "x/tls-ca.pem", "x/issuers/succession.txt", &issuer] {
-        let whole = desk.read(file);
-        for kept in [0, whole.len() / 2] {
-            desk.edit(file, |_| whole[..kept].to_owned());
-            desk.refuses("setup apply x", 1, file);
-            desk.refuses("setup rotate x keyring --force", 1, file);
-        }
-        desk.edit(file, |_| whole.clone());
-    }
-
-    fs::remove_file(desk.path("x/issuers/succession.txt")).unwrap();
-    desk.refuses("setup apply x", 1, "copy it from the folder of a group");
-    fs::copy(desk.path("x/groups/web/succession.txt"), desk.path("x/issuers/succession.txt"))
-        .unwrap();
-    assert_eq!(desk.json("apply x")["changed"], false);
-}
-
-#[test]
-fn a_damaged_file_of_a_host_is_not_called_up_to_date() {
-    let desk = Desk::with_file(&example());
-    desk.run("setup apply x");
-
-    for key in [String::new(), desk.read("x/hosts/proxy/tls.key")] {
-        desk.edit("x/hosts/a/tls.key", |_| key.clone());
-        assert_eq!(desk.apply()["hosts"][0]["files"], json!(["tls.key", "tls.pem"]));
-    }
-
-    desk.edit("x/hosts/a/tls.pem", |text| text[..100].to_owned());
-    assert!(desk.run("setup apply x").contains("tls.pem is damaged"));
-    desk.edit("x/groups/web/agent.toml", |_| String::new());
-    desk.refuses("setup apply x", 1, "it is empty");
 }

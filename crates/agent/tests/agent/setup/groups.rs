@@ -158,6 +158,7 @@ fn the_token_and_the_policy_of_a_group_follow_the_folder() {
         desk.at_voter("reload");
 
         let _old = desk.boot("web-1");
+        assert!(desk.run("setup finish x").contains("copies 1"));
         assert!(desk.run("authority show web-1/cluster-production/node.cert").contains("mail"));
         desk.step("enrol-token");
         let _new = desk.boot("web-2");

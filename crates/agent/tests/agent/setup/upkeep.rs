@@ -16,7 +16,13 @@ impl Desk {
             assert!(self.run(&line).contains(&format!("Step {step} of {steps}")));
             line = "setup rotate x --force".to_owned();
         }
-        assert!(self.run(&line).contains("complete"));
+
+        let has_groups = self.path("x/groups").exists();
+        assert!(self.run(&line).contains(if has_groups {
+            "has ended unchecked"
+        } else {
+            "complete"
+        }));
     }
 
     /// Release 0.4 wrote the same files, without these.
