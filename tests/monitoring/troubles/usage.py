@@ -119,7 +119,8 @@ def command_refused(c: Cluster, operator: Operator) -> None:
     """The client hides the error, as frameworks do."""
     with closing(Connection(entrance(c.n6))) as client, suppress(ErrorReply):
         client.call("LPUSH", "jobs", "1")
-    operator.is_told("redis_refused", "Problem", [c.n6], "LPUSH").says("client|program")
+    advice = operator.is_told("redis_refused", "Problem", [c.n6], "LPUSH")
+    advice.says("do without that command")
 
 
 TROUBLES = [
