@@ -41,7 +41,7 @@ impl Folder {
     fn create_authority(&self, key: &str) -> Result<(), Failure> {
         let Err(error) = Authority::open(&self.path(key), &self.path(LIST)) else { return Ok(()) };
 
-        // An interruption has left it before it was listed, so it has signed nothing.
+        // An interruption can leave a key unlisted. It is kept, in case the cause was another.
         if self.has(key) {
             let unused = format!("{key}.unused-{}", jiff::Timestamp::now().as_millisecond());
             self.rename(&format!("{key}.issued"), &format!("{unused}.issued"))?;
@@ -100,7 +100,7 @@ impl Folder {
         let made = issuing::Authority::new(&format!("Tidings {id}"), 20 * 365 * DAY);
         let made = made.map_err(Failure::Failed)?;
 
-        // The draft tells an interruption from an operator who has supplied only a key.
+        // Without the draft, a key left by an interruption would look like the operator's own.
         let draft =
             if self.is_rehearsal() { certificate.to_owned() } else { draft_of(certificate) };
         self.store(&self.path(&draft), &made.pair().certificate, PUBLIC)?;
