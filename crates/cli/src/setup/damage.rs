@@ -22,7 +22,7 @@ pub(super) fn check(folder: &Folder, inventory: &Inventory) -> Result<(), Failur
     check_file(
         folder,
         &folder.path(&next(KEYRING)),
-        "give it the last line of `keyring`",
+        "give it the line that this rotation has added to `keyring`, or else delete it",
         keyring,
     )?;
     check_file(folder, &folder.path(TLS_CA), FROM_HOST, check_certificates)?;

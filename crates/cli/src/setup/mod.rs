@@ -2,7 +2,6 @@
 //! agents run.
 
 // Each part uses only those in the groups above its own.
-mod damage;
 mod document;
 mod obstacle;
 mod state;
@@ -30,6 +29,7 @@ mod issuers;
 mod tls;
 mod tokens;
 
+mod damage;
 mod host;
 
 mod checking;
