@@ -5,7 +5,7 @@ import time
 from contextlib import ExitStack
 
 from beside_peers import progress
-from loads import CLIENTS, Load
+from loads import CLIENTS, Load, Result
 from metered import Disk, Metered, MeteredKvrocks, MeteredTidings
 from stores import Node
 from visitors import Column, Scale, latency, open_sessions, send, side_by_side, table
@@ -19,7 +19,7 @@ WRITE_RATE = 200
 
 def cold_reads(scale: Scale, stack: ExitStack) -> str:
     keys = scale.keys // 5
-    seconds = max(2, scale.seconds // 8)
+    seconds = max(2, scale.seconds // 3)
     stores = {
         "Tidings, one member": MeteredTidings(1, stack),
         "Tidings, three members": MeteredTidings(3, stack),
@@ -31,9 +31,11 @@ def cold_reads(scale: Scale, stack: ExitStack) -> str:
 {table({name: beside_cold_readers(store, keys, seconds) for name, store in stores.items()})}
 
 Each store has {keys:,} sessions, and restarts to empty its caches. Then each `pread` of each node
-takes {READ_MS} ms more. For {seconds} s, {COLD_READERS} clients read random sessions without a
-pause. At the same node, {CLIENTS} others each read one cached session, {CACHED_RATE} times a second
-in all. Times are the median and, in parentheses, the 99th percentile."""
+takes {READ_MS} ms more, and {COLD_READERS} clients read random sessions without a pause. At the
+same node, {CLIENTS} others each read one cached session, {CACHED_RATE} times a second in all. The
+first second has a row of its own, because Tidings learns from a slow read that it should
+[use other threads](../internals/store.md#cold-reads). The rows below it cover the next {seconds} s.
+Times are the median and, in parentheses, the 99th percentile."""
 
 
 def beside_cold_readers(store: Metered, keys: int, seconds: int) -> Column:
@@ -48,18 +50,23 @@ def beside_cold_readers(store: Metered, keys: int, seconds: int) -> Column:
     cold = cached._replace(option="", clients=COLD_READERS)
     alone = send(cached, CLIENTS, 1)
 
+    def read_both(seconds: int) -> list[Result]:
+        return side_by_side(
+            f"reading from {store.scratch.name}",
+            lambda load: send(load, keys if load is cold else CLIENTS, seconds),
+            [cached, cold],
+        )
+
     for node in store.nodes:
         Disk(node).delay(read_ms=READ_MS)
-    beside, slow = side_by_side(
-        f"reading from {store.scratch.name}",
-        lambda load: send(load, keys if load is cold else CLIENTS, seconds),
-        [cached, cold],
-    )
+    at_first, _ = read_both(1)
+    beside, slow = read_both(seconds)
     for node in store.nodes:
         node.kill()
 
     return {
         "a cached `GET` before the delay, ms": latency(alone),
+        "a cached `GET` in the first second of the delay, ms": latency(at_first),
         "a cached `GET` beside the cold readers, ms": latency(beside),
         "a cold `GET`, ms": latency(slow),
         "cold reads a second": slow.rate,
