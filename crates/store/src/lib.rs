@@ -60,6 +60,8 @@ pub use io::Disk;
 pub use lies::Lie;
 pub use message::sender_of;
 #[cfg(feature = "_trials")]
+pub use node::vouched_time;
+#[cfg(feature = "_trials")]
 pub use shelf::audit::{audit, parse_as_ledger};
 pub use store::Store;
 pub use tidings_proto::wire::record::{Bytes, Wire};

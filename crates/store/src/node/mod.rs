@@ -68,6 +68,8 @@ use self::shadows::Shadows;
 use self::speeds::Speeds;
 use self::splits::Splits;
 pub(crate) use self::standing::Standing;
+#[cfg(feature = "_trials")]
+pub use self::standing::vouched_time;
 use self::tasks::Tasks;
 pub(crate) use self::tasks::{Shared, Task, TaskId};
 pub(crate) use self::unfinished::Arrival;

@@ -88,6 +88,12 @@ impl Wire for Stored {
     }
 }
 
+/// The time for which the note of a partition vouches, for tests that look at disks.
+#[cfg(feature = "_trials")]
+pub fn vouched_time(note: &[u8]) -> Decoded<u64> {
+    Ok(Stored::decode(note)?.vouched.time)
+}
+
 impl Standing {
     pub(super) fn load(shelf: &mut Shelf, rng: &mut Rng) -> io::Result<Vec<Standing>> {
         let first = Standing { secret: rng.u64(), ..Standing::default() };

@@ -147,6 +147,33 @@ fn a_delete_holds_if_only_the_latest_snapshot_has_its_fence() {
 }
 
 #[test]
+fn a_new_owner_proves_a_delete_whose_tombstone_it_never_had() {
+    let mut world = with_the_last_proof_at_a_new_owner();
+
+    world.start(3);
+    world.run(ms(10_000));
+
+    assert_eq!(world.get(4, "{a}deleted"), Ok(None));
+    assert_eq!(world.get(4, "{a}kept"), Ok(text("value")));
+}
+
+#[test]
+fn a_former_owner_proves_no_delete_so_force_keeps_all_values_and_raises_the_alarm() {
+    let mut world = with_the_last_proof_at_a_new_owner();
+
+    world.run(ms(15_000));
+    assert!(world.get(4, "{a}deleted").is_err());
+
+    assert!(world.force());
+    world.run(ms(15_000));
+
+    // The remaining disks do not tell the two keys apart, so dropping one would lose the other.
+    assert_eq!(world.get(4, "{a}kept"), Ok(text("value")));
+    assert_eq!(world.get(4, "{a}deleted"), Ok(text("value")));
+    assert!(world.troubles.iter().any(|trouble| matches!(trouble, Trouble::DeletesLost { .. })));
+}
+
+#[test]
 fn a_tombstone_that_a_restore_has_brought_back_hides_no_later_delete() {
     let mut world = cluster(None, 3);
     world.strict(3, "{a}deleted", Operation::Delete).unwrap();
@@ -428,6 +455,30 @@ fn cluster(fault: Option<Fault>, disks: usize) -> World {
         world.set(0, key, "value").unwrap();
     }
     world.run(ms(100));
+    world
+}
+
+/// The owners are 0, 1 and 3. Node 0 has gone back to before the delete, and node 1 to a time after
+/// the collection at which it was no owner. Node 3 has joined after the collection, and is down.
+fn with_the_last_proof_at_a_new_owner() -> World {
+    let move_to = |world: &mut World, owners: &[usize]| {
+        world.change_to(owners, 3);
+        assert!(world.run_until(ms(20_000), |world| world.ring().change.is_none()));
+        world.run(ms(100));
+    };
+
+    let mut world = cluster(None, 4);
+    let before_the_delete = world.snapshot(0);
+    collect(&mut world, "{a}deleted");
+
+    move_to(&mut world, &[0, 2, 3]);
+    let emptied = world.snapshot(1);
+    assert_eq!(world.store(1).record(b"{a}kept").unwrap(), None);
+
+    move_to(&mut world, &[0, 1, 3]);
+    (0..4).for_each(|node| world.crash(node));
+    world.roll_back(0, before_the_delete);
+    world.roll_back(1, emptied);
     world
 }
 

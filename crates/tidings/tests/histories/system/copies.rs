@@ -17,7 +17,7 @@ use crate::cluster::NAMES;
 #[derive(Clone, Default)]
 pub(super) struct Copies {
     /// For each machine, the timestamp of its value or tombstone. A tombstone that was collected
-    /// still counts, because its fence remains.
+    /// counts where its delete is still proven (`proofs.rs`).
     stamps: Vec<Stamp>,
     /// The same in its pending batch, which may be all that it has of an acknowledged write.
     pending: Vec<Stamp>,
@@ -229,9 +229,10 @@ impl World {
     }
 
     fn copies_at<'a>(&self, key: &str, owners: impl Iterator<Item = &'a Member>) -> Copies {
-        let stamp = |versions: Vec<Option<Bytes>>| {
-            let last = versions.last().and_then(Option::as_ref).or(collected(&versions));
-            last.map(generation).unwrap_or_default()
+        self.note_collected(key);
+        let stamp = |machine| match self.stored(machine, &place(key)) {
+            Some(record) => generation(&record),
+            None => self.proven_delete(machine, key).unwrap_or_default(),
         };
         let shadow = [&SHADOWS[..], &place(key)].concat();
 
@@ -243,13 +244,21 @@ impl World {
 
         Copies {
             latest,
-            stamps: self.all_versions(key).map(stamp).collect(),
+            stamps: (0..self.cluster.size()).map(stamp).collect(),
             pending: self
                 .all_pending(key)
                 .map(|record| record.as_ref().map(generation).unwrap_or_default())
                 .collect(),
             shadows: (0..self.cluster.size()).map(|it| self.stored(it, &shadow)).collect(),
             owners,
+        }
+    }
+
+    /// The proof of a delete can outlast all disks that have had its tombstone.
+    fn note_collected(&self, key: &str) {
+        for versions in self.all_versions(key) {
+            let delete = collected(&versions).map(generation);
+            self.record().collected.entry(key.to_owned()).or_default().extend(delete);
         }
     }
 
@@ -260,7 +269,7 @@ impl World {
         (StoreId::decode(&id).unwrap() == member.id).then_some(machine)
     }
 
-    fn stored(&self, machine: usize, place: &[u8]) -> Option<Bytes> {
+    pub(super) fn stored(&self, machine: usize, place: &[u8]) -> Option<Bytes> {
         self.cluster.network.store_versions(NAMES[machine], place).pop().flatten()
     }
 
@@ -328,7 +337,7 @@ impl fmt::Display for Copies {
 /// Of three owners.
 const MAJORITY: usize = 2;
 const SHADOWS: [u8; 2] = [0xFF, b's'];
-const RING: [u8; 4] = [0xFF, b'r', 0, 0];
+pub(super) const RING: [u8; 4] = [0xFF, b'r', 0, 0];
 
 #[test]
 fn a_rollback_that_leaves_a_write_only_in_batches_destroys_it_unless_a_majority_has_the_latest() {

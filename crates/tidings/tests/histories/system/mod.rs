@@ -4,7 +4,7 @@
 //! | module | contains |
 //! |---|---|
 //! | `world` | the cluster, and the record of requests and faults |
-//! | `copies` | what the disks hold of a key |
+//! | `copies`, `proofs` | what the disks hold of a key, and of its deletes |
 //! | `clients`, `disasters`, `operator` | those who act |
 //! | `certificates`, `replacements` | two faults with several steps |
 //! | `ordered`, `linear` | ordered commands, and their check |
@@ -20,6 +20,7 @@ mod linear;
 mod operator;
 mod ordered;
 mod ownership;
+mod proofs;
 mod replacements;
 mod rounds;
 mod rules;
@@ -131,6 +132,13 @@ fn a_restored_owner_that_counts_before_it_has_caught_up_is_found() {
     let script = &[Disaster::Rollback(Victims::AllServers)];
     let shows = |it: &Failure| matches!(it, Failure::Store(Rule::Kept | Rule::Deleted, _));
     find(Fault::TrustsRestored, script, 102, shows);
+}
+
+#[test]
+fn a_restored_owner_that_ignores_the_proof_of_a_delete_is_found() {
+    let script = &[Disaster::Rollback(Victims::AllServers)];
+    let shows = |failure: &Failure| matches!(failure, Failure::Store(Rule::Deleted, _));
+    find(Fault::KeepsOutdated, script, 1, shows);
 }
 
 #[test]

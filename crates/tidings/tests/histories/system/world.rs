@@ -43,6 +43,8 @@ pub(super) struct Record {
     pub(super) value: u64,
     /// The latest timestamp that each value has had on any disk.
     pub(super) stamps: BTreeMap<u64, Stamp>,
+    /// For each key, the timestamps of the tombstones that any disk has removed.
+    pub(super) collected: BTreeMap<String, BTreeSet<Stamp>>,
     pub(super) ledger: Ledger,
     /// The first group of the ledger after each round, and when that round ended.
     pub(super) mended: Vec<(usize, i64)>,
