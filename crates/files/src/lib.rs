@@ -23,7 +23,7 @@ pub use self::durable::{drop_cache, sync_folder, sync_name};
 pub use self::identity::Identity;
 pub use self::lock::DirectoryLock;
 pub use self::place::Place;
-pub use self::replacement::{Replacement, replace};
+pub use self::replacement::{Replacement, is_draft, replace};
 
 use std::io;
 

@@ -1,5 +1,6 @@
 //! Replaces a file in one step, so that readers and a crash find the old content or the new one.
 
+use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -9,6 +10,13 @@ use crate::{if_present, private, sync_folder};
 /// Durably gives a private file this content.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     Replacement::begin(path)?.finish_with(content)
+}
+
+/// Whether [`Replacement::begin`] gives a draft such a name.
+pub fn is_draft(name: &OsStr) -> bool {
+    let is_number = |text: &str| text.parse::<u32>().is_ok();
+    let parts = name.to_str().and_then(|name| name.strip_prefix(DRAFT_PREFIX)?.split_once('-'));
+    parts.is_some_and(|(process, attempt)| is_number(process) && is_number(attempt))
 }
 
 /// A draft beside the file that it will replace. Dropping it removes the draft.
@@ -76,7 +84,7 @@ impl Replacement {
     fn with_unused_name(path: &Path, mut options: OpenOptions) -> io::Result<Replacement> {
         let target = resolve(path)?;
         for attempt in 0..NAMES_MAX {
-            let draft = format!(".tidings-{}-{attempt}", std::process::id());
+            let draft = format!("{DRAFT_PREFIX}{}-{attempt}", std::process::id());
             match Replacement::create(&target, &draft, options.create_new(true)) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 other => return other,
@@ -110,6 +118,7 @@ fn resolve(path: &Path) -> io::Result<PathBuf> {
     }
 }
 
+const DRAFT_PREFIX: &str = ".tidings-";
 const NAMES_MAX: u32 = 10_000;
 
 #[cfg(all(test, unix))]

@@ -20,7 +20,7 @@ use super::pool::{Pool, WAN_CERT};
 use super::report::{Action, Change, Report};
 use super::tls::{self, TlsCertificates};
 use super::tokens::words;
-use super::{image, issuers, settings, strays, users};
+use super::{drafts, image, issuers, settings, strays, users};
 use crate::progress::Progress;
 
 /// The hosts and groups that get a new key, although what it may do stays the same.
@@ -58,6 +58,7 @@ pub(super) fn derive(
         // A rehearsal cannot know whether a list that is too large can be compacted.
         folder.authorities()?;
     }
+    drafts::delete_abandoned(folder)?;
     folder.save(inventory)?;
     create_secrets(folder, inventory)?;
     let regrouped = issuers::update(folder, inventory, &renewal.issuers)?;

@@ -16,7 +16,7 @@ use super::settings::{HTTPS, address};
 use super::state::{Issuer, State};
 
 /// It is not in `authority`, because every rotation needs it.
-const ISSUERS: &str = "issuers";
+pub(super) const ISSUERS: &str = "issuers";
 pub(super) const ISSUED_GROUPS: &str = "issuers/groups.json";
 pub(super) const SUCCESSION: &str = "issuers/succession.txt";
 

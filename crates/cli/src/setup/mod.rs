@@ -30,6 +30,7 @@ mod tls;
 mod tokens;
 
 mod damage;
+mod drafts;
 mod host;
 
 mod checking;

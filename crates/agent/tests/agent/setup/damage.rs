@@ -1,6 +1,7 @@
 //! Folders whose files are damaged, rolled back, or left by an interrupted command.
 
 use std::fs;
+use std::time::{Duration, SystemTime};
 
 use serde_json::json;
 use tidings::signatures::Authority;
@@ -109,4 +110,25 @@ fn a_key_whose_other_half_was_never_written_stops_no_command() {
     Authority::create(&desk.path("x/authority/next.key"), &desk.path("elsewhere")).unwrap();
     desk.rotate("authority tls-authority", 3);
     assert_eq!(desk.json("apply x")["changed"], false);
+}
+
+#[test]
+fn the_drafts_of_a_killed_command_are_deleted_and_nothing_else() {
+    let desk = Desk::with_example();
+    let abandoned = ["x", "x/authority", "x/issuers", "x/hosts/a", "x/groups/web"]
+        .map(|place| desk.path(place).join(".tidings-4711-0"));
+    let foreign = desk.path("x/.tidings-my-notes");
+    let in_use = desk.path("x/authority/.tidings-4712-0");
+
+    let an_hour_ago = SystemTime::now() - Duration::from_secs(3600);
+    for file in abandoned.iter().chain([&foreign]) {
+        fs::File::create(file).unwrap().set_modified(an_hour_ago).unwrap();
+    }
+    desk.run("setup apply x --dry-run");
+    assert!(abandoned.iter().all(|file| file.exists()));
+
+    fs::write(&in_use, "half of a key").unwrap();
+    assert_eq!(desk.json("apply x")["changed"], false);
+    assert_eq!(abandoned.iter().find(|file| file.exists()), None);
+    assert!(foreign.exists() && in_use.exists());
 }
