@@ -25,6 +25,7 @@ mod fetched;
 mod log;
 mod pace;
 mod patrol;
+mod pending;
 mod pool;
 mod reclaim;
 mod space;

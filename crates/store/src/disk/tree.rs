@@ -19,6 +19,7 @@ use tidings_proto::wire::record::Wire;
 use super::directory::Directory;
 use super::journal::{SEAL, Seal};
 use super::log::{self, Log};
+use super::pending::PendingBatches;
 use super::sidecars::Head;
 use crate::Bytes;
 use crate::io::notes::TOTALS;
@@ -37,8 +38,10 @@ pub(super) struct Tree {
     records: Keyspace,
     database: Database,
     folder: PathBuf,
-    /// Whoever holds it may add to the active memtable, or seal it.
+    /// Whoever holds it may commit to the active memtable, or seal it.
     log: Mutex<Log>,
+    /// They belong to the active memtable. It is locked after `log`.
+    pending: Mutex<PendingBatches>,
     mark: u64,
     last_seqno: AtomicU64,
     /// False from a salvage or a commit of an earlier release, until [`TOTALS`] is replaced.
@@ -77,6 +80,7 @@ impl Tree {
             database,
             folder: folder.to_owned(),
             log,
+            pending: Mutex::default(),
             mark,
             last_seqno: last_seqno.into(),
             keeps_totals: keeps_totals.into(),
@@ -93,6 +97,11 @@ impl Tree {
         if key == TOTALS && !self.keeps_totals.load(Ordering::Acquire) {
             return Ok(None);
         }
+        if PendingBatches::keeps(key)
+            && let Some(value) = self.pending().get(key)
+        {
+            return Ok(value);
+        }
         Ok(self.records.get(key).map_err(plain)?.map(|value| Bytes::from(&*value)))
     }
 
@@ -104,6 +113,9 @@ impl Tree {
     ) -> io::Result<()> {
         if start >= end {
             return Ok(());
+        }
+        if PendingBatches::may_be_within(start, end) {
+            self.pending().move_to(self.inner());
         }
         for entry in self.records.range(start..end) {
             let (key, value) = entry.into_inner().map_err(plain)?;
@@ -123,7 +135,8 @@ impl Tree {
             || changes.iter().any(|(key, _)| **key == TOTALS);
         let seal = Seal { mark, seqno, previous, keeps_totals: keeps_totals.into() };
         let journal = log.append(changes, seal)?;
-        for (key, value) in changes {
+
+        for (key, value) in changes.iter().filter(|(key, _)| !PendingBatches::keeps(key)) {
             match value {
                 Some(value) => self.inner().insert(&**key, &**value, seqno),
                 None => self.inner().remove(&**key, seqno),
@@ -131,6 +144,11 @@ impl Tree {
         }
         self.inner().insert(SEAL, seal.encode(), seqno);
         self.database.supervisor.snapshot_tracker.publish(seqno);
+
+        for (key, value) in changes.iter().filter(|(key, _)| PendingBatches::keeps(key)) {
+            self.pending().put(key, value.as_ref(), seqno);
+        }
+
         self.last_seqno.store(seqno, Ordering::Relaxed);
         self.keeps_totals.store(keeps_totals, Ordering::Release);
         self.committed_bytes.fetch_add(bytes_of(changes), Ordering::Relaxed);
@@ -146,6 +164,7 @@ impl Tree {
         let mut log = self.log();
         if !self.inner().active_memtable().is_empty() {
             log.seal()?;
+            self.pending().end_journal(self.inner());
             let sealed = self.inner().rotate_memtable();
             self.sealed_bytes.fetch_add(sealed.map_or(0, |it| it.size()), Ordering::Relaxed);
         }
@@ -184,8 +203,10 @@ impl Tree {
         Ok(self.inner().current_version().id() != before)
     }
 
+    /// It counts the replaced batches too. Otherwise a journal could grow far beyond its memtable.
     pub(super) fn active_bytes(&self) -> u64 {
-        self.inner().active_memtable().size()
+        let skipped_bytes = self.pending().skipped_bytes();
+        self.inner().active_memtable().size() + skipped_bytes
     }
 
     pub(super) fn sealed_bytes(&self) -> u64 {
@@ -203,6 +224,10 @@ impl Tree {
 
     fn log(&self) -> MutexGuard<'_, Log> {
         self.log.lock().expect("no commit has panicked")
+    }
+
+    fn pending(&self) -> MutexGuard<'_, PendingBatches> {
+        self.pending.lock().expect("no commit has panicked")
     }
 }
 

@@ -4,6 +4,7 @@ mod damage;
 mod earlier;
 mod faults;
 mod fetches;
+mod pending;
 mod room;
 #[cfg(unix)]
 mod starts;
