@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::wire::record::{
-    Appended, Bytes, DecodeError, Decoded, Reader, Wire, record, variants,
+    Appended, Bytes, DecodeError, Decoded, Reader, Wire, nested, record, variants,
 };
 
 use crate::abridged::Abridged;
@@ -216,6 +216,18 @@ impl Ordered {
     }
 }
 
+impl Batch {
+    /// The changes, and what the leader had promised. Only a leader needs the receipts.
+    pub(crate) fn decode_changes(bytes: &[u8]) -> Decoded<(Arc<Vec<Change>>, Mark)> {
+        let from = &mut Reader::new(bytes);
+        check_version(from)?;
+
+        let changes = Wire::read(from)?;
+        nested(from, "the receipts")?;
+        Ok((changes, Mark::read(from)?))
+    }
+}
+
 impl Wire for Batch {
     fn put(&self, out: &mut Vec<u8>) {
         out.reserve(256);
@@ -227,15 +239,20 @@ impl Wire for Batch {
     }
 
     fn read(from: &mut Reader<'_>) -> Decoded<Batch> {
-        if from.u8("a batch")? != VERSION {
-            return Err(DecodeError::Invalid("the version of a batch"));
-        }
+        check_version(from)?;
         Ok(Batch {
             changes: Wire::read(from)?,
             receipts: Wire::read(from)?,
             promised: Wire::read(from)?,
             has_moved: Wire::read(from)?,
         })
+    }
+}
+
+fn check_version(batch: &mut Reader<'_>) -> Decoded<()> {
+    match batch.u8("a batch")? {
+        VERSION => Ok(()),
+        _ => Err(DecodeError::Invalid("the version of a batch")),
     }
 }
 

@@ -23,6 +23,13 @@ pub trait Wire: Sized {
         out
     }
 
+    /// As [`Wire::encode`]. The result is a copy anyway, so the buffer can begin large.
+    fn encode_shared(&self) -> Bytes {
+        let mut out = Vec::with_capacity(1024);
+        self.put(&mut out);
+        out.into()
+    }
+
     fn decode(bytes: &[u8]) -> Decoded<Self> {
         let mut from = Reader::new(bytes);
         let value = Self::read(&mut from)?;
@@ -120,8 +127,19 @@ pub fn put_nested(out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
     if length < 0x80 {
         out[start] = length as u8;
     } else {
-        out.splice(start..=start, (length as u64).encode());
+        put_long_length(out, start, length);
     }
+}
+
+/// Puts a length of several bytes in place of the one byte at `start`, without an allocation.
+fn put_long_length(out: &mut Vec<u8>, start: usize, length: usize) {
+    let end = out.len();
+    put_varint(out, length as u64);
+
+    // The last byte takes that place, and the others move in front of it.
+    out[start] = out.pop().expect("a varint has a byte");
+    let others = out.len() - end;
+    out[start..].rotate_right(others);
 }
 
 pub fn nested<'a>(from: &mut Reader<'a>, what: &'static str) -> Decoded<Reader<'a>> {
@@ -392,7 +410,7 @@ mod tests {
             let content = name.encode();
             assert_eq!(Old { name: name.clone() }.encode(), Bytes::from(content).encode());
             let group = Shape::Group(vec![Old { name }]);
-            assert_eq!(Shape::decode(&group.encode()), Ok(group));
+            assert_eq!(Shape::decode(&group.encode_shared()), Ok(group));
         }
     }
 

@@ -69,7 +69,10 @@ enum Written {
 }
 
 /// Answers, each with the number of the commit for which it waits.
-pub(super) type Waiting = Vec<(u64, Caller, Outcome)>;
+pub(super) type Waiting = VecDeque<(u64, Caller, Outcome)>;
+
+/// Every commit would allocate these again. The further places of a burst are given back.
+const WAITING_PLACES_KEPT: usize = 256;
 
 impl Caller {
     pub(super) fn new(peer: Option<Arc<str>>, id: u64) -> Caller {
@@ -427,14 +430,16 @@ impl Node {
         } else if self.waiting.len() >= WAITING_ANSWERS_MAX {
             self.reply(caller, Err(Refusal::Busy));
         } else {
-            self.waiting.push((commit, caller, outcome));
+            self.waiting.push_back((commit, caller, outcome));
         }
     }
 
     pub(super) fn send_waiting(&mut self) {
-        for (commit, caller, outcome) in std::mem::take(&mut self.waiting) {
+        for _ in 0..self.waiting.len() {
+            let (commit, caller, outcome) = self.waiting.pop_front().expect("it was counted");
             self.reply_after(commit, caller, outcome);
         }
+        self.waiting.shrink_to(WAITING_PLACES_KEPT);
     }
 
     pub(crate) fn reply(&mut self, Caller { peer, id, partition, .. }: Caller, result: Outcome) {

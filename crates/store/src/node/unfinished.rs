@@ -257,10 +257,7 @@ impl Node {
         partition: Partition,
     ) -> Result<Option<(Arc<Vec<Change>>, Mark)>, Refusal> {
         let Some(open) = self.unfinished.batches.get(&partition) else { return Ok(None) };
-        let decode = |bytes: &[u8]| {
-            let batch = Batch::decode(bytes).map_err(|_| Refusal::Invalid)?;
-            Ok((batch.changes, batch.promised))
-        };
+        let decode = |bytes: &[u8]| Batch::decode_changes(bytes).map_err(|_| Refusal::Invalid);
         let (changes, promised) = match &open.content {
             Content::Decoded(changes, promised) => (Arc::clone(changes), *promised),
             Content::Encoded(bytes) => decode(bytes)?,

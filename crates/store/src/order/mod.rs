@@ -128,7 +128,7 @@ impl Leader<'_> {
             Effects::Batch(batch) => {
                 self.warm_changes(chosen, &batch).await?;
                 let rank = Rank { ballot, number: term.rank.number + 1 };
-                let pending = Pending { rank, batch: batch.encode().into() };
+                let pending = Pending { rank, batch: batch.encode_shared() };
                 self.abridged = self.abridge(&pending, &batch, chosen, &reading);
 
                 let (stage, copies) = self.propose(pending, &batch).await?;

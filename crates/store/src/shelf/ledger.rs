@@ -83,7 +83,7 @@ impl Ledger {
             lines.extend(sums.census.within(repeated).map(|(subject, _)| count_line(subject)));
 
             let name = LEDGER.into_iter().chain(place.to_be_bytes()).collect();
-            journal.put(name, Some(Sheet { number: self.next, lines }.encode().into()));
+            journal.put(name, Some(Sheet { number: self.next, lines }.encode_shared()));
             self.next += 1;
         }
 

@@ -251,11 +251,11 @@ impl Shelf {
     }
 
     pub(crate) fn set_note(&mut self, note: Note, value: &impl Wire) {
-        let bytes = value.encode();
+        let bytes = value.encode_shared();
         if matches!(note, Note::Pending(_)) && bytes.len() > 16 * BLOCK_BYTES {
             self.journal.put(Note::Spacer.name().into(), Some([0; BLOCK_BYTES].into()));
         }
-        self.journal.put(note.name().into(), Some(bytes.into()));
+        self.journal.put(note.name().into(), Some(bytes));
     }
 
     /// The note that `node/fresh.rs` keeps for a key.
