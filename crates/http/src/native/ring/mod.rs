@@ -16,7 +16,7 @@ use tidings_server::text;
 use tidings_store::ring::{Layout, Ring, Step};
 use tidings_store::slot::{Partition, slot_of};
 
-use self::nodes::Nodes;
+use self::nodes::{Nodes, STORELESS_REMEDY};
 use super::consensus::switch;
 use crate::server::query::Query;
 use crate::server::{ApiError, App, Need, Routes, json};
@@ -115,9 +115,8 @@ fn refusal(error: RingError) -> ApiError {
 fn shape(plan: &Plan, committed: Option<u64>, nodes: &Nodes) -> api::Plan {
     let is_storeless = |name: &String| nodes.storeless.contains(name);
     let staying = plan.members.iter().filter(|it| it.fate == Fate::Stays && is_storeless(&it.name));
-    let storeless = staying.map(|member| {
-        format!("{} runs without a store: start it with --store, or remove it", member.name)
-    });
+    let storeless =
+        staying.map(|member| format!("{} runs without a store: {STORELESS_REMEDY}", member.name));
     let warnings = plan.warnings.iter().map(|warning| match warning {
         Warning::Down { name } if is_storeless(name) => format!("the change waits for {name}"),
         other => other.to_string(),

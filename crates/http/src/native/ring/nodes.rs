@@ -24,6 +24,10 @@ pub(super) enum Silence {
     Renamed(Arc<str>),
 }
 
+/// A member offers no store while it checks its files either, and removing it then would be a loss.
+pub(super) const STORELESS_REMEDY: &str =
+    "start it with --store, or remove it; but if it has just started, let it check its files first";
+
 impl Nodes {
     pub(super) async fn of(app: &App) -> Result<Nodes, ApiError> {
         let (offers, nodes) = (app.node.ring().offers().await?, app.node.members());

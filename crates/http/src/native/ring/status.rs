@@ -17,7 +17,7 @@ use tidings_store::slot::{PARTITIONS, Partition};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::nodes::{Nodes, Silence};
+use super::nodes::{Nodes, STORELESS_REMEDY, Silence};
 use crate::native::{consensus, store};
 use crate::server::query::Query;
 use crate::server::{ApiError, App, json};
@@ -247,7 +247,7 @@ fn delay(ring: &Ring, member: &Member, why: &Silence, silent: &BTreeSet<StoreId>
         }
         (false, false, _) if has_successor => "the change replaces it",
         (false, false, _) => "the change removes it",
-        (_, true, Silence::Storeless) => "start it with --store, or remove it",
+        (_, true, Silence::Storeless) => STORELESS_REMEDY,
         (_, true, Silence::Renamed(_)) => "`tidings ring commit` takes the new name",
         (_, true, Silence::Refused(Refusal::Stranger)) => "`tidings ring commit` replaces it",
         (true, true, _) => "the change waits, and tombstones stay, until it returns or is removed",
@@ -342,7 +342,8 @@ mod tests {
         let renamed = Member { name: "new".into(), ..members("c").remove(0) };
         let nodes = Nodes { offers: vec![renamed], storeless: ["b".to_owned()].into() };
         let warnings = [
-            "b runs without a store: start it with --store, or remove it",
+            "b runs without a store: start it with --store, or remove it; \
+             but if it has just started, let it check its files first",
             "c runs under the name new: `tidings ring commit` takes the new name",
         ];
         assert_eq!(status_among(&nodes, first("abc"), "bc", 0).warnings, warnings);
