@@ -303,10 +303,8 @@ impl Alarm {
                 write!(f, "the cluster has a second ring, {ring}, which this node refuses")
             }
             Alarm::StoreFileDamaged { reason } => {
-                write!(
-                    f,
-                    "the store is damaged, and counts in no quorum until it is repaired: {reason}"
-                )
+                // The alarm outlasts a short repair, so its words have to hold afterwards too.
+                write!(f, "the store has found damage in its files: {reason}")
             }
             Alarm::StoreFull { disk_bytes, free_bytes } => write!(
                 f,

@@ -403,8 +403,9 @@ rows! {
     IDENTITY_TAKEN = "identity_taken", Warning, Announced, Own, Nodes {
         title: "another process may use the identity of this agent",
         cost: "the agent joins again, so lookups may miss its services for a moment",
-        remedy: "nothing, if the agent moved to another address after a crash, or was removed with \
-            `force-leave --prune`; otherwise find the copy of the data directory",
+        remedy: "nothing, if the agent was restored from a copy, moved to another address after a \
+            crash, or was removed with `force-leave --prune`; otherwise find the copy of the data \
+            directory",
     }
     OLDER_RELEASE = "older_release", Warning, SeenByAll, Own, Nodes {
         title: "a node is too old to join",
@@ -668,8 +669,9 @@ rows! {
     STORE_DISK = "store_disk", Critical, Announced, Own, Nodes {
         title: "the store cannot use a disk",
         cost: "the keys of this member depend on their other owners",
-        remedy: "free space or repair the disk; the agent tries again every second. If the agent's \
-            log says that `store/` was deleted or replaced, put it back or restart that agent",
+        remedy: "wait if the agent is checking or salvaging its files. Otherwise free space or \
+            repair the disk; the agent tries again every second. If the agent's log says that \
+            `store/` was deleted or replaced, put it back or restart that agent",
     }
     STORE_SLOW_DISK = "store_slow_disk", Warning, Announced, Own, Nodes {
         title: "the disk of this member of the store is slow",
