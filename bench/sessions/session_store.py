@@ -39,11 +39,11 @@ traffic and requires signatures. The Redis port has no TLS. Kvrocks {KVROCKS_VER
 and flushes each write. Both have their default caches.
 
 Bytes read are `rchar` of the whole process. So they include compactions, the search for dead space,
-and what the kernel has cached; for Kvrocks also the requests. Bytes written are `write_bytes`. Where
-Linux caches files in units larger than a page, that counts a whole unit for each flush. The journal
-of Tidings can get such units, so the device may receive as little as a tenth of that figure. A
-preloaded library counts `fsync` and `fdatasync`, and adds the delays of a slow disk. The time of a
-request includes any wait behind the previous one on its connection.
+and what the kernel has cached; for Kvrocks also the requests. Bytes written are `write_bytes`.
+Where Linux caches files in units larger than a page, that counts a whole unit for each flush. The
+journal of Tidings can get such units, so the device may receive as little as a tenth of that
+figure. A preloaded library counts `fsync` and `fdatasync`, and adds the delays of a slow disk. The
+time of a request includes any wait behind the previous one on its connection.
 
 The stores are loaded in pipelines. The first 95 % of the keys come in the order of the files: by
 slot for Tidings, and by name for Kvrocks. The others come in 1,024 sorted ranges, in a random
