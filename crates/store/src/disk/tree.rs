@@ -38,7 +38,7 @@ pub(super) struct Tree {
     records: Keyspace,
     database: Database,
     folder: PathBuf,
-    /// Whoever holds it may commit to the active memtable, or seal it.
+    /// A commit to the active memtable needs this lock, and so does sealing it.
     log: Mutex<Log>,
     /// They belong to the active memtable. It is locked after `log`.
     pending: Mutex<PendingBatches>,
