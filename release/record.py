@@ -22,7 +22,16 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent))
-from recording import cluster, linearizable, oversized, roll, rotation, site  # noqa: E402
+from recording import (  # noqa: E402
+    cluster,
+    expiry,
+    group,
+    linearizable,
+    oversized,
+    roll,
+    rotation,
+    site,
+)
 from recording.agent import launch  # noqa: E402
 
 from tests.harness import Agent, request  # noqa: E402
@@ -31,6 +40,8 @@ from tests.harness.isolation import isolated  # noqa: E402
 CLUSTER_ANSWERS = ["consensus", "consensus/locks", "ring", "ring/plan", "signatures"]
 SITE_ANSWERS = ["can-stop", "sites", "verdict"]
 STATES = {
+    "expiry": expiry.record,
+    "group": group.record,
     "linearizable": linearizable.record,
     "oversized": oversized.record,
     "roll": roll.record,

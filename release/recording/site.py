@@ -75,19 +75,21 @@ class Site:
     def setup(self, words: str) -> None:
         subprocess.run([self.binary, "setup", *words.split()], cwd=self.folder, check=True)
 
-    def start(self, site: str, name: str, address: str) -> None:
+    def start(self, site: str, name: str, address: str, files: str | None = None) -> None:
         """NAME.toml has the host's settings, with paths inside the fixture."""
-        settings = (self.folder / site / "hosts" / name / "agent.toml").read_text()
-        settings = settings.replace("/etc/tidings", f"{site}/hosts/{name}")
+        files = files or f"{site}/hosts/{name}"
+        settings = (self.folder / files / "agent.toml").read_text()
+        settings = settings.replace("/etc/tidings", files)
         settings = settings.replace("/var/lib/tidings", name).replace("/var/log/tidings", name)
         settings = settings.replace("0.0.0.0", address)
         if name == "a" and "wan" in tomllib.loads(settings):
             settings += 'wan_keep = ["west:config/"]\n'
         (self.folder / f"{name}.toml").write_text(settings)
-        (self.folder / name).mkdir(mode=0o700)
+        (self.folder / name).mkdir(mode=0o700, exist_ok=True)
 
         agent = Member(
             name,
+            flags=["--name", name, "--bind", f"{address}:7946"],
             binary=self.binary,
             bare=True,
             options={"cwd": self.folder},

@@ -1,6 +1,8 @@
 //! What earlier releases stored and offered still works. `release/record.py` records a release.
 
 mod cluster;
+mod expiry;
+mod group;
 mod linearizable;
 mod oversized;
 mod roll;
@@ -22,6 +24,7 @@ const COMMITS: &str = include_str!("../../../../release/commits");
 const OFFERED: &str = include_str!("../../../../release/offered.txt");
 const WITHOUT_SERVICES: &str = "e6569ec";
 const RELEASE_0_5: &str = "4ac129c";
+const RELEASE_0_6: &str = "2d87bd4";
 
 #[test]
 fn the_data_directory_of_each_release_opens_whole() {
@@ -46,10 +49,15 @@ fn the_data_directory_of_each_release_opens_whole() {
     }
 }
 
-/// The fixtures of one kind, from the first release that has it.
+/// The fixtures of one kind, from the first release that has it. The quick size takes the latest.
 fn fixtures_since(first: &str, kind: &str) -> impl Iterator<Item = TempDir> {
     let start = COMMITS.find(first).expect("a recorded release");
-    COMMITS[start..].lines().map(move |commit| unpack(&format!("{}-{kind}", &commit[..7])))
+    let commits = COMMITS[start..].lines().rev().take(releases_tried());
+    commits.map(move |commit| unpack(&format!("{}-{kind}", &commit[..7])))
+}
+
+fn releases_tried() -> usize {
+    tidings_sweep::sized(1, usize::MAX, usize::MAX)
 }
 
 /// Starts an agent in the folder of a fixture, with the data directory of its name.

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{COMMITS, ask, expect_all, has_route, reopen, unpack};
+use super::{COMMITS, ask, expect_all, has_route, releases_tried, reopen, unpack};
 use crate::support::{Agent, eventually};
 
 /// These releases had no consensus, store or signatures.
@@ -115,7 +115,7 @@ fn the_backups_of_each_release_restore_whole() {
 }
 
 fn fixtures() -> impl Iterator<Item = (&'static str, TempDir)> {
-    let commits = COMMITS.lines().map(|line| &line[..7]);
+    let commits = COMMITS.lines().rev().take(releases_tried()).map(|line| &line[..7]);
     commits
         .filter(|it| !WITHOUT_CLUSTER.contains(it))
         .map(|it| (it, unpack(&format!("{it}-cluster"))))

@@ -66,7 +66,7 @@ fn expect_written_keys(agent: &Agent) {
 }
 
 /// Repeats a read only while it is refused, so an outdated value fails the test.
-fn get(agent: &Agent, key: &str) -> Answer {
+pub(super) fn get(agent: &Agent, key: &str) -> Answer {
     let path = format!("/v1/tidings/store/{key}");
     eventually(&path, || Some(agent.get(&path)).filter(|answer| answer.status < 500))
 }

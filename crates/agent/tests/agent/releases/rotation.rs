@@ -59,7 +59,7 @@ fn finish_rotation(dir: &Path) {
     expect_no_damage(&hosts.each_ref());
 }
 
-fn start(dir: &Path, name: &str, address: &str) -> Agent {
+pub(super) fn start(dir: &Path, name: &str, address: &str) -> Agent {
     fs::write(dir.join(name).join("cluster-production/consensus.moved"), "").unwrap();
 
     let mut command = tidings();

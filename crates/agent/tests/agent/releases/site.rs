@@ -211,7 +211,7 @@ impl Caller<'_> {
     }
 
     /// Waits for a quorum, and for the token to arrive.
-    fn read(&self, path: &str) -> Answer {
+    pub(super) fn read(&self, path: &str) -> Answer {
         eventually(path, || Some(self.send("GET", path, "")).filter(|answer| answer.status == 200))
     }
 
