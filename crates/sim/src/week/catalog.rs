@@ -62,7 +62,8 @@ impl Week {
 
         // Nodes drop services only once all members do so, and a failed one may still return.
         let may_return = |dead: &Dead| dead.protocol < SIGNED_CHANGES_SINCE && !is_overdue(dead);
-        let is_mixed = self.has_older_member() || self.fleet.dead.iter().any(may_return);
+        let is_mixed =
+            self.has_member_before(SIGNED_CHANGES_SINCE) || self.fleet.dead.iter().any(may_return);
 
         self.note(WeekRule::CatalogIsComplete, lacking);
         self.note(WeekRule::DeadLeaveCatalog, kept.filter(|_| !is_mixed));

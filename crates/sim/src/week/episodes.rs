@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidings_proto::Time;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::limits::PROTOCOL;
-use tidings_proto::membership::facts::ROLL_SINCE;
+use tidings_proto::membership::facts::{SIGNED_CHANGES_SINCE, TREE_SINCE};
 
 use super::fleet::{APART, End, MAIN, Side};
 use super::rules::{Excuse, WeekRule};
@@ -72,9 +72,12 @@ impl Week {
         self.check_calm();
     }
 
-    /// In one week of five, the founders run the previous version of the protocol.
+    /// The founders run each older protocol since the tree in one week of five.
     fn found(&mut self) {
-        let protocol = if self.rng.chance(0.2) { ROLL_SINCE - 1 } else { PROTOCOL };
+        const { assert!(PROTOCOL - TREE_SINCE < 5, "no week would have the present protocol") };
+        let fifth = (self.rng.unit() * 5.0) as u8;
+        let protocol = PROTOCOL.min(TREE_SINCE + fifth);
+
         let first = self.fleet.start(&[], protocol);
         for _ in 1..self.founders {
             self.fleet.start(&[first], protocol);
@@ -273,7 +276,7 @@ impl Week {
         self.fleet.world.net.set_mtu(hosts[0], 1300);
 
         // Beside older members, signed services travel only on streams, which this fault blocks.
-        if self.has_older_member() {
+        if self.has_member_before(SIGNED_CHANGES_SINCE) {
             self.fleet.connected_since = Time::NEVER;
         }
 

@@ -46,13 +46,13 @@ pub enum WeekRule {
 /// Why an episode was not held to a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Excuse {
-    /// Some member runs the previous protocol, so nothing is promised about majorities, owners and
-    /// the services of the dead.
+    /// Some member runs a protocol without the roll, so nothing is promised about majorities and
+    /// owners.
     OlderMembers,
     /// The survivors cannot tell this from a cut, so they have no majority and own nothing until an
     /// operator acts. Discovery is checked before that.
     MostHaveDied,
-    /// The same for members that died one by one while some member ran the previous protocol.
+    /// The same for members that died one by one while some member ran such a protocol.
     MostHaveDiedBeforeTheUpgrade,
 }
 
@@ -160,8 +160,12 @@ impl Week {
     }
 
     pub(super) fn has_older_member(&self) -> bool {
+        self.has_member_before(ROLL_SINCE)
+    }
+
+    pub(super) fn has_member_before(&self, protocol: u8) -> bool {
         let world = &self.fleet.world;
-        world.members().any(|host| world.view(host).config().limits.protocol < ROLL_SINCE)
+        world.members().any(|host| world.view(host).config().limits.protocol < protocol)
     }
 
     pub(super) fn excuse(&mut self, excuse: Excuse) {
