@@ -1,6 +1,8 @@
-"""The programs and libraries of others. Each is installed once, into a folder in target/clients."""
+"""The programs and libraries of others. Each is installed once, into the user's cache folder."""
 
 import fcntl
+import hashlib
+import platform
 import shutil
 import subprocess
 import sys
@@ -33,7 +35,7 @@ def install(names: Iterable[str]) -> None:
 def folder(name: str) -> Path:
     """Installs a peer if necessary. The folder is missing if the system has the programs."""
     peer = PEERS[name]
-    place = Path(INSTALLED, f"{name}-{version(name)}" if peer.fetch is conda else name)
+    place = Path(INSTALLED, f"{name}-{cache_key(peer)}")
     if place.exists() or peer.programs and all(on_system(peer, it) for it in peer.programs.split()):
         return place
     INSTALLED.mkdir(parents=True, exist_ok=True)
@@ -46,6 +48,15 @@ def folder(name: str) -> Path:
             peer.fetch(peer.packages.split(), draft)
             draft.rename(place)
     return place
+
+
+def cache_key(peer: Peer) -> str:
+    """Other versions, or another system, get a folder of their own."""
+    facts = [*peer.packages.split(), platform.machine(), *platform.libc_ver()]
+    if peer.fetch is pip:
+        facts.append(sys.implementation.cache_tag)
+
+    return hashlib.sha256(" ".join(facts).encode()).hexdigest()[:12]
 
 
 def version(name: str) -> str:

@@ -11,8 +11,10 @@ import socket
 import subprocess
 
 CHECKOUT = pathlib.Path(__file__).resolve().parents[2]
-INSTALLED = CHECKOUT / "target" / "clients"
-LOGS = pathlib.Path(os.environ.get("HARNESS_LOGS", INSTALLED / "logs"))  # an isolated run has its own
+# What no commit changes is kept outside of the clone. .ci/install uses the same folder.
+CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache", "tidings")
+INSTALLED = CACHE / "peers"
+LOGS = pathlib.Path(os.environ.get("HARNESS_LOGS", CHECKOUT / "target/clients/logs"))  # an isolated run has its own
 NAMED = os.environ.get("TIDINGS_BIN", CHECKOUT / "target" / "debug" / "tidings")
 TIDINGS = pathlib.Path(shutil.which(NAMED) or NAMED).resolve()
 # The system assigns only higher ports, so these stay free while an agent restarts.

@@ -1,6 +1,7 @@
 """Builds the previous release from the history, with the dependencies that the tests have built."""
 
 import fcntl
+import hashlib
 import os
 import shutil
 import subprocess
@@ -9,6 +10,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from tests.harness import CHECKOUT
+from tests.harness.support import CACHE
 
 UNOPTIMISED = ["tidings-proto", "tidings-store"]
 FEATURES = ["consensus", "store", "scripts", "sites", "encryption", "dns", "tls", "hcl"]  # no lab
@@ -21,22 +23,31 @@ def previous() -> Path | None:
     ask = ["git", "rev-parse", "--is-shallow-repository"]
     if subprocess.run(ask, check=False, cwd=CHECKOUT, capture_output=True).stdout != b"false\n":
         return None
-    (CHECKOUT / "target/previous").mkdir(parents=True, exist_ok=True)
-    with open(CHECKOUT / "target/previous/lock", "w") as lock:
+
+    commit = (CHECKOUT / "release/previous").read_text().strip()
+    binary = CACHE / "releases" / f"{commit}-{cache_key()}" / "tidings"
+    binary.parent.mkdir(parents=True, exist_ok=True)
+    with open(binary.with_name("lock"), "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # another run may be building too
-        return build((CHECKOUT / "release/previous").read_text().strip())
+        if not binary.exists():
+            build(commit, binary)
+    return binary
 
 
-def build(commit: str) -> Path:
-    folder = CHECKOUT / "target" / "previous" / commit
-    binary, source = folder / "tidings", folder / "source"
-    if binary.exists():
-        return binary
+def cache_key() -> str:
+    """Another compiler, or another recipe in this file, gives another binary."""
+    compiler = subprocess.check_output(["rustc", "--version", "--verbose"], cwd=CHECKOUT)
+    return hashlib.sha256(compiler + Path(__file__).read_bytes()).hexdigest()[:12]
+
+
+def build(commit: str, binary: Path) -> None:
     print(f"building the previous release ({commit[:7]}), which takes some minutes", flush=True)
-    shutil.rmtree(folder, ignore_errors=True)
+    source = binary.with_name("source")
+    shutil.rmtree(source, ignore_errors=True)
     source.mkdir(parents=True)
     archive = subprocess.check_output(["git", "archive", commit], cwd=CHECKOUT)
     subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
+    copy_profiles(source / "Cargo.toml")
     copy_dependencies(commit, source)
     # With these targets and this profile, the dependencies are the same as those of `make test`.
     command = ["cargo", "build", "--target-dir", "target", "--profile", "test"]
@@ -46,10 +57,16 @@ def build(commit: str) -> Path:
     features += [f"tidings-agent/{it}" for it in FEATURES]
     command += ["--no-default-features", "--features", ",".join(features)]
     command += [f"--config=profile.test.package.{it}.opt-level=0" for it in UNOPTIMISED]
-    subprocess.run(command, cwd=source, check=True)
+    subprocess.run(command, cwd=source, env={**os.environ, "CARGO_INCREMENTAL": "0"}, check=True)
     (source / "target/debug/tidings").rename(binary)
     shutil.rmtree(source)
-    return binary
+
+
+def copy_profiles(manifest: Path) -> None:
+    """With its own profiles, the release could not reuse a dependency whose level has changed."""
+    kept, start, _ = manifest.read_text().partition("\n[profile.")
+    _, _, profiles = (CHECKOUT / "Cargo.toml").read_text().partition(start)
+    manifest.write_text(kept + start + profiles)
 
 
 def copy_dependencies(commit: str, source: Path) -> None:

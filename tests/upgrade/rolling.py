@@ -4,7 +4,7 @@ It upgrades all agents but one, downgrades them, upgrades all, and restarts each
 Its store is linearizable throughout. A second cluster begins without that, like one that has come from 0.4.
 It turns it on in the middle of its upgrade, later turns ordering off, and then downgrades an agent.
 
-The previous release is the commit in release/previous, which is built once into target/previous, or the
+The previous release is the commit in release/previous, which is built once into the user's cache folder, or the
 binary in PREVIOUS_BIN. Clients write keys, use the store and take turns with a lock all the time. After each step, every
 agent must have every acknowledged write, under its old identity, and must have reported no damage.
 """
