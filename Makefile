@@ -2,16 +2,25 @@
 .PHONY: help demo demo-locks demo-store demo-sites build package release test-package test-release test-crates fix
 .PHONY: check test test-changed coverage test-integrations test-quic test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
+.PHONY: test-agent test-disks test-essential test-suites test-packaging previous-release
 .PHONY: soak-year bench bench-readme reconcile predict results results-store
 
 export CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
 TEST = env -u MAKEFLAGS -u MFLAGS $(CARGO) test --locked --no-fail-fast
 
-# tokio gets the features that the tests need, so that `make test` finds it built.
+# With the features and levels of the tests, `make test` finds these dependencies built.
+DEMO = $(CARGO) build --locked --no-default-features -p tidings-agent -p tidings-features --features tidings-features/agent
+
+# The compiler's allocator takes huge pages only if it is asked, and they save a tenth of its time.
+ifneq ($(wildcard /sys/kernel/mm/transparent_hugepage),)
+COMPILING = demo demo-locks demo-store demo-sites build test test-changed test-quic previous-release
+$(COMPILING) check-%: export MALLOC_CONF ?= thp:always,metadata_thp:always
+endif
+
 demo:                       ## five agents on loopback: a key spreads, a node dies and returns
 	@test -e target/debug/tidings || echo "The first build takes about three minutes on two cores."
-	$(CARGO) build --locked --no-default-features -p tidings-agent --features tokio/rt-multi-thread,tokio/test-util
+	$(DEMO)
 	./target/debug/tidings demo
 
 help:                       ## lists these targets
@@ -20,17 +29,17 @@ help:                       ## lists these targets
 
 demo-locks:                 ## three voters and three contenders: a lock outlives the leader and passes on
 	@echo "The first build with consensus takes some minutes on two cores."
-	$(CARGO) build --locked --no-default-features -p tidings-agent --features consensus,tokio/rt-multi-thread,tokio/test-util
+	$(DEMO),tidings-agent/consensus
 	./target/debug/tidings demo --locks
 
 demo-store:                 ## four members of the store: one is killed, writes go on, and it catches up
 	@echo "The first build with the store takes some minutes on two cores."
-	$(CARGO) build --locked --no-default-features -p tidings-agent --features store,tokio/rt-multi-thread,tokio/test-util
+	$(DEMO),tidings-agent/store
 	./target/debug/tidings demo --store
 
 demo-sites:                 ## three sites: one is killed, a query fails over, and kept keys stay readable
 	@echo "The first build with sites takes some minutes on two cores."
-	$(CARGO) build --locked --no-default-features -p tidings-agent --features sites,tokio/rt-multi-thread,tokio/test-util
+	$(DEMO),tidings-agent/sites
 	./target/debug/tidings demo --sites
 
 build:                      ## the optimised binary with all commands: target/release/tidings
@@ -59,7 +68,7 @@ check:                      ## formatting, layers and links, in seconds and with
 
 test: check                 ## every test, with few seeds and small sizes; THOROUGH=1 for those of CI
 	./.ci/test
-	cd .ci && CARGO_TERM_QUIET=true python3 -m unittest --quiet testing.test_selecting
+	cd .ci && CARGO_TERM_QUIET=true python3 -m unittest --quiet testing.test_selecting testing.test_features
 
 test-changed: check         ## only the tests that your uncommitted changes can affect, or those since BASE=COMMIT
 	./.ci/test --since $(or $(BASE),HEAD)
@@ -67,13 +76,26 @@ test-changed: check         ## only the tests that your uncommitted changes can 
 coverage:                   ## which lines the tests reach, in target/coverage/html; ONLY="-p tidings-sim" for a part
 	./.ci/coverage $(ONLY)
 
-test-integrations:          ## the suites in tests/, with real agents and the programs of others, and the packaging (needs root)
+test-integrations: test-disks test-quic test-suites test-packaging ## all tests with real disks and the programs of others (needs root)
+
+test-agent:
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
+
+test-disks:
 	$(TEST) --workspace --lib -- --ignored disk::tests::room # mounts a tmpfs and a loop device
-	$(MAKE) --no-print-directory test-quic
+
+test-essential: test-agent  ## only the suites that CI runs for each change (needs root)
+	./tests/run --essential
+
+test-suites: test-agent
 	./tests/run
+
+test-packaging: test-agent
 	./packaging/test-names
 	./packaging/test-build
+
+previous-release:
+	./tests/run --build
 
 test-clients: test-integrations
 
@@ -88,19 +110,23 @@ verify: check-format check-python check-clippy check-docs check-api check-exampl
 check-format:
 	$(CARGO) fmt --all --check
 
-check-python: target/python/installed
+check-python:
 	./.ci/python
 
+# With tidings-features, these runs share one check of the core.
+LIBRARY = -p tidings -p tidings-features --locked
+
 check-clippy:
-	for feature in "" consensus disk encryption serde sites store testing; do \
-		$(CARGO) clippy -p tidings --locked --no-default-features --features "$$feature" -- -D warnings || exit; \
+	$(CARGO) clippy -p tidings --locked --no-default-features -- -D warnings
+	for feature in consensus disk encryption serde sites store testing; do \
+		$(CARGO) clippy $(LIBRARY) --no-default-features --features $$feature -- -D warnings || exit; \
 	done
-	$(CARGO) clippy -p tidings --all-targets --locked -- -D warnings # with the API as users see it
+	$(CARGO) clippy $(LIBRARY) --all-targets -- -D warnings # with the API as users see it
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
 	$(CARGO) clippy $(WITH_QUIC) --example quic --test quic --locked -- -D warnings
 
 check-docs:
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc -p tidings -p tidings-proto --no-deps --locked --features consensus,serde,sites,store,testing
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc $(LIBRARY) -p tidings-proto --no-deps --features consensus,serde,sites,store,testing
 
 check-api:                  ## the rules for the public API, and that it has all that releases have offered
 	./release/api
@@ -119,7 +145,7 @@ SAME_PROFILE = debug=false incremental=false codegen-units=1 debug-assertions=fa
 CHECK_PROJECT = $(CARGO) check --locked --target-dir target $(SAME_PROFILE:%=--config=profile.dev.%) --manifest-path
 
 check-fuzz:                 ## compiles the fuzz targets
-	$(CHECK_PROJECT) fuzz/Cargo.toml
+	$(CHECK_PROJECT) fuzz/Cargo.toml --no-default-features
 
 check-bench:                ## compiles the crates in bench/
 	./bench/state/fetch
@@ -133,11 +159,6 @@ check-workflows:
 
 check-portable:             ## `cargo check` for macOS and Windows
 	./.ci/portable
-
-target/python/installed: .ci/requirements.txt
-	python3 -m venv target/python
-	target/python/bin/pip install --quiet --disable-pip-version-check --requirement $<
-	touch $@
 
 fix:                        ## formats and applies what clippy can
 	$(CARGO) fmt --all

@@ -13,8 +13,9 @@ USED |= {"blake3", "hyper", "hyper_util", "socket2", "tracing"}
 
 
 def libraries() -> list[str]:
-    """Flags for rustc. Only `tidings` is selected, so it has the features that users see."""
-    command = "cargo check --locked -p tidings --examples --message-format json-render-diagnostics"
+    """Flags for rustc. `make check-clippy` has left these, with the features that users see."""
+    command = "cargo clippy --locked -p tidings -p tidings-features --examples"
+    command += " --message-format json-render-diagnostics -- -D warnings"
     flags = set()
     for line in subprocess.check_output(command.split(), cwd=CHECKOUT).splitlines():
         match json.loads(line):

@@ -215,6 +215,7 @@ def offered(hidden: bool) -> set[str]:
     """The facts of the checkout."""
     flags = "-Z unstable-options --output-format json" + " --document-hidden-items" * hidden
     command = ["cargo", "doc", "--locked", "--no-deps", "-p", "tidings", "-p", "tidings-proto"]
+    command += ["-p", "tidings-features"]
     command += ["--no-default-features", "--features", "consensus,serde,sites,store,testing"]
     env = {**os.environ, "RUSTDOC": str(CHECKOUT / "release/rustdoc"), "RUSTDOCFLAGS": flags}
     subprocess.run([*command, "--target-dir", str(TARGET)], cwd=CHECKOUT, env=env, check=True)

@@ -94,3 +94,14 @@ PARTS = [
     UPGRADE,
 ]
 # fmt: on
+# `.ci/run` has these, and `.ci/run --all` has every part that need not be named.
+ESSENTIAL = [
+    "consul/compare",
+    "consul/import",
+    "consul/watches",
+    "guides/course",
+    "guides/production",
+    "guides/readme",
+    "redis/port",
+    "upgrade/rolling",
+]

@@ -15,14 +15,15 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target:
-          - soak-tests
-          - soak-models
-          - soak-store
-          - soak-consensus
-          - soak-troubles
-          - fuzz
-          - check-dependencies ADVISORIES=required
+        command:
+          - .ci/run --all
+          - make soak-tests
+          - make soak-models
+          - make soak-store
+          - make soak-consensus
+          - make soak-troubles
+          - make fuzz
+          - make check-dependencies ADVISORIES=required
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95-bookworm
@@ -37,4 +38,4 @@ jobs:
         with:
           init-shell: none
       - run: .ci/prepare
-      - run: make ${{ matrix.target }}
+      - run: ${{ matrix.command }}

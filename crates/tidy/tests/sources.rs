@@ -98,7 +98,7 @@ const PROTO_DEPENDENCIES: [&str; 9] = [
 ];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 17] = [
+const DIRECTION: [(&str, &[&str]); 18] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("files", &["tidings-proto"]),
     ("consensus", &["tidings-proto", "tidings-files", "tidings-consensus"]), // its tests use its features
@@ -109,6 +109,7 @@ const DIRECTION: [(&str, &[&str]); 17] = [
     ), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
     ("tidy", &[]),
+    ("features", &["tidings-proto"]),
     ("sweep", &[]), // the tests of every crate may use it
     ("quic", &["tidings"]),
     ("sim", &["tidings-proto", "tidings-settings"]),
