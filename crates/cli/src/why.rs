@@ -2,6 +2,7 @@
 
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
+use tidings_proto::base::sorting::ColdSort;
 use tidings_server::api::members::{Details, Offer, PastSuspicion, Why};
 use tidings_server::api::services::{CheckResult, Instance, ServiceSummary};
 use tidings_server::failure::Failure;
@@ -145,7 +146,7 @@ fn describe_details(details: &Details) -> Vec<String> {
     let changes = details.changes.iter().map(|it| (it.at_ms, it.change.clone()));
     let suspicions = details.suspicions.iter().map(|it| (it.at_ms, describe_suspicion(it)));
     let mut past: Vec<_> = suspicions.chain(changes).collect();
-    past.sort_by_key(|(at_ms, _)| *at_ms);
+    past.cold_sort_by_key(|(at_ms, _)| *at_ms);
     lines.extend(past.iter().map(|(at_ms, text)| format!("{:.3}  {text}", timestamp(*at_ms))));
     lines.iter().map(|line| plain(line)).collect()
 }

@@ -71,7 +71,7 @@ pub fn start(
         };
         #[cfg(feature = "sites")]
         begin_sites.notify_one();
-        tokio::spawn(workers.serve(NO_ADDRESS, consul::watches::answer(app, watches)));
+        server::work::detach(workers.serve(NO_ADDRESS, consul::watches::answer(app, watches)));
         // A task like the connections, so the runtime treats them equally.
         let _ = tokio::spawn(serve(listeners, pipeline, workers, files_max)).await;
     };
@@ -87,20 +87,20 @@ pub fn router(app: Arc<App>) -> impl Future<Output = Result<Pipeline, Stopped>> 
     async move {
         app.keys.start().await?;
         let shared = Arc::clone(&app);
-        tokio::spawn(async move { shared.keys.follow().await });
+        server::work::detach(async move { shared.keys.follow().await });
         let shared = Arc::clone(&app);
-        tokio::spawn(async move { shared.samples.take(&shared.node).await });
-        tokio::spawn(consul::administrators::serve(Arc::clone(&app)));
-        tokio::spawn(native::keep_announcing(Arc::clone(&app)));
-        tokio::spawn(native::keep_watch(Arc::clone(&app)));
-        tokio::spawn(native::announce_ignored_acls(Arc::clone(&app)));
-        tokio::spawn(native::follow(Arc::clone(&app), changes));
+        server::work::detach(async move { shared.samples.take(&shared.node).await });
+        server::work::detach(consul::administrators::serve(Arc::clone(&app)));
+        server::work::detach(native::keep_announcing(Arc::clone(&app)));
+        server::work::detach(native::keep_watch(Arc::clone(&app)));
+        server::work::detach(native::announce_ignored_acls(Arc::clone(&app)));
+        server::work::detach(native::follow(Arc::clone(&app), changes));
         if let Some(questions) = app.node.questions() {
-            tokio::spawn(native::answer(Arc::clone(&app), questions));
+            server::work::detach(native::answer(Arc::clone(&app), questions));
         }
         #[cfg(feature = "sites")]
         if let Some(inquiries) = app.node.sites().inquiries() {
-            tokio::spawn(consul::sites::serve(Arc::clone(&app), inquiries));
+            server::work::detach(consul::sites::serve(Arc::clone(&app), inquiries));
         }
         let routes = routes();
         let traffic = RouteTraffic::new(&app.traffic.http, routes.declared());

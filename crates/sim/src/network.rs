@@ -164,11 +164,6 @@ impl Network {
         self.links.insert((from, to), conditions);
     }
 
-    pub fn reset_link(&mut self, from: usize, to: usize) {
-        self.changes += 1;
-        self.links.remove(&(from, to));
-    }
-
     /// Adds loss to all datagrams that this host sends or receives.
     pub fn set_host_loss(&mut self, host: usize, sent: f64, received: f64) {
         self.changes += 1;

@@ -8,6 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tidings::services::{Health, Instance};
+use tidings_proto::base::sorting::ColdSort;
 use tidings_server::api::services as api;
 use tokio::task::JoinSet;
 
@@ -46,7 +47,7 @@ pub(super) async fn service(
     let has_agent = |it: &Instance| it.host.alive && it.host.external.is_none();
     let is_wanted = |it: &Instance| has_agent(it) && (history || it.health() != Health::Passing);
     let mut wanted: Vec<usize> = (0..listed.len()).filter(|at| is_wanted(listed[*at])).collect();
-    wanted.sort_by_key(|at| listed[*at].health() == Health::Passing);
+    wanted.cold_sort_by_key(|at| listed[*at].health() == Health::Passing);
     let unasked = wanted.split_off(wanted.len().min(ASKED_MAX));
     let asked: Vec<&Instance> = wanted.iter().map(|at| listed[*at]).collect();
     let outcomes =
@@ -80,7 +81,7 @@ async fn outputs(app: &Arc<App>, instances: &[&Instance]) -> Vec<Outcome> {
         });
     }
     let mut outcomes = asked.join_all().await;
-    outcomes.sort_by_key(|(at, _)| *at);
+    outcomes.cold_sort_by_key(|(at, _)| *at);
     outcomes.into_iter().map(|(_, outcome)| outcome).collect()
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use tidings::services::Health;
+use tidings_proto::base::sorting::ColdSort;
 use tidings_server::acl::Resource;
 use tidings_server::api::services::ServiceSummary;
 
@@ -39,7 +40,9 @@ pub(super) async fn summaries(
     let mut found: Vec<_> =
         found.map(|(name, tags)| (name, tags, counts(&app, &caller, name))).collect();
     if page.is_limited() {
-        found.sort_by_key(|(.., [_, warning, critical, _])| Reverse((*critical > 0, *warning > 0)));
+        found.cold_sort_by_key(|(.., [_, warning, critical, _])| {
+            Reverse((*critical > 0, *warning > 0))
+        });
     }
     let (listed, total) = page.cut(found);
     let summaries =

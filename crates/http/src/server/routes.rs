@@ -49,7 +49,12 @@ impl<T, H: Handler<T, Arc<App>, Future = Handling>> Answering<T> for H {}
 
 /// A handler behind its need. Unlike a layer, this allocates nothing.
 #[derive(Clone)]
-struct Checked<H>(Need, Cost, H);
+struct Checked {
+    need: Need,
+    cost: Cost,
+    /// With its own type, each handler would compile all of axum's routing again.
+    handler: Arc<dyn Fn(Request, Arc<App>) -> Handling + Send + Sync>,
+}
 
 /// Decides whether a handler runs on the thread of the port.
 #[derive(Clone, Copy)]
@@ -70,7 +75,7 @@ impl Routes {
     }
 
     pub(crate) fn get<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::GET, path, Checked(need, Cost::Growing, by))
+        self.add(Method::GET, path, Checked::new(need, Cost::Growing, by))
     }
 
     /// A read that takes microseconds, or gives its costly part to [`work::compute`].
@@ -80,7 +85,7 @@ impl Routes {
         need: Need,
         by: impl Answering<T>,
     ) -> Routes {
-        self.add(Method::GET, path, Checked(need, Cost::Small, by))
+        self.add(Method::GET, path, Checked::new(need, Cost::Small, by))
     }
 
     pub(crate) fn urgent_put<T: 'static>(
@@ -89,7 +94,7 @@ impl Routes {
         need: Need,
         by: impl Answering<T>,
     ) -> Routes {
-        self.add(Method::PUT, path, Checked(need, Cost::Urgent, by))
+        self.add(Method::PUT, path, Checked::new(need, Cost::Urgent, by))
     }
 
     pub(crate) fn costly_put<T: 'static>(
@@ -98,19 +103,19 @@ impl Routes {
         need: Need,
         by: impl Answering<T>,
     ) -> Routes {
-        self.add(Method::PUT, path, Checked(need, Cost::Growing, by))
+        self.add(Method::PUT, path, Checked::new(need, Cost::Growing, by))
     }
 
     pub(crate) fn put<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::PUT, path, Checked(need, Cost::Small, by))
+        self.add(Method::PUT, path, Checked::new(need, Cost::Small, by))
     }
 
     pub(crate) fn post<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::POST, path, Checked(need, Cost::Small, by))
+        self.add(Method::POST, path, Checked::new(need, Cost::Small, by))
     }
 
     pub(crate) fn patch<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::PATCH, path, Checked(need, Cost::Small, by))
+        self.add(Method::PATCH, path, Checked::new(need, Cost::Small, by))
     }
 
     pub(crate) fn delete<T: 'static>(
@@ -119,7 +124,7 @@ impl Routes {
         need: Need,
         by: impl Answering<T>,
     ) -> Routes {
-        self.add(Method::DELETE, path, Checked(need, Cost::Small, by))
+        self.add(Method::DELETE, path, Checked::new(need, Cost::Small, by))
     }
 
     pub(crate) fn merge(mut self, other: Routes) -> Routes {
@@ -157,21 +162,27 @@ impl Routes {
         self.router.with_state(Arc::clone(app))
     }
 
-    fn add<T: 'static>(mut self, method: Method, path: &str, by: impl Answering<T>) -> Routes {
+    fn add(mut self, method: Method, path: &str, by: Checked) -> Routes {
         let filter = MethodFilter::try_from(method.clone()).expect("a standard method");
         self.declared.push((method, path.to_owned()));
         Routes { router: self.router.route(path, on(filter, by)), ..self }
     }
 }
 
-impl<T, H: Answering<T>> Handler<T, Arc<App>> for Checked<H> {
+impl Checked {
+    fn new<T>(need: Need, cost: Cost, by: impl Answering<T>) -> Checked {
+        Checked { need, cost, handler: Arc::new(move |request, app| by.clone().call(request, app)) }
+    }
+}
+
+impl Handler<(), Arc<App>> for Checked {
     type Future = Handling;
 
     fn call(self, request: Request, app: Arc<App>) -> Handling {
-        let Checked(need, cost, handler) = self;
+        let Checked { need, cost, handler } = self;
         match need.check(&app, &request) {
-            Ok(()) if cost.is_small_for(&request) => handler.call(request, app),
-            Ok(()) => Box::pin(work::beside(handler.call(request, app))),
+            Ok(()) if cost.is_small_for(&request) => handler(request, app),
+            Ok(()) => Box::pin(work::beside(handler(request, app))),
             Err(refusal) => Box::pin(guard::refuse(refusal, request.into_body())),
         }
     }

@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use tidings_proto::base::sorting::ColdSort;
 use toml::de::{DeTable, DeValue};
 
 /// An error in a scenario, in one line.
@@ -123,7 +124,7 @@ fn read_table(table: &DeTable<'_>, line: &dyn Fn(usize) -> usize) -> Vec<Entry> 
             item: Item { line: line(key.span().start), value: read_value(value.get_ref(), line) },
         })
         .collect();
-    entries.sort_by_key(|e| e.line);
+    entries.cold_sort_by_key(|e| e.line);
     entries
 }
 

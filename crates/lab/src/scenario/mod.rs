@@ -37,6 +37,7 @@ pub mod value;
 
 use std::time::Duration;
 
+use tidings_proto::base::sorting::ColdSort;
 use tidings_sim::network::Conditions;
 use tidings_sim::region::Regions;
 
@@ -244,7 +245,7 @@ fn actions(
         }
         Some((item, _)) => return Err(top.refuse_value("at", item, "[[at]] tables")),
     };
-    actions.sort_by_key(|a| a.at);
+    actions.cold_sort_by_key(|a| a.at);
     action::check_deaths(top, &actions, node_specs.members.len())?;
     Ok(actions)
 }

@@ -11,6 +11,7 @@ pub mod rng;
 pub mod session;
 pub mod shell;
 pub mod slots;
+pub mod sorting;
 pub mod time;
 pub mod token;
 pub mod writer;

@@ -69,11 +69,6 @@ impl Recheck {
 }
 
 impl Settings {
-    /// The ports for HTTP and Redis that are on, each with the name of its setting.
-    pub fn client_ports(&self) -> impl Iterator<Item = (&'static str, SocketAddr)> {
-        self.plain_ports().chain(self.tls_ports())
-    }
-
     pub(crate) fn tls_ports(&self) -> impl Iterator<Item = (&'static str, SocketAddr)> {
         those_on([("https", self.https), ("redis_tls", self.redis_tls)])
     }

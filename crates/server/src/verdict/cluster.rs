@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidings::alarms::has_flaw;
+use tidings_proto::base::sorting::ColdSort;
 use tidings_proto::trust::Flaw;
 
 use super::facts::Facts;
@@ -31,7 +32,7 @@ pub(super) fn judge(facts: &Facts, own: &Verdict, reports: &[Report]) -> Verdict
         merge(&mut problems, cause, facts);
     }
 
-    problems.sort_by_key(|problem| Reverse(problem.level));
+    problems.cold_sort_by_key(|problem| Reverse(problem.level));
     let (level, summary) = match problems.first() {
         Some(worst) => (worst.level, worst.headline().to_owned()),
         None => (own.level, own.summary.clone()),
@@ -94,7 +95,7 @@ fn merge(problems: &mut Vec<Problem>, cause: Cause, facts: &Facts) {
     let has_cause = |problem: &Problem| cause_of(problem, facts) == cause;
     let Some(place) = problems.iter().position(has_cause) else { return };
     let mut parts = Vec::from_iter(problems.extract_if(.., |problem| has_cause(problem)));
-    parts.sort_by_key(|part| rows::ALL.iter().position(|row| part.is(row)));
+    parts.cold_sort_by_key(|part| rows::ALL.iter().position(|row| part.is(row)));
 
     let mut joined = parts[0].clone();
     for part in parts[1..].iter().cloned() {

@@ -25,6 +25,8 @@ pub mod zones;
 use std::cmp::Reverse;
 
 pub use self::cluster::Report;
+use tidings_proto::base::sorting::ColdSort;
+
 use self::facts::Facts;
 use crate::api::verdict::{Level, Verdict};
 
@@ -67,7 +69,7 @@ pub fn judge(facts: &Facts) -> Verdict {
             problems.extend(alarms::problem_of(alarm, facts));
         }
     }
-    problems.sort_by_key(|problem| Reverse(problem.level));
+    problems.cold_sort_by_key(|problem| Reverse(problem.level));
     let (level, summary) = match problems.first() {
         Some(worst) => (worst.level, worst.what.clone()),
         None => (Level::Ok, all_is_well(facts)),

@@ -111,6 +111,16 @@ impl Handle {
         &self,
         question: impl FnOnce(&View<'_>, &Stats) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
+        let answer =
+            self.query_any(Box::new(|view, stats| Box::new(question(view, stats)))).await?;
+        Ok(*answer.downcast().expect("the question has returned it"))
+    }
+
+    /// It is not generic, or each of hundreds of callers would compile it and its channel again.
+    async fn query_any(
+        &self,
+        question: Box<dyn FnOnce(&View<'_>, &Stats) -> Box<dyn Any + Send> + Send>,
+    ) -> Result<Box<dyn Any + Send>, Stopped> {
         let (answer, answered) = oneshot::channel();
         let boxed: Box<dyn for<'a> FnOnce(&View<'a>, &Stats) + Send> =
             Box::new(move |view, stats| {

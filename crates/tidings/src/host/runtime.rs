@@ -54,6 +54,8 @@ impl Runtime {
         &self,
         task: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
+        // Tokio compiles its machinery again for each type of task.
+        let task: Pin<Box<dyn Future<Output = T> + Send>> = Box::pin(task);
         self.handle.spawn(task.instrument(self.span.clone()))
     }
 

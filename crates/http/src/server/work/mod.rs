@@ -95,9 +95,15 @@ pub(crate) fn backlogged_client() -> Option<ClientId> {
 /// Spawns a task whose work counts as that of the present client.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     match CLIENT.try_with(Client::clone) {
-        Ok(client) => tokio::spawn(CLIENT.scope(client, task)),
-        Err(_) => tokio::spawn(task),
-    };
+        Ok(client) => detach(CLIENT.scope(client, task)),
+        Err(_) => detach(task),
+    }
+}
+
+/// Spawns a task of no client. Without the box, tokio would compile its machinery again for each.
+pub(crate) fn detach<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) {
+    let task: std::pin::Pin<Box<dyn Future<Output = T> + Send>> = Box::pin(task);
+    tokio::spawn(task);
 }
 
 /// Runs a job that has no effects. It begins in place, and begins again in a lane if it is costly.
