@@ -72,6 +72,8 @@ pub struct Peer {
     pub incarnation: u64,
     /// What it has announced with [`Cluster::offer`], if it may vote.
     pub offers: Option<VoterId>,
+    /// The bytes of state that its memory can hold. `None` if that is enough, or unknown.
+    pub capacity: Option<u64>,
     /// It runs a release without lasting streams.
     pub is_older: bool,
     /// The newest version of the gossip protocol that it knows.
@@ -168,6 +170,6 @@ pub enum Trouble {
     ForeignLog { log: String },
     /// The file of this voter cannot be read or written. Only consensus stops.
     Storage { reason: String },
-    /// The state uses nine tenths of its limit.
+    /// The state uses nine tenths of its limit, or three quarters of what this voter can hold.
     NearlyFull { bytes: u64 },
 }

@@ -1,5 +1,7 @@
 //! Tells the node how much memory the process may use, and how much it uses. Only Linux reports that.
 
+mod voter;
+
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -8,17 +10,21 @@ use rustix::process::{Resource, getrlimit};
 use tidings::{Node, Stopped};
 use tidings_proto::state::memory::ProcessMemory;
 
+pub use self::voter::VoterMemory;
 use crate::os::number_after;
 
 /// Runs until the node stops.
-pub async fn keep_measuring(node: Node) -> Result<(), Stopped> {
+pub async fn keep_measuring(node: Node, mut voter: Option<VoterMemory>) -> Result<(), Stopped> {
     loop {
         // A container can be resized while it runs.
         let ceilings = ceilings();
         for _ in 0..MEASUREMENTS_PER_REVIEW {
             // This fails while the process has no file left. The last measurement serves meanwhile.
             let status = fs::read_to_string("/proc/self/status").ok();
-            if let Some(process) = status.and_then(|status| measure(&ceilings, &status)) {
+            if let Some(mut process) = status.and_then(|status| measure(&ceilings, &status)) {
+                if let Some(voter) = &mut voter {
+                    process.reserved = voter.follow(&node, process).await;
+                }
                 node.set_memory(process).await?;
             }
             tokio::time::sleep(INTERVAL).await;
@@ -81,7 +87,7 @@ fn measure(ceilings: &[Ceiling], status: &str) -> Option<ProcessMemory> {
 
     let limit = ceilings.iter().map(|(limit, _)| *limit).min()?;
     let used = limit.saturating_sub(ceilings.iter().filter_map(left).min()?);
-    Some(ProcessMemory { limit: limit.try_into().ok()?, used: used.try_into().ok()? })
+    Some(ProcessMemory { limit: limit.try_into().ok()?, used: used.try_into().ok()?, reserved: 0 })
 }
 
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -119,6 +125,6 @@ mod tests {
     fn a_higher_limit_counts_if_less_is_left_of_it() {
         let ceilings = [(10_240, "RssAnon:"), (20_480, "VmSize:")];
         let measured = measure(&ceilings, "VmSize:\t 19 kB\nRssAnon:\t 2 kB\n");
-        assert_eq!(measured, Some(ProcessMemory { limit: 10_240, used: 9216 }));
+        assert_eq!(measured, Some(ProcessMemory { limit: 10_240, used: 9216, reserved: 0 }));
     }
 }

@@ -118,6 +118,16 @@ pub fn set_mmap_threshold() {
     }
 }
 
+/// Keeps glibc from reserving 64 MiB for each thread if the address space is limited, because that
+/// would leave none for data. Call it before a second thread starts.
+pub fn share_heap_if_limited() -> Result<(), String> {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    if getrlimit(Resource::As).current.is_some() && glibc::mallopt(glibc::M_ARENA_MAX, 1) == 0 {
+        return Err("cannot fit into the limit of `ulimit -v`: mallopt refused".to_owned());
+    }
+    Ok(())
+}
+
 /// The initial threshold of glibc.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const LARGE_BYTES: std::ffi::c_int = 128 * 1024;
@@ -128,6 +138,7 @@ mod glibc {
     use std::ffi::c_int;
 
     pub(super) const M_MMAP_THRESHOLD: c_int = -3;
+    pub(super) const M_ARENA_MAX: c_int = -8;
 
     unsafe extern "C" {
         pub(super) safe fn mallopt(parameter: c_int, value: c_int) -> c_int;

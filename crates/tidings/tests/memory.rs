@@ -13,7 +13,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 async fn start(network: &Network, name: &str, limit: usize) -> Node {
     let node = network.node(name).start().await.unwrap();
-    node.set_memory(ProcessMemory { limit, used: 0 }).await.unwrap();
+    node.set_memory(ProcessMemory { limit, used: 0, reserved: 0 }).await.unwrap();
     node
 }
 
@@ -81,7 +81,7 @@ async fn a_group_whose_parts_fit_only_one_by_one_is_refused_whole() {
     sleep(30 * SECOND).await;
     assert_eq!(keys(&small).await, 0);
 
-    small.set_memory(ProcessMemory { limit: 4 * LIMIT, used: 0 }).await.unwrap();
+    small.set_memory(ProcessMemory { limit: 4 * LIMIT, used: 0, reserved: 0 }).await.unwrap();
     sleep(600 * SECOND).await;
     assert_eq!(keys(&small).await, 2);
 }

@@ -49,7 +49,9 @@ pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
         return Err(Failure::Failed(format!("--die-with-parent {parent}: that process is gone")));
     }
     let loaded = config::load(flags)?;
+    let shared_heap = os::share_heap_if_limited();
     let log = log::start(loaded.settings.log_level, loaded.settings.log_format);
+    shared_heap.unwrap_or_else(|why| tracing::warn!("{why}"));
     os::set_mmap_threshold();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -253,7 +255,10 @@ async fn start(loaded: &mut Loaded) -> Result<(Node, Joining), Failure> {
         };
         if error.misuse() { Failure::Misuse(text) } else { Failure::Failed(text) }
     })?;
-    tokio::spawn(memory::keep_measuring(node.clone()));
+    tokio::spawn(memory::keep_measuring(
+        node.clone(),
+        loaded.settings.voter.then(Default::default),
+    ));
     joining.follow(&loaded.settings, &node);
     Ok((node, joining))
 }

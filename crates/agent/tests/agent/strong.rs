@@ -2,6 +2,8 @@
 
 mod browse;
 mod keys;
+#[cfg(target_os = "linux")]
+mod memory;
 mod outage;
 mod txn;
 

@@ -1,9 +1,11 @@
 //! Helpers that start voters, found a log, and send requests that elections cannot disturb.
 
+use std::process::Command;
+
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::support::{Agent, Answer, eventually, free_address};
+use crate::support::{Agent, Answer, eventually, free_address, tidings};
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -12,6 +14,7 @@ pub(crate) struct Voters {
     pub(crate) agents: Vec<Agent>,
     addresses: Vec<String>,
     flags: Vec<String>,
+    program: fn(&str) -> Command,
     dir: TempDir,
 }
 
@@ -25,7 +28,13 @@ impl Voters {
 
     /// Starts voters that know each other, but have no log yet.
     pub(crate) fn start(count: usize, flags: &[&str]) -> Voters {
+        Voters::start_by(|_| tidings(), count, flags)
+    }
+
+    /// `program` gives the command for the voter with a name.
+    pub(crate) fn start_by(program: fn(&str) -> Command, count: usize, flags: &[&str]) -> Voters {
         let mut voters = Voters {
+            program,
             agents: Vec::new(),
             addresses: (0..count).map(|_| free_address()).collect(),
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
@@ -71,7 +80,7 @@ impl Voters {
         let mut flags = vec!["--voter", "--data-dir", data, "--bind", &self.addresses[at]];
         flags.extend((at > 0).then_some(["--join", &self.addresses[0]]).into_iter().flatten());
         flags.extend(self.flags.iter().map(String::as_str));
-        Agent::start(NAMES[at], &flags)
+        Agent::start_by((self.program)(NAMES[at]), NAMES[at], &flags)
     }
 
     fn wait_until_known(&self, agent: &Agent) {

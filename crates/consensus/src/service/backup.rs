@@ -10,7 +10,7 @@ pub(super) fn encode(founding: Founding, state: State) -> impl FnOnce() -> Bytes
     move || {
         let mut file = [MAGIC, &[VERSION]].concat();
         founding.put(&mut file);
-        file.append(&mut state.encode());
+        file = state.encode_after(file);
         let checksum = blake3::hash(&file);
         file.extend_from_slice(checksum.as_bytes());
         file.into()

@@ -9,6 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
+use super::admission::Capacity;
 use super::knowledge::{shows_rollback, to_record};
 use super::member::Member;
 use super::messages::{Answer, Task};
@@ -132,6 +133,10 @@ impl Shared {
         loop {
             sleep(self.heartbeat).await;
             let status = member.replica.status();
+            // This loop wakes anyway, and also on a follower, which must know them once it leads.
+            let capacities = status.voters.iter().filter_map(|voter| self.capacity_of(&voter.name));
+            member.admission.follow(capacities);
+
             let (leader, others): (Vec<_>, Vec<_>) =
                 status.voters.iter().partition(|voter| Some(voter.id) == status.leader);
             if let Some(leader) = leader.first()
@@ -178,10 +183,16 @@ impl Shared {
                 }
             }
             let bytes = member.state(|state| state.bytes());
-            if bytes > STATE_BYTES_MAX / 10 * 9 {
+            let own = self.capacity_of(self.cluster.name());
+            if bytes > own.map_or(STATE_BYTES_MAX / 10 * 9, |capacity| capacity.bytes / 4 * 3) {
                 self.cluster.alarm(Trouble::NearlyFull { bytes });
             }
         }
+    }
+
+    fn capacity_of(&self, name: &str) -> Option<Capacity> {
+        let voter = self.cluster.member(name)?;
+        Some(Capacity { bytes: voter.capacity?, voter: voter.name })
     }
 }
 

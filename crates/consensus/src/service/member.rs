@@ -8,6 +8,7 @@ use tidings_proto::wire::record::Appended;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::admission::Admission;
 use super::forwarding::WAIT_MAX;
 use super::knowledge::shown;
 use super::listings::Listings;
@@ -29,6 +30,7 @@ pub(super) struct Member {
     pub(super) id: VoterId,
     pub(super) replica: Replica,
     pub(super) timers: Mutex<Timers>,
+    pub(super) admission: Admission,
     /// Held while the leader changes the voters.
     pub(super) changing: tokio::sync::Mutex<()>,
     /// The last check has found no leader with a majority.
@@ -54,6 +56,7 @@ impl Member {
             id,
             replica,
             timers,
+            admission: Admission::default(),
             changing,
             lacks_quorum,
             was_used,
@@ -98,6 +101,7 @@ impl Member {
         crate::state::check(&command)?;
         // A leader that has lost its majority says "nothing happened" while it still can.
         self.replica.leading().ok_or(Refusal::NotLeader)?;
+        let _admitted = self.state(|state| self.admission.admit(state, &command))?;
         Ok(self.replica.propose(command).await??)
     }
 

@@ -5,9 +5,10 @@
 //! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links` |
 //! | the end of a stream that answers | `serving`, its `outbox`, and the `turns` of all streams |
 //! | both ends of a request | the `rights` of its sender, and its `tokens` |
-//! | a voter | its file (`seat`), its answers (`member`, `listings`, `relay`), its `duties`, `timers` and `voters` |
+//! | a voter | its file (`seat`), its answers (`member`, `admission`, `listings`, `relay`), its `duties`, `timers` and `voters` |
 //! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `retiring`, `readiness`, `status`, `remedy`, all by `survey` |
 
+mod admission;
 mod answering;
 mod backup;
 mod contact;

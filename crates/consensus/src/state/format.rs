@@ -12,6 +12,11 @@ use tidings_proto::wire::record::{Appended, DecodeError, Decoded, Reader, Wire, 
 impl State {
     /// With a version in front, and the ring at the end if there is one. Snapshots and backups contain this.
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_after(Vec::new())
+    }
+
+    /// The same behind the head of a file.
+    pub(crate) fn encode_after(&self, mut out: Vec<u8>) -> Vec<u8> {
         let stored = Stored {
             base: self.base,
             index: self.index,
@@ -25,7 +30,10 @@ impl State {
                 Some(self.deletions.clone()).filter(|it| *it != Deletions::after(self.index)),
             ),
         };
-        let mut out = vec![FORMAT];
+
+        // A buffer that doubles as it grows could take twice the memory.
+        out.reserve_exact((self.bytes() + self.bytes() / 16) as usize);
+        out.push(FORMAT);
         stored.put(&mut out);
         self.ring.iter().for_each(|ring| ring.put(&mut out));
         out

@@ -96,4 +96,4 @@ fn checksum(entry: &Entry) -> u64 {
 }
 
 /// All voters must refuse the same commands, so this is a fixed number and not a `size_of`.
-const BOOKKEEPING_BYTES: u64 = 192;
+pub(super) const BOOKKEEPING_BYTES: u64 = 192;

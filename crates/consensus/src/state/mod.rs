@@ -6,6 +6,7 @@ mod commands;
 mod delays;
 mod deletions;
 mod format;
+mod growth;
 mod keys;
 mod operation;
 mod prefixes;

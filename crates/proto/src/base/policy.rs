@@ -43,6 +43,9 @@ pub const CORRECTIONS_TAG: &str = ".stale";
 /// The tag by which a node says that it leaves for good.
 #[doc(hidden)]
 pub const RETIRES_TAG: &str = ".retires";
+/// The tag in which a voter that is short of memory says how many bytes of Raft state it can hold.
+#[doc(hidden)]
+pub const CAPACITY_TAG: &str = ".capacity";
 /// The tag in which an agent names its problems.
 #[doc(hidden)]
 pub const PROBLEMS_TAG: &str = ".problems";

@@ -12,6 +12,8 @@ pub struct ProcessMemory {
     /// What the process may use.
     pub limit: usize,
     pub used: usize,
+    /// What must stay free for the snapshots and backups of a voter.
+    pub reserved: usize,
 }
 
 /// How much memory the entries may take.
@@ -35,8 +37,8 @@ impl MemoryBudget {
     /// While all entries take less, clients may add keys. The rest is for what a node holds twice at
     /// times: the index of its keys in a renewal, and entries on their way to the disk or a peer.
     pub fn for_clients(self) -> usize {
-        let ProcessMemory { limit, used } = self.process;
-        let available = (self.peak + limit / 10 * 9).saturating_sub(used);
+        let ProcessMemory { limit, used, reserved } = self.process;
+        let available = (self.peak + limit / 10 * 9).saturating_sub(used + reserved);
         available.min(limit / 5 * 2)
     }
 

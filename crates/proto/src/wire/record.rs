@@ -134,6 +134,9 @@ pub fn put_nested(out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
 /// Puts a length of several bytes in place of the one byte at `start`, without an allocation.
 fn put_long_length(out: &mut Vec<u8>, start: usize, length: usize) {
     let end = out.len();
+    if length > 1 << 20 {
+        out.reserve_exact(16); // or a full buffer with a backup would double for these few bytes
+    }
     put_varint(out, length as u64);
 
     // The last byte takes that place, and the others move in front of it.

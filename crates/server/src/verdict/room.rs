@@ -27,7 +27,7 @@ fn nearly_full(crowding: &Crowding) -> Problem {
 }
 
 fn memory_low(room: &Room) -> Option<Problem> {
-    let of_process = room.process.map(|ProcessMemory { limit, used }| {
+    let of_process = room.process.map(|ProcessMemory { limit, used, .. }| {
         format!("This agent uses {} of its {} of memory", in_units(used), in_units(limit))
     });
     let of_entries = room.memory.as_ref().map(|crowding| {

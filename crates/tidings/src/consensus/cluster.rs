@@ -78,6 +78,7 @@ impl NodeCluster {
             health,
             incarnation: member.incarnation,
             offers,
+            capacity: self.offers.capacity(member.id),
             is_older: is_older(member),
             protocol: member.protocol,
             retires,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use tidings_proto::base::policy::RETIRES_TAG;
+use tidings_proto::base::policy::{CAPACITY_TAG, RETIRES_TAG};
 use tidings_proto::io::Member;
 use tidings_proto::{NodeId, View};
 
@@ -12,15 +12,23 @@ use crate::mutex::locked;
 
 #[derive(Default)]
 pub(super) struct Offers {
-    /// The ids that members offer as voters.
-    voters: Mutex<BTreeMap<NodeId, u64>>,
+    voters: Mutex<BTreeMap<NodeId, Offer>>,
     /// The members that leave for good.
     retiring: Mutex<BTreeSet<NodeId>>,
 }
 
+struct Offer {
+    id: u64,
+    capacity: Option<u64>,
+}
+
 impl Offers {
     pub(super) fn voter(&self, member: NodeId) -> Option<u64> {
-        locked(&self.voters).get(&member).copied()
+        locked(&self.voters).get(&member).map(|offer| offer.id)
+    }
+
+    pub(super) fn capacity(&self, member: NodeId) -> Option<u64> {
+        locked(&self.voters).get(&member)?.capacity
     }
 
     pub(super) fn retires(&self, member: NodeId) -> bool {
@@ -41,8 +49,9 @@ impl Offers {
             Some(_) => retiring.insert(new.id),
             None => retiring.remove(&new.id),
         };
+        let capacity = new.tag(CAPACITY_TAG).and_then(|bytes| bytes.parse().ok());
         match new.tag(VOTER_TAG).and_then(|id| u64::from_str_radix(id, 16).ok()) {
-            Some(id) => voters.insert(new.id, id),
+            Some(id) => voters.insert(new.id, Offer { id, capacity }),
             None => voters.remove(&new.id),
         };
     }

@@ -51,7 +51,8 @@ fn a_warning_names_the_keyspace_and_its_writer_before_writes_are_refused() {
 #[test]
 fn one_value_that_is_too_large_for_an_empty_agent_raises_no_alarm() {
     let agent = Agent::start("a", &[]);
-    block_on(agent.app().node.set_memory(ProcessMemory { limit: MIB, used: 0 })).unwrap();
+    block_on(agent.app().node.set_memory(ProcessMemory { limit: MIB, used: 0, reserved: 0 }))
+        .unwrap();
 
     assert_ne!(agent.put("/v1/kv/large", &vec![1; 500_000]).status, 200);
     sleep(Duration::from_secs(5));
@@ -61,8 +62,10 @@ fn one_value_that_is_too_large_for_an_empty_agent_raises_no_alarm() {
 #[test]
 fn low_memory_is_a_warning_whether_keys_take_it_or_something_else() {
     let agent = Agent::start("a", &[]);
-    let measure =
-        |used| block_on(agent.app().node.set_memory(ProcessMemory { limit: MIB, used })).unwrap();
+    let measure = |used| {
+        block_on(agent.app().node.set_memory(ProcessMemory { limit: MIB, used, reserved: 0 }))
+            .unwrap();
+    };
 
     measure(MIB * 19 / 20);
     expect(&agent, "warning", "memory_low", "of its 1.0 MiB");

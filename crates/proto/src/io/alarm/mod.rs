@@ -263,7 +263,8 @@ pub enum Alarm {
         /// The file, and what failed.
         reason: String,
     },
-    /// Strong keys and sessions use nine tenths of their limit.
+    /// Strong keys and sessions use nine tenths of their limit, or three quarters of what the
+    /// memory of this voter can hold.
     ConsensusNearlyFull {
         /// Their size.
         bytes: u64,

@@ -277,7 +277,8 @@ impl Alarm {
             }
             Alarm::ConsensusNearlyFull { bytes } => {
                 write!(f, "strong keys and sessions take {} MiB, ", bytes >> 20)?;
-                f.write_str("which is near their limit: delete keys that you do not need")
+                f.write_str("which is near their limit or that of this voter's memory: ")?;
+                f.write_str("delete keys that you do not need")
             }
             Alarm::ConsensusHiddenKey { key } => {
                 let key = String::from_utf8_lossy(key);
