@@ -33,6 +33,7 @@ use tidings_proto::state::delta::EntryDelta;
 use tidings_proto::state::disk::{self, Recovered};
 use tidings_proto::state::entry::{Advert, Entry};
 use tidings_proto::state::epochs::Epochs;
+use tidings_proto::state::expiry::TtlAnswer;
 use tidings_proto::state::garbage::{CUT_MAX, CollectRequest, CollectResponse};
 use tidings_proto::state::store::Store;
 use tidings_proto::state::write_set::WriteSet;
@@ -193,6 +194,13 @@ pub fn entry_delta(data: &[u8]) {
 }
 
 pub fn advert(data: &[u8]) {
+    // A request for TTLs consists of adverts, and each gets such an answer.
+    if let Ok(answer) = TtlAnswer::decode(data) {
+        let mut again = Vec::new();
+        answer.put(&mut again);
+        assert_eq!(TtlAnswer::decode(&again), Ok(answer));
+    }
+
     let Ok(advert) = Advert::decode(data) else { return };
     assert_eq!(Advert::decode(&body(|out| advert.put(out, kind::FETCH))), Ok(advert));
 }

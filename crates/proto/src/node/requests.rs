@@ -173,6 +173,7 @@ impl Node {
                 Ok(())
             }
             RequestKind::Signed { lane } => self.on_pull_response(lane, Some(body)),
+            RequestKind::Ttls { writes } => self.replica().on_ttl_answers(&writes, body),
             RequestKind::Repair { slot } => self.replica().on_repair_answer(slot, body),
             RequestKind::Fetch { trail, .. } => {
                 self.on_stream_frame(body, Source::Gossip(peer, trail), asked.addr)
@@ -219,6 +220,7 @@ impl Node {
             RequestKind::Handover => {
                 self.lifecycle().on_handover_response(None).expect("nothing to read");
             }
+            RequestKind::Ttls { .. } => self.replica().on_ttl_request_failed(),
             RequestKind::Farewell => self.lifecycle().say_farewell(),
             RequestKind::Signed { lane } => {
                 self.on_pull_response(lane, None).expect("nothing to read");

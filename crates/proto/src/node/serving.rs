@@ -229,5 +229,5 @@ fn question_of(body: &[u8]) -> Result<Option<u8>, DecodeError> {
 }
 
 fn is_for_replica(question: u8) -> bool {
-    is_about_state(question) || question == kind::FETCH
+    is_about_state(question) || matches!(question, kind::FETCH | kind::TTL_REQUEST)
 }

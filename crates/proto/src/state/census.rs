@@ -17,6 +17,8 @@ pub struct Census {
     pub crowded: BTreeSet<EntrySlot>,
     /// Values that concurrent writes have taken beyond the limit of one write.
     pub oversized: BTreeSet<EntrySlot>,
+    /// Entries whose expiry rests on a wall clock.
+    pub estimated: BTreeSet<EntrySlot>,
 }
 
 impl Census {
@@ -30,6 +32,9 @@ impl Census {
         if entry.merged.is_some() && entry.value_bytes() > limits.value_bytes {
             self.oversized.insert(slot);
         }
+        if entry.has_estimated_ttl() {
+            self.estimated.insert(slot);
+        }
     }
 
     pub(super) fn remove(&mut self, slot: EntrySlot, entry: &Entry) {
@@ -37,6 +42,7 @@ impl Census {
         self.extended -= usize::from(entry.is_extended());
         self.crowded.remove(&slot);
         self.oversized.remove(&slot);
+        self.estimated.remove(&slot);
     }
 }
 
@@ -48,5 +54,5 @@ pub fn writers_tolerated(entry: &Entry, limits: &Limits) -> usize {
 }
 
 fn tombstone_bytes(entry: &Entry) -> usize {
-    if entry.is_live() { 0 } else { entry.bytes() + TOMBSTONE_OVERHEAD_BYTES }
+    if entry.is_tombstone() { entry.bytes() + TOMBSTONE_OVERHEAD_BYTES } else { 0 }
 }

@@ -38,6 +38,7 @@ impl Store {
         copy.key = kept.entry.key.clone();
         copy.keyspace = kept.entry.keyspace.clone();
         copy.superseded = std::mem::take(&mut kept.entry.superseded);
+        copy.fields.set_lifetime(kept.entry.fields.lifetime()); // the index of expiries has this one
         kept.entry = copy;
         self.touch(slot);
         Repair::Yes

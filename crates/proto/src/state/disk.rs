@@ -265,6 +265,10 @@ fn read_entry(stored: &[u8], earlier: Option<&Store>, key: &HashKey, now: Now) -
     {
         entry.key.clone_from(&kept.entry.key);
         entry.value.clone_from(&kept.entry.value);
+        if kept.entry.dot == entry.dot {
+            // The process has kept running, so its TTL needs no estimate.
+            entry.fields.set_lifetime(kept.entry.fields.lifetime());
+        }
     }
     Some(entry)
 }

@@ -104,7 +104,17 @@ impl Entry {
 
     /// Whether readers see a value.
     pub fn is_live(&self) -> bool {
-        self.value.is_some() && self.merged.as_ref().is_none_or(|merged| !merged.is_empty())
+        !self.is_tombstone() && !self.fields.lifetime().is_some_and(|lifetime| lifetime.is_hidden())
+    }
+
+    /// Whether it is a delete or a cleared value. An entry that a wall clock hides is neither.
+    pub fn is_tombstone(&self) -> bool {
+        self.value.is_none() || self.merged.as_ref().is_some_and(|merged| merged.is_empty())
+    }
+
+    /// Whether its expiry rests on a wall clock.
+    pub fn has_estimated_ttl(&self) -> bool {
+        self.fields.lifetime().is_some_and(|lifetime| lifetime.is_estimated())
     }
 
     /// Bytes of the key and the value.

@@ -3,12 +3,11 @@
 //! A node keeps and forwards fields that it does not know byte for byte, so old and new versions
 //! can run together.
 
-use std::time::Duration;
-
 use super::causal::Causes;
+pub use super::lifetime::Lifetime;
 use super::memory::ALLOCATION_BYTES;
 use crate::base::time::{Now, Time};
-use crate::limits::{ENTRY_EXTRA_BYTES_MAX, LIFETIME_MS_MAX};
+use crate::limits::ENTRY_EXTRA_BYTES_MAX;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_varint};
 
 /// All tags. Fields are encoded in ascending order, and later versions add higher tags.
@@ -31,17 +30,6 @@ struct Parts {
     generation: u64,
     /// Encoded fields of later versions.
     unknown: Vec<u8>,
-}
-
-/// The lifetime of an entry. A node sends the remaining time, and the receiver counts it from the
-/// arrival, so wall clocks do not matter. An entry expires late by the time that it was in transit,
-/// and never early, except for small differences in clock speed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lifetime {
-    /// The lifetime that the write specified.
-    pub whole: Duration,
-    /// When the entry expires on this node.
-    pub expires_at: Time,
 }
 
 impl Fields {
@@ -97,12 +85,7 @@ impl Fields {
         let Some(parts) = &self.0 else { return };
         if let Some(lifetime) = parts.lifetime {
             let mut body = Vec::with_capacity(24);
-            put_varint(&mut body, lifetime.whole.as_millis() as u64);
-            put_varint(
-                &mut body,
-                lifetime.expires_at.since(now).as_nanos().div_ceil(1_000_000) as u64,
-            );
-            wall_ms.into_iter().for_each(|wall_ms| put_varint(&mut body, wall_ms));
+            lifetime.put(&mut body, now, wall_ms);
             out.push(tag::LIFETIME);
             put_bytes(out, &body);
         }
@@ -157,28 +140,11 @@ fn read_number(body: &[u8], what: &'static str) -> Decoded<u64> {
     if number != 0 && r.is_empty() { Ok(number) } else { Err(DecodeError::Invalid(what)) }
 }
 
-impl Lifetime {
-    pub fn from(now: Time, whole: Duration) -> Lifetime {
-        Lifetime { whole, expires_at: now + whole }
-    }
-
-    fn read(body: &[u8], now: Now) -> Decoded<Lifetime> {
-        let mut r = Reader::new(body);
-        let (whole, left) = (r.varint("lifetime")?, r.varint("lifetime left")?);
-        if whole > LIFETIME_MS_MAX || left > whole {
-            return Err(DecodeError::Invalid("lifetime"));
-        }
-        // If the wall clock was set back in the meantime, the entry does not live longer.
-        let away = if r.is_empty() { 0 } else { now.wall_ms.saturating_sub(r.varint("written")?) };
-        let left = Duration::from_millis(left.saturating_sub(away));
-        Ok(Lifetime { whole: Duration::from_millis(whole), expires_at: now.mono + left })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::time::Duration;
 
     const NOW: Now = Now { mono: Time::from_secs(50), wall_ms: 1_000_000 };
 

@@ -17,6 +17,7 @@ pub mod flag;
 pub mod garbage;
 pub mod groups;
 pub mod holdings;
+pub mod lifetime;
 pub mod memory;
 mod rescue;
 pub mod room;

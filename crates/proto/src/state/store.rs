@@ -69,7 +69,7 @@ pub struct Store {
     /// Free slots in `entries`.
     pub(super) vacant: Vec<EntrySlot>,
     pub(super) by_order: BTreeMap<u64, EntrySlot>,
-    /// Entries with a lifetime, by expiry time.
+    /// Entries with a lifetime, by the time at which they are hidden or deleted.
     pub(super) expirations: BTreeSet<(Time, EntrySlot)>,
     next_order: u64,
     pub(super) vector: VersionVector,
@@ -164,7 +164,7 @@ impl Store {
         let entry = if force { entry } else { self.without_folded(entry) };
         // An expiring entry may have expired here and not yet at the peer.
         let expiring =
-            entry.expires_at().is_some() && self.slot(&entry.keyspace, &entry.key).is_none();
+            entry.fields.lifetime().is_some() && self.slot(&entry.keyspace, &entry.key).is_none();
         let ordered = match force && !expiring {
             true => Ok(entry),
             false if self.is_stale(&entry) => Err(MergeResult::Stale),
@@ -639,7 +639,7 @@ impl Store {
     pub(super) fn count_in(&mut self, slot: EntrySlot, entry: &Entry) -> u128 {
         let fingerprint = entry.fingerprint(&self.key);
         self.holdings.add(slot, entry);
-        if !entry.is_live() {
+        if entry.is_tombstone() {
             self.dead.insert(slot);
         }
         self.census.add(slot, entry, &self.limits);
@@ -653,8 +653,8 @@ impl Store {
             self.entry_fingerprint += fingerprint;
             self.live_changes.push(LiveChange { fingerprint, slot, live: true });
         }
-        if let Some(expires_at) = entry.expires_at() {
-            self.expirations.insert((expires_at, slot));
+        if let Some(lifetime) = entry.fields.lifetime() {
+            self.expirations.insert((lifetime.next_change(), slot));
         }
         fingerprint
     }
@@ -674,8 +674,8 @@ impl Store {
             self.entry_fingerprint -= *fingerprint;
             self.live_changes.push(LiveChange { fingerprint: *fingerprint, slot, live: false });
         }
-        if let Some(expires_at) = entry.expires_at() {
-            self.expirations.remove(&(expires_at, slot));
+        if let Some(lifetime) = entry.fields.lifetime() {
+            self.expirations.remove(&(lifetime.next_change(), slot));
         }
     }
 

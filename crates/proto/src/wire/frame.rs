@@ -120,6 +120,9 @@ pub mod kind {
     pub const RANGES_RESPONSE: u8 = 79;
     /// Restricts the following `DELTA_REQUEST` to the keyspaces with room of their own.
     pub const ESSENTIALS: u8 = 86;
+    /// Asks what is left of the TTLs of some writes. Releases before 0.7 skip it.
+    pub const TTL_REQUEST: u8 = 87;
+    pub const TTL_RESPONSE: u8 = 88;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

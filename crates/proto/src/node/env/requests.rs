@@ -71,6 +71,10 @@ pub(crate) enum RequestKind {
     Repair {
         slot: EntrySlot,
     },
+    /// Asks what is left of the TTLs of these writes.
+    Ttls {
+        writes: Vec<(EntrySlot, Dot)>,
+    },
     /// A step of a pull of signed state.
     Signed {
         lane: PullLane,
@@ -111,6 +115,7 @@ impl RequestKind {
             | RequestKind::EventCheck
             | RequestKind::Signed { .. }
             | RequestKind::Fetch { .. }
+            | RequestKind::Ttls { .. }
             | RequestKind::Repair { .. } => BytesFor::Digest,
         }
     }

@@ -81,6 +81,7 @@ impl ReplicaCx<'_> {
                     }
                 }
                 kind::FETCH => self.put_fetched(&Advert::decode(body)?, sender, response),
+                kind::TTL_REQUEST => self.put_ttls(body, response)?,
                 kind::EPOCH | kind::RESYNC => {} // `may_send_state` has read them
                 _ => self.env.stats.frame_unknown += 1,
             }

@@ -17,6 +17,7 @@ use crate::node::replica::ReplicaCx;
 use crate::signed::SHADOWED;
 use crate::state::delta::EntryDelta;
 use crate::state::entry::Entry;
+use crate::state::expiry::Visibility;
 use crate::state::flag;
 use crate::state::store::{EntrySlot, MergeResult};
 
@@ -217,7 +218,7 @@ impl ReplicaCx<'_> {
         }
         self.keep_delta(slot, delta);
         let entry = &self.replica.store.kept(slot).entry;
-        if !entry.is_live() {
+        if entry.is_tombstone() {
             let member = self.swim.member_of(entry.dot.origin);
             let name = member.map(|slot| self.swim.table().facts(slot).name.clone());
             self.replica.deletes.note(entry, name);
@@ -286,9 +287,14 @@ impl ReplicaCx<'_> {
     /// Expires entries. If there are more than the limit, the next call handles the rest at once.
     pub(crate) fn expire_entries(&mut self) {
         for _ in 0..EXPIRATIONS_MAX {
-            let Some(slot) = self.replica.store.expire_next(self.env.now.mono) else { return };
-            self.env.stats.entries_ended += 1;
-            self.key_event(slot);
+            match self.replica.store.expire_next(self.env.now.mono) {
+                None => return,
+                Some((_, Visibility::Unchanged)) => {}
+                Some((slot, Visibility::Changed)) => {
+                    self.env.stats.entries_ended += 1;
+                    self.key_event(slot);
+                }
+            }
         }
     }
 }

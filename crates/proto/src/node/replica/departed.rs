@@ -118,8 +118,8 @@ impl ReplicaCx<'_> {
         let few = 2 * store.counts().1 / kept;
         let found = slots.filter_map(|slot| {
             let entry = &store.get(slot)?.entry;
-            // Only its owner may write a service.
-            let may = entry.is_live() && *entry.keyspace != *SERVICES;
+            // Only its owner may write a service. An estimated TTL would replace the measured ones.
+            let may = entry.is_live() && *entry.keyspace != *SERVICES && !entry.has_estimated_ttl();
             let writer = entry.dot.origin;
             (may && store.entries_of(writer) <= few && is_kept(&writer))
                 .then_some((slot, entry.dot))

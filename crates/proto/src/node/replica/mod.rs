@@ -15,6 +15,7 @@
 //! | `readers` | reads that wait until this node has caught up with a client session |
 //! | `conflicts`, `divergence` | lists the writes that have lost; notices a difference that lasts |
 //! | `refusals`, `oversized` | handles entries that a limit rejects; values that have merged beyond their limit |
+//! | `ttl_checks` | asks peers for the TTLs that a restart has left to the wall clock |
 //! | `essentials` | repairs the services of a node that has no room for keys |
 //! | `updates`, `report` | encodes updates for gossip; answers what operators ask |
 
@@ -46,6 +47,7 @@ mod retention;
 mod scrub;
 pub(crate) mod sync;
 mod sync_state;
+mod ttl_checks;
 mod updates;
 mod writes;
 
@@ -76,6 +78,7 @@ use crate::node::replica::pulling::Pulling;
 use crate::node::replica::readers::Readers;
 use crate::node::replica::scrub::Scrub;
 use crate::node::replica::sync::Syncs;
+use crate::node::replica::ttl_checks::TtlChecks;
 use crate::node::replica::writes::Writes;
 use crate::node::swim::{Replicated, Swim};
 use crate::state::deletes::RecentDeletes;
@@ -104,6 +107,7 @@ pub(crate) struct Replica {
     interests: Interests,
     sync: Syncs,
     scrub: Scrub,
+    ttl_checks: TtlChecks,
     state_mismatch: Mismatch,
     divergence: Divergence,
     /// Notices for the router.
@@ -143,6 +147,7 @@ impl Replica {
             interests: Interests::default(),
             sync: Syncs::default(),
             scrub: Scrub::default(),
+            ttl_checks: TtlChecks::new(now.mono),
             state_mismatch: Mismatch::default(),
             divergence: Divergence::default(),
             taken: Vec::new(),
@@ -172,6 +177,7 @@ impl Replica {
             .next_deadline()
             .min(self.flags.next_deadline())
             .min(self.store.next_expiry())
+            .min(self.ttl_checks.next_deadline(&self.store))
             .min(self.pulling.next_deadline())
             .min(self.emitter.next_deadline())
             .min(self.writes.retry_at)
@@ -313,6 +319,7 @@ impl ReplicaCx<'_> {
             self.run_sync_timers();
             self.run_flags();
             self.expire_entries();
+            self.run_ttl_checks();
             self.run_emitter();
         }
         self.run_policies();

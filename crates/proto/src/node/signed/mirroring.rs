@@ -67,7 +67,7 @@ impl SignedCx<'_> {
     /// The unsigned entry of a key, as an item.
     fn unsigned(&self, keyspace: &str, key: &[u8]) -> Option<SignedItem> {
         let entry = &self.replica.store().find(keyspace, key)?.entry;
-        let value = entry.value.clone().filter(|_| entry.merged.is_none());
+        let value = entry.value.clone().filter(|_| entry.is_live() && entry.merged.is_none());
         Some(SignedItem { written_ms: entry.timestamp.wall_ms().min(TIME_MAX - 1), value })
     }
 
