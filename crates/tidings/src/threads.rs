@@ -3,10 +3,11 @@
 //! Tokio panics in that case, which ends the agent. So nothing here may use its `spawn_blocking`, or
 //! give it a host name. This is public for the agent, so any release may change it.
 
+mod lookups;
+
 use std::any::Any;
 use std::cell::RefCell;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, ThreadId};
@@ -15,6 +16,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
+pub use self::lookups::resolve;
 use crate::mutex::locked;
 
 /// What becomes of work for which the system refuses a thread.
@@ -37,6 +39,15 @@ pub async fn run_or<T: Send + 'static>(
     if_refused: IfRefused,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
+    let result = run_any(if_refused, Box::new(|| Box::new(work()))).await;
+    *result.downcast().expect("the work has returned it")
+}
+
+/// It is not generic, or each caller would compile it and its channel again.
+async fn run_any(
+    if_refused: IfRefused,
+    work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
+) -> Box<dyn Any + Send> {
     let place = PLACES.with(Arc::clone).acquire_owned().await;
     let runtime = Handle::current();
     let span = tracing::Span::current();
@@ -66,16 +77,6 @@ pub fn take_kept<T: Any>(is_wanted: impl Fn(&T) -> bool) -> Option<Box<T>> {
         let place = kept.iter().position(|(_, value)| value.downcast_ref().is_some_and(&is_wanted));
         kept.remove(place?).1.downcast().ok()
     })
-}
-
-/// The addresses of `HOST:PORT`. Only a name needs a thread.
-pub async fn resolve(target: &str) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(addr) = target.parse() {
-        return Ok(vec![addr]);
-    }
-
-    let target = target.to_owned();
-    run(move || target.to_socket_addrs().map(Vec::from_iter)).await
 }
 
 /// Whether the system has lately refused a thread.

@@ -31,7 +31,7 @@ const EXEMPT: [&str; 9] = [
     "/sites/copies.rs",
     "/store/large.rs",
     "/testing/",
-    "/threads.rs",
+    "/threads",
     "trials.rs",
 ];
 
