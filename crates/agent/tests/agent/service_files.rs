@@ -262,3 +262,21 @@ fn a_script_gets_the_limit_of_open_files_with_which_the_agent_was_started() {
         eventually(output, || agent.get("/v1/agent/checks").text().contains(output).then_some(()));
     }
 }
+
+#[test]
+fn a_file_with_named_ports_never_offers_port_0() {
+    let folder = tempfile::tempdir().unwrap();
+    let marked = r#"service {
+        name = "marked"
+        ports = [{ name = "rpc", port = 9090 }, { name = "http", port = 8080, default = true }]
+    }"#;
+    let unmarked = r#"{"service": {"name": "unmarked", "ports": [{"name": "http", "port": 81}]}}"#;
+    fs::write(folder.path().join("marked.hcl"), marked).unwrap();
+    fs::write(folder.path().join("unmarked.json"), unmarked).unwrap();
+
+    let agent = Agent::start("a", &["--services", folder.path().to_str().unwrap()]);
+    agent.wait_until_ready();
+
+    let services = agent.get("/v1/agent/services").json();
+    assert_eq!([&services["marked"]["Port"], &services["unmarked"]["Port"]], [8080, 81]);
+}

@@ -78,6 +78,24 @@ fn a_registration_in_another_namespace_or_without_a_port_is_refused() {
     assert_eq!(agent.get("/v1/tidings/status").json()["warnings"], json!([]));
 }
 
+#[test]
+fn a_service_with_named_ports_is_served_at_its_default_port() {
+    let agent = Agent::start("a", &[]);
+    agent.wait_until_ready();
+    let ports = json!([{"Name": "rpc", "Port": 90}, {"Name": "http", "Port": 80, "Default": true}]);
+
+    for (name, port, served) in [("named", 0, 80), ("both", 70, 70)] {
+        let own = json!({ "Name": name, "Port": port, "Ports": ports });
+        let service = json!({ "Service": name, "Port": port, "Ports": ports });
+        let external = json!({ "Node": "x", "Address": "x.test", "Service": service });
+        assert_eq!(put(&agent, "agent/service/register", &own).status, 200);
+        assert_eq!(put(&agent, "catalog/register", &external).status, 200);
+
+        let found = agent.get(&format!("/v1/catalog/service/{name}")).json();
+        assert_eq!([&found[0]["ServicePort"], &found[1]["ServicePort"]], [served; 2]);
+    }
+}
+
 #[cfg(feature = "consensus")]
 #[test]
 fn sessions_and_transactions_have_one_namespace_and_find_a_node_by_its_id() {

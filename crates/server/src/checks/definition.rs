@@ -143,12 +143,13 @@ impl Definition {
             return Err(fields.refuse("Name", "the name of the service"));
         };
         unsupported::check_namespace(fields, source)?;
-        unsupported::check_port(fields, source)?;
+        let port = unsupported::service_port(fields, source)?;
+        unsupported::warn_of_other_ports(fields, port);
         let id = match fields.id("ID")? {
             Some(id) => id,
             None => fields.id("Name")?.unwrap_or_default(),
         };
-        let mut service = Service::new(name, fields.number("Port")?.unwrap_or(0)).id(&id);
+        let mut service = Service::new(name, port).id(&id);
         service.tags = fields.words("Tags")?;
         service.address = address::of_service(fields)?;
         service.meta = fields.map("Meta")?;

@@ -45,7 +45,7 @@ pub use results::Unreported;
 pub use store::Saved;
 pub use store::StoredService; // for its fuzz target
 pub use store::trials as saved_trials; // for its fuzz target
-pub use unsupported::check_namespace;
+pub use unsupported::{check_namespace, service_port};
 pub use views::CheckView;
 
 /// Bytes of a check's output that are kept. The rest is cut off.
