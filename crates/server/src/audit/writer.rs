@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -209,7 +210,21 @@ impl Writer {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    tidings_files::private::options().append(true).open(path)
+    let inherited = match path.to_str() {
+        Some("/dev/stdout" | "/dev/fd/1" | "/proc/self/fd/1") => {
+            Some(io::stdout().as_fd().try_clone_to_owned()?)
+        }
+        Some("/dev/stderr" | "/dev/fd/2" | "/proc/self/fd/2") => {
+            Some(io::stderr().as_fd().try_clone_to_owned()?)
+        }
+        _ => None,
+    };
+
+    // A socket of systemd, or a pipe of another user, cannot be opened by its path.
+    match inherited.map(File::from) {
+        Some(stream) if !stream.metadata()?.is_file() => Ok(stream),
+        _ => tidings_files::private::options().append(true).open(path),
+    }
 }
 
 fn append(mut file: &File, lines: &[u8]) -> io::Result<()> {

@@ -80,3 +80,23 @@ fn a_full_disk_loses_audit_lines_but_no_request_and_the_gap_is_recorded() {
     agent.signal("HUP");
     assert!(lines(&log, "\"lost\":3").contains(&"gap".to_owned()));
 }
+
+/// systemd gives a service such an output.
+#[test]
+fn the_audit_log_can_be_a_standard_output_that_is_a_socket() {
+    use std::io::{BufRead, BufReader};
+
+    let journal = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = journal.local_addr().unwrap().port();
+    let script = format!(r#"exec "$0" "$@" > /dev/tcp/127.0.0.1/{port}"#);
+    let mut redirected = std::process::Command::new("bash");
+    redirected.args(["-c", &script, env!("CARGO_BIN_EXE_tidings")]);
+
+    let agent = Agent::start_by(redirected, "a", &["--audit-log", "/dev/stdout"]);
+    agent.wait_until_ready();
+    assert_eq!(agent.put("/v1/kv/audited", b"value").status, 200);
+
+    let (stream, _) = journal.accept().unwrap();
+    stream.set_read_timeout(Some(crate::support::PATIENCE)).unwrap();
+    assert!(BufReader::new(stream).lines().any(|line| line.unwrap().contains("audited")));
+}
