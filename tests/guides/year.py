@@ -76,6 +76,8 @@ class Year:
         words = names | {ADDRESSES[old]: ADDRESSES[new] for old, new in names.items()}
         for label, command, expected in commands:
             adapted = re.sub(r"[\w.-]+", lambda word: words.get(word[0], word[0]), command)
+            if "setup remove" in adapted and label == "replace":
+                adapted += " --wiped"  # or else the enrolled hosts would have to be replaced first
             if command.split()[0] == "deploy":
                 self.deploy()
             else:

@@ -4,6 +4,7 @@ mod applying;
 mod damage;
 mod groups;
 mod limits;
+mod revoked;
 mod tls;
 mod upkeep;
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tidings::signatures::IssuerTerms;
+use tidings::signatures::succession::{self, RevokedNames};
 use tidings_server::api::signatures::Issuer;
 use tidings_server::failure::Failure;
 use tidings_server::text;
@@ -33,6 +34,9 @@ pub(crate) struct Delegate {
     /// Go on although the list beside the key may lack hosts with roles.
     #[arg(long)]
     force: bool,
+    /// Let the revoked names of an earlier authority end with it. Replace the enrolment tokens first.
+    #[arg(long, requires = "force")]
+    forget_revoked: bool,
     /// The file to write [default: NAME.issuer].
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -52,6 +56,9 @@ pub(super) fn delegate(flags: &Delegate) -> Result<(), Failure> {
     let terms = flags.except.iter().map(|it| text::trim(it)).fold(terms, IssuerTerms::except);
     let terms = flags.service.iter().map(|it| text::trim(it)).fold(terms, IssuerTerms::service);
     let made = match flags.force {
+        true if flags.forget_revoked => {
+            succession::delegate(&authority, &terms, &file, RevokedNames::Forget)
+        }
         true => authority.delegate_unlisted(&terms, &file),
         false => authority.delegate(&terms, &file),
     };

@@ -20,7 +20,7 @@ use super::pool::{Pool, WAN_CERT};
 use super::report::{Action, Change, Report};
 use super::tls::{self, TlsCertificates};
 use super::tokens::words;
-use super::{drafts, image, issuers, settings, strays, users};
+use super::{drafts, exposure, image, issuers, settings, strays, users};
 use crate::progress::Progress;
 
 /// The hosts and groups that get a new key, although what it may do stays the same.
@@ -62,6 +62,7 @@ pub(super) fn derive(
     folder.save(inventory)?;
     create_secrets(folder, inventory)?;
     let regrouped = issuers::update(folder, inventory, &renewal.issuers)?;
+    exposure::recount(folder, inventory)?;
 
     let mut report = group_tasks(folder, inventory, &regrouped);
     let gateways = due_gateways(folder, inventory, renewal)?;
@@ -284,6 +285,9 @@ fn group_tasks(folder: &Folder, inventory: &Inventory, changed: &[String]) -> Re
     if state.founded && (lacks_token || !changed.is_empty()) {
         report.preparation =
             Some(format!("first: run `tidings setup finish {root}` for the groups"));
+    }
+    if state.rotation.is_none() && inventory.has_exposed_tokens() {
+        report.tasks.push(format!("then: {}", exposure::advice(folder)));
     }
     if state.rotation.is_none() && state.former_issuers().next().is_some() {
         report.tasks.push(format!(

@@ -8,7 +8,7 @@ use tidings_server::acl::WAN_POLICY;
 use tidings_server::api::members::Member;
 use tidings_server::api::sites::Site;
 use tidings_server::api::status::Status;
-use tidings_server::api::verdict::Verdict;
+use tidings_server::api::verdict::{Problem, Verdict};
 use tidings_server::api::{consensus, ring};
 use tidings_server::config::strong::ALL_KEYS;
 use tidings_server::failure::{Failure, print_error};
@@ -122,7 +122,7 @@ async fn admit_groups(
     }
 
     for group in &inventory.groups {
-        update_policy(agent, folder, group).await?;
+        update_policy(agent, folder, inventory, group).await?;
         if inventory.state.admitted.insert(group.name.clone()) {
             let token = Token::of_group(&group.name);
             token.replace_restored(agent, folder).await?;
@@ -255,7 +255,9 @@ async fn works(agent: &Client) -> Result<([String; 2], Verdict), Failure> {
     let log: consensus::Status = get(agent, LOG).await?;
     let store: ring::Status = get(agent, RING).await?;
     let verdict: Verdict = get(agent, VERDICT).await?;
-    if let Some(worst) = verdict.widest().problems.first() {
+    // Only deployments can end this one, so it must not fail them.
+    let is_obstacle = |problem: &&Problem| problem.name != "enrol_token_exposed";
+    if let Some(worst) = verdict.widest().problems.iter().find(is_obstacle) {
         return Err(Failure::Failed(plain(&worst.what)));
     }
     let Some(leader) = log.leader.filter(|_| crate::ring::waiting::has_started(&store)) else {

@@ -10,7 +10,7 @@ use super::inventory::Inventory;
 use super::obstacle::Obstacle;
 use super::report::Output;
 use super::state::{Rotation, Secret, Step};
-use super::{Rotate, users};
+use super::{Rotate, exposure, users};
 use crate::plain;
 
 pub(super) fn conclusion(
@@ -25,7 +25,14 @@ pub(super) fn conclusion(
     let skipped =
         BTreeSet::from_iter(skipped.iter().filter_map(|obstacle| obstacle.host.as_deref()));
 
-    Ok(if !rotation.removed.is_empty() {
+    if inventory.has_exposed_tokens() {
+        return Ok(format!(
+            "This rotation has ended, but a revoked host may have the new secrets too.\nnext: {}",
+            exposure::advice(folder)
+        ));
+    }
+
+    let outcome = if !rotation.removed.is_empty() {
         format!(
             "This rotation has ended, but removed hosts may have the new secrets too: {}\n\
              next: run `tidings setup rotate {} all`",
@@ -42,6 +49,26 @@ pub(super) fn conclusion(
         "The rotation is complete. The hosts were not checked.".to_owned()
     } else {
         "The rotation is complete. No host of this folder accepts the old secrets.".to_owned()
+    };
+    Ok(Vec::from_iter([outcome].into_iter().chain(left_out(folder, inventory, rotation)))
+        .join("\n"))
+}
+
+/// What a thief keeps after a rotation that sounds as if it shut everybody out.
+fn left_out(folder: &Folder, inventory: &Inventory, rotation: &Rotation) -> Option<String> {
+    let root = quoted(folder.root());
+    if rotation.has(Secret::EnrolToken) {
+        return Some(format!(
+            "note: the old token may have fetched secrets and certificates. After a theft, follow \
+             this rotation with `tidings setup rotate {root} all`"
+        ));
+    }
+
+    (rotation.what.contains(&Secret::All) && !inventory.groups.is_empty()).then(|| {
+        format!(
+            "note: `all` leaves out the enrolment tokens, so whoever has a present one can still \
+             enrol. To replace them, run `tidings setup rotate {root} enrol-token` before `all`"
+        )
     })
 }
 
@@ -84,6 +111,10 @@ pub(super) fn print_tasks(
     rotation: &Rotation,
     output: Output,
 ) -> Result<(), Failure> {
+    if let Some(note) = left_out(folder, inventory, rotation).filter(|_| rotation.step == Step::Add)
+    {
+        output.task(&note)?;
+    }
     for task in tasks(folder, inventory, rotation) {
         output.task(&format!("then: {task}"))?;
     }

@@ -15,7 +15,7 @@ use tidings_server::text;
 use toml::Table;
 
 use super::document;
-use super::state::{Rotation, State};
+use super::state::{EnrolTokens, Rotation, State};
 
 pub(super) const VERSION: i64 = 1;
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
@@ -124,6 +124,10 @@ pub(super) struct Host {
 }
 
 impl Inventory {
+    pub(super) fn has_exposed_tokens(&self) -> bool {
+        !self.groups.is_empty() && self.state.enrol_tokens == Some(EnrolTokens::Exposed)
+    }
+
     pub(super) fn parse(text: &str) -> Result<Inventory, String> {
         let mut inventory: Inventory = parse_versioned(text)?;
         inventory.state = State {

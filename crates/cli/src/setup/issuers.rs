@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidings::signatures::succession::{extended, leads_on};
+use tidings::signatures::succession::{self, RevokedNames, extended, leads_on};
 use tidings::signatures::{Authority, IssuerStatus, IssuerTerms};
 use tidings_server::enrolment::groups::{self, Groups, Secrets, token_hash};
 use tidings_server::failure::Failure;
@@ -13,7 +13,7 @@ use super::folder::{
 };
 use super::inventory::{Group, ISSUER_DIGITS, Inventory, SecretsFrom};
 use super::settings::{HTTPS, address};
-use super::state::{Issuer, State};
+use super::state::{EnrolTokens, Issuer, State};
 
 /// It is not in `authority`, because every rotation needs it.
 pub(super) const ISSUERS: &str = "issuers";
@@ -47,6 +47,7 @@ pub(super) fn update(
     let groups = Groups {
         succession: folder.read(SUCCESSION)?,
         issuers: inventory.voters().map(|host| address(host, HTTPS)).collect(),
+        has_exposed_tokens: inventory.has_exposed_tokens(),
         groups: groups.collect::<Result<_, _>>()?,
     };
     let earlier = folder.load(&folder.path(ISSUED_GROUPS))?;
@@ -141,7 +142,14 @@ fn delegate(folder: &Folder, inventory: &mut Inventory, group: &Group) -> Result
         return [&file, LIST].iter().try_for_each(|name| folder.pretend_change(name));
     };
     create_folder(&folder.path(ISSUERS))?;
-    authority.delegate_unlisted(&terms, &folder.path(&file)).map(drop).map_err(refused)
+
+    let revoked = match inventory.state.enrol_tokens {
+        Some(EnrolTokens::Replaced) => RevokedNames::Forget,
+        Some(EnrolTokens::Exposed) | None => RevokedNames::CarryOver,
+    };
+    succession::delegate(&authority, &terms, &folder.path(&file), revoked)
+        .map(drop)
+        .map_err(refused)
 }
 
 /// Hosts with roles that are not in `setup.toml` count too, also those of another authority.

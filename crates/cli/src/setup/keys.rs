@@ -5,7 +5,7 @@
 use std::fs;
 
 use tidings::signatures::Authority;
-use tidings::signatures::succession::trust_only;
+use tidings::signatures::succession::{carry_over, trust_only};
 use tidings_server::config::is_key;
 use tidings_server::failure::Failure;
 use tidings_server::tls::issuing;
@@ -173,7 +173,15 @@ impl Folder {
                 }
                 self.rename(&new, &own)
             }),
-            Step::Drop => trust_only(&self.open_keys()?).map_err(refused),
+            Step::Drop => {
+                let authority = self.open_keys()?;
+                // The old key may have revoked a host since the issuers were made.
+                if inventory.has_exposed_tokens() {
+                    let covers = |name: &str| inventory.groups.iter().any(|of| of.covers(name));
+                    carry_over(&authority, &covers).map_err(refused)?;
+                }
+                trust_only(&authority).map_err(refused)
+            }
         }
     }
 

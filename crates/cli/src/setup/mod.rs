@@ -20,6 +20,7 @@ mod strays;
 mod users;
 
 mod asking;
+mod exposure;
 mod pool;
 
 mod certificates;

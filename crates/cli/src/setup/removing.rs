@@ -18,7 +18,7 @@ use super::pool::Pool;
 use super::report::Output;
 use super::state::Issuer;
 use super::tokens::Token;
-use super::{Remove, issuers, strays, validating};
+use super::{Remove, exposure, issuers, strays, validating};
 use crate::{Daemon, block_on, warn};
 
 /// The folders of removed hosts, which may have an operator's edits.
@@ -51,6 +51,9 @@ pub(super) fn run(flags: &Remove, daemon: &Daemon) -> Result<(), Failure> {
 
     if !hosts.is_empty() {
         shut_out(&folder, &inventory, &hosts, flags)?;
+    }
+    if !wiped {
+        exposure::review(&folder, &mut inventory)?;
     }
     let groups = BTreeSet::from_iter(issuers.iter().map(|issuer| &issuer.group));
     issuers::revoke(&folder, &mut inventory.state, &issuers)?;
@@ -191,17 +194,13 @@ fn print_tasks(
         output
             .task("note: a host whose disk is wiped needs no revocation: remove it with --wiped")?;
     }
-    if !inventory.groups.is_empty() && removed.iter().any(|host| host.voter) {
-        let root = quoted(folder.root());
-        output.task(&format!(
-            "then: unless their disks are wiped, run `tidings setup rotate {root} enrol-token` to \
-             its end, because voters see those tokens"
-        ))?;
+    if inventory.has_exposed_tokens() {
+        return Ok(()); // the report, or the end of the rotation, asks for these and for all others
     }
     output.task(&format!(
         "then: unless their disks are wiped, run `tidings setup rotate {} {}`",
         quoted(folder.root()),
-        secrets_of(inventory, removed).join(" ")
+        secrets_of(removed).join(" ")
     ))
 }
 
@@ -299,12 +298,9 @@ fn put_away(folder: &Folder, parent: &str, name: &str) -> Result<(), Failure> {
     folder.rename(&format!("{parent}/{name}"), &format!("{REMOVED}/{name}-{now}"))
 }
 
-fn secrets_of(inventory: &Inventory, removed: &[Host]) -> Vec<&'static str> {
+fn secrets_of(removed: &[Host]) -> Vec<&'static str> {
     let mut secrets = vec!["keyring", "metrics-token", "dns-token"];
     secrets.extend(removed.iter().any(|host| host.voter).then_some("recovery-token"));
     secrets.extend(removed.iter().any(|host| host.store).then_some("redis-password"));
-
-    let has_issued = !inventory.groups.is_empty() && removed.iter().any(|host| host.voter);
-    secrets.extend(has_issued.then_some("issuer"));
     secrets
 }

@@ -11,10 +11,10 @@ use super::guidance::{conclusion, print_tasks, progress, report_repetition, titl
 use super::inventory::Inventory;
 use super::obstacle::refusal;
 use super::report::{Output, Report};
-use super::state::{Rotation, Secret, State, Step};
+use super::state::{EnrolTokens, Rotation, Secret, State, Step};
 use super::tls::TlsCertificates;
 use super::tokens::{Token, update_policy, words};
-use super::{Rotate, issuers, users, validating};
+use super::{Rotate, exposure, issuers, users, validating};
 use crate::{Daemon, block_on, plain};
 
 pub(super) fn run(flags: &Rotate, daemon: &Daemon) -> Result<(), Failure> {
@@ -29,6 +29,10 @@ pub(super) fn run(flags: &Rotate, daemon: &Daemon) -> Result<(), Failure> {
     if is_repetition(&rotation, flags)? {
         report_repetition(&folder, &inventory, &rotation, output)?;
         return output.end(&folder, &inventory, &Report::default());
+    }
+
+    if inventory.state.rotation.is_none() && !flags.force {
+        exposure::check(&folder, &inventory, &rotation)?;
     }
 
     let step = rotation.steps().get(rotation.taken()).copied();
@@ -112,6 +116,9 @@ fn check_keys(
     if rotation.has(Secret::Issuer) || rotation.has(Secret::TlsAuthority) {
         folder.check_online()?;
     }
+    if rotation.has(Secret::Authority) && inventory.state.rotation.is_none() {
+        exposure::check_room(folder, inventory)?;
+    }
     if rotation.has(Secret::Issuer) && !rotation.has(Secret::Authority) {
         folder.open_keys()?;
     }
@@ -184,6 +191,7 @@ fn under_way(inventory: &Inventory, Rotate { what, id, .. }: &Rotate) -> Result<
                 step: Step::Add,
                 is_written: false,
                 removed: Vec::new(),
+                saw_revocation: false,
             });
         }
     };
@@ -201,6 +209,9 @@ fn write_step(
 
     // This comes first, while the folder still has all that it needs to reach the voters.
     block_on(rotate_words(folder, inventory, rotation))?;
+    if rotation.has(Secret::EnrolToken) && step == Step::Drop && !rotation.saw_revocation {
+        inventory.state.enrol_tokens = Some(EnrolTokens::Replaced);
+    }
     if rotation.has(Secret::Keyring) {
         folder.rotate_keyring(step)?;
     }
@@ -239,7 +250,7 @@ async fn rotate_words(
 ) -> Result<(), Failure> {
     let voters = voters(folder, inventory)?;
     for group in inventory.groups.iter().filter(|_| rotation.has(Secret::EnrolToken)) {
-        update_policy(first_ready(&voters).await?.0, folder, group).await?;
+        update_policy(first_ready(&voters).await?.0, folder, inventory, group).await?;
     }
 
     for (_, file) in words(inventory).into_iter().filter(|(secret, _)| rotation.has(*secret)) {

@@ -22,6 +22,10 @@ pub(super) struct State {
     pub(super) admitted: BTreeSet<String>,
     /// Whether a backup may have earlier tokens than this folder.
     pub(super) has_rotated: bool,
+    /// The revoked hosts of groups and certificates of voters, as of the last command.
+    pub(super) revoked_holders: Option<usize>,
+    /// `None` until such a revocation or a rotation of these tokens.
+    pub(super) enrol_tokens: Option<EnrolTokens>,
     /// The ids of the rotations that have ended, with what each has replaced.
     pub(super) ended: BTreeMap<String, BTreeSet<Secret>>,
     pub(super) last_rotation: Option<Rotation>,
@@ -39,6 +43,15 @@ pub(super) struct Issuer {
     pub(super) services: BTreeSet<String>,
 }
 
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum EnrolTokens {
+    /// A revoked host has one.
+    Exposed,
+    /// They were made after the last revocation.
+    Replaced,
+}
+
 /// A change of secrets that is under way.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -51,6 +64,9 @@ pub(super) struct Rotation {
     /// The hosts that were removed since it began.
     #[serde(default)]
     pub(super) removed: Vec<String>,
+    /// Whether a holder of an enrolment token was revoked since it began.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) saw_revocation: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
+use tidings_server::api::members::Member;
 use tidings_server::failure::Failure;
 
 use super::asking::get;
@@ -151,21 +152,27 @@ pub(super) fn words(inventory: &Inventory) -> Vec<(Secret, String)> {
     all
 }
 
-/// Makes the policy of a group allow just its names and services.
+/// Empties the policy of a group, so that its token only enrols. While a voter runs a release that
+/// needs the policy for that, it allows just the group's names and services.
 pub(super) async fn update_policy(
     agent: &Client,
     folder: &Folder,
+    inventory: &Inventory,
     group: &Group,
 ) -> Result<(), Failure> {
-    let mut rules = json!({});
-    let services = group.services.iter().map(|service| ("service", service));
-    for (kind, name) in services.chain([("node", &group.names())]) {
-        let rule = match name.strip_suffix('*') {
-            Some(start) => &mut rules[format!("{kind}_prefix")][start],
-            None => &mut rules[kind][name],
-        };
-        *rule = json!({"policy": "write"});
-    }
+    let members: Vec<Member> = get(agent, "/v1/tidings/members").await?;
+    let is_voter = |member: &&Member| inventory.voters().any(|host| host.name == member.name);
+    let rules = match members.iter().filter(is_voter).find(|voter| needs_policy(voter.release())) {
+        Some(voter) => {
+            warn(&format!(
+                "the token of {} can change the catalog until you upgrade {} to 0.7, and run \
+                 `tidings setup finish` again",
+                group.name, voter.name
+            ));
+            rules_of(group)
+        }
+        None => json!({}),
+    };
     let wanted = json!({"Name": Token::of_group(&group.name).policy, "Rules": rules.to_string()});
 
     let mut path = "/v1/acl/policy".to_owned();
@@ -188,6 +195,25 @@ pub(super) async fn create_policy(agent: &Client, name: &str, rules: &str) -> Re
     Ok(())
 }
 
+/// A member that announces no release has a guess such as `0.6+`, and counts as older.
+fn needs_policy(release: &str) -> bool {
+    let numbers = release.split('.').map_while(|number| number.parse::<u32>().ok());
+    numbers.lt([0, 7])
+}
+
+fn rules_of(group: &Group) -> Value {
+    let mut rules = json!({});
+    let services = group.services.iter().map(|service| ("service", service));
+    for (kind, name) in services.chain([("node", &group.names())]) {
+        let rule = match name.strip_suffix('*') {
+            Some(start) => &mut rules[format!("{kind}_prefix")][start],
+            None => &mut rules[kind][name],
+        };
+        *rule = json!({"policy": "write"});
+    }
+    rules
+}
+
 async fn find(agent: &Client, secret: &str) -> Result<Option<Value>, Failure> {
     let answer =
         agent.with_token(secret)?.answer(Method::GET, "/v1/acl/token/self", Bytes::new()).await?;
@@ -205,4 +231,15 @@ async fn delete(agent: &Client, token: &Value) -> Result<(), Failure> {
         warn(&plain(&String::from_utf8_lossy(warning.as_bytes())));
     }
     answer.into_body().map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_releases_before_0_7_need_the_policy() {
+        assert!(["0.6.0", "0.5", "0.3-0.4", "0.6+", "unknown"].into_iter().all(needs_policy));
+        assert!(!["0.7.0", "0.10.1", "1.0.0-rc.1"].into_iter().any(needs_policy));
+    }
 }

@@ -11,10 +11,10 @@ use tidings_server::text;
 use toml::{Table, Value};
 
 use super::folder::{Folder, INVENTORY, KEYRING, failed, is_secret, next};
-use super::inventory::{Inventory, check_name};
+use super::inventory::{Group, Inventory, check_name};
 use super::settings::Wanted;
 use super::tokens::words;
-use super::{damage, issuers};
+use super::{damage, exposure, issuers};
 use crate::Daemon;
 
 /// These follow from other keys of the file. So does each setting that names a derived file.
@@ -40,6 +40,7 @@ pub(super) fn open(path: &Path, daemon: &Daemon) -> Result<(Folder, Inventory), 
 
     issuers::recall(&folder, &mut inventory)?;
     damage::check(&folder, &inventory)?;
+    exposure::review(&folder, &mut inventory)?;
     Ok((folder, inventory))
 }
 
@@ -67,6 +68,7 @@ pub(super) fn check(inventory: &Inventory, daemon: &Daemon) -> Result<(), String
     for group in &inventory.groups {
         check_settings(&Wanted::of_group(inventory, group), [&inventory.settings, &group.settings])
             .and_then(|()| check_services(&group.services))
+            .and_then(|()| check_client_certificate(inventory, group))
             .map_err(|why| format!("for the group {}: {why}", group.name))?;
     }
     Ok(())
@@ -122,6 +124,25 @@ fn check_settings(wanted: &Wanted, given: [&Table; 2]) -> Result<(), String> {
         }
     }
     elsewhere::read(&wanted.text()).map(drop)
+}
+
+/// Enrolment gives no certificate for TLS, so such voters would refuse each handshake.
+fn check_client_certificate(inventory: &Inventory, group: &Group) -> Result<(), String> {
+    let tls_of = |wanted: Wanted| elsewhere::read(&wanted.text()).map(|loaded| loaded.settings.tls);
+    if tls_of(Wanted::of_group(inventory, group))?.cert_file.is_some() {
+        return Ok(());
+    }
+
+    for voter in inventory.voters() {
+        if tls_of(Wanted::of_host(inventory, voter, Vec::new()))?.verify_clients {
+            return Err(format!(
+                "its hosts cannot enrol at {}, which has tls_verify_clients: remove that, or give \
+                 the group tls_cert_file and tls_key_file",
+                voter.name
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn check_services(services: &BTreeSet<String>) -> Result<(), String> {

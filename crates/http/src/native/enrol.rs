@@ -12,6 +12,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use tidings::Status;
 use tidings::signatures::enrolment::{Application, Denial};
+use tidings_proto::base::sorting::ColdSort;
 use tidings_proto::trust::delegation::Scope;
 use tidings_server::acl::{Resource, Rights};
 use tidings_server::config::fingerprints::Fingerprints;
@@ -37,8 +38,16 @@ pub(super) async fn enrol(
     let asked = read(&app, body).await?;
     let issuer =
         app.enrolment.issuer(&app.node, &asked, Claim::Token(token)).await.map_err(refused)?;
-    caller.write(Resource::Node, asked.name())?;
-    let services = services(issuer.scope(), caller.rights());
+
+    // Write permissions would also let a group's token change the catalog.
+    let issuing = app.enrolment.issuing();
+    let services = if issuing.is_some_and(|issuing| issuing.is_token_of(&issuer, token)) {
+        issuer.scope().services.clone()
+    } else {
+        caller.write(Resource::Node, asked.name())?;
+        services(issuer.scope(), caller.rights())
+    };
+
     let answer = issuer.enrol(&asked, services.clone()).await.map_err(refused)?;
     tracing::info!("enrolled {:?} with the services {services:?}", asked.name());
     Ok(answer)
@@ -67,7 +76,6 @@ pub(super) async fn secrets(
     }
 
     let asked = read(&app, body).await?;
-    caller.write(Resource::Node, asked.name())?;
     let handout = issuing.secrets(&app.node, &asked, token).await.map_err(refused)?;
     tracing::info!("gave {:?} the secrets of its group", asked.name());
     json(&handout, false)
@@ -130,7 +138,7 @@ async fn read(app: &App, body: Body) -> Result<Application, ApiError> {
 fn services(scope: &Scope, rights: &Rights) -> Vec<String> {
     let mut candidates = [scope.services.clone(), rights.writable_services()].concat();
     // The widest come first, and make the others needless.
-    candidates.sort_by_key(|it| (!it.ends_with('*'), it.len()));
+    candidates.cold_sort_by_key(|it| (!it.ends_with('*'), it.len()));
     let mut both = Scope::default();
     for service in candidates {
         let is_writable = match service.strip_suffix('*') {

@@ -12,9 +12,11 @@ use hyper::http::request::Builder;
 use hyper::{Request, StatusCode};
 use serde::de::DeserializeOwned;
 use tidings::signatures::enrolment::Applicant;
+use tidings::{Node, Stopped};
 use tokio::task::JoinSet;
 
-use super::groups::{Handout, Notice};
+use super::groups::{Edition, Handout, Notice};
+use super::revoked::RevokedIssuers;
 use crate::config::Settings;
 use crate::config::access::TlsSettings;
 use crate::outbound::ClientTls;
@@ -58,6 +60,7 @@ pub(super) struct Issuers<T> {
     transport: Arc<T>,
     addrs: Vec<String>,
     token_file: Option<PathBuf>,
+    pub(super) revoked: RevokedIssuers,
 }
 
 /// Why there is no new certificate, or no new secrets.
@@ -87,7 +90,34 @@ impl<T: Transport> Issuers<T> {
     pub(super) fn new(settings: &Settings, transport: T) -> Issuers<T> {
         let enrolment = settings.signatures.enrolment.clone();
         let transport = Arc::new(transport);
-        Issuers { transport, addrs: enrolment.issuers, token_file: enrolment.token_file }
+        Issuers {
+            transport,
+            addrs: enrolment.issuers,
+            token_file: enrolment.token_file,
+            revoked: RevokedIssuers::default(),
+        }
+    }
+
+    /// Learns from the node which issuers are revoked.
+    pub(super) async fn review(&mut self, node: &Node, learnt: &[String]) -> Result<(), Stopped> {
+        let mut revoked = self.revoked.clone();
+        let known = learnt.iter().take(LEARNT_MAX).chain(&self.addrs).chain(&revoked.addrs);
+        let known = BTreeSet::from_iter(known.cloned());
+        let wall_ms = node.for_enrolment().wall_ms();
+
+        let reviewed = node.query(move |view, _| {
+            revoked.review(view, &known, wall_ms);
+            revoked
+        });
+        self.revoked = reviewed.await?;
+        Ok(())
+    }
+
+    fn check_standing(&self, addr: &str) -> Result<(), Refusal> {
+        if self.revoked.addrs.contains(addr) {
+            return Err(Refusal::at(addr, "that issuer is revoked, so it is not asked"));
+        }
+        Ok(())
     }
 
     pub(super) async fn ask(
@@ -134,14 +164,34 @@ impl<T: Transport> Issuers<T> {
         self.apply(addr, self.with_token("/v1/tidings/enrol")?, applicant, clock).await
     }
 
-    /// Asks those of the settings and those that the host has learnt, all at once. It verifies none,
-    /// or a host that has missed a change of the TLS authority could never learn of it.
-    pub(super) async fn notices(&self, learnt: &[String]) -> (Vec<(String, Notice)>, Vec<Refusal>) {
-        let addrs = BTreeSet::from_iter(learnt.iter().take(LEARNT_MAX).chain(&self.addrs).cloned());
+    /// Asks those that the host has learnt. Its image may still name a voter that was removed, so the
+    /// others are asked only if none of the first has reached the `wanted` edition.
+    pub(super) async fn notices(
+        &self,
+        learnt: &[String],
+        wanted: Edition,
+    ) -> (Vec<(String, Notice)>, Vec<Refusal>) {
+        let learnt = BTreeSet::from_iter(learnt.iter().take(LEARNT_MAX));
+        let (mut notices, mut refusals) = self.notices_at(&learnt).await;
+
+        if notices.iter().all(|(_, notice)| notice.edition < wanted) {
+            let others = &BTreeSet::from_iter(&self.addrs) - &learnt;
+            let (more_notices, more_refusals) = self.notices_at(&others).await;
+            notices.extend(more_notices);
+            refusals.extend(more_refusals);
+        }
+        (notices, refusals)
+    }
+
+    /// Asks all at once. It verifies none, or a host that has missed a change of the TLS authority
+    /// could never learn of it.
+    async fn notices_at(&self, addrs: &BTreeSet<&String>) -> (Vec<(String, Notice)>, Vec<Refusal>) {
         let mut asked = JoinSet::new();
-        for addr in addrs {
+        for addr in addrs.iter().copied().cloned() {
             let transport = Arc::clone(&self.transport);
+            let standing = self.check_standing(&addr);
             asked.spawn(async move {
+                standing?;
                 let call = Request::get(NOTICE).extension(Unverified);
                 let answer = send(&*transport, &addr, call, String::new()).await?;
                 parse(&addr, &answer).map(|notice| (addr, notice))
@@ -186,6 +236,7 @@ impl<T: Transport> Issuers<T> {
         applicant: &mut Applicant,
         clock: Clock<'_>,
     ) -> Result<(), Refusal> {
+        self.check_standing(addr)?;
         let answer = send(&*self.transport, addr, call, applicant.application(clock())).await?;
         applicant.accept(&answer, clock()).map_err(|why| Refusal::at(addr, &why))
     }

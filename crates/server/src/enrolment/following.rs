@@ -1,6 +1,7 @@
 //! Brings a host of a group up to date: its authorities, then its issuer, and then its secrets.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use tidings::signatures::enrolment::Applicant;
 
@@ -52,6 +53,28 @@ impl Follower {
         if self.lacks_secrets() { Edition::default() } else { self.kept.handout.edition }
     }
 
+    /// The addresses of the issuers that it has learnt.
+    pub(super) fn issuers(&self) -> &[String] {
+        &self.kept.handout.issuers
+    }
+
+    pub(super) fn revoked(&self) -> &BTreeSet<String> {
+        &self.kept.revoked
+    }
+
+    pub(super) async fn keep_revoked(&mut self, addrs: &BTreeSet<String>) -> Result<(), Refusal> {
+        if self.kept.revoked == *addrs {
+            return Ok(());
+        }
+
+        let mut kept = Kept { revoked: addrs.clone(), ..self.kept.clone() };
+        // With a false serial, that voter would keep this host from the real files for good.
+        if kept.source.take_if(|source| addrs.contains(source)).is_some() {
+            kept.handout.edition.serial = 0;
+        }
+        self.keep(kept).await
+    }
+
     pub(super) async fn ask<T: Transport>(
         &mut self,
         issuers: &Issuers<T>,
@@ -59,7 +82,11 @@ impl Follower {
         clock: Clock<'_>,
         occasion: Occasion,
     ) -> Result<(), Refusal> {
-        let (mut notices, mut refusals) = issuers.notices(&self.kept.handout.issuers).await;
+        let wanted = match occasion {
+            Occasion::News(announced) => announced,
+            Occasion::Renewal | Occasion::Silence => Edition::default(),
+        };
+        let (mut notices, mut refusals) = issuers.notices(self.issuers(), wanted).await;
         fastrand::shuffle(&mut notices);
         notices.sort_by_key(|(_, notice)| Reverse(notice.edition));
 
@@ -136,7 +163,7 @@ impl Follower {
 
         // Anybody could have written the notice that has led here.
         self.check_order(addr, handout.edition)?;
-        self.keep(Kept { handout, link: self.kept.link.clone() }).await
+        self.keep(Kept { handout, source: Some(addr.to_owned()), ..self.kept.clone() }).await
     }
 
     /// After an error it still counts as behind, and so tries again.

@@ -17,6 +17,9 @@ pub struct Groups {
     /// `HOST:PORT` of each issuing agent.
     pub issuers: Vec<String>,
     pub groups: Vec<Group>,
+    /// Whether a revoked host has one of their enrolment tokens.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_exposed_tokens: bool,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

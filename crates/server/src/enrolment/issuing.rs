@@ -16,6 +16,7 @@ use crate::text;
 /// that this agent does not have yet.
 pub struct Issuing {
     pub notice: Notice,
+    pub has_exposed_tokens: bool,
     pub(super) groups: Vec<(Group, IssuerKey)>,
 }
 
@@ -26,6 +27,11 @@ impl Issuing {
         Issuing::of_file(path).map(Some).map_err(|expected| {
             Failure::Misuse(format!("issuer_groups {}: expected {expected}", existing_path(path)))
         })
+    }
+
+    /// Whether this is the enrolment token of the group for which that issuer signs.
+    pub fn is_token_of(&self, issuer: &Issuer<'_>, token: &[u8]) -> bool {
+        self.groups.iter().any(|(group, key)| issuer.has_key(key) && group.has_token(token))
     }
 
     /// The secrets for a host that has a valid certificate of a group, and its enrolment token.
@@ -73,6 +79,6 @@ impl Issuing {
             succession: content.succession,
             ids: groups.iter().map(|(_, key)| key.id()).collect(),
         };
-        Ok(Issuing { notice, groups })
+        Ok(Issuing { notice, groups, has_exposed_tokens: content.has_exposed_tokens })
     }
 }

@@ -1,6 +1,7 @@
 //! What a host keeps from its issuers. One file has all of it, and those that the settings name
 //! are derived from that one, so that a crash between two writes mixes nothing up.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
@@ -18,6 +19,10 @@ use crate::text;
 pub(super) struct Kept {
     pub(super) link: Link,
     pub(super) handout: Handout,
+    /// The address from which it has the handout.
+    pub(super) source: Option<String>,
+    /// The addresses of revoked issuers. A start asks before gossip can name them.
+    pub(super) revoked: BTreeSet<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -25,6 +30,9 @@ struct StateFile {
     version: u32,
     link: String,
     handout: Handout,
+    source: Option<String>,
+    #[serde(default)]
+    revoked: BTreeSet<String>,
 }
 
 /// Without it, a reload could derive files from a state that was replaced meanwhile.
@@ -34,13 +42,18 @@ impl Kept {
     /// Reads the state, and derives the other files from it and from the image.
     pub(super) fn restore(place: &Following) -> Result<Kept, String> {
         let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut kept = Kept { link: link_of_image(place)?, handout: Handout::default() };
+        let mut kept = Kept {
+            link: link_of_image(place)?,
+            handout: Handout::default(),
+            source: None,
+            revoked: BTreeSet::new(),
+        };
 
         let file = place.folder.join(STATE);
         let found = if_present(fs::read(&file)).map_err(failed(&file))?;
         match found.as_deref().map(Kept::parse) {
             Some(Some(found)) if found.link.serial >= kept.link.serial => kept = found,
-            Some(Some(found)) => kept.handout = found.handout,
+            Some(Some(found)) => kept = Kept { link: kept.link, ..found },
             // Nobody logs in to delete it, and the issuers have all that it had.
             Some(None) => tracing::warn!("{} is damaged: using the image", file.display()),
             None => {}
@@ -53,8 +66,8 @@ impl Kept {
     /// Returns whether any file has changed.
     pub(super) fn save(&self, place: &Following) -> Result<bool, String> {
         let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
-        let state =
-            StateFile { version: VERSION, link: self.link.text(), handout: self.handout.clone() };
+        let Kept { link, handout, source, revoked } = self.clone();
+        let state = StateFile { version: VERSION, link: link.text(), handout, source, revoked };
         let json = serde_json::to_string(&state).expect("texts are JSON");
 
         let is_new = write(place, STATE, &format!("{json}\n{}\n", blake3::hash(json.as_bytes())))?;
@@ -73,7 +86,8 @@ impl Kept {
         if state.version != VERSION || blake3::hash(json.as_bytes()).to_hex().as_str() != hash {
             return None;
         }
-        Some(Kept { link: Link::last_of(&state.link)?, handout: state.handout })
+        let StateFile { link, handout, source, revoked, .. } = state;
+        Some(Kept { link: Link::last_of(&link)?, handout, source, revoked })
     }
 
     fn derive(&self, place: &Following) -> Result<bool, String> {

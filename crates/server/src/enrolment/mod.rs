@@ -7,6 +7,7 @@ mod issuing;
 mod kept;
 mod listening;
 mod renewing;
+mod revoked;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -39,8 +39,9 @@ impl<T: Transport> Enrolled<T> {
     ) -> Result<Option<Self>, Failure> {
         let follower = Follower::open(settings).map_err(Failure::Misuse)?;
         let Some(applicant) = applicant(settings)? else { return Ok(None) };
-        let mut enrolled =
-            Enrolled { applicant, issuers: Issuers::new(settings, transport), follower };
+        let mut issuers = Issuers::new(settings, transport);
+        issuers.revoked.addrs.extend(follower.iter().flat_map(Follower::revoked).cloned());
+        let mut enrolled = Enrolled { applicant, issuers, follower };
 
         let mut pause = PAUSE_MIN;
         loop {
@@ -125,6 +126,9 @@ impl<T: Transport> Enrolled<T> {
             None
         };
 
+        let learnt = self.follower.as_ref().map(Follower::issuers).unwrap_or_default();
+        self.issuers.review(node, learnt).await?;
+
         let is_due = self.applicant.is_due(node.for_enrolment()).await?;
         Ok(if is_due { Some(Occasion::Renewal) } else { heard })
     }
@@ -155,6 +159,8 @@ impl<T: Transport> Enrolled<T> {
         saved.map_err(|error| error.to_string())?;
 
         if let Some(follower) = &mut self.follower {
+            let kept = follower.keep_revoked(&self.issuers.revoked.addrs).await;
+            kept.map_err(|refusal| refusal.text)?;
             follower.mend_files().await.map_err(|refusal| refusal.text)?;
         }
 

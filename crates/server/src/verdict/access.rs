@@ -98,7 +98,7 @@ fn acl_room(percent: usize) -> Option<Problem> {
     Some(row.problem(&what))
 }
 
-fn enrolment(access: &Access) -> [Option<Problem>; 2] {
+fn enrolment(access: &Access) -> [Option<Problem>; 3] {
     let renewal = access.renewal_fault.as_ref().map(|why| {
         let what = format!("this agent cannot renew its certificate or secrets: {why}");
         rows::RENEWAL_FAILING.problem(&what)
@@ -107,7 +107,8 @@ fn enrolment(access: &Access) -> [Option<Problem>; 2] {
         let what = format!("this agent enrols no hosts: {why}");
         rows::ISSUER_BLOCKED.problem(&what)
     });
-    [renewal, issuer]
+    let exposed = rows::ENROL_TOKEN_EXPOSED;
+    [renewal, issuer, access.has_exposed_tokens.then(|| exposed.problem(exposed.title))]
 }
 
 fn revocations(fullness: Fullness) -> Option<Problem> {

@@ -164,6 +164,7 @@ pub struct Access {
     pub revocations: Fullness,
     pub renewal_fault: Option<String>,
     pub issuer_obstacle: Option<String>,
+    pub has_exposed_tokens: bool,
     pub audit_fault: Option<String>,
 }
 

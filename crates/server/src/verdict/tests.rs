@@ -145,6 +145,7 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
         acl_duplicates: 1,
         renewal_fault: why.clone(),
         issuer_obstacle: why.clone(),
+        has_exposed_tokens: true,
         audit_fault: why,
     };
     let mut facts = Facts { access, ..Facts::default() };

@@ -43,7 +43,8 @@ impl SizeLimit {
             }
             SizeLimit::Present => {
                 "change the authority, as `tidings setup rotate FOLDER authority` does, which ends \
-                 its revocations"
+                 its revocations; with issuers, replace their enrolment tokens first, and give \
+                 `authority delegate` the flag --forget-revoked"
             }
         }
     }

@@ -14,6 +14,7 @@ use tidings_proto::trust::delegation::{
 use super::authority::random_seed;
 use super::editing::{Editor, Reserve};
 use super::files::{self, expected, line, unwritable};
+use super::succession::{RevokedNames, carry_over};
 use super::{Authority, FileError, Terms};
 
 /// What an issuer may sign. By default its certificates last for seven days, and have no service.
@@ -132,11 +133,21 @@ impl Authority {
     }
 
     /// The same, but the caller has made sure that the limits cover no host with roles which the
-    /// list of this authority lacks.
+    /// list of this authority lacks. The names within the limits that another authority in the file
+    /// has revoked stay revoked for issuers, also after that authority is retired.
     pub fn delegate_unlisted(
         &self,
         terms: &IssuerTerms,
         key_file: &Path,
+    ) -> Result<IssuerStatus, FileError> {
+        self.make_issuer(terms, key_file, RevokedNames::CarryOver)
+    }
+
+    pub(super) fn make_issuer(
+        &self,
+        terms: &IssuerTerms,
+        key_file: &Path,
+        revoked: RevokedNames,
     ) -> Result<IssuerStatus, FileError> {
         terms.check().map_err(|what| expected(key_file, what))?;
         let (scope, name, file) = (&terms.0, &terms.0.issuer, &self.authorities);
@@ -155,6 +166,10 @@ impl Authority {
                 return Err(expected(key_file, what));
             }
         }
+        if revoked == RevokedNames::CarryOver {
+            carry_over(self, &|host| scope.covers(host))?;
+        }
+
         let seed = random_seed().map_err(unwritable(key_file))?;
         let key = files::signing_key(key_file, &seed)?.public_key();
         let delegation = Delegation::issue(&self.key, key, scope)

@@ -7,9 +7,9 @@ use serde_json::Value;
 use super::applying::FILE;
 use super::{Desk, files};
 use crate::network::in_a_network;
-use crate::support::{Agent, eventually, tidings};
+use crate::support::{Agent, eventually, tidings, try_request_with};
 
-const CLUSTER: &str = "version = 1
+pub(super) const CLUSTER: &str = "version = 1
 [[hosts]]
 name = 'a'
 address = '127.0.0.1'
@@ -21,7 +21,7 @@ services = ['web', 'api-*']
 ";
 
 impl Desk {
-    fn found(secrets: &str) -> (Desk, Agent) {
+    pub(super) fn found(secrets: &str) -> (Desk, Agent) {
         let desk = Desk::with_file(&format!("{CLUSTER}secrets = '{secrets}'\n"));
         desk.run("setup apply x");
         let voter = desk.start("a", "x/hosts/a", "127.0.0.1:7946");
@@ -30,14 +30,8 @@ impl Desk {
     }
 
     /// Starts a host from a copy of the image as it is now.
-    fn boot(&self, name: &str) -> Agent {
-        fs::create_dir(self.path(name)).unwrap();
-        for file in self.path("x/groups/web").read_dir().unwrap().map(Result::unwrap) {
-            if file.path().is_file() {
-                fs::copy(file.path(), self.path(name).join(file.file_name())).unwrap();
-            }
-        }
-
+    pub(super) fn boot(&self, name: &str) -> Agent {
+        self.copy("x/groups/web", name);
         let agent = self.start(name, name, "127.0.0.1:0");
         eventually("it has joined", || {
             self.at_voter("members --status alive").contains(name).then_some(())
@@ -45,9 +39,19 @@ impl Desk {
         agent
     }
 
-    fn start(&self, name: &str, etc: &str, bind: &str) -> Agent {
+    pub(super) fn copy(&self, from: &str, to: &str) {
+        fs::create_dir(self.path(to)).unwrap();
+        for file in self.path(from).read_dir().unwrap().map(Result::unwrap) {
+            if file.path().is_file() {
+                fs::copy(file.path(), self.path(to).join(file.file_name())).unwrap();
+            }
+        }
+    }
+
+    pub(super) fn start(&self, name: &str, etc: &str, bind: &str) -> Agent {
         let settings = self.read(&format!("{etc}/agent.toml")).replace("/etc/tidings", etc);
         let settings = settings.replace("/var/lib/tidings", name).replace("/var/log/tidings", name);
+        let settings = settings.replace("0.0.0.0", bind.split(':').next().unwrap());
         let file = format!("{name}.toml");
         fs::write(self.path(&file), settings).unwrap();
         fs::create_dir_all(self.path(name)).unwrap();
@@ -57,7 +61,7 @@ impl Desk {
         Agent::start_by(command, name, &["--config", &file, "--bind", bind, "--profile", "lan"])
     }
 
-    fn at_voter(&self, line: &str) -> String {
+    pub(super) fn at_voter(&self, line: &str) -> String {
         let mut command = tidings();
         command.args(["--http-addr", "https://127.0.0.1:8501"]).args(line.split(' '));
         command.env("TIDINGS_CACERT", self.path("x/tls-ca.pem"));
@@ -69,7 +73,7 @@ impl Desk {
     }
 
     /// Takes a step as soon as nothing is in its way, and reloads the voter.
-    fn step(&self, words: &str) -> String {
+    pub(super) fn step(&self, words: &str) -> String {
         let mut attempts =
             (1..=4).map(|number| (number, self.attempt(&format!("setup rotate x {words}"))));
         let (_, output) =
@@ -129,7 +133,6 @@ fn a_step_lists_all_its_obstacles_and_skips_only_the_named_ones() {
     in_a_network(|| {
         let (desk, _voter) = Desk::found("image");
         let _host = desk.boot("web-1");
-        // The voter listens on all addresses, but its certificate is not good for this one.
         desk.run("setup add x dead=127.0.0.2");
 
         assert!(desk.step("dns-token --skip dead").contains("build the image of web"));
@@ -193,4 +196,38 @@ fn an_issuer_that_was_made_by_hand_does_not_end_unnoticed_with_its_authority() {
         desk.at_voter("reload");
         assert!(desk.step("--step 3").contains("Step 3 of 3"));
     });
+}
+
+#[test]
+fn the_token_of_a_group_enrols_and_changes_nothing_else() {
+    in_a_network(|| {
+        let (desk, voter) = Desk::found("image");
+        let _host = desk.boot("web-1");
+        assert!(desk.run("authority show web-1/cluster-production/node.cert").contains("api-*"));
+
+        let token = desk.read("x/enrol-web.token");
+        let headers = format!("Host: localhost\r\nX-Consul-Token: {}", token.trim());
+        for (route, body) in [
+            (
+                "catalog/register",
+                r#"{"Node":"web-9","Address":"a.test","Service":{"Service":"web"}}"#,
+            ),
+            ("catalog/register", r#"{"Node":"web-db","Address":"a.test"}"#),
+            ("agent/service/register", r#"{"Name":"web"}"#),
+        ] {
+            let path = format!("/v1/{route}");
+            let answer = try_request_with(&voter.http, "PUT", &path, &headers, body.as_bytes());
+            assert_eq!(answer.unwrap().status, 403, "{route} {body}");
+        }
+    });
+}
+
+#[test]
+fn a_group_is_refused_beside_voters_that_ask_for_client_certificates() {
+    let desk = Desk::with_file(CLUSTER);
+    desk.run("setup apply x");
+    let verifying = "store = true\nsettings = { tls_verify_clients = true }";
+    desk.edit(FILE, |text| text.replace("store = true", verifying));
+
+    desk.refuses("setup apply x", 1, "cannot enrol at a, which has tls_verify_clients");
 }

@@ -129,7 +129,12 @@ fn write_groups(site: &Site, https: &str, signer: &str, issuer: &str) {
         tokens: vec![token_hash(TOKEN)],
         secrets: Some(secrets),
     };
-    let groups = Groups { succession, issuers: vec![https.to_owned()], groups: vec![group] };
+    let groups = Groups {
+        succession,
+        issuers: vec![https.to_owned()],
+        groups: vec![group],
+        has_exposed_tokens: false,
+    };
     let earlier = fs::read_to_string(site.path("groups")).ok();
     write_secret(site, "groups", &groups.text(earlier.as_deref()));
 }

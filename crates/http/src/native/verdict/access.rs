@@ -42,6 +42,7 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
         revocations: revocations(app).await?,
         renewal_fault: app.enrolment.trouble(),
         issuer_obstacle: app.enrolment.obstacle(&app.node).await,
+        has_exposed_tokens: app.enrolment.issuing().is_some_and(|of| of.has_exposed_tokens),
         audit_fault: app.audit.health().and_then(|it| it.fault),
     })
 }

@@ -150,7 +150,12 @@ fn with_groups() -> (Fleet, Groups) {
 
     let web = group(&fleet, "web", "web-*", &fleet.token);
     let batch = Group { secrets: None, ..group(&fleet, "batch", "batch-*", MANAGEMENT) };
-    let groups = Groups { succession, issuers: Vec::new(), groups: vec![web, batch] };
+    let groups = Groups {
+        succession,
+        issuers: Vec::new(),
+        groups: vec![web, batch],
+        has_exposed_tokens: false,
+    };
     deploy(&fleet, &groups);
     (fleet, groups)
 }

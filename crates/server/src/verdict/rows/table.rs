@@ -123,7 +123,7 @@ rows! {
         title: "a revoked host still has the keyring",
         cost: "if that node is refused, clients see neither its services nor its writes",
         remedy: "copy the file of authorities to all hosts, and change the key of the keyring, as \
-            `tidings setup rotate FOLDER keyring` does",
+            `tidings setup rotate FOLDER keyring` does. If hosts enrol, replace their token first",
     }
     UNCERTIFIED = "uncertified", Warning, SeenByAll, Revocation, Nodes {
         title: "a node has no valid certificate",
@@ -151,6 +151,12 @@ rows! {
         title: "this issuer enrols no hosts",
         cost: "new hosts wait unless another issuer answers",
         remedy: "correct that, or remove `issuer_key`",
+    }
+    ENROL_TOKEN_EXPOSED = "enrol_token_exposed", Warning, Announced, Own, Nodes {
+        title: "a revoked host still has an enrolment token",
+        cost: "it can enrol under another name, and may fetch each new secret",
+        remedy: "take all steps of `tidings setup rotate FOLDER enrol-token`, and then those of \
+            `tidings setup rotate FOLDER all`",
     }
     MANY_REVOCATIONS = "many_revocations", Warning, SeenByAll, Own, Nodes {
         title: "the revocations are filling the file of authorities",
@@ -653,7 +659,8 @@ rows! {
     CONSENSUS_NEARLY_FULL = "consensus_nearly_full", Warning, Announced, Own, Nodes {
         title: "strong keys and sessions are close to their limit",
         cost: "additions of strong keys will fail at the limit",
-        remedy: "delete strong keys that you do not need",
+        remedy: "delete strong keys that you do not need, or give that voter more memory if they \
+            take less than 230 MiB",
     }
     CONSENSUS_HIDDEN_KEY = "consensus_hidden_key", Warning, Announced, Own, Keys {
         title: "a strong prefix hides a gossip key",

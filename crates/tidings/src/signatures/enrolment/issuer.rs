@@ -101,6 +101,11 @@ impl<'a> Issuer<'a> {
         Ok(Issuer { node, key, scope, cluster, authorities, verifier })
     }
 
+    /// Whether it signs with this key.
+    pub fn has_key(&self, key: &IssuerKey) -> bool {
+        self.key.public_key() == key.0.public_key()
+    }
+
     /// What it may sign.
     pub fn scope(&self) -> &Scope {
         &self.scope
