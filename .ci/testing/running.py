@@ -11,11 +11,12 @@ import sys
 import threading
 import time
 from collections import deque
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Self
 
 from .building import CARGO_TEST, CHECKOUT, Program, environment
+from .sizes import left_out
 
 LOGS = CHECKOUT / "target/tmp/tests"
 CORES = os.cpu_count() or 2
@@ -44,6 +45,7 @@ class Job:
     name: str
     command: list[str]
     folder: Path
+    skipped: list[str] = field(default_factory=list)
     process: subprocess.Popen[bytes] | None = None
     status: int | None = None
     began: float = 0
@@ -79,6 +81,8 @@ class Job:
 
     def summary(self) -> str:
         verdict = "FAILED" if self.status else "ok"
+        if self.skipped:
+            verdict += f", {len(self.skipped)} skipped without THOROUGH=1"
         return f"{self.name:20} {self.seconds:4.0f} s, {self.cpu_seconds:4.0f} s of CPU: {verdict}"
 
     def report(self) -> str:
@@ -86,6 +90,7 @@ class Job:
         lines = self.log.read_text(errors="replace").splitlines()
         if not self.status:
             lines = [line for line in lines if "test result:" in line or "skipped:" in line]
+        lines += [f"skipped: {name}" for name in self.skipped]
         return "\n".join([f"== {self.summary()}", *lines])
 
 
@@ -125,10 +130,14 @@ class Schedule:
             self.timed = Job("sim/timed", [*command, TIMED[1]], folder)
             command += ["--skip", TIMED[1]]
 
+        skipped = [] if filters else left_out(program)
+        command += [f"--skip={name}" for name in skipped]
+
         if program.name in SIMULATIONS:
-            self.simulations.append(Job(program.name, ["nice", "-n", "19", *command], folder))
+            command = ["nice", "-n", "19", *command]
+            self.simulations.append(Job(program.name, command, folder, skipped))
         else:
-            self.real_time.append(Job(program.name, command, folder))
+            self.real_time.append(Job(program.name, command, folder, skipped))
 
     def add_doctests(self) -> None:
         self.real_time.append(Job("doctests", [*CARGO_TEST, "--doc", "--no-fail-fast"], CHECKOUT))

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use tidings_sweep::soak;
+use tidings_sweep::sized;
 
 use super::*;
 
@@ -43,7 +43,7 @@ fn a_cluster_that_grows_to_fifty_stays_even_and_mixed_and_moves_little() {
     for zones in [1, 2, 3, 5] {
         let mut layout = plan(None, cluster(3, zones), 3).unwrap();
         let [mut load, mut moved, mut leads, mut new_leads, mut pair] = [0.0_f64; 5];
-        for size in 4..=50 {
+        for size in 4..=sized(10, 50, 50) {
             let next = plan(Some(&layout), cluster(size, zones), 3).unwrap();
             let even = (3 * PARTITIONS) as f64 / size as f64;
             moved = moved.max(next.copies_moved_from(&layout) as f64 / even);
@@ -148,7 +148,7 @@ fn is_spread(layout: &Layout, partition: Partition) -> bool {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: if soak() { 2000 } else { 24 },
+        cases: sized(2, 24, 2000),
         rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         max_shrink_iters: 50,
