@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::Command;
 use tidings_proto::{Config, Time};
@@ -117,6 +118,31 @@ fn a_hidden_key_counts_as_held_in_a_resync() {
 }
 
 #[test]
+fn an_expired_key_that_was_a_counter_does_not_beat_a_later_write() {
+    let mut world = joined(1, WorldConfig::default(), 2, &config());
+    let operation = Operation::Add(1);
+    let kind = Kind::Counter;
+    world.command(0, Command::Update { keyspace: "kv".into(), key: "key".into(), kind, operation });
+    world.run_for(secs(1));
+    world.delete(0, "key");
+    world.set_for(0, "key", "old", secs(200));
+    world.run_for(secs(1));
+    let dot = world.entry(1, "key").expect("it has arrived").dot;
+    assert_eq!(world.view(1).generation("kv", b"key", dot), Some(1));
+
+    // The stored remainder of n0 ends long before that of n1.
+    (0..2).for_each(|host| world.crash(host));
+    world.restart(0);
+    world.run_for(secs(150));
+    world.restart(1);
+    world.run_for(secs(80));
+
+    world.set(0, "key", "new");
+    world.run_for(secs(20));
+    assert!((0..2).all(|host| world.get(host, "key").as_deref() == Some(b"new")));
+}
+
+#[test]
 fn a_lone_node_shows_a_hidden_key_after_a_start_with_the_right_clock() {
     let mut world = cluster_with_key(1, secs(600));
     world.crash(0);
@@ -124,6 +150,7 @@ fn a_lone_node_shows_a_hidden_key_after_a_start_with_the_right_clock() {
     world.restart(0);
     world.run_for(secs(200));
     assert_eq!(holders(&world), [0; 0]);
+    assert_eq!(world.view(0).hidden_keys("kv", b"k").len(), 1, "for a recursive delete");
 
     world.crash(0);
     world.clock_mut(0).step_wall(-2 * HOUR_MS);

@@ -136,10 +136,19 @@ pub(super) async fn delete(
     if let Some(error) = app.node.query(|view, _| view.why_not_synced()).await? {
         return Err(Error::Refused(error).into());
     }
+
+    // These would return after the delete, once a peer has given their TTL.
+    let place = (keyspace.to_owned(), key.to_vec());
+    let hidden = app.node.query(move |view, _| view.hidden_keys(&place.0, &place.1)).await?;
+    let hidden = hidden.into_iter().filter(|key| chosen(key)).map(|key| (key, false));
+    let mut keys = Vec::from_iter(hidden);
+
     app.keys.include(keyspace).await?;
     let listing = app.keys.now().read(Scope { keyspace, key, is_prefix: true });
     let entries = listing.entries.iter().filter(|entry| chosen(&entry.key));
-    let keys = entries.map(|e| (Arc::clone(&e.key), e.merged.is_some())).collect();
+    keys.extend(entries.map(|e| (Arc::clone(&e.key), e.merged.is_some())));
+    keys.sort_unstable();
+    keys.dedup();
     drop(listing);
     let space = app.node.keyspace(keyspace).patient(DELETE_PATIENCE);
     // In a task of its own, the delete finishes even if the client does not wait.

@@ -334,6 +334,19 @@ impl<'a> View<'a> {
         self.node.replica.store().with_prefix(keyspace, prefix).filter(live).map(entry_view)
     }
 
+    /// The keys under a prefix that only the wall clock takes for expired, and that may return.
+    #[doc(hidden)]
+    pub fn hidden_keys(&self, keyspace: &str, prefix: &[u8]) -> Vec<Arc<[u8]>> {
+        let store = self.node.replica.store();
+        if store.census().estimated.is_empty() {
+            return Vec::new();
+        }
+
+        let entries = store.with_prefix(keyspace, prefix).map(|kept| &kept.entry);
+        let hidden = entries.filter(|entry| !entry.is_live() && !entry.is_tombstone());
+        hidden.map(|entry| entry.key.clone()).collect()
+    }
+
     pub fn flag(&self, name: &str) -> Option<FlagView> {
         let (flag, staged_here) = {
             let node = self.node;

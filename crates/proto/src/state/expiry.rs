@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::entry::Advert;
 use super::lifetime::{Lifetime, millis_until};
 use super::store::{EntrySlot, Store};
+use crate::base::clocks::Dot;
 use crate::base::time::Time;
 use crate::limits::LIFETIME_MS_MAX;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_varint};
@@ -94,6 +95,14 @@ impl Store {
             }
         };
         self.set_lifetime(slot, corrected)
+    }
+
+    /// The writes with an estimated TTL whose key has changed its kind.
+    pub fn estimates_with_generation(&self) -> impl Iterator<Item = Dot> + '_ {
+        let census = self.census();
+        let slots = census.estimated.iter().take_while(move |_| census.extended > 0);
+        let entries = slots.map(|&slot| &self.kept(slot).entry);
+        entries.filter(|entry| entry.fields.generation() > 0).map(|entry| entry.dot)
     }
 
     /// Has the entry written again, with what is left of its TTL now.

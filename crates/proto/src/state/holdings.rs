@@ -69,7 +69,7 @@ impl Holdings {
         let change_amount = |amount: &mut Amount| {
             change(&mut amount.live, live);
             change(&mut amount.held, 1);
-            change(&mut amount.bytes, live * entry.bytes());
+            change(&mut amount.bytes, if entry.is_tombstone() { 0 } else { entry.bytes() });
             change(&mut amount.memory, memory);
         };
 

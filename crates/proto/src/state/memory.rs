@@ -65,7 +65,8 @@ pub fn of_plain(bytes: usize) -> usize {
 }
 
 pub(super) fn of_entry(entry: &Entry) -> usize {
-    let overhead = if entry.is_live() { ENTRY_OVERHEAD_BYTES } else { TOMBSTONE_OVERHEAD_BYTES };
+    let overhead =
+        if entry.is_tombstone() { TOMBSTONE_OVERHEAD_BYTES } else { ENTRY_OVERHEAD_BYTES };
     let decoded = entry.merged.as_ref().map_or(0, |merged| merged.memory_bytes());
     overhead + entry.bytes() + decoded
 }

@@ -207,7 +207,7 @@ impl Store {
                 && (is_apart
                     || self.has_keyspace(keyspace)
                     || self.held_keyspaces() < 2 * self.limits.keyspaces);
-        let is_counted = !entry.is_live() || kept.is_some_and(|kept| kept.entry.is_live());
+        let is_counted = entry.is_tombstone() || kept.is_some_and(|kept| kept.entry.is_live());
         let has_room = room.live < self.limits.entries
             && (is_apart
                 || self.live_keyspaces() < self.limits.keyspaces
@@ -230,12 +230,12 @@ impl Store {
 
     /// What the live entries gain if this one replaces the present one of its key.
     fn growth(&self, entry: &Entry) -> Growth {
-        if !entry.is_live() {
+        if entry.is_tombstone() {
             return Growth::default();
         }
 
         let stored = self.find(&entry.keyspace, &entry.key).map(|kept| &kept.entry);
-        let before = stored.filter(|stored| stored.is_live());
+        let before = stored.filter(|stored| !stored.is_tombstone());
         let bytes = entry.bytes().saturating_sub(before.map_or(0, Entry::bytes));
         // Of a value that merges, the decoded part is counted once it is stored.
         Growth { bytes, memory: before.map_or(memory::of_plain(bytes), |_| bytes) }

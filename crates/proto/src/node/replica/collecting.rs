@@ -552,7 +552,12 @@ impl ReplicaCx<'_> {
             .map(|(_, run)| run.origin)
             .collect();
         let asked = request.cut.runs().filter(|run| !to_drop.contains(&run.origin));
-        self.replica.store.lacking(asked)
+        let mut lacking = self.replica.store.lacking(asked);
+
+        // After the others have collected such a key, its generation would beat their next write.
+        let outranking = self.replica.store.estimates_with_generation().map(Run::from);
+        lacking.join(&outranking.filter(|&run| request.cut.covers(run)).collect());
+        lacking
     }
 
     fn record_confirmed(&mut self, request: &CollectRequest, by: NodeId, persist: u64) -> usize {
