@@ -195,7 +195,16 @@ fn print_tasks(
             .task("note: a host whose disk is wiped needs no revocation: remove it with --wiped")?;
     }
     if inventory.has_exposed_tokens() {
-        return Ok(()); // the report, or the end of the rotation, asks for these and for all others
+        // The report asks for all other secrets, but those must wait until the hosts are replaced.
+        if removed.iter().any(|host| host.voter) {
+            output.task(&format!(
+                "note: a voter's recovery token can create other tokens, so before those rotations \
+                 run `tidings setup rotate {} recovery-token redis-password --force` to its end, \
+                 and delete the ACL tokens that you do not know",
+                quoted(folder.root())
+            ))?;
+        }
+        return Ok(());
     }
     output.task(&format!(
         "then: unless their disks are wiped, run `tidings setup rotate {} {}`",
