@@ -108,6 +108,7 @@ fn expect_lifetimes(agent: &Agent, dir: &Path) {
 fn every_released_metric_route_and_status_field_is_served() {
     let agent = Agent::start("a", &[]);
     agent.wait_until_ready();
+    assert_eq!(agent.put("/v1/kv/key?flags=x", b"").status, 400); // the first error adds its metric
     let (metrics, status) = (agent.get("/metrics").text(), agent.get("/v1/tidings/status").json());
     expect_all("metric", |metric| metrics.contains(&format!("# TYPE {metric}\n")));
     expect_all("status", |field| status.pointer(field).is_some());

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{COMMITS, ask, expect_all, has_route, releases_tried, reopen, unpack};
+use super::{COMMITS, RELEASE_0_5, ask, expect_all, has_route, releases_tried, reopen, unpack};
 use crate::support::{Agent, eventually};
 
 /// These releases had no consensus, store or signatures.
@@ -40,8 +40,8 @@ fn the_cluster_of_each_release_opens_whole() {
         if commit == FIRST_CLUSTER {
             open_two_at_a_time(dir);
         } else {
-            // Two keys were deleted. A linearizable store has also buried the expired one.
-            open_together(dir, if is_linearizable { 3 } else { 2 });
+            // Two keys were deleted. In the files of 0.5, the expired one is a tombstone too.
+            open_together(dir, if commit == RELEASE_0_5 { 3 } else { 2 });
         }
 
         // This start reads what this version has made of the files. Only the fences of a and b

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -24,6 +26,16 @@ pub(super) struct Caller<'a> {
     pub(super) secret: &'a str,
 }
 
+/// The metrics of requests appear with the first one.
+fn log_in_to_redis(dir: &Path, address: &str) {
+    let password = fs::read_to_string(dir.join("east/redis.password")).unwrap();
+    let mut stream = TcpStream::connect(address).unwrap();
+    write!(stream, "AUTH app {}\r\nQUIT\r\n", password.trim()).unwrap();
+
+    let answers = BufReader::new(stream).lines().map(Result::unwrap);
+    assert_eq!(Vec::from_iter(answers), ["+OK", "+OK"]);
+}
+
 #[test]
 fn the_site_of_each_release_opens_whole() {
     for dir in fixtures() {
@@ -32,7 +44,8 @@ fn the_site_of_each_release_opens_whole() {
         // The second start reads what this version has made of the files, with new certificates.
         for count in [42, 43] {
             let wan = free_address();
-            let a = member(dir, "a", &["--wan", &wan]);
+            let redis = free_address();
+            let a = member(dir, "a", &["--wan", &wan, "--redis", &redis]);
             let b = member(dir, "b", &["--join", &a.gossip]);
             let c = member(dir, "c", &["--join", &a.gossip]);
             let caller = Caller { agent: &b, secret: &operator };
@@ -45,6 +58,7 @@ fn the_site_of_each_release_opens_whole() {
 
             let west = member(dir, "w", &["--wan", "127.0.0.1:0", "--wan-join", &wan]);
             assert_eq!(caller.read("/v1/kv/config/limit?dc=west&raw").text(), "100");
+            log_in_to_redis(dir, &redis);
             Caller { agent: &a, ..caller }.expect_offers();
 
             let added =
