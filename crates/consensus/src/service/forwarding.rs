@@ -30,7 +30,11 @@ impl Shared {
     ) -> Later<'a, Result<Reply, Lost>> {
         if name == self.cluster.name() {
             return Box::pin(async move {
-                timeout(limit, self.answer(request, &*self.own)).await.map_err(|_| Lost::Sent)
+                let answering = async {
+                    let _turn = self.turns.for_backup(&request).await;
+                    self.answer(request, &*self.own).await
+                };
+                timeout(limit, answering).await.map_err(|_| Lost::Sent)
             });
         }
         let request = self.with_token(request);

@@ -94,6 +94,11 @@ async fn serve_call<F: Future<Output = Reply>>(
     answer: &impl Fn(Request) -> F,
 ) {
     let urgency = request.as_ref().map_or(Urgency::First, Request::urgency);
+    let _turn = match &request {
+        Ok(request) => turns.for_backup(request).await,
+        Err(_) => None,
+    };
+
     loop {
         let again = request.as_mut().ok().and_then(repetition);
         let reply = match (request, urgency) {

@@ -18,8 +18,8 @@ use tidings_server::api::consensus::{self as api, BACKUP_BYTES_MAX, SALVAGED_FRO
 use tidings_server::api::status::Consensus as Summary;
 use tidings_server::config::strong::{self, ALL_KEYS, PREFIX_EXPECTED};
 use tidings_server::text;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::{Instant, timeout};
 
 use crate::server::body::body_until;
 use crate::server::query::Query;
@@ -107,22 +107,40 @@ async fn set_voters(
     json(&shape(status.await?), query.pretty())
 }
 
+/// Keeps its turn until the client has all of it, or has gone.
+struct BackupFile {
+    file: Vec<u8>,
+    _turn: OwnedMutexGuard<()>,
+}
+
+impl AsRef<[u8]> for BackupFile {
+    fn as_ref(&self) -> &[u8] {
+        &self.file
+    }
+}
+
 async fn backup(
     State(app): State<Arc<App>>,
     caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
+    const PATIENCE: Duration = Duration::from_secs(60);
+
+    let busy = |_| Error::Blocked { reason: "another backup is under way: try again".to_owned() };
+    let turn = timeout(PATIENCE, Arc::clone(&app.backing_up).lock_owned()).await.map_err(busy)?;
+    let body = |file| axum::body::Bytes::from_owner(BackupFile { file, _turn: turn });
+
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     if !switch(&query, "salvage")? {
         // If this agent has no role, the voters decide by the token.
         let secret = app.acl.as_ref().and_then(|acl| acl.secret_or_default(caller.secret()));
         let log = app.node.consensus();
         let file = for_client(secret.map(|text| Secret { text }), log.backup()).await?;
-        return Ok((kind, file).into_response());
+        return Ok((kind, body(file)).into_response());
     }
     let (voter, file) = app.node.consensus().salvage().await?;
     let voter = [(SALVAGED_FROM, utf8_percent_encode(&voter, NON_ALPHANUMERIC).to_string())];
-    Ok((kind, voter, file).into_response())
+    Ok((kind, voter, body(file)).into_response())
 }
 
 async fn recover(

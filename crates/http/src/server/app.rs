@@ -130,6 +130,9 @@ pub struct App {
     #[cfg(feature = "consensus")]
     pub(crate) sums: super::sums::Sums,
     pub(crate) listings: listing::Listings,
+    /// A voter has memory for only one backup of the Raft log.
+    #[cfg(feature = "consensus")]
+    pub(crate) backing_up: Arc<tokio::sync::Mutex<()>>,
     /// Two restores at once would both add what a counter lacks.
     pub(crate) restoring: tokio::sync::Mutex<()>,
     /// Only one version of a protected keyspace is read at a time, because it can be large.
@@ -224,6 +227,8 @@ impl App {
             #[cfg(feature = "consensus")]
             sums: super::sums::Sums::default(),
             listings: listing::Listings::default(),
+            #[cfg(feature = "consensus")]
+            backing_up: Arc::default(),
             restoring: tokio::sync::Mutex::default(),
             publishing: tokio::sync::Mutex::default(),
         }))

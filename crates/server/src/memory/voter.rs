@@ -40,7 +40,7 @@ impl VoterMemory {
 
         // A voter that is short of memory for another reason still takes a few locks.
         let available = (process.limit / 10 * 9).saturating_sub(other_use);
-        let capacity = (available / COPIES).max(process.limit / 64);
+        let capacity = (available / SHARES).max(process.limit / 64);
 
         // Each change goes to all members, so small ones are left out.
         self.announced.filter(|last| last.abs_diff(capacity) < last / 16).unwrap_or(capacity)
@@ -61,6 +61,8 @@ fn state_bytes(_: &Node) -> (usize, usize) {
 
 /// The state, a snapshot, a backup, and the message that carries that backup.
 const COPIES: usize = 4;
+/// One more is left over, or a full state would leave no memory for gossip keys.
+const SHARES: usize = COPIES + 1;
 const MEASUREMENTS: usize = 3;
 
 #[cfg(test)]
@@ -73,8 +75,8 @@ mod tests {
         let mut capacity =
             |used| voter.capacity(ProcessMemory { limit: 1000, used, reserved: 0 }, 100);
 
-        assert_eq!([200, 400, 200].map(&mut capacity), [200; 3]);
-        assert_eq!([600; 3].map(&mut capacity), [200, 200, 100]);
-        assert_eq!([1000; 3].map(&mut capacity), [100, 100, 15]);
+        assert_eq!([200, 400, 200].map(&mut capacity), [160; 3]);
+        assert_eq!([600; 3].map(&mut capacity), [160, 160, 80]);
+        assert_eq!([1000; 3].map(&mut capacity), [80, 80, 15]);
     }
 }

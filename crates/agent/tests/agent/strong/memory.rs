@@ -33,13 +33,20 @@ fn full_voters_stay_up_keep_their_locks_restart_and_accept_deletes() {
             .then_some(())
     });
     lock(&voters.agents[0], "later");
+    assert_eq!(ask(&voters.agents[0], "PUT", "kv/gossip", b"small").status, 200);
 
     // Overwrites add nothing, but after 64 MiB of them each voter takes a snapshot.
     for _ in 0..170 - written.len() {
         assert_eq!(ask(&voters.agents[0], "PUT", &written[0], &[2; VALUE_BYTES]).status, 200);
     }
-    for (at, agent) in voters.agents.iter().enumerate() {
-        assert_eq!(ask(agent, "GET", "tidings/consensus/backup", b"").status, 200);
+    std::thread::scope(|scope| {
+        for agent in voters.agents.iter().cycle().take(6) {
+            scope.spawn(|| {
+                assert_eq!(ask(agent, "GET", "tidings/consensus/backup", b"").status, 200);
+            });
+        }
+    });
+    for at in 0..3 {
         eventually("a snapshot", || voters.data_dir(at).join("consensus.snapshot").metadata().ok());
     }
 

@@ -659,8 +659,8 @@ rows! {
     CONSENSUS_NEARLY_FULL = "consensus_nearly_full", Warning, Announced, Own, Nodes {
         title: "strong keys and sessions are close to their limit",
         cost: "additions of strong keys will fail at the limit",
-        remedy: "delete strong keys that you do not need, or give that voter more memory if they \
-            take less than 230 MiB",
+        remedy: "delete strong keys that you do not need, or give the voters that report it \
+            more memory; the limit of 256 MiB remains",
     }
     CONSENSUS_HIDDEN_KEY = "consensus_hidden_key", Warning, Announced, Own, Keys {
         title: "a strong prefix hides a gossip key",
