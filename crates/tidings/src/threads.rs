@@ -57,7 +57,7 @@ async fn run_any(
         drop(done.send(catch_unwind(AssertUnwindSafe(work)))); // the caller may have given up
     });
 
-    Box::pin(begin(job, if_refused)).await;
+    Box::pin(begin(job, free_thread, if_refused)).await;
     result.await.expect("a job reports its end").unwrap_or_else(|panic| resume_unwind(panic))
 }
 
@@ -92,14 +92,18 @@ pub(crate) fn follow_virtual_time() {
 
 type Job = Box<dyn FnOnce() + Send>;
 
-async fn begin(job: Job, if_refused: IfRefused) {
+async fn begin(
+    job: Job,
+    find_thread: fn() -> io::Result<mpsc::Sender<Job>>,
+    if_refused: IfRefused,
+) {
     #[cfg(feature = "testing")]
     if HAS_VIRTUAL_TIME.get() {
         return drop(tokio::task::spawn_blocking(job));
     }
 
     loop {
-        match free_thread() {
+        match find_thread() {
             Ok(thread) => return thread.send(job).expect("a thread that was taken awaits its job"),
             Err(error) if !are_refused() => {
                 tracing::warn!("the system refuses another thread: {error}");

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
-use std::{fs, io};
+use std::{fs, io, thread};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-use super::{IfRefused, begin, run};
+use super::{IfRefused, Job, begin, free_thread, run};
 use crate::mutex::locked;
 
 /// The addresses of `HOST:PORT`. Only a name needs a thread.
@@ -93,7 +93,7 @@ impl Resolver {
                 found,
                 _thread: thread,
             };
-            begin(Box::new(move || lookup.run()), IfRefused::Wait).await;
+            begin(Box::new(move || lookup.run()), small_thread, IfRefused::Wait).await;
         }
         pending
     }
@@ -139,6 +139,16 @@ impl Drop for Lookup {
     }
 }
 
+/// Whole stacks count towards `ulimit -d`, so the usual ones would leave no memory for other work.
+fn small_thread() -> io::Result<mpsc::Sender<Job>> {
+    let (sender, jobs) = mpsc::channel::<Job>();
+    let builder = thread::Builder::new().name("tidings-lookup".to_owned()).stack_size(STACK_BYTES);
+    match builder.spawn(move || jobs.iter().for_each(|job| job())) {
+        Ok(_) => Ok(sender),
+        Err(_) => free_thread(), // one may be idle; otherwise this reports the refusal
+    }
+}
+
 async fn acquire(threads: &Arc<Semaphore>) -> OwnedSemaphorePermit {
     Arc::clone(threads).acquire_owned().await.expect("nobody closes it")
 }
@@ -163,6 +173,7 @@ thread_local! {
 const USUAL_THREADS: usize = 64;
 const SLOW_THREADS: usize = 32;
 const LOCAL_THREADS: usize = 4;
+const STACK_BYTES: usize = 256 * 1024;
 const SLOW: Duration = Duration::from_secs(2);
 /// A name that gives way counts as quick again.
 const SLOW_NAMES_MAX: usize = 16_384;
