@@ -349,6 +349,14 @@ mod tests {
     }
 
     #[test]
+    fn a_file_with_an_invalid_named_port_is_refused() {
+        let text = br#"{"name": "web", "ports": [{"port": 70000, "default": true}]}"#;
+        let source = Source::File { scripts: false, strict: false };
+        let error = Definition::read(&Fields::parse(text).unwrap(), source).err().unwrap();
+        assert!(error.contains("65535"), "{error}");
+    }
+
+    #[test]
     fn a_check_gets_the_probes_that_it_needs_before_its_service_is_removed() {
         for (mut check, asked, seconds) in [
             (json!({ "TTL": "10s" }), "5s", 5),

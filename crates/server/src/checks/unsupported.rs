@@ -32,7 +32,8 @@ pub fn service_port(fields: &Fields, source: Source) -> Result<u16, String> {
     }
 
     match default_port(fields, source) {
-        Err(error) if source != Source::Http => {
+        // What an earlier release has saved must still open.
+        Err(error) if source == Source::Saved => {
             fields.note(format!("{error}; it is ignored"));
             Ok(0)
         }
@@ -41,8 +42,10 @@ pub fn service_port(fields: &Fields, source: Source) -> Result<u16, String> {
 }
 
 pub(super) fn warn_of_other_ports(fields: &Fields, served: u16) {
-    if !fields.is_set("Port") && fields.objects("Ports").is_ok_and(|ports| ports.len() > 1) {
-        fields.note(format!("a service has one port, so of its Ports only {served} is served"));
+    let named = fields.objects("Ports").map_or(1, |ports| ports.len());
+    if named + usize::from(fields.is_set("Port")) > 1 {
+        fields
+            .note(format!("a service has one port, so despite its Ports only {served} is served"));
     }
 }
 
