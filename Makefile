@@ -12,7 +12,7 @@ TEST = env -u MAKEFLAGS -u MFLAGS $(CARGO) test --locked --no-fail-fast
 # With the features and levels of the tests, `make test` finds these dependencies built.
 DEMO = $(CARGO) build --locked --no-default-features -p tidings-agent -p tidings-features --features tidings-features/agent
 
-# The compiler's allocator takes huge pages only if it is asked, and they save a tenth of its time.
+# The compiler's allocator takes huge pages only if it is asked, and they spare it many page faults.
 ifneq ($(wildcard /sys/kernel/mm/transparent_hugepage),)
 COMPILING = demo demo-locks demo-store demo-sites build test test-changed test-quic previous-release
 $(COMPILING) check-%: export MALLOC_CONF ?= thp:always,metadata_thp:always
