@@ -287,6 +287,7 @@ fn revoke(name: &str, force: bool, files: &Files) -> Result<(), Failure> {
          the rest\n\
          then: see in `tidings members` that {name:?} has left, and change the keyring with \
          `tidings keyring add`, because that host still has it\n\
+         note: in a folder of `tidings setup`, run `tidings setup apply` instead of these steps\n\
          note: if it has enrolled or has run an issuer, replace the enrolment token first\n\
          note: a host whose disk is wiped needs no revocation, unless it was an administrator"
     ))?;

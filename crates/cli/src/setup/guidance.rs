@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use clap::ValueEnum;
 use tidings_server::failure::Failure;
+use tidings_server::text;
 
 use super::folder::{ENV, Folder, HOSTS, METRICS_TOKEN, OPERATOR_TOKEN, TLS_CA, next, quoted};
-use super::inventory::Inventory;
+use super::inventory::{Group, Inventory};
 use super::obstacle::Obstacle;
 use super::report::Output;
 use super::state::{Rotation, Secret, Step};
@@ -67,7 +68,7 @@ fn left_out(folder: &Folder, inventory: &Inventory, rotation: &Rotation) -> Opti
     (rotation.what.contains(&Secret::All) && !inventory.groups.is_empty()).then(|| {
         format!(
             "note: `all` leaves out the enrolment tokens, so whoever has a present one can still \
-             enrol. To replace them, run `tidings setup rotate {root} enrol-token` before `all`"
+             enrol. After a theft, `tidings setup rotate {root} enrol-token` must have come first"
         )
     })
 }
@@ -115,7 +116,8 @@ pub(super) fn print_tasks(
     {
         output.task(&note)?;
     }
-    for task in tasks(folder, inventory, rotation) {
+    let all = tasks(folder, inventory, rotation).into_iter();
+    for task in all.chain(client_certificate_tasks(inventory, rotation)) {
         output.task(&format!("then: {task}"))?;
     }
 
@@ -123,6 +125,25 @@ pub(super) fn print_tasks(
     let step = rotation.id.as_ref().map(|_| format!(" --step {}", rotation.place() + 2));
     let root = quoted(folder.root());
     output.line(&format!("then: run `tidings setup rotate {root}{}`", step.unwrap_or_default()))
+}
+
+/// Hosts follow all other changes, but voters with `tls_verify_clients` would refuse this certificate.
+fn client_certificate_tasks(inventory: &Inventory, rotation: &Rotation) -> Vec<String> {
+    if !rotation.has(Secret::TlsAuthority) || rotation.step != Step::Reissue {
+        return Vec::new();
+    }
+
+    let has_certificate = |group: &&Group| {
+        let mut keys = group.settings.keys().chain(inventory.settings.keys());
+        keys.any(|key| text::word(key) == "tls_cert_file")
+    };
+    let task = |group: &Group| {
+        format!(
+            "give the image and the hosts of the group {} a tls_cert_file from the new TLS authority",
+            group.name
+        )
+    };
+    inventory.groups.iter().filter(has_certificate).map(task).collect()
 }
 
 pub(super) fn title(step: Step) -> &'static str {

@@ -230,4 +230,11 @@ fn a_group_is_refused_beside_voters_that_ask_for_client_certificates() {
     desk.edit(FILE, |text| text.replace("store = true", verifying));
 
     desk.refuses("setup apply x", 1, "cannot enrol at a, which has tls_verify_clients");
+
+    let pair = r#"settings = { tls_cert_file = "/srv/web.pem", tls_key_file = "/srv/web.key" }"#;
+    desk.edit(FILE, |text| format!("{text}{pair}\n"));
+    desk.run("setup apply x");
+    desk.run("setup rotate x tls-authority --force");
+    let said = desk.run("setup rotate x --force");
+    assert!(said.contains("the group web a tls_cert_file from the new"), "{said}");
 }

@@ -81,12 +81,17 @@ impl Desk {
 fn a_revoked_host_and_voter_stay_out_through_each_rotation_and_end_without_secrets() {
     in_a_network(|| {
         let (desk, _voter) = Desk::found("issuer");
+
+        // The warning alone fails no deployment.
+        desk.revoke("web-9");
+        desk.at_voter("reload");
+        desk.expect_warning(true);
+        desk.run("setup finish x");
+
         let _revoked = [desk.add_voter(), desk.boot("web-1")];
         desk.revoke("web-1");
         desk.run("setup remove x d");
         desk.at_voter("reload");
-        desk.expect_warning(true);
-        desk.run("setup finish x");
 
         for what in KINDS {
             let refused = desk.attempt(&format!("setup rotate x {what}"));
