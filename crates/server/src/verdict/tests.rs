@@ -151,7 +151,7 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
     let mut facts = Facts { access, ..Facts::default() };
     let (problems, page) =
         (judge(&facts).problems, include_str!("../../../../docs/reference/alarms.md"));
-    assert_eq!(problems.len(), 20);
+    assert_eq!(problems.len(), 21);
     assert_eq!(problems.iter().filter(|it| it.what.ends_with("the cause.")).count(), 5);
     for problem in problems {
         let row = format!("| `{}` | {} |", problem.name, problem.level.as_str());
