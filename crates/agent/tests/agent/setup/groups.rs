@@ -157,7 +157,8 @@ fn the_token_and_the_policy_of_a_group_follow_the_folder() {
         desk.edit(FILE, |text| text.replace("api-*", "mail"));
         let printed = desk.run("setup apply x");
         assert!(printed.find("setup finish").unwrap() < printed.find("copy them").unwrap());
-        desk.twice("finish x");
+        let report = desk.json("finish x");
+        assert_eq!(report["changed"], false, "the policy stays empty, whatever the services are");
         desk.at_voter("reload");
 
         let _old = desk.boot("web-1");
