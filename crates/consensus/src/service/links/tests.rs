@@ -78,7 +78,7 @@ impl Receiver for In {
 
 /// Asks for so many bytes after so many heartbeats.
 fn request(bytes: u64, beats: u64) -> Request {
-    Request::Salvage { log: LogId(bytes), voter: VoterId(beats) }
+    Request::Initialize { log: LogId(bytes), voter: VoterId(beats) }
 }
 
 fn answer(bytes: usize) -> Result<Reply, Lost> {
@@ -109,7 +109,7 @@ async fn reply_to(request: Request, peer: &Peer) -> Reply {
     peer.calls.fetch_add(1, SeqCst);
     let _answering = peer.answering.clone();
     match request {
-        Request::Salvage { log, voter } => {
+        Request::Initialize { log, voter } | Request::Salvage { log, voter } => {
             sleep(BEAT * voter.0 as u32).await;
             answer(log.0 as usize).unwrap()
         }
@@ -139,6 +139,22 @@ async fn a_long_reply_arrives_whole_and_lets_a_short_one_pass() {
     assert!(first.0 == answer(long) && second.0 == answer(1));
     assert!(second.1 < first.1);
     assert_eq!(peer.streams.load(SeqCst), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn backups_wait_for_each_other_and_hold_up_no_other_call() {
+    let (links, _) = linked();
+    let start = Instant::now();
+    let beats_of = async |request: &Request| {
+        let reply = links.call("peer", Lane::Forwarding, request).within(BEAT * 100).await;
+        assert_eq!(reply, answer(1));
+        start.elapsed().as_millis() / BEAT.as_millis()
+    };
+
+    let backup = Request::Salvage { log: LogId(1), voter: VoterId(5) };
+    let other = request(1, 0);
+    let beats = tokio::join!(biased; beats_of(&backup), beats_of(&backup), beats_of(&other));
+    assert_eq!(beats, (5, 10, 0));
 }
 
 #[tokio::test(start_paused = true)]
