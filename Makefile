@@ -1,5 +1,5 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: help demo demo-locks demo-store demo-sites build package release test-package test-release test-crates fix
+.PHONY: help demo demo-locks demo-store demo-sites experiments build package release test-package test-release test-crates fix
 .PHONY: check test test-changed coverage test-integrations test-quic test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
 .PHONY: test-agent test-disks test-essential test-suites test-packaging previous-release
@@ -14,7 +14,7 @@ DEMO = $(CARGO) build --locked --no-default-features -p tidings-agent -p tidings
 
 # The compiler's allocator takes huge pages only if it is asked, and they spare it many page faults.
 ifneq ($(wildcard /sys/kernel/mm/transparent_hugepage),)
-COMPILING = demo demo-locks demo-store demo-sites build test test-changed test-quic previous-release
+COMPILING = demo demo-locks demo-store demo-sites experiments build test test-changed test-quic previous-release
 $(COMPILING) check-%: export MALLOC_CONF ?= thp:always,metadata_thp:always
 endif
 
@@ -41,6 +41,14 @@ demo-sites:                 ## three sites: one is killed, a query fails over, a
 	@echo "The first build with sites takes some minutes on two cores."
 	$(DEMO),tidings-agent/sites
 	./target/debug/tidings demo --sites
+
+experiments:                ## the classic failures of gossip in the simulator, each without and with its remedy
+	@echo "After make demo, the first build with the simulator takes about a minute on two cores."
+	$(DEMO),tidings-agent/lab
+	@for name in long-partition amplification gc-pauses hot-key clock-skew seed-nodes; do \
+		echo; echo "$$ tidings sim run $$name"; ./target/debug/tidings sim run $$name || exit; \
+	done
+	@echo; echo "For more, run ./target/debug/tidings sim run, and read docs/concepts/how-gossip-works.md."
 
 build:                      ## the optimised binary with all commands: target/release/tidings
 	$(CARGO) build --release --locked -p tidings-agent

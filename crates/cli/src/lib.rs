@@ -170,9 +170,13 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         #[cfg(feature = "lab")]
         Command::Sim(command) => lab::sim::run(agent, command),
         #[cfg(not(feature = "lab"))]
-        Command::WithoutLab { .. } => Err(not_built("`sim`, `plan` and `advise` are")),
+        Command::WithoutLab { .. } => Err(Failure::Misuse(WITHOUT_LAB.to_owned())),
     }
 }
+
+#[cfg(not(feature = "lab"))]
+const WITHOUT_LAB: &str =
+    "`sim`, `plan` and `advise` are not in this build: run `make experiments`";
 
 fn not_built(commands_are: &str) -> Failure {
     let advice = "run `make build`, then use target/release/tidings";

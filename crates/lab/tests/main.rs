@@ -2,6 +2,7 @@
 
 mod eager;
 mod epidemic;
+mod experiments;
 mod fleet;
 #[allow(dead_code)] // only the bytes that are held matter here
 #[path = "../../proto/tests/meter/mod.rs"]

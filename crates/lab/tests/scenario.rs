@@ -605,7 +605,8 @@ fn the_examples_pass() {
             scenario::read(&file, &text, &no_files).unwrap_or_else(|refusal| panic!("{refusal}"));
         seen += 1;
         assert!(!scenario.expectations.is_empty(), "{file} expects nothing");
-        if scenario.node_specs.members.len() <= 100 {
+        // `experiments.rs` runs those with a remedy.
+        if scenario.node_specs.members.len() <= 100 && !text.contains("[remedy]") {
             for seed in scenario.seed..scenario.seed + sized(1, 6, 6) {
                 let outcome = scenario::run(&scenario, seed, &Work::quiet(1), &mut |_| {});
                 let s = outcome.summary;

@@ -50,9 +50,18 @@ pub struct RecordedEvent {
     /// The host whose packet caused the event, if any.
     pub from: Option<usize>,
     pub event: Event,
-    /// A false positive: a `Failed` event about a process that was running and connected to the
-    /// observer.
-    pub false_alarm: bool,
+    /// Set for a `Failed` event about a process that had not ended.
+    pub survivor: Option<Survivor>,
+}
+
+/// The true state of a live process that a node has declared failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Survivor {
+    /// It was running and connected to the observer, so this is a false positive.
+    Reachable,
+    Paused,
+    /// It was running, but could not exchange packets with the observer.
+    Partitioned,
 }
 
 /// The number of events of each kind in the whole world.

@@ -26,7 +26,7 @@ use crate::disk::{Disk, Outcome};
 use crate::host::{BytesSent, Host, Inbox, Traffic, Waiting};
 use crate::lying::Lying;
 use crate::network::{Conditions, Network, Transport};
-use crate::observe::{Observed, RecordedEvent};
+use crate::observe::{Observed, RecordedEvent, Survivor};
 use crate::queue::{Queue, Scheduled};
 use crate::signing::Seal;
 use crate::stream::Calls;
@@ -783,16 +783,20 @@ impl World {
             let line = describe_event(event);
             self.trace.note(self.now, format_args!("{}: {line}", self.hosts[host].name));
         }
-        let false_alarm = matches!(event, Event::Member { change: MemberChange::Failed, member }
-            if self.is_reachable(host, member.id));
-        self.seen.see(host, self.now, event, false_alarm);
+        let survivor = match event {
+            Event::Member { change: MemberChange::Failed, member } => {
+                self.survivor(host, member.id)
+            }
+            _ => None,
+        };
+        self.seen.see(host, self.now, event, survivor == Some(Survivor::Reachable));
         match self.config.record {
             Record::Counts => {}
             Record::Events => self.seen.record(host, self.now, event),
             Record::InOrder => {
                 let from = self.sender.and_then(|addr| self.host_at(addr));
                 let (at, event) = (self.now, event.clone());
-                self.recorded.push(RecordedEvent { at, host, from, event, false_alarm });
+                self.recorded.push(RecordedEvent { at, host, from, event, survivor });
             }
         }
         if self.config.checks && self.is_ruled(host, event) {
@@ -808,12 +812,19 @@ impl World {
         }
     }
 
-    /// Whether the process with this identity runs and can exchange packets with the observer.
-    fn is_reachable(&self, observer: usize, id: NodeId) -> bool {
-        self.by_id.get(&id).is_some_and(|&subject| {
-            let h = &self.hosts[subject];
-            h.id == id && h.running() && self.net.connected(observer, subject)
-        })
+    /// The state of the process with this identity, or `None` if it has ended.
+    fn survivor(&self, observer: usize, id: NodeId) -> Option<Survivor> {
+        let subject = *self.by_id.get(&id)?;
+        let host = &self.hosts[subject];
+        if host.id != id || host.node.is_none() {
+            None
+        } else if host.paused.is_some() {
+            Some(Survivor::Paused)
+        } else if self.net.connected(observer, subject) {
+            Some(Survivor::Reachable)
+        } else {
+            Some(Survivor::Partitioned)
+        }
     }
 
     /// How often one call sent the same datagram to one address twice. Always 0, unless two members

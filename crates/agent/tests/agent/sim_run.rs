@@ -112,6 +112,56 @@ fn a_report_is_one_page_with_charts() {
     assert!(page.matches("<svg").count() >= 6 && page.contains("model"));
 }
 
+#[test]
+fn a_built_in_experiment_runs_by_name_without_and_with_its_remedy() {
+    let list = stdout(&run(&["sim", "run"]));
+    assert!(list.contains("long-partition") && list.contains("quickstart"), "{list}");
+    let line = one_line_failure(&run(&["sim", "run", "long-partiton"]), 2);
+    assert!(line.contains("or a name that `tidings sim run` lists"), "{line}");
+
+    let dir = tempfile::tempdir().unwrap();
+    let html = dir.path().join("r.html");
+    let output = run(&["sim", "run", "long-partition", "--html", html.to_str().unwrap()]);
+    assert_eq!(output.status.code(), Some(0));
+
+    let opening = ["shopping cart", "Without the remedy", "was lost", "With keyspaces.kv.kind"];
+    let page = fs::read_to_string(html).unwrap();
+    for shown in [&stdout(&output), &page] {
+        let places = opening.map(|part| shown.find(part).expect(part));
+        assert!(places.is_sorted(), "{shown}");
+    }
+    let timelines = &page[..page.find("<nav").unwrap()];
+    assert_eq!(timelines.matches(">n11</text>").count(), 2);
+
+    let json = stdout(&run(&["sim", "run", "long-partition", "--json"]));
+    let lines = json.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let lost: Vec<u64> = lines.filter_map(|line| line["summary"]["lost_writes"].as_u64()).collect();
+    assert_eq!(lost, [1, 0]);
+}
+
+#[test]
+fn a_remedy_that_does_not_help_fails_and_gets_a_hint() {
+    let (_dir, path) = file(&format!(
+        "{SMALL}[expect]\nconvergence_max = \"1us\"\n[remedy]\nsettings.fanout = 8\n"
+    ));
+    let output = run(&["sim", "run", &path]);
+    assert_eq!(output.status.code(), Some(1));
+
+    let text = stdout(&output);
+    assert!(text.contains("Hint: line 11: fanout governs only gossip"), "{text}");
+    assert!(text.contains("The remedy has had no effect"), "{text}");
+}
+
+#[test]
+fn a_sweep_names_the_settings_whose_values_make_no_difference() {
+    let grid = "[sweep.grid]\nsettings.fanout = [1, 8]\nsettings.eager_fanout = [2, 8]\n";
+    let (dir, path) = file(&format!("{SMALL}{grid}"));
+    let text = stdout(&sweep(&path, &dir.path().join("o.jsonl"), "1"));
+
+    assert!(text.contains("hint: settings.fanout has had no effect"), "{text}");
+    assert_eq!(text.matches("hint:").count(), 1, "{text}");
+}
+
 const GRID: &str = "[sweep]\nseeds = 2\n[sweep.grid]\nnetwork.loss = [0.0, 0.1]\nnodes = { from = 5, to = 15, step = 5 }\n";
 
 fn sweep(path: &str, out: &Path, jobs: &str) -> Output {
@@ -223,7 +273,7 @@ fn the_scenarios_of_the_guide_run_as_it_says() {
     let guide = fs::read_to_string(guide).unwrap();
     let blocks = guide.split("```toml\n").skip(1);
     let blocks: Vec<&str> = blocks.map(|rest| rest.split("```").next().unwrap()).collect();
-    assert_eq!(blocks.len(), 4);
+    assert_eq!(blocks.len(), 5);
     for text in blocks {
         let (_dir, path) = file(text);
         let command = if text.contains("[sweep]") { "sweep" } else { "run" };

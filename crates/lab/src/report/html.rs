@@ -5,12 +5,14 @@ use std::fmt::Write as _;
 
 use super::chart::Chart;
 use super::markup::escape;
+use super::timeline;
+use crate::scenario::timeline::Timeline;
 
 /// The content of a page as plain text, which is escaped when it is written.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     pub title: String,
-    /// The most important result, for the top of the page.
+    /// The text at the top of the page. Each line is a paragraph.
     pub lead: String,
     pub sections: Vec<PageSection>,
 }
@@ -20,6 +22,7 @@ pub struct PageSection {
     pub heading: String,
     /// Each line is a paragraph.
     pub text: String,
+    pub timeline: Option<Timeline>,
     /// Header and rows. Numbers are aligned to the right; PASS and FAIL are highlighted.
     pub table: Option<(Vec<String>, Vec<Vec<String>>)>,
     pub charts: Vec<Chart>,
@@ -63,13 +66,16 @@ impl Report {
              <title>{title}</title>\n<style>{STYLE}</style>\n</head>\n<body>\n<main>\n\
              <h1>{title}</h1>\n"
         );
-        if !self.lead.is_empty() {
-            let _ = writeln!(out, "<p class=\"lead\">{}</p>", escape(&self.lead));
+        for paragraph in self.lead.lines() {
+            let _ = writeln!(out, "<p class=\"lead\">{}</p>", escape(paragraph));
         }
-        if self.sections.len() > 3 {
-            contents(&mut out, &self.sections);
-        }
+
+        // The sections with a timeline belong to the opening, so the links to the rest follow them.
+        let opening = self.sections.iter().take_while(|section| section.timeline.is_some()).count();
         for (at, section) in self.sections.iter().enumerate() {
+            if at == opening && self.sections.len() > 3 {
+                contents(&mut out, &self.sections, opening);
+            }
             section.write(&mut out, at);
         }
         out.push_str("</main>\n</body>\n</html>\n");
@@ -77,9 +83,9 @@ impl Report {
     }
 }
 
-fn contents(out: &mut String, sections: &[PageSection]) {
+fn contents(out: &mut String, sections: &[PageSection], first: usize) {
     out.push_str("<nav aria-label=\"Contents\">\n");
-    for (at, section) in sections.iter().enumerate() {
+    for (at, section) in sections.iter().enumerate().skip(first) {
         let _ = writeln!(out, "<a href=\"#s{at}\">{}</a>", escape(&section.heading));
     }
     out.push_str("</nav>\n");
@@ -90,6 +96,9 @@ impl PageSection {
         let _ = writeln!(out, "<section id=\"s{at}\">\n<h2>{}</h2>", escape(&self.heading));
         for paragraph in self.text.lines().filter(|l| !l.trim().is_empty()) {
             let _ = writeln!(out, "<p>{}</p>", escape(paragraph));
+        }
+        if let Some(timeline) = &self.timeline {
+            let _ = writeln!(out, "<figure>{}</figure>", timeline::svg(timeline));
         }
         if let Some((header, rows)) = &self.table {
             table(out, header, rows);
@@ -139,11 +148,14 @@ fn is_number(cell: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::scenario::timeline::NodeRow;
 
     #[test]
     fn a_report_is_complete_deterministic_and_escaped() {
         let evil = "</style><script>alert('x')</script>\" onload=\"";
+        let row = NodeRow { name: evil.to_owned(), writes: vec![0.5], ..NodeRow::default() };
         let section = PageSection {
+            timeline: None,
             heading: evil.to_owned(),
             text: format!("{evil}\nsecond"),
             table: Some((
@@ -155,12 +167,13 @@ mod tests {
             )),
             charts: vec![Chart { title: evil.to_owned(), ..Chart::default() }],
         };
-        let report =
-            Report { title: evil.to_owned(), lead: evil.to_owned(), sections: vec![section; 4] };
+        let mut sections = vec![section; 4];
+        sections[0].timeline = Some(Timeline { rows: vec![row], end: 1.0 });
+        let report = Report { title: evil.to_owned(), lead: evil.to_owned(), sections };
         let html = report.html();
         assert_eq!(html, report.html());
         assert!(!html.contains("<script") && !html.contains("onload=\""), "{html}");
-        assert_eq!(html.matches("</style>").count(), 5, "the page's and four charts'");
+        assert_eq!(html.matches("</style>").count(), 6, "the page, a timeline and four charts");
         assert!(html.contains("<td class=\"n\">1,024</td>") && html.contains("<p>second</p>"));
         assert!(html.contains("<td class=\"fail\">FAIL</td>") && html.contains("href=\"#s3\""));
         let outside = ["http://", "https://", "src=", "url(", "@import"];

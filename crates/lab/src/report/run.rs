@@ -1,5 +1,5 @@
-//! The HTML report of a scenario: how updates spread, when deaths were detected, what caused the
-//! traffic, and when the nodes were in sync.
+//! The HTML report of a scenario. It opens with the purpose, the outcome and a timeline, and goes on
+//! with the spread of updates, the detection of deaths, and the traffic.
 
 use std::cmp::Ordering;
 
@@ -9,9 +9,12 @@ use tidings_sim::BytesSent;
 use super::chart::{Axis, Chart, Series, Style};
 use super::html::{PageSection, Report};
 use super::number::{brief, show};
+use super::summary::declared_failed;
+use super::{story, timeline};
 use crate::epidemic::eager::Cluster;
 use crate::scenario::Scenario;
 use crate::scenario::outcome::{Outcome, Quantiles, Sample, UpdateSpread};
+use crate::scenario::timeline::Timeline;
 use crate::tree::TreeModel;
 
 /// Updates shown in one chart.
@@ -25,7 +28,46 @@ const CAUSES_MAX: usize = 6;
 
 /// The complete page.
 pub fn html(scenario: &Scenario, outcome: &Outcome) -> String {
-    let s = &outcome.summary;
+    let mut sentences = story::sentences(scenario, outcome);
+    sentences.extend(story::expectations(outcome));
+    sentences.extend(outcome.summary.hints.iter().map(|hint| format!("Hint: {hint}.")));
+
+    let mut sections = vec![overview("What happened".to_owned(), &sentences, outcome)];
+    sections.extend(details(scenario, outcome));
+
+    let title = format!("Scenario {}", outcome.file);
+    Report { title, lead: scenario.purpose.clone(), sections }.html()
+}
+
+/// The outcome in sentences, and the timeline.
+pub(super) fn overview(heading: String, sentences: &[String], outcome: &Outcome) -> PageSection {
+    let mut text = format!(
+        "{}\nIn each row, the upper bar is the true state of a node, and the lower bar is what the \
+         other nodes believe about it.",
+        sentences.join(" ")
+    );
+
+    let Timeline { rows, end } = &outcome.timeline;
+    if rows.len() > timeline::ROWS_MAX {
+        let (shown, all) = (timeline::ROWS_MAX, show(rows.len() as f64));
+        text.push_str(&format!(
+            " Only {shown} of {all} nodes are shown, and calm ones are left out first."
+        ));
+    }
+    if *end < outcome.summary.virtual_seconds {
+        text.push_str(&format!(" The timeline ends at {} s, because it is full.", show(*end)));
+    }
+
+    PageSection {
+        heading,
+        text,
+        timeline: Some(outcome.timeline.clone()),
+        ..PageSection::default()
+    }
+}
+
+/// The figures and charts of a run.
+pub(super) fn details(scenario: &Scenario, outcome: &Outcome) -> Vec<PageSection> {
     let sections = [
         Some(numbers(outcome)),
         spreads(scenario, outcome),
@@ -34,29 +76,7 @@ pub fn html(scenario: &Scenario, outcome: &Outcome) -> String {
         Some(bytes(outcome)),
         actions(outcome),
     ];
-    let report = Report {
-        title: format!("Scenario {}", outcome.file),
-        lead: format!(
-            "{} {} nodes, {} simulated seconds, seed {}, trace {}.",
-            verdict(outcome),
-            s.nodes,
-            show(s.virtual_seconds),
-            s.seed,
-            s.trace_hash
-        ),
-        sections: sections.into_iter().flatten().collect(),
-    };
-    report.html()
-}
-
-/// The result in one sentence.
-fn verdict(outcome: &Outcome) -> &'static str {
-    let s = &outcome.summary;
-    match s.violations.is_empty() && s.expectations.iter().all(|e| e.pass) {
-        true if s.expectations.is_empty() => "The run is complete.",
-        true => "The run met all expectations.",
-        false => "The run FAILED.",
-    }
+    sections.into_iter().flatten().collect()
 }
 
 fn numbers(outcome: &Outcome) -> PageSection {
@@ -69,9 +89,12 @@ fn numbers(outcome: &Outcome) -> PageSection {
         row("seconds until the last node has an update", quantiles(&s.convergence)),
         row("seconds until each node has it", quantiles(&s.delivery)),
         row(
-            "live members declared failed",
+            "false deaths: running and reachable members declared failed",
             format!("{} ({} confirmed)", s.false_deaths, s.false_deaths_confirmed),
         ),
+        row("paused members declared failed", declared_failed(s.paused_declared_failed)),
+        row("partitioned members declared failed", declared_failed(s.partitioned_declared_failed)),
+        row("lost writes", s.lost_writes.to_string()),
         row("all nodes in sync after the last action", optional(s.equal_seconds, "s")),
         row("datagrams per node and second", show(s.traffic.datagrams_per_node_second)),
         row("bytes per node and second", show(s.traffic.bytes_per_node_second)),
@@ -95,13 +118,16 @@ fn numbers(outcome: &Outcome) -> PageSection {
     let header = ["", "result", "verdict"].map(str::to_owned).to_vec();
     PageSection {
         heading: "Summary".to_owned(),
+        text: format!(
+            "{} nodes, {} simulated seconds, seed {}, trace {}.",
+            s.nodes,
+            show(s.virtual_seconds),
+            s.seed,
+            s.trace_hash
+        ),
         table: Some((header, rows)),
         ..PageSection::default()
     }
-}
-
-fn plural(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 fn row(what: &str, found: String) -> Vec<String> {
@@ -170,10 +196,10 @@ fn spreads(scenario: &Scenario, outcome: &Outcome) -> Option<PageSection> {
         text: format!(
             "The first chart shows {} of {}.\n{note}",
             shown,
-            plural(updates.len(), "update")
+            story::plural(updates.len() as u64, "update")
         ),
-        table: None,
         charts: vec![infection, hops],
+        ..PageSection::default()
     })
 }
 
@@ -241,9 +267,9 @@ fn detections(outcome: &Outcome) -> Option<PageSection> {
     };
     Some(PageSection {
         heading: "Detection".to_owned(),
-        text: String::new(),
         table: Some((header.map(str::to_owned).to_vec(), rows.collect())),
         charts: vec![chart],
+        ..PageSection::default()
     })
 }
 
@@ -270,11 +296,11 @@ fn agreement(samples: &[Sample]) -> PageSection {
         text: "Nodes in a group have the same members and the same data. One group means that all \
                nodes are in sync."
             .to_owned(),
-        table: None,
         charts: vec![
             chart("groups", "Groups of equal nodes over time", "groups", vec![groups]),
             chart("members", "Running nodes and live members over time", "nodes", members),
         ],
+        ..PageSection::default()
     }
 }
 
@@ -319,6 +345,7 @@ fn bytes(outcome: &Outcome) -> PageSection {
             y: Axis::linear("bytes per node and second"),
             series,
         }],
+        ..PageSection::default()
     }
 }
 

@@ -1,12 +1,19 @@
 //! The summary of a run for a terminal: one line per topic.
 
-use crate::scenario::outcome::{Outcome, Quantiles, ServiceFigures, Summary};
+use super::story;
+use crate::scenario::outcome::{DeclaredFailed, Outcome, Quantiles, ServiceFigures, Summary};
 
-/// The summary; each line has a label.
-pub fn text(outcome: &Outcome) -> String {
+/// The columns that a line of prose may fill.
+const COLUMNS: usize = 100;
+/// The most lost writes that are named.
+const LOST_WRITES_MAX: usize = 3;
+
+/// The summary; each line has a label. `purpose` comes before them, unless it is empty.
+pub fn text(outcome: &Outcome, purpose: &str) -> String {
     let s = &outcome.summary;
     let mut rows = vec![("ran", ran(s))];
     rows.extend(updates(s));
+    rows.extend(keys(outcome));
     rows.extend(members(s));
     rows.extend(traffic(s));
     rows.extend(s.services.iter().flat_map(services));
@@ -16,12 +23,56 @@ pub fn text(outcome: &Outcome) -> String {
         let verdict = if e.pass { "pass" } else { "FAIL" };
         (verdict, format!("line {}: {}: {}", e.line, e.expected, e.found))
     }));
+    rows.extend(s.hints.iter().map(|hint| ("hint", hint.clone())));
     rows.push(("trace", s.trace_hash.clone()));
     let mut text = format!("{} (seed {})\n", outcome.file, s.seed);
+    for paragraph in purpose.lines() {
+        text.push_str(&wrapped(paragraph, "  ", "  "));
+    }
+    if !purpose.is_empty() {
+        text.push('\n');
+    }
     for (label, what) in rows {
         text.push_str(&format!("  {label:<14}{what}\n"));
     }
     text
+}
+
+/// Breaks a paragraph into lines, each of which begins with one of the two prefixes.
+pub(super) fn wrapped(paragraph: &str, first_prefix: &str, later_prefix: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in paragraph.split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if line.chars().count() + word.chars().count() < COLUMNS => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            Some(_) => lines.push(format!("{later_prefix}{word}")),
+            None => lines.push(format!("{first_prefix}{word}")),
+        }
+    }
+    lines.join("\n") + "\n"
+}
+
+pub(super) fn declared_failed(found: DeclaredFailed) -> String {
+    match found.members {
+        0 => "0".to_owned(),
+        members => format!("{members} ({})", story::plural(found.times, "time")),
+    }
+}
+
+fn keys(outcome: &Outcome) -> Vec<(&'static str, String)> {
+    let lost = &outcome.lost_writes;
+    let mut rows = Vec::new();
+
+    if !lost.is_empty() {
+        rows.push(("lost writes", lost.len().to_string()));
+        rows.extend(lost.iter().take(LOST_WRITES_MAX).map(|lost| ("", story::lost_write(lost))));
+    }
+    if let Some(reads) = outcome.summary.reads {
+        rows.push(("reads", format!("{} made, {} stale", reads.made, reads.stale)));
+    }
+    rows
 }
 
 fn ran(s: &Summary) -> String {
@@ -77,7 +128,17 @@ fn members(s: &Summary) -> Vec<(&'static str, String)> {
         rows.push(("deaths", what));
     }
     let (deaths, confirmed) = (s.false_deaths, s.false_deaths_confirmed);
-    rows.push(("false deaths", format!("{deaths} ({confirmed} confirmed)")));
+    let paused = declared_failed(s.paused_declared_failed);
+    let partitioned = declared_failed(s.partitioned_declared_failed);
+
+    // They share a line, so that nobody reads "false deaths 0" as "no live member was declared failed".
+    rows.push((
+        "false deaths",
+        format!(
+            "{deaths} ({confirmed} confirmed); paused members declared failed: {paused}; \
+             partitioned: {partitioned}"
+        ),
+    ));
     rows
 }
 

@@ -8,14 +8,14 @@ use super::markup::escape;
 use super::number;
 use super::scale::{Ends, Scale, Tick};
 
-const WIDTH: f64 = 760.0;
+pub(super) const WIDTH: f64 = 760.0;
 const PLOT_HEIGHT: f64 = 300.0;
-const MARGIN: f64 = 20.0;
+pub(super) const MARGIN: f64 = 20.0;
 /// Distance between the outermost points and the ends of the horizontal axis.
 const INSET: f64 = 10.0;
 const TITLE: f64 = 16.0;
-const TEXT: f64 = 12.5;
-const LINE: f64 = 18.0;
+pub(super) const TEXT: f64 = 12.5;
+pub(super) const LINE: f64 = 18.0;
 const SWATCH: f64 = 30.0;
 /// The width of a letter relative to the font size.
 const LETTER: f64 = 0.58;
@@ -210,7 +210,7 @@ impl Plot {
     }
 }
 
-fn head(title: &str, height: f64) -> String {
+pub(super) fn head(title: &str, height: f64) -> String {
     let mut css = String::from(
         ".tc-paper{fill:#fff}.tc-grid{color:#e1e5ea}.tc-ink{color:#1f2328}.tc-muted{color:#57606a}",
     );
@@ -495,7 +495,7 @@ fn tip(chart: &Chart, one: &Drawn<'_>, point: &Point) -> String {
     escape(&format!("{}: {x} → {}{error}", one.series.label, number::show(point.y)))
 }
 
-fn text(out: &mut String, x: f64, y: f64, anchor: &str, class: &str, text: &str) {
+pub(super) fn text(out: &mut String, x: f64, y: f64, anchor: &str, class: &str, text: &str) {
     let text = escape(text);
     let _ = writeln!(
         out,
@@ -505,7 +505,7 @@ fn text(out: &mut String, x: f64, y: f64, anchor: &str, class: &str, text: &str)
 }
 
 /// The approximate width of a text.
-fn width(text: &str, size: f64) -> f64 {
+pub(super) fn width(text: &str, size: f64) -> f64 {
     text.chars().count() as f64 * size * LETTER
 }
 
@@ -526,7 +526,7 @@ fn wrapped(text: &str, room: f64, size: f64) -> Vec<String> {
     lines
 }
 
-fn shortened(text: &str, letters: usize) -> String {
+pub(super) fn shortened(text: &str, letters: usize) -> String {
     match text.chars().count() > letters {
         true => text.chars().take(letters - 1).chain(['…']).collect(),
         false => text.to_owned(),

@@ -13,7 +13,7 @@ use crate::scenario::sweep::Sweep;
 use crate::scenario::value;
 
 /// The measurements that are drawn: title, unit, and position in the row's summary.
-const FIGURES: [(&str, &str, &str); 8] = [
+const FIGURES: [(&str, &str, &str); 11] = [
     ("Convergence, p50", "seconds", "/convergence/p50"),
     ("Convergence, p99", "seconds", "/convergence/p99"),
     ("Delivery to each node, mean", "seconds", "/delivery/mean"),
@@ -22,6 +22,9 @@ const FIGURES: [(&str, &str, &str); 8] = [
     ("Bytes per node and second", "bytes", "/traffic/bytes_per_node_second"),
     ("Datagrams per node and second", "datagrams", "/traffic/datagrams_per_node_second"),
     ("False deaths", "reports", "/false_deaths"),
+    ("Paused, declared failed", "members", "/paused_declared_failed/members"),
+    ("Partitioned, declared failed", "members", "/partitioned_declared_failed/members"),
+    ("Lost writes", "writes", "/lost_writes"),
 ];
 /// The maximum number of lines in a chart.
 const LINES_MAX: usize = 8;
@@ -45,8 +48,8 @@ pub fn html(sweep: &Sweep, rows: &[(usize, String)]) -> String {
         sections.push(PageSection {
             heading: "Measurements by parameter".to_owned(),
             text: "Means over all seeds, with their standard error.".to_owned(),
-            table: None,
             charts,
+            ..PageSection::default()
         });
     }
     sections.push(cells(sweep, &read));

@@ -37,6 +37,11 @@ pub enum ActionKind {
         keyspace: String,
         key: String,
     },
+    Read {
+        by: Actor,
+        keyspace: String,
+        key: String,
+    },
     Event {
         by: Actor,
         name: String,
@@ -164,9 +169,10 @@ pub enum Lie {
 const COMMON: [&str; 4] = ["t", "for", "every", "until"];
 
 /// Each action with its other keys, and whether it can be undone after a time.
-const VERBS: [(&str, &[&str], bool); 25] = [
+const VERBS: [(&str, &[&str], bool); 26] = [
     ("write", &["value", "bytes", "by", "keyspace"], false),
     ("delete", &["by", "keyspace"], false),
+    ("read", &["by", "keyspace"], false),
     ("event", &["payload", "by"], false),
     ("tag", &["by"], false),
     ("crash", &[], true),
@@ -338,7 +344,9 @@ fn what(
 ) -> Result<ActionKind, ScenarioError> {
     let who = || Selection::read(section, verb, context.roster);
     Ok(match verb {
-        "write" | "delete" | "event" | "tag" | "deploy" => return by_user(section, verb, context),
+        "write" | "delete" | "read" | "event" | "tag" | "deploy" => {
+            return by_user(section, verb, context);
+        }
         "offer" => ActionKind::Offer { who: who()?, instances: instances(section, "instances")? },
         "replace" => ActionKind::Replace { who: who()?, farewell: farewell(section)? },
         "withhold" => ActionKind::Withhold(who()?),
@@ -419,6 +427,9 @@ fn by_user(
     let keyspace = keyspace.unwrap_or_else(|| "kv".to_owned());
     if verb == "delete" {
         return Ok(ActionKind::Delete { by, keyspace, key });
+    }
+    if verb == "read" {
+        return Ok(ActionKind::Read { by, keyspace, key });
     }
     let text = section.optional("value", "a text", value::text)?;
     let most = tidings_proto::limits::VALUE_BYTES_MAX as u64;

@@ -52,6 +52,8 @@ pub struct Entry {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Document {
     pub file: String,
+    /// The comment with which the file begins, with a line for each paragraph.
+    pub purpose: String,
     pub root: Item,
 }
 
@@ -65,7 +67,7 @@ impl Document {
         })?;
         let entries = read_table(table.get_ref(), &line);
         let root = Item { line: 1, value: Value::Table(entries) };
-        Ok(Document { file: file.to_owned(), root })
+        Ok(Document { file: file.to_owned(), purpose: leading_comment(text), root })
     }
 
     pub fn refuse(&self, line: usize, what: String) -> ScenarioError {
@@ -113,6 +115,15 @@ impl Document {
         *at = item;
         Ok(())
     }
+}
+
+/// Joins the lines of the first comment. A line with only `#` ends a paragraph.
+fn leading_comment(text: &str) -> String {
+    let lines = text.lines().map(str::trim).skip_while(|line| line.is_empty());
+    let lines: Vec<&str> = lines.map_while(|line| line.strip_prefix('#')).map(str::trim).collect();
+
+    let paragraphs = lines.split(|line| line.is_empty()).filter(|lines| !lines.is_empty());
+    paragraphs.map(|lines| lines.join(" ")).collect::<Vec<_>>().join("\n")
 }
 
 fn read_table(table: &DeTable<'_>, line: &dyn Fn(usize) -> usize) -> Vec<Entry> {

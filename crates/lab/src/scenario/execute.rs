@@ -9,6 +9,8 @@ use tidings_sim::setup::noise;
 use tidings_sim::world::World;
 
 use super::action::{ActionKind, Actor, Clock, Fill};
+use super::clients;
+use super::history::KeyName;
 use super::liar::Liar;
 use super::play::{Churning, CommandSubject, PendingCommand, Runner, Step, Undo};
 use super::selection::Selection;
@@ -38,11 +40,13 @@ impl Runner<'_> {
         let line = action.line;
         match &action.what {
             ActionKind::Write { by, keyspace, key, value } => {
-                let (key, value) = (numbered(key, n), fill(value, n));
-                self.write(line, "write", by, keyspace, &key, Some(value));
+                self.write(line, by, key_name(keyspace, key, n), Some(fill(value, n)));
             }
             ActionKind::Delete { by, keyspace, key } => {
-                self.write(line, "delete", by, keyspace, &numbered(key, n), None);
+                self.write(line, by, key_name(keyspace, key, n), None);
+            }
+            ActionKind::Read { by, keyspace, key } => {
+                self.read(line, by, &key_name(keyspace, key, n))
             }
             ActionKind::Event { by, name, payload } => self.emit_event(line, by, name, payload),
             ActionKind::Tag { by, set } => self.tag(line, by, set),
@@ -97,16 +101,7 @@ impl Runner<'_> {
                 self.log_nodes(line, "disk fails:", &who, "");
                 Some(Undo::Disk(who))
             }
-            ActionKind::Split(sides) => {
-                let mut of = vec![0; self.world.len()];
-                for (side, who) in sides.iter().enumerate() {
-                    let who = self.draw(who, |_, _| true);
-                    who.into_iter().for_each(|host| of[host] = side as u16 + 1);
-                }
-                let rule = self.world.net.add_firewall_rule(FirewallRule::Sides(of));
-                self.log_action(line, "split".to_owned());
-                Some(Undo::RemoveFirewallRules(vec![rule]))
-            }
+            ActionKind::Split(sides) => Some(self.split(line, sides)),
             ActionKind::Cut { from, to, both, datagrams, streams } => {
                 self.cut(line, from, to, *both, *datagrams, *streams)
             }
@@ -141,6 +136,7 @@ impl Runner<'_> {
             }
             _ => {
                 self.world.net.heal();
+                self.timeline_recorder.heal_all();
                 self.log_action(line, "heal".to_owned());
                 None
             }
@@ -174,9 +170,10 @@ impl Runner<'_> {
                 who.iter().for_each(|&h| self.world.disk_mut(h).failing = false);
             }
             Undo::RemoveFirewallRules(firewall_rules) => {
-                firewall_rules
-                    .into_iter()
-                    .for_each(|rule| self.world.net.remove_firewall_rule(rule));
+                for rule in firewall_rules {
+                    self.world.net.remove_firewall_rule(rule);
+                    self.timeline_recorder.heal(rule);
+                }
                 self.log_action(0, "heal".to_owned());
             }
             Undo::Lossy(who) => {
@@ -197,30 +194,12 @@ impl Runner<'_> {
     // Users.
 
     /// A node that can act: one of those named, or any that runs.
-    fn actor(&mut self, by: &Actor) -> Option<usize> {
+    pub(super) fn actor(&mut self, by: &Actor) -> Option<usize> {
         let candidates = match by {
             Some(who) => self.draw(who, runs),
             None => (0..self.world.len()).filter(|&h| runs(&self.world, h)).collect(),
         };
         (!candidates.is_empty()).then(|| candidates[self.rng.index(candidates.len())])
-    }
-
-    fn write(
-        &mut self,
-        line: usize,
-        kind: &'static str,
-        by: &Actor,
-        keyspace: &str,
-        key: &str,
-        value: Option<Vec<u8>>,
-    ) {
-        let Some(host) = self.actor(by) else {
-            return self.log_action(line, format!("{kind} {key}: no node is running"));
-        };
-        let writes = vec![(key.as_bytes().to_vec(), value)];
-        let command = Command::Write { keyspace: keyspace.to_owned(), writes };
-        let (keyspace, key) = (keyspace.to_owned(), key.as_bytes().to_vec());
-        self.ask(line, host, command, CommandSubject::Write { kind, keyspace, key });
     }
 
     fn emit_event(&mut self, line: usize, by: &Actor, name: &str, payload: &str) {
@@ -242,7 +221,13 @@ impl Runner<'_> {
         self.ask(line, host, command, CommandSubject::Tag { what });
     }
 
-    fn ask(&mut self, line: usize, host: usize, command: Command, about: CommandSubject) {
+    pub(super) fn ask(
+        &mut self,
+        line: usize,
+        host: usize,
+        command: Command,
+        about: CommandSubject,
+    ) {
         let what = about.describe();
         self.log_action(line, format!("{what} by {}", self.world.name(host)));
         let at = self.world.now();
@@ -275,9 +260,8 @@ impl Runner<'_> {
         let PendingCommand { host, at, about, .. } = asked;
         let what = about.describe();
         match (about, reply) {
-            (CommandSubject::Write { kind, keyspace, key }, Reply::Written { dots, timestamp }) => {
-                let evidence = Evidence::Key { keyspace, key, timestamp: *timestamp, dot: dots[0] };
-                self.tracker.follow(&self.world, kind, what, host, at, evidence);
+            (CommandSubject::Write(write), Reply::Written { dots, timestamp }) => {
+                self.written(host, at, write, (dots[0], *timestamp));
             }
             (CommandSubject::Event { .. }, Reply::Sent { seq }) => {
                 let evidence = Evidence::User { origin: self.world.id(host), seq: *seq };
@@ -384,6 +368,23 @@ impl Runner<'_> {
         }
     }
 
+    fn split(&mut self, line: usize, sides: &[Selection]) -> Undo {
+        let mut side_of = vec![0; self.world.len()];
+        for (side, who) in sides.iter().enumerate() {
+            let who = self.draw(who, |_, _| true);
+            who.into_iter().for_each(|host| side_of[host] = side as u16 + 1);
+        }
+
+        let size = |side: &u16| side_of.iter().filter(|other| *other == side).count();
+        let largest = (0..=sides.len() as u16).rev().max_by_key(size);
+        let outside = (0..side_of.len()).filter(|&host| Some(side_of[host]) != largest).collect();
+
+        let rule = self.world.net.add_firewall_rule(FirewallRule::Sides(side_of));
+        self.timeline_recorder.partition(rule, outside);
+        self.log_action(line, "split".to_owned());
+        Undo::RemoveFirewallRules(vec![rule])
+    }
+
     fn cut(
         &mut self,
         line: usize,
@@ -404,7 +405,10 @@ impl Runner<'_> {
                 streams,
             })
         });
-        let firewall_rules = firewall_rules.collect();
+        let firewall_rules: Vec<_> = firewall_rules.collect();
+        if datagrams && streams {
+            self.timeline_recorder.partition(firewall_rules[0], from.clone());
+        }
         let transport = match (datagrams, streams) {
             (true, false) => " (datagrams)",
             (false, true) => " (streams)",
@@ -441,9 +445,8 @@ impl Runner<'_> {
 impl CommandSubject {
     fn describe(&self) -> String {
         match self {
-            CommandSubject::Write { kind, keyspace, key } => {
-                format!("{kind} {keyspace}/{}", String::from_utf8_lossy(key))
-            }
+            CommandSubject::Write(write) => clients::describe(write),
+            CommandSubject::Declare { keyspace } => format!("declare {keyspace}"),
             CommandSubject::Event { name } => format!("event {name}"),
             CommandSubject::Tag { what } => format!("tag {what}"),
             CommandSubject::Offer => "offer".to_owned(),
@@ -460,6 +463,10 @@ pub(super) fn runs(world: &World, host: usize) -> bool {
 /// Replaces `{n}` with the number of earlier repetitions.
 fn numbered(text: &str, n: u64) -> String {
     text.replace("{n}", &n.to_string())
+}
+
+fn key_name(keyspace: &str, key: &str, n: u64) -> KeyName {
+    KeyName { keyspace: keyspace.to_owned(), key: numbered(key, n) }
 }
 
 fn fill(value: &Fill, n: u64) -> Vec<u8> {

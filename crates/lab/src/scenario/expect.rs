@@ -33,7 +33,7 @@ pub struct ExpectationResult {
 }
 
 pub(super) const LOOKUPS: &str = "out_of_lookups_within";
-pub(super) const KEYS: [&str; 17] = [
+pub(super) const KEYS: [&str; 21] = [
     "equal_within",
     "detected_by_one_within",
     "detected_by_all_within",
@@ -43,6 +43,10 @@ pub(super) const KEYS: [&str; 17] = [
     "convergence_max",
     "unreached",
     "false_deaths",
+    "paused_declared_failed",
+    "partitioned_declared_failed",
+    "lost_writes",
+    "stale_reads",
     "violations",
     "members_at_end",
     "bytes_per_node_second",
@@ -107,6 +111,12 @@ impl Expectation {
             "convergence_max" => (s.convergence.max, "no update reached all"),
             "unreached" => (Some(s.updates.unreached as f64), ""),
             "false_deaths" => (Some(s.false_deaths as f64), ""),
+            "paused_declared_failed" => (Some(s.paused_declared_failed.members as f64), ""),
+            "partitioned_declared_failed" => {
+                (Some(s.partitioned_declared_failed.members as f64), "")
+            }
+            "lost_writes" => (Some(s.lost_writes as f64), ""),
+            "stale_reads" => (s.reads.map(|reads| reads.stale as f64), "nothing was read"),
             "violations" => (Some(s.violations.len() as f64), ""),
             "bytes_per_node_second" => (Some(s.traffic.bytes_per_node_second), ""),
             "inbound_max_over_mean" => (s.traffic.inbound_max_over_mean, "nothing was received"),

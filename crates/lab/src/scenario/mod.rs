@@ -8,35 +8,49 @@
 //! | `signatures` | whether they sign |
 //! | [`selection`] | the nodes that an action selects |
 //! | [`network`] | the network: delays, regions, loss |
+//! | `keyspaces` | the kinds of values, and how they spread |
 //! | [`action`] | the actions in `[[at]]` |
 //! | [`expect`] | expected results |
+//! | [`remedy`] | the changes for a second run |
+//! | [`built_in`] | the scenarios that are part of the program |
 //! | [`play`] | the timeline |
-//! | `execute`, `fleet`, `liar` | the effects of the actions |
+//! | `execute`, `clients`, `fleet`, `liar` | the effects of the actions |
 //! | `sampler`, [`tracker`], `catalog` | observations: samples, updates, detections, services |
+//! | `history`, [`timeline`] | observations: lost writes, stale reads, and the state of each node |
+//! | [`hints`] | settings that have no effect |
 //! | [`sweep`] | a scenario with many combinations of values |
 //! | [`outcome`] | the results as numbers |
 
 pub mod action;
+pub mod built_in;
 mod catalog;
+mod clients;
 pub mod document;
 mod execute;
 pub mod expect;
 mod fleet;
+pub mod hints;
+mod history;
+mod keyspaces;
 mod liar;
 mod lookups;
 pub mod network;
 pub mod nodes;
 pub mod outcome;
 pub mod play;
+pub mod remedy;
 mod sampler;
 pub mod selection;
 mod signatures;
 pub mod sweep;
+pub mod timeline;
 pub mod tracker;
 pub mod value;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidings_proto::base::policy::Policy;
 use tidings_proto::base::sorting::ColdSort;
 use tidings_sim::network::Conditions;
 use tidings_sim::region::Regions;
@@ -53,10 +67,13 @@ pub use play::run;
 #[derive(Clone, Debug)]
 pub struct Scenario {
     pub file: String,
+    /// What the scenario is for, with a line for each paragraph.
+    pub purpose: String,
     pub seed: u64,
     pub node_specs: NodeSpecs,
     /// Whether all nodes require signatures.
     pub signs: bool,
+    pub keyspaces: BTreeMap<String, Policy>,
     pub start: Start,
     /// The nodes that others use to join, at the start and after a restart.
     pub join_through: Vec<usize>,
@@ -85,7 +102,7 @@ pub enum Start {
     Join { every: Duration },
 }
 
-pub const TOP_KEYS: [&str; 18] = [
+pub const TOP_KEYS: [&str; 20] = [
     "seed",
     "nodes",
     "profile",
@@ -93,6 +110,7 @@ pub const TOP_KEYS: [&str; 18] = [
     "settings",
     "durable",
     "signatures",
+    "keyspaces",
     "start",
     "join_every",
     "join_through",
@@ -103,6 +121,7 @@ pub const TOP_KEYS: [&str; 18] = [
     "network",
     "at",
     "expect",
+    "remedy",
     "sweep",
 ];
 
@@ -135,6 +154,7 @@ pub fn keys() -> Vec<String> {
     keys.extend(within("network", &NETWORK_KEYS));
     keys.extend(within("network.region", &REGION_KEYS));
     keys.extend(within("nodes", &nodes::GROUP_KEYS));
+    keys.extend(within("keyspaces.NAME", &keyspaces::KEYS));
     keys.extend(within("at", &action::keys()));
     keys.extend(within("expect", &expect::KEYS));
     keys.extend(within("sweep", &SWEEP_KEYS));
@@ -173,8 +193,10 @@ impl Scenario {
         action::check_needs(&top, &actions, signs)?;
         let scenario = Scenario {
             file: document.file.clone(),
+            purpose: document.purpose.clone(),
             seed: seed.unwrap_or(1),
             signs,
+            keyspaces: keyspaces::read(&top)?,
             start: start(&top, &node_specs, duration)?,
             join_through: join_through(&top, &node_specs)?,
             duration,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::expect::ExpectationResult;
+use super::timeline::Timeline;
 
 /// All results of a run.
 #[derive(Clone, Debug, Default)]
@@ -15,6 +16,9 @@ pub struct Outcome {
     pub samples: Vec<Sample>,
     pub spreads: Vec<UpdateSpread>,
     pub departures: Vec<Departure>,
+    pub lost_writes: Vec<LostWrite>,
+    pub contested_keys: Vec<ContestedKey>,
+    pub timeline: Timeline,
     pub summary: Summary,
 }
 
@@ -27,6 +31,7 @@ pub enum Line {
     Reached(UpdateSpread),
     Detected(Departure),
     FalseDeath(FalseDeath),
+    LostWrite(LostWrite),
     Violation {
         at: f64,
         rule: String,
@@ -118,6 +123,52 @@ pub struct FalseDeath {
     pub confirmed: bool,
 }
 
+/// Members that were declared failed although their processes had not ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct DeclaredFailed {
+    pub members: usize,
+    /// Each node that declares a member failed counts once, as in `false_deaths`.
+    pub times: u64,
+}
+
+/// An acknowledged value that no running node holds at the end, although no writer that had seen it
+/// has replaced or deleted it.
+#[derive(Clone, Debug, Serialize)]
+pub struct LostWrite {
+    pub key: String,
+    #[serde(flatten)]
+    pub write: Written,
+    /// The concurrent write that the key holds instead, if there is one.
+    pub winner: Option<Written>,
+}
+
+/// An acknowledged write.
+#[derive(Clone, Debug, Serialize)]
+pub struct Written {
+    /// A short text in quotes, or else the size of the value.
+    pub value: String,
+    pub by: String,
+    #[serde(skip)]
+    pub host: usize,
+    pub at: f64,
+    /// How far the wall clock of its node was ahead.
+    pub clock_offset_seconds: f64,
+}
+
+/// A key that several nodes have written, with its values at the end.
+#[derive(Clone, Debug)]
+pub struct ContestedKey {
+    pub key: String,
+    pub values: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Reads {
+    pub made: u64,
+    /// Reads that missed the last acknowledged write of their key.
+    pub stale: u64,
+}
+
 /// The results of the run as numbers.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Summary {
@@ -152,6 +203,11 @@ pub struct Summary {
     pub detection: Detection,
     pub false_deaths: u64,
     pub false_deaths_confirmed: u64,
+    pub paused_declared_failed: DeclaredFailed,
+    pub partitioned_declared_failed: DeclaredFailed,
+    pub lost_writes: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reads: Option<Reads>,
     /// Seconds until all nodes were in sync after the last action; `None` if they are not.
     pub equal_seconds: Option<f64>,
     pub groups_at_end: usize,
@@ -163,6 +219,9 @@ pub struct Summary {
     pub commands_refused: u64,
     pub violations: Vec<String>,
     pub expectations: Vec<ExpectationResult>,
+    /// The settings that have had no effect, if the caller has looked for them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hints: Vec<String>,
     pub trace_hash: String,
 }
 

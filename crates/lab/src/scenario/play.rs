@@ -14,11 +14,13 @@ use tidings_sim::world::{Record, World, WorldConfig};
 
 use super::Scenario;
 use super::catalog::Catalog;
+use super::history::{History, PendingWrite};
 use super::liar::Liar;
 use super::lookups::Lookups;
 use super::nodes::Member;
 use super::outcome::{Done, Line, Outcome, Summary};
 use super::sampler::Sampler;
+use super::timeline::TimelineRecorder;
 use super::tracker::{Tracker, seconds};
 use super::{Start, expect};
 
@@ -26,6 +28,7 @@ use super::{Start, expect};
 pub(super) enum Step {
     /// A node starts and joins while the first cluster forms.
     Start(usize),
+    DeclareKeyspaces,
     /// The n-th occurrence of this action.
     Act(usize, u64),
     Undo(Undo),
@@ -73,10 +76,9 @@ pub(super) struct PendingCommand {
 }
 
 pub(super) enum CommandSubject {
-    Write {
-        kind: &'static str,
+    Write(PendingWrite),
+    Declare {
         keyspace: String,
-        key: Vec<u8>,
     },
     Event {
         name: String,
@@ -96,6 +98,8 @@ pub(super) struct Runner<'a> {
     pub(super) world: World,
     pub(super) rng: Rng,
     pub(super) tracker: Tracker,
+    pub(super) history: History,
+    pub(super) timeline_recorder: TimelineRecorder,
     pub(super) catalog: Catalog,
     pub(super) replacements: u64,
     pub(super) asked: Vec<PendingCommand>,
@@ -136,6 +140,7 @@ pub fn run(scenario: &Scenario, seed: u64, work: &Work<'_>, emit: &mut dyn FnMut
         }
         play.run_until(at);
         play.step(step);
+        play.timeline_recorder.observe(&play.world);
         (work.progress)(at.as_millis() as usize, whole, "simulated ms");
     }
     if !stopped {
@@ -161,6 +166,8 @@ impl<'a> Runner<'a> {
             world: World::new(seed, config),
             rng: Rng::fork(&Rng::from_u64(seed).bytes32(), "scenario"),
             tracker: Tracker::new(scenario.record_events),
+            history: History::default(),
+            timeline_recorder: TimelineRecorder::default(),
             lookups: watches_lookups.then(Lookups::default),
             catalog: Catalog::new(seed),
             replacements: 0,
@@ -192,6 +199,7 @@ impl<'a> Runner<'a> {
         );
         self.world.net.regions = scenario.regions();
         self.set_seeds();
+        self.timeline_recorder.begin(&self.world);
         let now: Vec<usize> =
             (0..self.world.len()).filter(|&h| !scenario.node_specs.members[h].later).collect();
         match scenario.start {
@@ -202,6 +210,7 @@ impl<'a> Runner<'a> {
                 }
             }
         }
+        self.at(Time::ZERO, Step::DeclareKeyspaces);
         for (index, action) in scenario.actions.iter().enumerate() {
             self.at(Time::ZERO + action.at, Step::Act(index, 0));
         }
@@ -229,6 +238,7 @@ impl<'a> Runner<'a> {
     fn step(&mut self, step: Step) {
         match step {
             Step::Start(host) => self.world.start(host),
+            Step::DeclareKeyspaces => self.declare_keyspaces(),
             Step::Act(index, n) => self.act(index, n),
             Step::Undo(undo) => self.undo(undo),
             Step::Churn(index) => self.churn(index),
@@ -259,6 +269,7 @@ impl<'a> Runner<'a> {
         self.take_answers();
         for heard in self.world.take_events() {
             self.tracker.read(&heard, &self.world, self.emit);
+            self.timeline_recorder.read(&heard);
         }
         let violations = self.world.violations();
         for rule in &violations[self.violations.min(violations.len())..] {
@@ -307,6 +318,24 @@ impl<'a> Runner<'a> {
     fn finish(mut self, seed: u64, stopped: bool) -> Outcome {
         self.sampler.poll(&self.world, &self.tracker);
         self.tracker.end(&self.world, self.emit);
+        let lost_writes = self.history.lost_writes(&self.world);
+        lost_writes.iter().for_each(|lost| (self.emit)(Line::LostWrite(lost.clone())));
+
+        let summary = self.summarize(seed, stopped, lost_writes.len());
+        Outcome {
+            file: self.scenario.file.clone(),
+            actions: self.done,
+            samples: self.sampler.take_samples(),
+            spreads: std::mem::take(&mut self.tracker.spreads),
+            departures: std::mem::take(&mut self.tracker.departures),
+            contested_keys: self.history.contested_keys(&self.world),
+            timeline: self.timeline_recorder.finish(self.world.now(), &lost_writes),
+            lost_writes,
+            summary,
+        }
+    }
+
+    fn summarize(&mut self, seed: u64, stopped: bool, lost_writes: usize) -> Summary {
         let mut violations = self.world.violations().to_vec();
         let actions_end = Time::ZERO + self.scenario.actions_end_at();
         let equal_since = self.sampler.equal_since();
@@ -340,6 +369,10 @@ impl<'a> Runner<'a> {
             join_seconds: self.tracker.join_seconds(),
             false_deaths: self.tracker.false_deaths,
             false_deaths_confirmed: self.tracker.false_deaths_confirmed,
+            paused_declared_failed: self.tracker.paused.total(),
+            partitioned_declared_failed: self.tracker.partitioned.total(),
+            lost_writes,
+            reads: self.history.reads(),
             equal_seconds: equal.map(|d| d.as_secs_f64()),
             groups_at_end: self.sampler.groups(),
             alive_at_end: self.sampler.alive(),
@@ -357,13 +390,6 @@ impl<'a> Runner<'a> {
         summary.traffic.forged = self.forged;
         summary.services = self.scenario.has_services().then(|| self.catalog.finish(&self.world));
         summary.expectations = expect::judge(&self.scenario.expectations, &summary);
-        Outcome {
-            file: self.scenario.file.clone(),
-            actions: self.done,
-            samples: self.sampler.take_samples(),
-            spreads: std::mem::take(&mut self.tracker.spreads),
-            departures: std::mem::take(&mut self.tracker.departures),
-            summary,
-        }
+        summary
     }
 }

@@ -183,6 +183,32 @@ impl Sweep {
         Ok(rows)
     }
 
+    /// The settings of the grid whose values all give the same runs. `rows` must be complete.
+    pub fn unused_settings(&self, rows: &[(usize, String)]) -> Vec<&str> {
+        let trace_of = |row: &str| {
+            let row: serde_json::Value = serde_json::from_str(row).ok()?;
+            Some(row["summary"]["trace_hash"].as_str()?.to_owned())
+        };
+        let traces: Vec<_> = rows.iter().map(|(cell, row)| (*cell, trace_of(row))).collect();
+
+        let has_effect = |axis: usize| {
+            let mut first_traces = BTreeMap::new();
+            traces.iter().any(|(cell, trace)| {
+                let Cell { seed, place, .. } = &self.cells[*cell];
+                let others = (seed, &place[..axis], &place[axis + 1..]);
+                *first_traces.entry(others).or_insert(trace) != trace
+            })
+        };
+
+        let is_setting = |path: &str| path.split('.').any(|key| key == "settings");
+        let axes = self.axes.iter().enumerate();
+        axes.filter(|(at, axis)| {
+            is_setting(&axis.path) && axis.values.len() > 1 && !has_effect(*at)
+        })
+        .map(|(_, axis)| axis.path.as_str())
+        .collect()
+    }
+
     /// The content of a complete file, in the order of the cells.
     pub fn sorted(&self, rows: &mut [(usize, String)]) -> String {
         rows.cold_sort_by_key(|(cell, _)| *cell);

@@ -2,18 +2,23 @@
 //! reading every event of every node. An update is expected at the nodes that were running when it
 //! was made, except those that stop before they receive it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidings_proto::base::clocks::{Dot, Hlc};
+use tidings_proto::base::context::ShortDot;
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::{Event, MemberChange};
+use tidings_proto::state::crdt::Merged;
+use tidings_proto::wire::codec::Reader;
 use tidings_proto::{NodeId, Time};
-use tidings_sim::observe::RecordedEvent;
+use tidings_sim::observe::{RecordedEvent, Survivor};
 use tidings_sim::services::Instance;
 use tidings_sim::trace::describe_event;
 use tidings_sim::world::World;
 
-use super::outcome::{Departure, FalseDeath, Line, Quantiles, UpdateSpread, Updates};
+use super::outcome::{
+    DeclaredFailed, Departure, FalseDeath, Line, Quantiles, UpdateSpread, Updates,
+};
 
 /// The maximum number of updates that are followed at a time; others are only counted.
 const OPEN_MAX: usize = 500;
@@ -30,6 +35,12 @@ pub enum Evidence {
         keyspace: String,
         key: Vec<u8>,
         timestamp: Hlc,
+        dot: Dot,
+    },
+    /// A value of the key that includes this operation on a CRDT.
+    Operation {
+        keyspace: String,
+        key: Vec<u8>,
         dot: Dot,
     },
     /// This revision of an instance, a later one, or the leave of its host, which ends it.
@@ -92,6 +103,26 @@ pub struct Tracker {
     alls: Vec<f64>,
     pub false_deaths: u64,
     pub false_deaths_confirmed: u64,
+    pub paused: Declarations,
+    pub partitioned: Declarations,
+}
+
+/// The live members that nodes have declared failed for one cause.
+#[derive(Default)]
+pub struct Declarations {
+    members: BTreeSet<String>,
+    count: u64,
+}
+
+impl Declarations {
+    fn add(&mut self, member: &str) {
+        self.members.insert(member.to_owned());
+        self.count += 1;
+    }
+
+    pub fn total(&self) -> DeclaredFailed {
+        DeclaredFailed { members: self.members.len(), times: self.count }
+    }
 }
 
 impl Tracker {
@@ -121,7 +152,7 @@ impl Tracker {
         self.opened += 1;
         let number = self.opened;
         match &evidence {
-            Evidence::Key { keyspace, key, .. } => {
+            Evidence::Key { keyspace, key, .. } | Evidence::Operation { keyspace, key, .. } => {
                 self.by_key.entry((keyspace.clone(), key.clone())).or_default().push(number);
             }
             Evidence::Service(instance @ Instance { key, .. }) => {
@@ -207,7 +238,12 @@ impl Tracker {
             }
         }
         if let Event::Member { change, member } = &recorded.event {
-            if recorded.false_alarm {
+            match recorded.survivor {
+                Some(Survivor::Paused) => self.paused.add(&member.name),
+                Some(Survivor::Partitioned) => self.partitioned.add(&member.name),
+                Some(Survivor::Reachable) | None => {}
+            }
+            if recorded.survivor == Some(Survivor::Reachable) {
                 self.false_deaths += 1;
                 self.false_deaths_confirmed += u64::from(member.confirmed);
                 if self.false_deaths <= KEPT_MAX as u64 {
@@ -271,7 +307,7 @@ impl Tracker {
     fn close(&mut self, number: u64, world: &World, emit: &mut dyn FnMut(Line)) {
         let Some(open) = self.open.remove(&number) else { return };
         match &open.evidence {
-            Evidence::Key { keyspace, key, .. } => {
+            Evidence::Key { keyspace, key, .. } | Evidence::Operation { keyspace, key, .. } => {
                 forget(&mut self.by_key, &(keyspace.clone(), key.clone()), number);
             }
             Evidence::Service(instance @ Instance { key, .. }) => {
@@ -391,6 +427,11 @@ impl Evidence {
         match (self, event) {
             (Evidence::Key { timestamp, dot, .. }, Event::Key { timestamp: seen, dot: by, .. }) => {
                 (*seen, by.origin) >= (*timestamp, dot.origin)
+            }
+            (Evidence::Operation { dot, .. }, Event::Key { value: Some(encoded), .. }) => {
+                let operation = ShortDot { writer: dot.origin.short(), seq: dot.seq };
+                let value = Merged::read(&mut Reader::new(encoded));
+                value.is_ok_and(|value| value.context().covers(operation))
             }
             (Evidence::Service(instance), Event::Key { value: Some(record), .. }) => {
                 instance.is_in(record)

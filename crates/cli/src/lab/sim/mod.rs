@@ -10,6 +10,7 @@ mod reconcile;
 mod results;
 mod rumor;
 mod run;
+mod source;
 mod sweep;
 mod table;
 
@@ -24,7 +25,7 @@ use crate::client::Client;
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Sim {
-    /// Run a scenario file on a virtual network.
+    /// Run a scenario on a virtual network, or list the built-in ones.
     Run(run::Flags),
     /// The same as `plan`.
     #[command(hide = true)]

@@ -1,84 +1,135 @@
-//! `tidings sim run`: runs one scenario, and prints JSON lines or a summary.
+//! `tidings sim run`: runs a scenario, also with its remedy, and prints JSON lines or a summary.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use serde_json::json;
 use tidings_lab::report;
-use tidings_lab::scenario::document::{Document, ScenarioError};
+use tidings_lab::report::experiment::Experiment;
+use tidings_lab::scenario::document::Document;
+use tidings_lab::scenario::hints::unused_settings;
 use tidings_lab::scenario::outcome::{Line, Outcome, Summary};
+use tidings_lab::scenario::remedy::Remedy;
 use tidings_lab::scenario::{self, Scenario};
-use tidings_proto::Config;
-use tidings_server::config;
 use tidings_server::failure::Failure;
 use tidings_sim::{script, setup};
 
 use super::Effort;
-use super::ignored::Ignored;
+use super::source::{self, Source};
 use crate::{print, print_line};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
-    /// Scenario file in TOML, or a script (FILE.txt).
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    /// Name of a built-in scenario, a scenario file in TOML, or a script (FILE.txt). Without it, the
+    /// command lists the built-in scenarios.
+    #[arg(value_name = "NAME|FILE")]
+    file: Option<PathBuf>,
     /// Seed of all randomness [default: the seed of the file]; equal seeds give equal traces.
-    #[arg(long, value_name = "S")]
+    #[arg(long, value_name = "S", requires = "file")]
     seed: Option<u64>,
     /// Print events as JSON, one object per line, and the summary at the end.
-    #[arg(long)]
+    #[arg(long, requires = "file")]
     json: bool,
-    /// Write an HTML report with charts.
-    #[arg(long, value_name = "FILE")]
+    /// Write an HTML report with a timeline and charts.
+    #[arg(long, value_name = "FILE", requires = "file")]
     html: Option<PathBuf>,
 }
 
 pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
-    let text = read_file(&flags.file)?;
-    if flags.file.extension().is_some_and(|x| x.eq_ignore_ascii_case("txt")) {
-        return run_script(flags, &text);
+    let Some(path) = &flags.file else { return print_line(&source::list()) };
+    let source = Source::read(path)?;
+    if path.extension().is_some_and(|x| x.eq_ignore_ascii_case("txt")) {
+        return run_script(flags, path, &source.text);
     }
-    let scenario = read(&flags.file, &text)?;
-    let outcome = play(flags, &scenario)?;
-    if let Some(path) = &flags.html {
-        write_report(path, &scenario, &outcome)?;
-    }
-    let summary = &outcome.summary;
-    match flags.json {
-        true => print_line(&summary.json())?,
-        false => print(report::summary::text(&outcome).as_bytes())?,
-    }
-    check_expectations(&outcome.file, summary)
-}
 
-pub(super) fn read_file(path: &Path) -> Result<String, Failure> {
-    tidings_server::text::read(path).map_err(|error| {
-        Failure::Misuse(format!("{}: {error}: expected a readable scenario file", path.display()))
-    })
-}
-
-fn read(path: &Path, text: &str) -> Result<Scenario, Failure> {
-    let ignored = Ignored::default();
-    let read = || scenario_of(path, &Document::parse(&path.display().to_string(), text)?, &ignored);
-    read()
-        .inspect(|_| ignored.warn())
-        .map_err(|refusal: ScenarioError| Failure::Misuse(refusal.to_string()))
-}
-
-/// Reads a scenario. Paths in it are relative to its folder.
-pub(super) fn scenario_of(
-    path: &Path,
-    document: &Document,
-    ignored: &Ignored,
-) -> Result<Scenario, ScenarioError> {
-    let folder = path.parent().unwrap_or(Path::new("")).to_owned();
-    let load = |file: &Path| -> Result<Config, String> {
-        let file = folder.join(file);
-        let gossip = config::gossip_of_file(&file).map_err(|failure| failure.to_string())?;
-        ignored.note(&file)?;
-        Ok(gossip)
+    let document = source.document()?;
+    let scenario = source.scenario_of(&document).map_err(source::refused)?;
+    let Some(remedy) = Remedy::of(&document).map_err(source::refused)? else {
+        source.warn();
+        return run_once(flags, &source, &document, &scenario);
     };
-    Scenario::of(document, &load)
+
+    let remedied = source.scenario_of(&remedy.document).map_err(source::refused)?;
+    source.warn();
+    run_twice(flags, &source, &scenario, &remedy, &remedied)
+}
+
+fn run_once(
+    flags: &Flags,
+    source: &Source<'_>,
+    document: &Document,
+    scenario: &Scenario,
+) -> Result<(), Failure> {
+    let mut outcome = play(flags, scenario)?;
+    outcome.summary.hints = hints(source, document, scenario, &outcome.summary);
+
+    if let Some(path) = &flags.html {
+        write_report(path, &report::run::html(scenario, &outcome))?;
+    }
+    // The author of a file has its comment at hand.
+    let purpose = if source.is_built_in() { scenario.purpose.as_str() } else { "" };
+    match flags.json {
+        true => print_line(&outcome.summary.json())?,
+        false => print(report::summary::text(&outcome, purpose).as_bytes())?,
+    }
+    check_expectations(&outcome.file, &outcome.summary)
+}
+
+/// Runs a scenario without its remedy, and then with it. Only the second run has to meet the
+/// expectations, but neither may break a rule of the protocol.
+fn run_twice(
+    flags: &Flags,
+    source: &Source<'_>,
+    scenario: &Scenario,
+    remedy: &Remedy,
+    remedied: &Scenario,
+) -> Result<(), Failure> {
+    let print_json = |line: &str| if flags.json { print_line(line) } else { Ok(()) };
+
+    print_json(&json!({"type": "run", "remedy": null}).to_string())?;
+    let without = play(flags, scenario)?;
+    print_json(&without.summary.json())?;
+    if without.summary.stopped {
+        return check_expectations(&without.file, &without.summary);
+    }
+
+    print_json(&json!({"type": "run", "remedy": remedy.changes}).to_string())?;
+    let mut with = play(flags, remedied)?;
+    with.summary.hints = hints(source, &remedy.document, remedied, &with.summary);
+    print_json(&with.summary.json())?;
+
+    let experiment = Experiment {
+        changes: &remedy.changes,
+        without_remedy: (scenario, &without),
+        with_remedy: (remedied, &with),
+    };
+    if let Some(path) = &flags.html {
+        write_report(path, &experiment.html())?;
+    }
+    if !flags.json {
+        print(experiment.text().as_bytes())?;
+    }
+
+    let mut broken_rules = without.summary.clone();
+    broken_rules.expectations.retain(|result| result.line == 0);
+    check_expectations(&without.file, &broken_rules)?;
+    check_expectations(&with.file, &with.summary)
+}
+
+/// A built-in scenario gets none, because its settings cannot be edited.
+fn hints(
+    source: &Source<'_>,
+    document: &Document,
+    scenario: &Scenario,
+    summary: &Summary,
+) -> Vec<String> {
+    if source.is_built_in() {
+        return Vec::new();
+    }
+    let effort = Effort { jobs: Some(1), seed: summary.seed };
+    let load = |file: &Path| source.agent_settings(file);
+    effort.work(false, |work| unused_settings(document, scenario, summary, &load, work))
 }
 
 /// Runs the scenario, with JSON lines or a progress bar.
@@ -136,24 +187,23 @@ fn check_expectations(file: &str, summary: &Summary) -> Result<(), Failure> {
     if missed.is_empty() { Ok(()) } else { Err(Failure::Failed(missed.join("\n"))) }
 }
 
-fn write_report(path: &Path, scenario: &Scenario, outcome: &Outcome) -> Result<(), Failure> {
-    let html = report::run::html(scenario, outcome);
+fn write_report(path: &Path, html: &str) -> Result<(), Failure> {
     std::fs::write(path, html)
         .map_err(|error| Failure::Failed(format!("--html {}: {error}", path.display())))
 }
 
 /// Runs a script. It passes if the output equals the script.
-fn run_script(flags: &Flags, text: &str) -> Result<(), Failure> {
+fn run_script(flags: &Flags, path: &Path, text: &str) -> Result<(), Failure> {
     if flags.html.is_some() || flags.seed.is_some() {
         let what = "--html and --seed are for scenarios: a script contains its seed";
         return Err(Failure::Misuse(what.to_owned()));
     }
-    let file = flags.file.display();
+    let file = path.display();
     let ran = script::run(text).map_err(|why| Failure::Misuse(format!("{file}:{why}")))?;
     let passed = ran.text == text;
     if flags.json {
         let hash = format!("{:032x}", ran.trace_hash);
-        let summary = serde_json::json!({"summary": {"passed": passed, "trace_hash": hash}});
+        let summary = json!({"summary": {"passed": passed, "trace_hash": hash}});
         print_line(&summary.to_string())?;
     } else {
         print(ran.text.as_bytes())?;

@@ -7,19 +7,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use tidings_lab::report;
-use tidings_lab::scenario::document::{Document, ScenarioError};
 use tidings_lab::scenario::sweep::{Cell, SweepPlan};
 use tidings_server::failure::Failure;
 
 use super::Effort;
-use super::ignored::Ignored;
-use super::run::{read_file, scenario_of};
+use super::source::{self, Source};
 use crate::print_line;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
-    /// Scenario file with a [sweep] section.
-    #[arg(value_name = "FILE")]
+    /// Scenario with a [sweep] section: a file, or the name of a built-in one.
+    #[arg(value_name = "NAME|FILE")]
     file: PathBuf,
     /// File for the results, one JSON object per line. Run the command again to continue a stopped
     /// sweep [default: FILE with .jsonl].
@@ -34,14 +32,11 @@ pub(crate) struct Flags {
 }
 
 pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
-    let text = read_file(&flags.file)?;
-    let ignored = Ignored::default();
-    let read = || {
-        let document = Document::parse(&flags.file.display().to_string(), &text)?;
-        SweepPlan::read(&document, &text, &|document| scenario_of(&flags.file, document, &ignored))
-    };
-    let plan = read().map_err(|refusal: ScenarioError| Failure::Misuse(refusal.to_string()))?;
-    ignored.warn();
+    let source = Source::read(&flags.file)?;
+    let document = source.document()?;
+    let plan = SweepPlan::read(&document, &source.text, &|document| source.scenario_of(document))
+        .map_err(source::refused)?;
+    source.warn();
     let out = flags.out.clone().unwrap_or_else(|| flags.file.with_extension("jsonl"));
     let mut rows = earlier_rows(&plan, &out)?;
     let earlier = rows.len();
@@ -130,6 +125,11 @@ fn conclude(
     let missed: Vec<usize> =
         rows.iter().filter(|(_, row)| missed(row)).map(|(cell, _)| *cell).collect();
     print_line(&what)?;
+    for setting in plan.sweep.unused_settings(rows) {
+        print_line(&format!(
+            "hint: {setting} has had no effect: all its values give the same runs"
+        ))?;
+    }
     match missed.first() {
         None => Ok(()),
         Some(first) => Err(Failure::Failed(format!(

@@ -1,0 +1,91 @@
+//! Shows a scenario that has run without and with its remedy, as text and as an HTML report.
+
+use super::html::{PageSection, Report};
+use super::summary::wrapped;
+use super::{run, story};
+use crate::scenario::Scenario;
+use crate::scenario::outcome::Outcome;
+
+/// The two runs of a scenario that has a remedy.
+pub struct Experiment<'a> {
+    /// What the remedy changes, as lines of TOML.
+    pub changes: &'a [String],
+    pub without_remedy: (&'a Scenario, &'a Outcome),
+    pub with_remedy: (&'a Scenario, &'a Outcome),
+}
+
+const WITHOUT: &str = "without the remedy";
+const WITH: &str = "with the remedy";
+
+impl Experiment<'_> {
+    pub fn text(&self) -> String {
+        let (scenario, outcome) = self.without_remedy;
+        let mut text = format!("{} (seed {})\n", outcome.file, outcome.summary.seed);
+        for paragraph in scenario.purpose.lines() {
+            text.push_str(&wrapped(paragraph, "  ", "  "));
+        }
+
+        for (heading, sentences) in self.stories() {
+            text.push_str(&format!("\n{heading}:\n"));
+            sentences.iter().for_each(|sentence| text.push_str(&wrapped(sentence, "  - ", "    ")));
+        }
+        for note in self.notes() {
+            text.push_str(&format!("\n{}", wrapped(&note, "", "")));
+        }
+        text
+    }
+
+    pub fn html(&self) -> String {
+        let (scenario, outcome) = self.without_remedy;
+        let runs = [(WITHOUT, self.without_remedy), (WITH, self.with_remedy)];
+
+        let mut sections = Vec::new();
+        for ((heading, sentences), (_, (_, outcome))) in self.stories().into_iter().zip(runs) {
+            sections.push(run::overview(heading, &sentences, outcome));
+        }
+        sections[1].text.extend(self.notes().iter().map(|note| format!("\n{note}")));
+
+        for (variant, (scenario, outcome)) in runs {
+            let named = |section: PageSection| PageSection {
+                heading: format!("{}, {variant}", section.heading),
+                ..section
+            };
+            sections.extend(run::details(scenario, outcome).into_iter().map(named));
+        }
+
+        Report {
+            title: format!("Scenario {}", outcome.file),
+            lead: scenario.purpose.clone(),
+            sections,
+        }
+        .html()
+    }
+
+    /// A heading and the sentences for each run.
+    fn stories(&self) -> [(String, Vec<String>); 2] {
+        let sentences = |(scenario, outcome): (&Scenario, &Outcome)| {
+            let mut sentences = story::sentences(scenario, outcome);
+            sentences.extend(story::expectations(outcome));
+            sentences
+        };
+
+        [
+            ("Without the remedy".to_owned(), sentences(self.without_remedy)),
+            (format!("With {}", self.changes.join(" and ")), sentences(self.with_remedy)),
+        ]
+    }
+
+    /// Warns if the experiment does not show what it is for, as may happen after an edit.
+    fn notes(&self) -> Vec<String> {
+        let (without, with) = (&self.without_remedy.1.summary, &self.with_remedy.1.summary);
+        let mut notes: Vec<String> =
+            with.hints.iter().map(|hint| format!("Hint: {hint}.")).collect();
+
+        if without.trace_hash == with.trace_hash {
+            notes.push("The remedy has had no effect: both runs are the same.".to_owned());
+        } else if without.passed() && !without.expectations.is_empty() {
+            notes.push("The remedy was not needed: the first run met all expectations.".to_owned());
+        }
+        notes
+    }
+}

@@ -1,0 +1,193 @@
+//! Says in a few sentences what has happened in a run. Every sentence comes from its measurements.
+
+use super::number::{brief, show};
+use crate::scenario::Scenario;
+use crate::scenario::outcome::{ContestedKey, DeclaredFailed, LostWrite, Outcome, Sample, Written};
+
+/// The most lost writes, keys or values that are named.
+const NAMED_MAX: usize = 3;
+/// With fewer updates, the traffic is mostly that of probes.
+const UPDATES_FOR_TRAFFIC_MIN: u64 = 10;
+/// A smaller error of a clock is not mentioned.
+const CLOCK_OFFSET_SECONDS_MIN: f64 = 1.0;
+
+/// The sentences about one run, in the order in which its events usually happen.
+pub(super) fn sentences(scenario: &Scenario, outcome: &Outcome) -> Vec<String> {
+    let mut sentences = live_members_declared_failed(scenario, outcome);
+    sentences.extend(deaths(outcome));
+    sentences.extend(updates(outcome));
+    sentences.extend(traffic(outcome));
+    sentences.extend(writes(outcome));
+    sentences.extend(reads(outcome));
+    sentences.push(end(outcome));
+    sentences.extend(outcome.summary.violations.iter().map(|rule| format!("BROKEN RULE: {rule}.")));
+    sentences
+}
+
+/// Names the expectations that a run has missed, or says that it has met all.
+pub(super) fn expectations(outcome: &Outcome) -> Option<String> {
+    let results = &outcome.summary.expectations;
+    let missed = results.iter().filter(|result| !result.pass);
+    let missed: Vec<String> =
+        missed.map(|result| format!("{} (result: {})", result.expected, result.found)).collect();
+
+    match (results.len(), missed.len()) {
+        _ if outcome.summary.stopped => Some("The run was stopped before its end.".to_owned()),
+        (0, _) => None,
+        (_, 0) => Some("The run met all expectations.".to_owned()),
+        (_, 1) => Some(format!("The run missed the expectation {}.", missed[0])),
+        _ => Some(format!("The run missed the expectations {}.", missed.join(" and "))),
+    }
+}
+
+/// A lost write, and the write that the key holds instead.
+pub(super) fn lost_write(lost: &LostWrite) -> String {
+    let LostWrite { key, write, winner } = lost;
+    let loss = format!("The write of {} to {key} {} was lost", write.value, origin(write));
+    let Some(winner) = winner else { return format!("{loss}.") };
+
+    let age = if winner.at < write.at { "older" } else { "concurrent" };
+    let mut text = format!("{loss} to the {age} write of {} {}.", winner.value, origin(winner));
+
+    let lead = winner.clock_offset_seconds - write.clock_offset_seconds;
+    if lead >= CLOCK_OFFSET_SECONDS_MIN {
+        let (fast, slow, lead) = (&winner.by, &write.by, brief(lead));
+        text.push_str(&format!(" The clock of {fast} was {lead} s ahead of the clock of {slow}."));
+    }
+    text
+}
+
+pub(super) fn plural(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", show(count as f64), if count == 1 { "" } else { "s" })
+}
+
+fn origin(write: &Written) -> String {
+    format!("({} at {} s)", write.by, show(write.at))
+}
+
+/// A count of zero is mentioned only if the scenario has an expectation about it.
+fn live_members_declared_failed(scenario: &Scenario, outcome: &Outcome) -> Vec<String> {
+    let summary = &outcome.summary;
+    let counts = [
+        ("paused", "paused_declared_failed", summary.paused_declared_failed),
+        ("partitioned", "partitioned_declared_failed", summary.partitioned_declared_failed),
+    ];
+
+    let mut sentences = Vec::new();
+    for (cause, key, found) in counts {
+        let is_expected = scenario.expectations.iter().any(|expectation| expectation.key == key);
+        if is_expected || found.members > 0 {
+            sentences.push(declared_failed(cause, found));
+        }
+    }
+    if summary.false_deaths > 0 {
+        let times = plural(summary.false_deaths, "time");
+        sentences.push(format!("Running and reachable nodes were declared failed {times}."));
+    }
+    sentences
+}
+
+fn declared_failed(cause: &str, found: DeclaredFailed) -> String {
+    match found.members {
+        0 => format!("No {cause} node was declared failed."),
+        1 => format!("One node was declared failed, although it was only {cause}."),
+        nodes => format!("{nodes} nodes were declared failed, although they were only {cause}."),
+    }
+}
+
+fn deaths(outcome: &Outcome) -> Option<String> {
+    let detection = &outcome.summary.detection;
+    if detection.undetected > 0 {
+        let (missed, all) = (detection.undetected, detection.departures);
+        return Some(format!("Some nodes never noticed {missed} of the {all} ended processes."));
+    }
+
+    let longest = brief(detection.all_max?);
+    Some(match outcome.departures.as_slice() {
+        [only] => format!("All nodes knew after {longest} s that {} was gone.", only.who),
+        all => {
+            format!("All nodes noticed each of {} ended processes within {longest} s.", all.len())
+        }
+    })
+}
+
+fn updates(outcome: &Outcome) -> Vec<String> {
+    let summary = &outcome.summary;
+    let mut sentences = Vec::new();
+
+    if let Some(longest) = summary.convergence.max
+        && summary.updates.reached == summary.updates.made
+        && outcome.contested_keys.is_empty()
+    {
+        let (updates, longest) = (plural(summary.updates.made, "update"), brief(longest));
+        sentences.push(format!("{updates} reached all nodes, in at most {longest} s."));
+    }
+    if summary.commands_refused > 0 {
+        let commands = plural(summary.commands_refused, "command");
+        sentences.push(format!("The nodes refused {commands} with an error."));
+    }
+    sentences
+}
+
+fn traffic(outcome: &Outcome) -> Option<String> {
+    let summary = &outcome.summary;
+    if summary.updates.made < UPDATES_FOR_TRAFFIC_MIN {
+        return None;
+    }
+
+    let rates = outcome.samples.windows(2).map(|pair| bytes_per_node_second(&pair[0], &pair[1]));
+    let peak = brief(rates.fold(0.0, f64::max));
+    let mean = brief(summary.traffic.bytes_per_node_second);
+    let deliveries = summary.updates.made as f64 * summary.nodes.saturating_sub(1).max(1) as f64;
+    let duplicates = summary.traffic.duplicates as f64 / deliveries;
+
+    Some(format!(
+        "A node sent {mean} B/s on average and {peak} B/s at the peak. It received \
+         {duplicates:.1} duplicates for each update."
+    ))
+}
+
+fn bytes_per_node_second(previous: &Sample, sample: &Sample) -> f64 {
+    let bytes: u64 = sample.bytes.values().sum();
+    bytes as f64 / (sample.at - previous.at) / sample.running.max(1) as f64
+}
+
+fn writes(outcome: &Outcome) -> Vec<String> {
+    let lost = &outcome.lost_writes;
+    let mut sentences: Vec<String> = lost.iter().take(NAMED_MAX).map(lost_write).collect();
+
+    if lost.len() > NAMED_MAX {
+        sentences.push(format!("{} writes were lost in all.", lost.len()));
+    }
+    if lost.is_empty() && !outcome.contested_keys.is_empty() {
+        sentences.push("No write was lost.".to_owned());
+    }
+    sentences.extend(outcome.contested_keys.iter().take(NAMED_MAX).map(final_values));
+    sentences
+}
+
+fn final_values(contested: &ContestedKey) -> String {
+    let held = match contested.values.len() {
+        0 => "no value".to_owned(),
+        1..=NAMED_MAX => contested.values.join(" and "),
+        many => format!("{many} values"),
+    };
+    format!("At the end, {} holds {held}.", contested.key)
+}
+
+fn reads(outcome: &Outcome) -> Option<String> {
+    let reads = outcome.summary.reads?;
+    let (stale, made) = (show(reads.stale as f64), plural(reads.made, "read"));
+    Some(format!("{stale} of {made} returned a stale value."))
+}
+
+fn end(outcome: &Outcome) -> String {
+    let summary = &outcome.summary;
+    match (summary.equal_seconds, summary.groups_at_end) {
+        (Some(seconds), _) => {
+            format!("All nodes were in sync {seconds:.1} s after the last action.")
+        }
+        (None, 0 | 1) => "At the end, the nodes still list the wrong members as alive.".to_owned(),
+        (None, groups) => format!("At the end, {groups} groups of nodes still differ."),
+    }
+}
