@@ -86,10 +86,10 @@ const FIGURES: &[Figure] = &[
         cells: Cells::Columns("silent: the longest stall, ms", [0, 1]),
     },
     Figure {
-        says: "`SET NX` per second; `SET` and `INCR` are similar",
+        says: "durable, replicated writes of the store per second",
         page: "store",
-        peer: "Kvrocks",
-        cells: Cells::Rows(["`SET NX`: Tidings", "`SET NX`: Kvrocks"]),
+        peer: "Valkey",
+        cells: Cells::Rows(["Tidings", "Valkey, `WAITAOF 1 1`"]),
     },
     Figure {
         says: "`GET` per second, in pipelines of 16",
