@@ -187,7 +187,7 @@ pub(crate) enum Command {
     /// Recommend gossip, consensus or the store for what you need, with reasons.
     #[cfg(feature = "lab")]
     Advise(advise::Flags),
-    /// Simulate: scenarios, epidemics, published tables, random faults.
+    /// Simulate: scenarios, epidemics, experiments from papers, random faults.
     #[cfg(feature = "lab")]
     #[command(subcommand)]
     Sim(Sim),

@@ -23,12 +23,12 @@ fn each_experiment_meets_its_bars() {
         println!("{}. {} ({:.1} s)", question.number, table.title, begun.elapsed().as_secs_f64());
         assert!(!table.rows.is_empty() && !table.notes.is_empty());
         for row in &table.rows {
-            println!("  {:?} {}: {:.4} {:?}", row.pass(), row.what, row.ours, row.bar);
-            if row.pass() == Some(false) {
+            println!("  {:?} {}: {:.4} {:?}", row.verdict(), row.what, row.ours, row.check);
+            if row.failed() {
                 missed.push(format!("{}: {row:?}", question.number));
             }
         }
-        assert!(table.rows.iter().any(|r| r.pass().is_some()), "{} has no bar", question.number);
+        assert!(table.rows.iter().any(|r| r.check.is_some()), "{} has no bar", question.number);
         for number in numbers(question.true_answer).filter(|n| !stands(n, question, &table)) {
             missed.push(format!("{}: no row shows the {number} of the answer", question.number));
         }
@@ -50,16 +50,16 @@ fn stands(number: &str, question: &Question, table: &Table) -> bool {
     let value: f64 = number.parse().expect("is a number");
     let close = |v: f64| (v - value).abs() <= 0.5f64.mul_add(10f64.powi(-(decimals as i32)), 1e-9);
     let bars = |bar: Tolerance| match bar {
-        Tolerance::Near { of, tolerance } | Tolerance::Reference { of, tolerance } => {
+        Tolerance::Near { of, tolerance } => {
             close(of) || close(of - tolerance) || close(of + tolerance)
         }
         Tolerance::AtMost(bound) | Tolerance::AtLeast(bound) => close(bound),
-        Tolerance::None => false,
     };
     let said = |text: &str| numbers(text).any(|n| n == number);
     let described = table.notes.iter().any(|n| said(n)) || said(question.asked);
     let measured = |r: &tidings_lab::report::table::Row| {
-        close(r.ours) || r.paper.is_some_and(close) || bars(r.bar) || said(&r.what)
+        let limited = r.check.is_some_and(|check| bars(check.range));
+        close(r.ours) || r.common_answer.is_some_and(close) || limited || said(&r.what)
     };
     described || said(question.article_says) || table.rows.iter().any(measured)
 }

@@ -1,8 +1,8 @@
-//! Reproduces the published figures on failure detection, SWIM (2002) and Lifeguard (2017), with
-//! fewer runs than the full reproduction.
+//! Runs the experiments on failure detection, from SWIM (2002) and Lifeguard (2017), in their quick
+//! form.
 
 use tidings_lab::paper::find;
-use tidings_lab::report::table::Table;
+use tidings_lab::report::table::{Row, RowVerdict, Table};
 use tidings_sim::work::Work;
 use tidings_sweep::sized;
 
@@ -12,26 +12,22 @@ fn reproduce(name: &str) -> Table {
     let table = (paper.run)(&Work { thinning: sized(8, 1, 1), ..Work::quiet(1) });
     println!("{}", table.title);
     for row in &table.rows {
-        let verdict = match row.pass() {
-            Some(true) => "pass",
-            Some(false) => "FAIL",
-            None => "",
-        };
-        println!(
-            "{:70} {:>10} {:10.4} ±{:.4} {:?} {verdict}",
-            row.what,
-            row.paper.map_or(String::new(), |p| format!("{p:.4}")),
-            row.ours,
-            row.se,
-            row.bar
-        );
+        println!("{:?} {row:?}", row.verdict());
     }
     table
 }
 
 #[test]
 fn load_per_member_does_not_grow_with_the_group() {
-    assert!(reproduce("swim-load").passed());
+    let table = reproduce("swim-load");
+    assert!(table.passed());
+
+    let paper = |group: &str| {
+        let row = table.rows.iter().find(|row| row.what.starts_with(group));
+        row.expect("the group is measured").paper()
+    };
+    assert_eq!(paper("n=10:"), Some(4.0));
+    assert_eq!(paper("n=1000:"), None, "the paper has measured no such group");
 }
 
 #[test]
@@ -41,7 +37,12 @@ fn a_dead_member_is_detected_within_the_predicted_time() {
 
 #[test]
 fn false_alarms_empty_a_group_that_cannot_refute() {
-    assert!(reproduce("swim-figure4").passed());
+    let table = reproduce("swim-figure4");
+    assert!(table.passed());
+
+    let compared = table.rows.iter().filter(|row| row.paper().is_some());
+    let verdicts: Vec<_> = compared.map(Row::verdict).collect();
+    assert_eq!(verdicts, [Some(RowVerdict::Differs); 3]);
 }
 
 #[test]
@@ -50,6 +51,6 @@ fn paused_members_make_no_false_accusations() {
 }
 
 #[test]
-fn each_protection_is_worth_what_it_costs() {
+fn loss_causes_few_failed_probes_and_no_false_death() {
     assert!(reproduce("false-alarms").passed());
 }

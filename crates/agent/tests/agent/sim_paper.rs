@@ -50,6 +50,8 @@ fn a_paper_prints_its_rows_and_result_and_writes_its_charts() {
     for row in rows {
         assert!(row["what"].is_string() && row["ours"].is_number() && row["se"].is_number());
         assert!(["PASS", "FAIL"].iter().any(|v| row["verdict"] == *v) || row["verdict"].is_null());
+        assert!(row["paper"].is_null() && row["reference"].is_number(), "{row}");
+        assert_eq!(row["origin"], "own_simulation");
     }
     assert_eq!(last["summary"]["rows"], rows.len());
     assert_eq!(last["summary"]["verdict"], "PASS");
@@ -64,4 +66,15 @@ fn a_paper_prints_its_rows_and_result_and_writes_its_charts() {
     assert_eq!(left, 0, "nobody asked for charts");
     let again = printed(&[&args[..], &[charts.to_str().unwrap(), "--jobs", "1"]].concat());
     assert_eq!(text, again, "the number of threads changes nothing");
+}
+
+#[test]
+fn rows_that_differ_from_the_paper_do_not_fail_the_command() {
+    let text = printed(&["sim", "paper", "swim-figure4", "--quick"]);
+
+    let basic = text.lines().find(|line| line.starts_with("Basic:")).expect("a row");
+    assert!(basic.contains("text on Figure 4; accepted: our simulation"), "{basic}");
+    assert!(basic.ends_with("differs"), "{basic}");
+    assert!(text.contains("printed in a paper: 3 differ\n"), "{text}");
+    assert!(text.contains("PASS: 2 of 5 checked rows pass, and 3 differ from the paper"), "{text}");
 }

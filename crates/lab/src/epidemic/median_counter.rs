@@ -6,8 +6,7 @@
 //! (quiet). A site uses the state of its contacts at the start of the round. An A that receives the
 //! update from a C becomes C; if it comes only from Bs, it becomes B-1. A B that meets a C or a D
 //! becomes C. Otherwise, if most of the sites it meets are Bs with at least its own number, it
-//! moves on by one, and from B-max to C. Where the paper leaves a choice, these rules reproduce its
-//! figures.
+//! moves on by one, and from B-max to C. Where the paper leaves a choice, the rules are ours.
 
 use tidings_proto::base::rng::Rng;
 

@@ -1,5 +1,5 @@
-//! Rumor mongering: the variants of Demers et al. 1987, section 1.4, with the rules that reproduce
-//! their tables.
+//! Rumor mongering: the variants of Demers et al. 1987, section 1.4, with the rules that come
+//! closest to their tables.
 //!
 //! A site is susceptible, infective (it has the update and spreads it) or removed (it has lost
 //! interest). Cycles are synchronous: a contact finds the state at the start of the cycle.

@@ -5,9 +5,9 @@ use tidings_sim::statistics::Summary;
 use tidings_sim::work::Work;
 
 use crate::epidemic::Mode;
-use crate::epidemic::rumor::{Interest, Rumor, Stop, sample};
+use crate::epidemic::rumor::{Interest, Outcomes, Rumor, Stop, sample};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 /// The best variant of the paper: two sites that meet compare counters, and only the smaller one
 /// counts.
@@ -23,20 +23,25 @@ const BEST: Rumor = Rumor {
     hunt: 0,
 };
 
-/// Copies per site with the best variant of the paper, and the cycles until the last site has the
-/// update.
-const REFERENCE: (f64, f64) = (5.29, 9.15);
+/// Our earlier simulation of that variant among 1,000 sites gave these copies per site, and these
+/// cycles until the last site has the update.
+const EARLIER_COPIES: f64 = 5.29;
+const EARLIER_CYCLES: f64 = 9.15;
 /// The limit for the sends of one update per site: 1.3 log2 n.
 const SENDS_FACTOR: f64 = 1.3;
 
 pub(super) fn run(work: &Work<'_>) -> Table {
     let mut table = Table {
-        title: "Announced updates: each site receives an update only once".to_owned(),
+        title: "Announced updates: each site requests an update only once".to_owned(),
         notes: vec![
             "Push-pull, feedback, counter k = 3, minimised: two sites that meet exchange the names \
-             of their updates and their counters. Announced: the update itself is sent only \
-             to sites that request it, and a site requests it only once. Copies per site: \
-             (n - 1)/n. No loss; the best variant of the paper beside it, from our own runs of it."
+             of their updates and their counters. Sent at once: the best variant of the paper, in \
+             our own runs. Announced: the update itself is sent only to sites that request it. No \
+             message is lost."
+                .to_owned(),
+            "The model assumes that a site requests an update only once, and counts only that \
+             request. So it always gives (n - 1)/n copies per site, and those rows are not \
+             checked."
                 .to_owned(),
             format!("Limit for updates sent or announced: {SENDS_FACTOR} log2 n per site.",),
         ],
@@ -53,24 +58,8 @@ pub(super) fn run(work: &Work<'_>) -> Table {
         for announce in [false, true] {
             let rumor = Rumor { nodes, announce, ..BEST };
             let Some(found) = sample(&rumor, runs, work) else { return table };
-            let how = if announce { "announced" } else { "sent at once" };
-            let mut row = |what: &str, paper, ours: Summary, bar| {
-                let what = format!("{nodes} sites, {how}: {what}");
-                table.rows.push(Row { what, paper, ours: ours.mean, se: ours.se, bar });
-            };
-            let best = (nodes == 1_000 && !announce).then_some(REFERENCE);
             series[usize::from(announce)].1.push((nodes as f64, found.copies.mean));
-            let once = (nodes - 1) as f64 / nodes as f64;
-            let of = |announced: Tolerance| if announce { announced } else { Tolerance::None };
-            let copies = of(Tolerance::Near { of: once, tolerance: 0.001 });
-            row("copies of the update per site", best.map(|b| b.0), found.copies, copies);
-            let none = of(Tolerance::AtMost(if nodes <= 1_000 { 0.0 } else { 1e-6 }));
-            row("share of sites that never receive it", None, found.residue, none);
-            let last =
-                if announce && nodes == 1_000 { Tolerance::AtMost(9.3) } else { Tolerance::None };
-            row("cycles until the last site has it", best.map(|b| b.1), found.t_last, last);
-            let most = SENDS_FACTOR * (nodes as f64).log2();
-            row("sent or announced per site", None, found.traffic, of(Tolerance::AtMost(most)));
+            table.rows.extend(rows(&rumor, &found));
         }
     }
     table.charts.push(Chart {
@@ -81,4 +70,32 @@ pub(super) fn run(work: &Work<'_>) -> Table {
         series: series.map(|(how, points)| Series::new(how, Style::Line, points)).to_vec(),
     });
     table
+}
+
+fn rows(rumor: &Rumor, found: &Outcomes) -> [Row; 4] {
+    let nodes = rumor.nodes;
+    let how = if rumor.announce { "announced" } else { "sent at once" };
+    let row = |what: &str, ours: Summary| {
+        Row::new(format!("{nodes} sites, {how}: {what}"), ours.mean, ours.se)
+    };
+
+    let mut copies = row("copies of the update per site", found.copies);
+    let mut missed = row("share of sites that never receive it", found.residue);
+    let mut cycles = row("cycles until the last site has it", found.t_last);
+    let mut sends = row("sent or announced per site", found.traffic);
+
+    if rumor.announce {
+        let missed_most = if nodes <= 1_000 { 0.0 } else { 1e-6 };
+        let sends_most = SENDS_FACTOR * (nodes as f64).log2();
+        missed = missed.checked(Tolerance::AtMost(missed_most), Origin::OwnTarget);
+        sends = sends.checked(Tolerance::AtMost(sends_most), Origin::OwnTarget);
+    }
+
+    if nodes == BEST.nodes && rumor.announce {
+        cycles = cycles.checked(Tolerance::AtMost(9.3), Origin::OwnTarget);
+    } else if nodes == BEST.nodes {
+        copies = copies.beside(EARLIER_COPIES, Origin::OwnSimulation);
+        cycles = cycles.beside(EARLIER_CYCLES, Origin::OwnSimulation);
+    }
+    [copies, missed, cycles, sends]
 }

@@ -13,12 +13,13 @@ use tidings_sim::statistics::{deviation, mean, percentile};
 use tidings_sim::work::Work;
 use tidings_sim::{Conditions, World, WorldConfig};
 
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 const MS: Duration = Duration::from_millis(1);
 /// IP and UDP headers, and encryption.
 const OVERHEAD_BYTES: u64 = 28 + 20;
 const ZONES: usize = 3;
+const GLOMERS_3E: &str = "Glomers 3e, batch = 500ms";
 
 /// A cluster, and the writes of its members.
 #[derive(Clone, Debug)]
@@ -78,8 +79,8 @@ struct Sent {
     far_bytes: f64,
 }
 
-/// A name, a case, and its figures with their upper limits.
-type Measurement = (String, Case, Vec<(Figure, Option<f64>)>);
+/// A name, a case, and its figures with their upper limits and the origins of these.
+type Measurement = (String, Case, Vec<(Figure, Option<(f64, Origin)>)>);
 
 pub(super) fn run(work: &Work<'_>) -> Table {
     let mut table = Table {
@@ -94,8 +95,11 @@ pub(super) fn run(work: &Work<'_>) -> Table {
         let Some(costs) = costs.into_iter().collect::<Option<Vec<Cost>>>() else { break };
         for (figure, limit) in figures {
             let (ours, se) = figure.of(&case, &costs);
-            let (what, bar) = (figure.name(), limit.map_or(Tolerance::None, Tolerance::AtMost));
-            table.rows.push(Row { what: format!("{name}: {what}"), paper: None, ours, se, bar });
+            let row = Row::new(format!("{name}: {}", figure.name()), ours, se);
+            table.rows.push(match limit {
+                Some((most, origin)) => row.checked(Tolerance::AtMost(most), origin),
+                None => row,
+            });
         }
     }
     table
@@ -110,7 +114,8 @@ fn lines(quick: bool) -> Vec<Measurement> {
     let troubled = |trouble, writes| Case { trouble, writes, ..usual.clone() };
     let mut lines = Vec::new();
     let mut add = |name: &str, case: Case, limits: &[(Figure, f64)], shown: &[Figure]| {
-        let limits = limits.iter().map(|&(figure, limit)| (figure, Some(limit)));
+        let limits =
+            limits.iter().map(|&(figure, most)| (figure, Some((most, origin(name, figure)))));
         lines.push((
             name.to_owned(),
             case,
@@ -118,7 +123,7 @@ fn lines(quick: bool) -> Vec<Measurement> {
         ));
     };
     for &nodes in if quick { &[25, 100][..] } else { &[25, 100, 300, 1000] } {
-        let limits = [(Copies, 1.1), (Bytes, 460.0), (p50, 4.0), (p99, 15.0)];
+        let limits = [(Copies, 1.1), (Bytes, 460.0), (p50, 4.0), (p99, 5.0)];
         add(&format!("{nodes} nodes"), Case { nodes, ..usual.clone() }, &limits, &[]);
         let limits = [(Copies, 1.25), (Bytes, 520.0), (p50, 35.0), (p99, 60.0)];
         add(&format!("{nodes} nodes, 5 % loss"), Case { nodes, ..lossy(0.05) }, &limits, &[]);
@@ -135,12 +140,7 @@ fn lines(quick: bool) -> Vec<Measurement> {
     add("three zones", Case { has_zones: true, ..usual.clone() }, &[(FarBytes, 1000.0)], &[]);
     add("Glomers 3d", Case::glomers(), &[(Messages, 15.0), (p50, 300.0), (max, 400.0)], &[]);
     let patient = Case { config: Config { batch: MS * 500, ..Config::lan() }, ..Case::glomers() };
-    add(
-        "Glomers 3e, batch = 500ms",
-        patient,
-        &[(Messages, 6.0), (p50, 1000.0), (max, 2000.0)],
-        &[],
-    );
+    add(GLOMERS_3E, patient, &[(Messages, 6.0), (p50, 1000.0), (max, 2000.0)], &[]);
     add("a relay acknowledges and dies", troubled(Trouble::Dying, 1), &[(p99, 5000.0)], &[p50]);
     add("a relay drops everything", troubled(Trouble::Dropping, 200), &[(p99, 5000.0)], &[p50]);
     let gossip = Config { broadcast: Broadcast::Gossip, ..Config::lan() };
@@ -165,6 +165,14 @@ fn lines(quick: bool) -> Vec<Measurement> {
         add("10,000 nodes", large, &[], &[Copies, Bytes, p50, max, BusiestBytes]);
     }
     lines
+}
+
+/// The origin of a figure's limit in the case with this name.
+fn origin(name: &str, figure: Figure) -> Origin {
+    match (name, figure) {
+        (GLOMERS_3E, Figure::Time(_)) => Origin::Challenge("Gossip Glomers 3e"),
+        _ => Origin::OwnTarget,
+    }
 }
 
 impl Case {
@@ -320,7 +328,9 @@ fn sent_by(world: &World, host: usize) -> Sent {
     }
 }
 
-const NOTES: [&str; 5] = [
+const NOTES: [&str; 6] = [
+    "Gossip Glomers sets only the two time limits of 3e. All other limits are this project's own \
+     targets, also those of 3d and the messages of 3e.",
     "The unmodified core in the packet simulator, with default settings. Unless a row says \
      otherwise, random ones of 100 members write ten new keys per second, with values of 200 bytes, and a \
      packet takes 0.2 to 0.8 ms.",

@@ -1,4 +1,4 @@
-//! Reproduces section 1.3 of Demers et al. 1987: how many sites anti-entropy leaves without an
+//! Follows section 1.3 of Demers et al. 1987: how many sites anti-entropy leaves without an
 //! update after each cycle, from 10 % that miss it, and after rumor mongering.
 
 use tidings_sim::statistics::{deviation, mean};
@@ -7,11 +7,12 @@ use tidings_sim::work::Work;
 use crate::epidemic::rumor::{self, Interest, Rumor, Stop};
 use crate::epidemic::{Mode, Setting, chain, each_run, rounds};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 const NODES: u64 = 1_000_000;
-/// Sites without the update before and after each cycle; one run each with 10^6 sites.
-const PUBLISHED: [(Mode, &[f64]); 3] = [
+/// Sites without the update before and after each cycle, from our earlier simulation: one run each
+/// with 10^6 sites.
+const EARLIER: [(Mode, &[f64]); 3] = [
     (Mode::Push, &[1e5, 40_589.0, 15_623.0, 5_772.0, 2_096.0, 769.0, 272.0, 118.0, 35.0, 14.0]),
     (Mode::Pull, &[1e5, 9_979.0, 95.0, 0.0]),
     (Mode::PushPull, &[1e5, 4_039.0, 7.0, 0.0]),
@@ -21,8 +22,12 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     let mut table = Table {
         title: "The last sites: anti-entropy with one contact per site and cycle".to_owned(),
         notes: vec![
-            "The published values are single runs, so three standard deviations are accepted. \
-             Formulas: pull p' = p^2; push p' = p (1 - 1/n)^(n (1 - p)); push-pull both."
+            "The expected counts of each cycle are single runs of an earlier simulation by this \
+             project, so three standard deviations are accepted. Counts so small that this would \
+             accept 0 are not checked."
+                .to_owned(),
+            "The paper's formulas are p' = p^2 for pull, and p' = p (1 - 1/n)^(n (1 - p)) for \
+             push. For push-pull, we apply both."
                 .to_owned(),
             "Sites missed by rumor mongering: push-pull, feedback, counter k = 2, minimised; then \
              one cycle of push-pull anti-entropy."
@@ -46,7 +51,7 @@ fn setting(mode: Mode, nodes: u64) -> Setting {
 fn from_ten_percent(work: &Work<'_>, table: &mut Table) {
     let runs = if work.quick { 1_000 } else { 10_000 };
     let mut series = Vec::new();
-    for (mode, published) in PUBLISHED {
+    for (mode, earlier_counts) in EARLIER {
         let curves = each_run("endgames", runs, work, |rng| {
             let mut left = Vec::new();
             let tenth = NODES / 10;
@@ -60,23 +65,24 @@ fn from_ten_percent(work: &Work<'_>, table: &mut Table) {
             curves.iter().map(|left| left.get(cycle).copied().unwrap_or(0.0)).collect()
         };
         let mut points = vec![(0.0, 1e5)];
-        for (cycle, &paper) in published.iter().enumerate().skip(1) {
+        for (cycle, &earlier) in earlier_counts.iter().enumerate().skip(1) {
             let left = at(cycle);
             let (ours, sd, runs) = (mean(&left), deviation(&left), runs as f64);
             let tolerance = 3.0 * sd * (1.0 + 1.0 / runs).sqrt() + 0.5;
-            table.rows.push(Row {
-                what: format!("{}, 10 % of 10^6: sites left after cycle {cycle}", mode.as_str()),
-                paper: Some(paper),
-                ours,
-                se: sd / runs.sqrt(),
-                bar: Tolerance::Near { of: paper, tolerance },
+
+            let what = format!("{}, 10 % of 10^6: sites left after cycle {cycle}", mode.as_str());
+            let row = Row::new(what, ours, sd / runs.sqrt());
+            table.rows.push(if earlier > 0.0 {
+                row.checked_against_earlier(earlier, tolerance)
+            } else {
+                row.beside(earlier, Origin::OwnSimulation)
             });
             points.push((cycle as f64, ours));
         }
         table.rows.push(law(mode, &at(1)));
         let theory = std::iter::successors(Some(0.1), |&p| Some(after_cycle(mode, p)));
         let theory = theory.take(points.len()).map(|p| p * NODES as f64).enumerate();
-        let label = format!("{}, law", mode.as_str());
+        let label = format!("{}, {}", mode.as_str(), law_origin(mode).kind().label());
         series.push(Series::new(mode.as_str(), Style::Line, points));
         let theory = theory.map(|(cycle, left)| (cycle as f64, left));
         series.push(Series::new(label, Style::Dashed, theory.collect()));
@@ -102,15 +108,20 @@ fn after_cycle(mode: Mode, p: f64) -> f64 {
 fn law(mode: Mode, left: &[f64]) -> Row {
     let says = after_cycle(mode, 0.1) * NODES as f64;
     let se = deviation(left) / (left.len() as f64).sqrt();
-    Row {
-        what: format!(
-            "{}, 10 % of 10^6: sites left after cycle 1, compared with the formula",
-            mode.as_str()
-        ),
-        paper: Some(says),
-        ours: mean(left),
-        se,
-        bar: Tolerance::Near { of: says, tolerance: 4.0 * se },
+
+    let what = format!(
+        "{}, 10 % of 10^6: sites left after cycle 1, compared with the formula",
+        mode.as_str()
+    );
+    let range = Tolerance::Near { of: says, tolerance: 4.0 * se };
+    Row::new(what, mean(left), se).checked(range, law_origin(mode))
+}
+
+fn law_origin(mode: Mode) -> Origin {
+    match mode {
+        Mode::Push => Origin::Formula("for push"),
+        Mode::Pull => Origin::Formula("for pull"),
+        Mode::PushPull => Origin::OwnFormula,
     }
 }
 
@@ -126,13 +137,12 @@ fn ten_thousand(work: &Work<'_>, table: &mut Table) {
         }
         let share =
             mean(&cycles.iter().map(|&c| f64::from(u8::from(c <= 3.0))).collect::<Vec<_>>());
-        let hard = mode == Mode::PushPull;
-        table.rows.push(Row {
-            what: format!("{}, 10 % of 10^4: share of runs done in 3 cycles", mode.as_str()),
-            paper: None,
-            ours: share,
-            se: (share * (1.0 - share) / runs as f64).sqrt(),
-            bar: if hard { Tolerance::AtLeast(0.99) } else { Tolerance::None },
+
+        let what = format!("{}, 10 % of 10^4: share of runs done in 3 cycles", mode.as_str());
+        let row = Row::new(what, share, (share * (1.0 - share) / runs as f64).sqrt());
+        table.rows.push(match mode {
+            Mode::PushPull => row.checked(Tolerance::AtLeast(0.99), Origin::OwnTarget),
+            Mode::Push | Mode::Pull => row,
         });
     }
 }
@@ -164,12 +174,10 @@ fn after_a_broadcast(work: &Work<'_>, table: &mut Table) {
         return;
     }
     let (traffic, closed): (Vec<f64>, Vec<f64>) = found.into_iter().unzip();
-    let row = |what: &str, values: &[f64], bar| Row {
-        what: format!("rumor mongering among 1,000, then one cycle: {what}"),
-        paper: None,
-        ours: mean(values),
-        se: deviation(values) / (values.len() as f64).sqrt(),
-        bar,
+    let row = |what: &str, values: &[f64], range| {
+        let what = format!("rumor mongering among 1,000, then one cycle: {what}");
+        let se = deviation(values) / (values.len() as f64).sqrt();
+        Row::new(what, mean(values), se).checked(range, Origin::OwnTarget)
     };
     let most = 1.3 * (nodes as f64).log2();
     table.rows.push(row("updates sent per site", &traffic, Tolerance::AtMost(most)));

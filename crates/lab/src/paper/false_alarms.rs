@@ -14,13 +14,18 @@ use tidings_sim::world::{World, WorldConfig};
 
 use crate::paper::lan_with_random_probes;
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 const NODES: usize = 50;
 const HELPERS_MAX: usize = 6;
 /// Pings that the core sends to a member that does not answer: at the start and in the middle of
 /// the period, or every fifth of it if the round-trip time to this member has been measured.
 const PINGS: (i32, i32) = (2, 5);
+/// Nearly all round-trip times are known after the warm-up, so the limit assumes this many pings.
+const PINGS_REQUIRED: i32 = 4;
+/// With fewer expected failures, a count cannot tell two formulas apart.
+const FAILURES_MIN: f64 = 10.0;
+const FORMULA: Origin = Origin::Formula("for one ping");
 /// If a dead member is not detected within this time, the core has a bug.
 const FOUND_WITHIN: Duration = Duration::from_secs(300);
 
@@ -128,6 +133,9 @@ fn notes() -> Vec<String> {
          probability (1-q^2)(1-q^4)^k, where q is the share of messages that arrive (Das et al. \
          2002). Their PM multiplies this by e/(e-1) for the periods until a detection."
             .to_owned(),
+        "The rows named formula draw random numbers by the formula's own assumptions, so they \
+         illustrate it and are not checked."
+            .to_owned(),
         format!(
             "Core: {NODES} members, LAN profile, unmodified. While false alarms are counted, no \
              member dies; then members fall silent one by one. The core repeats an unanswered \
@@ -136,9 +144,19 @@ fn notes() -> Vec<String> {
              link, which repeats cannot.",
             PINGS.0, PINGS.1
         ),
+        format!(
+            "The core differs from the paper's formula because of these repeats. Our target is the \
+             formula for {PINGS_REQUIRED} pings, plus four standard deviations. A row is neither \
+             compared nor checked if the formula for one or two pings, respectively, expects fewer \
+             than {FAILURES_MIN} failed probes."
+        ),
         "A false death is a verdict about a live member; it counts at each member that has it. \
          Protections are added one after another; `only helpers` still waits a sixth of a \
          period, the minimum of the settings."
+            .to_owned(),
+        "With three helpers, this much loss causes no false death even without the other \
+         protections. So these runs show what each protection costs in time, but not what it \
+         prevents, and their rows are not checked."
             .to_owned(),
         "TCP connections lose nothing here, because TCP repeats lost packets. With them, only a \
          member that cannot be reached at all is suspected."
@@ -187,13 +205,10 @@ fn rounds(work: &Work<'_>, table: &mut Table) {
         let Some(share) = share else { continue };
         let exact = fails(1, k, loss);
         let se = (exact / runs as f64).sqrt();
-        table.rows.push(Row {
-            what: format!("formula, {}, k={k}: failed probes per 1,000", percent(loss)),
-            paper: Some(1000.0 * exact),
-            ours: 1000.0 * share,
-            se: 1000.0 * se,
-            bar: Tolerance::Near { of: 1000.0 * exact, tolerance: 4000.0 * se },
-        });
+        let what = format!("formula, {}, k={k}: failed probes per 1,000", percent(loss));
+        table
+            .rows
+            .push(Row::new(what, 1000.0 * share, 1000.0 * se).beside(1000.0 * exact, FORMULA));
     }
 }
 
@@ -262,22 +277,32 @@ fn of(
     found.iter().filter(move |(cell, _)| cell.step == step)
 }
 
-/// The core with only helpers, compared with the formula for its minimum number of pings.
+/// The core with only helpers, compared with the formula for one ping and for repeated pings.
 fn suspicion_rows(found: &[(Trial, AlarmCounts)], table: &mut Table) {
-    for (cell, f) in of(found, Protection::Helpers) {
-        let most = 1000.0 * fails(PINGS.0, cell.helpers, cell.loss);
-        let se = 1000.0 * (f.own_suspicions.max(1) as f64).sqrt() / f.periods;
-        table.rows.push(Row {
-            what: format!(
-                "core, only helpers, {}, k={}: failed probes per 1,000",
-                percent(cell.loss),
-                cell.helpers
-            ),
-            paper: Some(1000.0 * fails(1, cell.helpers, cell.loss)),
-            ours: f.suspicions_per_thousand(),
-            se,
-            bar: Tolerance::AtMost(most + 4.0 * se),
-        });
+    for (cell, counts) in of(found, Protection::Helpers) {
+        let expected = |pings| counts.periods * fails(pings, cell.helpers, cell.loss);
+        let per_thousand = |failures: f64| 1000.0 * failures / counts.periods;
+
+        let what = format!(
+            "core, only helpers, {}, k={}: failed probes per 1,000",
+            percent(cell.loss),
+            cell.helpers
+        );
+        let se = per_thousand((counts.own_suspicions.max(1) as f64).sqrt());
+        let mut row = Row::new(what, counts.suspicions_per_thousand(), se);
+
+        row = if expected(1) >= FAILURES_MIN {
+            row.compared_with(per_thousand(expected(1)), FORMULA)
+        } else {
+            row.beside(per_thousand(expected(1)), FORMULA)
+        };
+
+        if expected(PINGS.0) >= FAILURES_MIN {
+            let usual = expected(PINGS_REQUIRED);
+            let most = per_thousand(usual + 4.0 * usual.max(1.0).sqrt());
+            row = row.checked(Tolerance::AtMost(most), Origin::OwnTarget);
+        }
+        table.rows.push(row);
     }
 }
 
@@ -289,20 +314,9 @@ fn step_rows(found: &[(Trial, AlarmCounts)], table: &mut Table) {
             format!("core, {}, {}, k={standard}: {what}", cell.step.label(), percent(cell.loss))
         };
         let se = 1000.0 * (f.deaths as f64).sqrt() / f.periods;
-        let bar = match cell.step {
-            // One in 20,000 at 30 % loss: now and then, all refutations are lost.
-            Protection::Confirmations | Protection::LocalHealth => Tolerance::AtMost(1.0),
-            Protection::Stream => Tolerance::AtMost(0.0),
-            _ => Tolerance::None,
-        };
         let deaths = 1000.0 * f.deaths as f64 / f.periods;
-        let of_nobody = what("false deaths per 1,000 member-periods");
-        table.rows.push(Row { what: of_nobody, paper: None, ours: deaths, se, bar });
-        table.rows.push(delay(
-            what("silent death to the first verdict, s"),
-            &f.first,
-            Tolerance::None,
-        ));
+        table.rows.push(Row::new(what("false deaths per 1,000 member-periods"), deaths, se));
+        table.rows.push(delay(what("silent death to the first verdict, s"), &f.first));
     }
 }
 
@@ -318,25 +332,20 @@ fn delay_rows(found: &[(Trial, AlarmCounts)], table: &mut Table) {
         let bound = super::swim_detection::LAW
             + 1.0
             + config.pause_tolerated.as_secs_f64() * (1.0 + 4.0 * cell.loss);
-        let first = what("first verdict, s");
-        table.rows.push(delay(first, &f.first, Tolerance::AtMost(bound)));
-        let all = what("all members know it, s");
-        table.rows.push(delay(all, &f.all, Tolerance::AtMost(bound + (NODES as f64).ln())));
-        let ours = 1000.0 * f.deaths as f64 / f.periods;
-        let deaths = what("false deaths per 1,000 member-periods");
-        table.rows.push(Row {
-            what: deaths,
-            paper: None,
-            ours,
-            se: 0.0,
-            bar: Tolerance::AtMost(0.0),
-        });
+        let target = |row: Row, most| row.checked(Tolerance::AtMost(most), Origin::OwnTarget);
+        let deaths = 1000.0 * f.deaths as f64 / f.periods;
+
+        table.rows.extend([
+            target(delay(what("first verdict, s"), &f.first), bound),
+            target(delay(what("all members know it, s"), &f.all), bound + (NODES as f64).ln()),
+            target(Row::new(what("false deaths per 1,000 member-periods"), deaths, 0.0), 0.0),
+        ]);
     }
 }
 
-fn delay(what: String, seconds: &[f64], bar: Tolerance) -> Row {
+fn delay(what: String, seconds: &[f64]) -> Row {
     let se = deviation(seconds) / (seconds.len() as f64).sqrt();
-    Row { what, paper: None, ours: mean(seconds), se, bar }
+    Row::new(what, mean(seconds), se)
 }
 
 impl AlarmCounts {
@@ -358,9 +367,9 @@ fn by_helpers(found: &[(Trial, AlarmCounts)]) -> Chart {
             (0..=HELPERS_MAX).map(point).collect()
         };
         let label = |what: &str| format!("{what}, {}", percent(loss));
-        series.push(Series::new(label("one ping (SWIM)"), Style::Dashed, formula(1)));
-        series.push(Series::new(label("two pings"), Style::Line, formula(PINGS.0)));
-        series.push(Series::new(label("five pings"), Style::Line, formula(PINGS.1)));
+        series.push(Series::new(label("SWIM's formula, one ping"), Style::Dashed, formula(1)));
+        series.push(Series::new(label("our formula, two pings"), Style::Line, formula(PINGS.0)));
+        series.push(Series::new(label("our formula, five pings"), Style::Line, formula(PINGS.1)));
         let cells = of(found, Protection::Helpers).filter(|(cell, _)| cell.loss == loss);
         let core = cells.map(|(c, f)| (c.helpers as f64, f.suspicions_per_thousand().max(NOTHING)));
         series.push(Series::new(label("core"), Style::Points, core.collect()));

@@ -1,5 +1,5 @@
-//! Compares the median-counter rule of Karp et al. 2000 with reference runs: messages, time until
-//! the last site knows, and how often all do.
+//! Compares the median-counter rule of Karp et al. 2000 with our earlier simulation: messages,
+//! time until the last site knows, and how often all do.
 
 use tidings_sim::statistics::Summary;
 use tidings_sim::work::Work;
@@ -7,7 +7,7 @@ use tidings_sim::work::Work;
 use crate::epidemic::each_run;
 use crate::epidemic::median_counter::{CounterOutcome, MedianCounter};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Row, Table};
 
 /// (ctr_max, rounds in C, nodes, runs, messages per node, share of runs that reach all, t_last).
 const REFERENCE: [(u8, u8, u32, usize, f64, Option<f64>, Option<f64>); 7] = [
@@ -24,8 +24,14 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     let mut table = Table {
         title: "Median counter: sites decide by themselves when to stop".to_owned(),
         notes: vec![
-            "Accepted: 0.01 messages per node; three standard errors of our and the reference's \
-             runs, of which there are equally many."
+            "All expected values come from an earlier simulation by this project, with equally \
+             many runs. Accepted: 0.01 messages per node, and otherwise three standard errors of \
+             both simulations. A range that would accept both 0 and twice the expected value is \
+             not checked."
+                .to_owned(),
+            "The paper lets the counters grow with the number of nodes, and proves O(ln ln n) \
+             messages per node. Our counters are fixed, so the messages stay the same. Instead, \
+             with the smallest counters, fewer runs reach all nodes as their number grows."
                 .to_owned(),
         ],
         ..Table::default()
@@ -67,7 +73,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     }
     table.charts.push(Chart {
         name: "median-counter".to_owned(),
-        title: "Messages per node do not grow with the number of nodes".to_owned(),
+        title: "Messages per node with fixed counters".to_owned(),
         x: Axis::logarithmic("nodes"),
         y: Axis::linear("messages per node"),
         series: sent.into_iter().map(|(l, points)| Series::new(l, Style::Points, points)).collect(),
@@ -81,11 +87,6 @@ fn both(sd: f64, runs: usize) -> f64 {
 }
 
 fn row(name: &str, what: &str, reference: f64, ours: Summary, tolerance: f64) -> Row {
-    Row {
-        what: format!("{name}: {what}"),
-        paper: None,
-        ours: ours.mean,
-        se: ours.se,
-        bar: Tolerance::Reference { of: reference, tolerance },
-    }
+    Row::new(format!("{name}: {what}"), ours.mean, ours.se)
+        .checked_against_earlier(reference, tolerance)
 }

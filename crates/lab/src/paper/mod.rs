@@ -1,4 +1,4 @@
-//! Reproductions of published results.
+//! Experiments from papers. Each row says whether its expected value is a paper's or our own.
 
 pub mod announced;
 mod broadcast;
@@ -20,12 +20,12 @@ use tidings_sim::work::Work;
 
 use crate::report::table::Table;
 
-/// A published table or formula, with the name for `tidings sim paper NAME`.
+/// An experiment on the subject of a paper, with the name for `tidings sim paper NAME`.
 pub struct Paper {
     pub name: &'static str,
     /// Its content in one line.
     pub about: &'static str,
-    /// The publication.
+    /// The publications that the experiment is based on. Not every expected value is from them.
     pub source: &'static str,
     pub run: fn(&Work<'_>) -> Table,
 }
@@ -58,7 +58,7 @@ pub const PAPERS: &[Paper] = &[
     Paper {
         name: "rounds",
         about: "rounds until all nodes know an update, by mode, fanout, loss and cluster size",
-        source: "Frieze, Grimmett 1985; Pittel 1987; exact simulations",
+        source: "the model of Frieze, Grimmett 1985 and Pittel 1987",
         run: rounds::run,
     },
     Paper {

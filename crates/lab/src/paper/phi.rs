@@ -1,6 +1,6 @@
 //! Checks whether phi means what it says: how often each variant is wrong at a threshold, with and
-//! without loss, and how much detection time it costs (Hayashibara et al. 2004; Akka and Cassandra
-//! as published; the loss-aware variant is ours).
+//! without loss, and how much detection time it costs (Hayashibara et al. 2004, and the variants of
+//! Akka and Cassandra). The loss-aware variant is ours.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tidings_proto::detection::phi::{ArrivalModel, Window, akka, normal};
 use tidings_sim::work::Work;
 
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 /// Heartbeats are sent every second and arrive up to about 0.2 s late or early.
 const PERIOD: f64 = 1.0;
@@ -38,9 +38,12 @@ const CLASSIC: [(PhiForm, f64, f64); 4] = [
     (PhiForm::Exponential, 0.0, JITTER_MIN),
 ];
 
-/// Published values for phi 8 of normal, Akka + 3 s and exponential, by loss: mistakes per 10^6
-/// heartbeats, and detection time in seconds.
-const PUBLISHED: [(f64, [(f64, f64); 3]); 5] = [
+/// A threshold of phi promises mistakes at a rate of 10^-phi.
+const DEFINITION: Origin = Origin::SecondHand("definition of phi");
+
+/// Our earlier simulation of phi 8 with normal, Akka + 3 s and exponential, by loss: mistakes per
+/// 10^6 heartbeats, and detection time in seconds.
+const EARLIER: [(f64, [(f64, f64); 3]); 5] = [
     (0.0, [(0.0, 1.40), (0.0, 4.6), (0.0, 18.4)]),
     (0.01, [(10_012.0, 1.70), (0.0, 4.7), (0.0, 18.6)]),
     (0.05, [(2461.0, 2.42), (0.0, 5.4), (0.0, f64::NAN)]),
@@ -83,6 +86,11 @@ fn notes() -> Vec<String> {
          loss of at least 0.05 %, so it waits for one or two heartbeats that could be lost. There \
          is nothing to calibrate, and no check. Counts with fewer than ten expected mistakes are \
          not checked either.",
+        "The only value here that is attributed to a paper is the promise of the definition: \
+         mistakes at a rate of 10^-phi. The normal variant differs from it under loss, because a \
+         lost heartbeat doubles an interval, which a normal distribution treats as nearly \
+         impossible. Where the loss-aware variant differs under loss, the likely reason is that it \
+         estimates the loss from only 1,000 arrivals.",
     ]
     .map(str::to_owned)
     .to_vec()
@@ -158,20 +166,17 @@ fn calibration(work: &Work<'_>, table: &mut Table) {
         for (at, phi) in THRESHOLDS.into_iter().enumerate().filter(|_| !counts.is_empty()) {
             let count = counts.iter().map(|c| c[at]).sum::<u64>() as f64;
             let expected = beats * libm::pow(10.0, f64::from(-phi));
-            let judged = loss > 0.0 && expected >= EVENTS_MIN;
-            table.rows.push(Row {
-                what: format!(
-                    "loss {:.0} %, loss-aware: mistakes at {phi} / 10^-{phi}",
-                    loss * 1e2
-                ),
-                paper: Some(1.0),
-                ours: count / expected,
-                se: count.sqrt() / expected,
-                bar: match judged {
-                    true => Tolerance::Near { of: 1.25, tolerance: 0.75 },
-                    false => Tolerance::None,
-                },
-            });
+
+            let what =
+                format!("loss {:.0} %, loss-aware: mistakes at {phi} / 10^-{phi}", loss * 1e2);
+            let mut row = Row::new(what, count / expected, count.sqrt() / expected);
+            if expected >= EVENTS_MIN {
+                row = row.compared_with(1.0, DEFINITION);
+            }
+            if expected >= EVENTS_MIN && loss > 0.0 {
+                row = row.checked(Tolerance::Near { of: 1.25, tolerance: 0.75 }, Origin::OwnTarget);
+            }
+            table.rows.push(row);
         }
     }
 }
@@ -249,63 +254,48 @@ fn name(form: PhiForm) -> &'static str {
 const AT_8: usize = 32;
 
 fn classic_rows(compared: &Compared, table: &mut Table) {
-    let Some((_, published)) = PUBLISHED.iter().find(|(loss, _)| *loss == compared.loss) else {
+    let Some((_, earlier)) = EARLIER.iter().find(|(loss, _)| *loss == compared.loss) else {
         return;
     };
     let percent = compared.loss * 1e2;
-    for (curve, &(mistakes, wait)) in compared.forms[1..].iter().zip(published) {
+    for (curve, &(mistakes, wait)) in compared.forms[1..].iter().zip(earlier) {
         let per_million = curve.rate(AT_8) * 1e6;
         let se = (curve.rate(AT_8) / compared.beats as f64).sqrt() * 1e6;
+        let what = |what: &str| format!("loss {percent:.0} %, {} at 8: {what}", name(curve.form));
+
         // Each estimate is used for a thousand arrivals, so counts vary more than independent ones.
-        table.rows.push(Row {
-            what: format!("loss {percent:.0} %, {} at 8: mistakes per million", name(curve.form)),
-            paper: Some(mistakes),
-            ours: per_million,
-            se,
-            bar: Tolerance::Near { of: mistakes, tolerance: 0.1 * mistakes + 10.0 + 4.0 * se },
-        });
-        table.rows.push(Row {
-            what: format!("loss {percent:.0} %, {} at 8: detection time in s", name(curve.form)),
-            paper: Some(wait).filter(|wait| wait.is_finite()),
-            ours: curve.waits[AT_8 - 1],
-            se: 0.0,
-            bar: match wait.is_finite() {
-                true => Tolerance::Near { of: wait, tolerance: 0.04 * wait },
-                false => Tolerance::None,
-            },
-        });
+        let tolerance = 0.1 * mistakes + 10.0 + 4.0 * se;
+        let rate = Row::new(what("mistakes per million"), per_million, se);
+        table.rows.push(rate.checked_against_earlier(mistakes, tolerance));
+
+        let mut time = Row::new(what("detection time in s"), curve.waits[AT_8 - 1], 0.0);
+        if wait.is_finite() {
+            time = time.checked_against_earlier(wait, 0.04 * wait);
+        }
+        table.rows.push(time);
     }
 }
 
 fn detection_rows(compared: &[Compared], table: &mut Table) {
     for forms in compared {
-        table.rows.push(Row {
-            what: format!("loss {:.0} %, loss-aware at 8: detection time in s", forms.loss * 1e2),
-            paper: None,
-            ours: forms.forms[0].waits[AT_8 - 1],
-            se: 0.0,
-            bar: Tolerance::None,
-        });
-        let normal = &forms.forms[1];
+        let percent = forms.loss * 1e2;
+        let what = format!("loss {percent:.0} %, loss-aware at 8: detection time in s");
+        table.rows.push(Row::new(what, forms.forms[0].waits[AT_8 - 1], 0.0));
+
         if forms.loss > 0.0 {
-            table.rows.push(Row {
-                what: format!(
-                    "loss {:.0} %, normal at 8: mistakes relative to the promised 10^-8",
-                    forms.loss * 1e2
-                ),
-                paper: Some(1.0),
-                ours: normal.rate(AT_8) * 1e8,
-                se: 0.0,
-                // Mistakes are a hundred thousand times as frequent as promised.
-                bar: Tolerance::AtLeast(1e5),
-            });
+            let what = format!(
+                "loss {percent:.0} %, normal at 8: mistakes relative to the promised 10^-8"
+            );
+            let normal = &forms.forms[1];
+            let row = Row::new(what, normal.rate(AT_8) * 1e8, 0.0);
+            table.rows.push(row.compared_with(1.0, DEFINITION));
         }
     }
 }
 
 /// Akka's approximation compared with the exact phi, and exact quantiles.
 fn numeric_rows(table: &mut Table) {
-    let published = [
+    let computed = [
         (2.0, 1.643, 1.643, 0.001),
         (4.0, 4.74, 4.50, 0.01),
         (6.0, 10.8, 9.0, 0.1),
@@ -315,9 +305,9 @@ fn numeric_rows(table: &mut Table) {
     ];
     let mut row = |what: String, of: f64, ours: f64, tolerance: f64| {
         let bar = Tolerance::Near { of, tolerance };
-        table.rows.push(Row { what, paper: Some(of), ours, se: 0.0, bar });
+        table.rows.push(Row::new(what, ours, 0.0).checked(bar, Origin::OwnFormula));
     };
-    for (y, logistic, exact, unit) in published {
+    for (y, logistic, exact, unit) in computed {
         row(format!("phi at {y} deviations, Akka"), logistic, akka(y, 0.0, 1.0), unit * 0.51);
         row(format!("phi at {y} deviations, exact"), exact, normal(y), unit * 0.51);
     }

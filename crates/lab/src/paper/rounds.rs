@@ -1,18 +1,18 @@
-//! Compares the number of rounds until all nodes know an update with published values: a table of
-//! exact simulations, node-by-node simulation, and growth with ln N.
+//! Compares the number of rounds until all nodes know an update with our earlier simulations and
+//! with a node-by-node simulation, and fits its growth with ln N.
 
 use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 
 use crate::epidemic::{Engine, Mode, Setting, Spread, chain, jittered, rounds, sample};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 const FANOUTS: [u32; 4] = [1, 3, 4, 6];
 
-/// (nodes, mode, loss, mean and p99 rounds and messages per node for each fanout). From
-/// node-by-node simulations with 100,000 runs (100 nodes) and 20,000 runs (1,000), and a chain with
-/// 10,000 (10^6).
+/// (nodes, mode, loss, mean and p99 rounds and messages per node for each fanout). From our
+/// earlier node-by-node simulations with 100,000 runs (100 nodes) and 20,000 runs (1,000), and a
+/// chain with 10,000 (10^6).
 const CELLS: [(u64, Mode, f64, [(f64, f64, f64); 4]); 27] = [
     (
         100,
@@ -179,7 +179,7 @@ const CELLS: [(u64, Mode, f64, [(f64, f64, f64); 4]); 27] = [
 ];
 
 /// Mean and p99 in periods, for timers that are not synchronised: (mode, fanout, loss, nodes, mean,
-/// p99).
+/// p99). These are from our earlier simulations too.
 const JITTERED: [(Mode, u32, f64, u64, f64, f64); 14] = [
     (Mode::Push, 1, 0.0, 100, 9.75, 13.9),
     (Mode::Push, 1, 0.0, 1_000, 14.4, 18.3),
@@ -201,8 +201,10 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     let mut table = Table {
         title: "Rounds until all nodes know an update".to_owned(),
         notes: vec![
-            "Published: exact simulations with 10,000 to 100,000 runs per row. Accepted: 0.1 for \
-             the mean, 1 on p99, 0.2 on messages of any kind per node."
+            "No expected value on this page is from a paper. The rounds, periods and messages come \
+             from earlier simulations by this project, most with 10,000 to 100,000 runs per row. \
+             Accepted: 0.1 for the mean (0.15 with jittered timers), 1 on p99, 0.2 on messages of \
+             any kind per node."
                 .to_owned(),
             "Node by node compared with the chain: the difference of the means in standard errors; \
              one in 370 is beyond 3 by chance."
@@ -221,8 +223,8 @@ pub(super) fn run(work: &Work<'_>) -> Table {
 /// Every row, calculated by the chain.
 fn cells(work: &Work<'_>, table: &mut Table) {
     let runs = if work.quick { 10_000 } else { 40_000 };
-    for (nodes, mode, loss, published) in CELLS.into_iter().step_by(work.thinning) {
-        for (fanout, (mean, p99, messages)) in FANOUTS.into_iter().zip(published) {
+    for (nodes, mode, loss, earlier) in CELLS.into_iter().step_by(work.thinning) {
+        for (fanout, (mean, p99, messages)) in FANOUTS.into_iter().zip(earlier) {
             if work.quick && (nodes == 100 || ![1, 3].contains(&fanout)) {
                 continue;
             }
@@ -230,11 +232,10 @@ fn cells(work: &Work<'_>, table: &mut Table) {
             let Some(spread) = whole(chain::run, &setting, runs, work) else { return };
             let (rounds, sent) = (spread.rounds, spread.messages);
             let name = name(&setting);
-            let near = |of, tolerance| Tolerance::Near { of, tolerance };
             table.rows.extend([
-                row(format!("{name}: rounds, mean"), mean, rounds.mean, rounds.se, near(mean, 0.1)),
-                row(format!("{name}: rounds, p99"), p99, rounds.p99, 0.0, near(p99, 1.0)),
-                row(format!("{name}: messages"), messages, sent.mean, sent.se, near(messages, 0.2)),
+                row(format!("{name}: rounds, mean"), mean, rounds.mean, rounds.se, 0.1),
+                row(format!("{name}: rounds, p99"), p99, rounds.p99, 0.0, 1.0),
+                row(format!("{name}: messages"), messages, sent.mean, sent.se, 0.2),
             ]);
         }
     }
@@ -254,16 +255,12 @@ fn node_level(work: &Work<'_>, table: &mut Table) {
                 ) else {
                     return;
                 };
-                table.rows.push(Row {
-                    what: format!(
-                        "{}: node by node minus chain, in standard errors",
-                        name(&setting)
-                    ),
-                    paper: None,
-                    ours: apart(&node, &counted),
-                    se: 1.0,
-                    bar: Tolerance::Near { of: 0.0, tolerance: 3.0 },
-                });
+
+                let what =
+                    format!("{}: node by node minus chain, in standard errors", name(&setting));
+                let row = Row::new(what, apart(&node, &counted), 1.0);
+                let range = Tolerance::Near { of: 0.0, tolerance: 3.0 };
+                table.rows.push(row.checked(range, Origin::OwnTarget));
             }
         }
     }
@@ -292,10 +289,9 @@ fn without_common_rounds(work: &Work<'_>, table: &mut Table) {
         let runs = if work.quick { 1_000 } else { 20_000_000 / nodes as usize };
         let Some(spread) = whole(jittered::run, &setting, runs.min(20_000), work) else { return };
         let name = format!("{}, jittered timers: periods", name(&setting));
-        let (rounds, bar) = (spread.rounds, Tolerance::Near { of: mean, tolerance: 0.15 });
-        table.rows.push(row(format!("{name}, mean"), mean, rounds.mean, rounds.se, bar));
-        let bar = Tolerance::Near { of: p99, tolerance: 1.0 };
-        table.rows.push(row(format!("{name}, p99"), p99, rounds.p99, 0.0, bar));
+        let rounds = spread.rounds;
+        table.rows.push(row(format!("{name}, mean"), mean, rounds.mean, rounds.se, 0.15));
+        table.rows.push(row(format!("{name}, p99"), p99, rounds.p99, 0.0, 1.0));
     }
 }
 
@@ -313,13 +309,9 @@ fn growth(work: &Work<'_>, table: &mut Table) {
             }
             let (a, b, r2) = fit(&points);
             let label = format!("{}, fanout {fanout}", mode.as_str());
-            table.rows.push(Row {
-                what: format!("{label}: R^2 of {a:.2} + {b:.2} ln N over N = 10^2 ... 10^5"),
-                paper: None,
-                ours: r2,
-                se: 0.0,
-                bar: Tolerance::AtLeast(0.99),
-            });
+            let what = format!("{label}: R^2 of {a:.2} + {b:.2} ln N over N = 10^2 ... 10^5");
+            let row = Row::new(what, r2, 0.0);
+            table.rows.push(row.checked(Tolerance::AtLeast(0.99), Origin::OwnTarget));
             series.push(Series::new(label, Style::Line, points));
         }
     }
@@ -360,7 +352,7 @@ fn curves(work: &Work<'_>, table: &mut Table) {
         };
         series.push(Series::new(mode.as_str(), Style::Line, share(&spread.curve)));
         let expected = mean_field(&setting, spread.curve.len());
-        let label = format!("{}, mean field", mode.as_str());
+        let label = format!("{}, our mean-field formula", mode.as_str());
         series.push(Series::new(label, Style::Dashed, share(&expected)));
     }
     table.charts.push(Chart {
@@ -402,6 +394,6 @@ fn name(setting: &Setting) -> String {
     format!("{nodes} nodes, {}, fanout {fanout}, loss {} %", mode.as_str(), loss * 100.0)
 }
 
-fn row(what: String, paper: f64, ours: f64, se: f64, bar: Tolerance) -> Row {
-    Row { what, paper: Some(paper), ours, se, bar }
+fn row(what: String, earlier: f64, ours: f64, se: f64, tolerance: f64) -> Row {
+    Row::new(what, ours, se).checked_against_earlier(earlier, tolerance)
 }

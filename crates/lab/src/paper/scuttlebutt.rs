@@ -1,4 +1,4 @@
-//! Reproduces scuttlebutt reconciliation under overload, and its flow control (van Renesse et al.,
+//! Simulates scuttlebutt reconciliation under overload, and its flow control (van Renesse et al.,
 //! LADIS 2008).
 
 mod flow;
@@ -9,7 +9,7 @@ use tidings_sim::statistics::{mean, percentile};
 use tidings_sim::work::Work;
 
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 use flow::{Limit, fairness, share};
 use group::{Group, Order};
 
@@ -19,8 +19,9 @@ const KEYS: usize = 64;
 const MTU: usize = 100;
 /// Updates per second of the whole group.
 const RATES: [f64; 4] = [64.0, 128.0, 192.0, 256.0];
-/// Stale entries per node, longest staleness (s) and time to drain (s), by rate.
-const PRINTED: [(Order, [[f64; 3]; 4]); 4] = [
+/// Stale entries per node, longest staleness (s) and time to drain (s), by rate. They are from our
+/// earlier simulation, because the paper has only curves.
+const EARLIER: [(Order, [[f64; 3]; 4]); 4] = [
     (
         Order::PreciseOldest,
         [[177.0, 5.0, 6.0], [488.0, 6.6, 7.0], [1613.0, 19.4, 16.0], [3075.0, 34.6, 25.0]],
@@ -39,7 +40,10 @@ const PRINTED: [(Order, [[f64; 3]; 4]); 4] = [
     ),
 ];
 const MEASURES: [&str; 3] = ["stale entries per node", "longest staleness, s", "drain, s"];
+const STALENESS: usize = 1;
 const DRAIN: usize = 2;
+/// Where the staleness of scuttle-depth peaks in the paper, in seconds.
+const PAPER_PEAK: &str = "24";
 /// Both values are whole seconds, so each may be half a second off.
 const READING_SECONDS: f64 = 1.0;
 /// Updates stop after this many seconds. The second half is measured.
@@ -71,6 +75,10 @@ pub fn run(work: &Work<'_>) -> Table {
 
 fn notes() -> Vec<String> {
     [
+        "The paper shows its results only as curves. The expected values for overload come from an \
+         earlier simulation by this project. In the paper's Figure 2, the staleness of \
+         scuttle-depth peaks near 24 s. Ours differs from that, and was measured with another load \
+         schedule.",
         "128 participants with 64 keys each. Each gossips once per second (fixed period, random \
          phase) with a uniform peer, push-pull, at most 100 deltas each way. So 2 exchanges x 100 \
          deltas = 200 updates/s is the limit of the whole group; beyond it, delays grow abruptly.",
@@ -82,11 +90,14 @@ fn notes() -> Vec<String> {
          more for values in whole seconds.",
         "Invariant C is checked every 5 s: a participant that claims a version of an origin has \
          every key that the origin changed up to this version.",
-        "Flow control (the constants are ours, because the paper does not state them): 0.04 \
-         updates/s more after an exchange in which all own deltas fitted, half the rate after one \
-         in which they did not; and two peers divide the sum of their rates. 120 s with 256 \
-         updates/s offered, the second half measured; 30 s with a quarter of the message size; \
-         then 128 updates/s at the full size.",
+        "Flow control: the paper multiplies the rate by 0.75 after three overflows in a row, and \
+         adds 0.2 after three exchanges with room. Our model has other constants: 0.04 updates/s \
+         more after an exchange in which all own deltas fitted, and half the rate after one in \
+         which they did not. Two peers divide the sum of their rates.",
+        "Load under flow control: 120 s with 256 updates/s offered, the second half measured; 30 s \
+         with a quarter of the message size; then 128 updates/s at the full size. The target of 10 \
+         s is for the mean over time of the longest staleness. Single seconds exceed it, as the \
+         next row shows.",
     ]
     .map(str::to_owned)
     .to_vec()
@@ -234,21 +245,28 @@ fn overload(order: Order, rate: usize, seed: u64) -> Overload {
 
 fn overload_rows(overloads: &[Overload], quick: bool) -> Vec<Row> {
     let mut rows = Vec::new();
-    for (order, printed) in PRINTED {
-        for (rate, of_rate) in printed.iter().enumerate() {
-            for (measure, &paper) in of_rate.iter().enumerate() {
+    for (order, by_rate) in EARLIER {
+        for (rate, of_rate) in by_rate.iter().enumerate() {
+            for (measure, &earlier) in of_rate.iter().enumerate() {
                 let Some((ours, se)) = average(overloads, order, rate, measure) else { continue };
+                let what =
+                    format!("{}, {} updates/s: {}", order.as_str(), RATES[rate], MEASURES[measure]);
+                let mut row = Row::new(what, ours, se);
+
                 // Only the order without gaps is checked; few runs have a wider limit.
                 let share = if quick { 0.15 } else { 0.10 };
                 let tolerance =
-                    paper * share + if measure == DRAIN { READING_SECONDS } else { 0.0 };
-                let bar = match order {
-                    Order::Depth => Tolerance::Near { of: paper, tolerance },
-                    _ => Tolerance::None,
+                    earlier * share + if measure == DRAIN { READING_SECONDS } else { 0.0 };
+                row = match order {
+                    Order::Depth => row.checked_against_earlier(earlier, tolerance),
+                    _ => row.beside(earlier, Origin::OwnSimulation),
                 };
-                let what =
-                    format!("{}, {} updates/s: {}", order.as_str(), RATES[rate], MEASURES[measure]);
-                rows.push(Row { what, paper: Some(paper), ours, se, bar });
+
+                if (order, rate, measure) == (Order::Depth, RATES.len() - 1, STALENESS) {
+                    let figure = Origin::Printed("peak of Figure 2");
+                    row = row.compared_with_printed(PAPER_PEAK, figure);
+                }
+                rows.push(row);
             }
         }
     }
@@ -258,17 +276,17 @@ fn overload_rows(overloads: &[Overload], quick: bool) -> Vec<Row> {
     };
     let digest = overloads.iter().map(|o| o.digest_bytes).fold(0.0, f64::max);
     rows.extend([
-        exact(
+        target(
             "invariant C broken in the gap-free orders, times",
             gaps(true),
             Tolerance::AtMost(0.0),
         ),
-        exact(
+        target(
             "invariant C broken in the precise orders, times",
             gaps(false),
             Tolerance::AtLeast(1.0),
         ),
-        exact("digest bytes per exchange and origin", digest, Tolerance::AtMost(12.0)),
+        target("digest bytes per exchange and origin", digest, Tolerance::AtMost(12.0)),
     ]);
     rows
 }
@@ -285,19 +303,19 @@ fn average(
     (!values.is_empty()).then(|| (mean(&values), se))
 }
 
-fn exact(what: &str, ours: f64, bar: Tolerance) -> Row {
-    Row { what: what.to_owned(), paper: None, ours, se: 0.0, bar }
+fn target(what: &str, ours: f64, bar: Tolerance) -> Row {
+    Row::new(what, ours, 0.0).checked(bar, Origin::OwnTarget)
 }
 
 fn overload_chart(overloads: &[Overload], measure: usize, name: &str) -> Chart {
     let mut series = Vec::new();
-    for (order, printed) in PRINTED {
+    for (order, earlier) in EARLIER {
         let ours = |rate: usize| average(overloads, order, rate, measure).map(|(y, _)| y);
         let points = (0..RATES.len()).filter_map(|r| Some((RATES[r], ours(r)?))).collect();
         series.push(Series::new(order.as_str(), Style::Line, points));
         if order == Order::Depth {
-            let points = RATES.iter().zip(printed).map(|(&x, y)| (x, y[measure])).collect();
-            let label = format!("{} as published", order.as_str());
+            let points = RATES.iter().zip(earlier).map(|(&x, y)| (x, y[measure])).collect();
+            let label = format!("{}, our earlier simulation", order.as_str());
             series.push(Series::new(label, Style::Dashed, points));
         }
     }
@@ -387,36 +405,33 @@ fn flow_rows(controlled: &[Controlled]) -> Vec<Row> {
         controlled.iter().map(of).reduce(pick).expect("one run at least")
     };
     let rates: Vec<f64> = controlled.iter().map(|c| c.settled_rate).collect();
-    let settled = Row {
-        what: "AIMD, 256 updates/s offered: admitted rate, updates/s".to_owned(),
-        paper: None,
-        ours: mean(&rates),
-        se: tidings_sim::statistics::deviation(&rates) / (rates.len() as f64).sqrt(),
-        bar: Tolerance::Near { of: 172.5, tolerance: 22.5 },
-    };
+    let se = tidings_sim::statistics::deviation(&rates) / (rates.len() as f64).sqrt();
+    let settled =
+        Row::new("AIMD, 256 updates/s offered: admitted rate, updates/s", mean(&rates), se)
+            .checked(Tolerance::Near { of: 172.5, tolerance: 22.5 }, Origin::OwnTarget);
     vec![
         settled,
-        exact(
-            "AIMD: longest staleness, s, worst run",
+        target(
+            "AIMD: mean over time of the longest staleness, s, worst run",
             worst(|c| c.staleness, f64::max),
             Tolerance::AtMost(10.0),
         ),
-        exact(
+        Row::new(
             "AIMD: longest staleness at any second of any run, s",
             worst(|c| c.staleness_max, f64::max),
-            Tolerance::None,
+            0.0,
         ),
-        exact(
+        target(
             "AIMD: Jain fairness across origins, worst run",
             worst(|c| c.fairness, f64::min),
             Tolerance::AtLeast(0.95),
         ),
-        exact(
+        target(
             "AIMD, messages a quarter as large: lowest admitted rate, updates/s",
             worst(|c| c.squeezed_rate, f64::max),
             Tolerance::AtMost(50.0),
         ),
-        exact(
+        target(
             "AIMD: until all of 128 updates/s is admitted again, worst run, s",
             worst(|c| c.recovery, f64::max),
             Tolerance::AtMost(30.0),

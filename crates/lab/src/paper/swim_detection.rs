@@ -11,10 +11,13 @@ use tidings_sim::world::{World, WorldConfig};
 
 use crate::paper::lan_with_random_probes;
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 /// e/(e-1): whole periods until the first detection in a large group.
 pub(super) const LAW: f64 = 1.581_976_706_869_326_5;
+const LAW_ORIGIN: Origin = Origin::Formula("for the first detection");
+/// The longest wait for a first probe exceeds its limit by chance in one of this many experiments.
+const WORST_ODDS: f64 = 1000.0;
 
 /// How a member chooses the next one to probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +36,13 @@ pub(super) fn run(work: &Work<'_>) -> Table {
              Periods of real members do not start together, so the first probe of the dead one \
              starts after 1.0 periods on average (0.94 among 16). The verdict needs the probe to \
              time out, one period later."
+                .to_owned(),
+            "The synchronous rows draw random numbers by the formula's own assumptions, so they \
+             illustrate it and are not checked."
+                .to_owned(),
+            "After a silence, the core's first verdict differs from the formula because the \
+             formula ends at the first failed probe. The core then suspects the member for at \
+             least 5 s, so that a pause does not cause a verdict."
                 .to_owned(),
             "Core: the unmodified core, LAN profile (period 1 s), in the packet simulator. Kill: \
              the port refuses connections. Silence: no answer, which takes the tolerated pause of \
@@ -60,14 +70,8 @@ fn synchronous(work: &Work<'_>, table: &mut Table) {
     });
     for (n, summary) in sizes.into_iter().zip(found) {
         let Some(s) = summary else { continue };
-        let law = law(n);
-        table.rows.push(Row {
-            what: format!("synchronous, n={n}: mean whole periods until detection"),
-            paper: Some(law),
-            ours: s.mean,
-            se: s.se,
-            bar: Tolerance::Near { of: law, tolerance: 3.0 * s.se },
-        });
+        let what = format!("synchronous, n={n}: mean whole periods until detection");
+        table.rows.push(Row::new(what, s.mean, s.se).beside(law(n), LAW_ORIGIN));
     }
 }
 
@@ -116,21 +120,22 @@ fn unsynchronised(work: &Work<'_>, table: &mut Table) {
         let how = if choice == Choice::Uniform { "uniform" } else { "round robin" };
         let what = |what: &str| format!("{how}, n={n}: first probe of the dead, {what}");
         let near = Tolerance::Near { of: expected_first(n, choice), tolerance: 0.05 };
-        table.rows.push(row(what("mean"), Some(1.0), s.mean, s.se, near));
+        table.rows.push(Row::new(what("mean"), s.mean, s.se).checked(near, Origin::OwnFormula));
         // The density at the p99 of an exponential distribution with mean 1 is 0.01. This gives the
         // error of ln 100 = 4.605.
         let se = (0.99 * 0.01 / runs as f64).sqrt() / 0.01;
         let noise = if work.quick { 3.0 * se } else { 0.0 };
-        table.rows.push(row(what("p99"), Some(4.6), s.p99, se, Tolerance::AtMost(4.7 + noise)));
+        let p99 = Row::new(what("p99"), s.p99, se);
+        table.rows.push(p99.checked(Tolerance::AtMost(4.7 + noise), Origin::OwnTarget));
         if choice == Choice::RoundRobin {
-            let bound = (2 * n) as f64;
+            let bound = Tolerance::AtMost((2 * n - 1) as f64);
             let what = format!("{how}, n={n}: last member's first probe of the dead");
-            table.rows.push(row(what, Some(bound - 1.0), worst, 0.0, Tolerance::AtMost(bound)));
+            table.rows.push(Row::new(what, worst, 0.0).checked(bound, Origin::Formula("2n - 1")));
             curves.push(curve(&format!("round robin, n = {n}"), Style::Line, &ascending));
         }
     }
     let theory = (0..50).map(|t| f64::from(t) / 10.0).map(|t| (t, 1.0 - (-t).exp())).collect();
-    curves.push(Series::new("1 - e^-t", Style::Dashed, theory));
+    curves.push(Series::new("our formula 1 - e^-t", Style::Dashed, theory));
     table.charts.push(Chart {
         name: "swim-detection".to_owned(),
         title: "First probe of a dead member".to_owned(),
@@ -242,35 +247,35 @@ fn core_rows(what: &str, n: usize, silent: bool, found: &[DetectionTimes], table
     let (all, _) = of(|f| f.all_know);
     let of = expected_first(n, Choice::RoundRobin);
     let near = Tolerance::Near { of, tolerance: (3.0 * probe.se).max(0.05) };
-    let mut put = |name: &str, paper, ours, se, bar| {
-        table.rows.push(row(format!("{what}: {name}"), paper, ours, se, bar));
-    };
-    put("first probe, mean", Some(1.0), probe.mean, probe.se, near);
-    put("first probe, p99", Some(4.6), probe.p99, 0.0, Tolerance::None);
-    put(
-        "first probe, worst",
-        Some(2.0 * n as f64),
-        probe.max,
-        0.0,
-        Tolerance::AtMost(2.0 * n as f64),
-    );
+    // The wait for a first probe has an exponential tail, so the worst of m grows with ln m.
+    let worst = Tolerance::AtMost((found.len() as f64 * WORST_ODDS).ln());
+
     // The formula, the probe's own period, and the duration of the suspicion.
     let config = lan_with_random_probes();
     let waits = match silent {
         true => 1.0 + suspicion(&config, n),
         false => config.refused_wait.as_secs_f64() + 0.5,
     };
-    let bound = LAW + waits;
-    put("first verdict, mean", Some(LAW), verdict.mean, verdict.se, Tolerance::AtMost(bound));
-    let bound = bound + (n as f64).ln();
-    put(
-        "all members know, mean",
-        Some(LAW + (n as f64).ln()),
-        all.mean,
-        all.se,
-        Tolerance::AtMost(bound),
-    );
-    put("all members know, worst", None, all.max, 0.0, Tolerance::None);
+    let verdict_limit = Tolerance::AtMost(LAW + waits);
+    // The verdict has one more period to reach all members.
+    let all_limit = Tolerance::AtMost(LAW + waits + 1.0);
+
+    let row = |name: &str, ours, se| Row::new(format!("{what}: {name}"), ours, se);
+    let mut first_verdict = row("first verdict, mean", verdict.mean, verdict.se)
+        .checked(verdict_limit, Origin::OwnTarget);
+    // The formula is about probes that time out, not about a port that refuses them.
+    if silent {
+        first_verdict = first_verdict.compared_with(law(n), LAW_ORIGIN);
+    }
+
+    table.rows.extend([
+        row("first probe, mean", probe.mean, probe.se).checked(near, Origin::OwnFormula),
+        row("first probe, p99", probe.p99, 0.0),
+        row("first probe, worst", probe.max, 0.0).checked(worst, Origin::OwnFormula),
+        first_verdict,
+        row("all members know, mean", all.mean, all.se).checked(all_limit, Origin::OwnTarget),
+        row("all members know, worst", all.max, 0.0),
+    ]);
     if !silent {
         let label = format!("core, n = {n}");
         table.charts[0].series.push(curve(&label, Style::Points, &ascending));
@@ -333,10 +338,6 @@ fn verdicts(world: &World, victim: usize, id: NodeId) -> impl Iterator<Item = Ti
 }
 
 // What both have in common.
-
-fn row(what: String, paper: Option<f64>, ours: f64, se: f64, bar: Tolerance) -> Row {
-    Row { what, paper, ours, se, bar }
-}
 
 /// A distribution as a hundred points.
 fn curve(label: &str, style: Style, ascending: &[f64]) -> Series {

@@ -12,7 +12,7 @@ use tidings_sim::world::{World, WorldConfig};
 
 use crate::paper::lan_with_random_probes;
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 const PROCESSES: usize = 17;
 const LOSS: f64 = 0.1;
@@ -24,6 +24,12 @@ const PIGGYBACK: usize = 6;
 const AFTER: usize = 45;
 /// Periods after the last join.
 const COMPARED: usize = 15;
+/// The final size of the group in the paper, and in an earlier run of our model.
+const EXPECTED: [(Version, &str, f64); 3] = [
+    (Version::Basic, "2", 1.02),
+    (Version::Infection, "4", 1.02),
+    (Version::Suspicion, "12", 16.88),
+];
 
 /// The three versions of the protocol in the figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,11 +51,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     };
     let mut series = Vec::new();
     let mut without_suspicion = Vec::new();
-    for (version, paper, bar) in [
-        (Version::Basic, 2.0, Tolerance::AtMost(4.0)),
-        (Version::Infection, 4.0, Tolerance::AtMost(4.0)),
-        (Version::Suspicion, 12.0, Tolerance::AtLeast(12.0)),
-    ] {
+    for (version, paper, earlier) in EXPECTED {
         let seeds: Vec<u64> = (0..runs).map(|run| work.seed << 20 ^ run).collect();
         let curves = work.map(label(version), &seeds, |&seed| group_sizes(version, seed));
         let curves: Vec<Vec<f64>> = curves.into_iter().flatten().collect();
@@ -59,25 +61,25 @@ pub(super) fn run(work: &Work<'_>) -> Table {
         let mut last: Vec<f64> = curves.iter().map(|c| c[PROCESSES + AFTER]).collect();
         let size = Summary::of(&mut last);
         let what = format!("{}: members listed", label(version));
-        table.rows.push(Row { what, paper: Some(paper), ours: size.mean, se: size.se, bar });
+        let row = Row::new(what, size.mean, size.se)
+            .compared_with_printed(paper, Origin::Printed("text on Figure 4"))
+            .checked_against_earlier(earlier, 0.1);
+        table.rows.push(row);
+
         let meanwhile = |c: &Vec<f64>| mean(&c[PROCESSES..PROCESSES + COMPARED]);
         without_suspicion.push(Summary::of(&mut curves.iter().map(meanwhile).collect::<Vec<_>>()));
         series.push(Series::new(label(version), Style::Line, mean_curve(&curves)));
     }
     if let [basic, infection, ..] = without_suspicion[..] {
         let se = basic.se.hypot(infection.se);
-        table.rows.push(Row {
-            what: format!("Infection minus Basic, mean of {COMPARED} periods after the last join"),
-            paper: None,
-            ours: infection.mean - basic.mean,
-            se,
-            bar: Tolerance::AtLeast(0.0),
-        });
+        let what = format!("Infection minus Basic, mean of {COMPARED} periods after the last join");
+        let row = Row::new(what, infection.mean - basic.mean, se);
+        table.rows.push(row.checked(Tolerance::AtLeast(0.0), Origin::OwnTarget));
     }
     ours(work, &mut table, &mut series);
     table.charts.push(Chart {
         name: "swim-figure4".to_owned(),
-        title: "17 processes join under 10 % loss (SWIM Fig 4)".to_owned(),
+        title: "17 processes join under 10 % loss: our model of SWIM Fig 4".to_owned(),
         x: Axis::linear("seconds since the first join"),
         y: Axis::linear("members listed, mean"),
         series,
@@ -93,10 +95,11 @@ fn notes() -> Vec<String> {
              Shown is the mean member list of the running processes, {AFTER} periods after the \
              last join."
         ),
-        "The sizes in the paper come from single runs of a prototype whose joins and end are not \
-         described, so only their order is checked. Without refutation, no size above one is \
-         stable: each probe declares its target failed with probability 0.065, and the group \
-         disappears."
+        "Our sizes differ from the paper's, which come from single runs of a prototype whose joins \
+         and end are not described. Without refutation, no size above one is stable in our model: \
+         each probe declares its target failed with probability 0.065, and the group disappears. \
+         We do not know why the prototype lost five members even with suspicion. The accepted \
+         ranges surround an earlier run of our model."
             .to_owned(),
         "Ours: the unmodified core, 17 nodes that join one after another at 10 % loss, LAN \
          profile, for ten minutes."
@@ -359,13 +362,9 @@ fn ours(work: &Work<'_>, table: &mut Table, series: &mut Vec<Series>) {
     let Some(first) = curves.first() else { return };
     let last = |c: &Vec<(f64, f64)>| c.last().map_or(0.0, |p| p.1);
     let smallest = curves.iter().map(last).fold(f64::INFINITY, f64::min);
-    table.rows.push(Row {
-        what: format!("the core: smallest list in {} runs", curves.len()),
-        paper: Some(12.0),
-        ours: smallest,
-        se: 0.0,
-        bar: Tolerance::AtLeast(PROCESSES as f64),
-    });
+    let row = Row::new(format!("the core: smallest list in {} runs", curves.len()), smallest, 0.0);
+    table.rows.push(row.checked(Tolerance::AtLeast(PROCESSES as f64), Origin::OwnTarget));
+
     let shown = (PROCESSES + AFTER) as f64 * PERIOD_SECONDS;
     let points = first.iter().copied().filter(|p| p.0 <= shown).collect();
     series.push(Series::new("the core of Tidings", Style::Line, points));

@@ -1,4 +1,4 @@
-//! Checks the "constant load" of SWIM (SWIM 2002, section 5 and Fig 2): two datagrams sent and two
+//! Checks the "constant load" of SWIM (SWIM 2002, section 5.1): two datagrams sent and two
 //! received per member and period for any group size, and few members ever send more.
 
 use tidings_sim::statistics::{deviation, mean};
@@ -7,11 +7,16 @@ use tidings_sim::world::{World, WorldConfig};
 
 use crate::paper::lan_with_random_probes;
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
-/// The example of Fig 2: with 28 members, 99 % send fewer than 5 datagrams per period.
-const FIG2_MEMBERS: usize = 28;
-const FIG2_BELOW: usize = 5;
+const SECTION: Origin = Origin::Printed("section 5.1");
+/// The largest group that the paper has measured.
+const PAPER_MEMBERS_MAX: usize = 55;
+/// The paper's example: with 28 members, 99 % send fewer than 5 datagrams per period.
+const EXAMPLE_MEMBERS: usize = 28;
+const EXAMPLE_BELOW: usize = 5;
+/// That share if the pings that a member receives have a Poisson distribution with mean 1.
+const POISSON_BELOW: f64 = 0.981;
 
 pub(super) fn run(work: &Work<'_>) -> Table {
     let sizes: &[usize] =
@@ -23,7 +28,10 @@ pub(super) fn run(work: &Work<'_>) -> Table {
             "The unmodified core in the packet simulator, LAN profile, without updates; counted \
              over whole probe periods of each member."
                 .to_owned(),
-            "The 0.99 of Fig 2 is one measured group. If the pings per period had a Poisson \
+            "The paper has measured groups of up to 55 members. For larger groups, the expected 4 \
+             is our own calculation: a member sends and receives one ping and one ack."
+                .to_owned(),
+            "The paper's 0.99 is one measured group. If the pings per period had a Poisson \
              distribution with mean 1, fewer than 5 datagrams would be sent with probability \
              0.981."
                 .to_owned(),
@@ -33,21 +41,18 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     let done: Vec<(usize, Load)> =
         sizes.iter().zip(measured).filter_map(|(&n, load)| Some((n, load?))).collect();
     for (n, load) in &done {
-        table.rows.push(Row {
-            what: format!("n={n}: datagrams sent + received per member and period"),
-            paper: Some(4.0),
-            ours: load.sent + load.received,
-            se: load.se,
-            bar: Tolerance::Near { of: 4.0, tolerance: 0.2 },
-        });
-        if *n == FIG2_MEMBERS {
-            table.rows.push(Row {
-                what: format!("n={n}: P(sent < {FIG2_BELOW}) in a period"),
-                paper: Some(0.99),
-                ours: load.below(FIG2_BELOW),
-                se: 0.0,
-                bar: Tolerance::Near { of: 0.99, tolerance: 0.02 },
-            });
+        let what = format!("n={n}: datagrams sent + received per member and period");
+        let origin = if *n <= PAPER_MEMBERS_MAX { SECTION } else { Origin::OwnFormula };
+        let row = Row::new(what, load.sent + load.received, load.se);
+        table.rows.push(row.checked(Tolerance::Near { of: 4.0, tolerance: 0.2 }, origin));
+
+        if *n == EXAMPLE_MEMBERS {
+            let what = format!("n={n}: P(sent < {EXAMPLE_BELOW}) in a period");
+            let poisson = Tolerance::Near { of: POISSON_BELOW, tolerance: 0.005 };
+            let row = Row::new(what, load.below(EXAMPLE_BELOW), 0.0)
+                .compared_with_printed("0.99", SECTION)
+                .checked(poisson, Origin::OwnFormula);
+            table.rows.push(row);
         }
     }
     table.charts = charts(&done);
@@ -106,15 +111,18 @@ fn charts(done: &[(usize, Load)]) -> Vec<Chart> {
         let points = done.iter().map(|(n, load)| (*n as f64, value(load))).collect();
         Series::new(label, style, points)
     };
+    let mut paper = line("SWIM, section 5.1", Style::Dashed, &|_| 2.0);
+    paper.points.retain(|(members, _)| *members <= PAPER_MEMBERS_MAX as f64);
+
     let by_size = Chart {
         name: "swim-load".to_owned(),
-        title: "The load per member does not grow with the group (SWIM Fig 2)".to_owned(),
+        title: "The load per member does not grow with the group".to_owned(),
         x: Axis::logarithmic("members"),
         y: Axis::linear("datagrams per member and period"),
         series: vec![
             line("sent", Style::Line, &|load| load.sent),
             line("received", Style::Points, &|load| load.received),
-            line("SWIM: 2.0", Style::Dashed, &|_| 2.0),
+            paper,
         ],
     };
     let share = |(n, load): &(usize, Load)| {

@@ -1,5 +1,5 @@
-//! Twenty common questions about gossip, each with the usual answer, the correct answer, and an
-//! experiment.
+//! Twenty common questions about gossip, each with a common answer, the correct answer, and an
+//! experiment. The common answers are those of one article, retold in our own words.
 
 mod cluster;
 mod model;
@@ -26,14 +26,14 @@ mod q20_quorum;
 
 use tidings_sim::work::Work;
 
-use crate::report::table::{Row, Table, Tolerance};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 /// A question with an experiment that anybody can run.
 pub struct Question {
     /// 1 to 20.
     pub number: u8,
     pub asked: &'static str,
-    /// The usual answer, in short.
+    /// The common answer, in short.
     pub article_says: &'static str,
     /// The correct answer. Each number in it appears in a row of the experiment.
     pub true_answer: &'static str,
@@ -73,13 +73,29 @@ fn table(title: &str, notes: &[&str], rows: Vec<Row>) -> Table {
     Table { title: title.to_owned(), notes, rows, charts: Vec::new() }
 }
 
+/// A row that is checked against a target of ours.
 fn row(what: impl Into<String>, ours: f64, bar: Tolerance) -> Row {
-    Row { what: what.into(), paper: None, ours, se: 0.0, bar }
+    shown(what, ours).checked(bar, Origin::OwnTarget)
 }
 
-/// Adds the number of the usual answer, which is not checked.
+/// A row that is checked against a value that we have calculated.
+fn calculated(what: impl Into<String>, ours: f64, bar: Tolerance) -> Row {
+    shown(what, ours).checked(bar, Origin::OwnFormula)
+}
+
+/// A row that is checked against a result of our earlier simulations.
+fn simulated(what: impl Into<String>, ours: f64, bar: Tolerance) -> Row {
+    shown(what, ours).checked(bar, Origin::OwnSimulation)
+}
+
+/// A row without a check, such as the value of a formula or a multiple of another row.
+fn shown(what: impl Into<String>, ours: f64) -> Row {
+    Row::new(what, ours, 0.0)
+}
+
+/// Adds the number of the common answer, which is not checked.
 fn with_usual_answer(article: f64, row: Row) -> Row {
-    Row { paper: Some(article), ..row }
+    Row { common_answer: Some(article), ..row }
 }
 
 fn near(of: f64, tolerance: f64) -> Tolerance {

@@ -3,16 +3,17 @@
 use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 
-use super::{Question, near, row, table, with_usual_answer};
+use super::{Question, calculated, near, row, shown, simulated, table, with_usual_answer};
 use crate::epidemic::{Mode, Setting, Spread, chain};
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 1,
-    asked: "Why is gossip called epidemic, and what property governs its spread rate?",
-    article_says: "With fanout k, after r rounds about k^r nodes have the update; k^r = N gives \
-                   the rounds. An initial slow spread accelerates, then tapers off.",
+    asked: "One node learns something new. How many know it after each round, and when does the \
+            last one?",
+    article_says: "The informed group is multiplied by the fanout k in every round, so it has k^r \
+                   members after round r, and log_k N rounds are enough.",
     true_answer: "O(log N) is right, but k^r is not. Informed nodes keep sending, so their number \
                   grows by 1 + k per round (64 of 10,000 know after 3 rounds of k = 3, not 27), \
                   and the last nodes take (ln N)/k more rounds. Push with k = 3 takes 5.64, 8.17, \
@@ -22,7 +23,7 @@ pub(super) const QUESTION: Question = Question {
 };
 
 const FANOUT: u32 = 3;
-/// Nodes, and the exact mean number of rounds.
+/// Nodes, and the mean number of rounds in our earlier simulations.
 const SIZES: [(u64, f64); 4] = [(100, 5.64), (1_000, 8.17), (10_000, 10.58), (1_000_000, 15.40)];
 
 fn run(work: &Work<'_>) -> Table {
@@ -48,11 +49,11 @@ fn run(work: &Work<'_>) -> Table {
     rows.extend([
         with_usual_answer(
             27.0,
-            row("nodes that know after 3 rounds, of 10,000", curve[3], near(63.5, 1.0)),
+            simulated("nodes that know after 3 rounds, of 10,000", curve[3], near(63.5, 1.0)),
         ),
-        row("rounds per factor e of the nodes (1/ln(1+k) + 1/k)", slope, near(theory, 0.05)),
+        calculated("rounds per factor e of the nodes (1/ln(1+k) + 1/k)", slope, near(theory, 0.05)),
         row("R^2 of rounds against ln N", fit, Tolerance::AtLeast(0.99)),
-        row("rounds until 10 % of 10,000 nodes know", until(&curve, 1_000.0), Tolerance::None),
+        shown("rounds until 10 % of 10,000 nodes know", until(&curve, 1_000.0)),
         row(
             "rounds from 10 % to 90 %",
             until(&curve, 9_000.0) - until(&curve, 1_000.0),
@@ -83,7 +84,7 @@ pub(super) fn article_rounds(nodes: u64) -> f64 {
 
 pub(super) fn rounds_row(what: String, spread: &Spread, known: f64) -> Row {
     let se = spread.rounds.se;
-    Row { se, ..row(what, spread.rounds.mean, near(known, 0.02 + 3.0 * se)) }
+    Row { se, ..simulated(what, spread.rounds.mean, near(known, 0.02 + 3.0 * se)) }
 }
 
 /// The slope of the least squares line, and R^2.
@@ -114,7 +115,7 @@ fn chart(curve: &[f64]) -> Chart {
         y: Axis::linear("nodes that know"),
         series: vec![
             Series::new("simulated mean", Style::Line, know),
-            Series::new("the estimate k^r", Style::Dashed, article),
+            Series::new("the common answer, k^r", Style::Dashed, article),
         ],
     }
 }

@@ -8,16 +8,15 @@ use tidings_sim::world::WorldConfig;
 
 use super::cluster::{idle_cluster, secs};
 use super::q01_epidemic::rounds_row;
-use super::{Question, exactly, near, row, table, with_usual_answer};
+use super::{Question, calculated, exactly, near, row, shown, simulated, table, with_usual_answer};
 use crate::epidemic::{Mode, Setting, Spread, chain, stream};
 use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 2,
-    asked: "What is the difference between push, pull and push-pull, and when would you choose \
-            each?",
-    article_says: "Push is fast for new updates but late joiners may miss them; pull is slower for \
-                   new updates; push-pull converges best at double the messages per round.",
+    asked: "Should a node send its news, ask for news, or do both?",
+    article_says: "Sending is the quick way and asking the slow one, although only asking helps a \
+                   node that arrives late. Doing both finishes first, for twice the traffic.",
     true_answer: "Push is the slowest of the three: it takes 18.0 rounds to reach 1,000 nodes with \
                   one peer each, pull 13.8, and push-pull 9.2. When a tenth of the nodes is left, \
                   push still misses 0.37 of them after another round, pull under 0.1. Push-pull \
@@ -46,15 +45,12 @@ fn run(work: &Work<'_>) -> Table {
         let name = mode.as_str();
         rows.push(rounds_row(format!("{name}: mean rounds until all 1,000 know"), spread, rounds));
         let what = format!("{name}: messages per node until all know");
-        rows.push(row(what, spread.messages.mean, near(messages, 0.15)));
+        rows.push(simulated(what, spread.messages.mean, near(messages, 0.15)));
     }
     let ratio = both.messages.mean / push.messages.mean;
     rows.extend([
-        with_usual_answer(
-            2.0,
-            row("messages of push-pull relative to push", ratio, near(1.22, 0.05)),
-        ),
-        row(
+        with_usual_answer(2.0, shown("messages of push-pull relative to push", ratio)),
+        calculated(
             "push: share of the last 10 % still missing after a round",
             last_tenth(Mode::Push, work.seed),
             near((-1.0f64).exp(), 0.05),

@@ -10,9 +10,10 @@ use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 3,
-    asked: "How does anti-entropy differ from dissemination, and why does Dynamo use both?",
-    article_says: "Dissemination propagates new updates fast; anti-entropy repairs existing state. \
-                   Cassandra uses anti-entropy for hinted handoffs and data repair.",
+    asked: "If updates are already forwarded as they happen, what is left for a periodic \
+            comparison of replicas to do?",
+    article_says: "Forwarding provides the speed, and the comparison mends what has drifted apart. \
+                   Hinted handoff counts as part of that mending.",
     true_answer: "Mostly right. Dissemination alone reaches all 40 members in under a second, but \
                   a member that was away misses all 20 keys written in the meantime, forever. \
                   Anti-entropy alone misses none, but takes seconds longer. Together they are fast \

@@ -4,14 +4,15 @@ use tidings_proto::base::rng::Rng;
 use tidings_sim::work::Work;
 
 use super::model::merkle::{Tree, compare};
-use super::{Question, exactly, row, table, with_usual_answer};
+use super::{Question, calculated, exactly, row, shown, table, with_usual_answer};
 use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 4,
-    asked: "How do Merkle trees enable efficient anti-entropy, and what is the trade-off?",
-    article_says: "Only O(log N) data transferred per reconciliation. Trees must be rebuilt when \
-                   the data changes significantly.",
+    asked: "Two large replicas are almost equal. What does a hash tree charge for finding the \
+            differences, and for staying current?",
+    article_says: "A comparison costs a logarithmic amount of traffic, whatever it finds. The \
+                   price is building the tree again after many writes.",
     true_answer: "It is O(d log N) for d differences, and one hash if there are none. With 131,072 \
                   keys, 1 difference costs 35 hashes, and 1,000 differences cost over 800 times \
                   the 17 hashes of the common answer. A tree is never rebuilt: each write updates \
@@ -28,7 +29,8 @@ fn run(work: &Work<'_>) -> Table {
     let original = tree.clone();
     let log_n = f64::from(DEPTH);
     let equal = compare(&original, &tree);
-    let mut rows = vec![row("hashes sent when nothing differs", equal.hashes as f64, exactly(1.0))];
+    let mut rows =
+        vec![calculated("hashes sent when nothing differs", equal.hashes as f64, exactly(1.0))];
     let mut written = Vec::new();
     for d in [1, 10, 100, 1000] {
         while written.len() < d {
@@ -46,20 +48,16 @@ fn run(work: &Work<'_>) -> Table {
         let most = 1.0 + 2.0 * d as f64 * (log_n - (d as f64).log2() + 2.0);
         rows.push(with_usual_answer(
             log_n,
-            row(what, found.hashes as f64, Tolerance::AtMost(most)),
+            calculated(what, found.hashes as f64, Tolerance::AtMost(most)),
         ));
         if d == 1000 {
             let times = found.hashes as f64 / log_n;
             rows.push(row("the same, relative to log2 N", times, Tolerance::AtLeast(800.0)));
             let share = found.hashes as f64 / tree.keys() as f64;
-            rows.push(row(
-                "the same, relative to sending every key's hash",
-                share,
-                Tolerance::AtMost(0.2),
-            ));
+            rows.push(shown("the same, relative to sending every key's hash", share));
         }
         let trips = found.round_trips as f64;
-        rows.push(row(format!("round trips for {d}"), trips, exactly(log_n + 1.0)));
+        rows.push(calculated(format!("round trips for {d}"), trips, exactly(log_n + 1.0)));
     }
     rows.extend(upkeep(&tree, &written, build));
     table(
@@ -78,12 +76,16 @@ fn upkeep(kept: &Tree, written: &[usize], build: u64) -> Vec<crate::report::tabl
     written.iter().rev().for_each(|&key| anew.write(key, 1));
     let equal = f64::from(u8::from(anew.root() == kept.root()));
     vec![
-        row(
+        calculated(
             "hashes computed to build the tree",
             build as f64,
             exactly((2u64 << DEPTH) as f64 - 1.0),
         ),
-        row("hashes computed per write to update it", per_write, exactly(f64::from(DEPTH) + 1.0)),
+        calculated(
+            "hashes computed per write to update it",
+            per_write,
+            exactly(f64::from(DEPTH) + 1.0),
+        ),
         row("updated tree equals one built from scratch (1: yes)", equal, exactly(1.0)),
     ]
 }

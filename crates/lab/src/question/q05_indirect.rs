@@ -7,14 +7,14 @@ use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
 use super::cluster::{idle_cluster, secs, total};
-use super::{Question, near, row, table};
-use crate::report::table::{Row, Table, Tolerance};
+use super::{Question, row, shown, table};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 5,
-    asked: "Describe SWIM failure detection and how indirect pings reduce false positives.",
-    article_says: "If any indirect ping succeeds, the target is alive; it is marked failed only if \
-                   all k indirect pings fail.",
+    asked: "A ping gets no reply on a lossy network. Is it enough to let other members try?",
+    article_says: "Yes. One reply through any of the k helpers clears the member, and silence from \
+                   all of them condemns it.",
     true_answer: "At 10 % loss, a direct probe of a live member fails with probability 0.19, and \
                   with 3 helpers with 0.0077. Among 1,000 members, that would still be about 8 \
                   false verdicts per period. The common answer omits what prevents them: a failed \
@@ -30,7 +30,7 @@ const NODES: usize = 60;
 fn run(work: &Work<'_>) -> Table {
     let mut rows: Vec<Row> = [0, 1, 3].iter().map(|&k| modelled(k, work.seed)).collect();
     let wrong = 1000.0 * formula(3);
-    rows.push(row("false verdicts per period, 1,000 members, no suspicion", wrong, near(7.7, 0.1)));
+    rows.push(shown("false verdicts per period, 1,000 members, no suspicion", wrong));
     let plain = Config { indirect_probes: 0, stream_probe: false, ..Config::lan() };
     let cases = [plain, Config { stream_probe: false, ..Config::lan() }, Config::lan()];
     let found = work.map("question 5", &cases, |config| lossy(work.seed, config));
@@ -68,8 +68,9 @@ fn modelled(helpers: i32, seed: u64) -> Row {
     let failed = (0..ROUNDS).filter(|_| fails()).count() as f64 / ROUNDS as f64;
     let se = (failed * (1.0 - failed) / ROUNDS as f64).sqrt();
     let what = format!("a live member's probe fails, {helpers} helpers");
-    let exact = formula(helpers);
-    Row { se, ..row(what, failed, near(exact, 4.0 * (exact / ROUNDS as f64).sqrt())) }
+
+    // The draws follow the formula's own assumptions, so a check would only test the generator.
+    Row::new(what, failed, se).beside(formula(helpers), Origin::Formula("of Das et al. 2002"))
 }
 
 /// (suspicions per thousand probes, verdicts) of a cluster in which nobody dies.

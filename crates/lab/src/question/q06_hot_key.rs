@@ -5,14 +5,15 @@ use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 
 use super::model::hot_key::{KeySpread, PeerBias, spread};
-use super::{Question, near, row, table};
+use super::{Question, near, row, shown, simulated, table};
 use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 6,
-    asked: "What is biased selection, and how does it help with hot key dissemination?",
-    article_says: "Biased selection favours peers that recently accessed the hot key: nodes that \
-                   already have the hot data. Cassandra uses it during vnode migrations.",
+    asked: "A few nodes read one key all the time. Can the choice of peers get its updates to them \
+            sooner?",
+    article_says: "Yes, by gossiping more often with the key's recent users, which hold its value \
+                   already. Cassandra is given as an example.",
     true_answer: "It helps if it favours the nodes that need the update, not those that have it, \
                   and only while the update is new. Then the last of 50 readers among 1,000 nodes \
                   has it after 0.7 of the rounds, all others take at most 1.2 times as long as \
@@ -52,18 +53,14 @@ fn run(work: &Work<'_>) -> Table {
     // A reader asks the owner until it has received the update.
     let asks = |runs: &[KeySpread]| of(runs, |s| s.favoured_mean) / ROUNDS_PER_CHANGE;
     let rows = vec![
-        row("rounds until all 50 readers know, uniform", of(&uniform, readers), Tolerance::None),
-        row(
-            "rounds until all 50 readers know, biased while new",
-            of(&ending, readers),
-            Tolerance::None,
-        ),
+        shown("rounds until all 50 readers know, uniform", of(&uniform, readers)),
+        shown("rounds until all 50 readers know, biased while new", of(&ending, readers)),
         row("the same, relative to uniform", ratio(&ending, readers), Tolerance::AtMost(0.75)),
-        row("rounds until all 1,000 know, uniform", of(&uniform, all), near(8.3, 0.3)),
+        simulated("rounds until all 1,000 know, uniform", of(&uniform, all), near(8.3, 0.3)),
         row("biased while new, relative to uniform", ratio(&ending, all), Tolerance::AtMost(1.2)),
         row("always biased, relative to uniform", ratio(&endless, all), Tolerance::AtLeast(1.5)),
-        row("share of reads that ask the owner, uniform", asks(&uniform), Tolerance::None),
-        row("share of reads that ask the owner, biased", asks(&ending), Tolerance::None),
+        shown("share of reads that ask the owner, uniform", asks(&uniform)),
+        shown("share of reads that ask the owner, biased", asks(&ending)),
         row(
             "the same, relative to uniform",
             asks(&ending) / asks(&uniform),

@@ -7,20 +7,22 @@ use tidings_sim::world::WorldConfig;
 
 use super::cluster::{idle_cluster, secs, spread};
 use super::q01_epidemic::{article_rounds, rounds_row};
-use super::{Question, near, row, table, with_usual_answer};
+use super::{Question, near, row, shown, simulated, table, with_usual_answer};
 use crate::epidemic::{Mode, Setting, chain, stream};
 use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 7,
-    asked: "1,000 nodes, fanout 3: how many rounds, and how long at 500 ms?",
-    article_says: "log_3(1000) = 6.3, so roughly 7 rounds: 3.5 s; with a safety margin of 2-3x, \
-                   realistically 7-10 s.",
-    true_answer: "Push takes 8.17 rounds on average, and 9 to 10 at p99, which is up to 5 s. Only \
-                  2 % of all runs are complete within 7 rounds. Push-pull takes 5.06 rounds, and 6 \
-                  at p99, which is 3 s. That holds for the model: real machines lose packets and \
-                  are busy, so allow twice the p99. The core sends updates on at once: it reached \
-                  1,000 members in under 1 s by gossip, and in under 0.01 s along its tree.",
+    asked: "How long should you wait for an update to reach 1,000 nodes that each contact 3 peers \
+            every 500 ms?",
+    article_says: "Seven rounds, because 3 to the power of 7 exceeds 1,000. That makes 3.5 s, and \
+                   a cautious plan allows up to 10 s.",
+    true_answer: "Push takes 8.17 rounds on average, and 9 to 10 at p99, which is up to 5 s. The \
+                  share of runs that are complete within 7 rounds is only 0.02. Push-pull takes \
+                  5.06 rounds, and 6 at p99, which is 3 s. That holds for the model: real machines \
+                  lose packets and are busy, so allow twice the p99. The core sends updates on at \
+                  once: it reached 1,000 members in under 1 s by gossip, and in under 0.01 s along \
+                  its tree.",
     run,
 };
 
@@ -37,10 +39,14 @@ fn run(work: &Work<'_>) -> Table {
         let name = mode.as_str();
         let what = format!("{name}: mean rounds until all 1,000 know");
         rows.push(with_usual_answer(article_rounds(NODES), rounds_row(what, &found, mean)));
-        rows.push(row(format!("{name}: p99 of the rounds"), found.rounds.p99, near(p99, 0.5)));
+        rows.push(simulated(
+            format!("{name}: p99 of the rounds"),
+            found.rounds.p99,
+            near(p99, 0.5),
+        ));
         let seconds = INTERVAL_SECONDS * found.rounds.p99;
         let what = format!("{name}: p99 in seconds at 500 ms");
-        rows.push(with_usual_answer(3.5, row(what, seconds, near(INTERVAL_SECONDS * p99, 0.25))));
+        rows.push(with_usual_answer(3.5, shown(what, seconds)));
     }
     let push = Setting { mode: Mode::Push, nodes: NODES, fanout: 3, loss: 0.0 };
     let in_seven =

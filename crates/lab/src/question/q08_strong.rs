@@ -13,14 +13,14 @@ use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 8,
-    asked: "Why is gossip unsuitable for transactions or strong consistency, and what to use?",
-    article_says: "Convergence time is probabilistic: you cannot know when convergence is \
-                   complete. Use Raft or Paxos, which provide linearizability.",
+    asked: "What goes wrong if an account balance is kept in gossip?",
+    article_says: "Nobody can ever tell that a write has arrived everywhere, so such data belongs \
+                   in a consensus protocol.",
     true_answer: "Gossip acknowledges a write before other members can read it, and 1 stale read \
                   makes the history non-linearizable. During a partition, both sides can withdraw \
                   the same 100, so 200 leave an account that held 100. A log with consensus pays \
-                  out 100 and refuses the minority. But you can know when convergence is complete: \
-                  version vectors prove that all 5 members have applied a write.",
+                  out 100 and refuses the minority. But gossip can tell that a write has arrived \
+                  everywhere: version vectors prove that all 5 members have applied a write.",
     run,
 };
 

@@ -11,11 +11,12 @@ use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 9,
-    asked: "How does gossip handle network partitions, and what happens when one heals?",
-    article_says: "Each side continues with its own state; when the partition heals, nodes gossip \
-                   and merge, and eventually converge.",
-    true_answer: "They converge only if somebody still contacts the other side, because after a \
-                  while each of 40 members has declared the 20 others failed. If failed members \
+    asked: "A cluster is cut in two for a minute, and both halves keep writing. Does it become one \
+            cluster again?",
+    article_says: "Yes, and without help: once the link is back, ordinary gossip carries the \
+                   writes of each half to the other.",
+    true_answer: "The halves reunite only if somebody still contacts the other side, because after \
+                  a while each of 40 members has declared the 20 others failed. If failed members \
                   are contacted again, all views are equal within 5 s after the partition. Without \
                   that, the partition lasts forever. The writes of both sides survive, except for \
                   a key that both wrote: it keeps 1 value, and the other is counted as a conflict.",

@@ -21,9 +21,9 @@ use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 10,
-    asked: "What security vulnerabilities exist in gossip, and what mitigations reduce the risk?",
-    article_says: "A compromised node can inject false state and claim nodes are failed. HMAC \
-                   stops external injection, size limits and rate limits slow damage.",
+    asked: "How much harm can a lying member do, and how much can an outsider?",
+    article_says: "One bad member can spread invented data and get healthy members evicted. \
+                   Authenticated packets keep outsiders away, and quotas only contain the harm.",
     true_answer: "A shared key stops outsiders (0 of 100,000 forged packets were accepted), but \
                   not members. If one member of the core accuses a victim for 20 s, nobody is \
                   evicted: a verdict needs 2 accusers, and the victim refutes, so even 2 accusers \

@@ -8,19 +8,19 @@ use tidings_sim::world::WorldConfig;
 
 use super::cluster::{idle_cluster, ms, secs};
 use super::model::consensus::Log;
-use super::{Question, exactly, row, table, with_usual_answer};
+use super::{Question, calculated, exactly, row, table};
 use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 11,
-    asked: "When would you choose gossip over consensus such as Raft?",
-    article_says: "Gossip when you need scalability and fault tolerance without the coordination \
-                   overhead; consensus (with 'full' fault tolerance) for a \
-                   single leader, transactions, linearizability.",
-    true_answer: "Load: among 500 members, a leader handles 998 messages per update, and the \
-                  busiest gossip member a small fraction of that. Availability: if 2 of 5 members \
-                  are cut off, gossip accepts writes on both sides, and consensus only on the side \
-                  of 3. If 3 are gone, consensus stops; it tolerates 2 of 5, not all. Safety: a \
+    asked: "What does a majority vote cost compared with gossip, and what does it buy?",
+    article_says: "Gossip grows further and survives failures cheaply, as nothing has to be \
+                   agreed. Consensus is for decisions that must be unique, and works as long as a \
+                   majority is up.",
+    true_answer: "Right. Load: among 500 members, a leader handles 998 messages per update, and \
+                  the busiest gossip member a small fraction of that. Availability: if 2 of 5 \
+                  members are cut off, gossip accepts writes on both sides, and consensus only on \
+                  the side of 3. If 3 are gone, consensus stops; it tolerates 2 of 5. Safety: a \
                   lock in gossip was granted 2 times, and by consensus once.",
     run,
 };
@@ -35,7 +35,7 @@ fn run(work: &Work<'_>) -> Table {
     assert!(appended, "nobody is cut off");
     let all = 2.0 * (NODES - 1) as f64;
     let mut rows = vec![
-        row(
+        calculated(
             "consensus, 500 members: messages at the leader per update",
             log.load[0] as f64,
             exactly(all),
@@ -50,7 +50,6 @@ fn run(work: &Work<'_>) -> Table {
             busiest(work.seed, Broadcast::Tree),
             Tolerance::AtMost(all / 20.0),
         ),
-        row("consensus: message delays until decided, stable leader", 2.0, Tolerance::None),
     ];
     rows.extend(writes_under_a_split(work.seed));
     rows.extend(tolerance());
@@ -135,10 +134,7 @@ fn tolerance() -> Vec<Row> {
         log.decide(0, FIVE - 1, 1).is_ok()
     };
     let most = (0..FIVE).filter(|&gone| works(gone)).max().unwrap_or(0);
-    vec![with_usual_answer(
-        5.0,
-        row("consensus: members that may fail, of 5", most as f64, exactly(2.0)),
-    )]
+    vec![calculated("consensus: members that may fail, of 5", most as f64, exactly(2.0))]
 }
 
 /// Every member that reads the lock as free takes it.

@@ -9,17 +9,17 @@ use tidings_sim::world::WorldConfig;
 
 use super::cluster::{idle_cluster, ms, secs};
 use super::model::causality::{Dotted, Server, ServerVector, interleave, pairs};
-use super::{Question, exactly, row, table};
-use crate::report::table::{Row, Table, Tolerance};
+use super::{Question, calculated, exactly, row, shown, table};
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 12,
-    asked: "What is the role of vector clocks in gossip, and what consistency do they enable?",
-    article_says: "Layered on top of gossip, vector clocks enable causal consistency. Cassandra \
-                   2.0 used them before moving to last-write-wins.",
-    true_answer: "They detect conflicts, but do not order the delivery. Vectors misjudge 0 pairs \
-                  of events, while Lamport clocks order most concurrent ones. If two clients write \
-                  a key 50 times each, one vector per server leaves 100 siblings, and dotted \
+    asked: "If every write carries a version vector, will readers see causes before their effects?",
+    article_says: "Yes, adding the vectors is what makes gossip causally consistent. Early \
+                   Cassandra is said to have had them, and to have given them up for timestamps.",
+    true_answer: "No. Vectors detect conflicts, but do not order the delivery. They misjudge 0 \
+                  pairs of events, while Lamport clocks order most concurrent ones. If two clients \
+                  write a key 50 times each, one vector per server leaves 100 siblings, and dotted \
                   vectors leave 2. Last-writer-wins drops 99 writes that no later write had seen. \
                   In the core too, an answer could be read before its question, unless the reader \
                   waits until its vector covers the dependencies of the answer. Cassandra never \
@@ -27,6 +27,7 @@ pub(super) const QUESTION: Question = Question {
     run,
 };
 
+const FIGURE: Origin = Origin::Printed("Almeida et al. 2014, Figure 3");
 const WRITES_EACH: usize = 50;
 const NODES: usize = 30;
 const PAIRS: usize = 10;
@@ -41,9 +42,13 @@ fn run(work: &Work<'_>) -> Table {
     let events = pairs(5, 300, &mut Rng::from_u64(work.seed));
     let share = events.lamport_wrong as f64 / events.concurrent as f64;
     let mut rows = vec![
-        row("siblings, one vector per server", siblings(&vector), exactly(100.0)),
-        row("siblings, dotted vectors", siblings(&dotted), exactly(2.0)),
-        row("last-writer-wins: writes dropped that no successor saw", unseen as f64, exactly(99.0)),
+        shown("siblings, one vector per server", siblings(&vector)).checked(exactly(100.0), FIGURE),
+        shown("siblings, dotted vectors", siblings(&dotted)).checked(exactly(2.0), FIGURE),
+        calculated(
+            "last-writer-wins: writes dropped that no successor saw",
+            unseen as f64,
+            exactly(99.0),
+        ),
         row("pairs of events that vectors misjudge", events.vector_wrong as f64, exactly(0.0)),
         row("share of concurrent pairs that Lamport clocks order", share, Tolerance::AtLeast(0.5)),
     ];
@@ -52,7 +57,7 @@ fn run(work: &Work<'_>) -> Table {
         "What version vectors detect",
         &[
             "Siblings: two clients write a key in turn, 50 times each, with the context that they \
-             read before the other's last write (Preguica et al. 2010). Events: 300 in 5 \
+             read before the other's last write (Almeida et al. 2014). Events: 300 in 5 \
              processes; half of them follow a message.",
             "Questions and answers: the core with 30 members. Ten times, a member is cut off for \
              3 s, while a question is written and spreads. Right after its return, another member \

@@ -8,15 +8,15 @@ use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
 use super::cluster::{idle_cluster, secs, spread};
-use super::{Question, row, table};
+use super::{Question, row, shown, simulated, table};
 use crate::epidemic::{Mode, Setting, chain};
 use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 13,
-    asked: "How does the gossip interval trade convergence speed against system load?",
-    article_says: "Shorter: faster but higher load. Intervals range from hundreds of milliseconds \
-                   for small clusters to seconds for large ones.",
+    asked: "What do you gain by gossiping more often, and must a large cluster gossip less often?",
+    article_says: "You pay for speed with traffic and CPU. So a small cluster can afford several \
+                   rounds a second, while a large one should wait seconds between rounds.",
     true_answer: "If all nodes send in rounds, time is rounds times interval: 6 rounds (p99 of \
                   1,000 members, push-pull, 3 peers) are 3 s at 500 ms and 12 s at 2 s. A member \
                   that sends updates on at once depends less on the interval: with 4 times the \
@@ -51,11 +51,11 @@ fn run(work: &Work<'_>) -> Table {
         return table("The gossip interval", &[], Vec::new());
     };
     let rows = vec![
-        row("p99 of the rounds, 1,000 members, push-pull, 3 peers", p99, super::exactly(6.0)),
-        row("seconds of these at 500 ms", 0.5 * p99, super::exactly(3.0)),
-        row("seconds of these at 2 s", 2.0 * p99, super::exactly(12.0)),
-        row("seconds until all 60 know, gossip every 100 ms", short.seconds, Tolerance::None),
-        row("seconds until all 60 know, gossip every 400 ms", long.seconds, Tolerance::None),
+        simulated("p99 of the rounds, 1,000 members, push-pull, 3 peers", p99, super::exactly(6.0)),
+        shown("seconds of these at 500 ms", 0.5 * p99),
+        shown("seconds of these at 2 s", 2.0 * p99),
+        shown("seconds until all 60 know, gossip every 100 ms", short.seconds),
+        shown("seconds until all 60 know, gossip every 400 ms", long.seconds),
         row("ratio of the two", ratio(long.seconds, short.seconds), Tolerance::AtMost(3.5)),
         row(
             "datagrams per member and second while idle, gossip every 100 ms",

@@ -14,9 +14,9 @@ use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 14,
-    asked: "Cassandra and Consul both use gossip: compare their use and implementation.",
-    article_says: "Cassandra's failure detection uses a separate Gossiper instance; Consul uses \
-                   gossip for membership, failure detection and distributed lock leasing.",
+    asked: "Which jobs do real systems give to gossip, and is failure detection a job of its own?",
+    article_says: "Cassandra is said to run a second gossiper just to detect failures. Consul is \
+                   said to have one layer for everything, even for its locks.",
     true_answer: "Cassandra has one Gossiper, which feeds one FailureDetector; Scylla has a \
                   separate detector. Consul's locks and leader election use Raft; gossip only \
                   invalidates sessions through serfHealth. A separation is useful: in the core, \

@@ -4,15 +4,15 @@ use tidings_proto::base::rng::Rng;
 use tidings_sim::statistics::{Summary, mean};
 use tidings_sim::work::Work;
 
-use super::{Question, exactly, row, table};
+use super::{Question, calculated, exactly, row, shown, simulated, table};
 use crate::epidemic::{Mode, Setting, chain, stream};
 use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 15,
-    asked: "Why does gossip give probabilistic bounds rather than deterministic ones?",
-    article_says: "Because peers are random; a deterministic bound would require knowing exactly \
-                   which nodes contact which. You can only say 'with high probability within T'.",
+    asked: "Can gossip promise a deadline?",
+    article_says: "No, it can only state odds. Chance decides who talks to whom, and a firm \
+                   deadline would need a schedule that is fixed in advance.",
     true_answer: "Right, and the probability can be calculated and kept: the p99 of 1,000 nodes \
                   (push, 3 peers) is 9 to 10 rounds, and about 1 % of new runs took longer. Fixed \
                   schedules exist: a hypercube informs 1,024 nodes in exactly 10 rounds. But they \
@@ -37,12 +37,11 @@ fn run(work: &Work<'_>) -> Table {
     let fresh = rounds(runs);
     let within = |t: f64| fresh.iter().filter(|&&r| r <= t).count() as f64 / runs as f64;
     let mut rows =
-        vec![row("push, 1,000 nodes: p99 of the rounds", planned.p99, super::near(9.5, 0.5))];
+        vec![simulated("push, 1,000 nodes: p99 of the rounds", planned.p99, super::near(9.5, 0.5))];
     for t in 7..=11 {
-        rows.push(row(
+        rows.push(shown(
             format!("share of fresh runs done within {t} rounds"),
             within(f64::from(t)),
-            Tolerance::None,
         ));
     }
     rows.push(row(
@@ -85,7 +84,11 @@ fn fixed_schedule(seed: u64) -> Vec<Row> {
             mean(&down),
             super::near(4.0, 1.0),
         ),
-        row("the same with 1 node down: other nodes that miss it, max", most, exactly(511.0)),
+        calculated(
+            "the same with 1 node down: other nodes that miss it, max",
+            most,
+            exactly(511.0),
+        ),
         row(
             "the same with 1 % loss: nodes that miss it, mean",
             mean(&lossy),

@@ -7,20 +7,19 @@ use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 
 use super::model::hot_key::{PeerBias, spread};
-use super::{Question, row, table};
+use super::{Question, row, shown, table};
 use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 16,
-    asked: "What happens in a Cassandra vnode migration, and how does biased gossip help?",
-    article_says: "Biased selection prioritises gossip with nodes owning adjacent token ranges; \
-                   this accelerates propagation of ownership metadata so the ring stabilises \
-                   faster.",
+    asked: "A node joins a token ring. Is it worth telling the affected owners first?",
+    article_says: "Yes. Cassandra is said to prefer the new node's neighbours on the ring, so that \
+                   they agree sooner on who owns what.",
     true_answer: "Cassandra does not do this: it chooses peers uniformly, and since TCM, ownership \
                   is in a log instead of gossip. If it did, and there were 4 tokens per node among \
                   1,000 nodes, the 12 affected owners would know in about half the rounds. With \
-                  256 tokens, over 500 of the 1,000 nodes are affected, and the bias saves a \
-                  tenth.",
+                  256 tokens, over 500 of the 1,000 nodes are affected, and the bias saves only \
+                  about a twentieth of the rounds.",
     run,
 };
 
@@ -34,16 +33,21 @@ fn run(work: &Work<'_>) -> Table {
     let found = work.map("question 16", &tokens, |&tokens| measure(tokens, work.seed));
     for (tokens, found) in tokens.iter().zip(found) {
         let Some((affected, ratio)) = found else { continue };
-        let what = format!("{tokens} tokens per node: owners whose ranges change");
-        let bars = match tokens {
-            4 => (Tolerance::AtMost(13.0), Tolerance::AtMost(0.65)),
-            256 => (Tolerance::AtLeast(500.0), Tolerance::AtLeast(0.85)),
-            _ => (Tolerance::None, Tolerance::None),
-        };
-        rows.push(row(what, affected, bars.0));
-        let what =
+        let owners = format!("{tokens} tokens per node: owners whose ranges change");
+        let rounds =
             format!("{tokens} tokens per node: rounds until they know, biased relative to uniform");
-        rows.push(row(what, ratio, bars.1));
+
+        rows.extend(match tokens {
+            4 => [
+                row(owners, affected, Tolerance::AtMost(13.0)),
+                row(rounds, ratio, Tolerance::AtMost(0.65)),
+            ],
+            256 => [
+                row(owners, affected, Tolerance::AtLeast(500.0)),
+                row(rounds, ratio, Tolerance::AtLeast(0.9)),
+            ],
+            _ => [shown(owners, affected), shown(rounds, ratio)],
+        });
     }
     table(
         "A node joins a ring of vnodes",

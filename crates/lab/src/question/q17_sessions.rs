@@ -13,10 +13,10 @@ use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 17,
-    asked: "How would you implement read-your-writes in a gossip-based system?",
-    article_says: "Route reads back to the node that handled the write. The writer becomes a \
-                   bottleneck for all reads; if it fails, reads may not see your write \
-                   immediately.",
+    asked: "A client writes a key and reads it back at once. How can it be sure to see its own \
+            value?",
+    article_says: "Pin the client to the member that took its write. That member then carries \
+                   every read, and its crash hides the value for a while.",
     true_answer: "Routing to the writer works: it gave 0 stale reads, while most other members are \
                   stale right after the acknowledgement. It need not be a bottleneck: if a token \
                   contains the write's dot, any member that has this write can answer, and within \

@@ -3,16 +3,16 @@
 use tidings_sim::work::Work;
 
 use super::q01_epidemic::rounds_row;
-use super::{Question, near, row, table, with_usual_answer};
+use super::{Question, near, row, shown, simulated, table, with_usual_answer};
 use crate::epidemic::{Mode, Setting, Spread, chain};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Table, Tolerance};
+use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 18,
-    asked: "What are the practical limits on fanout, and what if it is too high or too low?",
-    article_says: "k = 1 or 2: linear or near-linear spread. Doubling k from 3 to 6 only reduces \
-                   rounds from about 6 to 4 for 1,000 nodes.",
+    asked: "Is one peer per round too few, and how much do more peers help?",
+    article_says: "With one or two peers, the time grows almost in proportion to the cluster. \
+                   Among 1,000 nodes, 3 peers take some 6 rounds, and 6 peers still take 4.",
     true_answer: "k = 1 is logarithmic too: 18.0 rounds among 1,000 nodes, not 999, and 34.9 among \
                   a million. From k = 3 to 6, push improves from 8.17 to 5.49 rounds; each further \
                   step gains less. Until all nodes know, push costs 8 to 10.5 messages per node \
@@ -49,41 +49,37 @@ fn run(work: &Work<'_>) -> Table {
     if push.len() + both.len() < 2 * FANOUTS.len() {
         return table("Fanout", &[], Vec::new());
     }
-    let mut rows = Vec::new();
-    let known = [Some(18.04), None, Some(8.17), Some(6.95), Some(5.49), None, None];
-    for ((k, spread), known) in FANOUTS.iter().zip(&push).zip(known) {
-        let what = format!("push, k = {k}: mean rounds until all 1,000 know");
-        let measured = rounds_row(what, spread, known.unwrap_or_default());
-        rows.push(match (known, k) {
-            (None, _) => crate::report::table::Row { bar: Tolerance::None, ..measured },
-            (_, 1) => with_usual_answer(999.0, measured),
-            (_, 3) => with_usual_answer(6.0, measured),
-            (_, 6) => with_usual_answer(4.0, measured),
-            _ => measured,
-        });
-    }
+    let mut rows = push_rounds(&push);
     let messages = |found: &[Spread], at: usize| found[at].messages.mean;
     let dearest = (0..=SIX).map(|at| messages(&push, at)).fold(0.0, f64::max);
     let saved = |from: usize, to: usize| push[from].rounds.mean - push[to].rounds.mean;
     rows.extend([
-        row("push, k = 1: messages per node until all know", messages(&push, 0), near(8.0, 0.15)),
+        simulated(
+            "push, k = 1: messages per node until all know",
+            messages(&push, 0),
+            near(8.0, 0.15),
+        ),
         row(
             "push, k up to 6: max messages per node until all know",
             dearest,
             Tolerance::AtMost(10.5),
         ),
-        row("push, k = 16: messages per node until all know", messages(&push, 6), near(20.0, 1.0)),
-        row(
+        simulated(
+            "push, k = 16: messages per node until all know",
+            messages(&push, 6),
+            near(20.0, 1.0),
+        ),
+        simulated(
             "push-pull, k = 1: messages per node until all know",
             messages(&both, 0),
             near(9.8, 0.2),
         ),
-        row(
+        simulated(
             "push-pull, k = 6: messages per node until all know",
             messages(&both, SIX),
             near(25.5, 0.3),
         ),
-        row("rounds that k = 6 saves over 3", saved(2, SIX), near(2.68, 0.1)),
+        shown("rounds that k = 6 saves over 3", saved(2, SIX)),
         row("rounds that k = 16 saves over 10", saved(5, 6), Tolerance::AtMost(1.0)),
         rounds_row(
             "push, k = 1: mean rounds until all of a million know".to_owned(),
@@ -99,6 +95,24 @@ fn run(work: &Work<'_>) -> Table {
     let mut found = table("Fanout", NOTES, rows);
     found.charts.push(chart(&push, &both));
     found
+}
+
+/// The mean rounds of push for each fanout.
+fn push_rounds(push: &[Spread]) -> Vec<Row> {
+    let mut rows = Vec::new();
+    let known = [Some(18.04), None, Some(8.17), Some(6.95), Some(5.49), None, None];
+    for ((k, spread), known) in FANOUTS.iter().zip(push).zip(known) {
+        let what = format!("push, k = {k}: mean rounds until all 1,000 know");
+        let measured = rounds_row(what, spread, known.unwrap_or_default());
+        rows.push(match (known, k) {
+            (None, _) => Row { check: None, ..measured },
+            (_, 1) => with_usual_answer(999.0, measured),
+            (_, 3) => with_usual_answer(6.0, measured),
+            (_, 6) => with_usual_answer(4.0, measured),
+            _ => measured,
+        });
+    }
+    rows
 }
 
 fn chart(push: &[Spread], both: &[Spread]) -> Chart {

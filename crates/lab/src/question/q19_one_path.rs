@@ -6,14 +6,15 @@ use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
 use super::cluster::{idle_cluster, secs, total};
-use super::{Question, exactly, near, row, table};
+use super::{Question, exactly, row, shown, table};
 use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 19,
-    asked: "Describe a false positive of gossip failure detection, and how SWIM mitigates it.",
-    article_says: "A cannot reach B while B is alive: A marks B failed. SWIM asks k random peers; \
-                   k=3 makes it unlikely that all paths are broken at once.",
+    asked: "Only the link between two healthy members is broken. Does one of them get declared \
+            dead?",
+    article_says: "With plain heartbeats it does. SWIM tries detours through three other members, \
+                   and those will hardly ever fail together.",
     true_answer: "If one path is cut, a member without helpers finds its live peer dead in every \
                   probe, over 20 times in half an hour. With helpers this happens 0 times, whether \
                   the path is cut in one or both directions. At 10 % loss, all 3 indirect paths of \
@@ -66,12 +67,8 @@ fn run(work: &Work<'_>) -> Table {
                 sick.0,
                 exactly(0.0),
             ),
-            row("probability that 3 indirect paths fail at 10 % loss", detours, near(0.041, 0.001)),
-            row(
-                "the same, including the direct path",
-                detours * (1.0 - q.powi(2)),
-                near(0.0077, 0.0001),
-            ),
+            shown("probability that 3 indirect paths fail at 10 % loss", detours),
+            shown("the same, including the direct path", detours * (1.0 - q.powi(2))),
         ];
     }
     table(

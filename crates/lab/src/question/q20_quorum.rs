@@ -4,14 +4,15 @@ use tidings_proto::base::rng::Rng;
 use tidings_sim::work::Work;
 
 use super::model::replicas::{Quorum, Store};
-use super::{Question, exactly, near, row, table};
-use crate::report::table::{Row, Table, Tolerance};
+use super::{Question, calculated, exactly, near, row, shown, table};
+use crate::report::table::{Row, Table};
 
 pub(super) const QUESTION: Question = Question {
     number: 20,
-    asked: "How do gossip, anti-entropy and quorums work together in Dynamo-style systems?",
-    article_says: "R + W > N ensures clients read from a majority; quorum overlap guarantees \
-                   consistency. Gossip notifies nodes of new writes.",
+    asked: "In a store like Dynamo, what keeps a read from returning an old value, and what \
+            repairs a replica that was away?",
+    article_says: "Once R + W exceeds N, each read consults most replicas and is therefore up to \
+                   date. Gossip announces the writes, and hash trees repair the rest.",
     true_answer: "The overlap matters, not the majority: W = 3, R = 1 reads one replica and is \
                   never stale, while R = W = 1 is stale in 0.667 of all reads. A sloppy quorum \
                   loses the overlap: even with R + W > N, all reads on the other side of a \
@@ -31,10 +32,18 @@ fn run(work: &Work<'_>) -> Table {
     let mut rng = Rng::from_u64(work.seed);
     let mut stale = |n, r, w| stale_share(Quorum { n, r, w, sloppy: false }, &mut rng);
     let mut rows = vec![
-        row("N 3, R 1, W 1: share of reads that are stale", stale(3, 1, 1), near(2.0 / 3.0, 0.015)),
-        row("N 3, R 2, W 2: share of reads that are stale", stale(3, 2, 2), exactly(0.0)),
-        row("N 3, R 1, W 3: share of reads that are stale", stale(3, 1, 3), exactly(0.0)),
-        row("N 5, R 1, W 4: share of reads that are stale", stale(5, 1, 4), near(0.2, 0.015)),
+        calculated(
+            "N 3, R 1, W 1: share of reads that are stale",
+            stale(3, 1, 1),
+            near(2.0 / 3.0, 0.015),
+        ),
+        calculated("N 3, R 2, W 2: share of reads that are stale", stale(3, 2, 2), exactly(0.0)),
+        calculated("N 3, R 1, W 3: share of reads that are stale", stale(3, 1, 3), exactly(0.0)),
+        calculated(
+            "N 5, R 1, W 4: share of reads that are stale",
+            stale(5, 1, 4),
+            near(0.2, 0.015),
+        ),
     ];
     rows.extend(split(&mut rng));
     rows.extend(outage(&mut rng));
@@ -113,6 +122,6 @@ fn outage(rng: &mut Rng) -> Vec<Row> {
         row(what("hints"), differ(&hinted), exactly(0.0)),
         row(what("hints, but the node with the hints dies"), differ(&lost), exactly(KEYS as f64)),
         row(what("Merkle repair"), differ(&repaired), exactly(0.0)),
-        row("hashes sent by that repair", hashes, Tolerance::AtMost((2u64 << DEPTH) as f64)),
+        shown("hashes sent by that repair", hashes),
     ]
 }

@@ -34,7 +34,7 @@ pub struct Series {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
     Line,
-    /// For a formula or the values of a paper. If there are as many measured series, each pair
+    /// For a formula or for expected values. If there are as many measured series, each pair
     /// shares a colour.
     Dashed,
     Points,

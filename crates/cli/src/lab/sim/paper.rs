@@ -1,4 +1,4 @@
-//! `tidings sim paper`: reproduces the results of published papers.
+//! `tidings sim paper`: runs experiments from papers, and shows where each expected value is from.
 
 use tidings_lab::paper::{self, PAPERS, Paper};
 use tidings_server::failure::Failure;
@@ -27,10 +27,11 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
 
 fn list() -> String {
     let row = |p: &Paper| vec![p.name.to_owned(), p.about.to_owned(), p.source.to_owned()];
-    let known = table(&["name", "shows", "source"], PAPERS.iter().map(row).collect());
+    let known = table(&["name", "shows", "based on"], PAPERS.iter().map(row).collect());
     format!(
         "{known}\n\nRun one with `tidings sim paper NAME`, or all with \
-         `tidings sim paper all`. Add --quick for fewer runs."
+         `tidings sim paper all`. Add --quick for fewer runs.\n\
+         Each row says whether its expected value is a paper's or this project's own."
     )
 }
 
@@ -40,6 +41,6 @@ fn unknown(name: &str) -> Failure {
 }
 
 fn experiment(paper: &'static Paper) -> Experiment<'static> {
-    let lead = format!("{}\n{}", paper.about, paper.source);
-    Experiment { name: paper.name.to_owned(), lead, source: "paper", run: &paper.run }
+    let lead = format!("{}\nBased on: {}", paper.about, paper.source);
+    Experiment { name: paper.name.to_owned(), lead, run: &paper.run }
 }

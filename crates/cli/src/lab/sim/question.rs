@@ -41,7 +41,8 @@ fn unknown(number: &str) -> Failure {
 fn experiment(question: &'static Question) -> Experiment<'static> {
     let Question { number, asked, article_says, true_answer, run } = question;
     let lead = format!(
-        "{number}. {asked}\n\nCommon answer: {article_says}\nCorrect answer: {true_answer}"
+        "{number}. {asked}\n\nCommon answer, as one article gives it: {article_says}\n\
+         Correct answer: {true_answer}"
     );
-    Experiment { name: format!("question-{number}"), lead, source: "common answer", run }
+    Experiment { name: format!("question-{number}"), lead, run }
 }

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use tidings_lab::paper::{PAPERS, Paper};
 use tidings_lab::question::QUESTIONS;
-use tidings_lab::report::table::{Table, plain};
+use tidings_lab::report::table::{DIFFERS_MEANS, OriginKind, OriginTotals, Table, plain};
 use tidings_server::failure::Failure;
 use tidings_sim::work::Work;
 
@@ -62,8 +62,8 @@ impl Flags {
         if stopped {
             return Err(Failure::Failed(format!("{name}: stopped before the end")));
         }
-        let (passed, of) = found.passes();
-        print_line(&format!("{name}: {passed} of {of} in {:.1} s", begun.elapsed().as_secs_f64()))?;
+        let counts = found.totals().all();
+        print_line(&format!("{name}: {counts} in {:.1} s", begun.elapsed().as_secs_f64()))?;
         Ok(found)
     }
 }
@@ -87,13 +87,13 @@ fn paper_page(paper: &Paper, found: &Table) -> String {
     let Paper { name, about, source, .. } = paper;
     let title = if found.title.is_empty() { about } else { found.title.as_str() };
     format!(
-        "# {}\n\n{}.\n\nSource: {}.\nCommand: `tidings sim paper {name}`. \
-         This page is written by `make results`, with {RELEASE}.\n\n{}\n\n{}",
+        "# {}\n\n{}.\n\nBased on: {}.\nCommand: `tidings sim paper {name}`. \
+         This page is written by `make results`, with {RELEASE}.\n\n{}\n{}",
         plain(title),
         plain(&sentence(about)),
         plain(source.trim_end_matches('.')),
-        verdict(found.passes()),
-        found.markdown("paper"),
+        summary(&found.totals()),
+        found.markdown(),
     )
 }
 
@@ -105,13 +105,13 @@ fn sentence(text: &str) -> String {
 
 /// The page of all questions.
 fn questions_page(flags: &Flags, pictures: &mut BTreeSet<PathBuf>) -> Result<String, Failure> {
-    let (mut body, mut passed, mut of) = (String::new(), 0, 0);
+    let mut body = String::new();
+    let mut totals = OriginTotals::default();
     for question in QUESTIONS {
         let number = question.number;
         let found = flags.run_timed(&format!("question {number}"), &question.run)?;
         draw(&flags.out, &found, pictures)?;
-        let (p, o) = found.passes();
-        (passed, of) = (passed + p, of + o);
+        totals.add(&found.totals());
         let _ = write!(
             body,
             "\n## {number}. {}\n\n**Common answer:** {}\n\n**Correct answer:** {}\n\n\
@@ -119,80 +119,129 @@ fn questions_page(flags: &Flags, pictures: &mut BTreeSet<PathBuf>) -> Result<Str
             plain(question.asked),
             plain(question.article_says),
             plain(question.true_answer),
-            found.markdown("common answer"),
+            found.markdown(),
         );
     }
     Ok(format!(
         "# Twenty questions, answered by experiments\n\nTwenty common questions about \
          gossip, each answered by an experiment. This page is written by `make results`, \
          with {RELEASE}.\n\n\
-         {}\n{body}",
-        verdict((passed, of)),
+         The \"common answers\" are those of one introductory article, retold in our own words. \
+         The column of that name has the number that the article gives or implies, and is never \
+         checked.\n\n{}{body}",
+        summary(&totals),
     ))
 }
 
-fn verdict((passed, of): (usize, usize)) -> String {
-    format!("**{passed} of {of}** checked rows pass.")
+/// The verdicts of a page, in all and by origin.
+fn summary(totals: &OriginTotals) -> String {
+    let all = totals.all();
+    let differs = if all.differing > 0 { format!(" {DIFFERS_MEANS}") } else { String::new() };
+
+    format!("Of {} checked rows, **{all}**.{differs}\n\n{}", all.checked(), totals.markdown())
 }
 
 /// The part of the index before this heading lists the benchmarks, and stays as it is.
-const PUBLISHED: &str = "## Published results, repeated in the simulator";
+const EXPERIMENTS: &str = "## Experiments in the simulator";
 const RELEASE: &str = concat!("Tidings ", env!("CARGO_PKG_VERSION"));
+/// The cells of a page that has no totals by origin, such as one from an earlier release.
+const NOT_COUNTED: &str = "not counted | not counted";
+const ABOUT_ORIGINS: &str = "Each row names the origin of its expected value. Most expected values \
+    are this project's own: results of its earlier simulators, its formulas, or targets that it \
+    has chosen. Such rows detect regressions, and confirm no paper. A second-hand value is \
+    attributed to a paper, but was not checked against the paper itself. A row that is compared \
+    with a paper and also has a range of ours counts once, under the paper.";
 
-/// Reads the number of passed rows from the pages, so that a single page can be rewritten.
+/// Reads the totals from the pages, so that a single page can be rewritten.
 fn index(out: &Path) -> String {
-    let old = fs::read_to_string(page(out, "README")).unwrap_or_default();
-    let mut rows = String::new();
-    let (mut passed, mut of) = (0, 0);
     let papers = PAPERS.iter().map(|p| (p.name, p.about, format!("paper {}", p.name)));
     let questions = "twenty common questions about gossip, answered by experiments";
-    for (name, about, command) in
-        papers.chain([(QUESTIONS_PAGE, questions, "question all".to_owned())])
-    {
-        let Some((p, o)) = read_verdict(&page(out, name)) else { continue };
-        (passed, of) = (passed + p, of + o);
-        let _ = writeln!(
-            rows,
-            "| [{name}]({name}.md) | {} | {p} of {o} | `tidings sim {command}` |",
-            plain(about)
-        );
+    let pages = papers.chain([(QUESTIONS_PAGE, questions, "question all".to_owned())]);
+
+    let mut rows = String::new();
+    let mut all = OriginTotals::default();
+    for (name, about, command) in pages {
+        let Ok(text) = fs::read_to_string(page(out, name)) else { continue };
+        let cells = match OriginTotals::from_markdown(&text) {
+            Some(totals) => {
+                all.add(&totals);
+                index_cells(&totals)
+            }
+            None => NOT_COUNTED.to_owned(),
+        };
+
+        let about = plain(about);
+        let _ =
+            writeln!(rows, "| [{name}]({name}.md) | {about} | {cells} | `tidings sim {command}` |");
     }
-    let measured = old.split_once(PUBLISHED).map_or("# Results\n\n", |(before, _)| before);
+
+    let old = fs::read_to_string(page(out, "README")).unwrap_or_default();
+    let measured = old.split_once(EXPERIMENTS).map_or("# Results\n\n", |(before, _)| before);
     format!(
-        "{measured}{PUBLISHED}\n\n\
-         Written by `make results` from seed 1: the same release and seed write the same pages. \
-         A row passes if our value is within the accepted range; the paper's value is \
-         shown if there is one.\n\n| page | shows | passes | command |\n|---|---|--:|---|\n{rows}\
-         | | all | {passed} of {of} | |\n"
+        "{measured}{EXPERIMENTS}\n\n\
+         Written by `make results` from seed 1: the same release and seed write the same pages.\n\n\
+         {ABOUT_ORIGINS}\n\n{}\n\
+         | page | shows | against values of others | against our own values | command |\n\
+         |---|---|---|---|---|\n{rows}| | all | {} | |\n",
+        summary(&all),
+        index_cells(&all),
     )
 }
 
-/// The numbers of passed and checked rows of a page, if it exists.
-fn read_verdict(path: &Path) -> Option<(usize, usize)> {
-    let text = fs::read_to_string(path).ok()?;
-    let line = text.lines().find(|l| l.starts_with("**") && l.ends_with("checked rows pass."))?;
-    let (passed, of) = line.trim_start_matches("**").split_once("**")?.0.split_once(" of ")?;
-    Some((passed.parse().ok()?, of.parse().ok()?))
+fn index_cells(totals: &OriginTotals) -> String {
+    let others = totals.sum(|kind| !kind.is_ours());
+    let own = totals.sum(OriginKind::is_ours);
+    format!("{others} | {own}")
 }
 
 #[cfg(test)]
 mod tests {
+    use tidings_lab::report::table::{Origin, Row};
+
     use super::*;
 
     #[test]
-    fn the_index_reads_pass_counts_from_pages() {
+    fn the_index_adds_up_the_pages_by_origin() {
         let dir = tempfile::tempdir().unwrap();
-        let path = page(dir.path(), "x");
-        assert_eq!(read_verdict(&path), None);
-        fs::write(&path, format!("# X\n\n{}\n", verdict((11, 12)))).unwrap();
-        assert_eq!(read_verdict(&path), Some((11, 12)));
-        assert!(index(dir.path()).contains("| | all | 0 of 0 | |"));
+        assert!(index(dir.path()).contains("| | all |  |  | |"));
+
+        let rows = vec![
+            Row::new("x", 1.0, 0.0).compared_with(2.0, Origin::Printed("Table 1")),
+            Row::new("y", 1.0, 0.0).checked_against_earlier(1.0, 0.1),
+        ];
+        let found = Table { rows, ..Table::default() };
+        for paper in &PAPERS[..2] {
+            fs::write(page(dir.path(), paper.name), paper_page(paper, &found)).unwrap();
+        }
+
+        let index = index(dir.path());
+        for expected in [
+            "Of 4 checked rows, **2 pass, 2 differ**.",
+            "| printed in a paper | 0 | 2 | 0 |\n| our simulation | 2 | 0 | 0 |",
+            "| 1 differs | 1 passes | `tidings sim paper demers` |",
+            "| | all | 2 differ | 2 pass | |",
+        ] {
+            assert!(index.contains(expected), "{expected} is not in {index}");
+        }
+    }
+
+    #[test]
+    fn the_index_lists_a_page_without_totals_as_not_counted() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(page(dir.path(), "phi"), "# Phi\n").unwrap();
+
+        let index = index(dir.path());
+        assert!(
+            index.contains("| not counted | not counted | `tidings sim paper phi` |"),
+            "{index}"
+        );
     }
 
     #[test]
     fn the_index_keeps_its_list_of_benchmarks() {
         let dir = tempfile::tempdir().unwrap();
-        let edited = index(dir.path()).replace(PUBLISHED, &format!("a benchmark\n\n{PUBLISHED}"));
+        let edited =
+            index(dir.path()).replace(EXPERIMENTS, &format!("a benchmark\n\n{EXPERIMENTS}"));
         fs::write(page(dir.path(), "README"), format!("{edited}an outdated row\n")).unwrap();
         assert_eq!(index(dir.path()), edited);
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use tidings_lab::report::table::{Row, Table, Tolerance, verdict};
+use tidings_lab::report::table::{DIFFERS_MEANS, Origin, Row, RowVerdict, Table, Tolerance};
 use tidings_server::failure::Failure;
 use tidings_sim::work::Work;
 
@@ -35,8 +35,6 @@ pub(super) struct Experiment<'a> {
     pub(super) name: String,
     /// Text above the table.
     pub(super) lead: String,
-    /// Heading for the published values.
-    pub(super) source: &'static str,
     pub(super) run: &'a dyn Fn(&Work<'_>) -> Table,
 }
 
@@ -94,8 +92,7 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), Failure> {
 }
 
 fn text(one: &Experiment<'_>, found: &Table, charts: &[PathBuf]) -> String {
-    let (header, rows) = found.grid(one.source);
-    let (passed, of) = found.passes();
+    let (header, rows) = found.grid();
     let mut text = format!("{}\n\n{}\n\n", one.lead, table(&header, rows));
     for note in &found.notes {
         text.push_str(&format!("{note}\n"));
@@ -103,68 +100,140 @@ fn text(one: &Experiment<'_>, found: &Table, charts: &[PathBuf]) -> String {
     for chart in charts {
         text.push_str(&format!("chart: {}\n", chart.display()));
     }
+    text + &totals_text(found)
+}
+
+/// One line for each origin, and then the verdict of the experiment.
+fn totals_text(found: &Table) -> String {
+    let totals = found.totals();
+    let all = totals.all();
+
+    let mut text = String::new();
+    if all.differing > 0 {
+        text.push_str(&format!("{DIFFERS_MEANS}\n"));
+    }
+
+    text.push_str("Checked rows, by the origin of the expected value:\n");
+    for (kind, counts) in totals.by_origin() {
+        text.push_str(&format!("  {}: {counts}\n", kind.label()));
+    }
+
     let verdict = if found.passed() { "PASS" } else { "FAIL" };
-    format!("{text}{verdict}: {passed} of {of} checked rows pass\n")
+    text.push_str(&format!("{verdict}: {} of {} checked rows pass", all.passed, all.checked()));
+    match all.differing {
+        0 => text + "\n",
+        1 => text + ", and 1 differs from the paper\n",
+        differing => format!("{text}, and {differing} differ from the paper\n"),
+    }
 }
 
 fn json_lines(name: &str, found: &Table, charts: &[PathBuf]) -> String {
     let mut lines: Vec<String> = found.rows.iter().map(|r| json_row(name, r).to_string()).collect();
-    let (passed, of) = found.passes();
+
+    let totals = found.totals();
+    let mut origins = serde_json::Map::new();
+    for (kind, counts) in totals.by_origin() {
+        let counts =
+            json!({"passed": counts.passed, "differs": counts.differing, "failed": counts.failed});
+        origins.insert(kind.key().to_owned(), counts);
+    }
+
+    let all = totals.all();
     let verdict = if found.passed() { "PASS" } else { "FAIL" };
     let charts: Vec<String> = charts.iter().map(|c| c.display().to_string()).collect();
-    let summary = json!({"name": name, "title": found.title, "rows": found.rows.len(), "bars": of,
-        "passed": passed, "verdict": verdict, "charts": charts, "notes": found.notes});
+    let summary = json!({"name": name, "title": found.title, "rows": found.rows.len(),
+        "bars": all.checked(), "passed": all.passed, "differs": all.differing, "failed": all.failed,
+        "origins": origins, "verdict": verdict, "charts": charts, "notes": found.notes});
     lines.push(json!({ "summary": summary }).to_string());
     lines.join("\n") + "\n"
 }
 
-/// `low` and `high` are the limits of a row; `null` means no limit.
+/// `low` and `high` are the limits of a row; `null` means no limit. `paper` is a paper's value, and
+/// `reference` is this project's own.
 fn json_row(name: &str, row: &Row) -> Value {
-    let (low, high, tolerance) = match row.bar {
-        Tolerance::Near { of, tolerance } | Tolerance::Reference { of, tolerance } => {
+    let (low, high, tolerance) = match row.check.map(|check| check.range) {
+        Some(Tolerance::Near { of, tolerance }) => {
             (Some(of - tolerance), Some(of + tolerance), Some(tolerance))
         }
-        Tolerance::AtMost(most) => (None, Some(most), None),
-        Tolerance::AtLeast(least) => (Some(least), None, None),
-        Tolerance::None => (None, None, None),
+        Some(Tolerance::AtMost(most)) => (None, Some(most), None),
+        Some(Tolerance::AtLeast(least)) => (Some(least), None, None),
+        None => (None, None, None),
     };
-    json!({"name": name, "what": row.what, "paper": row.paper, "ours": row.ours, "se": row.se,
-        "low": low, "high": high, "tolerance": tolerance, "verdict": verdict(row)})
+    let origin = row.origin().map(|origin| origin.kind().key());
+    let range_origin = row.check.map(|check| check.origin.kind().key());
+
+    json!({"name": name, "what": row.what, "paper": row.paper(), "reference": row.reference(),
+        "common_answer": row.common_answer, "ours": row.ours, "se": row.se,
+        "low": low, "high": high, "tolerance": tolerance,
+        "origin": origin, "source": row.origin().map(Origin::label), "range_origin": range_origin,
+        "verdict": row.verdict().map(RowVerdict::as_str)})
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// One row passes, one differs from the paper, and one fails.
+    fn found() -> Table {
+        let row = |ours| Row::new("x", ours, 0.1);
+        let missed = row(9.0).checked(Tolerance::AtMost(8.0), Origin::OwnTarget);
+        let rows = vec![
+            row(2.25).checked_against_earlier(2.0, 0.5),
+            row(2.25)
+                .checked_against_earlier(2.0, 0.5)
+                .compared_with(4.0, Origin::Printed("Table 1")),
+            Row { common_answer: Some(7.0), ..missed },
+        ];
+        Table { title: "T".to_owned(), notes: vec!["A note.".to_owned()], rows, charts: vec![] }
+    }
+
     #[test]
-    fn rows_are_printed_as_text_and_as_json() {
-        let near = Tolerance::Near { of: 2.0, tolerance: 0.5 };
-        let row = |ours, bar| Row { what: "x".to_owned(), paper: Some(2.0), ours, se: 0.1, bar };
-        let rows = vec![row(2.25, near), row(9.0, Tolerance::AtMost(8.0))];
-        let notes = vec!["A note.".to_owned()];
-        let found = Table { title: "T".to_owned(), notes, rows, charts: vec![] };
+    fn text_shows_the_origins_and_counts_by_them() {
         let one = Experiment {
             name: "n".to_owned(),
             lead: "Lead.".to_owned(),
-            source: "paper",
             run: &|_| Table::default(),
         };
-        let text = text(&one, &found, &[PathBuf::from("c/a.svg")]);
-        let expected = "what  paper  ours         accepted verdict\n\
-                        x     2      2.25 ± 0.10  2 ± 0.5  PASS\n\
-                        x     2      9.00 ± 0.10  ≤ 8      FAIL";
+        let text = text(&one, &found(), &[PathBuf::from("c/a.svg")]);
+
+        let rows = "what paper common answer ours accepted origin verdict\n\
+                    x     2.25 ± 0.10  2 ± 0.5  our simulation                     PASS\n\
+                    x  4  2.25 ± 0.10  2 ± 0.5  Table 1; accepted: our simulation  differs\n\
+                    x  7  9.00 ± 0.10  ≤ 8      our target                         FAIL";
         let squeezed = |t: &str| t.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(squeezed(&text).contains(&squeezed(expected)), "{text}");
-        assert!(text.ends_with("A note.\nchart: c/a.svg\nFAIL: 1 of 2 checked rows pass\n"));
-        let lines: Vec<Value> = json_lines("n", &found, &[])
+        assert!(squeezed(&text).contains(&squeezed(rows)), "{text}");
+        assert!(text.contains(&format!("A note.\nchart: c/a.svg\n{DIFFERS_MEANS}\n")), "{text}");
+
+        let totals = "  printed in a paper: 1 differs\n  our simulation: 1 passes\n  \
+                      our target: 1 fails\n\
+                      FAIL: 1 of 3 checked rows pass, and 1 differs from the paper\n";
+        assert!(text.ends_with(totals), "{text}");
+    }
+
+    #[test]
+    fn json_keeps_its_fields_and_gives_only_a_papers_value_as_paper() {
+        let lines: Vec<Value> = json_lines("n", &found(), &[])
             .lines()
-            .map(|l| serde_json::from_str(l).expect("JSON on one line"))
+            .map(|line| serde_json::from_str(line).expect("JSON on one line"))
             .collect();
-        assert_eq!(
-            (lines.len(), &lines[0]["verdict"], &lines[1]["verdict"]),
-            (3, &json!("PASS"), &json!("FAIL"))
-        );
-        assert_eq!((&lines[0]["low"], &lines[1]["low"]), (&json!(1.5), &Value::Null));
-        assert_eq!(lines[2]["summary"]["verdict"], "FAIL");
+        let [own, differing, failed, last] = &lines[..] else { panic!("{lines:?}") };
+
+        let expected = json!({"name": "n", "what": "x", "paper": 4.0, "reference": 2.0,
+            "common_answer": null, "ours": 2.25, "se": 0.1, "low": 1.5, "high": 2.5,
+            "tolerance": 0.5, "origin": "paper_printed", "source": "Table 1",
+            "range_origin": "own_simulation", "verdict": "differs"});
+        assert_eq!(differing, &expected);
+        assert_eq!((&own["paper"], &own["reference"]), (&Value::Null, &json!(2.0)));
+        assert_eq!((&failed["paper"], &failed["common_answer"]), (&Value::Null, &json!(7.0)));
+        assert_eq!((&own["verdict"], &failed["verdict"]), (&json!("PASS"), &json!("FAIL")));
+        assert_eq!((&failed["low"], &failed["high"]), (&Value::Null, &json!(8.0)));
+
+        let expected = json!({"name": "n", "title": "T", "rows": 3, "bars": 3, "passed": 1,
+            "differs": 1, "failed": 1, "verdict": "FAIL", "charts": [], "notes": ["A note."],
+            "origins": {
+                "paper_printed": {"passed": 0, "differs": 1, "failed": 0},
+                "own_simulation": {"passed": 1, "differs": 0, "failed": 0},
+                "own_target": {"passed": 0, "differs": 0, "failed": 1}}});
+        assert_eq!(last["summary"], expected);
     }
 }

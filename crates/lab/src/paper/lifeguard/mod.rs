@@ -1,6 +1,7 @@
-//! Reproduces the tables of Lifeguard (Dadgar, Phillips, Currey 2017) with a model of memberlist,
-//! and compares our core under the same conditions.
+//! Compares a model of memberlist with the tables of Lifeguard (Dadgar, Phillips, Currey 2017), and
+//! runs our core with the same blocked members.
 
+mod expected;
 pub mod grid;
 pub mod model;
 pub mod ours;
@@ -16,51 +17,25 @@ use tidings_sim::statistics::{deviation, percentile};
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
+use self::expected::{ModelExpectation, PaperShares, TABLE_IV, TABLE_VI};
 use self::grid::{ANOMALOUS, Combination, Tally, cells};
 use self::rules::CONFIGURATIONS;
 use crate::paper::lan_with_random_probes;
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Row, Table, Tolerance};
-
-/// The values of Table IV for a configuration, in percent of plain SWIM (messages and false
-/// positives), and those of an independent simulation, which the model must reproduce.
-struct Published {
-    false_dead: Option<f64>,
-    false_dead_healthy: Option<f64>,
-    messages: Option<f64>,
-    /// False positives with their tolerance, messages, and seconds to the first detection.
-    reproduced: (f64, f64, f64, f64),
-}
-
-/// In the order of [`CONFIGURATIONS`], without plain SWIM.
-const PUBLISHED: [Published; 6] = [
-    published(Some((67.72, 32.88, 98.46)), (79.8, 10.0, 94.4, 12.38)),
-    published(Some((3.00, 6.71, 111.31)), (1.15, 0.5, 119.3, 12.24)),
-    published(Some((94.08, 44.57, 100.07)), (100.1, 6.0, 100.0, 12.26)),
-    published(Some((1.53, 1.89, 110.59)), (0.89, 0.5, 113.7, 12.32)),
-    published(None, (1.74, 0.8, 112.7, 10.22)),
-    published(None, (21.9, 6.0, 109.3, 6.35)),
-];
-
-const fn published(table: Option<(f64, f64, f64)>, reproduced: (f64, f64, f64, f64)) -> Published {
-    match table {
-        Some((all, healthy, messages)) => Published {
-            false_dead: Some(all),
-            false_dead_healthy: Some(healthy),
-            messages: Some(messages),
-            reproduced,
-        },
-        None => {
-            Published { false_dead: None, false_dead_healthy: None, messages: None, reproduced }
-        }
-    }
-}
+use crate::report::table::{Origin, Row, Table, Tolerance};
 
 /// The results of one configuration for each combination.
 struct GridResults {
     label: String,
     cells: Vec<(Combination, Tally)>,
     all: Tally,
+}
+
+/// Only the whole grid is compared with the paper.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum GridSize {
+    Quick,
+    Whole,
 }
 
 pub(super) fn run(work: &Work<'_>) -> Table {
@@ -88,9 +63,13 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     if swim.all.detections.is_empty() || work.stopped() {
         return table; // stopped before there is anything to compare with
     }
-    model_rows(work.quick, swim, &models[1..], &mut table);
+    let grid = if work.quick { GridSize::Quick } else { GridSize::Whole };
+    table.rows.extend(swim_rows(grid, swim));
+    for (outcome, expected) in models[1..].iter().zip(&expected::MODELS) {
+        table.rows.extend(model_rows(grid, swim, outcome, expected));
+    }
     for (outcome, bars) in &ours {
-        our_rows(swim, outcome, *bars, &mut table);
+        table.rows.extend(our_rows(grid, swim, outcome, *bars));
     }
     table.rows.push(an_hour_of_loss(work));
     // The parts of Lifeguard alone are only in the table, so that each line has its own colour.
@@ -113,18 +92,25 @@ fn notes(cells: usize) -> Vec<String> {
          Afterwards the queue is handled in order, 50 us per message. FP: a member that was never \
          blocked is declared dead at any member. FP-: at one that was never blocked either."
             .to_owned(),
-        "The published values of the models are those of Table IV. The accepted ones come from an \
-         independent simulation. FP come in bursts of about a hundred (one outdated verdict that \
-         reaches all members), so seeds differ by a tenth of SWIM's value."
+        "The paper's values are second-hand copies of Tables IV and VI, and hold for alpha 5 only. \
+         The accepted ranges of the models are ours: they surround an earlier simulation by this \
+         project, or, for FP- and for --quick, earlier runs of this model. FP come in bursts of \
+         about a hundred (one outdated verdict that reaches all members), so seeds differ by a \
+         tenth of SWIM's value."
             .to_owned(),
-        "If a running probe waits for the sends to its helpers instead, as memberlist's code \
-         does, SWIM's FP fall to a third and FP- to 1 % of them (the paper: 0.4 %); the ratios of \
-         LHA-Suspicion, Buddy and Lifeguard stay."
+        "The model differs from the paper in most shares, and far more of its FP are at healthy \
+         members. One reason is that a running probe times out while its process is blocked. In \
+         our runs where it waited for the sends to its helpers instead, as memberlist's code does, \
+         SWIM's FP fell to a third and FP- to 1 % of them. The ratios of LHA-Suspicion, Buddy and \
+         Lifeguard stayed, so we cannot explain their differences."
             .to_owned(),
-        "Ours: the unmodified core under the same conditions. Its driver is one loop, so a blocked \
-         process stops completely, with its timers, and notices it afterwards. The crash is \
-         silent: no port refuses connections. Messages are datagrams, stream requests and received \
-         responses."
+        "Ours: the unmodified core with the same blocked members. Its driver is one loop, so a \
+         blocked process stops completely, with its timers, and notices it afterwards. The model's \
+         timers keep running, so the core's FP are not comparable with the model's or the paper's. \
+         The core is also another protocol, so its messages and bytes differ."
+            .to_owned(),
+        "The crash is silent: no port refuses connections. Messages are datagrams, stream requests \
+         and received responses."
             .to_owned(),
     ]
 }
@@ -153,66 +139,88 @@ fn percent(part: u64, whole: u64) -> f64 {
 
 // The models.
 
-fn model_rows(quick: bool, swim: &GridResults, others: &[GridResults], table: &mut Table) {
-    let plain = |what: &str, ours, bar| Row {
-        what: format!("model, SWIM: {what}"),
-        paper: None,
-        ours,
-        se: 0.0,
-        bar,
-    };
-    let fp =
-        plain("FP events (49,325 in the simulation)", swim.all.false_dead as f64, Tolerance::None);
-    table.rows.push(fp);
-    let healthy = swim.all.false_dead_healthy as f64;
-    table.rows.push(plain("FP- events", healthy, Tolerance::None));
-    let near = Tolerance::Near { of: 12.26, tolerance: 3.0 * swim.median_error() };
-    table.rows.push(Row {
-        paper: Some(12.4),
-        se: swim.median_error(),
-        ..plain("median first detection, s", swim.median(), near)
-    });
-    for (outcome, published) in others.iter().zip(PUBLISHED) {
-        // The quick form has few combinations, chosen for their false positives, so the shares
-        // differ.
-        let near = |of, tolerance| match quick {
-            true => Tolerance::None,
-            false => Tolerance::Near { of, tolerance },
-        };
-        let (fp, fp_tolerance, messages, latency) = published.reproduced;
-        let share = |part: fn(&Tally) -> u64| percent(part(&outcome.all), part(&swim.all));
-        let mut put = |what: &str, paper, ours, se, bar| {
-            let what = format!("model, {}: {what}", outcome.label);
-            table.rows.push(Row { what, paper, ours, se, bar });
-        };
-        let bar = near(fp, fp_tolerance);
-        put("FP, % of SWIM", published.false_dead, share(|t| t.false_dead), 0.0, bar);
-        let healthy = share(|t| t.false_dead_healthy);
-        put("FP-, % of SWIM", published.false_dead_healthy, healthy, 0.0, Tolerance::None);
-        let bar = near(messages, 3.0);
-        put("messages, % of SWIM", published.messages, share(|t| t.messages), 0.0, bar);
-        let se = outcome.median_error();
-        let bar = Tolerance::Near { of: latency, tolerance: 3.0 * se };
-        put("median first detection, s", None, outcome.median(), se, bar);
+fn swim_rows(grid: GridSize, swim: &GridResults) -> [Row; 4] {
+    let row = |what: &str, ours, se| Row::new(format!("model, SWIM: {what}"), ours, se);
+    let Tally { false_dead, false_dead_healthy, .. } = swim.all;
+
+    let mut events = row("FP events", false_dead as f64, 0.0);
+    let mut healthy = row("FP-, % of its FP", percent(false_dead_healthy, false_dead), 0.0);
+    if grid == GridSize::Whole {
+        events = events.beside(expected::SWIM_FALSE_DEAD, Origin::OwnSimulation);
+        healthy = healthy.compared_with_printed(expected::SWIM_HEALTHY_SHARE, TABLE_IV);
     }
+
+    let detection = detection_row(swim, expected::SWIM_DETECTION);
+    [events, row("FP- events", false_dead_healthy as f64, 0.0), healthy, detection]
+}
+
+fn model_rows(
+    grid: GridSize,
+    swim: &GridResults,
+    outcome: &GridResults,
+    expected: &ModelExpectation,
+) -> [Row; 4] {
+    let (paper, ranges) = match grid {
+        GridSize::Quick => (None, expected.quick_grid),
+        GridSize::Whole => (expected.paper, expected.whole_grid),
+    };
+    let name = format!("model, {}", outcome.label);
+    let [false_dead, healthy, messages] = share_rows(&name, swim, outcome, paper);
+
+    [
+        false_dead.checked(ranges.false_dead, Origin::OwnSimulation),
+        healthy.checked(ranges.false_dead_healthy, Origin::OwnSimulation),
+        messages.checked(ranges.messages, Origin::OwnSimulation),
+        detection_row(outcome, expected.detection),
+    ]
+}
+
+fn detection_row(model: &GridResults, earlier: f64) -> Row {
+    let what = format!("model, {}: median first detection, s", model.label);
+    let se = model.median_error();
+    Row::new(what, model.median(), se).checked_against_earlier(earlier, 3.0 * se)
+}
+
+/// FP, FP- and messages, in percent of plain SWIM.
+fn share_rows(
+    name: &str,
+    swim: &GridResults,
+    outcome: &GridResults,
+    paper: Option<PaperShares>,
+) -> [Row; 3] {
+    let share = |what: &str, part: fn(&Tally) -> u64| {
+        let ours = percent(part(&outcome.all), part(&swim.all));
+        Row::new(format!("{name}: {what}, % of SWIM"), ours, 0.0)
+    };
+    let false_dead = share("FP", |tally| tally.false_dead);
+    let healthy = share("FP-", |tally| tally.false_dead_healthy);
+    let messages = share("messages", |tally| tally.messages);
+
+    let Some(paper) = paper else { return [false_dead, healthy, messages] };
+    [
+        false_dead.compared_with_printed(paper.false_dead, TABLE_IV),
+        healthy.compared_with_printed(paper.false_dead_healthy, TABLE_IV),
+        messages.compared_with_printed(paper.messages, TABLE_VI),
+    ]
 }
 
 // Ours.
 
-/// What the core has to achieve, in percent of plain SWIM under the same conditions.
+/// Our targets for the core, in percent of plain SWIM, and the paper's shares at the same alpha.
 #[derive(Clone, Copy)]
 struct Bars {
     messages: f64,
     latency: f64,
+    paper: Option<PaperShares>,
 }
 
 /// The quick form omits alpha 4, because it takes longest and the LAN profile has the same limits.
 fn configurations_of_ours(quick: bool) -> Vec<(&'static str, Config, Bars)> {
-    let with = |latency| Bars { messages: 111.0, latency };
+    let with = |latency, paper| Bars { messages: 111.0, latency, paper };
     let mut all = vec![
-        ("ours at alpha=5", ours::matched(5.0), with(100.0)),
-        ("ours at alpha=4", ours::matched(4.0), with(84.0)),
-        ("ours, LAN profile", lan_with_random_probes(), with(84.0)),
+        ("ours at alpha=5", ours::matched(5.0), with(100.0, Some(expected::LIFEGUARD))),
+        ("ours at alpha=4", ours::matched(4.0), with(84.0, None)),
+        ("ours, LAN profile", lan_with_random_probes(), with(84.0, None)),
     ];
     if quick {
         all.remove(1);
@@ -220,26 +228,31 @@ fn configurations_of_ours(quick: bool) -> Vec<(&'static str, Config, Bars)> {
     all
 }
 
-fn our_rows(swim: &GridResults, outcome: &GridResults, bars: Bars, table: &mut Table) {
-    let share = |part: fn(&Tally) -> u64| percent(part(&outcome.all), part(&swim.all));
-    let mut put = |what: &str, paper, ours, se, bar| {
-        table.rows.push(Row { what: format!("{}: {what}", outcome.label), paper, ours, se, bar });
-    };
-    put("FP events", None, outcome.all.false_dead as f64, 0.0, Tolerance::None);
-    put("FP, % of SWIM", Some(1.53), share(|t| t.false_dead), 0.0, Tolerance::AtMost(1.5));
-    let healthy = share(|t| t.false_dead_healthy);
-    put("FP-, % of SWIM", Some(1.89), healthy, 0.0, Tolerance::AtMost(1.9));
-    let bar = Tolerance::AtMost(bars.messages);
-    put("messages, % of SWIM", Some(110.59), share(|t| t.messages), 0.0, bar);
-    put("bytes, % of SWIM", Some(97.97), share(|t| t.bytes), 0.0, Tolerance::None);
+fn our_rows(grid: GridSize, swim: &GridResults, outcome: &GridResults, bars: Bars) -> [Row; 7] {
+    let row = |what: &str, ours, se| Row::new(format!("{}: {what}", outcome.label), ours, se);
+    let target = |row: Row, most| row.checked(Tolerance::AtMost(most), Origin::OwnTarget);
+
+    let paper = bars.paper.filter(|_| grid == GridSize::Whole);
+    let [false_dead, healthy, messages] = share_rows(&outcome.label, swim, outcome, paper);
+    let mut bytes = row("bytes, % of SWIM", percent(outcome.all.bytes, swim.all.bytes), 0.0);
+    if paper.is_some() {
+        bytes = bytes.compared_with_printed(expected::LIFEGUARD_BYTES, TABLE_VI);
+    }
+
     // Two medians of this many crashes can differ this much by chance.
     let ratio = 100.0 * outcome.median() / swim.median();
-    let relative = |o: &GridResults| o.median_error() / o.median();
+    let relative = |results: &GridResults| results.median_error() / results.median();
     let se = ratio * relative(outcome).hypot(relative(swim));
-    let bar = Tolerance::AtMost(bars.latency + 2.0 * se);
-    put("median first detection, % of SWIM", Some(bars.latency), ratio, se, bar);
-    let p99 = percentile(&outcome.all.detections, 0.99);
-    put("p99 of the first detection, s", None, p99, 0.0, Tolerance::None);
+
+    [
+        target(row("FP events", outcome.all.false_dead as f64, 0.0), 0.0),
+        false_dead,
+        healthy,
+        target(messages, bars.messages),
+        bytes,
+        target(row("median first detection, % of SWIM", ratio, se), bars.latency + 2.0 * se),
+        row("p99 of the first detection, s", percentile(&outcome.all.detections, 0.99), 0.0),
+    ]
 }
 
 /// No blocked members, but 10 % packet loss.
@@ -252,13 +265,10 @@ fn an_hour_of_loss(work: &Work<'_>) -> Row {
         world.run_for(Duration::from_secs(seconds));
         world.seen().counts.of(MemberChange::Failed)
     });
-    Row {
-        what: format!("ours, LAN profile: false deaths in {seconds} s at 10 % loss, n={n}"),
-        paper: None,
-        ours: dead.into_iter().flatten().next().map_or(f64::NAN, |dead| dead as f64),
-        se: 0.0,
-        bar: Tolerance::AtMost(0.0),
-    }
+
+    let what = format!("ours, LAN profile: false deaths in {seconds} s at 10 % loss, n={n}");
+    let ours = dead.into_iter().flatten().next().map_or(f64::NAN, |dead| dead as f64);
+    Row::new(what, ours, 0.0).checked(Tolerance::AtMost(0.0), Origin::OwnTarget)
 }
 
 // Charts.
@@ -279,8 +289,7 @@ fn by_anomalous(all: &[&GridResults]) -> Chart {
     });
     Chart {
         name: "lifeguard-false-positives".to_owned(),
-        title: "False positives by number of blocked members (Lifeguard Fig 2; 0 is shown as 0.5)"
-            .to_owned(),
+        title: "False positives by number of blocked members (0 is shown as 0.5)".to_owned(),
         x: Axis::linear("members blocked at the same time"),
         y: Axis::logarithmic("false positives"),
         series: series.collect(),
