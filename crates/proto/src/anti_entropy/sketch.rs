@@ -284,10 +284,10 @@ mod tests {
         }
     }
 
-    /// The mean number of symbols per difference from the paper for d = 1, 2, 10, 100 and 1000,
-    /// with a tolerance of 0.03.
+    /// The mean number of symbols per difference for d = 1, 2, 10, 100 and 1000, with a tolerance
+    /// of 0.03. The expected values are from our earlier simulation, not from the paper.
     #[test]
-    fn overhead_is_that_of_the_paper() {
+    fn overhead_is_that_of_our_earlier_simulation() {
         let mut rng = Rng::from_u64(2);
         for (d, runs, expected, tolerance) in [
             (1, 50, 1.00, 0.0),
