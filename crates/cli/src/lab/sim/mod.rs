@@ -38,7 +38,7 @@ pub(crate) enum Sim {
     Sweep(sweep::Flags),
     /// Search for bugs with random scenarios.
     Fuzz(fuzz::Flags),
-    /// Reproduce the results of published papers, with pass or fail.
+    /// Run experiments from papers, and compare them with the papers' values or our own.
     Paper(paper::Flags),
     /// Answer one of twenty common questions about gossip with an experiment.
     Question(question::Flags),
