@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use tidings_lab::report::experiment::Experiment;
+use tidings_lab::report::{self, experiment::Experiment};
 use tidings_lab::scenario::document::Document;
 use tidings_lab::scenario::hints::unused_settings;
 use tidings_lab::scenario::outcome::{DeclaredFailed, Outcome};
@@ -112,7 +112,7 @@ fn readers_of_a_hot_key_get_stale_values_unless_they_are_served_first() {
 fn a_fast_clock_lets_an_older_write_win_unless_the_key_is_a_register() {
     experiment("clock-skew", "lost_writes", |runs| {
         let loss = "The write of \"new\" to kv/unseen (n4 at 13 s) was lost to the older write of \
-                    \"old\" (n1 at 11 s). The clock of n1 was 300 s ahead of the clock of n4.";
+                    \"old\" (n1 at 11 s). The clock of n1 was 300 s fast.";
         assert!(runs.text.contains(loss));
         assert_eq!(runs.without.summary.lost_writes, 1);
 
@@ -143,6 +143,55 @@ fn the_least_recently_contacted_peers_even_out_the_load() {
         let mean = |outcome: &Outcome| outcome.summary.convergence.mean.unwrap();
         assert!(mean(&runs.with) < 1.2 * mean(&runs.without), "it is no slower");
     });
+}
+
+#[test]
+fn a_flood_is_answered_unless_its_sender_has_a_rate_limit() {
+    experiment("rate-limits", "bytes_per_node_second", |runs| {
+        assert!(runs.with.summary.traffic.bytes * 2 < runs.without.summary.traffic.bytes);
+    });
+}
+
+/// What the report says about three nodes.
+fn report_of(lines: &str) -> String {
+    let (_, scenario) = parse(&format!("nodes = 3\nduration = \"25s\"\n{lines}"));
+    report::run::html(&scenario, &play(&scenario, 1)).replace("&quot;", "'")
+}
+
+#[test]
+fn the_sentences_stay_true_if_a_run_ends_in_the_middle_of_a_fault() {
+    let a = r#"{ t = "3s", write = "k", value = "a", by = "n0" }"#;
+    let b = r#"{ t = "4s", write = "k", value = "b", by = "n2" }"#;
+
+    let split = report_of(&format!(r#"at = [{{ t = "2s", split = "n0" }}, {a}, {b}]"#));
+    assert!(split.contains("kv/k holds 'a' on some nodes, and 'b' on others"), "{split}");
+
+    let down = report_of(&format!("durable = true\nat = [{a}, {{ t = \"9s\", crash = \"all\" }}]"));
+    assert!(down.contains("no node is running") && !down.contains("was lost"), "{down}");
+
+    let paused = report_of(&format!(r#"at = [{{ t = "2s", pause = "n2" }}, {a}, {b}]"#));
+    assert!(paused.contains("That leaves out 1 paused node."), "{paused}");
+    assert!(paused.contains("No running node was found for 1 command."), "{paused}");
+}
+
+#[test]
+fn a_concurrent_delete_is_named_and_makes_no_read_of_a_set_stale() {
+    let actions = r#"at = [
+        { t = "1s", write = "k\u001b", value = "x", by = "n0" },
+        { t = "2s", split = "n2", for = "4s" },
+        { t = "2s", clock = "n0", step = "-1m" },
+        { t = "3s", write = "k\u001b", value = "a", by = "n0" },
+        { t = "4s", delete = "k\u001b", by = "n2" },
+        { t = "15s", read = "k\u001b" },
+    ]"#;
+
+    let plain = report_of(actions);
+    let loss = "to kv/k\\u{1b} (n0 at 3 s) was lost to the concurrent delete (n2 at 4 s). The clock \
+                of n0 was 60 s slow.";
+    assert!(plain.contains(loss), "{plain}");
+
+    let set = report_of(&format!("keyspaces.kv.kind = \"set\"\n{actions}"));
+    assert!(set.contains("0 of 1 read returned") && !set.contains("was lost"), "{set}");
 }
 
 #[test]
@@ -190,7 +239,7 @@ fn a_remedy_changes_only_the_keys_that_it_names() {
 #[test]
 fn invalid_remedies_and_keyspaces_are_refused_with_their_line() {
     let table = [
-        ("remedy = {}", "remedy = a table: expected a table of changed keys"),
+        ("remedy = {}", "remedy = a table: expected at least one changed key"),
         ("remedy.seed = 2", "remedy.seed: expected a key of the scenario other than seed"),
         ("remedy.expect.unreached = 9", "remedy.expect: expected a key of the scenario"),
         ("remedy.\"expect.unreached\" = 9", "remedy.expect.unreached: expected a key"),
@@ -252,7 +301,7 @@ fn a_write_is_lost_only_if_no_writer_has_replaced_it_knowingly() {
     let lost = |head: &str, actions: &[&str]| -> Vec<String> {
         let outcome = six(&format!("{head}\nat = [{}]", actions.join(", ")));
         assert!(outcome.summary.violations.is_empty(), "{:?}", outcome.summary.violations);
-        outcome.lost_writes.iter().map(|lost| lost.write.value.clone()).collect()
+        outcome.lost_writes.iter().filter_map(|lost| lost.write.value.clone()).collect()
     };
     let split = r#"{ t = "1s", split = "n3..n5", for = "9s" }"#;
     let a = r#"{ t = "2s", write = "k", value = "a", by = "n0" }"#;
@@ -312,6 +361,9 @@ fn a_setting_without_an_effect_gets_a_hint() {
     assert_eq!(hints("nodes = 30\nsettings = { fanout = 8, broadcast = \"gossip\" }"), "");
     assert_eq!(hints("nodes = 30\nsettings = { eager_fanout = 2 }"), "");
     assert_eq!(hints("nodes = 30\nsettings = { witnesses = 8 }"), "", "the default");
+
+    let misspelt = hints("nodes = 3\nkeyspaces.vk.kind = \"set\"");
+    assert_eq!(misspelt, "line 4: no action writes to the keyspace \"vk\"");
 
     let in_group = hints("[[nodes]]\nname = \"a\"\ncount = 9\nsettings.witnesses = 2");
     assert!(in_group.starts_with("line 6: witnesses has had no effect"), "{in_group}");

@@ -20,7 +20,8 @@ pub(super) const QUESTION: Question = Question {
     true_answer: "Push is the slowest of the three: it takes 18.0 rounds to reach 1,000 nodes with \
                   one peer each, pull 13.8, and push-pull 9.2. When a tenth of the nodes is left, \
                   push still misses 0.37 of them after another round, pull under 0.1. Push-pull \
-                  needs half the rounds, so it costs 1.2 times the messages of push, not double. \
+                  sends more in each round, but needs half the rounds. In all, it costs 1.2 times the \
+                  messages of push, not double. \
                   In a cluster that only pushes, a late joiner has 0 of 20 older keys; if it can \
                   pull, it has all 20.",
     run,

@@ -15,7 +15,7 @@ pub(super) const QUESTION: Question = Question {
     asked: "A node joins a token ring. Is it worth telling the affected owners first?",
     article_says: "Yes. Cassandra is said to prefer the new node's neighbours on the ring, so that \
                    they agree sooner on who owns what.",
-    true_answer: "Cassandra does not do this: it chooses peers uniformly, and since TCM, ownership \
+    true_answer: "Cassandra does not do this: it chooses peers uniformly, and in new versions, ownership \
                   is in a log instead of gossip. If it did, and there were 4 tokens per node among \
                   1,000 nodes, the 12 affected owners would know in about half the rounds. With \
                   256 tokens, over 500 of the 1,000 nodes are affected, and the bias saves only \

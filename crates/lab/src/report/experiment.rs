@@ -63,15 +63,20 @@ impl Experiment<'_> {
 
     /// A heading and the sentences for each run.
     fn stories(&self) -> [(String, Vec<String>); 2] {
-        let sentences = |(scenario, outcome): (&Scenario, &Outcome)| {
-            let mut sentences = story::sentences(scenario, outcome);
-            sentences.extend(story::expectations(outcome));
-            sentences
-        };
+        let ((scenario, without), (remedied, with)) = (self.without_remedy, self.with_remedy);
+
+        let mut failure = story::sentences(scenario, without);
+        failure.extend(story::expectations(without));
+
+        let results = without.summary.expectations.iter().zip(&with.summary.expectations);
+        let mended = results.filter(|(before, after)| !before.pass && after.pass);
+        let mut remedy = story::sentences(remedied, with);
+        remedy.extend(mended.map(|(_, after)| story::expectation(after)));
+        remedy.extend(story::expectations(with));
 
         [
-            ("Without the remedy".to_owned(), sentences(self.without_remedy)),
-            (format!("With {}", self.changes.join(" and ")), sentences(self.with_remedy)),
+            ("Without the remedy".to_owned(), failure),
+            (format!("With {}", self.changes.join(" and ")), remedy),
         ]
     }
 

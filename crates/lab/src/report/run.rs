@@ -51,7 +51,7 @@ pub(super) fn overview(heading: String, sentences: &[String], outcome: &Outcome)
     if rows.len() > timeline::ROWS_MAX {
         let (shown, all) = (timeline::ROWS_MAX, show(rows.len() as f64));
         text.push_str(&format!(
-            " Only {shown} of {all} nodes are shown, and calm ones are left out first."
+            " Only {shown} of {all} nodes are shown, and those with a fault are chosen first."
         ));
     }
     if *end < outcome.summary.virtual_seconds {

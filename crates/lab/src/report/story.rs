@@ -2,6 +2,7 @@
 
 use super::number::{brief, show};
 use crate::scenario::Scenario;
+use crate::scenario::expect::ExpectationResult;
 use crate::scenario::outcome::{ContestedKey, DeclaredFailed, LostWrite, Outcome, Sample, Written};
 
 /// The most lost writes, keys or values that are named.
@@ -25,36 +26,46 @@ pub(super) fn sentences(scenario: &Scenario, outcome: &Outcome) -> Vec<String> {
 }
 
 /// Names the expectations that a run has missed, or says that it has met all.
-pub(super) fn expectations(outcome: &Outcome) -> Option<String> {
+pub(super) fn expectations(outcome: &Outcome) -> Vec<String> {
     let results = &outcome.summary.expectations;
-    let missed = results.iter().filter(|result| !result.pass);
-    let missed: Vec<String> =
-        missed.map(|result| format!("{} (result: {})", result.expected, result.found)).collect();
-
-    match (results.len(), missed.len()) {
-        _ if outcome.summary.stopped => Some("The run was stopped before its end.".to_owned()),
-        (0, _) => None,
-        (_, 0) => Some("The run met all expectations.".to_owned()),
-        (_, 1) => Some(format!("The run missed the expectation {}.", missed[0])),
-        _ => Some(format!("The run missed the expectations {}.", missed.join(" and "))),
+    if outcome.summary.stopped {
+        return vec!["The run was stopped before its end.".to_owned()];
     }
+    if !results.is_empty() && outcome.summary.passed() {
+        return vec!["The run met all expectations.".to_owned()];
+    }
+    results.iter().filter(|result| !result.pass).map(expectation).collect()
 }
 
-/// A lost write, and the write that the key holds instead.
+pub(super) fn expectation(result: &ExpectationResult) -> String {
+    let verdict = if result.pass { "met" } else { "missed" };
+    format!("The limit {} was {verdict} (result: {}).", result.expected, result.found)
+}
+
+/// A lost write, and the write or the delete that has won.
 pub(super) fn lost_write(lost: &LostWrite) -> String {
     let LostWrite { key, write, winner } = lost;
-    let loss = format!("The write of {} to {key} {} was lost", write.value, origin(write));
+    let loss = format!("The {} to {key} {} was lost", change(write), origin(write));
     let Some(winner) = winner else { return format!("{loss}.") };
 
     let age = if winner.at < write.at { "older" } else { "concurrent" };
-    let mut text = format!("{loss} to the {age} write of {} {}.", winner.value, origin(winner));
+    let mut text = format!("{loss} to the {age} {} {}.", change(winner), origin(winner));
 
-    let lead = winner.clock_offset_seconds - write.clock_offset_seconds;
-    if lead >= CLOCK_OFFSET_SECONDS_MIN {
-        let (fast, slow, lead) = (&winner.by, &write.by, brief(lead));
-        text.push_str(&format!(" The clock of {fast} was {lead} s ahead of the clock of {slow}."));
+    if winner.clock_offset_seconds - write.clock_offset_seconds >= CLOCK_OFFSET_SECONDS_MIN {
+        text.extend([winner, write].into_iter().filter_map(wrong_clock));
     }
     text
+}
+
+fn change(write: &Written) -> String {
+    write.value.as_ref().map_or("delete".to_owned(), |value| format!("write of {value}"))
+}
+
+fn wrong_clock(write: &Written) -> Option<String> {
+    let error = write.clock_offset_seconds.abs();
+    let direction = if write.clock_offset_seconds > 0.0 { "fast" } else { "slow" };
+    let sentence = format!(" The clock of {} was {} s {direction}.", write.by, brief(error));
+    (error >= CLOCK_OFFSET_SECONDS_MIN / 2.0).then_some(sentence)
 }
 
 pub(super) fn plural(count: u64, noun: &str) -> String {
@@ -90,16 +101,20 @@ fn live_members_declared_failed(scenario: &Scenario, outcome: &Outcome) -> Vec<S
 fn declared_failed(cause: &str, found: DeclaredFailed) -> String {
     match found.members {
         0 => format!("No {cause} node was declared failed."),
-        1 => format!("One node was declared failed, although it was only {cause}."),
-        nodes => format!("{nodes} nodes were declared failed, although they were only {cause}."),
+        1 => format!("One node was declared failed by others, although it was only {cause}."),
+        nodes => {
+            format!(
+                "{nodes} nodes were declared failed by others, although they were only {cause}."
+            )
+        }
     }
 }
 
 fn deaths(outcome: &Outcome) -> Option<String> {
     let detection = &outcome.summary.detection;
     if detection.undetected > 0 {
-        let (missed, all) = (detection.undetected, detection.departures);
-        return Some(format!("Some nodes never noticed {missed} of the {all} ended processes."));
+        let deaths = plural(detection.undetected as u64, "death");
+        return Some(format!("Some nodes never noticed {deaths}."));
     }
 
     let longest = brief(detection.all_max?);
@@ -115,7 +130,7 @@ fn updates(outcome: &Outcome) -> Vec<String> {
     let summary = &outcome.summary;
     let mut sentences = Vec::new();
 
-    if let Some(longest) = summary.convergence.max
+    if let Some(longest) = summary.convergence.max.filter(|longest| *longest > 0.0)
         && summary.updates.reached == summary.updates.made
         && outcome.contested_keys.is_empty()
     {
@@ -125,6 +140,10 @@ fn updates(outcome: &Outcome) -> Vec<String> {
     if summary.commands_refused > 0 {
         let commands = plural(summary.commands_refused, "command");
         sentences.push(format!("The nodes refused {commands} with an error."));
+    }
+    if summary.commands_skipped > 0 {
+        let commands = plural(summary.commands_skipped, "command");
+        sentences.push(format!("No running node was found for {commands}."));
     }
     sentences
 }
@@ -167,12 +186,19 @@ fn writes(outcome: &Outcome) -> Vec<String> {
 }
 
 fn final_values(contested: &ContestedKey) -> String {
-    let held = match contested.values.len() {
+    let held = |values: &[String]| match values.len() {
         0 => "no value".to_owned(),
-        1..=NAMED_MAX => contested.values.join(" and "),
+        1..=NAMED_MAX => values.join(" and "),
         many => format!("{many} values"),
     };
-    format!("At the end, {} holds {held}.", contested.key)
+
+    let (key, values) = (&contested.key, held(&contested.values));
+    match contested.other_values.as_deref().map(held) {
+        None => format!("At the end, {key} holds {values}."),
+        Some(other) => {
+            format!("At the end, {key} holds {values} on some nodes, and {other} on others.")
+        }
+    }
 }
 
 fn reads(outcome: &Outcome) -> Option<String> {
@@ -183,11 +209,21 @@ fn reads(outcome: &Outcome) -> Option<String> {
 
 fn end(outcome: &Outcome) -> String {
     let summary = &outcome.summary;
-    match (summary.equal_seconds, summary.groups_at_end) {
+    let mut text = match (summary.equal_seconds, summary.groups_at_end) {
+        (_, 0) => "At the end, no node is running.".to_owned(),
         (Some(seconds), _) => {
-            format!("All nodes were in sync {seconds:.1} s after the last action.")
+            format!("All running nodes were in sync {seconds:.1} s after the last action.")
         }
-        (None, 0 | 1) => "At the end, the nodes still list the wrong members as alive.".to_owned(),
+        (None, 1) => {
+            "At the end, the nodes agree, but do not list exactly the running ones as alive."
+                .to_owned()
+        }
         (None, groups) => format!("At the end, {groups} groups of nodes still differ."),
+    };
+
+    if summary.paused_at_end > 0 {
+        let nodes = plural(summary.paused_at_end as u64, "paused node");
+        text.push_str(&format!(" That leaves out {nodes}."));
     }
+    text
 }

@@ -69,6 +69,10 @@ fn keys(outcome: &Outcome) -> Vec<(&'static str, String)> {
         rows.push(("lost writes", lost.len().to_string()));
         rows.extend(lost.iter().take(LOST_WRITES_MAX).map(|lost| ("", story::lost_write(lost))));
     }
+    let Summary { commands_refused: refused, commands_skipped: skipped, .. } = outcome.summary;
+    if refused + skipped > 0 {
+        rows.push(("commands", format!("{refused} refused, {skipped} without a running node")));
+    }
     if let Some(reads) = outcome.summary.reads {
         rows.push(("reads", format!("{} made, {} stale", reads.made, reads.stale)));
     }
@@ -121,6 +125,7 @@ fn members(s: &Summary) -> Vec<(&'static str, String)> {
         let (first, all) = (pair(d.first_p50, d.first_max), pair(d.all_p50, d.all_max));
         let (deaths, missed) = (d.departures, d.undetected);
         let found = match missed {
+            0 if d.first_max.is_none() => "no node was left to detect them".to_owned(),
             0 => "all detected".to_owned(),
             missed => format!("{missed} not detected by all nodes"),
         };
@@ -154,7 +159,15 @@ fn traffic(s: &Summary) -> Vec<(&'static str, String)> {
     );
     let (sent, known, bytes) = (t.updates_sent, t.duplicates, t.duplicate_bytes);
     let duplicates = format!("{known} of {sent} updates sent were known already ({bytes} B)");
-    vec![("traffic", per), ("duplicates", duplicates)]
+
+    let mut rows = vec![("traffic", per), ("duplicates", duplicates)];
+    if t.bytes_between_regions > 0 {
+        rows.push((
+            "regions",
+            format!("{} of {} B went between regions", t.bytes_between_regions, t.bytes),
+        ));
+    }
+    rows
 }
 
 fn services(found: &ServiceFigures) -> Vec<(&'static str, String)> {
@@ -178,7 +191,13 @@ fn services(found: &ServiceFigures) -> Vec<(&'static str, String)> {
 }
 
 fn end(s: &Summary) -> String {
+    if s.groups_at_end == 0 {
+        return "no node is running".to_owned();
+    }
     let equal = match s.equal_seconds {
+        Some(seconds) if s.paused_at_end > 0 => {
+            format!("all nodes but the paused ones in sync {seconds:.1} s after the last action")
+        }
         Some(seconds) => format!("all nodes in sync {seconds:.1} s after the last action"),
         None => format!("NOT in sync: {} groups of nodes differ", s.groups_at_end),
     };

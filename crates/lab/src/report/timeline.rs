@@ -1,6 +1,7 @@
 //! Draws the timeline of a run as an SVG, with a row for each node. The upper bar of a row is the
 //! node's true state, and the lower bar is what the other nodes believe about it.
 
+use std::cmp::Reverse;
 use std::fmt::Write as _;
 
 use super::markup::escape;
@@ -56,13 +57,14 @@ pub(super) fn svg(timeline: &Timeline) -> String {
     let across = |second: f64| LEFT + scale.place(second).unwrap_or(0.0) * (RIGHT - LEFT);
 
     let mut out = String::new();
-    let top = legend(&mut out, &spans) + LINE;
+    let top = legend(&mut out, &spans) + 2.0 * LINE;
     let bottom = top + rows.len() as f64 * ROW_HEIGHT;
 
     for tick in &scale.ticks {
         let x = across(tick.value);
         let line = format!("M{x:.1} {top:.1}V{bottom:.1}");
         let _ = writeln!(out, "<path class=\"tc-grid\" d=\"{line}\" stroke=\"currentColor\"/>");
+        svg::text(&mut out, x, top - 6.0, "middle", "tc-muted", &tick.label);
         svg::text(&mut out, x, bottom + LINE, "middle", "tc-muted", &tick.label);
     }
     svg::text(&mut out, (LEFT + RIGHT) / 2.0, bottom + 2.0 * LINE, "middle", "tc-muted", "seconds");
@@ -90,15 +92,16 @@ impl Span {
     }
 }
 
-/// All rows, or in a large cluster first those in which something happens.
+/// All rows, or in a large cluster those that have most to show.
 fn shown_rows(timeline: &Timeline) -> Vec<&NodeRow> {
-    let is_calm = |row: &NodeRow| {
-        let only_runs = row.states.iter().all(|(_, state)| *state == NodeState::Running);
-        only_runs && row.opinions.is_empty() && row.writes.is_empty()
+    // A partition gives every row an opinion, so those must not displace the nodes with a fault.
+    let interest = |row: &NodeRow| {
+        let has_fault = row.states.iter().any(|(_, state)| *state != NodeState::Running);
+        (!row.lost_writes.is_empty(), has_fault, !row.writes.is_empty(), !row.opinions.is_empty())
     };
 
     let mut shown: Vec<usize> = (0..timeline.rows.len()).collect();
-    shown.sort_unstable_by_key(|&at| (is_calm(&timeline.rows[at]), at));
+    shown.sort_unstable_by_key(|&at| (Reverse(interest(&timeline.rows[at])), at));
     shown.truncate(ROWS_MAX);
     shown.sort_unstable();
     shown.into_iter().map(|at| &timeline.rows[at]).collect()
@@ -198,4 +201,23 @@ fn draw(out: &mut String, paint: Paint, (left, right): (f64, f64), top: f64, too
         out,
         "<path class=\"{class}\" fill=\"currentColor\" d=\"{path}\"{style}><title>{tooltip}</title></path>"
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_cluster_keeps_the_rows_of_its_faulty_nodes() {
+        let row = |host: usize| NodeRow {
+            name: format!("n{host}"),
+            states: vec![(0.0, if host == 290 { NodeState::Paused } else { NodeState::Running })],
+            opinions: vec![(1.0, Opinion::Suspected)],
+            ..NodeRow::default()
+        };
+        let picture = svg(&Timeline { rows: (0..300).map(row).collect(), end: 5.0 });
+
+        assert_eq!(picture.matches(">n").count() - picture.matches("<title>n").count(), ROWS_MAX);
+        assert!(picture.contains(">n290</text>") && !picture.contains(">n289</text>"));
+    }
 }

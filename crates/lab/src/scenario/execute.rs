@@ -199,6 +199,7 @@ impl Runner<'_> {
             Some(who) => self.draw(who, runs),
             None => (0..self.world.len()).filter(|&h| runs(&self.world, h)).collect(),
         };
+        self.skipped += u64::from(candidates.is_empty());
         (!candidates.is_empty()).then(|| candidates[self.rng.index(candidates.len())])
     }
 

@@ -9,6 +9,7 @@ use tidings_proto::config::{Broadcast, Damping, Detector, PeerChoice, SplitPolic
 use tidings_sim::wire_version::WireVersion;
 use tidings_sim::work::Work;
 
+use super::action::ActionKind;
 use super::document::{Document, Entry, Item, Value};
 use super::nodes::Loader;
 use super::outcome::Summary;
@@ -103,7 +104,30 @@ pub fn unused_settings(
         };
         hints.push(format!("line {}: {} {advice}", setting.line, setting.key));
     }
+    hints.extend(unused_keyspaces(document, scenario));
     hints
+}
+
+/// The name of such a keyspace is probably misspelt.
+fn unused_keyspaces(document: &Document, scenario: &Scenario) -> Vec<String> {
+    let Value::Table(top) = &document.root.value else { return Vec::new() };
+    let declared = top.iter().find(|entry| entry.key == "keyspaces");
+    let Some(Value::Table(declared)) = declared.map(|entry| &entry.item.value) else {
+        return Vec::new();
+    };
+
+    let is_written = |name: &str| {
+        let mut actions = scenario.actions.iter();
+        actions.any(
+            |action| matches!(&action.what, ActionKind::Write { keyspace, .. } if keyspace == name),
+        )
+    };
+    let unused = declared.iter().filter(|entry| !is_written(&entry.key));
+    unused
+        .map(|Entry { line, key, .. }| {
+            format!("line {line}: no action writes to the keyspace {key:?}")
+        })
+        .collect()
 }
 
 fn missing_prerequisite(setting: &str, scenario: &Scenario) -> Option<&'static str> {

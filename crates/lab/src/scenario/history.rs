@@ -50,11 +50,21 @@ enum Mark {
 struct KeyHistory {
     /// The acknowledged values that no writer has replaced after seeing them.
     standing: BTreeMap<Mark, Written>,
-    /// The last acknowledged write, or `None` after a delete.
-    latest: Option<Mark>,
+    latest: Option<LastChange>,
+    last_delete: Option<Written>,
     latest_by_host: BTreeMap<usize, Mark>,
 }
 
+/// The last acknowledged change of a key, which a fresh read has to show.
+enum LastChange {
+    Write(Mark),
+    Delete,
+    /// A delete of a CRDT removes only the values that its node held.
+    Removal(Vec<Mark>),
+}
+
+/// The most contested keys whose values are compared on all nodes.
+const CONTESTED_KEYS_MAX: usize = 10;
 /// The most letters of a value that are shown.
 const SHOWN_LETTERS_MAX: usize = 40;
 
@@ -98,31 +108,37 @@ impl History {
             history.standing.remove(previous);
         }
 
-        let Some(value) = write.value else {
-            history.latest = None;
-            return;
-        };
         let written = Written {
-            value: shown(&value),
+            value: write.value.as_deref().map(shown),
             by: world.name(host).to_owned(),
             host,
             at: seconds(at),
             clock_offset_seconds: write.clock_offset_seconds,
         };
-        let mark = if write.kind.is_some() { Mark::Value(value) } else { Mark::Dot(dot) };
+        let mark = match (write.value, write.kind) {
+            (Some(value), Some(_)) => Mark::Value(value),
+            (Some(_), None) => Mark::Dot(dot),
+            (None, kind) => {
+                let removal = kind.map(|_| LastChange::Removal(write.replaces));
+                history.latest = Some(removal.unwrap_or(LastChange::Delete));
+                history.last_delete = Some(written);
+                return;
+            }
+        };
 
         history.standing.insert(mark.clone(), written);
         history.latest_by_host.insert(host, mark.clone());
-        history.latest = Some(mark);
+        history.latest = Some(LastChange::Write(mark));
     }
 
     /// Counts a read, which is stale if the node lacks the last acknowledged write.
     pub(super) fn read(&mut self, world: &World, host: usize, name: &KeyName) {
         let held = name.marks_at(world, host);
-        let is_fresh = match self.keys.get(name).map(|history| &history.latest) {
+        let is_fresh = match self.keys.get(name).and_then(|history| history.latest.as_ref()) {
             None => true,
-            Some(None) => held.is_empty(),
-            Some(Some(latest)) => held.contains(latest),
+            Some(LastChange::Write(mark)) => held.contains(mark),
+            Some(LastChange::Delete) => held.is_empty(),
+            Some(LastChange::Removal(removed)) => !removed.iter().any(|mark| held.contains(mark)),
         };
 
         let reads = self.reads.get_or_insert_default();
@@ -136,6 +152,9 @@ impl History {
 
     /// The standing writes that no running node holds, in the order in which they were made.
     pub(super) fn lost_writes(&self, world: &World) -> Vec<LostWrite> {
+        let has_data_on_disk = |host| !world.is_up(host) && !world.disk(host).pairs().is_empty();
+        let may_be_on_disk = (0..world.len()).any(has_data_on_disk);
+
         let mut lost = Vec::new();
         for (name, history) in &self.keys {
             let mut missing: BTreeSet<&Mark> = history.standing.keys().collect();
@@ -150,10 +169,15 @@ impl History {
 
             let mut kept = history.standing.iter().filter(|(mark, _)| !missing.contains(mark));
             let winner = kept.find(|(mark, _)| matches!(mark, Mark::Dot(_)));
+            let winner = winner.map(|(_, written)| written).or(history.last_delete.as_ref());
+            if winner.is_none() && may_be_on_disk {
+                continue; // the key returns if that node restarts
+            }
+
             lost.extend(missing.iter().map(|mark| LostWrite {
                 key: name.to_string(),
                 write: history.standing[mark].clone(),
-                winner: winner.map(|(_, written)| written.clone()),
+                winner: winner.cloned(),
             }));
         }
 
@@ -161,17 +185,24 @@ impl History {
         lost
     }
 
-    /// The keys that several nodes have written, with their values at the first running node.
+    /// The first keys that several nodes have written, with their values at the running nodes.
     pub(super) fn contested_keys(&self, world: &World) -> Vec<ContestedKey> {
-        let Some(host) = world.up().next() else { return Vec::new() };
         let contested = self.keys.iter().filter(|(_, history)| history.latest_by_host.len() > 1);
+        let final_values = |name: &KeyName| {
+            let running = world.up().filter(|&host| !world.is_paused(host));
+            let mut held = running.map(|host| name.values_at(world, host));
+            let values = held.next()?;
+            let other_values = held.find(|other| *other != values);
 
-        contested
-            .map(|(name, _)| ContestedKey {
+            let show_all = |values: &[Arc<[u8]>]| values.iter().map(|value| shown(value)).collect();
+            Some(ContestedKey {
                 key: name.to_string(),
-                values: name.values_at(world, host).iter().map(|value| shown(value)).collect(),
+                values: show_all(&values),
+                other_values: other_values.as_deref().map(show_all),
             })
-            .collect()
+        };
+
+        contested.take(CONTESTED_KEYS_MAX).filter_map(|(name, _)| final_values(name)).collect()
     }
 }
 
@@ -201,7 +232,8 @@ impl KeyName {
 
 impl std::fmt::Display for KeyName {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}", self.keyspace, self.key)
+        // A control character would act on the terminal.
+        write!(f, "{}/{}", self.keyspace.escape_debug(), self.key.escape_debug())
     }
 }
 

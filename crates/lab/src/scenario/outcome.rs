@@ -138,15 +138,15 @@ pub struct LostWrite {
     pub key: String,
     #[serde(flatten)]
     pub write: Written,
-    /// The concurrent write that the key holds instead, if there is one.
+    /// The concurrent write or delete that has won, if there is one.
     pub winner: Option<Written>,
 }
 
 /// An acknowledged write.
 #[derive(Clone, Debug, Serialize)]
 pub struct Written {
-    /// A short text in quotes, or else the size of the value.
-    pub value: String,
+    /// A short text in quotes, or else the size of the value. `None` for a delete.
+    pub value: Option<String>,
     pub by: String,
     #[serde(skip)]
     pub host: usize,
@@ -160,6 +160,8 @@ pub struct Written {
 pub struct ContestedKey {
     pub key: String,
     pub values: Vec<String>,
+    /// Those of another running node, if the nodes disagree.
+    pub other_values: Option<Vec<String>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -217,6 +219,10 @@ pub struct Summary {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub services: Option<ServiceFigures>,
     pub commands_refused: u64,
+    /// Commands for which none of the selected nodes was running.
+    pub commands_skipped: u64,
+    /// Paused nodes are left out of all results about the end.
+    pub paused_at_end: usize,
     pub violations: Vec<String>,
     pub expectations: Vec<ExpectationResult>,
     /// The settings that have had no effect, if the caller has looked for them.

@@ -106,6 +106,7 @@ pub(super) struct Runner<'a> {
     pub(super) churns: Vec<Churning>,
     pub(super) liars: Vec<Liar>,
     pub(super) refused: u64,
+    pub(super) skipped: u64,
     pub(super) forged: u64,
     timeline: BTreeMap<(Time, u64), Step>,
     steps: u64,
@@ -175,6 +176,7 @@ impl<'a> Runner<'a> {
             churns: Vec::new(),
             liars: Vec::new(),
             refused: 0,
+            skipped: 0,
             forged: 0,
             timeline: BTreeMap::new(),
             steps: 0,
@@ -342,8 +344,8 @@ impl<'a> Runner<'a> {
         let equal =
             equal_since.filter(|_| !stopped).map(|at| at.max(actions_end).since(actions_end));
         // A node that is still paused has had no chance to catch up.
-        let all_run = self.world.up().all(|host| !self.world.is_paused(host));
-        let check = if all_run { World::check_quiet } else { World::check_running };
+        let paused_at_end = self.world.up().filter(|&host| self.world.is_paused(host)).count();
+        let check = if paused_at_end == 0 { World::check_quiet } else { World::check_running };
         if equal.is_some()
             && self.scenario.checks
             && self.world.len() <= COMPARED_IN_FULL_MAX
@@ -377,6 +379,8 @@ impl<'a> Runner<'a> {
             groups_at_end: self.sampler.groups(),
             alive_at_end: self.sampler.alive(),
             commands_refused: self.refused,
+            commands_skipped: self.skipped,
+            paused_at_end,
             violations,
             trace_hash: format!("{:032x}", self.world.trace_hash()),
             ..Summary::default()

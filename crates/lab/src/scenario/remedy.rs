@@ -18,7 +18,7 @@ const FIXED_KEYS: [&str; 4] = ["seed", "expect", "sweep", "remedy"];
 
 impl Remedy {
     pub fn of(document: &Document) -> Result<Option<Remedy>, ScenarioError> {
-        const EXPECTED: &str = "a table of changed keys, as in { settings.fanout = 5 }";
+        const EXPECTED: &str = "at least one changed key, as in { settings.fanout = 5 }";
         let top = document.section(&TOP_KEYS)?;
         let Some(item) = top.item("remedy") else { return Ok(None) };
         let entries = match &item.value {
