@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use hickory_proto::rr::Name;
+use tidings::services::addresses::{TAG_V4, TAG_V6, parse_ip};
 use tidings::services::{Endpoint, Host, PackedInstance};
 
 use super::names::host_name;
@@ -25,7 +26,7 @@ pub(super) struct Addresses {
 impl Address {
     /// `None` for an address that leads nowhere, such as an empty one or 0.0.0.0.
     fn parse(text: &str) -> Option<Address> {
-        match ip(text) {
+        match parse_ip(text) {
             Some(ip) => (!ip.is_unspecified()).then_some(Address::Ip(ip)),
             None if text.is_empty() => None,
             None => host_name(text).map(Address::Alias),
@@ -60,12 +61,6 @@ impl Addresses {
         Some(main.with_tagged(|tag| service.tagged_address(tag)))
     }
 
-    /// The IP addresses that were registered for a service itself.
-    pub(super) fn ips_of_service(service: &Endpoint<'_>) -> impl Iterator<Item = IpAddr> {
-        let tagged = [TAG_V4, TAG_V6].into_iter().filter_map(|tag| service.tagged_address(tag));
-        [service.address].into_iter().chain(tagged).filter_map(ip).filter(|ip| !ip.is_unspecified())
-    }
-
     pub(super) fn ips(&self) -> impl Iterator<Item = IpAddr> + use<> {
         self.v4.into_iter().chain(self.v6)
     }
@@ -76,18 +71,9 @@ impl Addresses {
     }
 
     fn with_tagged<'a>(self, tagged: impl Fn(&str) -> Option<&'a str>) -> Addresses {
-        let tagged = |tag| ip(tagged(tag)?).filter(|ip| !ip.is_unspecified());
+        let tagged = |tag| parse_ip(tagged(tag)?).filter(|ip| !ip.is_unspecified());
         let v4 = tagged(TAG_V4).filter(IpAddr::is_ipv4).or(self.v4);
         let v6 = tagged(TAG_V6).filter(IpAddr::is_ipv6).or(self.v6);
         Addresses { v4, v6, ..self }
     }
-}
-
-const TAG_V4: &str = "lan_ipv4";
-const TAG_V6: &str = "lan_ipv6";
-
-/// A mapped address is the IPv4 address that it stands for.
-fn ip(text: &str) -> Option<IpAddr> {
-    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
-    bare.parse().ok().map(|ip: IpAddr| ip.to_canonical())
 }

@@ -1,7 +1,6 @@
 //! Looks up services, nodes and addresses in the catalog and the member table.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -24,7 +23,6 @@ pub(super) struct Directory {
     /// The worst health of an instance that is found.
     health_max: Health,
     distances: Mutex<Distances>,
-    owners: Mutex<Owners>,
 }
 
 /// A member or an external node.
@@ -42,15 +40,6 @@ struct Distances {
     known: HashMap<NodeId, Duration>,
 }
 
-/// The owners of all addresses when the catalog had this index. Only reverse queries build it.
-#[derive(Default)]
-struct Owners {
-    index: Option<u64>,
-    /// The fingerprints of the rules that were applied.
-    rules: [u128; 2],
-    by_address: BTreeMap<IpAddr, Owner>,
-}
-
 impl Directory {
     pub(super) fn new(node: Node, only_passing: bool) -> Directory {
         Directory {
@@ -61,7 +50,6 @@ impl Directory {
             acl: None,
             health_max: if only_passing { Health::Passing } else { Health::Warning },
             distances: Mutex::new(Distances { since: Instant::now(), known: HashMap::new() }),
-            owners: Mutex::default(),
         }
     }
 
@@ -152,16 +140,26 @@ impl Directory {
         hosts.filter(has_namesake).map(|host| host.id).collect()
     }
 
-    /// The owner of the first known address in a network. A node comes before a service.
+    /// The owner of an address in a network. A node comes before a service.
     pub(super) fn owner(&self, network: IpNet) -> Option<Owner> {
-        let (mut owners, index) = (locked(&self.owners), *self.catalog.latest().borrow());
         let rights = self.rights();
-        let rules = [Resource::Node, Resource::Service].map(|it| rights.fingerprint(it));
-        if owners.index != Some(index) || owners.rules != rules {
-            *owners = Owners { index: Some(index), rules, by_address: self.all_owners(&rights) };
+        // Otherwise a client without rights would have all addresses of the network searched.
+        let sees_any = |resource| rights.may_read_below(resource, b"");
+        if !sees_any(Resource::Node) {
+            return None;
         }
-        let mut inside = owners.by_address.range(network.network()..=network.broadcast());
-        inside.next().map(|(_, owner)| owner.clone())
+
+        if let Some(node) = self.node_in(network, &rights) {
+            return Some((node, "node"));
+        }
+        if !sees_any(Resource::Service) {
+            return None;
+        }
+
+        let is_visible = |service: &str, node: &str| sees(&rights, service, node);
+        let service =
+            self.catalog.service_at(network.network()..=network.broadcast(), is_visible)?;
+        Some((service, "service"))
     }
 
     /// Whether the name of a service, with or without a tag, ends with these labels.
@@ -191,30 +189,25 @@ impl Directory {
             || !self.catalog.external_hosts_with(|host| fits(&host.name)).is_empty()
     }
 
-    fn all_owners(&self, rights: &Rights) -> BTreeMap<IpAddr, Owner> {
-        let mut owners = BTreeMap::new();
-        let mut add = |ip: IpAddr, name: &str, kind| {
-            owners.entry(ip.to_canonical()).or_insert_with(|| (name.to_owned(), kind));
-        };
-        let members = self.node.members();
+    /// A healthy member comes before the others, and those before an external node.
+    fn node_in(&self, network: IpNet, rights: &Rights) -> Option<String> {
         let is_visible = |node: &str| rights.may_read(Resource::Node, node);
-        let present = members.healthy().chain(members.iter().filter(is_present));
-        for member in present.filter(|it| is_visible(&it.name)) {
-            add(member.addr.ip(), &member.name, "node");
+        let members = self.node.members();
+        let inside = members.iter().filter(|member| {
+            network.contains(&member.addr.ip().to_canonical())
+                && is_present(member)
+                && is_visible(&member.name)
+        });
+        if let Some(member) = inside.min_by_key(|member| member.status != Status::Alive) {
+            return Some(member.name.clone());
         }
-        for host in self.catalog.external_hosts().into_iter().filter(|it| is_visible(&it.name)) {
-            let addresses = Addresses::of_host(&host);
-            addresses.iter().flat_map(Addresses::ips).for_each(|ip| add(ip, &host.name, "node"));
-        }
-        let names = self.catalog.names().borrow().clone();
-        for name in names.tags.keys() {
-            let listing = self.catalog.packed(name);
-            for instance in listing.named(name).filter(|it| sees(rights, name, &it.host.name)) {
-                Addresses::ips_of_service(&instance.service.endpoint())
-                    .for_each(|ip| add(ip, name, "service"));
-            }
-        }
-        owners
+
+        // A tagged address replaces the main one, so not all that a node has registered count.
+        let is_inside = |addresses: Addresses| addresses.ips().any(|ip| network.contains(&ip));
+        let fits =
+            |host: &Host| is_visible(&host.name) && Addresses::of_host(host).is_some_and(is_inside);
+        let host = self.catalog.external_host_at(network.network()..=network.broadcast(), fits)?;
+        Some(host.name.clone())
     }
 
     /// Learns the distances of the members among these hosts. External nodes have none.
@@ -275,3 +268,6 @@ fn uuid(text: &str) -> Option<u128> {
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+#[cfg(test)]
+mod tests;

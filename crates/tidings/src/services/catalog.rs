@@ -2,6 +2,8 @@
 //! take immutable listings from it, and wait for the service that they are interested in.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -9,6 +11,7 @@ use tidings_proto::NodeId;
 use tidings_proto::node::EntryView;
 use tokio::sync::watch;
 
+use super::addresses::AddressIndex;
 use super::external::{self, Externals, QueryChanges, StoredQueries};
 use super::instance::{Host, Instance, Listing, Names};
 use super::last_known::BehindCut;
@@ -37,6 +40,7 @@ pub struct Catalog {
 struct State {
     owners: BTreeMap<NodeId, Owner>,
     topics: Topics,
+    addresses: AddressIndex,
     /// Empty once the node has stopped.
     tags: Option<Tags>,
     /// The index of the last change of any service, check or node.
@@ -81,6 +85,7 @@ impl Default for Catalog {
         let state = State {
             owners: BTreeMap::new(),
             topics: Topics::default(),
+            addresses: AddressIndex::default(),
             tags: Some(Tags::default()),
             latest: watch::Sender::new(1),
             registered: watch::Sender::new(1),
@@ -208,6 +213,31 @@ impl Catalog {
         hosts
     }
 
+    /// The first external node that has registered an address in this range, and that meets a
+    /// condition. The condition must not use the catalog.
+    #[doc(hidden)]
+    pub fn external_host_at(
+        &self,
+        range: RangeInclusive<IpAddr>,
+        condition: impl Fn(&Host) -> bool,
+    ) -> Option<Arc<Host>> {
+        locked(&self.state).addresses.externals(range).find(|host| condition(host)).cloned()
+    }
+
+    /// The first service that has an instance with an address of its own in this range. The
+    /// condition gets the names of the service and of the node, and must not use the catalog.
+    #[doc(hidden)]
+    pub fn service_at(
+        &self,
+        range: RangeInclusive<IpAddr>,
+        condition: impl Fn(&str, &str) -> bool,
+    ) -> Option<String> {
+        let state = locked(&self.state);
+        let mut instances = state.addresses.instances(range);
+        let (service, _) = instances.find(|(service, node)| condition(service, node))?;
+        Some(service.to_owned())
+    }
+
     /// Marks the hosts behind a cut from now on, for [`last_known`](super::last_known).
     #[doc(hidden)]
     pub fn mark_cuts(&self) {
@@ -271,6 +301,7 @@ impl Catalog {
     pub(crate) fn close(&self) {
         let mut state = locked(&self.state);
         state.topics.close();
+        state.addresses = AddressIndex::default();
         state.tags = None;
         state.latest = watch::Sender::new(0);
         state.registered = watch::Sender::new(0);
@@ -405,7 +436,9 @@ impl Update<'_> {
             return;
         }
         self.nodes_changed |= owner.external().is_some();
-        owner.host = host.map(Arc::new);
+        let host = host.map(Arc::new);
+        self.state.addresses.replace_host(owner.host.as_ref(), host.as_ref());
+        owner.host = host;
         self.nodes_changed |= owner.external().is_some();
         for (key, record) in &mut owner.records {
             let service = record.service().clone();
@@ -432,6 +465,7 @@ impl Update<'_> {
             }
         }
         state.topics.apply(&changes, index);
+        state.addresses.apply(&changes);
         state.tags.iter_mut().for_each(|tags| tags.apply(&changes, index));
         if changes.iter().any(|it| it.new.as_ref().is_none_or(|new| new.registered == index)) {
             state.registered.send_replace(index);

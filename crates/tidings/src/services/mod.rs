@@ -22,6 +22,8 @@
 //! # Ok(()) }
 //! ```
 
+#[doc(hidden)]
+pub mod addresses;
 mod catalog;
 mod corrections;
 mod corrector;
