@@ -1,18 +1,17 @@
 //! Consul's catalog endpoints: which services and nodes there are.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use tidings::services::{Host, PackedInstance};
-use tidings_server::acl::Resource;
+use tidings::services::Host;
 use tidings_server::api::catalog::{NodeServices, Service};
 
 use super::filter::Element;
 use super::lookup::{Endpoint, Source};
 use super::selection::Selection;
-use super::shape;
+use super::{service_names, shape};
 use crate::server::query::Query;
 use crate::server::{ApiError, App, digests, json};
 
@@ -22,7 +21,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         name: "",
         source: Source::Registrations,
         element: Element::CatalogEntry,
-        render: services,
+        render: service_names::services,
     },
     Endpoint {
         path: "/v1/catalog/service/",
@@ -68,37 +67,6 @@ pub(super) async fn datacenters(
     json(&Vec::from_iter(names), query.pretty())
 }
 
-/// The names of all services with their tags.
-fn services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    let (app, names) = (wanted.app, wanted.app.catalog.names().borrow().clone());
-    let mut services: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    let fits = |instance: &&Arc<PackedInstance>| {
-        wanted.keeps(|| shape::catalog_entry(&instance.unpack(), app.datacenter()))
-    };
-    for (name, tags) in
-        names.tags.iter().filter(|it| wanted.caller.sees(Resource::Service, &**it.0))
-    {
-        if !wanted.may_describe(1 + tags.len() / 50) {
-            break;
-        }
-        wanted.count_registrations(name);
-        if !wanted.has_conditions() {
-            services.insert(name, tags.clone());
-            continue;
-        }
-        let instances = wanted.instances_in(&app.catalog.packed(name));
-        for instance in
-            instances.iter().filter(|instance| instance.service.name() == &**name).filter(fits)
-        {
-            services.entry(name).or_default().extend(instance.service.tags().map(str::to_owned));
-        }
-    }
-
-    app.registrations.sweep(&names);
-    wanted.count(wanted.digest(|| digests::of(&services)));
-    wanted.json(&services)
-}
-
 /// The instances of a service, in the order of `/v1/health/service`.
 fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
     wanted.list(wanted.instances().iter().map(|packed| {
@@ -110,9 +78,16 @@ fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
 
 /// All members that have not left, and all external nodes.
 fn nodes(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(wanted.nodes().iter().map(|host| {
-        (shape::node(host, wanted.app.datacenter()), wanted.digest(|| digests::node(host)))
-    }))
+    let datacenter = wanted.app.datacenter();
+    let admitted =
+        |host: &Arc<Host>| wanted.keeps(|| shape::node(host, datacenter)).then(|| Arc::clone(host));
+    let hosts = wanted.nearest_first(wanted.of_all_nodes(admitted), |host| host.id);
+
+    wanted.list_admitted(
+        hosts
+            .iter()
+            .map(|host| (shape::node(host, datacenter), wanted.digest(|| digests::node(host)))),
+    )
 }
 
 /// A node with its services by id, or `null`.

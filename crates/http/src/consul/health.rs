@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use tidings::services::last_known::restore_last_known;
-use tidings::services::{Health, Host, PackedInstance};
-use tidings_server::api::catalog::Check;
+use tidings::services::{Health, PackedInstance};
 
 use super::filter::Element;
 use super::lookup::{Endpoint, Source};
 use super::selection::Selection;
 use super::shape;
+use super::states::{self, Listed};
 use crate::server::{ApiError, digests};
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
@@ -39,7 +39,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         name: "check state",
         source: Source::Everything,
         element: Element::Check,
-        render: state,
+        render: states::state,
     },
 ];
 
@@ -94,51 +94,17 @@ fn checks(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
 
 /// The checks of a node and its services.
 fn node(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(wanted.node_or_id().iter().flat_map(|host| checks_on(wanted, host, "any")))
-}
-
-/// All checks with this result, or `any`. Consul also knows the state `unknown`, which none has.
-fn state(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(wanted.nodes().iter().flat_map(|host| checks_on(wanted, host, wanted.name)))
-}
-
-/// A check that is described only when its turn comes, because each repeats the tags of its service.
-enum Listed {
-    OfNode(Box<Check>),
-    OfService(Arc<PackedInstance>, usize),
-}
-
-fn checks_on(
-    wanted: &Selection<'_>,
-    host: &Host,
-    state: &str,
-) -> impl Iterator<Item = (Check, u64)> {
-    let is_any = state.eq_ignore_ascii_case("any");
-    let fits = |status: &str| is_any || state.eq_ignore_ascii_case(status);
-
-    let mut by_id = Vec::new();
-    for check in shape::node_checks(host).into_iter().filter(|check| fits(&check.status)) {
-        by_id.push((check.id.to_lowercase(), Listed::OfNode(check.into())));
-    }
-    for instance in wanted.instances_on(host) {
-        for (place, (id, health)) in instance.service.results().enumerate() {
-            if fits(health.as_str()) {
-                by_id.push((id.to_lowercase(), Listed::OfService(Arc::clone(&instance), place)));
-            }
+    let mut checks = Vec::new();
+    if let Some(host) = wanted.node_or_id() {
+        for check in shape::node_checks(&host) {
+            checks.push(Listed::OfNode(Arc::clone(&host), check.into()));
+        }
+        for instance in wanted.instances_on(&host) {
+            let places = 0..instance.service.results().count();
+            checks.extend(places.map(|place| Listed::OfService(Arc::clone(&instance), place)));
         }
     }
-    by_id.sort_by(|(one, _), (other, _)| one.cmp(other));
 
-    by_id.into_iter().map(|(_, listed)| match listed {
-        Listed::OfNode(check) => {
-            let digest = wanted.digest(|| digests::node_check(host, &check.id));
-            (*check, digest)
-        }
-        Listed::OfService(packed, place) => {
-            let instance = packed.unpack();
-            let check = &instance.service.checks[place];
-            let digest = wanted.digest(|| digests::service_check(&instance, &check.id));
-            (shape::service_check(&instance, check), digest)
-        }
-    })
+    checks.sort_by_cached_key(|check| check.id().to_lowercase());
+    wanted.list(checks.into_iter().map(|check| check.describe(wanted)))
 }

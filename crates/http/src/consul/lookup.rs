@@ -13,12 +13,12 @@ use tidings::Stopped;
 use tidings::services::PackedListing;
 use tidings::services::last_known::CutOff;
 use tidings_server::acl::Resource;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::filter::Element;
 use super::selection::{Distances, PARAMETERS, Selection};
 use crate::server::answers::{Answer, Data, Encoding, Rendered};
-use crate::server::blocking::{self, Wait};
+use crate::server::blocking::{self, IndexKind, Wait};
 use crate::server::indexes::Position;
 use crate::server::publication::JOIN_WAIT;
 use crate::server::query::{Query, path_bytes};
@@ -72,6 +72,11 @@ enum Part<'a> {
 
 /// Round trips change all the time, so their order is kept only briefly, and is no part of the index.
 const ORDER_KEPT: Duration = Duration::from_secs(1);
+/// So the watchers of one answer take at most a fifth of a core, unless it costs over a second.
+const PAUSE_PER_COST: u32 = 4;
+const PAUSE_MAX: Duration = Duration::from_secs(4);
+/// A shorter pause would save less than its timer costs.
+const COST_WITHOUT_PAUSE: Duration = Duration::from_millis(1);
 
 pub(super) fn routes(endpoints: &'static [Endpoint]) -> Routes {
     endpoints.iter().fold(Routes::new(), |routes, endpoint| {
@@ -171,20 +176,52 @@ impl Lookup {
             Source::Everything => catalog.latest(),
         };
 
+        // A client that is woken by each change comes back at once, and must pause like the others.
+        let began = Instant::now();
+        if let Some(patience) = self.patience_for_kept(wait) {
+            self.pause(began + patience).await;
+        }
+
         let mut answer = self.current(Part::Index).await?;
         let first = self.position(&answer);
         let Some(patience) = self.app.loops.patience(wait, first) else { return Ok(answer) };
-        let deadline = Instant::now() + patience;
+        let deadline = began + patience;
 
         loop {
             drop(answer);
             let has_changed = matches!(timeout_at(deadline, changes.changed()).await, Ok(Ok(())));
+            if has_changed {
+                self.pause(deadline).await;
+            }
             answer = self.current(Part::Index).await?;
             let is_new = self.position(&answer).shown() != first.shown();
             if !has_changed || is_new || Instant::now() >= deadline {
                 return Ok(answer);
             }
         }
+    }
+
+    /// How long the client would wait, if it has the answer that was rendered last.
+    fn patience_for_kept(&self, wait: Wait) -> Option<Duration> {
+        let kept = self.app.answers.get(&self.key_for(&self.data(), Part::Index))?;
+        wait.patience(self.position(&kept).shown(), IndexKind::Hash)
+    }
+
+    /// Puts off the next rendering of a costly answer, so that one covers many changes.
+    async fn pause(&self, deadline: Instant) {
+        if let Some(due) = self.next_rendering() {
+            sleep_until(due.min(deadline)).await;
+        }
+    }
+
+    /// `None` if the last answer is still current, or was cheap.
+    fn next_rendering(&self) -> Option<Instant> {
+        let data = self.data();
+        let last = self.app.answers.get(&self.key_for(&data, Part::Index))?;
+        let pause = last.cost.saturating_mul(PAUSE_PER_COST).min(PAUSE_MAX);
+
+        let must_pause = last.version != data.version && last.cost > COST_WITHOUT_PAUSE;
+        must_pause.then(|| last.rendered_at + pause)
     }
 
     /// The answer now. It is rendered only if its source has changed.
@@ -247,11 +284,12 @@ impl Lookup {
         let source = data.clone();
         let rendering = work::compute({
             let key = own_key.to_string();
-            move |meter| lookup.render(&key, &source, &distances, meter)
+            move |meter| Ok((lookup.render(&key, &source, &distances, meter)?, meter.cost()))
         });
-        let (body, hash) = rendering.await?;
+        let ((body, hash), cost) = rendering.await?;
 
-        let answer = answers.put(&own_key, data.version, body, hash, self.caller.is_filtered());
+        let is_filtered = self.caller.is_filtered();
+        let answer = answers.put(&own_key, data.version, body, hash, is_filtered, cost);
         *turn = (own_key == key).then(|| (data, answer.clone()));
         Ok(answer)
     }
@@ -320,7 +358,7 @@ impl Lookup {
     ) -> Result<(Arc<Rendered>, Option<u64>), ApiError> {
         let Lookup { app, caller, endpoint, name, query, .. } = self;
         let mut wanted =
-            Selection::new(app, caller, name, query, endpoint.element, distances, meter)?;
+            Selection::new(app, caller, key, name, query, endpoint.element, distances, meter)?;
         wanted.listing = data.listing.as_deref();
         if let Some((site, _)) = &self.copy {
             wanted.datacenter = site;

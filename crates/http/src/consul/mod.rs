@@ -20,12 +20,14 @@ mod parameters;
 mod prepared;
 mod registering;
 mod selection;
+mod service_names;
 mod services;
 #[cfg(feature = "consensus")]
 mod sessions;
 mod shape;
 #[cfg(feature = "sites")]
 pub(super) mod sites;
+mod states;
 mod status;
 #[cfg(feature = "consensus")]
 mod txn;

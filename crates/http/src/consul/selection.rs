@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tidings::services::last_known::Freshness;
 use tidings::services::{Host, PackedInstance, PackedListing};
-use tidings::{Member, NodeId, Status};
+use tidings::{Member, Members, NodeId, Status};
 use tidings_server::acl::Resource;
 use tokio::time::Instant;
 
@@ -16,6 +16,7 @@ use super::filter::{Element, Filter};
 use super::shape;
 use crate::server::digests::HASHING_STEPS;
 use crate::server::indexes::hashed_index;
+use crate::server::materialized::{Incremental, Selected};
 use crate::server::query::Query;
 use crate::server::work::Meter;
 use crate::server::{ApiError, App, Caller, streamed};
@@ -31,6 +32,8 @@ pub(super) const DESCRIBING_STEPS: usize = 500;
 pub(super) struct Selection<'a> {
     pub(super) app: &'a App,
     pub(super) caller: &'a Caller,
+    /// The same for all requests that get the same answer.
+    key: &'a str,
     /// The end of the path.
     pub(super) name: &'a str,
     pub(super) datacenter: &'a str,
@@ -50,6 +53,14 @@ pub(super) struct Selection<'a> {
     meter: &'a Meter,
 }
 
+/// What a lookup makes of an instance.
+pub(super) enum Outcome<T> {
+    /// The caller may not see it.
+    Hidden,
+    Unwanted,
+    Wanted(T),
+}
+
 /// The round trips from the node in the parameter `near`.
 #[derive(Default)]
 pub(super) struct Distances(BTreeMap<NodeId, Duration>);
@@ -58,6 +69,7 @@ impl<'a> Selection<'a> {
     pub(super) fn new(
         app: &'a App,
         caller: &'a Caller,
+        key: &'a str,
         name: &'a str,
         query: &'a Query,
         element: Element,
@@ -75,6 +87,7 @@ impl<'a> Selection<'a> {
         Ok(Selection {
             app,
             caller,
+            key,
             name,
             datacenter,
             listing: None,
@@ -113,7 +126,7 @@ impl<'a> Selection<'a> {
         self.distances.sorted(self.instances_in(listing), |instance| instance.host.id)
     }
 
-    pub(super) fn instances_in(&self, listing: &PackedListing) -> Vec<Arc<PackedInstance>> {
+    fn instances_in(&self, listing: &PackedListing) -> Vec<Arc<PackedInstance>> {
         // With this estimate, a large service goes straight to the right lane.
         if !self.may_describe(listing.instances.len()) {
             return Vec::new();
@@ -132,7 +145,7 @@ impl<'a> Selection<'a> {
             || self.meter.allows(0) && self.filter.admits_within(&describe(), self.meter)
     }
 
-    fn admits(&self, instance: &PackedInstance) -> bool {
+    pub(super) fn admits(&self, instance: &PackedInstance) -> bool {
         let has_tag = |tag: &String| {
             let mut own = instance.service.tags();
             own.any(|own| self.meter.allows_test(LOOKING_STEPS) && own.to_lowercase() == *tag)
@@ -152,12 +165,53 @@ impl<'a> Selection<'a> {
         instances
     }
 
-    /// The wanted members and external nodes.
-    pub(super) fn nodes(&self) -> Vec<Arc<Host>> {
-        let mut hosts = self.all_nodes();
-        hosts.retain(|host| self.admits_node(host));
-        hosts.sort_by_cached_key(|host| host.name.to_lowercase());
-        self.distances.sorted(hosts, |host| host.id)
+    /// What `select` finds on the wanted members and external nodes, in the order of their names.
+    /// That is kept until a node changes, so it must depend on nothing but the node and the request.
+    pub(super) fn of_all_nodes<T: Clone + Send + Sync + 'static, I: IntoIterator<Item = T>>(
+        &self,
+        select: impl Fn(&Arc<Host>) -> I,
+    ) -> Vec<T> {
+        let select_all = |members: &Members| {
+            let mut hosts = self.all_nodes(members);
+            let count = hosts.len();
+            hosts.retain(|host| self.sees(host));
+            let is_filtered = hosts.len() < count;
+
+            hosts.retain(|host| self.admits_node(host));
+            hosts.sort_by_cached_key(|host| host.name.to_lowercase());
+            Selected { elements: hosts.iter().flat_map(&select).collect(), is_filtered }
+        };
+
+        let App { materialized, catalog, node, .. } = self.app;
+        match materialized.of_nodes(self.key, catalog, node.members(), self.meter, select_all) {
+            Some(selected) if self.may_describe(selected.elements.len()) => {
+                self.caller.noting(!selected.is_filtered);
+                selected.elements.clone()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Reads a result of this lookup for which only changed instances are judged again. So `judge`
+    /// must depend on nothing but the instance and the request. `None` if the job is over for now.
+    pub(super) fn of_all_instances<T: Incremental, R>(
+        &self,
+        judge: impl Fn(&PackedInstance) -> T::Part,
+        read: impl FnOnce(&T) -> R,
+    ) -> Option<R> {
+        self.app.materialized.of_instances(self.key, &self.app.catalog, self.meter, judge, read)
+    }
+
+    /// The caller is not told of a refusal, because the instance may be one that is gone.
+    pub(super) fn may_read(&self, instance: &PackedInstance) -> bool {
+        let rights = self.caller.rights();
+        rights.may_read(Resource::Service, instance.service.name())
+            && rights.may_read(Resource::Node, &instance.host.name)
+    }
+
+    /// Sorts by the round trip from the node in the parameter `near`, if there is one.
+    pub(super) fn nearest_first<T>(&self, elements: Vec<T>, node_of: fn(&T) -> NodeId) -> Vec<T> {
+        self.distances.sorted(elements, node_of)
     }
 
     /// The node with this name: exactly, or else in any case. A member comes before an external node.
@@ -175,7 +229,9 @@ impl<'a> Selection<'a> {
         let is_id = |c: char| c.is_ascii_hexdigit() || c == '-';
         let may_be_id = self.name.len() >= ID_PREFIX_MIN && self.name.chars().all(is_id);
         self.node().filter(|host| self.sees(host)).or_else(|| {
-            let (mut hosts, id) = (may_be_id.then(|| self.all_nodes())?, self.name.to_lowercase());
+            let mut hosts = may_be_id.then(|| self.all_nodes(&self.app.node.members()))?;
+            let id = self.name.to_lowercase();
+            hosts.retain(|host| self.sees(host));
             hosts.retain(|host| shape::node_id(host).to_lowercase().starts_with(&id));
             hosts.pop().filter(|_| hosts.is_empty())
         })
@@ -187,6 +243,18 @@ impl<'a> Selection<'a> {
         elements: impl Iterator<Item = (T, u64)>,
     ) -> Result<Vec<u8>, ApiError> {
         self.json(&streamed::list(self.filtered(elements)))
+    }
+
+    /// The same for elements that the filter has admitted before.
+    pub(super) fn list_admitted<T: Serialize>(
+        &self,
+        elements: impl Iterator<Item = (T, u64)>,
+    ) -> Result<Vec<u8>, ApiError> {
+        let reached = elements.take_while(|_| self.meter.allows(0));
+        self.json(&streamed::list(reached.map(|(element, digest)| {
+            self.count(digest);
+            element
+        })))
     }
 
     /// The elements that the filter admits. Only their digests count for the index.
@@ -213,15 +281,22 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// The same for the registrations of a service, of which the answer may have only the name.
-    pub(super) fn count_registrations(&self, name: &Arc<str>) {
-        let App { registrations, catalog, .. } = self.app;
-        if self.sum.is_some()
-            && let Some(sum) =
-                registrations.sum(name, catalog.packed(name), self.caller, self.meter)
-        {
-            self.count(sum);
+    /// The same for the registrations of all visible services, of which the answer has only names.
+    pub(super) fn count_registrations(&self) {
+        if self.sum.is_none() {
+            return;
         }
+
+        let App { registrations, catalog, .. } = self.app;
+        let names = catalog.names().borrow().clone();
+        for name in names.tags.keys().filter(|name| self.caller.sees(Resource::Service, &***name)) {
+            let sum = registrations.sum(name, catalog.packed(name), self.caller, self.meter);
+            match sum.filter(|_| self.meter.allows(LOOKING_STEPS)) {
+                Some(sum) => self.count(sum),
+                None => break,
+            }
+        }
+        registrations.sweep(&names);
     }
 
     /// Call this after the answer is rendered.
@@ -235,7 +310,7 @@ impl<'a> Selection<'a> {
     }
 
     /// It also counts the copies of the tags, of which each check has one.
-    fn sees_instance(&self, instance: &PackedInstance) -> bool {
+    pub(super) fn sees_instance(&self, instance: &PackedInstance) -> bool {
         let copies = || instance.service.tags().count() * (1 + instance.service.results().count());
         self.meter.allows(0)
             && self.caller.sees_instance(instance)
@@ -246,19 +321,19 @@ impl<'a> Selection<'a> {
         self.caller.sees(Resource::Node, &host.name)
     }
 
-    fn admits_node(&self, host: &Host) -> bool {
+    pub(super) fn admits_node(&self, host: &Host) -> bool {
         self.node_meta.iter().all(|(name, value)| host.tags.get(name) == Some(value))
     }
 
-    fn all_nodes(&self) -> Vec<Arc<Host>> {
-        let members = self.app.node.members();
+    /// Also those that the caller may not see.
+    fn all_nodes(&self, members: &Members) -> Vec<Arc<Host>> {
         let external = self.app.catalog.external_hosts();
         if !self.may_describe(members.len() + external.len()) {
             return Vec::new();
         }
 
         let hosts = members.iter().filter(|member| is_listed(member)).map(|it| self.host(it));
-        hosts.chain(external).filter(|host| self.sees(host)).collect()
+        hosts.chain(external).collect()
     }
 
     /// A member, whether it offers services or not.

@@ -9,6 +9,7 @@ mod consensus;
 mod enrol;
 mod events;
 mod flags;
+mod instance_counts;
 mod keys;
 mod keyspace;
 mod leave;

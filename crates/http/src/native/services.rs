@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use tidings::services::Health;
 use tidings_proto::base::sorting::ColdSort;
 use tidings_server::acl::Resource;
 use tidings_server::api::services::ServiceSummary;
 
+use super::instance_counts::{self, InstanceCounts};
 use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
 use crate::server::page::Page;
 use crate::server::query::Query;
@@ -36,29 +36,24 @@ pub(super) async fn summaries(
         caller.sees(Resource::Service, name.as_bytes())
             && page.searcher().finds_service(&[name], *tags)
     };
+    let all_counts = instance_counts::of_all(&app, &caller);
+    let counts_of = |name: &str| {
+        // The last instance may have gone since the names were read.
+        let counts = all_counts.get(name).copied().unwrap_or_default();
+        caller.noting(counts.hidden == 0);
+        counts
+    };
     let found = names.tags.iter().filter(is_found);
-    let mut found: Vec<_> =
-        found.map(|(name, tags)| (name, tags, counts(&app, &caller, name))).collect();
+    let mut found: Vec<_> = found.map(|(name, tags)| (name, tags, counts_of(name))).collect();
     if page.is_limited() {
-        found.cold_sort_by_key(|(.., [_, warning, critical, _])| {
-            Reverse((*critical > 0, *warning > 0))
-        });
+        found.cold_sort_by_key(|(.., counts)| Reverse((counts.critical > 0, counts.warning > 0)));
     }
     let (listed, total) = page.cut(found);
-    let summaries =
-        listed.into_iter().map(|(name, tags, [passing, warning, critical, avoided])| {
-            let (name, avoided) = (name.to_string(), (avoided > 0).then_some(avoided));
-            ServiceSummary { name, tags: tags.clone(), passing, warning, critical, avoided }
-        });
+    let summaries = listed.into_iter().map(|(name, tags, counts)| {
+        let InstanceCounts { passing, warning, critical, avoided, .. } = counts;
+        let (name, avoided) = (name.to_string(), (avoided > 0).then_some(avoided));
+        ServiceSummary { name, tags: tags.clone(), passing, warning, critical, avoided }
+    });
     let body = json(&Vec::from_iter(summaries), query.pretty())?;
     Ok((blocking::headers(index), total, body).into_response())
-}
-
-/// The instances that pass, warn and are critical, and those that pass on a silent host.
-fn counts(app: &App, caller: &Caller, service: &str) -> [usize; 4] {
-    let listing = app.catalog.packed(service);
-    let visible = || listing.named(service).filter(|it| caller.sees(Resource::Node, &it.host.name));
-    let count = |health| visible().filter(|it| it.health == health).count();
-    let avoided = visible().filter(|it| it.health == Health::Passing && it.host.avoided);
-    [count(Health::Passing), count(Health::Warning), count(Health::Critical), avoided.count()]
 }

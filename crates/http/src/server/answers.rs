@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, header};
@@ -49,6 +50,8 @@ pub(crate) struct Answer {
     /// The version of the data when this answer was last rendered.
     pub(crate) version: u64,
     pub(crate) rendered_at: Instant,
+    /// About how long that took.
+    pub(crate) cost: Duration,
     /// Whether ACLs have removed something.
     pub(crate) is_filtered: bool,
     pub(crate) body: Option<Arc<Rendered>>,
@@ -101,6 +104,7 @@ impl Answers {
         body: Arc<Rendered>,
         hashed_index: Option<u64>,
         is_filtered: bool,
+        cost: Duration,
     ) -> Answer {
         let mut kept = self.locked();
         let hash = body.hash;
@@ -115,6 +119,7 @@ impl Answers {
             hash,
             version,
             rendered_at: Instant::now(),
+            cost,
             is_filtered,
             body: None,
         };
@@ -240,6 +245,7 @@ mod tests {
             Rendered::new(body, None, None, Encoding::Plain, &Meter::generous()),
             None,
             false,
+            Duration::ZERO,
         )
     }
 

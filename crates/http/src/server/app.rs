@@ -32,6 +32,7 @@ use super::free_space::FreeSpace;
 use super::guard::Guard;
 use super::indexes::Accepts;
 use super::loops::Loops;
+use super::materialized::Materialized;
 use super::polls::Polls;
 use super::reload::ReloadRequest;
 use super::reported::Reported;
@@ -93,6 +94,7 @@ pub struct App {
     pub about: AgentInfo,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) answers: Answers,
+    pub(crate) materialized: Materialized,
     pub(crate) loops: Loops,
     pub(crate) registrations: Registrations,
     pub queries: Arc<Queries>,
@@ -196,6 +198,7 @@ impl App {
             keys: keys::Keys::new(node.clone(), index_base, about.hashes_indexes),
             stages: super::stages::Stages::new(),
             answers: Answers::default(),
+            materialized: Materialized::default(),
             loops: Loops::default(),
             registrations: Registrations::default(),
             queries: Queries::new(node.clone(), acl.clone(), &about.datacenter),

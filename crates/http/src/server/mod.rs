@@ -27,6 +27,7 @@ pub(super) mod leave;
 pub(super) mod lines;
 pub(super) mod listing;
 mod loops;
+pub(super) mod materialized;
 #[cfg(test)]
 pub(super) mod mutations;
 pub(super) mod page;

@@ -23,6 +23,7 @@ mod flags;
 mod guard;
 mod hashed;
 mod http;
+mod incremental;
 mod key_indexes;
 mod kv;
 #[expect(dead_code)] // the tests of the core use the rest

@@ -67,7 +67,7 @@ pub struct Weights {
     pub warning: u16,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Check {
     pub node: String,

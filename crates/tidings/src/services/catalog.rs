@@ -12,6 +12,7 @@ use tidings_proto::node::EntryView;
 use tokio::sync::watch;
 
 use super::addresses::AddressIndex;
+use super::change_log::{ChangeLog, Cursor, Followed, Missed};
 use super::external::{self, Externals, QueryChanges, StoredQueries};
 use super::instance::{Host, Instance, Listing, Names};
 use super::last_known::BehindCut;
@@ -47,6 +48,11 @@ struct State {
     latest: watch::Sender<u64>,
     /// The index of the last change of any instance, apart from its health.
     registered: watch::Sender<u64>,
+    /// The index of the last change of a node or of its own checks.
+    nodes_index: u64,
+    /// Each log begins with its first reader, because most nodes never have one.
+    change_log: Option<ChangeLog>,
+    registration_log: Option<ChangeLog>,
     outputs: Outputs,
     queries: watch::Sender<Arc<StoredQueries>>,
 }
@@ -89,6 +95,9 @@ impl Default for Catalog {
             tags: Some(Tags::default()),
             latest: watch::Sender::new(1),
             registered: watch::Sender::new(1),
+            nodes_index: 1,
+            change_log: None,
+            registration_log: None,
             outputs: Outputs::default(),
             queries: watch::Sender::default(),
         };
@@ -151,6 +160,28 @@ impl Catalog {
     /// health, now and after each such change.
     pub fn registered(&self) -> watch::Receiver<u64> {
         locked(&self.state).registered.subscribe()
+    }
+
+    /// The index of the last change of a node or of its own checks.
+    #[doc(hidden)]
+    pub fn nodes_index(&self) -> u64 {
+        locked(&self.state).nodes_index
+    }
+
+    /// What has happened to the instances since an earlier call, and the cursor for the next one.
+    #[doc(hidden)]
+    pub fn missed(&self, followed: Followed, since: Option<Cursor>) -> (Missed, Cursor) {
+        let state = &mut *locked(&self.state);
+        let log = match followed {
+            Followed::Everything => state.change_log.get_or_insert_default(),
+            Followed::Registrations => state.registration_log.get_or_insert_default(),
+        };
+
+        let missed = match since.and_then(|cursor| log.since(cursor)) {
+            Some(changes) => Missed::Changes(changes),
+            None => Missed::Snapshot(state.topics.all_packed()),
+        };
+        (missed, log.end())
     }
 
     /// The agent's prepared queries, now and after each change.
@@ -467,7 +498,17 @@ impl Update<'_> {
         state.topics.apply(&changes, index);
         state.addresses.apply(&changes);
         state.tags.iter_mut().for_each(|tags| tags.apply(&changes, index));
-        if changes.iter().any(|it| it.new.as_ref().is_none_or(|new| new.registered == index)) {
+        if let Some(log) = &mut state.change_log {
+            changes.iter().for_each(|change| log.push(change));
+        }
+        if let Some(log) = &mut state.registration_log {
+            let registrations = changes.iter().filter(|change| change.concerns_registration());
+            registrations.for_each(|change| log.push(change));
+        }
+        if nodes_changed {
+            state.nodes_index = index;
+        }
+        if changes.iter().any(Change::concerns_registration) {
             state.registered.send_replace(index);
         }
         if nodes_changed || !changes.is_empty() {

@@ -25,6 +25,8 @@
 #[doc(hidden)]
 pub mod addresses;
 mod catalog;
+#[doc(hidden)]
+pub mod change_log;
 mod corrections;
 mod corrector;
 mod external;

@@ -12,9 +12,12 @@ use super::instance::{Host, Instance, Listing};
 use super::packed::{PackedInstance, PackedListing};
 
 /// An instance before and after a change.
-pub(super) struct Change {
-    pub(super) old: Option<Arc<PackedInstance>>,
-    pub(super) new: Option<Arc<PackedInstance>>,
+#[derive(Clone, Debug)]
+pub struct Change {
+    /// `None` if the instance has appeared.
+    pub old: Option<Arc<PackedInstance>>,
+    /// `None` if it is gone.
+    pub new: Option<Arc<PackedInstance>>,
 }
 
 /// One topic for each name in lower case that has instances or readers.
@@ -56,8 +59,13 @@ type Place<'a> = (&'a Host, &'a str);
 
 impl Change {
     /// The old instance with false, and then the new one with true.
-    pub(super) fn steps(&self) -> impl Iterator<Item = Step<'_>> {
+    pub fn steps(&self) -> impl Iterator<Item = (&Arc<PackedInstance>, bool)> {
         self.old.iter().map(|old| (old, false)).chain(self.new.iter().map(|new| (new, true)))
+    }
+
+    /// False if only the health of the instance or of its host has changed.
+    pub(super) fn concerns_registration(&self) -> bool {
+        self.new.as_ref().is_none_or(|new| new.registered == new.modified)
     }
 }
 
@@ -70,6 +78,10 @@ impl Default for Topics {
 impl Topics {
     pub(super) fn packed(&self, name: &str) -> Arc<PackedListing> {
         self.topics.get(&*lower(name)).map_or_else(|| self.empty(), |topic| topic.packed.clone())
+    }
+
+    pub(super) fn all_packed(&self) -> Vec<Arc<PackedListing>> {
+        self.topics.values().map(|topic| Arc::clone(&topic.packed)).collect()
     }
 
     pub(super) fn follow_index(&mut self, name: &str) -> watch::Receiver<u64> {

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use serde::Serialize;
 
@@ -23,6 +24,7 @@ struct MeteredBody<'a> {
     meter: &'a Meter,
 }
 
+const STEP_NANOS: u64 = 10;
 /// A filter that needs more is refused.
 const FILTER_STEPS_MAX: u64 = 500_000_000;
 /// A longer answer is refused.
@@ -52,6 +54,11 @@ impl Meter {
     pub(crate) fn allows_test(&self, steps: usize) -> bool {
         self.spent_on_filter.set(self.spent_on_filter.get().saturating_add(steps as u64));
         self.allows(steps)
+    }
+
+    /// About how long the work so far has taken.
+    pub(crate) fn cost(&self) -> Duration {
+        Duration::from_nanos(self.spent.get().saturating_mul(STEP_NANOS))
     }
 
     pub(crate) fn json(&self, value: &impl Serialize, pretty: bool) -> Result<Vec<u8>, ApiError> {
