@@ -3,6 +3,7 @@
 
 mod addresses;
 mod catalog;
+mod catalog_cost;
 mod cluster;
 mod consensus;
 #[cfg(feature = "encryption")]
@@ -17,6 +18,9 @@ mod hosting;
 mod keys;
 mod member_keys;
 mod memory;
+#[expect(dead_code)] // the tests of the core use the rest
+#[path = "../../proto/tests/meter/mod.rs"]
+mod meter;
 mod owners;
 mod queries;
 mod questions;

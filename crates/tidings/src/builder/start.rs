@@ -138,6 +138,8 @@ impl Builder {
         if let (Ok(Err(reason)), Some(path)) = (starting.await, &self.data_dir) {
             return Err(StartError::DataDir { path: path.clone(), reason });
         }
+        // Otherwise the first lookups would miss instances that the data directory has.
+        crate::services::catalog(node.handle.shared()).loaded().await;
         self.start_subsystems(&node.handle, known).await
     }
 

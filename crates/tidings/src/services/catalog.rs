@@ -34,6 +34,8 @@ pub struct Catalog {
     pub(super) externals: Mutex<Externals>,
     /// Whether entries of external services have changed that readers do not see yet.
     pub(super) is_behind: watch::Sender<bool>,
+    /// Whether it has all that the node held at its start.
+    pub(super) is_loaded: watch::Sender<bool>,
     pub(super) marks_cuts: AtomicBool,
 }
 
@@ -105,6 +107,7 @@ impl Default for Catalog {
             state: Mutex::new(state),
             externals: Mutex::default(),
             is_behind: watch::Sender::new(false),
+            is_loaded: watch::Sender::new(false),
             marks_cuts: AtomicBool::new(false),
         }
     }
@@ -291,6 +294,12 @@ impl Catalog {
         state.owners.iter().filter(|(_, o)| o.is_absent()).map(|(id, _)| *id).collect()
     }
 
+    /// Waits until it has all that the node held at its start, or the node has stopped.
+    pub(crate) async fn loaded(&self) {
+        let mut is_loaded = self.is_loaded.subscribe();
+        is_loaded.wait_for(|is_loaded| *is_loaded).await.expect("the catalog has the sender");
+    }
+
     /// Makes changes and shows them to readers. Their index is `earliest`, or the next one.
     pub(super) fn update(&self, earliest: u64, change: impl FnOnce(&mut Update<'_>)) {
         let mut state = locked(&self.state);
@@ -338,6 +347,7 @@ impl Catalog {
         state.registered = watch::Sender::new(0);
         state.queries = watch::Sender::default();
         self.is_behind.send_replace(false);
+        self.is_loaded.send_replace(true);
     }
 }
 
@@ -407,10 +417,6 @@ impl Record {
 }
 
 impl Update<'_> {
-    pub(super) fn knows(&self, owner: NodeId) -> bool {
-        self.state.owners.contains_key(&owner)
-    }
-
     pub(super) fn has_host(&self, owner: NodeId) -> bool {
         self.state.owners.get(&owner).is_some_and(|owner| owner.host.is_some())
     }

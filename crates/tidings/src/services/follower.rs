@@ -1,6 +1,6 @@
 //! Keeps the catalog up to date with the entries and members of the core.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -11,9 +11,11 @@ use tidings_proto::membership::facts::EXTENDED_SINCE;
 use tidings_proto::node::EntryView;
 use tidings_proto::{NodeId, View};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::catalog::Catalog;
 use super::corrections::{Corrections, NODE};
+use super::dependencies::Dependencies;
 use super::external::{EXTERNAL_KEYSPACE, withdrawn};
 use super::instance::Host;
 use super::last_known::{BehindCut, CutMarks};
@@ -31,6 +33,10 @@ pub(super) struct Follower {
     me: Option<NodeId>,
     writer: Option<NodeId>,
     keys: BTreeSet<Arc<[u8]>>,
+    /// The entries that are still to be read since the core was started or replaced. Each turn takes
+    /// only some, so that the node goes on answering probes.
+    backlog: VecDeque<Unread>,
+    dependencies: Dependencies,
     /// Members that have changed. One can keep its identity under a new name, and another can take
     /// over the name under a new identity.
     members: BTreeSet<NodeId>,
@@ -46,6 +52,13 @@ pub(super) struct Follower {
     disturbed: watch::Sender<Recent>,
 }
 
+/// The key of an entry in one of the two keyspaces of the catalog.
+#[derive(Debug)]
+enum Unread {
+    Service(Arc<[u8]>),
+    External(Arc<[u8]>),
+}
+
 impl Follower {
     /// The catalog for readers, and the signal for the publisher.
     pub(super) fn links(&self) -> (Arc<Catalog>, watch::Receiver<Recent>) {
@@ -59,21 +72,41 @@ impl Follower {
             || locked(&self.catalog.externals).is_behind()
     }
 
+    /// Treats the next entries of the backlog as changed.
+    fn take_from_backlog(&mut self) {
+        let count = self.backlog.len().min(BACKLOG_PER_TURN);
+        for unread in self.backlog.drain(..count) {
+            match unread {
+                Unread::Service(key) => {
+                    self.keys.insert(key);
+                }
+                Unread::External(key) => locked(&self.catalog.externals).note(key),
+            }
+        }
+
+        if self.backlog.is_empty() {
+            self.backlog.shrink_to_fit();
+        }
+    }
+
+    /// Adds the keys of the records that may differ although their entries do not.
+    fn review_dependencies(&mut self, view: &View<'_>) {
+        let owners = self.keys.iter().filter_map(|key| key.first_chunk().copied().map(NodeId));
+        let owners: BTreeSet<NodeId> = owners.chain(self.members.iter().copied()).collect();
+        for owner in owners {
+            self.keys.extend(self.dependencies.review(view, owner));
+        }
+    }
+
     /// Applies what has changed. `now_ms` is the wall clock.
     fn refresh(&mut self, view: &View<'_>, now_ms: u64) {
-        let mut keys = std::mem::take(&mut self.keys);
+        self.review_dependencies(view);
+        let keys = std::mem::take(&mut self.keys);
         let (members, names) = (std::mem::take(&mut self.members), std::mem::take(&mut self.names));
         let members_changed = std::mem::take(&mut self.members_changed);
         let mut externals = locked(&self.catalog.externals);
         self.catalog.update(index_at(now_ms, self.me), |update| {
             update.nodes_changed = members_changed;
-            // The record of a member has the corrections of its entries.
-            for id in &members {
-                keys.extend(view.entries(SERVICES, &id.0).map(|entry| entry.key));
-                if update.knows(*id) || Corrections::of(view, *id).contains(NODE) {
-                    keys.insert(id.0.into());
-                }
-            }
             let mut hosts = BTreeSet::new();
             for key in keys {
                 let Some((owner, id)) = key.split_first_chunk() else { continue };
@@ -100,6 +133,11 @@ impl Follower {
             externals.refresh(view, update);
         });
         self.catalog.is_behind.send_if_modified(std::mem::take);
+        if self.backlog.is_empty() {
+            self.catalog
+                .is_loaded
+                .send_if_modified(|is_loaded| !std::mem::replace(is_loaded, true));
+        }
     }
 }
 
@@ -145,15 +183,21 @@ impl Attachment for Follower {
 
     /// Reads everything again. The mode of signatures decides which services count.
     fn restart(&mut self, view: &View<'_>) {
-        self.keys.extend(view.entries(SERVICES, b"").map(|entry| entry.key));
+        let services = view.entries(SERVICES, b"").map(|entry| Unread::Service(entry.key));
+        let externals = locked(&self.catalog.externals).all_keys(view, &self.catalog);
+        self.backlog = services.chain(externals.into_iter().map(Unread::External)).collect();
+
         (self.me, self.writer) = (Some(view.me().id), Some(view.writer()));
         self.members_changed = true;
-        locked(&self.catalog.externals).restart(view, &self.catalog);
         for member in view.members() {
             self.members.insert(member.id);
             self.names.insert(member.name);
         }
         self.disturbed.send_modify(Recent::note_all);
+    }
+
+    fn due(&self) -> Option<Instant> {
+        (!self.backlog.is_empty()).then(Instant::now)
     }
 
     fn look(&mut self, view: &View<'_>, host: &host::Host) -> Option<Alarm> {
@@ -163,6 +207,7 @@ impl Attachment for Follower {
         if self.catalog.marks_cuts.load(Ordering::Relaxed) {
             self.members.extend(self.cut.review(view));
         }
+        self.take_from_backlog();
         if self.is_behind() {
             self.refresh(view, host.wall_ms());
         }
@@ -184,7 +229,8 @@ fn index_at(now_ms: u64, me: Option<NodeId>) -> u64 {
     now_ms.saturating_mul(1000).saturating_add(digits as u64)
 }
 
-/// The record that an owner has published, with its correction.
+/// The record that an owner has published, with its correction. [`Dependencies`] must have all that
+/// this reads besides the entry, or the catalog would miss a change of that.
 fn record(view: &View<'_>, entry: Option<&EntryView>, owner: NodeId, id: &str) -> Option<Service> {
     let written = entry.and_then(Service::read);
     let written = written.filter(|(_, it)| id.is_empty() || view.may_offer(owner, &it.name));
@@ -227,3 +273,6 @@ fn host(
         external: None,
     })
 }
+
+/// So many entries take a few milliseconds.
+const BACKLOG_PER_TURN: usize = 256;

@@ -29,6 +29,7 @@ mod catalog;
 pub mod change_log;
 mod corrections;
 mod corrector;
+mod dependencies;
 mod external;
 mod follower;
 mod instance;

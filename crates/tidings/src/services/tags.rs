@@ -31,7 +31,8 @@ impl Tags {
 
     pub(super) fn apply(&mut self, changes: &[Change], index: u64) {
         let mut changed = BTreeMap::<_, BTreeSet<&str>>::new();
-        for (instance, is_new) in changes.iter().flat_map(Change::steps) {
+        let registrations = changes.iter().filter(|change| change.concerns_registration());
+        for (instance, is_new) in registrations.flat_map(Change::steps) {
             let step = |count: &mut usize| *count = if is_new { *count + 1 } else { *count - 1 };
             let name = Arc::<str>::from(instance.service.name());
             let (instances, tags) = self.counts.entry(name.clone()).or_default();

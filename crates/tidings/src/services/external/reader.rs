@@ -37,16 +37,20 @@ impl Externals {
         self.changed.insert(key);
     }
 
-    /// Reads everything again, because the core was started or replaced.
-    pub(in crate::services) fn restart(&mut self, view: &View<'_>, shown: &Catalog) {
-        self.changed
-            .extend(shown.queries().borrow().by_id.keys().map(|id| queries::key(id).into()));
+    /// The keys to read again after the core was started or replaced. Some may be gone from it.
+    pub(in crate::services) fn all_keys(&self, view: &View<'_>, shown: &Catalog) -> Vec<Arc<[u8]>> {
+        let mut keys: Vec<_> =
+            view.entries(EXTERNAL_KEYSPACE, b"").map(|entry| entry.key).collect();
+        keys.extend(shown.queries().borrow().by_id.keys().map(|id| queries::key(id).into()));
         for (name, stored) in &self.nodes {
             let services = stored.services.keys().map(|id| Part::Service(id));
             let parts = services.chain(stored.service_of.keys().map(|id| Part::Check(id)));
-            self.changed.extend(parts.chain([Part::Node]).map(|part| part.key(name).into()));
+            keys.extend(parts.chain([Part::Node]).map(|part| part.key(name).into()));
         }
-        self.changed.extend(view.entries(EXTERNAL_KEYSPACE, b"").map(|entry| entry.key));
+
+        keys.sort();
+        keys.dedup();
+        keys
     }
 
     pub(in crate::services) fn is_behind(&self) -> bool {

@@ -3,6 +3,8 @@
 //! Only a member can sign changes of its own services. So another one writes a mark beside the
 //! external services. The mark names the incarnation that has failed, and so has no effect later.
 
+use std::sync::Arc;
+
 use tidings_proto::base::hash::content_address;
 use tidings_proto::io::{Member, Status};
 use tidings_proto::{NodeId, View};
@@ -30,6 +32,17 @@ pub(in crate::services) fn remainder(
     (!is_marked(Part::Service(&record.id))).then_some(record)
 }
 
+/// The keys of the marks that [`remainder`] applies to the records of this owner.
+pub(in crate::services) fn marks_in_effect(view: &View<'_>, owner: NodeId) -> Vec<Arc<[u8]>> {
+    if view.is_live(owner) {
+        return Vec::new();
+    }
+    let Some(member) = view.member_by_id(owner) else { return Vec::new() };
+
+    let marks = view.entries(EXTERNAL_KEYSPACE, prefix(&member).as_bytes());
+    marks.map(|mark| mark.key).collect()
+}
+
 /// The member that a key concerns, if it is that of a mark.
 pub(in crate::services) fn member_in(key: &[u8]) -> Option<NodeId> {
     parse(key).map(|(member, _)| member)
@@ -55,7 +68,11 @@ pub(super) fn outdated(view: &View<'_>) -> Writes {
 /// The part is hashed, because a key with a tab would be that of an external node.
 fn key(member: &Member, part: Part<'_>) -> Vec<u8> {
     let hash = content_address(&part.key(""));
-    format!("{PREFIX}{}/{}/{hash:x}", member.id, member.incarnation).into_bytes()
+    format!("{}{hash:x}", prefix(member)).into_bytes()
+}
+
+fn prefix(member: &Member) -> String {
+    format!("{PREFIX}{}/{}/", member.id, member.incarnation)
 }
 
 /// The member and its incarnation.
