@@ -52,12 +52,12 @@ class Selecting(unittest.TestCase):
             ("docs/operating/plan.md", "agent/agent", "plan::"),
             ("docs/reference/commands.md", "agent/agent", "cli::"),
             ("release/data/5653cff.tar.gz", "agent/agent", "releases::"),
-            ("scenarios/lossy-wifi.toml", "lab/lab", "scenario::"),
             ("fuzz/corpus/store_packet/new", "store/scenarios", "hostile::"),
         ]:
             self.assertIn(module, self.selected(file)[program])
         self.assertEqual(self.selected("docs/reference/redis.md")["redis/unit"], WHOLE_PROGRAM)
         self.assertEqual(self.selected("fuzz/corpus/acl_bodies/role")["http/unit"], WHOLE_PROGRAM)
+        self.assertEqual(self.selected("scenarios/lossy-wifi.toml")["lab/lab"], WHOLE_PROGRAM)
         self.assertEqual(self.selected("RELEASING.md"), {})
 
     def test_an_unknown_file_selects_everything(self) -> None:

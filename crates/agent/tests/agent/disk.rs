@@ -218,6 +218,8 @@ fn only_healthy_services_stay_in_use_while_the_disk_is_full() {
     });
     agent.kill();
     let agent = Agent::start_by(disk.command(), "a", &flags);
+    // At its new port, it can join only once the old process has been declared failed.
+    agent.wait_until_ready();
     in_use(&agent, &["filed", "kept", "new"]);
 }
 

@@ -46,7 +46,7 @@ impl Runner<'_> {
                 self.write(line, by, key_name(keyspace, key, n), None);
             }
             ActionKind::Read { by, keyspace, key } => {
-                self.read(line, by, &key_name(keyspace, key, n))
+                self.read(line, by, &key_name(keyspace, key, n));
             }
             ActionKind::Event { by, name, payload } => self.emit_event(line, by, name, payload),
             ActionKind::Tag { by, set } => self.tag(line, by, set),
