@@ -74,6 +74,15 @@ impl Entry {
         let Some(theirs) = other.fields.causes() else { return };
         let mut causes = self.fields.causes().cloned().unwrap_or_default();
         causes.inherit(theirs, &self.superseded);
+
+        // A later write names only one write of a group. If this entry made that one count as
+        // applied, the later write could appear without the rest of the group.
+        let (first, len) = other.group;
+        let group = (first..first + len).map(|seq| Dot { origin: other.dot.origin, seq });
+        let is_needed = |&dot: &Dot| dot != other.dot && !self.superseded.covers(dot);
+        if len > 1 && other.dot != self.dot {
+            group.filter(is_needed).for_each(|dot| causes.add(dot));
+        }
         self.fields.set_causes(Some(causes));
     }
 

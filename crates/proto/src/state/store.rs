@@ -909,4 +909,29 @@ mod tests {
         assert_eq!(changed, [11]);
         assert_eq!(a.since(0).count(), 10);
     }
+
+    #[test]
+    fn an_effect_waits_for_a_whole_group_although_its_last_write_is_overwritten() {
+        let after = |cause: Option<Dot>, mut entry: Entry| {
+            let mut causes = crate::state::causal::Causes::default();
+            cause.into_iter().for_each(|dot| causes.add(dot));
+            entry.fields.set_causes(Some(causes));
+            entry
+        };
+        let in_group = |seq| Entry { group: (1, 2), ..after(None, entry(1, seq, seq, 1, Some(0))) };
+        let [first, last] = [1, 2].map(in_group);
+        let effect = after(Some(last.dot), entry(1, 3, 3, 2, Some(0)));
+        let mut replacement = after(Some(last.dot), entry(2, 1, 2, 3, Some(1)));
+        replacement.overwrite(&last);
+
+        let mut store = Store::new(HashKey::for_cluster("test"), false);
+        let mut shown = 0;
+        for early in [replacement, effect] {
+            assert_eq!(store.receive(early, false, &mut |_| shown += 1), MergeResult::Held);
+        }
+        for part in [first, last] {
+            store.receive(part, false, &mut |_| shown += 1);
+        }
+        assert_eq!((shown, store.held_back()), (4, 0));
+    }
 }
