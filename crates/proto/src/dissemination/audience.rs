@@ -269,7 +269,8 @@ impl Straggler {
     /// A slow member keeps its pause, because it catches up between any two bursts.
     fn on_confirmed(&mut self, head: u64) {
         if self.cause != Straggling::Slow && self.goal.is_some_and(|goal| head >= goal) {
-            self.until = self.until.min(self.checked);
+            // This answer must count as hearing the member, although that time is rounded down.
+            self.until = self.until.min(self.checked - HEARD_ROUNDING);
         }
     }
 
@@ -338,6 +339,7 @@ impl Listener {
 const LEAD_EVENTS_MIN: usize = 64;
 /// Checks and answers at this rate stay within a member's allowance of packets.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const HEARD_ROUNDING: Duration = Duration::from_millis(100);
 /// A repair takes three connections, each with a handshake.
 const REPAIR_ROUND_TRIPS: u32 = 12;
 /// Members that answer but take nothing may refuse these events, as from a wrong clock.
