@@ -12,6 +12,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::config::Broadcast;
 use tidings_proto::dissemination::link::{Link, LinkTerms, Parcel, Undelivered};
 use tidings_proto::dissemination::queue::Topic;
+use tidings_proto::dissemination::retry_budget::RetryBudget;
 use tidings_proto::dissemination::trail::Provenance;
 use tidings_proto::dissemination::tree::{MemberRange, TreeAck};
 use tidings_proto::limits::GOSSIP_BYTES_MAX;
@@ -140,20 +141,23 @@ impl<'a> TreeModel<'a> {
         let mut round_trip = || latency.sample(rng) + latency.sample(rng);
         let guess = (0..8).map(|_| round_trip()).sum::<Duration>() / 8;
         let (mut link, mut left) = (Link::new(guess), Undelivered::default());
+        let mut budget = RetryBudget::default();
         let mut now = Time::ZERO;
         for _ in 0..acks {
             link.push(parcel(now));
-            let packet =
-                link.poll(now, terms, |_| false, &mut left).expect("an idle link sends").name;
+            let packet = link
+                .poll(now, terms, |_| false, &mut budget, &mut left)
+                .expect("an idle link sends")
+                .name;
             now += round_trip();
-            link.on_ack(TreeAck { packet, declined: false }, now, &mut left);
+            link.on_ack(TreeAck { packet, declined: false }, now, terms, &mut budget, &mut left);
             now += batch + guess * 2;
         }
         let (first, mut sends, mut bypass) = (now, Vec::new(), f64::INFINITY);
         link.push(parcel(now));
         while now != Time::NEVER {
             let seconds = now.since(first).as_secs_f64();
-            sends.extend(link.poll(now, terms, |_| false, &mut left).map(|_| seconds));
+            sends.extend(link.poll(now, terms, |_| false, &mut budget, &mut left).map(|_| seconds));
             if !left.ranges.is_empty() {
                 bypass = bypass.min(seconds);
             }

@@ -217,6 +217,9 @@ pub const LINK_PACKETS_MAX: usize = 64;
 pub const BATCH_BYTES_MAX: usize = 64 * 1024;
 /// Updates in such a packet. Further ones take the next.
 pub const BATCH_UPDATES_MAX: usize = 128;
+/// Bytes of received datagrams that wait for an overloaded node. Further ones are dropped, but
+/// probes have an eighth more.
+pub const BACKLOG_BYTES_MAX: usize = 4 << 20;
 /// Bytes that wait for all members together. Beyond it a node declines to forward, and its own
 /// updates wait. Beyond twice as many, updates are left to syncs.
 pub const RELAY_BYTES_MAX: usize = 16 << 20;

@@ -1,12 +1,12 @@
 //! A simulated host: an address, a clock, a disk, an inbox and at most one process.
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::{AddAssign, Sub};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::io::{RequestError, Stats};
+use tidings_proto::node::backlog::{Backlog, Lane};
 use tidings_proto::node::renewal::Renewal;
 use tidings_proto::trust::Trust;
 use tidings_proto::{Config, Node, NodeId, Time, Tuner};
@@ -128,14 +128,15 @@ const SOCKET_OVERHEAD_BYTES: usize = 704;
 
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
-    waiting: VecDeque<Waiting>,
+    waiting: Backlog<Waiting>,
     datagram_bytes: usize,
     pub(crate) dropped: u64,
 }
 
 impl Inbox {
-    /// Queues an input. If the socket buffer is full, a new datagram is dropped.
+    /// Queues an input, in the order of the library. If the socket buffer is full, a new datagram is dropped.
     pub(crate) fn push(&mut self, input: Waiting, bytes_max: usize) {
+        let mut lane = Lane::Ordinary;
         if let Waiting::Datagram { bytes, .. } = &input {
             let cost = bytes.len() + SOCKET_OVERHEAD_BYTES;
             if self.datagram_bytes + cost > bytes_max {
@@ -143,12 +144,13 @@ impl Inbox {
                 return;
             }
             self.datagram_bytes += cost;
+            lane = Lane::of(bytes);
         }
-        self.waiting.push_back(input);
+        self.waiting.push(input, lane);
     }
 
-    pub(crate) fn pop(&mut self) -> Option<Waiting> {
-        let input = self.waiting.pop_front()?;
+    pub(crate) fn pop(&mut self, now: Time) -> Option<Waiting> {
+        let input = self.waiting.pop(now)?;
         if let Waiting::Datagram { bytes, .. } = &input {
             self.datagram_bytes -= bytes.len() + SOCKET_OVERHEAD_BYTES;
         }
@@ -160,7 +162,7 @@ impl Inbox {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.waiting.clear();
+        self.waiting = Backlog::default();
         self.datagram_bytes = 0;
     }
 }

@@ -12,6 +12,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::io::{
     CommandError, CommandId, Event, Input, MemberChange, Outbox, Output, Reply, RequestId,
 };
+use tidings_proto::limits::BACKLOG_BYTES_MAX;
 use tidings_proto::membership::facts::{FactStore, Facts};
 use tidings_proto::membership::known::Known;
 use tidings_proto::membership::record::Standing;
@@ -42,7 +43,7 @@ pub struct WorldConfig {
     /// unreachable).
     pub unreachable: bool,
     pub disk_latency: Duration,
-    /// The size of the socket buffer of a stopped process. It keeps the oldest datagrams.
+    /// The size of the socket buffer of a stopped or slow process. It keeps the oldest datagrams.
     pub socket_buffer_bytes: usize,
     pub record: Record,
     /// Whether the rules of [`crate::check`] examine every event.
@@ -61,7 +62,7 @@ impl Default for WorldConfig {
             conditions: Conditions::lan(),
             unreachable: true,
             disk_latency: Duration::from_millis(2),
-            socket_buffer_bytes: 212_992,
+            socket_buffer_bytes: BACKLOG_BYTES_MAX,
             record: Record::Counts,
             checks: true,
             text: Text::Off,
@@ -486,7 +487,7 @@ impl World {
         if h.paused.is_some() {
             return;
         }
-        if let Some(input) = h.inbox.pop() {
+        if let Some(input) = h.inbox.pop(self.now) {
             if matches!(input, Waiting::Tick) {
                 h.tick_waiting = false;
             }

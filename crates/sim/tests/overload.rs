@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use tidings_proto::Config;
+use tidings_proto::dissemination::link::WAIT_MAX;
 use tidings_proto::flow::Healing;
 use tidings_proto::io::CommandError;
 use tidings_sim::setup::gossiping;
@@ -280,6 +281,7 @@ fn throttled_gossip_loses_no_probe() {
     world.split_off([0]);
     world.run_for(secs(60));
     write_a_backlog(&mut world);
+    world.run_for(WAIT_MAX); // younger updates are left to the tree
     let repeated = |world: &World| [0, 1, 2].map(|host| world.node(host).stats().probes_repeated);
     let before = repeated(&world);
     world.net.heal();
@@ -295,6 +297,7 @@ fn throttled_gossip_does_not_stall_the_tree() {
     world.split_off([0]);
     world.run_for(secs(60));
     write_a_backlog(&mut world);
+    world.run_for(WAIT_MAX); // younger updates are left to the tree
     world.net.heal();
     for _ in 0..6000 {
         if world.node(0).stats().drop_limited == 0 {

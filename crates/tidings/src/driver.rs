@@ -43,6 +43,7 @@ use tokio::time::Instant;
 
 use self::addresses::OwnAddress;
 pub(crate) use self::attachment::Attachment;
+use self::datagrams::WaitingDatagrams;
 pub(crate) use self::handle::{Ended, Handle, Shared};
 use self::keys::KeyWatch;
 use self::readers::Readers;
@@ -80,6 +81,7 @@ struct Driver {
     is_tunnelled: bool,
     network_log: RateLimitedLog,
     buffer: Vec<u8>,
+    waiting: WaitingDatagrams,
     exchanges: Exchanges,
     losses: Arc<Losses>,
 
@@ -101,7 +103,10 @@ impl Driver {
         while self.ending.is_none() {
             std::future::poll_fn(|cx| self.turn(cx)).await;
             turns += 1;
-            if turns % TURNS_BEFORE_YIELD == 0 || std::mem::take(&mut self.callers.overran) {
+
+            // Without a yield, tokio would let the node read no further datagrams until the backlog ends.
+            let must_yield = std::mem::take(&mut self.callers.overran) || !self.waiting.is_empty();
+            if must_yield || turns % TURNS_BEFORE_YIELD == 0 {
                 tokio::task::yield_now().await;
             }
         }

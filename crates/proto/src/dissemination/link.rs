@@ -1,25 +1,26 @@
-//! Sends the updates of the broadcast tree to one member: collects them into packets, repeats a
-//! packet until it is acknowledged, and gives ranges back if the member does not serve them.
+//! Sends the updates of the broadcast tree to one member: collects them into packets, keeps each
+//! until it is acknowledged, and gives ranges back if the member does not serve them. `congestion`
+//! decides when.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use super::congestion::LinkHealth;
+use super::congestion::{CongestionControl, Duty, LinkStep};
 use super::packing::{Packer, Packing};
 use super::queue::Topic;
+use super::retry_budget::RetryBudget;
 use super::trail::Provenance;
 use super::tree::{Handover, MemberRange, PacketName, TreeAck};
 use crate::base::policy::Mode;
 use crate::base::time::Time;
 use crate::limits::{LINK_BYTES_MAX, LINK_PACKETS_MAX};
+use crate::wire::compression::has_acl_entry;
 
-/// The shortest wait for an acknowledgement. A busy process needs that long to be scheduled.
-const TIMEOUT_MIN: Duration = Duration::from_millis(10);
-/// After this many timeouts, the sender serves the member's range itself.
-const BYPASS_AFTER: u8 = 3;
-/// From this attempt on, each wait is twice as long as the last, up to a tick.
-const BACK_OFF_FROM: u8 = 5;
-const ATTEMPTS: u8 = 12;
+/// The bytes that wait for a silent member. With more, a network partition would fill the room of
+/// all links, and hold up the writes for the members that answer.
+const SILENT_BYTES_MAX: usize = LINK_BYTES_MAX / 32;
 /// About the least that an entry takes in a plain packet.
 const SMALL_UPDATE_BYTES: usize = 64;
 /// How many times [`LINK_BYTES_MAX`] may wait if the updates pack that well.
@@ -50,9 +51,13 @@ impl Parcel {
         self.topic.is_about_member()
     }
 
-    /// Members go before services, and those before all else.
+    /// Members and ACLs go before services, and those before all else.
     fn priority(&self) -> u8 {
-        u8::from(self.is_about_member()) + u8::from(self.topic.is_urgent())
+        match self.topic {
+            Topic::Accusation | Topic::Member => 2,
+            Topic::Service => 1 + u8::from(has_acl_entry(&self.frame)),
+            Topic::State | Topic::Event => 0,
+        }
     }
 
     fn bytes(&self) -> usize {
@@ -71,16 +76,6 @@ pub struct LinkTerms {
     pub window: usize,
 }
 
-/// How a member has answered lately.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LinkHealth {
-    Answers,
-    /// It gets its own copy with retries, but serves no range.
-    Late,
-    /// It gets each packet once.
-    Silent,
-}
-
 /// A packet that waits for its acknowledgement.
 #[derive(Debug)]
 pub struct Flight {
@@ -88,9 +83,6 @@ pub struct Flight {
     pub parcels: Vec<Parcel>,
     /// The packet after its header, as it was last sent.
     pub frames: Vec<u8>,
-    first_sent: Time,
-    last_sent: Time,
-    due: Time,
 }
 
 impl Flight {
@@ -143,39 +135,27 @@ impl Undelivered {
 
 #[derive(Debug)]
 pub struct Link {
-    health: LinkHealth,
     waiting: VecDeque<Parcel>,
     waiting_bytes: usize,
     waiting_bytes_max: usize,
     packer: Packer,
     flights: VecDeque<Flight>,
-    number: u16,
-    /// Grows with each acknowledgement and halves with each loss.
-    window: usize,
-    /// The smoothed round trip and its deviation (Jacobson 1988).
-    round_trip: (Duration, Duration),
-    is_measured: bool,
-    /// When the last new packet left, and when the last acknowledgement came.
+    congestion: CongestionControl,
+    /// When the last new packet left.
     sent: Option<Time>,
-    answered: Option<Time>,
 }
 
 impl Link {
     /// `round_trip` is a guess, which the first acknowledgement replaces.
     pub fn new(round_trip: Duration) -> Link {
         Link {
-            health: LinkHealth::Answers,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             waiting_bytes_max: LINK_BYTES_MAX,
             packer: Packer::default(),
             flights: VecDeque::new(),
-            number: 0,
-            window: 0,
-            round_trip: (round_trip, round_trip / 2),
-            is_measured: false,
+            congestion: CongestionControl::new(round_trip),
             sent: None,
-            answered: None,
         }
     }
 
@@ -184,7 +164,7 @@ impl Link {
     }
 
     pub fn health(&self) -> LinkHealth {
-        self.health
+        self.congestion.health()
     }
 
     pub fn waiting_bytes(&self) -> usize {
@@ -192,7 +172,11 @@ impl Link {
     }
 
     pub fn has_room(&self) -> bool {
-        self.waiting_bytes < self.waiting_bytes_max
+        match self.health() {
+            LinkHealth::Answers => self.waiting_bytes < self.waiting_bytes_max,
+            LinkHealth::Late => self.waiting_bytes < LINK_BYTES_MAX,
+            LinkHealth::Silent => self.waiting_bytes < SILENT_BYTES_MAX,
+        }
     }
 
     pub fn last_sent(&self) -> Time {
@@ -208,7 +192,8 @@ impl Link {
         self.waiting_bytes += parcel.bytes();
         if parcel.topic.is_urgent() {
             // Otherwise a backlog of writes would delay the verdict on a dead member.
-            let place = self.waiting.partition_point(|other| other.priority() >= parcel.priority());
+            let priority = parcel.priority();
+            let place = self.waiting.partition_point(|other| other.priority() >= priority);
             self.waiting.insert(place, parcel);
         } else {
             self.waiting.push_back(parcel);
@@ -217,7 +202,7 @@ impl Link {
 
     /// When a packet can be sent or has to be repeated.
     pub fn next_deadline(&self, terms: LinkTerms) -> Time {
-        self.flights.iter().map(|flight| flight.due).fold(self.send_at(terms), Time::min)
+        self.congestion.next_deadline(terms).min(self.send_at(terms))
     }
 
     /// Returns the next packet to send now, a repeated one or a new one. Updates that are late and
@@ -227,37 +212,44 @@ impl Link {
         now: Time,
         terms: LinkTerms,
         is_outdated: impl Fn(&Parcel) -> bool,
+        budget: &mut RetryBudget,
         left: &mut Undelivered,
     ) -> Option<&Flight> {
-        while let Some(at) = self.flights.iter().position(|flight| flight.due <= now) {
-            self.flights[at].parcels.retain(|it| !is_outdated(it));
-            if self.on_timeout(at, now, terms, left) {
+        // Peers that did not get such an entry within a tick will pull it.
+        let is_pulled = |parcel: &Parcel| {
+            parcel.mode == Some(Mode::PushPull) && now.since(parcel.since) > terms.tick
+        };
+        let is_needed = |parcel: &Parcel| {
+            now.since(parcel.since) <= WAIT_MAX && !is_pulled(parcel) && !is_outdated(parcel)
+        };
+        while let Some(step) = self.congestion.poll(now, terms, budget) {
+            if let Some(at) = self.take_step(step, is_needed, left) {
                 return Some(self.pack_flight(at, now, terms));
             }
-            self.flights.remove(at);
         }
-        let is_useless = |it: &mut Parcel| {
-            let waited = now.since(it.since);
-            waited > WAIT_MAX || waited > terms.tick && is_outdated(it)
-        };
-        while let Some(old) = self.waiting.pop_front_if(is_useless) {
-            self.waiting_bytes -= old.bytes();
-            left.given_up += u64::from(now.since(old.since) > WAIT_MAX);
+
+        if self.send_at(terms) > now {
+            return None;
         }
+
+        self.drop_stale(now, terms, is_outdated, left);
         (self.send_at(terms) <= now).then(|| self.begin_flight(now, terms))
     }
 
     /// Handles an acknowledgement. Returns whether a packet was waiting for it.
-    pub fn on_ack(&mut self, ack: TreeAck, now: Time, left: &mut Undelivered) -> bool {
-        (self.health, self.answered) = (LinkHealth::Answers, Some(now));
-        let at = self.flights.iter().position(|flight| flight.name.number == ack.packet.number);
+    pub fn on_ack(
+        &mut self,
+        ack: TreeAck,
+        now: Time,
+        terms: LinkTerms,
+        budget: &mut RetryBudget,
+        left: &mut Undelivered,
+    ) -> bool {
+        let wanted_window = if self.waiting.is_empty() { terms.window } else { LINK_PACKETS_MAX };
+        self.congestion.on_ack(ack.packet, now, wanted_window, budget);
+
+        let at = self.position_of(ack.packet.number);
         let Some(mut flight) = at.and_then(|at| self.flights.remove(at)) else { return false };
-        if ack.packet.attempt == 0 {
-            self.measure(now.since(flight.first_sent));
-        } else if ack.packet == flight.name {
-            self.measure(now.since(flight.last_sent));
-        }
-        self.window += usize::from(!self.waiting.is_empty() && self.window < LINK_PACKETS_MAX);
         if ack.declined {
             left.take_ranges(&mut flight.parcels);
         }
@@ -266,18 +258,90 @@ impl Link {
 
     /// Stops relying on the member until it answers, and takes all its ranges back.
     pub fn bypass(&mut self, health: LinkHealth, left: &mut Undelivered) {
-        self.health = health;
+        self.congestion.distrust(health);
+        self.take_all_ranges(left);
+    }
+
+    /// Drops the updates that have waited until they are of no use, as far as the next packet reaches.
+    fn drop_stale(
+        &mut self,
+        now: Time,
+        terms: LinkTerms,
+        is_outdated: impl Fn(&Parcel) -> bool,
+        left: &mut Undelivered,
+    ) {
+        let mut position = 0;
+        let mut bytes = 0;
+        while let Some(parcel) = self.waiting.get(position)
+            && bytes <= self.packer.capacity(terms.room)
+        {
+            let waited = now.since(parcel.since);
+            if waited > WAIT_MAX || waited > terms.tick && is_outdated(parcel) {
+                self.waiting_bytes -= parcel.bytes();
+                left.given_up += u64::from(waited > WAIT_MAX);
+                self.waiting.remove(position);
+            } else {
+                bytes += parcel.bytes();
+                position += 1;
+            }
+        }
+    }
+
+    /// Also leaves most of the backlog of a silent member to syncs.
+    fn take_all_ranges(&mut self, left: &mut Undelivered) {
         let flying = self.flights.iter_mut().flat_map(|flight| &mut flight.parcels);
         left.take_ranges(flying.chain(&mut self.waiting));
+
+        while self.health() == LinkHealth::Silent
+            && self.waiting_bytes > SILENT_BYTES_MAX
+            && let Some(parcel) = self.waiting.pop_back_if(|parcel| !parcel.topic.is_urgent())
+        {
+            self.waiting_bytes -= parcel.bytes();
+            left.given_up += 1;
+        }
+    }
+
+    fn position_of(&self, number: u16) -> Option<usize> {
+        self.flights.iter().position(|flight| flight.name.number == number)
+    }
+
+    /// Returns the position of a packet that has to be sent again.
+    fn take_step(
+        &mut self,
+        step: LinkStep,
+        is_needed: impl Fn(&Parcel) -> bool,
+        left: &mut Undelivered,
+    ) -> Option<usize> {
+        let position_of = |number| self.position_of(number).expect("both know the same packets");
+        match step {
+            LinkStep::BypassMember => self.take_all_ranges(left),
+            LinkStep::BypassPacket(number) => {
+                let at = position_of(number);
+                left.take_ranges(&mut self.flights[at].parcels);
+            }
+            LinkStep::GiveUp(number) => {
+                let at = position_of(number);
+                left.given_up += self.flights[at].parcels.len() as u64;
+                self.flights.remove(at);
+            }
+            LinkStep::Retransmit(name) => {
+                let at = position_of(name.number);
+                self.flights[at].name = name;
+                self.flights[at].parcels.retain(is_needed);
+                if !self.flights[at].parcels.is_empty() {
+                    return Some(at);
+                }
+
+                self.flights.remove(at);
+                self.congestion.forget(name.number);
+            }
+        }
+        None
     }
 
     /// An idle link sends at once. A busy one waits a little for a full packet.
     fn send_at(&self, terms: LinkTerms) -> Time {
-        let window = match self.health {
-            LinkHealth::Silent => LINK_PACKETS_MAX,
-            LinkHealth::Answers | LinkHealth::Late => self.window.max(terms.window),
-        };
-        if self.waiting.is_empty() || self.flights.len() >= window {
+        if self.waiting.is_empty() || !self.congestion.is_window_open(terms) {
             return Time::NEVER;
         }
 
@@ -290,7 +354,7 @@ impl Link {
         let is_full = self.waiting_bytes + Handover::BYTES_MAX > self.packer.capacity(terms.room)
             || self.waiting.len() >= self.packer.updates_max();
         let busy_since = self.sent.filter(|_| !is_full);
-        busy_since.map_or(Time::ZERO, |sent| sent + terms.batch.max(self.round_trip.0 / 4))
+        busy_since.map_or(Time::ZERO, |sent| sent + self.congestion.pause(terms))
     }
 
     fn begin_flight(&mut self, now: Time, terms: LinkTerms) -> &Flight {
@@ -309,13 +373,12 @@ impl Link {
         if self.waiting.is_empty() {
             self.waiting.shrink_to(terms.window);
         }
-        self.number = self.number.wrapping_add(1);
-        (self.sent, self.window) = (Some(now), self.window.max(terms.window));
-        let name = PacketName { number: self.number, attempt: 0 };
-        let due = now + self.timeout(0, terms);
-        let frames = Vec::with_capacity(bytes);
-        let flight = Flight { name, parcels, frames, first_sent: now, last_sent: now, due };
-        self.flights.push_back(flight);
+
+        let has_range = parcels.iter().any(|parcel| parcel.range.is_some());
+        let duty = if has_range { Duty::Forward } else { Duty::Keep };
+        let name = self.congestion.begin(duty, now, terms);
+        self.sent = Some(now);
+        self.flights.push_back(Flight { name, parcels, frames: Vec::with_capacity(bytes) });
         self.pack_flight(self.flights.len() - 1, now, terms)
     }
 
@@ -330,68 +393,18 @@ impl Link {
         }
 
         // A relay gets the batches of all writers at once, and would leave most of them to syncs.
-        let gain = match self.health {
-            LinkHealth::Answers => self.packer.capacity(terms.room) / terms.room,
-            LinkHealth::Late | LinkHealth::Silent => 1,
-        };
+        let gain = self.packer.capacity(terms.room) / terms.room;
         self.waiting_bytes_max = LINK_BYTES_MAX * gain.min(PACKED_BACKLOG_MAX);
         &self.flights[at]
-    }
-
-    /// Returns whether the packet is sent again.
-    fn on_timeout(
-        &mut self,
-        at: usize,
-        now: Time,
-        terms: LinkTerms,
-        left: &mut Undelivered,
-    ) -> bool {
-        let attempt = self.flights[at].name.attempt + 1;
-        let is_quiet = self.answered.is_none_or(|answered| answered < self.flights[at].first_sent);
-        if attempt == 1 {
-            self.window /= 2;
-        } else if attempt == ATTEMPTS && is_quiet {
-            self.bypass(LinkHealth::Silent, left);
-        } else if attempt == BYPASS_AFTER && is_quiet && self.health == LinkHealth::Answers {
-            self.bypass(LinkHealth::Late, left);
-        }
-        let due = now + self.timeout(attempt, terms);
-        let flight = &mut self.flights[at];
-        if attempt >= BYPASS_AFTER {
-            left.take_ranges(&mut flight.parcels);
-        }
-        if attempt == ATTEMPTS || self.health == LinkHealth::Silent {
-            left.given_up += flight.parcels.len() as u64;
-            return false;
-        }
-        // Peers that did not get such an entry within a tick will pull it.
-        let is_pulled =
-            |it: &Parcel| it.mode == Some(Mode::PushPull) && now.since(it.since) > terms.tick;
-        flight.parcels.retain(|it| !is_pulled(it) && now.since(it.since) <= WAIT_MAX);
-        (flight.name.attempt, flight.last_sent, flight.due) = (attempt, now, due);
-        !flight.parcels.is_empty()
-    }
-
-    /// How long to wait after a packet that was sent `attempt` times before.
-    fn timeout(&self, attempt: u8, terms: LinkTerms) -> Duration {
-        let (mean, deviation) = self.round_trip;
-        let usual = (mean + (deviation * 4).max(mean / 4)).max(TIMEOUT_MIN);
-        let doubled = usual * (1 << (attempt + 2).saturating_sub(BACK_OFF_FROM));
-        doubled.min(terms.tick).max(usual)
-    }
-
-    fn measure(&mut self, sample: Duration) {
-        let (mean, deviation) = self.round_trip;
-        self.round_trip = match std::mem::replace(&mut self.is_measured, true) {
-            true => ((mean * 7 + sample) / 8, (deviation * 3 + mean.abs_diff(sample)) / 4),
-            false => (sample, sample / 2),
-        };
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::policy::{ACL, SERVICES};
+    use crate::wire::codec::put_bytes;
+    use crate::wire::frame::{kind, put_frame};
 
     const MS: Duration = Duration::from_millis(1);
     const TERMS: LinkTerms = LinkTerms {
@@ -416,38 +429,69 @@ mod tests {
     /// Runs the link without answers. Returns the millisecond of each packet, and of the bypass.
     fn unanswered(link: &mut Link) -> (Vec<u64>, Option<u64>) {
         let (mut left, mut sent, mut bypassed) = (Undelivered::default(), Vec::new(), None);
-        while let Some(now) = Some(link.next_deadline(TERMS)).filter(|&at| at != Time::NEVER) {
-            sent.extend(link.poll(now, TERMS, |_| false, &mut left).map(|_| now.as_millis()));
+        let mut budget = RetryBudget::default();
+        let mut now = Time::ZERO;
+        while now != Time::NEVER {
+            let flight = link.poll(now, TERMS, |_| false, &mut budget, &mut left);
+            sent.extend(flight.map(|_| now.as_millis()));
             bypassed = bypassed.or(left.ranges.pop().map(|_| now.as_millis()));
+            now = link.next_deadline(TERMS).max(now);
         }
         (sent, bypassed)
     }
 
     #[test]
-    fn a_silent_member_is_bypassed_after_three_tries_and_given_up_after_twelve() {
+    fn a_silent_member_is_bypassed_and_then_gets_each_packet_once() {
         let mut link = link_with(1, Mode::Push);
-        let tries = vec![0, 10, 20, 30, 40, 60, 100, 180, 340, 540, 740, 940];
-        assert_eq!(unanswered(&mut link), (tries, Some(30)));
+        assert_eq!(unanswered(&mut link), (vec![0, 10, 20, 60, 220, 860], Some(30)));
         link.push(Parcel { range: None, ..parcel(Mode::Push) });
         assert_eq!((unanswered(&mut link).0.len(), link.health()), (1, LinkHealth::Silent));
     }
 
     #[test]
+    fn a_silent_member_holds_little_of_the_room_of_all_links() {
+        let (mut link, mut left) = (link_with(2000, Mode::Push), Undelivered::default());
+        link.bypass(LinkHealth::Silent, &mut left);
+        assert!(link.waiting_bytes() <= SILENT_BYTES_MAX);
+        assert_eq!((left.ranges.len(), left.given_up as usize), (2000, 2000 - link.waiting.len()));
+    }
+
+    #[test]
     fn an_entry_that_peers_pull_is_not_repeated_after_a_tick() {
-        assert_eq!(unanswered(&mut link_with(1, Mode::PushPull)).0.last(), Some(&180));
+        assert_eq!(unanswered(&mut link_with(1, Mode::PushPull)).0.last(), Some(&60));
+    }
+
+    #[test]
+    fn a_change_of_the_acls_overtakes_services_and_keys() {
+        let mut link = link_with(1, Mode::Push);
+        for keyspace in [SERVICES, ACL] {
+            let mut frame = Vec::new();
+            put_frame(&mut frame, kind::ENTRY, |body| {
+                body.extend([0; 5]);
+                put_bytes(body, keyspace.as_bytes());
+            });
+            let topic = Topic::of_keyspace(keyspace);
+            link.push(Parcel { frame: frame.into(), topic, ..parcel(Mode::Push) });
+        }
+
+        assert!(link.waiting[0].frame.ends_with(ACL.as_bytes()));
+        assert!(link.waiting[1].frame.ends_with(SERVICES.as_bytes()));
     }
 
     #[test]
     fn acknowledgements_pace_full_packets_and_the_rest_waits_for_the_batch() {
         let (mut link, mut left) = (link_with(16, Mode::Push), Undelivered::default());
         let mut next = |link: &mut Link| {
-            link.poll(Time::ZERO, TERMS, |_| false, &mut left).map(|it| (it.name, it.parcels.len()))
+            let flight =
+                link.poll(Time::ZERO, TERMS, |_| false, &mut RetryBudget::default(), &mut left);
+            flight.map(|flight| (flight.name, flight.parcels.len()))
         };
         let [Some((first, 5)), Some((_, 5)), None] = [(); 3].map(|()| next(&mut link)) else {
             panic!("the window allows two packets of five updates");
         };
         let mut declined = Undelivered::default();
-        assert!(link.on_ack(TreeAck { packet: first, declined: true }, Time::ZERO, &mut declined));
+        let ack = TreeAck { packet: first, declined: true };
+        assert!(link.on_ack(ack, Time::ZERO, TERMS, &mut RetryBudget::default(), &mut declined));
         assert_eq!(declined.ranges.len(), 5);
         assert!(matches!([(); 2].map(|()| next(&mut link)), [Some((_, 5)), None]));
         assert_eq!(link.send_at(TERMS), Time::ZERO + TERMS.batch);

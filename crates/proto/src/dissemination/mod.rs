@@ -2,6 +2,7 @@
 //! order of user events, and the path that an update has taken.
 
 pub mod audience;
+mod congestion;
 pub mod event_parts;
 pub mod events;
 pub mod forwarded;
@@ -10,6 +11,8 @@ pub mod link;
 pub mod packing;
 pub mod pull;
 pub mod queue;
+pub mod retry_budget;
+mod round_trip;
 pub mod rounds;
 pub mod surge;
 pub mod trail;

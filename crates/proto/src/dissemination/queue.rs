@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use super::trail::Provenance;
-use crate::base::policy::{EXTERNALS, SERVICES};
+use crate::base::policy::{ACL, EXTERNALS, SERVICES};
 use crate::base::slots::SlotIndex;
 use crate::base::time::Time;
 
@@ -29,8 +29,9 @@ pub enum Topic {
 }
 
 impl Topic {
+    /// ACLs count as services, so that a deleted token does not wait behind keys.
     pub fn of_keyspace(keyspace: &str) -> Topic {
-        if matches!(keyspace, SERVICES | EXTERNALS) { Topic::Service } else { Topic::State }
+        if matches!(keyspace, SERVICES | EXTERNALS | ACL) { Topic::Service } else { Topic::State }
     }
 
     pub fn is_about_member(self) -> bool {

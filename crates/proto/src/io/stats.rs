@@ -71,6 +71,7 @@ counters! {
     drop_impersonated: "Packets dropped because they name a false sender.",
     drop_own: "Packets dropped because they name this node as their sender.",
     drop_oversized: "Packets dropped because they were too large.",
+    drop_overloaded: "Packets dropped because too many were waiting for this node.",
     drop_limited: "Packets dropped because their sender exceeded its allowance.",
     drop_unknown_response: "Responses dropped because no request waited for them.",
     drop_unproven: "Frames dropped because their sender is not a known member.",

@@ -21,6 +21,7 @@
 //! | `components` | creates the contexts, runs the timers and delivers the notices |
 //! | `commands`, `settings` | dispatches user commands and new settings |
 //! | `packets`, `probes`, `tree_packets` | dispatches the frames of datagrams |
+//! | `backlog` | orders the datagrams that wait; the caller owns it |
 //! | `requests`, `serving` | dispatches the responses to requests, and the requests of peers |
 //! | `long_responses` | carries a response in pieces if it is too long for one message |
 //! | `trusting` | takes certificates, and dispatches the commands for signed state |
@@ -32,6 +33,7 @@ mod acl;
 mod aggregates;
 #[cfg(test)]
 mod alone;
+pub mod backlog;
 mod commands;
 mod components;
 mod env;
@@ -330,7 +332,7 @@ impl Node {
     /// ends without leaving; otherwise its next start has to fetch them again.
     pub fn commit(&mut self, out: &mut Outbox) {
         std::mem::swap(&mut self.env.out, out);
-        self.with_signed(|signed| signed.store_now());
+        self.with_signed(|signed| signed.store_all());
         self.replica().flush_disk(true);
         std::mem::swap(&mut self.env.out, out);
     }

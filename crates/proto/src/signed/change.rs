@@ -33,7 +33,7 @@ impl SignedChange {
         parts_max: usize,
     ) -> Option<Vec<Arc<[u8]>>> {
         assert!(parts_max <= PARTS_MAX, "peers would refuse the change");
-        let room = root.collection().frame_room() - root.bytes().len() - OTHER_BYTES;
+        let room = room_beside(root);
 
         let mut records = Vec::new();
         for (key, edit) in edits {
@@ -45,20 +45,15 @@ impl SignedChange {
             }
         }
 
-        let count = records.len().div_ceil(room).max(1);
-        let frame_of = |number: usize| {
-            let mut frame = Vec::new();
-            root.collection().put(&mut frame, |out| {
-                put_frame(out, kind::SIGNED_CHANGE, |out| {
-                    put_bytes(out, root.bytes());
-                    out.extend_from_slice(&base.top.hash[..BASE_BYTES]);
-                    out.extend([number as u8, count as u8]);
-                    put_bytes(out, records.chunks(room).nth(number).unwrap_or_default());
-                });
-            });
-            Arc::from(frame)
-        };
-        Some((0..count).map(frame_of).collect())
+        Some(cut_into_frames(root, &base.top.hash[..BASE_BYTES], &records))
+    }
+
+    /// The frames in which a relay passes on a change that it has checked. It cuts the records
+    /// anew, because the parts of a faulty sender may be too long. `None` if they would be too many.
+    pub fn forwarded(&self, root: &SignedRoot) -> Option<Vec<Arc<[u8]>>> {
+        let records = self.records().expect("a checked change has all its parts");
+        let fits = records.len() <= PARTS_MAX * room_beside(root);
+        fits.then(|| cut_into_frames(root, &self.base, &records))
     }
 
     /// Reads one part. Does not check the signatures.
@@ -111,11 +106,7 @@ impl SignedChange {
     }
 
     pub fn edits(&self) -> Decoded<Edits> {
-        let mut records = Vec::new();
-        for part in &self.parts {
-            records.extend_from_slice(part.as_ref().ok_or(DecodeError::Truncated("change"))?);
-        }
-
+        let records = self.records()?;
         let mut r = Reader::new(&records);
         let mut edits = Edits::new();
         while !r.is_empty() {
@@ -129,6 +120,37 @@ impl SignedChange {
         }
         Ok(edits)
     }
+
+    fn records(&self) -> Decoded<Vec<u8>> {
+        let mut records = Vec::new();
+        for part in &self.parts {
+            records.extend_from_slice(part.as_ref().ok_or(DecodeError::Truncated("change"))?);
+        }
+        Ok(records)
+    }
+}
+
+/// The bytes of records in one part.
+fn room_beside(root: &SignedRoot) -> usize {
+    root.collection().frame_room() - root.bytes().len() - OTHER_BYTES
+}
+
+fn cut_into_frames(root: &SignedRoot, base: &[u8], records: &[u8]) -> Vec<Arc<[u8]>> {
+    let room = room_beside(root);
+    let count = records.len().div_ceil(room).max(1);
+    let frame_of = |number: usize| {
+        let mut frame = Vec::new();
+        root.collection().put(&mut frame, |out| {
+            put_frame(out, kind::SIGNED_CHANGE, |out| {
+                put_bytes(out, root.bytes());
+                out.extend_from_slice(base);
+                out.extend([number as u8, count as u8]);
+                put_bytes(out, records.chunks(room).nth(number).unwrap_or_default());
+            });
+        });
+        Arc::from(frame)
+    };
+    (0..count).map(frame_of).collect()
 }
 
 const BASE_BYTES: usize = 16;
@@ -186,6 +208,7 @@ mod tests {
         fn a_change_applies_once_all_parts_are_here_in_any_order(edits in edits()) {
             let base = Content::empty();
             let mut frames = SignedChange::frames(&root(), base, &edits, PARTS_MAX).unwrap();
+            let sent = frames.clone();
             let single = SignedChange::frames(&root(), base, &edits, 1);
             prop_assert_eq!(single.is_some(), frames.len() == 1);
 
@@ -198,6 +221,7 @@ mod tests {
             prop_assert!(change.applies_to(base));
             prop_assert_eq!(change.apply(base).is_ok(), edits.values().all(Option::is_some));
             prop_assert_eq!(change.edits(), Ok(edits));
+            prop_assert_eq!(change.forwarded(&root()), Some(sent));
         }
 
         #[test]

@@ -9,6 +9,7 @@ pub mod collection;
 pub mod comparison;
 pub mod content;
 pub mod fingerprint;
+pub mod health;
 pub mod inventory;
 pub mod retained;
 pub mod root;

@@ -60,7 +60,7 @@ pub fn plain_frames(body: &[u8], bytes_max: usize) -> Decoded<Cow<'_, [u8]>> {
 }
 
 /// The compressed length would then let a client test guesses at the records of ACLs.
-fn has_acl_entry(frames: &[u8]) -> bool {
+pub(crate) fn has_acl_entry(frames: &[u8]) -> bool {
     let mut entries = Frames::new(frames).flatten().filter(|&(frame, _)| frame == kind::ENTRY);
     entries.any(|(_, entry)| {
         let after_checksum = entry.get(1 + size_of::<u32>()..).unwrap_or_default();

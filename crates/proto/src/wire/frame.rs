@@ -188,6 +188,13 @@ pub fn put_frame(out: &mut Vec<u8>, kind: u8, write: impl FnOnce(&mut Vec<u8>)) 
     *last = value as u8;
 }
 
+/// Whether a packet that begins with this frame is a probe or its answer. Some acks follow a
+/// coordinate.
+pub fn is_probe(frame: u8) -> bool {
+    use kind::{ACK, COORDINATE, INDIRECT_ACK, NACK, NOT_ME, PING, PING_REQ, SHORT_PING};
+    matches!(frame, PING | SHORT_PING | ACK | COORDINATE | PING_REQ | INDIRECT_ACK | NACK | NOT_ME)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -35,15 +35,20 @@ impl Senders {
 }
 
 impl Driver {
-    pub(super) fn on_datagram(&mut self, from: SocketAddr, datagram: &mut [u8]) {
+    /// The proven sender and the packet of a datagram, unless it is dropped.
+    pub(super) fn check_datagram<'a>(
+        &mut self,
+        from: SocketAddr,
+        datagram: &'a mut [u8],
+    ) -> Option<(Option<NodeId>, &'a [u8])> {
         let checked = match &mut self.senders {
             None => self.security.check(datagram).map(|bytes| (None, bytes)),
             Some(it) => it.datagrams.check(&mut self.security, datagram, self.host.wall_ms()),
         };
-        let (sender, bytes) = match checked {
-            Ok(checked) => checked,
-            Err(why) => return self.on_dropped(why, from),
-        };
+        checked.map_err(|why| self.on_dropped(why, from)).ok()
+    }
+
+    pub(super) fn feed_datagram(&mut self, from: SocketAddr, sender: Option<NodeId>, bytes: &[u8]) {
         self.senders.iter_mut().for_each(|it| it.datagrams.answering = Some((from, sender)));
         self.feed(Input::Datagram { from, sender, bytes });
         self.senders.iter_mut().for_each(|it| it.datagrams.answering = None);

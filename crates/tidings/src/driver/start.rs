@@ -12,6 +12,7 @@ use tidings_proto::{Config, Identity, Tuner, View};
 use tokio::sync::{mpsc, watch};
 
 use super::addresses::OwnAddress;
+use super::datagrams::WaitingDatagrams;
 use super::departure::Departure;
 use super::keys::KeyWatch;
 use super::readers::Readers;
@@ -173,6 +174,7 @@ impl Driver {
             is_tunnelled,
             network_log: RateLimitedLog::default(),
             buffer: vec![0; DATAGRAM_BYTES_MAX],
+            waiting: WaitingDatagrams::default(),
             exchanges: Exchanges::new(listener, lasting),
             losses: Arc::default(),
             storage: parts.storage,

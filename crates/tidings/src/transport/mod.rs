@@ -122,6 +122,7 @@ pub(crate) struct Losses {
     pub(crate) unproven: AtomicU64,
     pub(crate) unsigned: AtomicU64,
     pub(crate) network: AtomicU64,
+    pub(crate) overloaded: AtomicU64,
     /// Messages on lasting streams whose senders lack a role.
     pub(crate) rejected: AtomicU64,
 }
@@ -150,6 +151,7 @@ impl Losses {
             (&mut stats.connections_unproven, &self.unproven),
             (&mut stats.drop_unsigned, &self.unsigned),
             (&mut stats.drop_network, &self.network),
+            (&mut stats.drop_overloaded, &self.overloaded),
             (&mut stats.signatures_rejected, &self.rejected),
         ] {
             *stat += counter.load(Ordering::Relaxed);

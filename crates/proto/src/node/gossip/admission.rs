@@ -12,7 +12,7 @@ use crate::flow::buckets::{Allowance, Buckets};
 use crate::limits::UNKNOWN_SENDERS_MAX;
 use crate::membership::table::Slot;
 use crate::state::entry::Advert;
-use crate::wire::frame::{Frames, kind};
+use crate::wire::frame::{Frames, is_probe, kind};
 use crate::wire::packet::HEADER_BYTES;
 
 /// The fixed cost of a packet, in bytes: receiving and answering it.
@@ -197,12 +197,8 @@ fn fetches_service(request: &[u8]) -> bool {
 
 /// How far a packet may overdraw the bucket, by its first frame. Updates may be piggybacked on it.
 fn overdraft_share(bytes: &[u8]) -> f32 {
-    use kind::{ACK, COORDINATE, INDIRECT_ACK, NACK, NOT_ME, PING, PING_REQ, SHORT_PING};
     match bytes.get(HEADER_BYTES).copied() {
-        // Some acks follow a coordinate.
-        Some(PING | SHORT_PING | ACK | COORDINATE | PING_REQ | INDIRECT_ACK | NACK | NOT_ME) => {
-            LIVENESS_SHARE
-        }
+        Some(frame) if is_probe(frame) => LIVENESS_SHARE,
         Some(kind::HANDOVER | kind::TREE_ACK) => TREE_SHARE,
         _ => 0.0,
     }

@@ -11,6 +11,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::dissemination::link::{Link, LinkHealth, LinkTerms, Parcel, Undelivered};
 use crate::dissemination::packing::Packing;
+use crate::dissemination::retry_budget::RetryBudget;
 use crate::dissemination::tree::{Branch, MemberRange, Order, TreeAck};
 use crate::limits::{LINK_BYTES_MAX, LINK_URGENT_MAX, RELAY_BYTES_MAX};
 use crate::membership::facts::BATCHES_SINCE;
@@ -33,6 +34,7 @@ const UNHEARD_PACKETS_MAX: u8 = 16;
 #[derive(Debug)]
 pub(super) struct Links {
     pub(super) order: Order,
+    pub(super) retries: RetryBudget,
     children: BTreeMap<Slot, Child>,
     /// The deadline of each busy link.
     timers: BTreeSet<(Time, Slot)>,
@@ -55,6 +57,7 @@ impl Links {
     pub(super) fn new() -> Links {
         Links {
             order: Order::default(),
+            retries: RetryBudget::default(),
             children: BTreeMap::new(),
             timers: BTreeSet::new(),
             waiting_bytes: 0,
@@ -125,7 +128,8 @@ impl GossipCx<'_> {
         let (terms, links, mut left) =
             (self.link_terms(), &mut self.gossip.links, Undelivered::default());
         let Some(child) = links.children.get_mut(&from) else { return false };
-        let was_expected = child.link.on_ack(ack, self.env.now.mono, &mut left);
+        let now = self.env.now.mono;
+        let was_expected = child.link.on_ack(ack, now, terms, &mut links.retries, &mut left);
         links.unheard.on_answer(self.table, from, std::mem::take(&mut child.unproven));
         links.recount(from, terms);
         self.take_back(left);
@@ -185,7 +189,11 @@ impl GossipCx<'_> {
         if !is_unreached || table.is_suspect(slot) || parcel.range == range {
             return;
         }
-        if let Some(&helper) = table.live().iter().find(|&&other| self.is_reliable(other)) {
+
+        // If all members had the same helper, a few slow ones would overload it too.
+        let live = table.live();
+        let (earlier, later) = live.split_at(slot as usize % live.len().max(1));
+        if let Some(&helper) = later.iter().chain(earlier).find(|&&other| self.is_reliable(other)) {
             self.queue_for(helper, Parcel { range, ..parcel.clone() });
         }
     }
@@ -230,7 +238,8 @@ impl GossipCx<'_> {
         let (mut start, state) = (None, self.state);
         let is_outdated = |parcel: &Parcel| state.is_outdated(&parcel.frame, self.env);
         // Somebody may have invented this member to direct traffic at its address.
-        if let Some(flight) = child.link.poll(now, terms, is_outdated, &mut left)
+        if let Some(flight) =
+            child.link.poll(now, terms, is_outdated, &mut links.retries, &mut left)
             && !links.unheard.reached_limit(self.table, slot, now)
         {
             links.unheard.count(self.table, &[slot], now);

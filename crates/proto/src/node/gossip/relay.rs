@@ -15,9 +15,11 @@ use crate::config::Broadcast;
 use crate::dissemination::forwarded::{Forwarded, Forwarding};
 use crate::dissemination::link::{Parcel, WAIT_MAX};
 use crate::dissemination::queue::{Encoded, Topic};
+use crate::dissemination::retry_budget::Retry;
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::{MemberRange, TreeAck};
 use crate::flow::budget::Traffic;
+use crate::flow::transmit_limit;
 use crate::limits::RELAY_BYTES_MAX;
 use crate::membership::facts::TREE_SINCE;
 use crate::membership::table::{ME, Slot, Table};
@@ -144,10 +146,23 @@ impl GossipCx<'_> {
         }
     }
 
-    /// Whether a sync has overtaken the tree, which still delivers this update to the others.
-    pub(crate) fn has_overtaken(&self, via: Source, written: Hlc) -> bool {
-        let age = || Duration::from_millis(self.env.now.wall_ms.abs_diff(written.wall_ms()));
-        via == Source::Sync && age() < self.env.config.tick && uses_tree(self.env, self.table)
+    /// Whether to gossip an update that is new here. If a sync has brought a recent one, the tree may
+    /// only be late, and still deliver it to the others.
+    pub(crate) fn may_pass_on(&mut self, via: Source, written: Hlc) -> bool {
+        let age = Duration::from_millis(self.env.now.wall_ms.abs_diff(written.wall_ms()));
+        if via != Source::Sync || age > WAIT_MAX || !uses_tree(self.env, self.table) {
+            return true;
+        }
+
+        let packets = transmit_limit(self.env.config.transmit_factor, self.table.size());
+        age >= self.env.config.tick && self.may_push_repair(packets as usize)
+    }
+
+    /// Whether so many packets may go to random peers, with an update that the tree has missed.
+    /// If not, each member that lacks the update finds that out by a probe, and fetches it.
+    pub(crate) fn may_push_repair(&mut self, packets: usize) -> bool {
+        let push = Retry::RepairPush { packets: packets as u32 };
+        self.gossip.links.retries.try_spend(push, self.env.now.mono)
     }
 
     /// Whether this node has the means to forward updates now.

@@ -96,7 +96,7 @@ impl ReplicaCx<'_> {
 
         // Gossip would multiply a large event that nearly all members have.
         let is_large_repair = is_large && complete;
-        if !is_large_repair && !self.gossip().has_overtaken(via, timestamp) {
+        if !is_large_repair && self.gossip().may_pass_on(via, timestamp) {
             let end = self.replica.events.newest_number() + 1;
             for number in end - u64::from(parts)..end {
                 self.gossip().spread(Topic::Event, number, via);

@@ -244,7 +244,7 @@ impl SignedCx<'_> {
                 let base = self.base_of(&change, &root.subject).expect("the change applies");
                 match change.apply(base) {
                     Ok(content) if content.top.hash == root.hash => {
-                        self.take(root, content, Learned::Change { bytes: change.bytes() });
+                        self.take(root, content, Learned::Change(&change));
                     }
                     _ => self.env.reject_forgery(CONTENT),
                 }

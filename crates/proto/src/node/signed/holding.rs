@@ -9,6 +9,7 @@ use crate::io::Alarm;
 use crate::limits::{DOCUMENTS_MAX, PROTECTED_MAX};
 use crate::node::signed::ahead::is_ahead;
 use crate::node::signed::{Held, Signed, SignedCx};
+use crate::signed::change::SignedChange;
 use crate::signed::content::{Blob, Blobs, Content};
 use crate::signed::inventory::Inventory;
 use crate::signed::retained::Version;
@@ -21,13 +22,11 @@ pub(super) const CONTENT: &str = "the content of a signed document";
 pub(super) const MISMATCH: &str = "it does not match the signed root";
 
 /// How this node has come by a version.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Learned {
+#[derive(Clone, Copy)]
+pub(super) enum Learned<'a> {
     Own,
     /// A peer has pushed its records.
-    Change {
-        bytes: usize,
-    },
+    Change(&'a SignedChange),
     /// A peer has pushed its root.
     Root,
     Comparison,
@@ -143,7 +142,7 @@ impl SignedCx<'_> {
         root: Arc<SignedRoot>,
         top: Blob,
         arrived: &Blobs,
-        learned: Learned,
+        learned: Learned<'_>,
     ) -> bool {
         let before = self.signed.content(&root.subject);
         let Ok(content) = Content::assemble(top, before, arrived, root.authorship.limits()) else {
@@ -158,7 +157,7 @@ impl SignedCx<'_> {
         &mut self,
         root: Arc<SignedRoot>,
         content: Content,
-        learned: Learned,
+        learned: Learned<'_>,
     ) -> bool {
         self.signed.lag.on_content(&root);
 
@@ -200,7 +199,7 @@ impl SignedCx<'_> {
     }
 
     /// Makes a complete version the one that this node holds, and passes it on.
-    pub(super) fn install(&mut self, new: SignedDocument, learned: Learned) {
+    pub(super) fn install(&mut self, new: SignedDocument, learned: Learned<'_>) {
         assert_eq!(new.content.top.hash, new.root.hash, "only what was signed is held");
         let subject = new.root.subject.clone();
         let now = self.env.now;
@@ -235,7 +234,7 @@ impl SignedCx<'_> {
     }
 
     /// No author can make the others take more than 200 versions or a megabyte a second.
-    fn rest_after(&self, new: &SignedDocument, learned: Learned) -> Time {
+    fn rest_after(&self, new: &SignedDocument, learned: Learned<'_>) -> Time {
         let now = self.env.now.mono;
         let held = self.signed.documents.get(&new.root.subject);
         let paid_until = held.map_or(Time::ZERO, |held| held.rest_until).max(now - SAVED_REST);
@@ -246,7 +245,9 @@ impl SignedCx<'_> {
         match learned {
             Learned::Own => paid_until,
             // Its leaves were only hashed here, which is much cheaper than to fetch and read them.
-            Learned::Change { bytes } => paid_until + VERSION_REST + rest_for(bytes + added / 32),
+            Learned::Change(change) => {
+                paid_until + VERSION_REST + rest_for(change.bytes() + added / 32)
+            }
             Learned::Root | Learned::Comparison => paid_until + VERSION_REST + rest_for(added),
         }
     }

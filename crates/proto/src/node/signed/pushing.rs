@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::base::policy::ACL;
 use crate::base::time::Time;
 use crate::node::env::BytesFor;
 use crate::node::signed::answering::{put_statement, root_frame};
@@ -19,7 +20,8 @@ use crate::wire::packet::HEADER_BYTES;
 /// What waits to be pushed.
 #[derive(Default)]
 pub(super) struct Fresh {
-    /// The frames of each document, oldest first. Documents take turns, and no list is empty.
+    /// The frames of each document, oldest first. Documents take turns after the ACLs, and no list
+    /// is empty.
     documents: VecDeque<(Subject, VecDeque<Arc<[u8]>>)>,
     statements: Vec<Statement>,
     statements_paid_until: Time,
@@ -47,6 +49,13 @@ impl Fresh {
 
     fn frames_of(&mut self, subject: &Subject) -> Option<&mut VecDeque<Arc<[u8]>>> {
         let position = self.documents.iter().position(|(other, _)| other == subject);
+        if position.is_none() && *subject.keyspace == *ACL {
+            // A deleted token must not wait behind services, nor be dropped for them.
+            self.documents.truncate(DOCUMENTS_MAX - 1);
+            self.documents.push_front((subject.clone(), VecDeque::new()));
+            return self.documents.front_mut().map(|(_, frames)| frames);
+        }
+
         let position = position.unwrap_or(self.documents.len());
         if position == self.documents.len() && position < DOCUMENTS_MAX {
             self.documents.push_back((subject.clone(), VecDeque::new()));
@@ -74,7 +83,10 @@ impl Fresh {
                 && frames.len() > 1
             {
                 frames.pop_front();
-                self.documents.push_back((subject, frames));
+                match *subject.keyspace == *ACL {
+                    true => self.documents.push_front((subject, frames)),
+                    false => self.documents.push_back((subject, frames)),
+                }
             }
         }
     }
@@ -100,8 +112,7 @@ impl SignedCx<'_> {
             return;
         }
         self.signed.fresh.rest_until = self.env.now.mono + PUSH_INTERVAL;
-        // With ln n + 4 peers, one push in fifty misses a node (Kermarrec et al. 2003).
-        let fanout = libm::log(self.swim.table().size() as f64) as usize + 5;
+        let fanout = self.push_fanout();
         for _ in 0..PACKETS_PER_PUSH {
             let copies = if self.signed.fresh.statements.is_empty() { fanout } else { 2 * fanout };
             let frames =
@@ -111,6 +122,17 @@ impl SignedCx<'_> {
             }
             self.push(&frames, copies);
         }
+    }
+
+    /// About how many packets [`SignedCx::push_version`] sends for these frames.
+    pub(super) fn packets_to_push(&self, frames: &[Arc<[u8]>]) -> usize {
+        let parts = if frames.len() <= PUSHED_PARTS_MAX { frames.len() } else { 1 };
+        parts * self.push_fanout()
+    }
+
+    /// With ln n + 4 peers, one push in fifty misses a node (Kermarrec et al. 2003).
+    fn push_fanout(&self) -> usize {
+        libm::log(self.swim.table().size() as f64) as usize + 5
     }
 
     fn push(&mut self, frames: &[u8], copies: usize) {

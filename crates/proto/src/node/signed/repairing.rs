@@ -56,6 +56,13 @@ impl SignedRepair {
         }
     }
 
+    /// After its first few sources, a node asks one in each period. Otherwise members that start
+    /// together would each compare with all others, while they wait for their seeds.
+    fn is_pausing(&self, now: Time, period: Duration) -> bool {
+        let is_recent = |&(since, _): &(Time, bool)| now.since(since) < period;
+        self.sources.len() >= SOURCES_MAX && self.sources.values().any(is_recent)
+    }
+
     /// Members with different retentions differ for good, so the pause doubles.
     fn is_time_for_departed(&mut self, now: Time, period: Duration) -> bool {
         let first_pause = period * DEPARTED_PERIODS;
@@ -172,7 +179,8 @@ impl SignedCx<'_> {
         let is_fetching = !is_synced
             && (self.signed.pulls.has_young_comparison(now, period)
                 || self.awaits_slow_comparison(now));
-        if let Some(&slot) = unasked.first().filter(|_| !is_fetching) {
+        let must_wait = is_fetching || !is_synced && self.signed.repair.is_pausing(now, period);
+        if let Some(&slot) = unasked.first().filter(|_| !must_wait) {
             self.compare_with(slot, Extent::All, Occasion::Timer);
         }
     }

@@ -60,24 +60,29 @@ impl Spreading {
 
 impl SignedCx<'_> {
     /// Passes on a version that was just installed.
-    pub(super) fn spread(&mut self, old: &Content, new: &SignedDocument, learned: Learned) {
+    pub(super) fn spread(&mut self, old: &Content, new: &SignedDocument, learned: Learned<'_>) {
         let now = self.env.now;
         let root = &new.root;
         let age = Duration::from_millis(now.wall_ms.saturating_sub(root.version));
         let is_news = self.signed.is_synced() && age < self.env.config.probe_period * NEWS_PERIODS;
         let was_pushed = self.signed.arrivals.has(&root.subject);
-        if learned == Learned::Comparison && !is_news && !was_pushed {
+        if matches!(learned, Learned::Comparison) && !is_news && !was_pushed {
             return;
         }
 
-        let frames = frames_of(old, new);
+        let frames = match learned {
+            Learned::Change(change) => change.forwarded(root),
+            Learned::Own | Learned::Root | Learned::Comparison => change_between(old, new),
+        };
+        let frames = frames.unwrap_or_else(|| vec![root_frame(new)]);
         let takes_tree = root.authorship.takes_tree();
         if takes_tree {
             self.signed.spreading.keep(root.print, frames.clone(), now.mono);
         }
 
         let routes = self.settle_arrivals(&root.subject);
-        if learned != Learned::Own && routes.iter().any(|route| matches!(route, Route::Tree(_))) {
+        let came_by_tree = routes.iter().any(|route| matches!(route, Route::Tree(_)));
+        if came_by_tree && !matches!(learned, Learned::Own) {
             return;
         }
 
@@ -90,6 +95,8 @@ impl SignedCx<'_> {
                 let push_at = now.mono + 2 * self.env.requested.tick;
                 self.signed.spreading.repaired.push_back((push_at, root.subject.clone()));
             }
+            Learned::Own => self.push_version(new, frames),
+            _ if takes_tree => self.push_repair(new, frames),
             _ => self.push_version(new, frames),
         }
     }
@@ -123,7 +130,16 @@ impl SignedCx<'_> {
         while let Some((_, subject)) = self.signed.spreading.repaired.pop_front_if(is_due) {
             let Some(document) = self.signed.document(&subject).cloned() else { continue };
             let kept = self.signed.spreading.frames.get(&document.root.print).cloned();
-            self.push_version(&document, kept.unwrap_or_else(|| vec![root_frame(&document)]));
+            self.push_repair(&document, kept.unwrap_or_else(|| vec![root_frame(&document)]));
+        }
+    }
+
+    /// Pushes a version that the tree should have brought. If the tree is only late, because the
+    /// members are overloaded, unlimited pushes would keep them so.
+    fn push_repair(&mut self, document: &SignedDocument, frames: Vec<Arc<[u8]>>) {
+        let packets = self.packets_to_push(&frames);
+        if !self.may_use_tree() || self.gossip().may_push_repair(packets) {
+            self.push_version(document, frames);
         }
     }
 
@@ -149,14 +165,13 @@ pub(super) fn reads_changes(facts: &Facts) -> bool {
     facts.protocol >= SIGNED_CHANGES_SINCE
 }
 
-/// The parts of the change or, if it is too large, the root.
-fn frames_of(old: &Content, new: &SignedDocument) -> Vec<Arc<[u8]>> {
+/// The frames of the change, unless it is too large.
+fn change_between(old: &Content, new: &SignedDocument) -> Option<Vec<Arc<[u8]>>> {
     let edits = new.content.edits_since(old);
     let frames = SignedChange::frames(&new.root, old, &edits, PARTS_MAX);
 
     // A dishonest author can cut its leaves in other places. Receivers would blame this node.
-    let frames = frames.filter(|_| old.edited(&edits).top.hash == new.root.hash);
-    frames.unwrap_or_else(|| vec![root_frame(new)])
+    frames.filter(|_| old.edited(&edits).top.hash == new.root.hash)
 }
 
 /// A relay that has dropped the frames of a version declines it, and the sender takes its place.

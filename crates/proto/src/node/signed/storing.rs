@@ -12,6 +12,7 @@ use crate::node::signed::revoked::{REVOKED_MARK, stored_as};
 use crate::node::signed::{Held, Signed, SignedCx};
 use crate::signed::collection::Collection;
 use crate::signed::content::{Blob, BlobHash, Content};
+use crate::signed::health::differ_only_in_health;
 use crate::signed::inventory::Extent;
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument, Subject};
@@ -27,6 +28,9 @@ pub(super) struct Unstored {
     /// The stored version and the present one. Those between them never reach the disk.
     documents: BTreeMap<Subject, [Option<SignedDocument>; 2]>,
     store_at: Time,
+    /// The same for the services of other members in which only the health has changed.
+    health_changes: BTreeMap<Subject, [Option<SignedDocument>; 2]>,
+    store_health_at: Time,
     /// When to delete further revocations of a retired authority.
     forget_at: Time,
     /// Each with its transaction, once that was sent.
@@ -44,6 +48,8 @@ impl Default for Unstored {
             changes: BTreeMap::new(),
             documents: BTreeMap::new(),
             store_at: Time::NEVER,
+            health_changes: BTreeMap::new(),
+            store_health_at: Time::NEVER,
             forget_at: Time::NEVER,
             waiting: VecDeque::new(),
         }
@@ -52,7 +58,7 @@ impl Default for Unstored {
 
 impl Unstored {
     pub(super) fn next_deadline(&self) -> Time {
-        self.store_at.min(self.forget_at)
+        self.store_at.min(self.store_health_at).min(self.forget_at)
     }
 }
 
@@ -117,15 +123,32 @@ impl SignedCx<'_> {
         old: Option<&SignedDocument>,
         new: Option<&SignedDocument>,
     ) {
-        if self.env.config.durable && self.signed.collection == Collection::SignedState {
-            let unstored = &mut self.signed.unstored;
-            unstored.documents.entry(of.clone()).or_insert_with(|| [old.cloned(), None])[1] =
-                new.cloned();
+        if !self.env.config.durable || self.signed.collection != Collection::SignedState {
+            return;
+        }
 
-            let is_theirs = *of.author != *self.swim.me().name;
-            let delay =
-                if *of.keyspace == *SERVICES && is_theirs { SERVICES_DELAY } else { STORE_DELAY };
-            unstored.store_at = unstored.store_at.min(self.env.now.mono + delay);
+        let now = self.env.now.mono;
+        let unstored = &mut self.signed.unstored;
+        if let Some([_, present]) = unstored.documents.get_mut(of) {
+            *present = new.cloned();
+            return;
+        }
+
+        let is_their_service = *of.keyspace == *SERVICES && *of.author != *self.swim.me().name;
+        let is_only_health = is_their_service
+            && old
+                .zip(new)
+                .is_some_and(|(old, new)| differ_only_in_health(&old.content, &new.content));
+        let stored = unstored.health_changes.remove(of).map_or(old.cloned(), |[stored, _]| stored);
+        let versions = [stored, new.cloned()];
+
+        if is_only_health {
+            unstored.health_changes.insert(of.clone(), versions);
+            unstored.store_health_at = unstored.store_health_at.min(now + HEALTH_DELAY);
+        } else {
+            let delay = if is_their_service { SERVICES_DELAY } else { STORE_DELAY };
+            unstored.documents.insert(of.clone(), versions);
+            unstored.store_at = unstored.store_at.min(now + delay);
         }
     }
 
@@ -199,12 +222,26 @@ impl SignedCx<'_> {
         if self.signed.unstored.forget_at <= self.env.now.mono {
             self.forget_retired();
         }
+        if self.signed.unstored.store_health_at <= self.env.now.mono {
+            self.store_all();
+        }
         if self.signed.unstored.store_at <= self.env.now.mono {
             self.store_now();
         }
     }
 
-    pub(crate) fn store_now(&mut self) {
+    /// Stores the health of other members too.
+    pub(crate) fn store_all(&mut self) {
+        let unstored = &mut self.signed.unstored;
+        unstored.store_health_at = Time::NEVER;
+        for (of, versions) in std::mem::take(&mut unstored.health_changes) {
+            let other = unstored.documents.insert(of, versions);
+            assert!(other.is_none(), "a document waits in one of the two maps");
+        }
+        self.store_now();
+    }
+
+    fn store_now(&mut self) {
         self.signed.unstored.store_at = Time::NEVER;
         for (of, [stored, present]) in std::mem::take(&mut self.signed.unstored.documents) {
             self.env.journal.member_changes.extend(changes(&of, stored.as_ref(), present.as_ref()));
@@ -274,5 +311,7 @@ const DELEGATION: u8 = b'I';
 const STORE_DELAY: Duration = Duration::from_millis(500);
 /// Some service changes all the time, and a node is not ready before it has compared them anyway.
 const SERVICES_DELAY: Duration = Duration::from_secs(10);
+/// Health changes far more often, and each transaction writes whole pages.
+const HEALTH_DELAY: Duration = Duration::from_secs(300);
 const FORGOTTEN_PER_TURN: usize = 500;
 const FORGET_PAUSE: Duration = Duration::from_millis(100);
