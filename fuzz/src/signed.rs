@@ -15,6 +15,7 @@ use tidings_proto::signed::collection::Collection;
 use tidings_proto::signed::comparison::{PAGE_ITEMS_MAX, SignedComparison, answer_spans};
 use tidings_proto::signed::content::{Blob, Content, SignedItem};
 use tidings_proto::signed::fingerprint::PeerSums;
+use tidings_proto::signed::health::is_same_service;
 use tidings_proto::signed::inventory::{Extent, Inventory, Statement};
 use tidings_proto::signed::root::SignedRoot;
 use tidings_proto::signed::run::MemberRun;
@@ -242,6 +243,10 @@ pub fn change(data: &[u8]) {
     let after = read_back(&BEFORE.edited(&edits));
     assert!(edits.iter().all(|(key, edit)| after.get(key) == edit.as_ref()));
     assert_eq!(after.edited(&BEFORE.edits_since(&after)).top.hash, BEFORE.top.hash);
+
+    for record in edits.values().flatten().filter_map(|item| item.value.as_deref()) {
+        assert!(!is_same_service(record, &[record, &[0]].concat()));
+    }
 }
 
 fn inventory(count: u16) -> Inventory {

@@ -19,6 +19,7 @@ mod scenario;
 mod scheme;
 mod slow_links;
 mod steps;
+mod storing;
 mod streams;
 
 use std::panic::catch_unwind;

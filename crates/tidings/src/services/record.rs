@@ -378,6 +378,23 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn the_core_tells_a_change_of_health_from_any_other() {
+        let is_only_health = |change: fn(&mut Service)| {
+            let mut changed = web();
+            change(&mut changed);
+            tidings_proto::signed::health::is_same_service(&web().encode(), &changed.encode())
+        };
+
+        assert!(is_only_health(|web| web.checks[1].health = Health::Passing));
+        assert!(is_only_health(|web| web.checks[0].output = "refused".into()));
+        assert!(!is_only_health(|web| web.port = 8081));
+        assert!(!is_only_health(|web| web.weights.warning = 3));
+        assert!(!is_only_health(|web| web.checks[0].definition = "{}".into()));
+        assert!(!is_only_health(|web| web.checks.push(Check::new("maintenance"))));
+        assert!(!is_only_health(|web| web.kind.clear()));
+    }
+
     fn web() -> Service {
         let mut web = Service::new("web", 8080).id("web-1").tag("v1").check("alive").check("disk");
         web.address = "10.0.0.1".into();
