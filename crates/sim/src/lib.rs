@@ -20,6 +20,7 @@
 //! | [`lying`] | lets a test speak for one of them |
 //! | `withholding` | lets some of them pass on nothing that others have signed |
 //! | [`services`] | gives hosts services that change |
+//! | [`shortage`] | overloads them while their services change |
 //! | [`observe`] | records events, acknowledged writes and traffic |
 //! | [`trace`] | hashes everything that happens, or writes it as text |
 //! | [`check`] | the rules that every run must keep, one per file |
@@ -51,6 +52,7 @@ pub mod region;
 pub mod script;
 pub mod services;
 pub mod setup;
+pub mod shortage;
 mod signing;
 pub mod statistics;
 mod stream;

@@ -14,6 +14,7 @@ mod clock_skew;
 mod collecting;
 mod compression;
 mod conflicts;
+mod congestion;
 mod connectivity;
 mod consistency;
 mod coordinates;

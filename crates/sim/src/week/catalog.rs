@@ -6,10 +6,12 @@ use std::time::Duration;
 use tidings_proto::Time;
 use tidings_proto::membership::facts::SIGNED_CHANGES_SINCE;
 
+use super::climate::SERVICE_TIME;
 use super::fleet::Dead;
 use super::rules::LISTED_MAX;
 use super::{Week, WeekRule};
 use crate::services::{Deployment, Services, instances_held};
+use crate::shortage::Shortage;
 use crate::trace::seconds;
 
 pub(super) struct Catalog {
@@ -41,6 +43,13 @@ impl Week {
         for change in Vec::from_iter(catalog.under_way.drain(..due)) {
             self.check_arrival(&change);
         }
+    }
+
+    /// Overloads all members for some seconds.
+    pub(super) fn run_short_of_cpu(&mut self) {
+        let shortage = Shortage { usual: SERVICE_TIME, meanwhile: Duration::from_millis(40) };
+        let course = shortage.run(&mut self.fleet.world, &mut self.fleet.catalog.services);
+        self.note(WeekRule::ShortageEnds, course.lasting_harm());
     }
 
     /// Checks a cluster without faults and recent deployments.

@@ -19,7 +19,7 @@ pub enum Climate {
     /// Only streams get through.
     WithoutDatagrams,
     /// Members require signatures and offer services that keep changing. They run in three zones
-    /// with round trips of 2 to 70 ms, and one packet in a hundred is lost.
+    /// with round trips of 2 to 70 ms, and one packet in a hundred is lost. Each input takes CPU time.
     Fleet,
 }
 
@@ -28,6 +28,8 @@ const HOSTS_MAX: usize = 1024;
 const ZONES: usize = 3;
 /// What the way from one zone to another adds.
 const ONE_WAY_MS: [[u64; ZONES]; ZONES] = [[0, 4, 34], [4, 0, 30], [34, 30, 0]];
+/// What an input costs a member of a fleet.
+pub(super) const SERVICE_TIME: Duration = Duration::from_micros(100);
 const INSTANCES: usize = 20;
 /// Members that join a larger cluster offer nothing.
 const AUTHORS_MAX: usize = 100;
@@ -71,6 +73,9 @@ impl Climate {
         assert!(host < HOSTS_MAX, "the firewall covers every host");
         if self == Climate::Rough && world.view(host).config().durable {
             world.disk_mut(host).latency = Duration::from_millis(200);
+        }
+        if self == Climate::Fleet {
+            world.set_service_time(host, SERVICE_TIME);
         }
     }
 

@@ -9,10 +9,10 @@ use tidings_proto::membership::facts::{SIGNED_CHANGES_SINCE, TREE_SINCE};
 
 use super::fleet::{APART, End, MAIN, Side};
 use super::rules::{Excuse, WeekRule};
-use super::{RETENTION, Week};
+use super::{Climate, RETENTION, Week};
 use crate::firewall::{FirewallRule, Hosts};
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Upheaval {
     /// Jobs join and end one after the other, until more have ended than are alive.
     Jobs,
@@ -35,6 +35,8 @@ enum Upheaval {
     BlueGreen,
     /// Most or all members stop, and return with their disks on both sides of a cut.
     Restart,
+    /// All members lack CPU time while their services keep changing.
+    Shortage,
 }
 
 const SMALL_TROUBLES: [Upheaval; 12] = [
@@ -61,6 +63,9 @@ impl Week {
         self.found();
         for day in DAYS {
             self.go_through(day);
+            if day == Upheaval::Growth && self.fleet.climate == Climate::Fleet {
+                self.go_through(Upheaval::Shortage);
+            }
             for _ in 0..3 {
                 let trouble = SMALL_TROUBLES[self.rng.index(SMALL_TROUBLES.len())];
                 self.go_through(trouble);
@@ -110,6 +115,7 @@ impl Week {
             Upheaval::BlueGreen => self.switch_workers(),
             Upheaval::Restart if self.fleet.config.durable => self.restart_most(),
             Upheaval::Restart => self.cut(),
+            Upheaval::Shortage => self.run_short_of_cpu(),
         }
 
         self.fleet.heal();

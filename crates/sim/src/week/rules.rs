@@ -35,6 +35,8 @@ pub enum WeekRule {
     AlarmsEnd,
     /// While the network works, each change of a service reaches every member within 10 s.
     ChangesArrive,
+    /// Soon after a shortage of CPU time, traffic and delay are normal again.
+    ShortageEnds,
     /// After each episode, every member has the services of all others as they offer them.
     CatalogIsComplete,
     /// No node holds the services of a dead member for much longer than `member_retention`.
