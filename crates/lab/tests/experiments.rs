@@ -149,7 +149,34 @@ fn the_least_recently_contacted_peers_even_out_the_load() {
 fn a_flood_is_answered_unless_its_sender_has_a_rate_limit() {
     experiment("rate-limits", "bytes_per_node_second", |runs| {
         assert!(runs.with.summary.traffic.bytes * 2 < runs.without.summary.traffic.bytes);
+        assert_eq!(runs.without.summary.flood_alarms, 0);
+        assert!(runs.text.contains("raised the alarm `flood`"), "{}", runs.text);
     });
+}
+
+#[test]
+fn a_larger_message_carries_a_burst_sooner() {
+    let (document, small) = parse(built_in::find("message-size").unwrap().text);
+    let remedy = Remedy::of(&document).unwrap().expect("it has a remedy");
+    let large = Scenario::of(&remedy.document, &no_files).unwrap();
+
+    // The slowest update varies too much between seeds, so this compares the means.
+    for seed in seeds(sized(1, 6, 100)) {
+        let delay = |scenario| play(scenario, seed).summary.delivery.mean.unwrap();
+        assert!(delay(&large) < delay(&small), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_write_that_one_side_never_saw_is_reported_as_overwritten() {
+    let outcome = six(r#"at = [
+        { t = "2s", split = "n3..n5", for = "20s" },
+        { t = "5s", write = "cart", value = "milk", by = "n0" },
+        { t = "9s", write = "cart", value = "eggs", by = "n5" },
+        { t = "30s", write = "cart", value = "tea", by = "n1" },
+    ]"#);
+    let text = report::summary::text(&outcome, "");
+    assert!(text.contains("3 reached all nodes (1 of them only as a later write"), "{text}");
 }
 
 /// What the report says about three nodes.

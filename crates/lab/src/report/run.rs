@@ -43,7 +43,7 @@ pub fn html(scenario: &Scenario, outcome: &Outcome) -> String {
 pub(super) fn overview(heading: String, sentences: &[String], outcome: &Outcome) -> PageSection {
     let mut text = format!(
         "{}\nIn each row, the upper bar is the true state of a node, and the lower bar is what the \
-         other nodes believe about it.",
+         other nodes believe about it. In a network partition, one side is marked.",
         sentences.join(" ")
     );
 
@@ -82,10 +82,7 @@ pub(super) fn details(scenario: &Scenario, outcome: &Outcome) -> Vec<PageSection
 fn numbers(outcome: &Outcome) -> PageSection {
     let s = &outcome.summary;
     let mut rows = vec![
-        row(
-            "updates that reached all nodes",
-            format!("{} of {}", s.updates.reached, s.updates.made),
-        ),
+        row("updates", format!("{} made, {}", s.updates.made, super::summary::reached(&s.updates))),
         row("seconds until the last node has an update", quantiles(&s.convergence)),
         row("seconds until each node has it", quantiles(&s.delivery)),
         row(

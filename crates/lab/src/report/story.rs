@@ -18,6 +18,7 @@ pub(super) fn sentences(scenario: &Scenario, outcome: &Outcome) -> Vec<String> {
     sentences.extend(deaths(outcome));
     sentences.extend(updates(outcome));
     sentences.extend(traffic(outcome));
+    sentences.extend(floods(outcome));
     sentences.extend(writes(outcome));
     sentences.extend(reads(outcome));
     sentences.push(end(outcome));
@@ -161,9 +162,15 @@ fn traffic(outcome: &Outcome) -> Option<String> {
     let duplicates = summary.traffic.duplicates as f64 / deliveries;
 
     Some(format!(
-        "A node sent {mean} B/s on average and {peak} B/s at the peak. It received \
+        "A node sent {mean} B/s over the whole run, and {peak} B/s at the peak. It received \
          {duplicates:.1} duplicates for each update."
     ))
+}
+
+fn floods(outcome: &Outcome) -> Option<String> {
+    let alarms = outcome.summary.flood_alarms;
+    let times = plural(alarms, "time");
+    (alarms > 0).then(|| format!("Nodes raised the alarm `flood` {times}, which names the sender."))
 }
 
 fn bytes_per_node_second(previous: &Sample, sample: &Sample) -> f64 {

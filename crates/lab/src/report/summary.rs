@@ -1,7 +1,9 @@
 //! The summary of a run for a terminal: one line per topic.
 
 use super::story;
-use crate::scenario::outcome::{DeclaredFailed, Outcome, Quantiles, ServiceFigures, Summary};
+use crate::scenario::outcome::{
+    DeclaredFailed, Outcome, Quantiles, ServiceFigures, Summary, Updates,
+};
 
 /// The columns that a line of prose may fill.
 const COLUMNS: usize = 100;
@@ -101,14 +103,20 @@ fn updates(s: &Summary) -> Vec<(&'static str, String)> {
     }
     let mean = s.hops_mean.map_or_else(|| "unknown".to_owned(), |hops| format!("mean {hops:.2}"));
     vec![
-        (
-            "updates",
-            format!("{} made, {} reached all nodes, {} did not", u.made, u.reached, u.unreached),
-        ),
+        ("updates", format!("{} made, {}, {} did not", u.made, reached(u), u.unreached)),
         ("last node", quantiles(&s.convergence)),
         ("each node", quantiles(&s.delivery)),
         ("hops", format!("{mean}, max {}", s.hops_max)),
     ]
+}
+
+/// A write that was overwritten on its way counts as soon as a node has the later one.
+pub(super) fn reached(updates: &Updates) -> String {
+    let all = format!("{} reached all nodes", updates.reached);
+    match updates.overwritten {
+        0 => all,
+        some => format!("{all} ({some} of them only as a later write of the same key)"),
+    }
 }
 
 fn members(s: &Summary) -> Vec<(&'static str, String)> {

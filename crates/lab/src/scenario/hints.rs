@@ -76,7 +76,7 @@ const PREREQUISITES: [Prerequisite; 9] = [
 ];
 
 const ONLY_GOSSIP: &str = "governs only gossip, but keys, services and events take the broadcast \
-                           tree; set broadcast = \"gossip\" to apply it to them";
+                           tree; to apply it to them, add broadcast = \"gossip\" to the settings";
 
 /// A hint for each setting in `document` that has had no effect on the run with this summary.
 pub fn unused_settings(

@@ -208,6 +208,8 @@ pub struct Summary {
     pub paused_declared_failed: DeclaredFailed,
     pub partitioned_declared_failed: DeclaredFailed,
     pub lost_writes: usize,
+    /// How often a node has raised the alarm `flood`.
+    pub flood_alarms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reads: Option<Reads>,
     /// Seconds until all nodes were in sync after the last action; `None` if they are not.
@@ -248,6 +250,8 @@ pub struct Updates {
     /// How many of these reached all nodes. The others did not, or were not followed.
     pub reached: u64,
     pub unreached: u64,
+    /// Of those that count as reached, the writes of which some node only got a later one.
+    pub overwritten: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]

@@ -374,6 +374,7 @@ impl<'a> Runner<'a> {
             paused_declared_failed: self.tracker.paused.total(),
             partitioned_declared_failed: self.tracker.partitioned.total(),
             lost_writes,
+            flood_alarms: self.tracker.flood_alarms,
             reads: self.history.reads(),
             equal_seconds: equal.map(|d| d.as_secs_f64()),
             groups_at_end: self.sampler.groups(),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidings_proto::base::clocks::{Dot, Hlc};
 use tidings_proto::base::context::ShortDot;
 use tidings_proto::base::policy::SERVICES;
-use tidings_proto::io::{Event, MemberChange};
+use tidings_proto::io::{Alarm, Event, MemberChange};
 use tidings_proto::state::crdt::Merged;
 use tidings_proto::wire::codec::Reader;
 use tidings_proto::{NodeId, Time};
@@ -67,6 +67,8 @@ struct PendingUpdate {
     hops: Vec<u8>,
     expected: Vec<bool>,
     missing: usize,
+    /// Whether some host has got a later write of the key in its place.
+    is_overwritten: bool,
 }
 
 struct PendingDeparture {
@@ -103,6 +105,7 @@ pub struct Tracker {
     alls: Vec<f64>,
     pub false_deaths: u64,
     pub false_deaths_confirmed: u64,
+    pub flood_alarms: u64,
     pub paused: Declarations,
     pub partitioned: Declarations,
 }
@@ -162,7 +165,18 @@ impl Tracker {
             Evidence::User { origin, seq } => drop(self.by_user.insert((*origin, *seq), number)),
             Evidence::Member { id, .. } => self.by_member.entry(*id).or_default().push(number),
         }
-        let open = PendingUpdate { kind, what, by, at, evidence, times, hops, expected, missing };
+        let open = PendingUpdate {
+            kind,
+            what,
+            by,
+            at,
+            evidence,
+            times,
+            hops,
+            expected,
+            missing,
+            is_overwritten: false,
+        };
         self.open.insert(number, open);
         self.mark(number, by, at, None);
     }
@@ -232,11 +246,16 @@ impl Tracker {
             _ => None,
         };
         for number in numbers.into_iter().flatten() {
-            if self.open.get(&number).is_some_and(|open| open.evidence.is_in(&recorded.event)) {
+            if let Some(open) = self.open.get_mut(&number)
+                && open.evidence.is_in(&recorded.event)
+            {
+                let is_first = open.times.get(host) == Some(&Time::NEVER);
+                open.is_overwritten |= is_first && open.evidence.is_replaced_in(&recorded.event);
                 self.mark(number, host, at, recorded.from);
                 self.close_if_done(number, world, emit);
             }
         }
+        self.flood_alarms += u64::from(matches!(recorded.event, Event::Alarm(Alarm::Flood { .. })));
         if let Event::Member { change, member } = &recorded.event {
             match recorded.survivor {
                 Some(Survivor::Paused) => self.paused.add(&member.name),
@@ -322,6 +341,7 @@ impl Tracker {
         match spread.seconds {
             Some(seconds) => {
                 count.reached += 1;
+                count.overwritten += u64::from(open.is_overwritten);
                 let sample = if open.kind == "join" {
                     &mut self.join_seconds
                 } else {
@@ -423,6 +443,10 @@ fn forget<K: Ord>(index: &mut BTreeMap<K, Vec<u64>>, key: &K, number: u64) {
 }
 
 impl Evidence {
+    fn is_replaced_in(&self, event: &Event) -> bool {
+        matches!((self, event), (Evidence::Key { dot, .. }, Event::Key { dot: seen, .. }) if dot != seen)
+    }
+
     fn is_in(&self, event: &Event) -> bool {
         match (self, event) {
             (Evidence::Key { timestamp, dot, .. }, Event::Key { timestamp: seen, dot: by, .. }) => {
