@@ -80,29 +80,39 @@ class Member:
 def start_cluster(members: Sequence[Member], folder: Path, binary: Path = TIDINGS) -> None:
     """The first members are the administrators, who also vote and keep the store."""
 
-    def setup(command: str, *words: str) -> None:
-        with network_of(members[0].network.pid):
-            call([binary, "setup", command, folder, *words], stdout=subprocess.DEVNULL)
-
     def launch(member: Member) -> None:
-        file = folder.resolve() / "hosts" / member.name / "agent.toml"
-        adapt(file, member.settings)
-        member.launch(Agent(member.name, binary=binary, bare=True, config=file).command())
+        member.launch(agent_command(member, folder, binary))
 
-    hosts = [f"{member.name}={member.address}" for member in members]
-    setup("init", *hosts[:ADMINISTRATORS])
+    run_setup = partial(setup, members[0], folder, binary=binary)
+    hosts = named(members)
+    run_setup("init", *hosts[:ADMINISTRATORS])
     for member in members[:ADMINISTRATORS]:
         launch(member)
-    setup("finish")
+    run_setup("finish")
     token = (folder / "operator.token").read_text().strip()
 
     # One by one, because all of them check their signatures on the same few cores.
     if further := hosts[ADMINISTRATORS:]:
-        setup("add", *further)
+        run_setup("add", *further)
     for count, member in enumerate(members[ADMINISTRATORS:], ADMINISTRATORS + 1):
         launch(member)
         wait(f"{member.name} has joined", partial(member.lists_nodes, count, token))
     wait_until_formed(members, token)
+
+
+def named(members: Sequence[Member]) -> list[str]:
+    return [f"{member.name}={member.address}" for member in members]
+
+
+def setup(host: Member, folder: Path, command: str, *words: str, binary: Path = TIDINGS) -> None:
+    with network_of(host.network.pid):
+        call([binary, "setup", command, folder, *words], stdout=subprocess.DEVNULL)
+
+
+def agent_command(member: Member, folder: Path, binary: Path = TIDINGS) -> list[str]:
+    file = folder.resolve() / "hosts" / member.name / "agent.toml"
+    adapt(file, member.settings)
+    return Agent(member.name, binary=binary, bare=True, config=file).command()
 
 
 def wait_until_formed(members: Sequence[Member], token: str) -> None:

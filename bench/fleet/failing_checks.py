@@ -104,12 +104,14 @@ class Workload:
     def read(self) -> dict[str, float]:
         counters = router.counters()
         cpu = [usage.cpu_seconds(member.process.pid) * 1000 for member in self.members]
+        written = sum(usage.written_bytes(member.process.pid) for member in self.members)
         return {
             "changes a second": len(self.flips),
             "CPU time of all agents, ms/s": sum(cpu),
             "CPU time of the voters or servers, ms/s": sum(cpu[:ADMINISTRATORS]),
             "CPU time of the clients, ms/s": time.process_time() * 1000,
             "traffic of all agents, kB/s": counters["sent"]["bytes"] / 1000,
+            "written to disk by all agents, kB/s": written / 1000,
         }
 
 

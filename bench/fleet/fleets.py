@@ -5,7 +5,7 @@ import contextlib
 import os
 import subprocess
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 
@@ -31,6 +31,21 @@ def tidings(
 @contextlib.contextmanager
 def consul(name: str, size: int) -> Iterator[list[Member]]:
     """The servers are on the hosts on which Tidings has its administrators."""
+    with hosts(name, size) as members:
+        commands, token = prepare_consul(name, members, lambda _member, _token: {})
+        for member, command in zip(members, commands, strict=True):
+            start_consul(member, command)
+            if member is members[ADMINISTRATORS - 1]:
+                wait_for_consul(members[:ADMINISTRATORS], token)
+
+        wait_for_consul(members, token)
+        yield members
+
+
+def prepare_consul(
+    name: str, members: list[Member], further: Callable[[Member, str], dict[str, object]]
+) -> tuple[list[list[str]], str]:
+    """Returns the commands and the master token. `further` gets that token, and adds settings."""
     folder = Path(name).resolve()
     folder.mkdir()
     for words in ["ca create", "cert create -server", "cert create -client"]:
@@ -38,53 +53,53 @@ def consul(name: str, size: int) -> Iterator[list[Member]]:
 
     token = str(uuid.uuid4())
     tokens = {"master": token, "agent": token}
-    with hosts(name, size) as members:
-        servers = members[:ADMINISTRATORS]
-        common = {
-            "retry_join": [server.address for server in servers],
-            "retry_interval": "1s",
-            "ports": {"https": 8501, "serf_wan": -1},
-            "encrypt": base64.b64encode(os.urandom(32)).decode(),
-            "ca_file": f"{folder}/consul-agent-ca.pem",
-            "verify_incoming_rpc": True,
-            "verify_outgoing": True,
-            "verify_server_hostname": True,
-            "acl": {"enabled": True, "default_policy": "deny", "tokens": tokens},
+    servers = members[:ADMINISTRATORS]
+    common = {
+        "retry_join": [server.address for server in servers],
+        "retry_interval": "1s",
+        "ports": {"https": 8501, "serf_wan": -1},
+        "encrypt": base64.b64encode(os.urandom(32)).decode(),
+        "ca_file": f"{folder}/consul-agent-ca.pem",
+        "verify_incoming_rpc": True,
+        "verify_outgoing": True,
+        "verify_server_hostname": True,
+        "acl": {"enabled": True, "default_policy": "deny", "tokens": tokens},
+    }
+
+    commands = []
+    for member in members:
+        role = "server" if member in servers else "client"
+        own: dict[str, object] = {
+            "node_name": member.name,
+            "bind_addr": member.address,
+            "cert_file": f"{folder}/dc1-{role}-consul-0.pem",
+            "key_file": f"{folder}/dc1-{role}-consul-0-key.pem",
+            **further(member, token),
         }
+        if member in servers:
+            own |= {"server": True, "bootstrap_expect": len(servers)}
 
-        for member in members:
-            role = "server" if member in servers else "client"
-            own: dict[str, object] = {
-                "node_name": member.name,
-                "bind_addr": member.address,
-                "cert_file": f"{folder}/dc1-{role}-consul-0.pem",
-                "key_file": f"{folder}/dc1-{role}-consul-0-key.pem",
-            }
-            if member in servers:
-                own |= {"server": True, "bootstrap_expect": len(servers)}
-
-            (folder / member.name).mkdir()
-            start_consul(member, real_consul.command(folder / member.name, {**common, **own}))
-            if member is servers[-1]:
-                wait_for_consul(servers, token)
-
-        wait_for_consul(members, token)
-        yield members
+        (folder / member.name).mkdir()
+        commands.append(real_consul.command(folder / member.name, {**common, **own}))
+    return commands, token
 
 
 def start_consul(member: Member, command: list[str]) -> None:
     def has_joined() -> bool:
-        has_ended = member.process.poll() is not None
-        log = member.log.read_text()
-        if has_ended:
-            # A client of this release can crash in a race while it starts.
-            require("monitorACLMode" in log, f"{member.name} has ended: {log}")
-            member.launch(command)
-            return False
-        return "Join cluster completed" in log
+        relaunch_crashed_consul([member])
+        return "Join cluster completed" in member.log.read_text()
 
     member.launch(command)
     wait(f"{member.name} has joined", has_joined)
+
+
+def relaunch_crashed_consul(members: list[Member]) -> None:
+    """A client of this release can crash in a race while it starts. Any other end is a failure."""
+    for member in members:
+        if member.process.poll() is not None:
+            log = member.log.read_text()
+            require("monitorACLMode" in log, f"{member.name} has ended: {log}")
+            member.launch(member.command)
 
 
 def wait_for_consul(members: list[Member], token: str) -> None:

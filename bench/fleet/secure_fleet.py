@@ -3,17 +3,21 @@
 import argparse
 import sys
 
+import cold_start
 import failing_checks
 import many_records
 import router
 import sections
 import signed_costs
+import small_answers
 
 from tests.harness import peers
 from tests.harness.isolation import isolated
 
 PARTS = {
     "health": ("A failed check, beside Consul", failing_checks.section),
+    "start": ("A cold start, beside Consul", cold_start.section),
+    "answers": ("Small answers in a large catalog", small_answers.section),
     "zones": ("The traffic of a change", signed_costs.zones),
     "memory": ("The memory of an instance", signed_costs.memory),
     "external": ("One more external service", many_records.external),
