@@ -153,6 +153,8 @@ impl<'a> TreeModel<'a> {
             link.on_ack(TreeAck { packet, declined: false }, now, terms, &mut budget, &mut left);
             now += batch + guess * 2;
         }
+        self.observe_loss(&mut budget);
+
         let (first, mut sends, mut bypass) = (now, Vec::new(), f64::INFINITY);
         link.push(parcel(now));
         while now != Time::NEVER {
@@ -165,6 +167,15 @@ impl<'a> TreeModel<'a> {
         }
         // A packet can also get too old before its sender would bypass the receiver.
         Retries { bypass: bypass.min(sends[sends.len() - 1]), sends }
+    }
+
+    /// Shows the budget the usual share of losses, evenly spaced.
+    fn observe_loss(&self, budget: &mut RetryBudget) {
+        let delivered = (1.0 - self.0.loss).powi(2);
+        let transmissions_for = |packets: u32| (f64::from(packets) / delivered.max(0.1)) as u32;
+        for packets in 0..100 {
+            budget.on_timely_ack(transmissions_for(packets + 1) - transmissions_for(packets));
+        }
     }
 }
 

@@ -23,17 +23,6 @@ const OVERHEAD_BYTES: u64 = 28 + 20;
 /// The writers write one key each in turn. Returns the seconds until all had each key, and the bytes
 /// of each node.
 fn packets(cluster: Cluster<'_>, steps: usize, writers: &[usize]) -> (Vec<f64>, Vec<f64>) {
-    // The plan is for an idle cluster. Under heavy loss, a link may back off for five ticks.
-    let half_ticks = if cluster.loss > 0.1 { 10 } else { 1 };
-    packets_every(cluster.config.tick / 2 * half_ticks, cluster, steps, writers)
-}
-
-fn packets_every(
-    pause: Duration,
-    cluster: Cluster<'_>,
-    steps: usize,
-    writers: &[usize],
-) -> (Vec<f64>, Vec<f64>) {
     let (nodes, Cluster { latency, loss, .. }) = (cluster.nodes as usize, cluster);
     let conditions = Conditions { latency, loss, ..Conditions::lan() };
     let world = WorldConfig { conditions, checks: false, ..WorldConfig::default() };
@@ -47,7 +36,7 @@ fn packets_every(
             world.track(Topic::key("kv", key.as_bytes()));
             world.set(writers[step % writers.len()], key, [b'v'; 200]);
         }
-        world.run_for(pause);
+        world.run_for(cluster.config.tick / 2);
     }
     world.run_for(MS * 5000);
     let took = topics.iter().map(|topic| {
@@ -105,16 +94,6 @@ fn times_and_bytes_are_those_of_the_packet_simulator() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
-}
-
-/// A link that backs off for one update holds up those that follow it.
-#[test]
-fn under_heavy_loss_steady_writes_still_arrive_within_a_tick_on_average() {
-    let config = Config::lan();
-    let cluster = Cluster { nodes: 50, config: &config, latency: NEAR, loss: 0.15 };
-    let writers = Vec::from_iter((0..600).map(|step| step * 7 % 50));
-    let (took, _) = packets_every(config.tick / 2, cluster, writers.len(), &writers);
-    assert!(mean(&took) < config.tick.as_secs_f64(), "{} s", mean(&took));
 }
 
 #[test]

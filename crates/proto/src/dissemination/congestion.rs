@@ -28,6 +28,8 @@ pub(super) struct CongestionControl {
     /// The timeouts since the last acknowledgement, and the time of the last one.
     timeouts: u32,
     timed_out_at: Time,
+    /// Those of the timeouts that have lengthened the wait.
+    back_offs: u32,
     acked_at: Time,
     /// When the newest acknowledged transmission was sent.
     newest_acked: Time,
@@ -95,6 +97,7 @@ impl CongestionControl {
             last_number: 0,
             timeouts: 0,
             timed_out_at: Time::ZERO,
+            back_offs: 0,
             acked_at: Time::ZERO,
             newest_acked: Time::ZERO,
             blocked_until: Time::ZERO,
@@ -153,6 +156,7 @@ impl CongestionControl {
         self.health = LinkHealth::Answers;
         self.acked_at = now;
         self.timeouts = 0;
+        self.back_offs = 0;
         self.blocked_until = Time::ZERO;
 
         let is_latest = self.unacked.iter().any(|packet| packet.name == name);
@@ -167,7 +171,7 @@ impl CongestionControl {
 
         // If an earlier transmission has arrived, the later ones were a waste and earn nothing.
         if timeliness == Timeliness::Timely && is_latest {
-            budget.earn(1 + u32::from(name.attempt));
+            budget.on_timely_ack(1 + u32::from(name.attempt));
             let window = self.window.as_mut().expect("the link has sent");
             *window += usize::from(*window < wanted.min(LINK_PACKETS_MAX));
         }
@@ -245,11 +249,10 @@ impl CongestionControl {
         }
     }
 
-    /// The first two retransmissions follow at once, like the two probes of RFC 9002, because the
-    /// member's range waits for them. Then the member is bypassed, and the wait quadruples.
+    /// The wait for the next timeout. Each back-off quadruples it.
     fn backed_off(&self, terms: LinkTerms) -> Duration {
         let timeout = self.round_trip.timeout();
-        let doublings = 2 * self.timeouts.saturating_sub(1);
+        let doublings = 2 * self.back_offs;
         let backed_off = timeout * (1 << doublings.min(16));
 
         // On long links that lose packets, updates would otherwise arrive later than nodes expect.
@@ -300,6 +303,12 @@ impl CongestionControl {
         self.timeouts += 1;
         self.timed_out_at = now;
         self.halve_window(terms);
+
+        // The first two retransmissions follow at once, like the two probes of RFC 9002, because the
+        // member's range waits for them. On a lossy network, back-off would only hold up later updates.
+        if self.timeouts > 1 && !budget.loss_explains(self.timeouts) {
+            self.back_offs += 1;
+        }
 
         budget.try_spend(Retry::Retransmission, now).then(|| self.retransmit(0, now))
     }

@@ -12,6 +12,8 @@ use crate::base::time::Time;
 pub struct RetryBudget {
     tokens: u32,
     refilled_at: Time,
+    /// The share of recent transmissions that had to be repeated.
+    loss: f64,
 }
 
 /// What the budget pays for.
@@ -28,7 +30,7 @@ pub enum Retry {
 
 impl Default for RetryBudget {
     fn default() -> RetryBudget {
-        RetryBudget { tokens: CAPACITY, refilled_at: Time::ZERO }
+        RetryBudget { tokens: CAPACITY, refilled_at: Time::ZERO, loss: 0.0 }
     }
 }
 
@@ -53,8 +55,23 @@ impl RetryBudget {
     }
 
     /// A packet was acknowledged in time, after so many transmissions.
-    pub fn earn(&mut self, transmissions: u32) {
-        self.tokens = CAPACITY.min(self.tokens + transmissions);
+    pub fn on_timely_ack(&mut self, transmissions: u32) {
+        self.earn(transmissions);
+
+        for _lost in 1..transmissions {
+            self.loss += (1.0 - self.loss) / LOSS_SAMPLES;
+        }
+        self.loss -= self.loss / LOSS_SAMPLES;
+    }
+
+    /// Whether the network loses enough packets to cause so many timeouts in a row.
+    pub fn loss_explains(&self, timeouts: u32) -> bool {
+        let chance: f64 = (0..timeouts).map(|_| self.loss).product();
+        chance > PLAUSIBLE_CHANCE
+    }
+
+    fn earn(&mut self, tokens: u32) {
+        self.tokens = CAPACITY.min(self.tokens + tokens);
     }
 
     fn refill(&mut self, now: Time) {
@@ -73,6 +90,10 @@ const CAPACITY: u32 = 24;
 const BYPASS_RESERVE: u32 = 8;
 /// Without any acknowledgement, a node can still retry this often.
 const REFILL_INTERVAL: Duration = Duration::from_millis(100);
+/// The share of losses is a moving average over about this many transmissions.
+const LOSS_SAMPLES: f64 = 32.0;
+/// An update crosses a link for each member, so even a rare run of losses delays many updates.
+const PLAUSIBLE_CHANCE: f64 = 1e-4;
 
 #[cfg(test)]
 mod tests {
@@ -99,7 +120,7 @@ mod tests {
         let spent = moments.map(|now| spend_all(&mut budget, Retry::Retransmission, now));
         assert_eq!(spent.sum::<usize>(), 30);
 
-        budget.earn(3);
+        budget.on_timely_ack(3);
         let now = Time::ZERO + Duration::from_secs(3);
         assert_eq!(spend_all(&mut budget, Retry::Retransmission, now), 3);
     }

@@ -78,6 +78,21 @@ fn a_silent_member_gets_one_packet_for_each_timeout_of_the_link() {
 }
 
 #[test]
+fn back_off_begins_once_the_usual_loss_no_longer_explains_the_silence() {
+    for (one_loss_in, quick_retransmissions) in [(1000, 2), (50, 3), (10, 4), (3, 7)] {
+        let mut sender = Sender::new();
+        for packet in 1..=999 {
+            sender.budget.on_timely_ack(1 + u32::from(packet % one_loss_in == 0));
+        }
+
+        sender.send(0);
+        let steps = sender.run_until(100).into_iter();
+        let is_quick = |&(millis, step): &(u64, LinkStep)| step == retransmit(1, millis as u8 / 10);
+        assert_eq!(steps.filter(is_quick).count(), quick_retransmissions, "1 in {one_loss_in}");
+    }
+}
+
+#[test]
 fn a_packet_is_lost_once_a_later_one_was_acknowledged() {
     let mut sender = Sender::new();
     let [_, _, third] = [0, 1, 2].map(|millis| sender.send(millis));

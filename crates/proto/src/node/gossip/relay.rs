@@ -146,16 +146,22 @@ impl GossipCx<'_> {
         }
     }
 
-    /// Whether to gossip an update that is new here. If a sync has brought a recent one, the tree may
+    /// Whether to gossip an update that is new here. If a repair has brought a recent one, the tree may
     /// only be late, and still deliver it to the others.
     pub(crate) fn may_pass_on(&mut self, via: Source, written: Hlc) -> bool {
         let age = Duration::from_millis(self.env.now.wall_ms.abs_diff(written.wall_ms()));
-        if via != Source::Sync || age > WAIT_MAX || !uses_tree(self.env, self.table) {
+        if age > WAIT_MAX || !uses_tree(self.env, self.table) {
             return true;
         }
 
-        let packets = transmit_limit(self.env.config.transmit_factor, self.table.size());
-        age >= self.env.config.tick && self.may_push_repair(packets as usize)
+        let packets = transmit_limit(self.env.config.transmit_factor, self.table.size()) as usize;
+        let is_overdue = age >= self.env.config.tick;
+        match via {
+            Source::Sync => is_overdue && self.may_push_repair(packets),
+            // The repair push of another member. Without a limit, each would start an epidemic.
+            Source::Gossip(_, Provenance::NONE) if is_overdue => self.may_push_repair(packets),
+            _ => true,
+        }
     }
 
     /// Whether so many packets may go to random peers, with an update that the tree has missed.

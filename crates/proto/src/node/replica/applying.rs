@@ -225,9 +225,10 @@ impl ReplicaCx<'_> {
         }
         self.gossip.on_entry_learned(entry, via, self.env.now);
         let (writer, written) = (entry.dot.origin, entry.timestamp);
-        let is_missed = via == Source::Sync && self.gossip().may_pass_on(via, written);
-        if via.is_pushed()
-            || is_missed && self.may_broadcast_from_sync(writer, self.replica.topic_of(slot))
+        if via != Source::Joining
+            && self.gossip().may_pass_on(via, written)
+            && (via.is_pushed()
+                || self.may_broadcast_from_sync(writer, self.replica.topic_of(slot)))
         {
             self.broadcast_entry(slot, via);
         }
