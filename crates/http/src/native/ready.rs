@@ -38,6 +38,9 @@ pub(super) async fn readyz(app: &App, query: &Query) -> Result<Response, ApiErro
 /// Waits until this node can serve clients. An error is the reason why it cannot after this time.
 pub async fn ready(node: &tidings::Node, within: Duration) -> Result<(), String> {
     let deadline = Instant::now() + within;
+
+    // Polling during a long join would take CPU time from it. The loop finds any failure again.
+    let _ = tokio::time::timeout(within, node.joined()).await;
     while let Some(reason) =
         node.query(|view, _| why_not_ready(view)).await.map_err(|error| error.to_string())?
     {

@@ -127,6 +127,7 @@ pub(crate) struct Publisher {
     leaving: DepartureWatch,
     link: WeakHandle,
     id: watch::Receiver<NodeId>,
+    synced: watch::Receiver<bool>,
     /// Without a data directory this node returns under a new identity, so it withdraws its
     /// services when it leaves.
     durable: bool,
@@ -145,6 +146,7 @@ impl Publisher {
             leaving: node.leaving.subscribe(),
             link: node.downgrade(),
             id: node.id.clone(),
+            synced: node.synced.clone(),
             durable: launch.view().settings().durable,
         }
     }
@@ -181,6 +183,7 @@ impl Publisher {
                     Revisions { offers: offers.recent.revision, disturbed: disturbed.revision };
                 (revisions, offers.since(since, &disturbed))
             };
+            let is_joining = !*self.synced.borrow_and_update();
             let written = self.write(scope).await;
             if written.is_ok() {
                 matched = Some((revisions, identity));
@@ -200,6 +203,7 @@ impl Publisher {
             }
             let retry = match written {
                 Ok(()) if former.is_none() => SWEEP_INTERVAL,
+                _ if is_joining => JOINING_RETRY_INTERVAL,
                 _ => RETRY_INTERVAL,
             };
             match written {
@@ -214,6 +218,7 @@ impl Publisher {
                 biased; // a random order would make runs on a test network differ
                 changed = offered.changed() => if changed.is_err() { return },
                 changed = self.disturbed.changed() => if changed.is_err() { return },
+                Ok(()) = self.synced.changed(), if is_joining => {}
                 () = self.leaving.begun() => break,
                 () = tokio::time::sleep(retry) => {}
             }
@@ -351,6 +356,8 @@ fn is_transient(refused: &CommandError) -> bool {
 /// Longer than it takes to declare a member failed.
 const FORMER_WAIT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// When a whole fleet starts on crowded machines, quick retries take the CPU time that its seeds need.
+const JOINING_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const WRITES_IN_FLIGHT_MAX: usize = 64;
 
