@@ -25,6 +25,7 @@ ROUTES = {
     "`catalog/services` with a filter": "/v1/catalog/services?filter="
     + urllib.parse.quote('"rare" in ServiceTags'),
     "`catalog/nodes`": "/v1/catalog/nodes",
+    "`tidings/verdict`": "/v1/tidings/verdict",
     "`health/service` of one instance": "/v1/health/service/changing",
 }
 

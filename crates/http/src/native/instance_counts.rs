@@ -9,7 +9,6 @@ use tidings::services::{Health, PackedInstance};
 use tidings_server::acl::Resource;
 
 use crate::server::materialized::Incremental;
-use crate::server::work::Meter;
 use crate::server::{App, Caller};
 
 /// The instances of one service.
@@ -42,9 +41,7 @@ pub(super) fn of_all(app: &App, caller: &Caller) -> BTreeMap<Arc<str>, InstanceC
     };
 
     let read = |counts: &ByService| counts.0.clone();
-    let counts =
-        app.materialized.of_instances(&key, &app.catalog, &Meter::generous(), visibility, read);
-    counts.expect("this meter ends no job")
+    app.materialized.of_instances_in_turn(&key, &app.catalog, visibility, read)
 }
 
 impl InstanceCounts {

@@ -16,6 +16,7 @@ use tidings_server::api::members as api;
 use tidings_server::api::take_over::TakeOver;
 use tidings_server::checks::is_maintenance;
 
+use super::service_counts::unhealthy_hosts;
 use crate::server::page::Page;
 use crate::server::query::Query;
 use crate::server::samples::Probed;
@@ -53,10 +54,13 @@ pub(super) async fn members(
     if !page.is_limited() {
         return json(&with_releases(&app, &page.cut(found).0).await?, query.pretty());
     }
+    let unhealthy = unhealthy_hosts(&app);
     found.sort_by_cached_key(|member| {
         let place = STATUSES.iter().position(|status| *status == member.status);
-        let condition = worst_condition(&app, &caller, member.id);
-        (place, Reverse(condition.filter(|_| member.status == Status::Alive)))
+        let may_ail = member.status == Status::Alive
+            && (unhealthy.binary_search(&member.id).is_ok()
+                || !app.catalog.node_checks(member.id).is_empty());
+        (place, Reverse(may_ail.then(|| worst_condition(&app, &caller, member.id)).flatten()))
     });
     let (listed, headers) = page.cut(found);
     let ids: Vec<NodeId> = listed.iter().map(|member| member.id).collect();

@@ -52,7 +52,7 @@ pub(super) async fn metrics(
         page.gauge(name, help, value);
     }
     page.keys(&app.node.keys().await?);
-    let services = ServiceCounts::of(&app.catalog);
+    let services = ServiceCounts::of(&app);
     // Even the token file's line `metrics` shows all names.
     let sees_all = caller.line().is_some();
     let sees_keyspace = |name: &str| sees_all || caller.sees_keyspace(name);
@@ -425,6 +425,7 @@ fn escaped(label: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::native::service_counts::InstanceState::{Checked, OnFailedHost};
 
     #[test]
     fn a_histogram_is_cumulative_and_labels_are_escaped() {
@@ -454,11 +455,11 @@ mod tests {
     #[test]
     fn a_service_is_unavailable_only_if_all_its_instances_are_critical() {
         let mut counts = ServiceCounts::default();
-        counts.add("warned", [(Health::Warning, true)]);
-        counts.add("lost a host", [(Health::Passing, true), (Health::Critical, false)]);
-        counts.add("check fails", [(Health::Passing, true), (Health::Critical, true)]);
-        counts.add("a\"b", [(Health::Critical, true), (Health::Critical, false)]);
-        counts.add("removed", []);
+        let (passing, critical) = (Checked(Health::Passing), Checked(Health::Critical));
+        counts.add("warned", &[(Checked(Health::Warning), 1)].into());
+        counts.add("lost a host", &[(passing, 1), (OnFailedHost, 1)].into());
+        counts.add("check fails", &[(passing, 1), (critical, 1)].into());
+        counts.add("a\"b", &[(critical, 1), (OnFailedHost, 1)].into());
         let mut page = Page(String::new());
         page.services(&counts, |_| true);
         let samples: Vec<&str> = page.0.lines().filter(|line| !line.starts_with('#')).collect();
@@ -478,7 +479,7 @@ mod tests {
     fn a_large_outage_is_counted_but_only_partly_named() {
         let mut counts = ServiceCounts::default();
         for number in 0..1000 {
-            counts.add(&number.to_string(), [(Health::Critical, false)]);
+            counts.add(&number.to_string(), &[(OnFailedHost, 1)].into());
         }
         let mut page = Page(String::new());
         page.services(&counts, |_| true);

@@ -36,7 +36,7 @@ pub(super) async fn overview(
         return json(&limited(&app, &caller).await?, query.pretty());
     }
     may_read?;
-    let services = super::service_counts::ServiceCounts::of(&app.catalog);
+    let services = super::service_counts::ServiceCounts::of(&app);
     let verdict = super::verdict::judged(&app, &services).await?;
     let of_node = app.node.query(|view, _| of_node(view)).await?;
     let members = app.node.members();

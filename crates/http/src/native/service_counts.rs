@@ -1,7 +1,15 @@
-//! Counts the services of the cluster by their health, in one pass over the catalog.
+//! Counts the services of the cluster by their health. Only the first call reads the whole catalog.
 
-use tidings::services::{Catalog, Health, PackedInstance};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidings::NodeId;
+use tidings::services::change_log::Followed;
+use tidings::services::{Health, PackedInstance};
 use tidings_server::checks::is_maintenance;
+
+use crate::server::App;
+use crate::server::materialized::Incremental;
 
 /// The health of all services.
 #[derive(Default)]
@@ -22,53 +30,131 @@ pub(super) struct ServiceCounts {
     pub(super) unhealthy: usize,
 }
 
+/// What the counts need to know of one instance.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum InstanceState {
+    Checked(Health),
+    /// It has this health, but its operator knows.
+    InMaintenance(Health),
+    OnFailedHost,
+}
+
+#[derive(Default)]
+struct Tally {
+    services: BTreeMap<Arc<str>, BTreeMap<InstanceState, usize>>,
+    /// The number of instances that do not pass, by host.
+    unhealthy: BTreeMap<NodeId, usize>,
+}
+
 impl ServiceCounts {
-    pub(super) fn of(catalog: &Catalog) -> ServiceCounts {
-        let names = catalog.names().borrow().clone();
-        let mut counts = ServiceCounts::default();
-        for name in names.tags.keys() {
-            let listing = catalog.packed(name);
-            counts.add(name, listing.named(name).map(|it| (it.health, it.host.alive)));
-            counts.unhealthy +=
-                usize::from(listing.named(name).any(|it| it.health != Health::Passing));
-            let serves = listing.named(name).any(|it| it.health != Health::Critical);
-            if serves && listing.named(name).any(|it| ails(it)) {
-                counts.ailing.push(name.to_string());
-            }
-        }
-        counts
+    pub(super) fn of(app: &App) -> ServiceCounts {
+        with_tally(app, |tally| {
+            let mut counts = ServiceCounts::default();
+            tally.services.iter().for_each(|(name, states)| counts.add(name, states));
+            counts
+        })
     }
 
     pub(super) fn total(&self) -> usize {
         self.available + self.degraded + self.unavailable.len()
     }
 
-    /// Takes the health of each instance, and whether its node is alive.
-    pub(super) fn add(&mut self, name: &str, instances: impl IntoIterator<Item = (Health, bool)>) {
-        let (mut serves, mut critical, mut check_fails) = (false, false, false);
-        for (health, alive) in instances {
-            self.instances[health as usize] += 1;
-            serves |= health != Health::Critical;
-            critical |= health == Health::Critical;
-            check_fails |= health == Health::Critical && alive;
+    /// Takes the number of instances in each state that a service has.
+    pub(super) fn add(&mut self, name: &str, instances: &BTreeMap<InstanceState, usize>) {
+        for (state, count) in instances {
+            self.instances[state.health() as usize] += count;
         }
+
+        let states = || instances.keys().copied();
+        let serves = states().any(|state| state.health() != Health::Critical);
+        let check_fails = states().any(|state| {
+            state.health() == Health::Critical && state != InstanceState::OnFailedHost
+        });
         match serves {
             true if check_fails => self.degraded += 1,
             true => self.available += 1,
-            false if critical => {
+            false => {
                 self.unavailable.push(name.to_owned());
                 self.stranded += usize::from(!check_fails);
             }
-            false => {} // its last instance was removed after the names were read
+        }
+
+        self.unhealthy += usize::from(states().any(|state| state.health() != Health::Passing));
+        if serves && states().any(InstanceState::ails) {
+            self.ailing.push(name.to_owned());
         }
     }
 }
 
-/// Maintenance is intended, and a failed member is a problem of its own.
-fn ails(instance: &PackedInstance) -> bool {
-    if instance.health == Health::Passing || !instance.host.alive {
-        return false;
+/// The hosts with an instance that does not pass, in order.
+pub(super) fn unhealthy_hosts(app: &App) -> Vec<NodeId> {
+    with_tally(app, |tally| tally.unhealthy.keys().copied().collect())
+}
+
+fn with_tally<R>(app: &App, read: impl FnOnce(&Tally) -> R) -> R {
+    app.materialized.of_instances_in_turn("", &app.catalog, InstanceState::of, read)
+}
+
+impl InstanceState {
+    fn of(instance: &PackedInstance) -> InstanceState {
+        let of_host = instance.host.checks.iter().map(|check| check.id.as_str());
+        let checks = || instance.service.results().map(|(id, _)| id).chain(of_host);
+        match instance.health {
+            _ if !instance.host.alive => InstanceState::OnFailedHost,
+            Health::Passing => InstanceState::Checked(Health::Passing),
+            health if checks().any(is_maintenance) => InstanceState::InMaintenance(health),
+            health => InstanceState::Checked(health),
+        }
     }
-    let of_host = instance.host.checks.iter().map(|check| check.id.as_str());
-    !instance.service.results().map(|(id, _)| id).chain(of_host).any(is_maintenance)
+
+    fn health(self) -> Health {
+        match self {
+            InstanceState::Checked(health) | InstanceState::InMaintenance(health) => health,
+            InstanceState::OnFailedHost => Health::Critical,
+        }
+    }
+
+    /// Maintenance is intended, and a failed member is a problem of its own.
+    fn ails(self) -> bool {
+        matches!(self, InstanceState::Checked(health) if health != Health::Passing)
+    }
+}
+
+impl Incremental for Tally {
+    type Part = InstanceState;
+    const FOLLOWED: Followed = Followed::Everything;
+
+    fn add(&mut self, instance: &Arc<PackedInstance>, state: InstanceState) {
+        let states = self.services.entry(instance.service.name().into()).or_default();
+        *states.entry(state).or_default() += 1;
+
+        if state.health() != Health::Passing {
+            *self.unhealthy.entry(instance.host.id).or_default() += 1;
+        }
+    }
+
+    fn remove(&mut self, instance: &Arc<PackedInstance>, state: InstanceState) {
+        let name = instance.service.name();
+        let states = self.services.get_mut(name).expect("it was added");
+        count_down(states, &state);
+        if states.is_empty() {
+            self.services.remove(name);
+        }
+
+        if state.health() != Health::Passing {
+            count_down(&mut self.unhealthy, &instance.host.id);
+        }
+    }
+
+    fn weight(&self) -> usize {
+        self.services.len() + self.unhealthy.len()
+    }
+}
+
+fn count_down<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
+    let count = counts.get_mut(key).expect("it was added");
+    *count -= 1;
+    if *count == 0 {
+        counts.remove(key);
+    }
 }

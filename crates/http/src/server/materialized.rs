@@ -24,7 +24,11 @@ pub(crate) trait Incremental: Default + Send + 'static {
 /// The results by their type and key. A key must name all that the result depends on besides the
 /// catalog, including the rights of the caller.
 #[derive(Default)]
-pub(crate) struct Materialized(Mutex<Results>);
+pub(crate) struct Materialized {
+    results: Mutex<Results>,
+    /// Held during [`Materialized::of_instances_in_turn`].
+    turn: Mutex<()>,
+}
 
 #[derive(Default)]
 struct Results {
@@ -109,6 +113,20 @@ impl Materialized {
         found
     }
 
+    /// The same without a limit on the work. Callers wait for each other, or all but the first of
+    /// those that one change wakes would read the whole catalog.
+    pub(crate) fn of_instances_in_turn<T: Incremental, R>(
+        &self,
+        key: &str,
+        catalog: &Catalog,
+        part_of: impl Fn(&PackedInstance) -> T::Part,
+        read: impl FnOnce(&T) -> R,
+    ) -> R {
+        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = self.of_instances(key, catalog, &Meter::generous(), part_of, read);
+        found.expect("this meter ends no job")
+    }
+
     /// Calls `select` only if a node has changed. `None` if the meter has ended the job.
     pub(crate) fn of_nodes<T: Send + Sync + 'static>(
         &self,
@@ -159,7 +177,7 @@ impl Materialized {
     }
 
     fn locked(&self) -> MutexGuard<'_, Results> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.results.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn verdict(
 }
 
 pub(super) async fn current(app: &App) -> Result<Verdict, ApiError> {
-    judged(app, &ServiceCounts::of(&app.catalog)).await
+    judged(app, &ServiceCounts::of(app)).await
 }
 
 pub(super) async fn judged(app: &App, services: &ServiceCounts) -> Result<Verdict, ApiError> {
