@@ -166,7 +166,8 @@ fn traffic(s: &Summary) -> Vec<(&'static str, String)> {
         causes.join(", ")
     );
     let (sent, known, bytes) = (t.updates_sent, t.duplicates, t.duplicate_bytes);
-    let duplicates = format!("{known} of {sent} updates sent were known already ({bytes} B)");
+    let duplicates =
+        format!("{known} of {sent} updates sent were known already; all duplicates took {bytes} B");
 
     let mut rows = vec![("traffic", per), ("duplicates", duplicates)];
     if t.bytes_between_regions > 0 {
@@ -191,7 +192,10 @@ fn services(found: &ServiceFigures) -> Vec<(&'static str, String)> {
         found.dead_held_seconds, found.dead_instances_at_end
     );
 
-    let mut rows = vec![("services", changes), ("of the dead", dead)];
+    let mut rows = vec![("services", changes)];
+    if found.dead_held_seconds > 0.0 || found.dead_instances_at_end > 0 {
+        rows.push(("of the dead", dead));
+    }
     if found.frames_withheld > 0 {
         rows.push(("withheld", format!("{} frames", found.frames_withheld)));
     }
