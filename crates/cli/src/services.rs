@@ -99,6 +99,7 @@ fn row(entry: &HealthEntry, is_used: bool) -> Vec<String> {
     let bad = |check: &&Check| check.status != "passing";
     let bad: Vec<String> = entry.checks.iter().filter(bad).map(|c| plain(&c.name)).collect();
     let status = match bad.is_empty() {
+        _ if entry.last_known => format!("unreachable, last known as {}", status(entry)),
         true if !is_used => "passing, but left out of lookups".to_owned(),
         true => status(entry).to_owned(),
         false => format!("{} ({})", status(entry), bad.join(", ")),

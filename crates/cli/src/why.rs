@@ -97,11 +97,14 @@ fn find(agent: &Client, path: &str) -> Result<Option<Bytes>, Failure> {
 /// The instances, and the output of the checks that do not pass. With `history`, that of all checks.
 fn describe_service(instances: &[Instance], history: bool) -> String {
     let mut lines = Vec::new();
-    for Instance { node, alive, avoided, id, status, checks, error, .. } in instances {
+    for Instance { node, alive, avoided, last_known, id, status, checks, error, .. } in instances {
         let reason = match (alive, avoided) {
+            (false, _) if *last_known => {
+                ": its node has failed or is cut off, so lookups may offer it as last known"
+            }
             (false, _) => ": its node has failed",
             (true, true) => {
-                ", but its node is silent or flaps, so lookups leave it out if another one passes"
+                ", but its node is silent or flaps, so lookups may leave it out if another one passes"
             }
             (true, false) => "",
         };

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
-use tidings::services::last_known::{CutOff, Freshness, restore_last_known};
+use tidings::services::lookup::{Chosen, CutOff, Freshness, choose, fitness};
 use tidings::services::{Catalog, Health, Host, PackedInstance, PackedListing};
 use tidings::{Member, Node, NodeId, Status};
 use tidings_server::acl::{Acl, Resource, Rights};
@@ -83,23 +83,20 @@ impl Directory {
         far.map(|(id, _)| (*id, Duration::MAX)).collect()
     }
 
-    /// The healthy instances of a listing, or else the last known ones.
-    pub(super) fn usable(
+    /// Decides among the instances of a listing.
+    pub(super) fn choose(
         &self,
         listing: &PackedListing,
         tag: Option<&str>,
         rights: &Rights,
-    ) -> Result<Vec<Arc<PackedInstance>>, CutOff> {
+    ) -> Result<Chosen, CutOff> {
         let has_tag =
             |i: &PackedInstance| tag.is_none_or(|tag| i.service.tags().any(|t| same(t, tag)));
         let mut instances = listing.instances.clone();
         instances.retain(|i| has_tag(i) && sees(rights, i.service.name(), &i.host.name));
 
-        let is_healthy = |instance: &PackedInstance| instance.health <= self.health_max;
         let freshness = if tag.is_some() { Freshness::Required } else { Freshness::Preferred };
-        restore_last_known(&mut instances, freshness, is_healthy)?;
-        instances.retain(|instance| is_healthy(instance));
-        Ok(instances)
+        choose(instances, freshness, |instance| fitness(instance.health, self.health_max))
     }
 
     /// The node with this name, or else with this id as Consul's API shows it.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings::services::last_known::CutOff;
+use tidings::services::lookup::CutOff;
 use tidings::services::{PackedInstance, PackedListing};
 use tidings::{Node, Stopped};
 use tidings_server::acl::Rights;
@@ -55,11 +55,12 @@ impl Services {
             return Ok(Some(offer));
         }
 
-        let mut all = self.directory.usable(listing, tag, rights)?;
+        let chosen = self.directory.choose(listing, tag, rights)?;
+        let mut all = chosen.offered();
         if all.is_empty() {
             return Ok(None);
         }
-        let held_back = PackedInstance::avoid_suspects(&mut all);
+        let held_back = chosen.held_back();
         if asked.needs_held_back(&all, &held_back) {
             all = held_back;
         }

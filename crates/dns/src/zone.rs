@@ -9,7 +9,7 @@ use hickory_proto::rr::rdata::name::{NS, PTR};
 use hickory_proto::rr::rdata::{SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tidings::Node;
-use tidings::services::last_known::CutOff;
+use tidings::services::lookup::CutOff;
 use tidings_server::acl::{Acl, Resource};
 use tidings_server::config::dns::DnsAnswers;
 use tidings_server::prepared::Queries;

@@ -8,7 +8,7 @@
 //!
 //! Modules are layers, and a lower layer never names a higher one:
 //! `base -> wire -> trust -> membership -> peers -> detection -> dissemination -> state -> signed ->
-//! anti_entropy -> aggregation, convergence -> node -> tuner`.
+//! anti_entropy -> aggregation, convergence -> node -> lookup, tuner`.
 //! `config`, `limits`, `flow` and the plain types of `io` stand beside `base`; every layer may use
 //! them.
 
@@ -23,6 +23,7 @@ pub mod dissemination;
 pub mod flow;
 pub mod io;
 pub mod limits;
+pub mod lookup;
 pub mod membership;
 pub mod node;
 pub mod peers;

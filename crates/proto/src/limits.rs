@@ -33,6 +33,10 @@ pub enum PlantedFault {
     TakesOverByOwnList,
     /// Each change of a member begins the waits for all lost members again.
     OneWaitForAllLosses,
+    /// Lookups offer the last known instances for as long as their hosts are listed.
+    GraceNeverEnds,
+    /// A planned restart counts as a failure.
+    PlannedRestartsFlap,
 }
 
 impl Limits {

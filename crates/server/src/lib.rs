@@ -40,6 +40,7 @@ pub mod failure;
 pub mod handlers;
 pub mod joining;
 pub mod journal;
+pub mod last_run;
 pub mod launcher;
 pub mod log;
 pub mod memory;

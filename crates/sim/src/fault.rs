@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tidings_proto::base::hash::HashKey;
+use tidings_proto::base::policy::PLANNED_TAG;
 use tidings_proto::base::time::Now;
 use tidings_proto::io::Input;
 use tidings_proto::state::disk::recover;
@@ -82,6 +83,15 @@ impl World {
             self.new_identity(host);
         }
         self.start(host);
+    }
+
+    /// Ends a process without a leave. Later ones on this host say that this was planned.
+    pub fn stop_on_purpose(&mut self, host: usize) {
+        self.crash(host);
+
+        let tags = &mut self.hosts[host].tags;
+        tags.retain(|(name, _)| name != PLANNED_TAG);
+        tags.push((PLANNED_TAG.to_owned(), String::new()));
     }
 
     /// Starts a process under the current identity of the host.

@@ -38,6 +38,7 @@ mod leaving;
 mod liars;
 mod lifetimes;
 mod limits;
+mod lookups;
 mod losses;
 mod membership;
 mod modes;

@@ -33,6 +33,8 @@ fn planted_faults_break_their_rules() {
     let faults = [
         (PlantedFault::DiscoveryWaitsForVote, WeekRule::DiscoveryNeedsNoVote),
         (PlantedFault::TakesOverByOwnList, WeekRule::OneOwner),
+        (PlantedFault::GraceNeverEnds, WeekRule::GraceEnds),
+        (PlantedFault::PlannedRestartsFlap, WeekRule::HealthyAreOffered),
     ];
     for (fault, rule) in faults {
         let report = |seed| week::run_with(seed, Climate::Fair, Text::Off, Some(fault));

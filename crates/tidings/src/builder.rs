@@ -65,6 +65,7 @@ pub struct Builder {
     tags: Vec<(String, String)>,
     acl_tag: Option<String>,
     release_tag: Option<String>,
+    follows_planned_stop: bool,
     config: Config,
     cluster: Option<String>,
     wants_thread: bool,
@@ -108,6 +109,7 @@ impl Builder {
             tags: Vec::new(),
             acl_tag: None,
             release_tag: None,
+            follows_planned_stop: false,
             config: Config::lan(),
             cluster: None,
             wants_thread: false,
@@ -220,6 +222,14 @@ impl Builder {
     #[doc(hidden)]
     pub fn release_tag(mut self, release: String) -> Builder {
         self.release_tag = Some(release);
+        self
+    }
+
+    /// Tells the other members that the previous process was stopped on purpose, so that they do not
+    /// count this start as flapping.
+    #[doc(hidden)]
+    pub fn after_planned_stop(mut self) -> Builder {
+        self.follows_planned_stop = true;
         self
     }
 

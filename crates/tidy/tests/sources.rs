@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &str)] = &[
         "crates/proto/src",
         "base limits < config < flow io < wire < trust < membership < peers < detection \
          < dissemination < state < signed < anti_entropy < aggregation < convergence < node \
-         < tuner < lib < deprecated",
+         < lookup tuner < lib < deprecated",
     ),
     (
         "crates/tidings/src",
@@ -27,7 +27,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/server/src",
-        "connections failure journal os refused text traffic < log memory < api children config \
+        "connections failure journal last_run os refused text traffic < log memory < api children config \
          < outbound < tls < audit backup launcher reload_socket verdict < checks \
          < acl enrolment < handlers joining prepared",
     ),

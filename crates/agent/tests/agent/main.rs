@@ -55,6 +55,7 @@ mod names;
 #[cfg(target_os = "linux")]
 mod network;
 mod node_checks;
+mod old_health;
 mod operations;
 mod overload;
 mod overview;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidings::services::last_known::restore_last_known;
+use tidings::services::lookup::{Fitness, choose, fitness};
 use tidings::services::{Health, PackedInstance};
 
 use super::filter::Element;
@@ -45,40 +45,32 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 
 /// The instances of a service.
 fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    let (mut instances, datacenter) = (wanted.instances(), wanted.datacenter);
-    fall_back(wanted, &mut instances)?;
-    if wanted.passing()? {
-        instances.retain(|it| it.health == Health::Passing);
-        if instances.iter().any(|it| it.host.avoided) {
-            // The filter comes first, because the last instance that it admits has to stay.
-            instances.retain(|it| wanted.keeps(|| shape::health_entry(&it.unpack(), datacenter)));
-            PackedInstance::avoid_suspects(&mut instances);
-        }
-    }
+    let (instances, datacenter) = (chosen(wanted)?, wanted.datacenter);
     wanted.list(instances.iter().map(|packed| {
         let instance = packed.unpack();
         (shape::health_entry(&instance, datacenter), wanted.digest(|| digests::instance(&instance)))
     }))
 }
 
-/// Puts back the instances behind a cut, if there are no others. That also applies without
-/// `?passing`, because proxies such as Traefik read the checks themselves.
-fn fall_back(
-    wanted: &Selection<'_>,
-    instances: &mut Vec<Arc<PackedInstance>>,
-) -> Result<(), ApiError> {
-    // Only some of those proxies use an instance that warns, so it cannot stand in for one that passes.
-    let worst_wanted = if wanted.passing()? { Health::Passing } else { Health::Warning };
-    for worst in [Health::Passing, worst_wanted] {
-        let serves = |instance: &PackedInstance| {
-            instance.health <= worst
-                && wanted.keeps(|| shape::health_entry(&instance.unpack(), wanted.datacenter))
-        };
-        if let Some(since) = restore_last_known(instances, wanted.freshness(), serves)? {
-            wanted.last_known.set(Some(since));
-        }
-    }
-    Ok(())
+/// Last known instances also appear without `?passing`, because proxies such as Traefik read the
+/// checks themselves.
+fn chosen(wanted: &Selection<'_>) -> Result<Vec<Arc<PackedInstance>>, ApiError> {
+    let instances = wanted.instances();
+    let only_passing = wanted.passing()?;
+    let worst = if only_passing { Health::Passing } else { Health::Warning };
+
+    // The filter is costly, and runs again on the result. Here it matters only if one instance may
+    // replace another.
+    let is_calm = instances.iter().all(|it| !it.host.avoided && it.host.behind_cut.is_none());
+    let judge = |instance: &PackedInstance| {
+        let describe = || shape::health_entry(&instance.unpack(), wanted.datacenter);
+        let is_admitted = instance.health <= worst && (is_calm || wanted.keeps(describe));
+        if is_admitted { fitness(instance.health, worst) } else { Fitness::Unfit }
+    };
+
+    let chosen = choose(instances, wanted.freshness(), judge)?;
+    wanted.last_known.set(chosen.last_known);
+    Ok(if only_passing { chosen.offered() } else { chosen.shown() })
 }
 
 /// The checks of all instances of a service.

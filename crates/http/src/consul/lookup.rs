@@ -11,7 +11,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use tidings::Stopped;
 use tidings::services::PackedListing;
-use tidings::services::last_known::CutOff;
+use tidings::services::lookup::CutOff;
 use tidings_server::acl::Resource;
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -10,7 +10,7 @@ use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tidings::services::last_known::CutOff;
+use tidings::services::lookup::CutOff;
 use tidings_server::acl::{Resource, Rights};
 use tidings_server::audit::{Action, Change};
 use tidings_server::prepared::{Definition, QueryError};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use tidings::services::last_known::Freshness;
+use tidings::services::lookup::Freshness;
 use tidings::services::{Host, PackedInstance, PackedListing};
 use tidings::{Member, Members, NodeId, Status};
 use tidings_server::acl::Resource;
@@ -348,6 +348,7 @@ impl<'a> Selection<'a> {
             tags,
             alive,
             avoided: false,
+            is_unsteady: false,
             behind_cut: None,
             checks,
             external: None,

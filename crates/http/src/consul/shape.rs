@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Map, Value};
 use tidings::Service;
+use tidings::services::last_known::BehindCut;
 use tidings::services::{Check, Health, Host, Instance};
 use tidings_server::api::catalog as api;
 use tidings_server::checks::CheckView;
@@ -59,13 +60,23 @@ pub(super) fn catalog_entry(instance: &Instance, datacenter: &str) -> api::Catal
 pub(super) fn health_entry(instance: &Instance, datacenter: &str) -> api::HealthEntry {
     let mut checks = node_checks(&instance.host);
     checks.extend(service_checks(instance));
-    api::HealthEntry { node: node(&instance.host, datacenter), service: offered(instance), checks }
+    api::HealthEntry {
+        node: node(&instance.host, datacenter),
+        service: offered(instance),
+        checks,
+        last_known: is_last_known(&instance.host),
+    }
+}
+
+fn is_last_known(host: &Host) -> bool {
+    host.behind_cut == Some(BehindCut::Restored)
 }
 
 /// The checks of a node itself. A member has one that says whether it is alive.
 pub(super) fn node_checks(host: &Host) -> Vec<api::Check> {
     let alive = host.external.is_none().then(|| {
         let (health, output) = match host.alive {
+            true if is_last_known(host) => (Health::Passing, "Last known state: agent unreachable"),
             true => (Health::Passing, "Agent alive and reachable"),
             false => (Health::Critical, "Agent not live or unreachable"),
         };

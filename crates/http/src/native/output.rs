@@ -7,6 +7,7 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use tidings::services::last_known::BehindCut;
 use tidings::services::{Health, Instance};
 use tidings_proto::base::sorting::ColdSort;
 use tidings_server::api::services as api;
@@ -98,6 +99,7 @@ fn describe(instance: &Instance, history: bool) -> api::Instance {
         node: host.name.clone(),
         alive: host.alive,
         avoided: host.avoided,
+        last_known: !host.alive && matches!(host.behind_cut, Some(BehindCut::Since(_))),
         id: service.id.clone(),
         address: target(instance),
         tags: service.tags.clone(),

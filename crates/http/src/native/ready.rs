@@ -22,7 +22,7 @@ pub(super) async fn healthz(State(app): State<Arc<App>>) -> Result<Response, Api
 /// Ready: synced with a peer (or alone on purpose), and able to store writes.
 /// With `?connected`, which is for load balancers, it must not be cut off either.
 pub(super) async fn readyz(app: &App, query: &Query) -> Result<Response, ApiError> {
-    let must_be_connected = query.has("connected");
+    let must_be_connected = query.has("connected") && !app.catalog.cuts().is_dismissed();
     let obstacle = app.node.query(move |view, _| {
         let is_cut_off = must_be_connected && view.connectivity().is_cut_off();
         let cut =

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Waker};
 
 use tidings::Node;
 use tidings::services::Catalog;
+use tidings::services::last_known::CutPolicy;
 use tidings_server::acl::{self, Acl, Resource};
 use tidings_server::api::writers::Writers;
 use tidings_server::audit::Audit;
@@ -18,6 +19,7 @@ use tidings_server::config::{Loaded, Settings};
 use tidings_server::enrolment::Enrolment;
 use tidings_server::failure::Failure;
 use tidings_server::journal::Journal;
+use tidings_server::last_run::LastRun;
 use tidings_server::os;
 use tidings_server::prepared::Queries;
 use tidings_server::tls::Tls;
@@ -54,7 +56,8 @@ pub struct Setup {
     data_dir: Option<PathBuf>,
     saved: Saved,
     runners: Option<Handle>,
-    gives_last_known: bool,
+    last_run: Option<LastRun>,
+    cut_policy: CutPolicy,
 }
 
 impl Setup {
@@ -77,7 +80,11 @@ impl Setup {
             data_dir,
             saved,
             runners: None,
-            gives_last_known: settings.last_known_instances,
+            last_run: LastRun::read(settings.data_dir.as_deref()),
+            cut_policy: CutPolicy {
+                offers_last_known: settings.last_known_instances,
+                grace: settings.last_known_limit,
+            },
         })
     }
 
@@ -176,9 +183,8 @@ impl App {
         about: AgentInfo,
         reloads: mpsc::Sender<ReloadRequest>,
     ) -> Result<Arc<App>, Failure> {
-        if setup.gives_last_known {
-            node.catalog().mark_cuts();
-        }
+        node.catalog().cuts().follow(setup.cut_policy);
+        let last_run = setup.last_run;
         let Setup { guard, acl, audit, tls, enrolment, services, data_dir, saved, runners, .. } =
             setup;
         let acl = match acl {
@@ -187,7 +193,7 @@ impl App {
         };
         let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
         let registrar =
-            Registrar::start(node.clone(), data_dir.as_deref(), saved, services, runners)
+            Registrar::start(node.clone(), data_dir.as_deref(), saved, last_run, services, runners)
                 .map_err(|error| Failure::Failed(format!("services: {error}")))?;
         // Microseconds since 1970: no node applies that many changes in its lifetime.
         let index_base = about.started_ms.max(newest_ms + 1).saturating_mul(1000);

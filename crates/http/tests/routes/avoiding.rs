@@ -1,8 +1,10 @@
 //! Lookups of passing instances leave out a silent host before it is declared failed.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Answer, eventually};
+use crate::support::{Agent, Answer, eventually, sleep};
 
 fn nodes(answer: &Answer) -> Vec<String> {
     let name = |entry: &Value| entry["Node"]["Node"].as_str().unwrap().to_owned();
@@ -55,6 +57,29 @@ fn a_blocking_query_wakes_without_a_silent_host_before_the_verdict() {
     eventually("the verdict", || a.sees("d", "failed").then_some(()));
     assert_eq!(a.get(&only_d[0]).json(), json!([]));
     assert_eq!(a.get("/v1/tidings/services").json()[0].get("avoided"), None);
+}
+
+#[test]
+fn agents_that_keep_crashing_hide_at_most_a_third_of_a_service() {
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let observer = Agent::start("a", &[]);
+    let start = |number: usize| {
+        let flags =
+            ["--join", &observer.gossip, "--data-dir", dirs[number].path().to_str().unwrap()];
+        let agent = Agent::start(&format!("n{number}"), &flags);
+        agent.wait_until_ready();
+        assert_eq!(agent.put("/v1/agent/service/register", br#"{"Name":"web"}"#).status, 200);
+        sleep(Duration::from_secs(1));
+        agent
+    };
+
+    let mut agents = [0, 1, 2].map(start);
+    for number in (0..3).cycle().take(9) {
+        agents[number].kill();
+        agents[number] = start(number);
+    }
+    assert_eq!(observer.get("/v1/tidings/services").json()[0]["avoided"], 3);
+    assert_eq!(nodes(&observer.get(PASSING)), ["n1", "n2"]);
 }
 
 #[test]

@@ -116,6 +116,67 @@ fn only_instances_that_passed_when_the_cut_began_return_and_only_if_there_is_no_
 }
 
 #[test]
+fn last_known_instances_say_so_and_end_after_ten_minutes_unless_the_agent_is_isolated() {
+    for (stable, status_later) in [(&["n0"][..], 200), (&["n0", "n4"], 500)] {
+        let agents = cluster(5, &[]);
+        let proxy = &agents[0];
+        proxy.network().partition(stable.iter().copied());
+        sleep(590 * SECOND);
+
+        let entry = &proxy.get(WEB).json()[0];
+        assert_eq!(entry["LastKnown"], true);
+        assert!(entry["Checks"][0]["Output"].as_str().unwrap().starts_with("Last known"));
+        assert_eq!(proxy.get("/v1/tidings/services/web").json()[0]["last_known"], true);
+        assert_eq!(agents[1].get(WEB).json()[0].get("LastKnown"), None);
+
+        sleep(40 * SECOND);
+        assert_eq!([WEB, PROBE].map(|path| proxy.get(path).status), [status_later, 503]);
+    }
+}
+
+#[cfg(feature = "consensus")]
+#[test]
+fn an_agent_that_reaches_a_leader_is_no_longer_cut_off_after_the_limit() {
+    let (dir, file) = (tempfile::tempdir().unwrap(), private_file("last_known_limit = '1m'"));
+    let [dir, file] = [dir.path(), file.path()].map(|path| path.to_str().unwrap());
+    let agents = cluster(5, &["--config", file, "--data-dir", dir, "--voter"]);
+    let stable = &agents[0];
+    assert_eq!(stable.put("/v1/tidings/consensus/init", br#"{"voters":["n0"]}"#).status, 200);
+
+    agents[1..4].iter().for_each(Agent::pause);
+    sleep(50 * SECOND);
+    assert_eq!(backends(stable, "passing"), ["n1", "n2"]);
+    assert_eq!(stable.get(PROBE).status, 503);
+
+    sleep(40 * SECOND);
+    for query in ["passing", "passing&tag=primary"] {
+        assert_eq!(backends(stable, query), [""; 0]);
+    }
+    assert_eq!(stable.get(PROBE).status, 200);
+
+    sleep(560 * SECOND);
+    assert_eq!(agents[4].get(PROBE).status, 200, "it is no voter, and has the default limit");
+}
+
+#[test]
+fn the_dead_do_not_return_after_a_survivor_has_served_alone() {
+    for ending in ["deregister/web", "maintenance/web?enable=true"] {
+        for (served, expected) in [(20, &["n1", "n2"][..]), (70, &[])] {
+            let agents = cluster(5, &[]);
+            let (proxy, survivor) = (&agents[0], &agents[4]);
+            offer(survivor, "replica");
+            agents[1..4].iter().for_each(Agent::pause);
+            sleep(served * SECOND);
+
+            assert_eq!(survivor.put(&format!("/v1/agent/service/{ending}"), b"").status, 200);
+            sleep(10 * SECOND);
+            assert_eq!(backends(proxy, "passing"), expected, "{ending} after {served} s");
+            assert_eq!(proxy.get(&format!("{WEB}?tag=primary")).status, 500);
+        }
+    }
+}
+
+#[test]
 fn the_setting_empties_the_lookup_and_leaves_the_probe() {
     let file = private_file("last_known_instances = false");
     let agents = cluster(4, &["--config", file.path().to_str().unwrap()]);

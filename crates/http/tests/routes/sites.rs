@@ -239,6 +239,39 @@ fn a_gateway_that_may_be_cut_off_from_its_members_marks_their_health_as_old() {
 }
 
 #[test]
+fn a_gateway_in_doubt_exports_its_survivors_and_for_a_while_the_last_known_instances() {
+    let sites = Sites::start(Site::default(), Site::default());
+    let flags = ["--datacenter", "west", "--join", &sites.west_gateway.gossip];
+    let others = ["w2", "w3", "w4"].map(|name| Site::default().agent(name, &flags));
+    others.iter().for_each(Agent::wait_until_ready);
+    register(&sites.west_gateway, "web", 81);
+    sleep(Duration::from_secs(5));
+
+    let look_up = |query: &str| sites.east.get(&format!("/v1/health/service/{query}&dc=west"));
+    let ports = |query: &str| {
+        let entries = look_up(query).json();
+        Vec::from_iter(entries.as_array().unwrap().iter().map(|it| it["Service"]["Port"].clone()))
+    };
+    assert_eq!(ports("db?passing"), [5432]);
+
+    sites.east.network().partition(["w", "w2", "w3"]);
+    sleep(Duration::from_secs(30));
+    for query in ["web?passing", "web?passing&stale"] {
+        assert_eq!(ports(query), [81], "{query}");
+    }
+    assert_eq!(ports("db?passing&stale"), [5432]);
+    assert_eq!(look_up("db?passing&stale").json()[0]["LastKnown"], true);
+    for query in ["db?passing", "db?stale&filter=Service.Port==5432", "web?filter=Service.Port==80"]
+    {
+        assert_eq!(look_up(query).status, 500, "{query}");
+    }
+
+    sleep(Duration::from_secs(600));
+    assert_eq!(look_up("db?passing&stale").status, 500);
+    assert_eq!(ports("web?passing"), [81]);
+}
+
+#[test]
 fn the_pool_is_listed_joined_and_left_apart_from_the_clusters() {
     let mut sites = Sites::start(Site::default(), Site::default());
     let mut north = Site::default().gateway("ng", "north", &sites.dirs, &[]);

@@ -79,14 +79,27 @@ fn a_silent_host_is_named_and_suspects_that_it_is_cut_off() {
     a.network().partition(["c"]);
     let next = expect(&a, "warning", "members_failed", "1 of 3 members has failed: c.");
     assert!(next.ends_with("`tidings force-leave c`."), "{next}");
-    expect(&c, "critical", "cut_off", "hears no other member");
-    sleep(Duration::from_secs(120));
     expect(&c, "critical", "cut_off", "2 of 3");
+    sleep(Duration::from_secs(120));
     for route in ["status", "overview"] {
         assert_eq!(a.get(&format!("/v1/tidings/{route}")).json()["verdict"], verdict(&a));
     }
     a.network().heal();
     [&a, &c].into_iter().for_each(expect_calm);
+}
+
+#[test]
+fn an_agent_that_gets_no_answers_suspects_a_cut_before_its_first_verdict() {
+    let a = Agent::start("a", &["--profile", "lan"]);
+    let flags = ["--profile", "lan", "--join", &a.gossip];
+    let _others = ["b", "c", "d"].map(|name| Agent::start(name, &flags));
+    within(15, &a, |it| (it["summary"] == "All 4 members are alive.").then_some(()));
+
+    for other in ["b", "c", "d"] {
+        a.network().cut_link("a", other);
+    }
+    sleep(Duration::from_secs(15));
+    expect(&a, "critical", "cut_off", "hears no other member");
 }
 
 #[test]

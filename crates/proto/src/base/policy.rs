@@ -55,6 +55,9 @@ pub const SETTINGS_TAG: &str = ".settings";
 /// The tag in which an agent names its release.
 #[doc(hidden)]
 pub const RELEASE_TAG: &str = ".release";
+/// The tag by which a process says that the one before it was stopped on purpose.
+#[doc(hidden)]
+pub const PLANNED_TAG: &str = ".planned";
 
 /// Names that begin with a dot are reserved: users can read these keyspaces but not write to them.
 pub fn is_reserved(keyspace: &str) -> bool {

@@ -301,6 +301,10 @@ impl Silences {
     }
 }
 
+pub(crate) fn unsettled_period(suspicion: Duration) -> Duration {
+    suspicion * VERDICTS_SPREAD
+}
+
 fn moment(time: Time) -> Moment {
     Moment::from(time.0)
 }

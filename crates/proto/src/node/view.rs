@@ -26,7 +26,7 @@ use crate::config::Config;
 use crate::convergence::delay::Delays;
 use crate::convergence::held::Groups;
 use crate::convergence::quiet::{Comparing, LOSS_ASSUMED, Quiet, quiet};
-use crate::detection::connectivity::{Connectedness, Connectivity};
+use crate::detection::connectivity::{Connectedness, Connectivity, unsettled_period};
 use crate::detection::coordinates::{Coordinate, RoundTrip};
 use crate::dissemination::queue::TOPICS;
 use crate::flow::forecast::RoundForecast;
@@ -188,6 +188,18 @@ impl<'a> View<'a> {
         if is_disproved { Connectivity::default() } else { connectivity }
     }
 
+    /// The time within which the verdicts on the members behind one cut come.
+    pub(crate) fn unsettled_period(&self) -> Duration {
+        unsettled_period(flow::suspicion_min(self.config(), self.node.swim.table().size()))
+    }
+
+    /// The addresses of this node and of the other members that nobody suspects.
+    pub(crate) fn unsuspected_addresses(&self) -> impl Iterator<Item = SocketAddr> + 'a {
+        let table = self.node.swim.table();
+        let others = table.live().iter().copied().filter(|&slot| !table.is_suspect(slot));
+        others.chain([ME]).map(|slot| table.addr(slot))
+    }
+
     /// Whether the host of a failed member has said that its process is gone, which no cut does.
     pub fn has_closed_port(&self, id: NodeId) -> bool {
         self.node.swim.has_closed_port(id)
@@ -225,7 +237,7 @@ impl<'a> View<'a> {
     }
 
     /// The members that have just returned after failing again and again, or that lose most of
-    /// their packets. Lookups should use them only for a service without another instance.
+    /// their packets. Lookups should do without them, as far as the other instances can take the load.
     pub fn held_back(&self) -> impl Iterator<Item = NodeId> + 'a {
         self.node.swim.held_back(self.node.env.now.mono)
     }

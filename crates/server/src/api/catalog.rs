@@ -12,6 +12,9 @@ pub struct HealthEntry {
     pub node: Node,
     pub service: Service,
     pub checks: Vec<Check>,
+    /// The agent may be cut off from the node, and shows the instance as it last was.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub last_known: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -26,6 +26,9 @@ pub struct Instance {
     /// Whether lookups leave it out, if another instance passes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub avoided: bool,
+    /// Whether lookups may still offer it, because the agent may only be cut off from its node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub last_known: bool,
     pub id: String,
     /// `HOST:PORT`
     pub address: String,

@@ -9,9 +9,11 @@ use std::time::Duration;
 use tidings::Node;
 use tidings::services::{Check, Health};
 
+use super::aging::HealthAge;
 use super::results::REPORTS_SAVED_EVERY;
 use super::state::{NODE, State, service_id};
-use super::{CheckDefinition, Defined, Definition, Probe, Registrar, Saved, files};
+use super::{CheckDefinition, Defined, Definition, Registrar, Saved, files};
+use crate::last_run::Absence;
 
 const SERVICES_AT_ONCE: usize = 128;
 
@@ -32,7 +34,12 @@ impl Offered {
 }
 
 impl Registrar {
-    pub(super) fn restore(self: &Arc<Registrar>, saved: Saved, files: Defined) {
+    pub(super) fn restore(
+        self: &Arc<Registrar>,
+        saved: Saved,
+        absence: Option<Absence>,
+        files: Defined,
+    ) {
         let offered = Offered::by(&self.node);
         let (mut state, silence) = (self.state(), saved.age().saturating_sub(REPORTS_SAVED_EVERY));
         let add_checks = |state: &mut State, owner: &str| {
@@ -60,7 +67,7 @@ impl Registrar {
                 state.set_maintenance(&owner, record.maintenance);
             }
         }
-        self.expire(&mut state, silence, &offered);
+        self.expire(&mut state, HealthAge { silence, absence }, &offered);
         let mut owners = state.take_changed();
         if let Some(saver) = &self.saver {
             saver.begin_with(owners.iter().map(|owner| (owner.clone(), state.record(owner))));
@@ -70,15 +77,16 @@ impl Registrar {
         owners.iter().for_each(|owner| self.publish(&state, owner));
     }
 
-    /// Fails the checks whose TTL ran out while the agent was down, and got no report for `silence`.
-    fn expire(self: &Arc<Registrar>, state: &mut State, silence: Duration, offered: &Offered) {
-        let expired = state.checks().iter().filter(|(id, running)| {
+    /// Fails the checks whose recorded health is too old to trust.
+    fn expire(self: &Arc<Registrar>, state: &mut State, age: HealthAge, offered: &Offered) {
+        let expired = state.checks().iter().filter_map(|(id, running)| {
             let is_new = running.from_file && offered.health(&running.owner, id).is_none();
-            !is_new && matches!(running.definition.probe, Probe::Ttl(ttl) if ttl <= silence)
+            let objection = age.objection(&running.definition).filter(|_| !is_new)?;
+            Some((id.clone(), objection))
         });
-        for id in expired.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+        for (id, output) in expired.collect::<Vec<_>>() {
             let Some(running) = state.check_mut(&id) else { continue };
-            let (health, output) = (Health::Critical, "the TTL expired while the agent was down");
+            let health = Health::Critical;
             (running.health, running.output) = (health, output.to_owned());
             self.node.services().set_output(service_id(&running.owner), &id, health, output);
             self.plan_removal(state, &id);

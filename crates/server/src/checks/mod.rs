@@ -14,6 +14,7 @@ mod probe;
 mod unsupported;
 
 // What is registered.
+mod aging;
 mod certified;
 mod loading;
 mod namesakes;

@@ -12,8 +12,9 @@ use super::clock::Clock;
 use super::definition::admit;
 use super::state::{self, NODE, NODE_MAINTENANCE, SERVICE_MAINTENANCE, State, Subject};
 use super::store::Saver;
-use super::{CheckDefinition, Defined, Definition, Saved, cut, namesakes};
+use super::{CheckDefinition, Defined, Definition, Saved, aging, cut, namesakes};
 use crate::children;
+use crate::last_run::{LastRun, RunFile};
 
 /// All registrations of this agent.
 #[derive(Debug)]
@@ -22,6 +23,7 @@ pub struct Registrar {
     state: Mutex<State>,
     /// Keeps what was registered over HTTP, if there is a data directory.
     pub(super) saver: Option<Saver>,
+    run_file: Option<RunFile>,
     /// Checks run on a thread of their own, so that they delay neither gossip nor HTTP.
     pub(super) runners: Handle,
     pub(super) clock: Arc<Clock>,
@@ -34,6 +36,7 @@ impl Registrar {
         node: Node,
         data_dir: Option<&Path>,
         saved: Saved,
+        last_run: Option<LastRun>,
         files: Defined,
         runners: Option<Handle>,
     ) -> io::Result<Arc<Registrar>> {
@@ -45,10 +48,14 @@ impl Registrar {
             let clock = clock.clone();
             async move { clock.tick().await }
         });
+        let run_file = data_dir.map(RunFile::new);
         let registrar =
-            Arc::new(Registrar { node, state: Mutex::default(), saver, runners, clock });
+            Arc::new(Registrar { node, state: Mutex::default(), saver, run_file, runners, clock });
         registrar.start_expiry();
-        registrar.restore(saved, files);
+        registrar.restore(saved, last_run.map(|run| run.absence), files);
+        if let Some(file) = registrar.run_file.clone() {
+            registrar.runners.spawn(aging::note_running(Arc::downgrade(&registrar), file));
+        }
         registrar.hidden().iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok(registrar)
     }
@@ -153,10 +160,10 @@ impl Registrar {
         saver.saved().await
     }
 
-    /// Leaves all registrations in `services.json`, before the agent ends.
+    /// Leaves all registrations in `services.json`, before the agent ends on purpose.
     pub async fn close(&self) {
-        if let Some(saver) = &self.saver {
-            saver.close().await;
+        if let (Some(saver), Some(file)) = (&self.saver, &self.run_file) {
+            tokio::join!(saver.close(), aging::note_stop(file));
         }
     }
 

@@ -35,6 +35,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use tidings::kv::{Policy, PolicyError};
 use tidings_proto::Config;
+use tidings_proto::lookup::GRACE_DEFAULT;
 use tidings_settings::duration;
 use tracing_subscriber::filter::LevelFilter;
 
@@ -83,6 +84,8 @@ pub struct Settings {
     pub http_hosts: Vec<String>,
     /// Whether lookups fall back on the instances behind a cut.
     pub last_known_instances: bool,
+    /// For how long they do so at an agent that is not isolated.
+    pub last_known_limit: Duration,
     /// Whether the indexes of the catalog and of gossip keys are hashes, on which all agents agree.
     pub hashed_indexes: bool,
     /// The name of the cluster for clients of Consul, and among other sites.
@@ -345,6 +348,7 @@ impl Loaded {
             (old.settings.dns, old.settings.dns_clients);
         self.settings.dns_answers = old.settings.dns_answers;
         self.settings.last_known_instances = old.settings.last_known_instances;
+        self.settings.last_known_limit = old.settings.last_known_limit;
         self.settings.hashed_indexes = old.settings.hashed_indexes;
         self.settings.redis = old.settings.redis;
         self.settings.https = old.settings.https;
@@ -384,6 +388,7 @@ impl Settings {
             http_tokens: None,
             http_hosts: Vec::new(),
             last_known_instances: true,
+            last_known_limit: GRACE_DEFAULT,
             hashed_indexes: false,
             datacenter: "dc1".to_owned(),
             sites: sites::SiteSettings::default(),

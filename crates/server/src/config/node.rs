@@ -6,6 +6,7 @@ use super::Loaded;
 #[cfg(feature = "consensus")]
 use super::access::Recheck;
 use super::stance::Stance;
+use crate::last_run::LastRun;
 
 impl Loaded {
     /// Applies all settings but the name, which a builder has already.
@@ -23,6 +24,9 @@ impl Loaded {
         }
         if let Some(dir) = &settings.data_dir {
             builder = builder.data_dir(dir.clone());
+        }
+        if LastRun::read(settings.data_dir.as_deref()).is_some_and(LastRun::was_stopped) {
+            builder = builder.after_planned_stop();
         }
         if let Some(file) = &settings.keyring {
             builder = builder.keyring(file.clone());

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use tidings_proto::Config;
 use tidings_proto::config::{SETTINGS as SETTINGS_OF_CORE, TakesEffect};
 use tidings_proto::limits::NAME_BYTES_MAX;
-use tidings_settings::{SETTINGS, profile};
+use tidings_settings::{SETTINGS, duration, profile};
 
 use super::interfaces::Selector;
 use super::redis::{MODE_EXPECTED, read_mode, show_mode};
@@ -129,6 +129,13 @@ fn names_and_addresses() -> Vec<Setting> {
             BOOLEAN_EXPECTED,
             |s, text| text.parse().ok().map(|is_on| s.last_known_instances = is_on),
             |s| s.last_known_instances.to_string(),
+        ),
+        setting(
+            "last_known_limit",
+            None,
+            "a duration, such as 10m",
+            |s, text| duration::parse(text).map(|limit| s.last_known_limit = limit),
+            |s| duration::show(s.last_known_limit),
         ),
         setting(
             "hashed_indexes",

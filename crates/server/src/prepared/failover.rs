@@ -175,6 +175,10 @@ impl Search<'_> {
         outcome.held_back = selected.held_back;
         outcome.is_filtered = selected.is_filtered;
         outcome.age = held.age();
+        if selected.last_known.is_err() {
+            let why = "its gateway may be cut off from the members concerned";
+            return Err(SiteError::new(&outcome.site, Fault::Unreachable, why));
+        }
         held.fault.map_or(Ok(()), Err)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings::services::PackedInstance;
-use tidings::services::last_known::CutOff;
+use tidings::services::lookup::CutOff;
 
 use super::selection::Selected;
 use super::{Definition, Queries, QueryError};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use tidings::services::last_known::{CutOff, Freshness, restore_last_known};
+use tidings::services::lookup::{Chosen, CutOff, Fitness, Freshness, choose, fitness};
 use tidings::services::{Health, PackedInstance, PackedListing};
 use tokio::time::Instant;
 
@@ -81,32 +81,38 @@ impl Wanted {
         let is_filtered = instances.len() < listing.instances.len();
         instances.retain(|it| self.has_tags(it) && self.has_meta(it));
 
-        // A cut takes nothing from a query that also wants the instances of failed hosts.
-        let last_known = match self.ignored_checks.iter().any(|check| check == "serfHealth") {
-            true => Ok(None),
-            false => restore_last_known(&mut instances, self.freshness(), |instance| {
-                self.is_healthy(instance)
-            }),
-        };
-        instances.retain(|instance| last_known.is_ok() && self.is_healthy(instance));
-
-        let held_back = PackedInstance::avoid_suspects(&mut instances).into();
-        Selected { instances: instances.into(), held_back, is_filtered, last_known }
+        let chosen = choose(instances, self.freshness(), |instance| self.fitness(instance));
+        Selected {
+            instances: chosen.as_ref().map(Chosen::offered).unwrap_or_default().into(),
+            held_back: chosen.as_ref().map(Chosen::held_back).unwrap_or_default().into(),
+            is_filtered,
+            last_known: chosen.map(|chosen| chosen.last_known),
+        }
     }
 
     fn freshness(&self) -> Freshness {
         let takes_any =
             self.tags.is_empty() && self.node_meta.is_empty() && self.service_meta.is_empty();
-        if takes_any { Freshness::Preferred } else { Freshness::Required }
+        match takes_any {
+            _ if self.ignores("serfHealth") => Freshness::Irrelevant,
+            true => Freshness::Preferred,
+            false => Freshness::Required,
+        }
     }
 
-    fn is_healthy(&self, PackedInstance { host, service, health, .. }: &PackedInstance) -> bool {
+    fn fitness(&self, PackedInstance { host, service, health, .. }: &PackedInstance) -> Fitness {
         let worst = if self.only_passing { Health::Passing } else { Health::Warning };
-        let is_fine =
-            |(id, health)| health <= worst || self.ignored_checks.iter().any(|it| it == id);
-        let failed = (!host.alive).then_some(("serfHealth", Health::Critical));
-        let of_node = host.checks.iter().map(|check| (&*check.id, check.health)).chain(failed);
-        *health <= worst || of_node.chain(service.results()).all(is_fine)
+        if self.ignored_checks.is_empty() {
+            return fitness(*health, worst);
+        }
+
+        let of_node = host.checks.iter().map(|check| (&*check.id, check.health));
+        let counted = of_node.chain(service.results()).filter(|(id, _)| !self.ignores(id));
+        fitness(counted.map(|(_, health)| health).max().unwrap_or(Health::Passing), worst)
+    }
+
+    fn ignores(&self, check: &str) -> bool {
+        self.ignored_checks.iter().any(|ignored| ignored == check)
     }
 
     fn has_tags(&self, instance: &PackedInstance) -> bool {

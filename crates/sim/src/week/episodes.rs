@@ -37,6 +37,8 @@ enum Upheaval {
     Restart,
     /// All members lack CPU time while their services keep changing.
     Shortage,
+    /// The agents restart in turn, three times over, while their services go on.
+    RollingRestarts,
 }
 
 const SMALL_TROUBLES: [Upheaval; 12] = [
@@ -70,6 +72,10 @@ impl Week {
                 let trouble = SMALL_TROUBLES[self.rng.index(SMALL_TROUBLES.len())];
                 self.go_through(trouble);
             }
+        }
+
+        if self.fleet.config.durable {
+            self.go_through(Upheaval::RollingRestarts);
         }
 
         self.episode = "the last days".to_owned();
@@ -116,6 +122,7 @@ impl Week {
             Upheaval::Restart if self.fleet.config.durable => self.restart_most(),
             Upheaval::Restart => self.cut(),
             Upheaval::Shortage => self.run_short_of_cpu(),
+            Upheaval::RollingRestarts => self.restart_in_turn(),
         }
 
         self.fleet.heal();
@@ -353,6 +360,21 @@ impl Week {
         self.fleet.leave(&[host]);
         self.fleet.crash(host);
         self.fleet.restart(&[host], &running[..3], forgotten_by);
+    }
+
+    fn restart_in_turn(&mut self) {
+        let hosts = self.some_of(MAIN, 4);
+        let seeds = self.some_of(MAIN, 3);
+        for &host in hosts.iter().cycle().take(3 * hosts.len()) {
+            let forgotten_by = self.forgotten_by();
+            self.fleet.world.stop_on_purpose(host);
+            self.watch(secs(1));
+
+            self.fleet.restart(&[host], &seeds, forgotten_by);
+            self.await_reunion();
+            self.watch(secs(3));
+        }
+        self.check_healthy_in_lookups(&hosts);
     }
 
     fn restart_most(&mut self) {

@@ -10,12 +10,14 @@
 //! | `climate` | the conditions that last for the whole week |
 //! | `episodes` | the events of a week, and their order |
 //! | `rules` | what must hold during them and afterwards |
+//! | `lookups` | what the members' clients get, compared with what really runs |
 //! | `catalog` | the deployments of a fleet, and what must hold for its services |
 
 mod catalog;
 mod climate;
 mod episodes;
 mod fleet;
+mod lookups;
 mod rules;
 
 use std::collections::BTreeMap;
@@ -28,6 +30,7 @@ use tidings_proto::limits::PlantedFault;
 
 pub use self::climate::Climate;
 use self::fleet::Fleet;
+use self::lookups::Lookups;
 pub use self::rules::{Excuse, WeekRule};
 use crate::trace::Text;
 
@@ -65,7 +68,8 @@ pub fn run_with(seed: u64, climate: Climate, text: Text, planted: Option<Planted
 
     let fleet = Fleet::new(seed, config, climate, text);
     let founders = 3 + rng.index(3);
-    let mut week = Week { fleet, founders, rng, report: Report::default(), episode: String::new() };
+    let (lookups, report, episode) = Default::default();
+    let mut week = Week { fleet, founders, rng, lookups, report, episode };
     week.live();
 
     week.report.trace = week.fleet.world.trace_lines();
@@ -77,6 +81,7 @@ struct Week {
     /// The number of members at the start.
     founders: usize,
     rng: Rng,
+    lookups: Lookups,
     report: Report,
     /// The current episode, for the messages of the rules.
     episode: String,

@@ -21,6 +21,10 @@ pub enum WeekRule {
     DeadLeaveLookups,
     DeadLeaveLookupsWithoutDatagrams,
     CrashLoopLeavesLookups,
+    /// Only an isolated node offers a dead host as last known beyond the grace period.
+    GraceEnds,
+    /// Planned restarts hide no instance.
+    HealthyAreOffered,
     /// No node lists a dead member for much longer than `member_retention`.
     DeadLeaveLists,
     /// A side of at most four has given up the others after 40 s.
@@ -65,6 +69,7 @@ impl Week {
         while self.fleet.world.now() < until {
             self.fleet.world.run_for(STEP);
             self.check_one_owner();
+            self.check_dead_in_lookups();
             self.run_deployments();
         }
     }

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use tidings_proto::base::policy::{RELEASE_TAG, is_reserved};
+use tidings_proto::base::policy::{PLANNED_TAG, RELEASE_TAG, is_reserved};
 use tidings_proto::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX};
 use tidings_proto::trust::Trust;
 use tidings_proto::{Config, Identity, NodeId};
@@ -170,6 +170,7 @@ impl Builder {
         let mut tags = self.tags.clone();
         tags.extend(self.acl_tag.clone().map(|value| (crate::acl::TAG.to_owned(), value)));
         tags.extend(self.release_tag.clone().map(|release| (RELEASE_TAG.to_owned(), release)));
+        tags.extend(self.follows_planned_stop.then(|| (PLANNED_TAG.to_owned(), String::new())));
         tags.extend(secure::announced(keyring).map(|ids| (secure::KEYS_TAG.to_owned(), ids)));
         let boot = u64::from_le_bytes(random(host)?);
         Ok(Identity { id, name, addr, tags, boot, replaces, fresh: id == fresh_id })

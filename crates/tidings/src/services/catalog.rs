@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tidings_proto::NodeId;
@@ -15,7 +14,7 @@ use super::addresses::AddressIndex;
 use super::change_log::{ChangeLog, Cursor, Followed, Missed};
 use super::external::{self, Externals, QueryChanges, StoredQueries};
 use super::instance::{Host, Instance, Listing, Names};
-use super::last_known::BehindCut;
+use super::last_known::{BehindCut, Cuts};
 use super::outputs::Outputs;
 use super::packed::{PackedInstance, PackedListing, PackedService};
 use super::record::{Check, Health, Service};
@@ -36,7 +35,7 @@ pub struct Catalog {
     pub(super) is_behind: watch::Sender<bool>,
     /// Whether it has all that the node held at its start.
     pub(super) is_loaded: watch::Sender<bool>,
-    pub(super) marks_cuts: AtomicBool,
+    cuts: Cuts,
 }
 
 #[derive(Debug)]
@@ -108,7 +107,7 @@ impl Default for Catalog {
             externals: Mutex::default(),
             is_behind: watch::Sender::new(false),
             is_loaded: watch::Sender::new(false),
-            marks_cuts: AtomicBool::new(false),
+            cuts: Cuts::default(),
         }
     }
 }
@@ -272,10 +271,10 @@ impl Catalog {
         Some(service.to_owned())
     }
 
-    /// Marks the hosts behind a cut from now on, for [`last_known`](super::last_known).
+    /// See [`last_known`](super::last_known).
     #[doc(hidden)]
-    pub fn mark_cuts(&self) {
-        self.marks_cuts.store(true, Ordering::Relaxed);
+    pub fn cuts(&self) -> &Cuts {
+        &self.cuts
     }
 
     /// Whether one of the absent owners has published this service.
@@ -402,8 +401,10 @@ impl Record {
             old.host.is_registered_as(&host)
                 && (old.service == service || definition(&old.service) == definition(&service))
         };
+        let is_in_doubt = !host.alive && host.behind_cut.is_some();
         let new = Arc::new(PackedInstance {
             key: key.clone(),
+            is_superseded: is_in_doubt && old.as_ref().is_some_and(|old| old.is_superseded),
             health: service.health().max(host.health()),
             created: old.as_ref().map_or(index, |old| old.created),
             modified: index,
@@ -480,6 +481,29 @@ impl Update<'_> {
         for (key, record) in &mut owner.records {
             let service = record.service().clone();
             self.changes.extend(record.renew(key, service, owner.host.as_ref(), self.index));
+        }
+    }
+
+    /// Keeps the instances on these hosts out of lookups if a survivor of their service has changed.
+    /// Clients have had only the survivors, and would be sent back to hosts that are probably dead.
+    pub(super) fn supersede(&mut self, is_settled: impl Fn(NodeId) -> bool) {
+        let changed = self.changes.iter().filter_map(|change| change.old.as_ref());
+        let survivors = changed.filter(|old| old.is_passing_survivor());
+        let names = BTreeSet::from_iter(survivors.map(|old| old.service.name()));
+        let listings = Vec::from_iter(names.iter().map(|name| self.state.topics.packed(name)));
+
+        let listed = listings.iter().flat_map(|listing| &listing.instances);
+        for silent in listed.filter(|instance| is_settled(instance.host.id)) {
+            let owner = self.state.owners.get_mut(&silent.host.id);
+            let record = owner.and_then(|owner| owner.records.get_mut(&silent.key));
+            if let Some(Record::Shown(shown)) = record
+                && shown.host.behind_cut.is_some()
+                && !shown.is_superseded
+            {
+                let new = Arc::new(PackedInstance { is_superseded: true, ..(**shown).clone() });
+                let old = std::mem::replace(shown, Arc::clone(&new));
+                self.changes.push(Change { old: Some(old), new: Some(new) });
+            }
         }
     }
 

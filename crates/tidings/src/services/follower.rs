@@ -1,12 +1,12 @@
 //! Keeps the catalog up to date with the entries and members of the core.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use tidings_proto::base::hash::content_address;
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::{Alarm, Event, Member, MemberChange, Status};
+use tidings_proto::lookup::HostState;
 use tidings_proto::membership::facts::EXTENDED_SINCE;
 use tidings_proto::node::EntryView;
 use tidings_proto::{NodeId, View};
@@ -18,7 +18,7 @@ use super::corrections::{Corrections, NODE};
 use super::dependencies::Dependencies;
 use super::external::{EXTERNAL_KEYSPACE, withdrawn};
 use super::instance::Host;
-use super::last_known::{BehindCut, CutMarks};
+use super::last_known::{BehindCut, MarkedHosts};
 use super::recent::Recent;
 use super::record::Service;
 use crate::driver::Attachment;
@@ -41,9 +41,9 @@ pub(super) struct Follower {
     /// over the name under a new identity.
     members: BTreeSet<NodeId>,
     names: BTreeSet<String>,
-    /// The suspects that lookups leave out. No event announces them.
-    avoided: BTreeSet<NodeId>,
-    cut: CutMarks,
+    /// The hosts that lookups may leave out. No event announces them.
+    avoided: BTreeMap<NodeId, HostState>,
+    cut: MarkedHosts,
     /// Whether a change of a member concerns readers. Suspicions do not.
     members_changed: bool,
     /// The entries of this node that another process may have changed, such as an earlier one whose
@@ -89,6 +89,15 @@ impl Follower {
         }
     }
 
+    fn review_avoided(&mut self, view: &View<'_>) {
+        let mut avoided = BTreeMap::from_iter(view.held_back().map(|id| (id, HostState::Unsteady)));
+        avoided.extend(view.avoided().into_iter().map(|id| (id, HostState::Suspect)));
+
+        let all = avoided.keys().chain(self.avoided.keys());
+        self.members.extend(all.filter(|id| avoided.get(id) != self.avoided.get(id)));
+        self.avoided = avoided;
+    }
+
     /// Adds the keys of the records that may differ although their entries do not.
     fn review_dependencies(&mut self, view: &View<'_>) {
         let owners = self.keys.iter().filter_map(|key| key.first_chunk().copied().map(NodeId));
@@ -128,9 +137,13 @@ impl Follower {
                 hosts.extend(update.owners().filter(concerned).map(|(id, _)| id));
             }
             for id in hosts {
-                update.put_host(id, host(view, id, &self.avoided, self.cut.of(id)));
+                update
+                    .put_host(id, host(view, id, self.avoided.get(&id).copied(), self.cut.of(id)));
             }
             externals.refresh(view, update);
+            if !self.cut.is_empty() {
+                update.supersede(|host| self.cut.is_settled(host, view));
+            }
         });
         self.catalog.is_behind.send_if_modified(std::mem::take);
         if self.backlog.is_empty() {
@@ -201,12 +214,8 @@ impl Attachment for Follower {
     }
 
     fn look(&mut self, view: &View<'_>, host: &host::Host) -> Option<Alarm> {
-        let avoided = BTreeSet::from_iter(view.avoided().into_iter().chain(view.held_back()));
-        self.members.extend(avoided.symmetric_difference(&self.avoided));
-        self.avoided = avoided;
-        if self.catalog.marks_cuts.load(Ordering::Relaxed) {
-            self.members.extend(self.cut.review(view));
-        }
+        self.review_avoided(view);
+        self.members.extend(self.cut.review(view, self.catalog.cuts()));
         self.take_from_backlog();
         if self.is_behind() {
             self.refresh(view, host.wall_ms());
@@ -244,7 +253,7 @@ fn record(view: &View<'_>, entry: Option<&EntryView>, owner: NodeId, id: &str) -
 fn host(
     view: &View<'_>,
     id: NodeId,
-    avoided: &BTreeSet<NodeId>,
+    avoided: Option<HostState>,
     behind_cut: Option<BehindCut>,
 ) -> Option<Host> {
     let (name, addr, mut tags, status) = if behind_cut == Some(BehindCut::Unlisted) {
@@ -260,14 +269,14 @@ fn host(
         return None;
     }
     tags.retain(|tag, _| !tag.starts_with('.')); // the others are for this library
-    let (alive, avoided) = (status != Status::Failed, avoided.contains(&id));
     Some(Host {
         id,
         name,
         addr,
         tags,
-        alive,
-        avoided,
+        alive: status != Status::Failed,
+        avoided: avoided.is_some(),
+        is_unsteady: avoided == Some(HostState::Unsteady),
         behind_cut,
         checks: Vec::new(),
         external: None,

@@ -5,9 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tidings_proto::NodeId;
+use tidings_proto::lookup::{Freshness, Listed, LookupCandidate, decide};
 
 use super::external::ExternalNode;
 use super::last_known::BehindCut;
+use super::lookup::fitness;
 use super::record::{Check, Health, Service, worst};
 
 /// A node that offers services.
@@ -27,6 +29,9 @@ pub struct Host {
     /// Several members cannot reach it, it loses most packets, or it keeps failing. Its health does
     /// not show that, but [`avoid_suspects`] leaves it out.
     pub avoided: bool,
+    /// It is avoided although it answers. This exists for the agent, so any release may change it.
+    #[doc(hidden)]
+    pub is_unsteady: bool,
     /// This exists for the agent, so any release may change it.
     #[doc(hidden)]
     pub behind_cut: Option<BehindCut>,
@@ -48,8 +53,18 @@ impl Host {
 
     /// Whether both are the same apart from their health.
     pub(super) fn is_registered_as(&self, other: &Host) -> bool {
-        let Host { id, name, addr, tags, external, alive: _, avoided: _, behind_cut: _, checks: _ } =
-            self;
+        let Host {
+            id,
+            name,
+            addr,
+            tags,
+            external,
+            alive: _,
+            avoided: _,
+            is_unsteady: _,
+            behind_cut: _,
+            checks: _,
+        } = self;
         (id, name, addr, tags, external)
             == (&other.id, &other.name, &other.addr, &other.tags, &other.external)
     }
@@ -90,17 +105,19 @@ impl Instance {
 }
 
 /// Removes the instances whose host is [avoided](Host::avoided), unless no passing one would be left.
+/// Hosts that answer, but keep failing or lose packets, cost at most a third of the instances, or
+/// one of two.
 pub fn avoid_suspects(instances: &mut Vec<Arc<Instance>>) {
-    avoid(instances, |it| &it.host, Instance::health);
-}
+    let candidate = |instance: &Arc<Instance>| LookupCandidate {
+        checks: fitness(instance.health(), Health::Critical),
+        host: instance.host.state(),
+        doubt: None,
+    };
+    let candidates = Vec::from_iter(instances.iter().map(candidate));
+    let listed = decide(&candidates, Freshness::Preferred).expect("only a doubt fails a lookup");
 
-pub(super) fn avoid<T>(
-    instances: &mut Vec<Arc<T>>,
-    host: fn(&T) -> &Host,
-    health: fn(&T) -> Health,
-) -> Vec<Arc<T>> {
-    let has_other = instances.iter().any(|it| !host(it).avoided && health(it) == Health::Passing);
-    instances.extract_if(.., |instance| has_other && host(instance).avoided).collect()
+    let mut listed = listed.into_iter();
+    instances.retain(|_| listed.next() != Some(Listed::HeldBack));
 }
 
 /// All instances of one service, by node and id.

@@ -35,6 +35,8 @@ mod follower;
 mod instance;
 #[doc(hidden)]
 pub mod last_known;
+#[doc(hidden)]
+pub mod lookup;
 mod outputs;
 mod packed;
 mod publisher;

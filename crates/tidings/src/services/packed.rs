@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidings_proto::wire::codec::{Decoded, Reader};
 
-use super::instance::{Host, Instance, avoid};
+use super::instance::{Host, Instance};
 use super::record::{Health, Service, Weights, number};
 
 /// A service without its id. This exists for the agent, so any release may change it.
@@ -13,7 +13,7 @@ use super::record::{Health, Service, Weights, number};
 pub struct PackedService(Arc<[u8]>);
 
 /// An [`Instance`]. This exists for the agent, so any release may change it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct PackedInstance {
     /// The node that offers it.
     pub host: Arc<Host>,
@@ -23,6 +23,8 @@ pub struct PackedInstance {
     pub(super) key: Arc<[u8]>,
     /// The worst result of all checks of the service and its node.
     pub health: Health,
+    /// Its host may be behind a cut, but other instances have served without it.
+    pub(crate) is_superseded: bool,
     pub(super) created: u64,
     pub(super) modified: u64,
     pub(super) registered: u64,
@@ -138,11 +140,6 @@ impl PackedInstance {
     /// See [`Service::id`].
     pub fn id(&self) -> &str {
         std::str::from_utf8(&self.key[16..]).expect("the catalog takes only ids that are text")
-    }
-
-    /// See [`avoid_suspects`](super::avoid_suspects). Returns those that it has removed.
-    pub fn avoid_suspects(instances: &mut Vec<Arc<PackedInstance>>) -> Vec<Arc<PackedInstance>> {
-        avoid(instances, |it| &it.host, |it| it.health)
     }
 }
 

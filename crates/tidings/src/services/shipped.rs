@@ -1,11 +1,14 @@
 //! An instance with its node as one record, in which it travels to another site.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidings_proto::lookup::Doubt;
 use tidings_proto::wire::codec::{DecodeError, Decoded, Reader, put_addr, put_bytes, put_varint};
 
 use super::external::ExternalNode;
 use super::instance::Host;
+use super::last_known::BehindCut;
 use super::packed::{PackedInstance, PackedListing, PackedService};
 use super::record::{Check, Service, count, text};
 use super::topics::order_in_any_case;
@@ -15,17 +18,37 @@ impl PackedInstance {
     pub(crate) fn of_host(host: Arc<Host>) -> PackedInstance {
         let (key, health) = (host.id.0.into(), host.health());
         let service = PackedService::new(&Service::new("", 0));
-        PackedInstance { host, service, key, health, created: 0, modified: 0, registered: 0 }
+        PackedInstance {
+            host,
+            service,
+            key,
+            health,
+            is_superseded: false,
+            created: 0,
+            modified: 0,
+            registered: 0,
+        }
     }
 
     /// Its key and its record. They have no indexes, because those differ between gateways.
     pub(crate) fn ship(&self) -> (Arc<[u8]>, Arc<[u8]>) {
-        self.ship_with(u8::from(self.host.alive) | u8::from(self.host.avoided) << 1)
+        let Host { alive, avoided, is_unsteady, .. } = *self.host;
+        let flags = [(alive, ALIVE), (avoided, AVOIDED), (is_unsteady, UNSTEADY)];
+        self.ship_with(flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).sum())
     }
 
     /// The same as if its host still answered.
     pub(crate) fn ship_as_reachable(&self) -> (Arc<[u8]>, Arc<[u8]>) {
-        self.ship_with(1)
+        self.ship_with(ALIVE)
+    }
+
+    /// The same for a host from which the gateway may be cut off.
+    pub(crate) fn ship_in_doubt(&self, doubt: Doubt) -> (Arc<[u8]>, Arc<[u8]>) {
+        self.ship_with(match doubt {
+            Doubt::LastKnown => IN_DOUBT | ALIVE,
+            Doubt::Unknown => IN_DOUBT,
+            Doubt::Superseded => IN_DOUBT | SUPERSEDED,
+        })
     }
 
     fn ship_with(&self, flags: u8) -> (Arc<[u8]>, Arc<[u8]>) {
@@ -59,9 +82,20 @@ impl PackedInstance {
             return Err(DecodeError::Invalid("version"));
         }
         let (flags, name, addr) = (r.u8("flags")?, text(r, "node")?, r.addr("address")?);
-        let (alive, avoided, (tags, checks)) = (flags & 1 != 0, flags & 2 != 0, Default::default());
-        let mut host =
-            Host { id, name, addr, tags, alive, avoided, behind_cut: None, checks, external: None };
+        let has = |flag: u8| flags & flag != 0;
+        let mark = if has(ALIVE) { BehindCut::Restored } else { BehindCut::Unknown };
+        let mut host = Host {
+            id,
+            name,
+            addr,
+            tags: BTreeMap::new(),
+            alive: has(ALIVE),
+            avoided: has(AVOIDED),
+            is_unsteady: has(UNSTEADY),
+            behind_cut: has(IN_DOUBT).then_some(mark),
+            checks: Vec::new(),
+            external: None,
+        };
         for _ in 0..count(r, "tags")? {
             host.tags.insert(text(r, "tag")?, text(r, "tag")?);
         }
@@ -87,6 +121,7 @@ impl PackedInstance {
             service: packed,
             key: Arc::clone(key),
             health,
+            is_superseded: has(SUPERSEDED),
         };
         Ok((instance, bytes))
     }
@@ -101,5 +136,13 @@ impl PackedListing {
 }
 
 const VERSION: u8 = 1;
+
+// The flags of a record. Releases before 0.7 read only the first two.
+const ALIVE: u8 = 1;
+const AVOIDED: u8 = 2;
+const UNSTEADY: u8 = 4;
+const IN_DOUBT: u8 = 8;
+const SUPERSEDED: u8 = 16;
+
 /// About the memory of a tag or a check besides its text.
 const PART_BYTES: usize = 160;

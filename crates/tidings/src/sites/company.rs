@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tidings_proto::lookup::{self, Grace, GracePeriods, GraceTerms};
 use tidings_proto::membership::record::Cause;
 use tidings_proto::{Time, View};
 use tokio::time::Instant;
@@ -24,6 +25,7 @@ pub(super) struct Company {
     has_rejoined: bool,
     started: Option<Time>,
     in_doubt_since: Option<Instant>,
+    grace: GracePeriods,
 }
 
 struct Absence {
@@ -54,9 +56,11 @@ pub(super) enum Loss {
     Certain,
     /// The member is only suspected, and other sites are not told yet.
     Recent,
-    /// It has failed here. Other sites get its services as they last were, marked as old.
+    /// It has failed here. Other sites may get its services as they last were, marked as old.
     Doubtful,
-    /// The same, but this process has never seen it alive, and cannot say how it last was.
+    /// The same, but its grace period is over.
+    Expired,
+    /// It has failed here, but this process has never seen it alive, and cannot say how it last was.
     Unknown,
 }
 
@@ -66,6 +70,7 @@ pub(super) struct Census {
     pub(super) gateways: BTreeSet<NodeId>,
     /// Nodes with services that are no hosts in the catalog.
     pub(super) absent_owners: BTreeSet<NodeId>,
+    pub(super) terms: GraceTerms,
 }
 
 /// When the gateway last heard each of the other live members.
@@ -88,7 +93,7 @@ impl Knowledge {
 
 impl Loss {
     fn is_in_doubt(&self) -> bool {
-        matches!(self, Loss::Doubtful | Loss::Unknown)
+        matches!(self, Loss::Doubtful | Loss::Expired | Loss::Unknown)
     }
 }
 
@@ -107,9 +112,6 @@ impl Company {
         };
         let unheard_of = census.absent_owners.iter().filter(is_unheard_of).count();
         self.find_witnesses(census, &hearing, view);
-        let losses = self.judge(census, view);
-        let is_in_doubt = losses.values().any(Loss::is_in_doubt);
-        self.in_doubt_since = is_in_doubt.then(|| self.in_doubt_since.unwrap_or_else(Instant::now));
 
         let others =
             census.members.iter().filter(|member| member.status != Status::Left).count() - 1;
@@ -118,12 +120,39 @@ impl Company {
 
         let last_heard = hearing.all.iter().copied().max().unwrap_or(started);
         let is_silent = now.since(last_heard) > view.config().probe_period.mul_f64(SILENT_PERIODS);
+        let company =
+            if is_silent { lookup::Company::Isolated } else { lookup::Company::Accompanied };
+
+        let mut losses = self.judge(census, view);
+        self.limit_doubts(&mut losses, company, census.terms, view);
+        let is_in_doubt = losses.values().any(Loss::is_in_doubt);
+        self.in_doubt_since = is_in_doubt.then(|| self.in_doubt_since.unwrap_or_else(Instant::now));
+
         Knowledge {
             losses,
             in_doubt_since: self.in_doubt_since,
             lacks_members: unheard_of > 0 && !self.has_heard_ordinary && !self.is_settled(view),
             has_rejoined: self.has_rejoined,
             is_isolated: is_silent && others + unheard_of > 0,
+        }
+    }
+
+    fn limit_doubts(
+        &mut self,
+        losses: &mut BTreeMap<NodeId, Loss>,
+        company: lookup::Company,
+        terms: GraceTerms,
+        view: &View<'_>,
+    ) {
+        let in_doubt = losses.iter().filter(|(_, loss)| loss.is_in_doubt());
+        self.grace.review(&in_doubt.map(|(member, _)| *member).collect(), company, view, terms);
+
+        for (member, loss) in losses {
+            match (self.grace.of(*member), *loss) {
+                (Some(Grace::Dismissed), _) => *loss = Loss::Certain,
+                (Some(Grace::Expired), Loss::Doubtful) => *loss = Loss::Expired,
+                _ => {}
+            }
         }
     }
 

@@ -81,7 +81,14 @@ impl SiteDiscovery {
     fn select(&self, held: &Held) -> Result<Vec<Arc<Instance>>, SiteError> {
         let packed = held.usable(self.allows_stale)?.listing();
         let instances = packed.named(&self.local.name).map(|it| it.unpack()).collect();
-        Ok(self.local.select(&Listing { index: packed.index, instances }))
+        let selected = self.local.select(&Listing { index: packed.index, instances });
+
+        // Its gateway no longer vouches for the last known instances, but has not given them up.
+        let is_in_doubt = || packed.instances.iter().any(|it| it.host.behind_cut.is_some());
+        match &held.fault {
+            Some(fault) if selected.is_empty() && is_in_doubt() => Err(fault.clone()),
+            _ => Ok(selected),
+        }
     }
 }
 

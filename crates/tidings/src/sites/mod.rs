@@ -47,6 +47,7 @@ mod copies;
 mod route;
 
 mod asking;
+mod exports;
 mod following;
 mod hosting;
 mod kept;

@@ -6,17 +6,19 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::company::{Knowledge, Loss};
+use super::company::Knowledge;
 use super::content::Items;
 use super::copies::Feed;
 use super::error::{Fault, SiteError};
+use super::exports::{Reading, export};
 use super::hosting::{Hosting, Inquiry, Visibility};
 use super::message::{ITEM_BYTES_MAX, Topic};
 use super::shown::Shown;
 use super::upkeep::REVIEW_PAUSE;
 use crate::driver::mirror::Mirror;
 use crate::members::{Member, Status};
-use crate::services::{Catalog, Health, Host, PackedInstance};
+use crate::services::lookup::CutOff;
+use crate::services::{Catalog, Host, PackedInstance};
 
 pub(super) struct Sources {
     pub(super) catalog: Arc<Catalog>,
@@ -24,14 +26,6 @@ pub(super) struct Sources {
     pub(super) hosting: Hosting,
     /// What the gateway knows about the members of its site. `None` until it has looked.
     pub(super) knowledge: Shown<Option<Arc<Knowledge>>>,
-}
-
-type Pairs = Vec<(Arc<[u8]>, Arc<[u8]>)>;
-
-enum Reading {
-    Certain(Pairs),
-    /// Some hosts are shown as they last were.
-    Doubtful(Pairs),
 }
 
 impl Sources {
@@ -136,25 +130,8 @@ impl Sources {
             return Err(SiteError::new(feed.site(), Fault::Denied, reason));
         }
 
-        let serves = |instance: &Arc<PackedInstance>| {
-            instance.health == Health::Passing && (sees.node)(&instance.host.name)
-        };
-        let has_passing = named.clone().any(serves);
-
-        let mut pairs = Vec::new();
-        let mut is_doubtful = false;
-        for instance in named.filter(|it| (sees.node)(&it.host.name)) {
-            let loss = known.losses.get(&instance.host.id).copied();
-            is_doubtful |= matches!(loss, Some(Loss::Doubtful | Loss::Unknown));
-            pairs.push(match loss {
-                None | Some(Loss::Certain) => instance.ship(),
-                Some(Loss::Recent | Loss::Doubtful) => instance.ship_as_reachable(),
-                // One dead host would otherwise hide the live ones until its retention ends.
-                Some(Loss::Unknown) if has_passing => instance.ship(),
-                Some(Loss::Unknown) => return Err(doubt(feed)),
-            });
-        }
-        Ok(if is_doubtful { Reading::Doubtful(pairs) } else { Reading::Certain(pairs) })
+        let visible = named.filter(|it| (sees.node)(&it.host.name)).map(Arc::as_ref);
+        export(&Vec::from_iter(visible), known).map_err(|CutOff| doubt(feed))
     }
 
     /// A member comes before an external node. Its health is left out, which DNS does not show.
@@ -175,6 +152,7 @@ impl Sources {
             tags,
             alive: true,
             avoided: false,
+            is_unsteady: false,
             behind_cut: None,
             checks,
             external,

@@ -55,7 +55,10 @@ fn copy(changes: Vec<super::message::Change>) {
         assert_eq!(instance.service.name.to_lowercase(), "web");
         assert_eq!(packed.service.endpoint().port, instance.service.port);
         assert_eq!(packed.health, instance.health());
-        let (key, record) = packed.ship();
+        let (key, record) = match packed.host.behind_cut {
+            Some(_) => continue, // only a gateway marks a record, and not by the host's own mark
+            None => packed.ship(),
+        };
         let (again, _) = PackedInstance::unship((&key, &record), 1, None).expect("its own record");
         assert_eq!(again.unpack(), instance);
     }
@@ -85,6 +88,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
         tags: [("zone".to_owned(), "a".to_owned())].into(),
         alive: true,
         avoided: false,
+        is_unsteady: false,
         behind_cut: None,
         checks: vec![Check::new("disk")],
         external: Some(Arc::new(ExternalNode::new("db", "db.example.com"))),

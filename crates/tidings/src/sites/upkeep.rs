@@ -106,6 +106,7 @@ impl Upkeep {
                 members: self.sources.members.members(),
                 gateways: self.roster.ids(),
                 absent_owners: self.sources.catalog.absent_owners(),
+                terms: self.sources.catalog.cuts().terms(),
             };
             let reviewed = self.home.query(move |view| (company.review(&census, view), company));
             let Ok((knowledge, reviewed)) = reviewed.await else { break };

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tidings::Service;
+use tidings::services::last_known::CutPolicy;
 use tidings::sites::{Fault, Gateway, SiteError};
 use tidings_sweep::sized;
 use tokio::time::{Instant, sleep};
@@ -60,6 +61,23 @@ async fn gateways_that_lose_their_workers_keep_every_list_and_mark_it_as_old() {
         world.network.heal();
         within(30, "they return", async || healthy(&world, "w4").await == Ok(vec![1])).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_the_grace_period_an_old_list_gives_way_to_an_error_and_not_to_an_empty_one() {
+    let (world, workers) = with_workers(1, 4).await;
+    for gateway in GATEWAYS {
+        let policy = CutPolicy { grace: seconds(30), ..CutPolicy::default() };
+        world.node(gateway).catalog().cuts().follow(policy);
+    }
+
+    workers.iter().for_each(|worker| world.network.pause(worker));
+    sleep(seconds(25)).await;
+    assert_eq!(last_healthy(&world, "w4").await, [1]);
+
+    sleep(seconds(30)).await;
+    let lookup = world.node("e3").discover("w4").healthy().in_site("west").allow_stale();
+    assert_eq!(lookup.instances().await.unwrap_err().fault, Fault::Unreachable);
 }
 
 #[tokio::test(start_paused = true)]
@@ -154,7 +172,8 @@ async fn a_gateway_that_restarts_without_its_only_worker_answers_for_its_own_ser
         within(10, "db is found", async || healthy(&world, "db").await == Ok(vec![3])).await;
 
         sleep(seconds(45)).await;
-        assert_eq!(last_healthy(&world, "web").await, [2]);
-        assert_eq!(healthy(&world, "web").await.is_err(), is_silent, "silence may be a cut");
+        assert_eq!(healthy(&world, "web").await, Ok(vec![2]));
+        let doubts = world.node("w1").sites().health().doubts;
+        assert_eq!(doubts, usize::from(is_silent), "silence may be a cut");
     }
 }

@@ -219,9 +219,10 @@ impl Judge {
     }
 
     fn on_swept(&mut self, own: &Accusers, hearing: &Hearing<'_>) -> Vec<Ruling> {
-        // A suspicion with enough accusers is about to end in a verdict for all.
+        // A suspicion with enough accusers is about to end in a verdict for all. That of a lone
+        // accuser is not, even where one is enough, because it has the longest deadline.
         let accusers = self.suspicion(hearing.slot).map(|suspicion| suspicion.case.accusers.len());
-        if accusers >= Some(hearing.timeouts.required) {
+        if accusers >= Some(hearing.timeouts.required.max(2)) {
             return Vec::new();
         }
         self.close(Ending::Unconfirmed, Some(own), hearing)

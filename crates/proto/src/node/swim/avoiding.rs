@@ -3,6 +3,7 @@
 use crate::base::id::NodeId;
 use crate::config::Config;
 use crate::detection::suspicion::Suspicion;
+use crate::membership::record::Cause;
 use crate::membership::table::Slot;
 use crate::node::env::Env;
 use crate::node::swim::Swim;
@@ -31,7 +32,9 @@ impl Swim {
         let mut needed = None;
         self.judge.suspicions().take_while(|_| config.avoids_suspects()).filter(move |(_, it)| {
             let needed = *needed.get_or_insert_with(|| self.accusers_to_avoid(config));
-            it.case.accusers.len() >= needed && !it.is_hearsay
+            let accusers = it.case.accusers.iter();
+            let counted = accusers.filter(|&(_, cause)| counts_for_avoidance(cause, config));
+            counted.count() >= needed && !it.is_hearsay
         })
     }
 
@@ -40,6 +43,11 @@ impl Swim {
         let terms = self.timeouts(config);
         (terms.confirmations + 1).clamp(2, ACCUSERS).max(terms.required)
     }
+}
+
+/// A long `refused_wait` says that agents restart while their services go on.
+fn counts_for_avoidance(cause: Cause, config: &Config) -> bool {
+    cause != Cause::Refused || config.refused_wait <= config.probe_period
 }
 
 #[cfg(test)]

@@ -2,9 +2,11 @@
 //! departures spread like any other, because such a member is the one most likely to be dead.
 
 use crate::base::id::NodeId;
+use crate::base::policy::PLANNED_TAG;
 use crate::base::time::Time;
 use crate::config::SplitPolicy;
 use crate::io::{Alarm, MemberChange};
+use crate::limits::PlantedFault;
 use crate::membership::facts::Facts;
 use crate::membership::flaps::Flaps;
 use crate::membership::record::Standing;
@@ -22,7 +24,8 @@ const JOINT_HALF_LIFE_PERIODS: u32 = 300;
 /// A return that counts against a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flap {
-    AfterLeave,
+    /// It had announced its leave, or was stopped on purpose.
+    Planned,
     AfterFailure,
     /// It keeps failing together with others.
     Relapse,
@@ -39,14 +42,20 @@ pub(super) struct JointLosses {
 }
 
 impl Flap {
-    pub(super) fn single(had_left: bool) -> Flap {
-        if had_left { Flap::AfterLeave } else { Flap::AfterFailure }
+    pub(super) fn single(is_planned: bool) -> Flap {
+        if is_planned { Flap::Planned } else { Flap::AfterFailure }
     }
 }
 
 /// Whether the process was restarted or has moved to another address.
 pub(crate) fn is_restart(before: &Facts, after: &Facts) -> bool {
     before.boot != after.boot || before.addr != after.addr
+}
+
+/// Whether this process says that the one before it was stopped on purpose.
+pub(super) fn is_planned_start(facts: &Facts, env: &Env) -> bool {
+    facts.tags.contains_key(PLANNED_TAG)
+        && env.config.limits.planted != Some(PlantedFault::PlannedRestartsFlap)
 }
 
 impl Swim {
@@ -77,11 +86,14 @@ impl Swim {
     pub(super) fn flap_of_return(
         &mut self,
         slot: Slot,
-        is_restart: bool,
+        restarted: Option<&Facts>,
         env: &Env,
     ) -> Option<Flap> {
-        if is_restart || !self.table.is_lost(slot) {
-            return Some(Flap::single(self.is_leaver(slot)));
+        if restarted.is_some() || !self.table.is_lost(slot) {
+            let is_new_process = |facts: &&Facts| facts.boot != self.table.facts(slot).boot;
+            let new_process = restarted.filter(is_new_process);
+            let is_planned = new_process.is_some_and(|facts| is_planned_start(facts, env));
+            return Some(Flap::single(is_planned || self.is_leaver(slot)));
         }
 
         let window = self.timeouts(&env.config).max;
@@ -139,25 +151,25 @@ impl SwimCx<'_> {
     }
 
     pub(crate) fn on_flap(&mut self, slot: Slot, flap: Flap) {
-        let had_left = flap == Flap::AfterLeave;
+        let is_planned = flap == Flap::Planned;
         self.env.stats.flaps += 1;
         let name = name_hash(&self.swim.table.facts(slot).name);
         let add = match flap {
-            Flap::AfterLeave => Flaps::add_clean,
+            Flap::Planned => Flaps::add_clean,
             Flap::AfterFailure => Flaps::add,
             Flap::Relapse => Flaps::add_relapse,
         };
         if add(&mut self.swim.flaps, name, self.env.config.flap_half_life, self.env.now.mono) {
             self.env.stats.flaps_suppressed += 1;
             self.suppression_changed(name);
-            if !had_left {
+            if !is_planned {
                 let name = self.swim.table.facts(slot).name.to_string();
                 self.env.alarm(Alarm::Flapping { name });
             }
             self.member_event(MemberChange::Update, slot);
         }
 
-        if !had_left && self.swim.is_suppressed(slot, self.env) {
+        if !is_planned && self.swim.is_suppressed(slot, self.env) {
             let until = self.env.now.mono + self.env.config.probe_period * HELD_BACK_PERIODS;
             self.swim.held_back.insert(self.swim.table.id(slot), until);
         }

@@ -32,7 +32,7 @@ use crate::node::env::Handled;
 use crate::node::env::Phase;
 use crate::node::env::Source;
 use crate::node::gossip::REFUTATION_FLAG;
-use crate::node::swim::flapping::{Flap, is_restart};
+use crate::node::swim::flapping::{Flap, is_planned_start, is_restart};
 use crate::node::swim::verdicts::INCARNATION_JUMP;
 use crate::node::swim::vetting::signed_facts;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
@@ -233,7 +233,8 @@ impl SwimCx<'_> {
         self.swim.unmet.remove(facts.id);
         let replacing =
             self.swim.table.find_name(&facts.name).is_some() || facts.replaces.is_some();
-        let had_left = replacing && self.swim.has_left(&facts);
+        let is_planned =
+            replacing && (self.swim.has_left(&facts) || is_planned_start(&facts, self.env));
         if record.standing.is_live() {
             self.retire_replaced(&facts);
         }
@@ -273,7 +274,7 @@ impl SwimCx<'_> {
             self.persist_member(slot, true);
             self.resolve_name_conflict(slot);
             if replacing && via != Source::Joining {
-                self.on_flap(slot, Flap::single(had_left));
+                self.on_flap(slot, Flap::single(is_planned));
             }
         }
         if self.swim.broadcasts_newcomer(via) && self.may_broadcast_return(slot) {
@@ -394,15 +395,15 @@ impl SwimCx<'_> {
         if let Some(facts) = facts.as_deref().filter(|_| is_live) {
             self.retire_replaced(facts);
         }
-        let another =
-            facts.as_deref().is_some_and(|new| is_restart(self.swim.table.facts(slot), new));
+        let restarted = facts.as_deref().filter(|new| is_restart(self.swim.table.facts(slot), new));
+        let another = restarted.is_some();
         let alive = precedence.standing == Standing::Alive;
         let returns = alive && (!was.live || was.leaving || another);
         self.swim.note_leave(slot, precedence.standing);
         // A refutation must spread at once, so flap damping does not apply to it.
         let damped = was.leaving || another;
         self.overrule_suspicion(slot, precedence, renewed);
-        let flap = returns.then(|| self.swim.flap_of_return(slot, another, self.env)).flatten();
+        let flap = returns.then(|| self.swim.flap_of_return(slot, restarted, self.env)).flatten();
         self.update_record(slot, facts, precedence);
         let change = change_of(precedence.standing, was, renewed);
         if let Some(change) = change {

@@ -10,7 +10,7 @@ use super::vetting::signed_facts;
 use super::{Swim, SwimCx};
 use crate::base::id::NodeId;
 use crate::base::policy::{
-    CORRECTIONS_TAG, PROBLEMS_TAG, RELEASE_TAG, RETIRES_TAG, SETTINGS_TAG, is_reserved,
+    CORRECTIONS_TAG, PLANNED_TAG, PROBLEMS_TAG, RELEASE_TAG, RETIRES_TAG, SETTINGS_TAG, is_reserved,
 };
 use crate::detection::loss::LOSSY_TAG;
 use crate::dissemination::queue::Topic;
@@ -24,8 +24,8 @@ use crate::node::env::{Env, Phase};
 type TagValues = BTreeMap<Box<str>, Box<str>>;
 
 /// In the order in which they get room.
-const STATUS_TAGS: [&str; 6] =
-    [CORRECTIONS_TAG, RETIRES_TAG, LOSSY_TAG, PROBLEMS_TAG, SETTINGS_TAG, RELEASE_TAG];
+const STATUS_TAGS: [&str; 7] =
+    [CORRECTIONS_TAG, RETIRES_TAG, LOSSY_TAG, PROBLEMS_TAG, SETTINGS_TAG, RELEASE_TAG, PLANNED_TAG];
 
 /// The shortest value of [`CORRECTIONS_TAG`].
 const ALL_SERVICES_CRITICAL: &str = "0c";

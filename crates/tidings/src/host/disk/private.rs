@@ -8,8 +8,8 @@ use tidings_files::private::{is_shared, restrict};
 use super::files::{DATA_FILE, LOCK_FILE, TEMP_FILE};
 use super::{last_key, sector};
 
-/// The last two belong to the agent.
-const FILES: [&str; 7] = [
+/// The last three belong to the agent.
+const FILES: [&str; 8] = [
     LOCK_FILE,
     DATA_FILE,
     TEMP_FILE,
@@ -17,6 +17,7 @@ const FILES: [&str; 7] = [
     last_key::FILE,
     "services.json",
     "services.journal",
+    "last-run.json",
 ];
 
 /// Makes a directory and its files private, because older versions did not. If the directory

@@ -52,6 +52,7 @@ impl ExternalNode {
             tags: self.meta.clone(),
             alive: true,
             avoided: false,
+            is_unsteady: false,
             behind_cut: None,
             checks: Vec::new(),
             external: Some(self.clone()),

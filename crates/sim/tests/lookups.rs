@@ -1,0 +1,143 @@
+//! What lookups make of hosts that vanish together, and of agents that restart on purpose.
+
+use std::time::Duration;
+
+use tidings_proto::Config;
+use tidings_proto::io::MemberChange;
+use tidings_proto::lookup::{CutMark, CutMarks, GracePeriods, GraceTerms};
+use tidings_sim::observe::is_in_lookups;
+use tidings_sim::setup::joined;
+use tidings_sim::{World, WorldConfig};
+use tidings_sweep::{seeds, sized};
+
+const STEP: Duration = Duration::from_millis(100);
+
+fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+/// The agent beside the first member.
+struct Observer {
+    world: World,
+    grace: GracePeriods,
+    terms: GraceTerms,
+}
+
+impl Observer {
+    /// All but the first `stable` members vanish.
+    fn after_loss(stable: usize, members: usize) -> Observer {
+        let mut world = World::converged(1, WorldConfig::default(), members, &Config::lan());
+        world.run_for(secs(5));
+        world.split_off(stable..members);
+        (stable..members).for_each(|host| world.crash(host));
+
+        let terms = GraceTerms { length: secs(100), reaches_leader: false };
+        Observer { world, grace: GracePeriods::default(), terms }
+    }
+
+    fn after(&mut self, seconds: u64) -> CutMarks {
+        for _ in 0..seconds {
+            self.grace.mark(&self.world.view(0), self.terms);
+            self.world.run_for(secs(1));
+        }
+        self.grace.mark(&self.world.view(0), self.terms)
+    }
+
+    fn marks_after(&mut self, seconds: u64) -> Vec<CutMark> {
+        self.after(seconds).hosts.into_values().collect()
+    }
+}
+
+#[test]
+fn the_grace_period_ends_in_company_and_a_leader_then_ends_the_cut() {
+    let mut observer = Observer::after_loss(3, 8);
+    assert_eq!(observer.marks_after(90), [CutMark::LastKnown; 5]);
+    assert_eq!(observer.marks_after(50), [CutMark::Unknown; 5]);
+
+    observer.terms.reaches_leader = true;
+    assert!(observer.after(0).is_dismissed);
+    observer.terms.reaches_leader = false;
+    assert_eq!(observer.marks_after(10), []);
+
+    observer.world.split_off(1..8);
+    let marks = observer.after(200);
+    assert!(!marks.is_dismissed);
+    assert_eq!(Vec::from_iter(marks.hosts.into_values()), [CutMark::LastKnown; 2]);
+}
+
+#[test]
+fn a_leader_does_not_shorten_the_grace_period_and_an_isolated_node_has_no_limit() {
+    for (stable, seconds) in [(3, 90), (1, 500)] {
+        let mut observer = Observer::after_loss(stable, stable + 5);
+        observer.terms.reaches_leader = true;
+        assert_eq!(observer.marks_after(seconds), [CutMark::LastKnown; 5]);
+    }
+}
+
+#[test]
+fn the_grace_period_ends_when_another_member_has_the_address() {
+    let mut observer = Observer::after_loss(2, 8);
+    assert_eq!(observer.marks_after(40).len(), 6);
+
+    let replaced = observer.world.id(2);
+    observer.world.rename(2, "db");
+    observer.world.split_off(3..8);
+    observer.world.set_join(2, &[0]);
+    observer.world.restart(2);
+
+    let marks = observer.after(2).hosts;
+    assert_eq!((marks.len(), marks.get(&replaced)), (5, None));
+}
+
+#[test]
+fn the_survivor_of_three_hosts_is_as_fast_as_those_of_five() {
+    for seed in seeds(sized(5, 30, 300)) {
+        let mut world = World::converged(seed, WorldConfig::default(), 3, &Config::lan());
+        world.run_for(secs(5));
+        world.split_off([0]);
+
+        let took = world.run_while(secs(60), STEP, |world| world.view(0).alive() > 1);
+        assert!(took.is_some_and(|took| took <= secs(12)), "seed {seed}: {took:?}");
+
+        world.run_for(secs(10));
+        world.net.heal();
+        world.run_for(secs(10));
+        assert!(world.all_see_alive(3), "seed {seed}");
+        let is_false = |&&(by, id): &&_| by != 0 && id != world.id(0);
+        assert_eq!(world.seen().first_failed.keys().find(is_false), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_cluster_of_three_tolerates_loss_and_short_pauses() {
+    for seed in seeds(sized(3, 10, 300)) {
+        let mut world = World::converged(seed, WorldConfig::default(), 3, &Config::lan());
+        world.net.conditions.loss = 0.1;
+        for _ in 0..20 {
+            world.run_for(secs(20));
+            (1..3).for_each(|host| world.pause(host));
+            world.run_for(secs(4));
+            (1..3).for_each(|host| world.resume(host));
+        }
+        assert_eq!(world.seen().counts.of(MemberChange::Failed), 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn rolling_restarts_with_a_long_refused_wait_hide_no_host_at_any_moment() {
+    let config = Config { durable: true, refused_wait: secs(5), ..Config::lan() };
+    let mut world = joined(1, WorldConfig::default(), 6, &config);
+    let ids = Vec::from_iter((0..6).map(|host| world.id(host)));
+
+    for restarting in (1..6).cycle().take(5 * 5) {
+        let offers_all = |world: &World| {
+            let view = world.view(0);
+            ids.iter().all(|&id| is_in_lookups(&view, id)) && view.held_back().count() == 0
+        };
+        world.stop_on_purpose(restarting);
+        assert_eq!(world.run_while(secs(4), STEP, offers_all), None);
+        world.restart(restarting);
+        assert_eq!(world.run_while(secs(3), STEP, offers_all), None);
+    }
+    assert!(world.view(0).members().all(|member| !member.suppressed));
+}
