@@ -79,7 +79,7 @@ fn a_silent_member_gets_one_packet_for_each_timeout_of_the_link() {
 
 #[test]
 fn back_off_begins_once_the_usual_loss_no_longer_explains_the_silence() {
-    for (one_loss_in, quick_retransmissions) in [(1000, 2), (50, 3), (10, 4), (3, 7)] {
+    for (one_loss_in, quick_retransmissions) in [(1000, 2), (20, 3), (10, 4), (3, 7)] {
         let mut sender = Sender::new();
         for packet in 1..=999 {
             sender.budget.on_timely_ack(1 + u32::from(packet % one_loss_in == 0));
