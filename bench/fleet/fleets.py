@@ -33,13 +33,17 @@ def consul(name: str, size: int) -> Iterator[list[Member]]:
     """The servers are on the hosts on which Tidings has its administrators."""
     with hosts(name, size) as members:
         commands, token = prepare_consul(name, members, lambda _member, _token: {})
-        for member, command in zip(members, commands, strict=True):
-            start_consul(member, command)
-            if member is members[ADMINISTRATORS - 1]:
-                wait_for_consul(members[:ADMINISTRATORS], token)
-
-        wait_for_consul(members, token)
+        start_all_of_consul(members, commands, token)
         yield members
+
+
+def start_all_of_consul(members: list[Member], commands: list[list[str]], token: str) -> None:
+    for member, command in zip(members, commands, strict=True):
+        start_consul(member, command)
+        if member is members[ADMINISTRATORS - 1]:
+            wait_for_consul(members[:ADMINISTRATORS], token)
+
+    wait_for_consul(members, token)
 
 
 def prepare_consul(

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +20,11 @@ table ip fleet {{
     counter sent {{}}
     counter crossing {{}}
     counter opening {{}}
+    set silent {{ type ipv4_addr; }}
     chain routed {{
         type filter hook forward priority 0;
+        ip saddr @silent drop
+        ip daddr @silent drop
         counter name sent
         tcp flags & (syn | ack) == syn counter name opening
         {CROSSINGS}
@@ -53,6 +57,13 @@ def remove_host(member: Member) -> None:
     # The kernel would take its time, and the next cluster uses the same addresses.
     call(["ip", "link", "delete", member.name])
     member.close()
+
+
+def silence(members: Sequence[Member]) -> None:
+    """Drops all packets from and to exactly these hosts."""
+    added = [f"add element ip fleet silent {{ {member.address} }}" for member in members]
+    script = "\n".join(["flush set ip fleet silent", *added, ""])
+    call([*peers.command("nft"), "-f", "-"], input=script, text=True)
 
 
 def counters() -> dict[str, Any]:

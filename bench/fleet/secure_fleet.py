@@ -6,6 +6,7 @@ import sys
 import cold_start
 import failing_checks
 import many_records
+import ordinary_day
 import router
 import sections
 import signed_costs
@@ -16,6 +17,7 @@ from tests.harness.isolation import isolated
 
 PARTS = {
     "health": ("A failed check, beside Consul", failing_checks.section),
+    "day": ("An ordinary day, beside Consul", ordinary_day.section),
     "start": ("A cold start, beside Consul", cold_start.section),
     "answers": ("Small answers in a large catalog", small_answers.section),
     "zones": ("The traffic of a change", signed_costs.zones),
