@@ -177,7 +177,7 @@ pub(super) fn services(facts: &Facts) -> [Option<Problem>; 2] {
 
     let none = of(unavailable, rows::SERVICE_UNAVAILABLE, "no healthy instance");
     let none = none.map(|found| match facts.own.cut {
-        Some(_) => found.costing("lookups find at most the instances from before the cut"),
+        Some(_) => found.costing("lookups find at most the instances from before the cut, or fail"),
         None => found,
     });
     [none, of(ailing, rows::SERVICE_DEGRADED, "a check that does not pass")]

@@ -26,7 +26,7 @@ rows! {
     // Members that are down, and what follows from that.
     CUT_OFF = "cut_off", Critical, Passing, Outage, Nodes {
         title: "this agent may be cut off from its cluster",
-        cost: "its clients see only the changes of this side, and may get old instances",
+        cost: "its clients see only the changes of this side, and may get old instances or errors",
         remedy: "check the network of this host, and compare `tidings members` on another one. If \
             the missing members are gone for good, or are back without their data directory or at \
             new addresses, run `tidings force-leave --failed`",
