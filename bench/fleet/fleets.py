@@ -98,11 +98,12 @@ def start_consul(member: Member, command: list[str]) -> None:
 
 
 def relaunch_crashed_consul(members: list[Member]) -> None:
-    """A client of this release can crash in a race while it starts. Any other end is a failure."""
+    """A start can crash in a race, or time out without CPU time. Any other end is a failure."""
+    causes = ["monitorACLMode", "timeout starting DNS servers"]
     for member in members:
         if member.process.poll() is not None:
             log = member.log.read_text()
-            require("monitorACLMode" in log, f"{member.name} has ended: {log}")
+            require(any(cause in log for cause in causes), f"{member.name} has ended: {log}")
             member.launch(member.command)
 
 
