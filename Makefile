@@ -43,7 +43,7 @@ demo-sites:                 ## three sites: one is killed, a query fails over, a
 	./target/debug/tidings demo --sites
 
 experiments:                ## the classic failures of gossip in the simulator, each without and with its remedy
-	@echo "After make demo, the first build with the simulator takes about a minute on two cores."
+	@echo "After make demo, the first build with the simulator takes one to two minutes on two cores."
 	$(DEMO),tidings-agent/lab
 	@for name in long-partition amplification gc-pauses hot-key clock-skew seed-nodes; do \
 		echo; echo "$$ tidings sim run $$name"; ./target/debug/tidings sim run $$name || exit; \

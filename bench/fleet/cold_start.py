@@ -1,5 +1,6 @@
 """The part `start`: a whole fleet starts at once on one core, as after a power cut."""
 
+import itertools
 import json
 import os
 import sys
@@ -26,18 +27,18 @@ Prepare = Callable[[list[Member], Definitions], tuple[list[list[str]], str]]
 
 
 def section(quick: bool) -> str:
-    size = 20 if quick else 150
+    sizes = [20] if quick else [75, 150]
     systems: dict[str, Prepare] = {"Tidings": prepare_tidings, "Consul": prepare_consul}
     figures = Figures(*systems)
-    for system, prepare in systems.items():
-        with fleets.hosts(f"start-{system[0].lower()}", size) as members:
+    for size, (system, prepare) in itertools.product(sizes, systems.items()):
+        with fleets.hosts(f"start-{system[0].lower()}{size}", size) as members:
             print(f"starting {size} agents of {system}", file=sys.stderr)
             for row, value in measure(members, prepare).items():
-                figures.add(row, system, value)
+                figures.add(f"{size} agents: {row}", system, value)
 
     return f"""{figures}
 
-{size} agents start at the same moment, and share one core. Each has {PER_HOST} instances in a file.
+The agents start at the same moment, and share one core. Each has {PER_HOST} instances in a file.
 The first {ADMINISTRATORS} are the seeds, and Consul's servers. All data directories are empty,
 except that the seeds of Tidings have run `setup finish` and were then killed. A client asks one
 agent after the other for `/v1/catalog/services`, until each lists all instances. It may use the
@@ -47,7 +48,7 @@ RSS; the rest is the program, which the agents of a host share.
 
 
 def prepare_tidings(members: list[Member], services: Definitions) -> tuple[list[list[str]], str]:
-    folder = Path("start-tidings").resolve()
+    folder = Path(f"start-tidings-{len(members)}").resolve()
     voters = members[:ADMINISTRATORS]
     secure_hosts.start_cluster(voters, folder)  # only `setup finish` makes the tokens valid
     secure_hosts.setup(members[0], folder, "add", *secure_hosts.named(members[ADMINISTRATORS:]))
@@ -68,7 +69,7 @@ def prepare_consul(members: list[Member], services: Definitions) -> tuple[list[l
     def settings(member: Member, token: str) -> dict[str, object]:
         return {"services": [{**service, "token": token} for service in services[member]]}
 
-    return fleets.prepare_consul("start-consul", members, settings)
+    return fleets.prepare_consul(f"start-consul-{len(members)}", members, settings)
 
 
 def definitions(members: list[Member]) -> Definitions:
