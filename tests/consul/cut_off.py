@@ -2,6 +2,7 @@
 
 The arguments say which packets are dropped: those in `both` directions, which is the default, or
 only those of the `input` or the `output`. With `restart`, the agent also restarts during the cut.
+The grace period is short, so that each cut outlasts it.
 """
 
 import sys
@@ -12,6 +13,7 @@ from collections.abc import Callable
 from tests.harness import PREFERRED, Agent, Host, add_switches, peers, require, wait_long
 
 AGENT = "127.0.0.1:8500"
+GRACE_SECONDS = 20
 BOTH = ["input", "output"]
 HOOKS = {"both": BOTH, "input": ["input"], "output": ["output"], "restart": BOTH}
 TRAEFIK = [
@@ -26,7 +28,8 @@ TRAEFIK = [
 
 def start_agent(host: Host) -> Agent:
     flags = ["--join=10.0.0.1", "--plaintext", f"--bind={host.address}", "--data-dir=data"]
-    agent = Agent(host.name, flags=flags, host=host, wrapper=PREFERRED).launch()
+    wrapper = ["env", f"TIDINGS_LAST_KNOWN_LIMIT={GRACE_SECONDS}s", *PREFERRED]
+    agent = Agent(host.name, flags=flags, host=host, wrapper=wrapper).launch()
     wait_long(f"{host} is ready", lambda: host.ask(AGENT, "GET", "/readyz")[0] == 200)
     return agent
 
@@ -77,6 +80,13 @@ class Proxy:
             for port in ["sport", "dport"]:
                 self.host.run(f"nft add rule inet cut {hook} th {port} 7946 drop")
 
+    def outlast_grace_period(self) -> None:
+        end = time.monotonic() + GRACE_SECONDS
+        self.serve_until("the grace period is over", lambda: time.monotonic() > end)
+
+        answer = self.host.run("dig @127.0.0.1 -p 8600 web.service.consul")
+        require("Stale Answer" in answer and "ANSWER: 2" in answer, f"DNS answers {answer}")
+
     def survive(self, case: str) -> None:
         self.statuses.clear()
         self.drop_gossip(HOOKS[case])
@@ -91,6 +101,8 @@ class Proxy:
             self.serve_until(
                 "it lists the others", lambda: len(self.host.ask_agent("/v1/agent/members")) == 4
             )
+        if case == "both":
+            self.outlast_grace_period()
         require(self.probe() == 503, "the probe passes during the cut")
 
         self.host.run("nft delete table inet cut")
@@ -100,7 +112,7 @@ class Proxy:
 
 def main(cases: list[str]) -> None:
     require(set(cases) <= set(HOOKS), f"{cases}: expected some of {', '.join(HOOKS)}")
-    peers.offer("nft")
+    peers.offer("nft", "dig")
     add_switches()
     *others, last = [Host(f"n{number}", f"10.0.0.{number}") for number in range(1, 5)]
     for host in others:

@@ -22,6 +22,8 @@ pub(super) struct Offer {
     /// Without entries, the name is an alias of one of these.
     pub(super) aliases: Vec<Name>,
     pub(super) ttl: u32,
+    /// Whether it has instances that are only last known.
+    pub(super) is_last_known: bool,
     /// What all entries take in a reply.
     answer_bytes: usize,
 }

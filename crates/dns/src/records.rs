@@ -110,7 +110,10 @@ impl Question<'_> {
             RecordType::SRV => (self.locations(&instances), Vec::new()),
             _ => self.addresses_and_aliases(&instances),
         };
-        Offer::new(items, aliases, seconds(ttl), seed)
+        let mut offer = Offer::new(items, aliases, seconds(ttl), seed);
+        offer.is_last_known =
+            instances.all.iter().any(|instance| instance.host.behind_cut.is_some());
+        offer
     }
 
     /// Each wanted address once, and the nearest aliases.

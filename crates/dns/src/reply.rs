@@ -90,6 +90,9 @@ impl Reply {
             if answer.depends_on_client {
                 narrow_scope(edns);
             }
+            if answer.offer.as_ref().is_some_and(|offer| offer.is_last_known) {
+                edns.options_mut().insert(stale_answer());
+            }
         }
 
         let mut written = self.write(&answer);
@@ -182,6 +185,14 @@ pub(super) fn last_alias(records: &[Record]) -> Option<&Name> {
         RData::CNAME(alias) => Some(&alias.0),
         _ => None,
     }
+}
+
+/// The extended error "Stale Answer" (RFC 8914, 4.4), which clients show but do not act on.
+fn stale_answer() -> EdnsOption {
+    const EXTENDED_ERROR: u16 = 15;
+    const STALE_ANSWER: u16 = 3;
+
+    EdnsOption::Unknown(EXTENDED_ERROR, [&STALE_ANSWER.to_be_bytes()[..], b"last known"].concat())
 }
 
 /// With the scope 0, a cache would give the answer to all its clients (RFC 7871, 7.3.1).

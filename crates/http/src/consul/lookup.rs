@@ -105,7 +105,9 @@ pub(super) async fn may_look_up(app: &App, query: &Query) -> Result<(), ApiError
 
 impl From<CutOff> for ApiError {
     fn from(cut_off: CutOff) -> ApiError {
-        ApiError::internal(cut_off.to_string())
+        ApiError::internal(format!(
+            "{cut_off}, or if they are gone, run `tidings force-leave --failed`"
+        ))
     }
 }
 
