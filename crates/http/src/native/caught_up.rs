@@ -1,5 +1,5 @@
-//! `/readyz?caught_up`: a voter is first ready when it has the Raft log, so that a rolling update
-//! does not stop the next voter before.
+//! `/readyz?caught_up`: a voter is ready only when it has the Raft log and its replicas of the store,
+//! so that a rolling update or an eviction does not stop the next voter before.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,15 +28,52 @@ async fn readyz(
     query: Query,
 ) -> Result<Response, ApiError> {
     let ready = super::ready::readyz(&app, &query).await?;
+    if !query.has("caught_up") {
+        return Ok(ready);
+    }
+
     let is_new = !was_ready.load(Ordering::Relaxed) && app.about.started.elapsed() < CATCH_UP_MAX;
-    if is_new && query.has("caught_up") {
-        if is_behind(&app).await {
-            let reason = "this voter is still catching up with the Raft log".to_owned();
-            return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason));
+    let log_gap = async {
+        if is_new && is_behind(&app).await {
+            return Some("this voter is still catching up with the Raft log");
         }
         was_ready.store(true, Ordering::Relaxed);
+        None
+    };
+
+    // One after the other, they could outlast the timeout of a probe.
+    let (log_gap, store_gap) = tokio::join!(log_gap, store_gap(&app));
+    match log_gap.or(store_gap) {
+        Some(reason) => Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason)),
+        None => Ok(ready),
     }
-    Ok(ready)
+}
+
+/// Why the replicas of this agent do not count, while the store depends on all the others.
+#[cfg(feature = "store")]
+async fn store_gap(app: &App) -> Option<&'static str> {
+    let ring = app.node.ring().current().filter(|_| app.about.offers_store)?;
+    ring.members().find(|member| *member.name == *app.node.name())?;
+
+    // Until its store has a ring, a wiped member cannot know that it is missed.
+    let report = app.node.store().report().filter(|report| report.epoch > 0);
+    let gap = match report.and_then(|report| report.condition.0) {
+        None => "the store of this agent is still starting",
+        Some(own) if own.is_stranger => "this agent has lost its store: run `tidings ring commit`",
+        Some(own) if own.has_disk_failed => "the store of this agent cannot use its disk",
+        Some(own) if !own.lacking.is_empty() => "this agent is still copying its replicas",
+        Some(_) => return None,
+    };
+
+    // Without a quorum there is nothing to protect, so an outage blocks no update.
+    let survey = super::ring::survey(app).await;
+    let is_down = survey.is_ok_and(|survey| survey.without_quorum() > 0);
+    (!is_down).then_some(gap)
+}
+
+#[cfg(not(feature = "store"))]
+async fn store_gap(_: &App) -> Option<&'static str> {
+    None
 }
 
 /// Without a leader there is nothing to catch up with, so an outage blocks no update.

@@ -68,6 +68,36 @@ fn a_member_that_has_just_died_counts_in_no_quorum_until_it_is_back() {
 }
 
 #[test]
+fn a_voter_without_its_replicas_is_not_ready_while_the_others_have_a_quorum() {
+    let (mut voters, x) = storing(3);
+    let probe = |agent: &Agent| agent.get("/readyz?caught_up");
+    wait_for_yes(&x, "a");
+    eventually("it is ready", || (probe(&voters.agents[1]).status == 200).then_some(()));
+
+    voters.agents[1].kill();
+    let empty = tempfile::tempdir().unwrap();
+    let flags = ["--voter", "--store", "--strong", "s/", "--join", &x.gossip, "--data-dir"];
+    let wiped = Agent::start("b", &[&flags[..], &[empty.path().to_str().unwrap()]].concat());
+
+    // This outlasts the time for which a voter waits for the Raft log.
+    for pause in [[0.1; 100].as_slice(), &[310.0]].concat() {
+        sleep(Duration::from_secs_f64(pause));
+        assert_eq!(probe(&wiped).status, 503);
+    }
+    assert!(probe(&wiped).text().contains("ring commit"), "{}", probe(&wiped).text());
+
+    voters.agents[2].kill();
+    assert_eq!(probe(&wiped).status, 200, "an outage blocks no update");
+    voters.restart(2);
+    eventually("the others have a quorum", || (probe(&wiped).status == 503).then_some(()));
+
+    eventually("it commits", || {
+        (x.put("/v1/tidings/ring/commit", b"").status == 200).then_some(())
+    });
+    eventually("it is ready", || (probe(&wiped).status == 200).then_some(()));
+}
+
+#[test]
 fn a_voter_that_answers_but_does_not_follow_the_leader_does_not_count() {
     let voters = Voters::found(3, &["--strong", "s/"]);
     let x = voters.join("x", &[]);

@@ -21,7 +21,7 @@ use super::consensus::switch;
 use crate::server::query::Query;
 use crate::server::{ApiError, App, Need, Routes, json};
 
-pub(super) use self::status::summary;
+pub(super) use self::status::{summary, survey};
 
 const OWNERS: &str = "/v1/tidings/ring/owners/";
 

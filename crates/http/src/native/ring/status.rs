@@ -77,7 +77,7 @@ pub(super) fn trouble(condition: &Condition) -> Option<&'static str> {
     all.into_iter().find_map(|(holds, text)| holds.then_some(text))
 }
 
-pub(super) async fn survey(app: &App) -> Result<Survey, ApiError> {
+pub(in crate::native) async fn survey(app: &App) -> Result<Survey, ApiError> {
     let reply = app.node.store().send(Command::Survey).await.map_err(store::refusal)?;
     let Reply::Survey(survey) = reply else { unreachable!("a survey has its own reply") };
     Ok(survey)
