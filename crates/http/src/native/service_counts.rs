@@ -11,6 +11,9 @@ use tidings_server::checks::is_maintenance;
 use crate::server::App;
 use crate::server::materialized::Incremental;
 
+/// Among many instances, a few always fail. Below this share, they are no problem of the verdict.
+const AILING_PERCENT_MIN: usize = 5;
+
 /// The health of all services.
 #[derive(Default)]
 pub(super) struct ServiceCounts {
@@ -24,7 +27,7 @@ pub(super) struct ServiceCounts {
     pub(super) unavailable: Vec<String>,
     /// How many of those have no instance on a live member.
     pub(super) stranded: usize,
-    /// The others of which a check warns or fails.
+    /// The others of which enough checks warn or fail.
     pub(super) ailing: Vec<String>,
     /// Services with an instance that does not pass, for whatever reason.
     pub(super) unhealthy: usize,
@@ -80,7 +83,11 @@ impl ServiceCounts {
         }
 
         self.unhealthy += usize::from(states().any(|state| state.health() != Health::Passing));
-        if serves && states().any(InstanceState::ails) {
+
+        let all: usize = instances.values().sum();
+        let ailing: usize =
+            instances.iter().filter(|(state, _)| state.ails()).map(|(_, count)| count).sum();
+        if serves && ailing * 100 >= all * AILING_PERCENT_MIN {
             self.ailing.push(name.to_owned());
         }
     }

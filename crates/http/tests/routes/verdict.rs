@@ -150,6 +150,22 @@ fn maintenance_is_a_problem_only_if_it_leaves_no_instance() {
 }
 
 #[test]
+fn one_failing_check_among_many_instances_is_no_problem() {
+    let a = Agent::start("a", &[]);
+    let register = |id: usize, check: &str| {
+        let service = format!(r#"{{"Name":"web","ID":"{id}"{check}}}"#);
+        assert_eq!(a.put("/v1/agent/service/register", service.as_bytes()).status, 200);
+    };
+    (0..30).for_each(|id| register(id, ""));
+
+    for (id, level) in [(30, "ok"), (31, "warning")] {
+        register(id, r#","Check":{"TTL":"1h"}"#);
+        sleep(Duration::from_secs(2));
+        assert_eq!(verdict(&a)["level"], level);
+    }
+}
+
+#[test]
 fn crashes_are_flapping_and_clean_restarts_are_not() {
     let (a, dir) = (Agent::start("a", &[]), tempfile::tempdir().unwrap());
     let restart = |name, flags: &[&str], stop: fn(&mut Agent)| {

@@ -63,6 +63,11 @@ impl Problem {
         self.headline.as_ref().unwrap_or(&self.what)
     }
 
+    /// Whether only the checks of services are at fault, and nothing in the cluster itself.
+    pub fn is_of_applications(&self) -> bool {
+        self.names().all(|name| ["service_degraded", "service_unavailable"].contains(&name))
+    }
+
     pub fn names(&self) -> impl Iterator<Item = &str> {
         [&self.name].into_iter().chain(&self.includes).map(String::as_str)
     }

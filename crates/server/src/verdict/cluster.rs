@@ -1,6 +1,5 @@
 //! Makes one verdict of the problems of all members, with one problem and one remedy for each cause.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidings::alarms::has_flaw;
@@ -32,8 +31,9 @@ pub(super) fn judge(facts: &Facts, own: &Verdict, reports: &[Report]) -> Verdict
         merge(&mut problems, cause, facts);
     }
 
-    problems.cold_sort_by_key(|problem| Reverse(problem.level));
+    super::sort(&mut problems);
     let (level, summary) = match problems.first() {
+        Some(worst) if worst.is(rows::SERVICE_DEGRADED) => (worst.level, own.summary.clone()),
         Some(worst) => (worst.level, worst.headline().to_owned()),
         None => (own.level, own.summary.clone()),
     };
@@ -56,6 +56,7 @@ fn by_name(me: &str, own: &[Problem], reports: &[Report]) -> Vec<Problem> {
                     ..problem.clone()
                 });
             }
+            add_own_words(&mut problems[place], member, problem);
             problems[place].level = problems[place].level.max(problem.level);
             problems[place].members.push(member.to_owned());
         }
@@ -67,6 +68,20 @@ fn by_name(me: &str, own: &[Problem], reports: &[Report]) -> Vec<Problem> {
         problem.authors.push(problem.members[0].clone());
     }
     problems
+}
+
+/// The words of these problems name a setting and no member, so they must not stand for another's.
+fn add_own_words(joined: &mut Problem, member: &str, reported: &Problem) {
+    const OF_SETTINGS: [&Row; 3] =
+        [rows::RESTART_PENDING, rows::RELOAD_REFUSED, rows::DNS_PORT_TAKEN];
+    const FURTHER_TEXTS_MAX: usize = 3;
+
+    let is_new =
+        OF_SETTINGS.iter().any(|row| reported.is(row)) && !joined.what.contains(&reported.what);
+    if is_new && joined.authors.len() < FURTHER_TEXTS_MAX {
+        joined.what = format!("{} At {member}: {}", joined.what, reported.what);
+        joined.authors.push(member.to_owned());
+    }
 }
 
 fn headline(problem: &Problem) -> String {

@@ -28,7 +28,7 @@ pub use self::cluster::Report;
 use tidings_proto::base::sorting::ColdSort;
 
 use self::facts::Facts;
-use crate::api::verdict::{Level, Verdict};
+use crate::api::verdict::{Level, Problem, Verdict};
 
 /// The verdict of this agent, with that of the cluster inside it.
 pub fn judge_with(facts: &Facts, reports: &[Report]) -> Verdict {
@@ -69,17 +69,26 @@ pub fn judge(facts: &Facts) -> Verdict {
             problems.extend(alarms::problem_of(alarm, facts));
         }
     }
-    problems.cold_sort_by_key(|problem| Reverse(problem.level));
+    sort(&mut problems);
     let (level, summary) = match problems.first() {
+        // A large fleet always has such a check, so it would always be the headline.
+        Some(worst) if worst.is(rows::SERVICE_DEGRADED) => (worst.level, all_is_well(facts)),
         Some(worst) => (worst.level, worst.what.clone()),
         None => (Level::Ok, all_is_well(facts)),
     };
     Verdict { level, summary, problems, expected_losses: facts.expected_losses, cluster: None }
 }
 
+/// The worst first, and single failing checks last.
+fn sort(problems: &mut [Problem]) {
+    problems
+        .cold_sort_by_key(|problem| (Reverse(problem.level), problem.is(rows::SERVICE_DEGRADED)));
+}
+
 fn all_is_well(facts: &Facts) -> String {
     let services = match facts.services.total {
         0 => "",
+        _ if !facts.services.ailing.is_empty() => ", and each service has a healthy instance",
         1 => ", and the service is healthy",
         _ => ", and all services are healthy",
     };

@@ -216,3 +216,35 @@ fn loss_and_a_cut_between_zones_are_named_and_only_the_cut_is_announced() {
     // A third zone reaches both, and would otherwise never learn of it.
     assert_eq!(announced::tag_of(&announced::problems(&facts)), "link_cut");
 }
+
+#[test]
+fn a_failing_check_is_never_the_headline() {
+    let mut facts = Facts { members: 3, ..Facts::default() };
+    facts.services.total = 2;
+    facts.services.ailing.push("web".into());
+
+    let headline = |facts: &Facts| judge_with(facts, &[]).widest().summary.clone();
+    assert_eq!(
+        headline(&facts),
+        "All 3 members are alive, and each service has a healthy instance."
+    );
+    assert!(judge(&facts).problems[0].is_of_applications());
+
+    facts.alarms.push(Alarm::RedisRefused { command: "EVAL".into() });
+    assert_eq!(found(&facts), ["warning redis_refused", "warning service_degraded"]);
+}
+
+#[test]
+fn hosts_that_await_a_restart_for_different_settings_each_name_theirs() {
+    let report = |(member, setting): (&str, &str)| {
+        let mut facts = Facts::default();
+        facts.settings.pending.push(setting.into());
+        Report { member: member.into(), problems: judge(&facts).problems }
+    };
+    let reports = [("b", "dns"), ("c", "log_json"), ("d", "dns")].map(report);
+
+    let verdict = judge_with(&Facts::default(), &reports);
+    let expected =
+        "At b: A change of dns awaits a restart. At c: A change of log_json awaits a restart.";
+    assert_eq!(verdict.widest().problems[0].what, expected);
+}

@@ -80,7 +80,9 @@ const CERTIFICATES = {
   describe(report, now) {
     const holders = holdersOf(report);
     const valid = holders.filter((holder) => holder.expires_ms > now);
-    const lines = [valid.length > 0 && `The first ${expiry(valid[0].expires_ms, now)}.`];
+    // Hosts that enrol renew their short certificates by themselves.
+    const first = valid.find((holder) => report.issuers.every((issuer) => issuer.id !== holder.authority));
+    const lines = [first && `The first ${expiry(first.expires_ms, now)}.`];
 
     return { part: valid.length, whole: holders.length, unit: "valid", lines };
   },
