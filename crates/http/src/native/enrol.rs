@@ -42,6 +42,7 @@ pub(super) async fn enrol(
     // Write permissions would also let a group's token change the catalog.
     let issuing = app.enrolment.issuing();
     let services = if issuing.is_some_and(|issuing| issuing.is_token_of(&issuer, token)) {
+        check_name(issuer.scope(), asked.name())?;
         issuer.scope().services.clone()
     } else {
         caller.write(Resource::Node, asked.name())?;
@@ -106,6 +107,20 @@ pub(super) async fn enrolled(
         });
     }
     json(&BTreeMap::from_iter(asked.join_all().await), query.pretty())
+}
+
+/// Clouds give their hosts names such as `ip-10-0-0-13`, which no group covers.
+fn check_name(scope: &Scope, name: &str) -> Result<(), ApiError> {
+    if scope.covers(name) {
+        return Ok(());
+    }
+
+    let text = format!(
+        "{name:?} is not among the names of its group: expected a host name or TIDINGS_NAME that \
+         matches {}",
+        scope.names.join(" or ")
+    );
+    Err(ApiError::new(StatusCode::FORBIDDEN, text))
 }
 
 /// No default policy or default token lets a stranger become a member.

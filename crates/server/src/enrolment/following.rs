@@ -186,7 +186,7 @@ fn with_remedy(refusals: &[Refusal]) -> Refusal {
 
     let mut all = Refusal::of_all(refusals);
     if refusals.iter().any(|refusal| refusal.is_final) {
-        all.text += "; replace this host by one from the present image of its group";
+        all.text += "; unless its name is at fault, replace this host by one from the present image of its group";
     }
     all
 }
