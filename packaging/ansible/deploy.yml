@@ -33,9 +33,22 @@
         - ansible.builtin.import_tasks: tasks/upload.yml
         - ansible.builtin.import_tasks: tasks/install.yml
 
-    - name: Copy the files, and reload or start the agent
+    - name: Install the files, and reload or start the agent
       tidings_files:
+        force: "{{ tidings_force | default(false) | bool }}"
       register: deployed
+
+    # Otherwise each repeated play would pass a host that its restart has broken, and break the next.
+    - ansible.builtin.import_tasks: tasks/ready.yml
+      when:
+        - deployed.needs_restart | length == 0
+        - ansible_play_hosts | map('extract', hostvars, ['deployed', 'needs_restart']) | select | list | length > 0
+      tags: restart
+
+    - name: Note the hosts that have failed
+      ansible.builtin.set_fact:
+        tidings_failed: "{{ ansible_play_hosts_all | difference(ansible_play_hosts) }}"
+      tags: restart
 
 - name: Restart one host at a time, where a setting needs it
   hosts: tidings
@@ -47,6 +60,11 @@
   tasks:
     - when: deployed.needs_restart | length > 0
       block:
+        - name: Restart no host after a failure
+          ansible.builtin.fail:
+            msg: "first repair {{ tidings_failed | sort | join(', ') }}, or leave that out with --limit"
+          when: tidings_failed | length > 0
+
         - ansible.builtin.import_tasks: tasks/can-stop.yml
 
         - name: Restart the agent
@@ -59,7 +77,7 @@
   gather_facts: false
   tags: finish
   tasks:
-    - name: Found the cluster, admit its groups, and wait for a good verdict
+    - name: Found the cluster, admit its groups, and wait until it works
       tidings_command:
         argv: [setup, finish, "{{ tidings_folder }}", --json]
       run_once: true

@@ -1,6 +1,7 @@
 """Runs on a host: makes /etc/tidings match the files on standard input, and lets the agent load it.
 
-The action `tidings_files` sends this script, and reads the JSON that it prints.
+The action `tidings_files` sends this script, and reads the JSON that it prints. It leaves the work
+to `tidings setup install`. Only a host of release 0.6 or earlier gets its files from the script.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import json
 import os
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +21,7 @@ ROOT = Path("/etc/tidings")
 MANIFEST = ROOT / ".deployed"
 
 
-def deploy(entries: dict[str, Any], dry_run: bool) -> dict[str, Any]:
+def deploy(entries: dict[str, Any], dry_run: bool, force: bool = False) -> Any:
     try:
         group = grp.getgrnam("tidings").gr_gid
     except KeyError:
@@ -27,6 +29,41 @@ def deploy(entries: dict[str, Any], dry_run: bool) -> dict[str, Any]:
             return {"changed": True, "needs_restart": []}
         sys.exit("the package is not installed: run deploy.yml -e tidings_package=FILE")
 
+    asked = subprocess.run(
+        ["tidings", "help", "setup", "install"], check=False, capture_output=True
+    )
+    if asked.returncode == 0:
+        return install(entries, ["--dry-run"] * dry_run + ["--force"] * force)
+
+    if not force:
+        check_history(entries)
+    return write_in_place(entries, dry_run, group)
+
+
+def install(entries: dict[str, Any], flags: list[str]) -> Any:
+    # In memory, so that no secret stays on a disk if this script is killed.
+    with tempfile.TemporaryDirectory(dir="/run") as staged:
+        for name, entry in entries.items():
+            write(Path(staged, name), entry, 0)
+        return json.loads(run(" ".join(["tidings setup install --json", staged, *flags])))
+
+
+def check_history(entries: dict[str, Any]) -> None:
+    """Refuses files that would undo a rotation or a revocation, or are of another cluster."""
+    name = "history.txt" if (ROOT / "history.txt").exists() else "authorities.txt"
+    if not (ROOT / name).exists():
+        return
+
+    lines = (ROOT / name).read_text().splitlines()
+    steps = [line for line in lines if line.startswith("step ")]
+    required = steps[-1:] or [line for line in lines if line.startswith("authority ")]
+
+    offered = base64.b64decode(entries.get(name, {}).get("content", "")).decode()
+    if not any(line.split()[1] in offered for line in required):
+        sys.exit("these files are of an older copy of the folder, or of another cluster")
+
+
+def write_in_place(entries: dict[str, Any], dry_run: bool, group: int) -> dict[str, Any]:
     earlier = read_manifest()
     written = [name for name, entry in entries.items() if differs(ROOT / name, entry, group)]
     removed = sorted(earlier - set(entries), reverse=True)

@@ -102,6 +102,26 @@ def lose_voter(me: Player, hosts: Hosts) -> None:
     require(versions(hosts) == ["2"] * 3, f"the hosts run {versions(hosts)}")
 
 
+def break_restarts(me: Player, hosts: Hosts) -> None:
+    """The new port is taken on every host, which only a restart shows."""
+    me.run("cp cluster/setup.toml good")
+    me.write("cluster/setup.toml", '[settings]\ndns = "127.0.0.1:8500"\n', "a")
+    foreseen = me.run("ansible-playbook deploy.yml --check")
+    require(changes(foreseen) > len(hosts), f"--check misses a host:\n{foreseen}")
+
+    # With five voters, can-stop would allow a second failure too.
+    for words in ["Restart the agent", "first repair a"]:
+        me.fails("ansible-playbook deploy.yml --skip-tags can-stop", words)
+        running = [
+            name
+            for name, host in hosts.items()
+            if host.ask(host.agent_address, "GET", "/healthz")[0]
+        ]
+        require(running == ["b", "c"], f"these hosts run: {running}")
+
+    me.run("cp good cluster/setup.toml && ansible-playbook deploy.yml")
+
+
 def create_token(me: Player) -> None:
     page = (CHECKOUT / "docs/guides/ansible.md").read_text()
     me.write("token.yml", page.partition("```yaml\n")[2].partition("```")[0])
@@ -132,6 +152,7 @@ def main() -> None:
     create_token(me)
     refuse_wrong_input(me)
     change_service_files(me, hosts["c"])
+    break_restarts(me, hosts)
     lose_voter(me, hosts)
     print("the plays stop at each fault, and go on after it")
 

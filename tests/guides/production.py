@@ -31,7 +31,7 @@ SYSTEMCTL = """#!/bin/sh
 as_user="setpriv --reuid {User} --regid {Group} --init-groups --no-new-privs env {Environment}"
 case "$1" in
 reload) exec $as_user {ExecReload} ;;
-show) [ -e /run/tidings.pid ] && exec cat /run/tidings.pid || exec echo 0 ;;
+show) [ -e "/proc/$(cat /run/tidings.pid 2>&1)/exe" ] && exec cat /run/tidings.pid || exec echo 0 ;;
 start | stop | restart) ;;
 *) exec /usr/bin/systemctl --root / "$@" ;;
 esac
@@ -48,7 +48,8 @@ umask {UMask}
 setsid $as_user {ExecStart} >> "{logs}/agent-$(hostname).log" 2>&1 &
 echo $! > /run/tidings.pid
 [ "$2" = --no-block ] && exit
-timeout 60 sh -c 'until curl -sf 127.0.0.1:8500/readyz; do sleep 0.1; done' > /dev/null
+timeout 60 sh -c "until curl -sf 127.0.0.1:8500/readyz; do
+    [ -e /proc/$!/exe ] || exit; sleep 0.1; done" > /dev/null
 """
 SSH = """#!/bin/sh
 # Ansible passes options, then the host and one command.
@@ -57,6 +58,7 @@ host=${1#root@}; shift
 exec env -i "PATH=$PATH" "on-$host" "$*"
 """
 SCP = """#!/bin/bash
+[ "$1" = -r ] && keep=-r && shift
 [[ $1 = -p* ]] && keep="--preserve=mode" && { [ "$1" = -pr ] && keep+=" -r"; shift; }
 to=${!#}; to=${to#root@}
 exec cp $keep "${@:1:$#-1}" "../${to%%:*}${to#*:}"

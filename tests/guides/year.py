@@ -219,16 +219,16 @@ class Year:
         )
 
     def rotate_without_voter(self) -> None:
-        """By hand, because the last step may need `reload --force`."""
+        """By hand, because the last step may need `--force`."""
         self.me.type("ssh f systemctl stop")
         for what in ["authority", "", ""]:
-            printed = self.me.type(f"tidings setup rotate cluster {what} --skip f; deploy || true")
+            step = f"tidings setup rotate cluster {what} --skip f"
+            printed = self.me.type(f"{step}; deploy d e web-2 || true")
             require(not re.search("drop .*(policies|external)", printed), printed)
 
-        for name in ["d", "e", "web-2"]:
-            self.me.type(f"tidings --http-addr https://{ADDRESSES[name]}:8501 reload --force")
+        self.me.type("DEPLOY_FLAGS=--force deploy d e web-2")
         eventually(lambda: self.ledger.check(self.hosts["web-2"]))
-        self.me.type("ssh f systemctl start; tidings setup rotate cluster")
+        self.me.type("deploy f; tidings setup rotate cluster")
         self.check("the authority is changed while a voter is down")
 
     def lose_dns_token(self) -> None:

@@ -76,6 +76,8 @@ use tokio::sync::oneshot;
 
 use self::args::Command;
 use self::client::Client;
+#[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
+use self::setup::check_file as check_setup;
 
 pub use self::args::{Args, parse};
 
@@ -108,7 +110,7 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         Command::Agent(flags) => (daemon.run)(&flags),
         Command::Demo(flags) => demo::run(&flags),
         Command::Config(flags) => config::run(&flags),
-        Command::Validate(flags) => validate::run(&flags, daemon),
+        Command::Validate(flags) => validate::run(&flags, daemon, check_setup),
         Command::Members(flags) => members::run(&agent?, &flags),
         Command::Services(flags) => services::run(&agent?, &flags),
         Command::Service(command) => service::run(&agent?, &command),
@@ -177,6 +179,11 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
 #[cfg(not(feature = "lab"))]
 const WITHOUT_LAB: &str =
     "`sim`, `plan` and `advise` are not in this build: run `make experiments`";
+
+#[cfg(not(all(feature = "store", feature = "encryption", feature = "tls")))]
+fn check_setup(_: &std::path::Path, _: &Daemon) -> Result<(), String> {
+    Err(not_built("`setup` is").to_string())
+}
 
 fn not_built(commands_are: &str) -> Failure {
     let advice = "run `make build`, then use target/release/tidings";

@@ -42,11 +42,19 @@ struct Report {
     settings: Option<String>,
 }
 
-pub(crate) fn run(flags: &Flags, daemon: &Daemon) -> Result<(), Failure> {
+/// Checks a `setup.toml`. `setup` uses this command itself, so the caller supplies that.
+type CheckSetup = fn(&Path, &Daemon) -> Result<(), String>;
+
+pub(crate) fn run(flags: &Flags, daemon: &Daemon, check_setup: CheckSetup) -> Result<(), Failure> {
     let mut report = Report::default();
     let (mut settings, mut others) = (Vec::new(), Vec::new());
     for path in flags.paths.iter().map(text::path) {
         for file in report.list(&path) {
+            if is_of_setup(&file) {
+                report.note_setup(&file, check_setup(&file, daemon));
+                continue;
+            }
+
             let is_of_serf = has_serf_handlers(&file);
             report.errors.extend(is_of_serf.then(|| format!("{}: {SERF_ADVICE}", file.display())));
             if is_settings_file(&file) {
@@ -70,6 +78,14 @@ pub(crate) fn run(flags: &Flags, daemon: &Daemon) -> Result<(), Failure> {
     }
 }
 
+/// What would stop an agent with this settings file from starting.
+#[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
+pub(crate) fn errors_of(settings: &Path, daemon: &Daemon) -> Vec<String> {
+    let mut report = Report::default();
+    report.check_settings(settings, daemon);
+    report.errors
+}
+
 impl Report {
     fn list(&mut self, path: &Path) -> Vec<PathBuf> {
         let files = checks::service_files(path).unwrap_or_else(|error| {
@@ -80,6 +96,11 @@ impl Report {
             self.notes.push(format!("{}: no .toml, .json or .hcl file", path.display()));
         }
         files
+    }
+
+    fn note_setup(&mut self, file: &Path, checked: Result<(), String>) {
+        self.errors.extend(checked.err().map(|why| format!("{}: {why}", file.display())));
+        self.notes.push(format!("{}: the hosts of a cluster, for `tidings setup`", file.display()));
     }
 
     /// Checks a settings file, and the files that it names.
@@ -248,6 +269,12 @@ fn is_settings_file(file: &Path) -> bool {
         "tags" => value.is_array(),
         _ => false,
     })
+}
+
+/// No setting of an agent is called `hosts`.
+fn is_of_setup(file: &Path) -> bool {
+    let table = text::read(file).ok().and_then(|content| content.parse::<toml::Table>().ok());
+    table.is_some_and(|table| table.contains_key("version") && table.contains_key("hosts"))
 }
 
 fn has_serf_handlers(file: &Path) -> bool {

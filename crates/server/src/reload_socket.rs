@@ -24,15 +24,18 @@ pub fn path() -> Option<PathBuf> {
 
 /// Returns the same JSON as a reload over HTTP.
 pub async fn request(path: &Path, force: bool) -> Result<String, Failure> {
-    let exchange = async {
-        let mut stream = UnixStream::connect(path).await?;
-        stream.write_u8(force.into()).await?;
-        let mut answer = Vec::new();
-        timeout(ANSWER_WITHIN, stream.read_to_end(&mut answer)).await??;
-        io::Result::Ok(serde_json::from_slice::<Result<Value, String>>(&answer)?)
-    };
-    let answer = exchange.await.map_err(|error| failure(path, &error))?;
+    let answer = exchange(path, force).await.map_err(|error| failure(path, &error))?;
     answer.map(|reloaded| reloaded.to_string()).map_err(Failure::Failed)
+}
+
+/// The inner error is the agent's refusal. After the outer one, the outcome is unknown.
+pub async fn exchange(path: &Path, force: bool) -> io::Result<Result<Value, String>> {
+    let mut stream = UnixStream::connect(path).await?;
+    stream.write_u8(force.into()).await?;
+
+    let mut answer = Vec::new();
+    timeout(ANSWER_WITHIN, stream.read_to_end(&mut answer)).await??;
+    Ok(serde_json::from_slice(&answer)?)
 }
 
 pub fn failure(path: &Path, error: &io::Error) -> Failure {

@@ -14,6 +14,15 @@ from ansible.plugins.action import ActionBase  # type: ignore[import-not-found]
 from ansible.utils.display import Display  # type: ignore[import-not-found]
 
 RECEIVER = Path(__file__).parent.parent / "receive.py"
+# Any other file may hold a secret, whatever mode Git has given it.
+PUBLIC = [
+    "agent.toml",
+    "history.txt",
+    "tls-ca.pem",
+    "tls.pem",
+    "authorities.txt",
+    "wan-authorities.txt",
+]
 RUN_FIRST_LINE = "/usr/bin/python3 -I -X utf8 -c 'import json; exec(json.loads(input()))'"
 
 
@@ -26,8 +35,18 @@ class ActionModule(ActionBase):  # type: ignore[misc]
                 return {"changed": True, "needs_restart": []}
             return {"failed": True, "msg": f"{root} has no agent.toml: run deploy.yml"}
 
+        # A dry run of `setup apply` has not written what it would change.
+        if self._task.check_mode and (derived := pending(task_vars)):
+            restarts = derived["action"] == "restart"
+            return {
+                "changed": True,
+                "written": derived["files"],
+                "needs_restart": ["settings"] * restarts,
+            }
+
         entries = {str(path.relative_to(root)): describe(path) for path in walk(root)}
         request = {"entries": entries, "dry_run": self._task.check_mode}
+        request["force"] = self._task.args.get("force", False)
         lines = f"{json.dumps(RECEIVER.read_text())}\n{json.dumps(request)}\n"
         done = self._low_level_execute_command(RUN_FIRST_LINE, in_data=lines.encode())
         if done["rc"]:
@@ -38,6 +57,13 @@ class ActionModule(ActionBase):  # type: ignore[misc]
         for warning in result.pop("warnings", []):
             Display().warning(f"{root.name}: {warning}")
         return result
+
+
+def pending(task_vars: Any) -> Any:
+    """What `setup apply` says about this host, if it has changes."""
+    hosts = task_vars.get("applied", {}).get("report", {}).get("hosts", [])
+    own = (host for host in hosts if host["name"] == task_vars["inventory_hostname"])
+    return next((host for host in own if host["files"]), None)
 
 
 def walk(folder: Path) -> Iterator[Path]:
@@ -51,8 +77,8 @@ def walk(folder: Path) -> Iterator[Path]:
 
 def describe(path: Path) -> dict[str, Any]:
     # The agent reads as a member of the group, and must not be able to write.
-    mode = path.stat().st_mode
-    mode = mode & 0o755 | (0o750 if mode & 0o100 else 0o640)
+    is_executable = path.stat().st_mode & 0o100
+    mode = 0o644 if path.name in PUBLIC else 0o750 if is_executable else 0o640
 
     content = None if path.is_dir() else base64.b64encode(path.read_bytes()).decode()
     return {"mode": mode, "content": content}

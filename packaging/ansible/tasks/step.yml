@@ -14,4 +14,5 @@
 # An interrupted run may have written this step without deploying it.
 - name: Deploy step {{ step }}
   tidings_files:
+    force: "{{ tidings_force | default(false) | bool }}"
   when: not rotated.report.complete and rotated.report.rotation.step == step

@@ -5,6 +5,7 @@ mod damage;
 mod groups;
 mod limits;
 mod revoked;
+mod sharing;
 mod tls;
 mod upkeep;
 

@@ -19,6 +19,9 @@ pub(crate) use self::shared::{Answer, Dice};
 /// The limit for every wait. It is long enough for a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
+/// An agent with this name gets no flag `--name`.
+pub(crate) const WITHOUT_NAME: &str = "(the default)";
+
 /// The program, with nothing of the caller's environment that it would read.
 pub(crate) fn tidings() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidings"));
@@ -120,7 +123,10 @@ impl Agent {
 
     /// `command` runs the program, possibly behind another one.
     pub(crate) fn start_by(mut command: Command, name: &str, flags: &[&str]) -> Agent {
-        command.args(["agent", "--name", name]);
+        command.arg("agent");
+        if name != WITHOUT_NAME {
+            command.args(["--name", name]);
+        }
         if !flags.contains(&"--profile") {
             command.args(["--profile", "local"]);
         }

@@ -14,13 +14,14 @@ use super::folder::{
     CLIENT_CERT, CLIENT_KEY, Folder, LIST, Mode, NODE_CERT, TLS_CA, TLS_KEY, WAN_RULES,
     enrol_token, failed, quoted, refused, set_mode,
 };
+use super::followups::{Derived, expired_hosts};
 use super::host::Sources;
 use super::inventory::{Access, Host, Inventory};
 use super::pool::{Pool, WAN_CERT};
 use super::report::{Action, Change, Report};
 use super::tls::{self, TlsCertificates};
 use super::tokens::words;
-use super::{drafts, exposure, image, issuers, settings, strays, users};
+use super::{drafts, exposure, image, issuers, settings, sharing, strays, users};
 use crate::progress::Progress;
 
 /// The hosts and groups that get a new key, although what it may do stays the same.
@@ -63,13 +64,21 @@ pub(super) fn derive(
     create_secrets(folder, inventory)?;
     let regrouped = issuers::update(folder, inventory, &renewal.issuers)?;
     exposure::recount(folder, inventory)?;
+    sharing::update(folder, inventory)?;
 
     let mut report = group_tasks(folder, inventory, &regrouped);
     let gateways = due_gateways(folder, inventory, renewal)?;
     let pool = open_pool(folder, inventory, &gateways, &mut report.tasks)?;
+    pool.iter().try_for_each(|pool| sharing::follow_pool(folder, inventory, pool))?;
     let sources = Sources { folder, inventory, pool: pool.as_ref() };
 
+    let earlier = Derived::read(folder, inventory)?;
     report.hosts = update_hosts(sources, renewal, &gateways)?;
+    report.expired = expired_hosts(folder, inventory);
+    if inventory.state.founded {
+        report.tasks.extend(earlier.tasks_for(&Derived::read(folder, inventory)?, folder));
+    }
+
     for group in &inventory.groups {
         report.groups.insert(group.name.clone(), image::update(sources, group)?);
     }

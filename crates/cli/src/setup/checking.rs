@@ -17,6 +17,7 @@ use super::folder::{Folder, OPERATOR_TOKEN, TOKENS, USERS, next};
 use super::inventory::{Group, Host, Inventory};
 use super::obstacle::{Obstacle, Remedy};
 use super::report::Report;
+use super::sharing;
 use super::state::{Rotation, Secret, Step};
 use super::tokens::words;
 use super::users::hash_of;
@@ -77,6 +78,7 @@ impl Check<'_> {
     /// The hosts that do not use the files of their folders.
     async fn outdated_hosts(self) -> Result<Vec<Obstacle>, Failure> {
         let hosts = Vec::from_iter(self.inventory.members().filter(|_| self.concerns_hosts()));
+        let history = sharing::history(self.folder, self.inventory)?;
         let tasks = LocalSet::new();
         let mut found = Vec::new();
         let mut progress = Progress::new();
@@ -91,6 +93,11 @@ impl Check<'_> {
             for (host, answer) in some.iter().zip(answers) {
                 progress.show(format_args!("asking {}", host.name));
                 let status = tasks.run_until(answer).await.expect("a request does not panic");
+                if status.as_ref().is_ok_and(|status| sharing::is_ahead(status, &history)) {
+                    let what = "has a rotation or a revocation that this folder lacks";
+                    found.push(Obstacle::at(&host.name, what, Remedy::TakePresentCopy));
+                    continue;
+                }
                 found.extend(
                     self.fault_of(host, status)
                         .map(|what| Obstacle::at(&host.name, &what, Remedy::Deploy)),

@@ -4,10 +4,11 @@ use std::path::Path;
 
 use tidings::signatures::enrolment::{IssuerKey, check_keyring};
 use tidings::signatures::succession::Link;
+use tidings_server::config::tokens::Tokens;
 use tidings_server::failure::Failure;
 use tidings_server::tls::issuing::check_certificates;
 
-use super::folder::{Folder, GROUPS, KEYRING, SETTINGS, TLS_CA, failed, next};
+use super::folder::{Folder, GROUPS, KEYRING, SETTINGS, TLS_CA, TOKENS, failed, next};
 use super::inventory::Inventory;
 use super::issuers::{SUCCESSION, key_file};
 
@@ -46,6 +47,10 @@ pub(super) fn check(folder: &Folder, inventory: &Inventory) -> Result<(), Failur
     for place in inventory.members().map(|host| folder.of_host(host)).chain(images()) {
         check_file(folder, &place.join(SETTINGS), MADE_AGAIN, |text| {
             if text.trim().is_empty() { Err("it is empty") } else { Ok(()) }
+        })?;
+        // A tool such as ansible-vault may have encrypted it in place.
+        check_file(folder, &place.join(TOKENS), "decrypt or correct it, or delete it", |text| {
+            Tokens::parse(text).map(drop).map_err(|what| format!("expected {what}"))
         })?;
     }
     Ok(())

@@ -19,7 +19,7 @@ use super::host::Sources;
 use super::inventory::Inventory;
 use super::report::{Output, Report};
 use super::tokens::{Token, create_policy, update_policy};
-use super::{settings, validating};
+use super::{settings, sharing, validating};
 use crate::client::{Client, segment};
 use crate::progress::Progress;
 use crate::{Daemon, block_on, plain, read_json, to_json, warn};
@@ -44,6 +44,8 @@ pub(super) fn run(
     let voters = voters(&folder, &inventory)?;
     block_on(async {
         let (agent, status) = until("the agents", timeout, || ready(&voters, &inventory)).await?;
+        sharing::check_voters(&folder, &inventory).await?;
+
         let has_log = status.consensus.is_some_and(|it| it.log.is_some());
         let has_ring = status.store.is_some_and(|it| it.epoch.is_some());
         if !inventory.state.founded {
@@ -52,7 +54,9 @@ pub(super) fn run(
                 let rules = folder.read(WAN_RULES)?;
                 step("admitting other sites", create_policy(agent, WAN_POLICY, &rules)).await?;
             }
-            step("creating the Raft log", found_log(agent, &inventory, has_log)).await?;
+            if !has_log {
+                step("creating the Raft log", found_log(agent, &inventory)).await?;
+            }
             if !has_ring {
                 step("making the ring", make_ring(agent, &inventory)).await?;
             }
@@ -67,6 +71,11 @@ pub(super) fn run(
         }
         step("admitting the groups", admit_groups(agent, &folder, &mut inventory)).await?;
         check_tokens(agent, &folder, &inventory).await?;
+
+        // If a prefix stays closed, the verdict fails this command, and may name a deeper cause.
+        if let Err(failure) = open_prefixes(agent, &folder, &inventory).await {
+            warn(&format!("opening the strong prefixes: {failure}"));
+        }
         if inventory.gateways().next().is_some() {
             let expected = usize::from(has_seeds(&folder, &inventory)?);
             let reached = until("a gateway", timeout, || sites(agent, expected)).await;
@@ -175,19 +184,25 @@ async fn check_tokens(
     check(operator).await
 }
 
-async fn found_log(agent: &Client, inventory: &Inventory, exists: bool) -> Result<(), Failure> {
+async fn found_log(agent: &Client, inventory: &Inventory) -> Result<(), Failure> {
+    let voters = inventory.voters().map(|it| it.name.clone()).collect();
+    let body = to_json(&consensus::Init { voters, import: false })?;
+    agent.patient().put(&format!("{LOG}/init"), body).await.map(drop)
+}
+
+/// Those that were added to `setup.toml`, or that an interrupted founding has left closed.
+async fn open_prefixes(
+    agent: &Client,
+    folder: &Folder,
+    inventory: &Inventory,
+) -> Result<(), Failure> {
     let agent = agent.patient();
-    if !exists {
-        let voters = inventory.voters().map(|it| it.name.clone()).collect();
-        let body = to_json(&consensus::Init { voters, import: false })?;
-        return agent.put(&format!("{LOG}/init"), body).await.map(drop);
-    }
-    // An interrupted founding may not have opened its prefixes.
     for prefix in &inventory.strong {
         let log: consensus::Status = get(&agent, LOG).await?;
         let mut open = log.prefixes.iter().filter(|it| it.open);
         if !open.any(|it| it.prefix == ALL_KEYS || prefix.starts_with(&it.prefix)) {
             agent.put(&format!("{LOG}/prefix?prefix={}", segment(prefix)), "").await?;
+            folder.note_change();
         }
     }
     Ok(())
@@ -236,7 +251,7 @@ async fn sites(agent: &Client, expected: usize) -> Result<String, Failure> {
     Ok(plain(&format!("site          {}  reaches {others}", own.name)))
 }
 
-/// Prints the verdict in any case, and fails unless it is good.
+/// Prints the verdict in any case, and fails unless the cluster itself is well.
 async fn report(agent: &Client, timeout: Duration, output: Output) -> Result<(), Failure> {
     let (lines, verdict) = match until("a good verdict", timeout, || works(agent)).await {
         Ok(found) => found,
@@ -255,8 +270,9 @@ async fn works(agent: &Client) -> Result<([String; 2], Verdict), Failure> {
     let log: consensus::Status = get(agent, LOG).await?;
     let store: ring::Status = get(agent, RING).await?;
     let verdict: Verdict = get(agent, VERDICT).await?;
-    // Only deployments can end this one, so it must not fail them.
-    let is_obstacle = |problem: &&Problem| problem.name != "enrol_token_exposed";
+    // Only further deployments can end the exposure of a token, so it must not fail them.
+    let is_obstacle =
+        |problem: &&Problem| problem.name != "enrol_token_exposed" && !problem.is_of_applications();
     if let Some(worst) = verdict.widest().problems.iter().find(is_obstacle) {
         return Err(Failure::Failed(plain(&worst.what)));
     }

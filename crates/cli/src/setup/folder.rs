@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -16,6 +15,8 @@ use tidings_server::failure::Failure;
 use tidings_server::text;
 
 use super::inventory::{Host, Inventory, parse_versioned};
+pub(super) use super::listing::failed;
+use super::modes;
 
 pub(super) const INVENTORY: &str = "setup.toml";
 const STATE: &str = "state.toml";
@@ -210,6 +211,11 @@ impl Folder {
 
     pub(super) fn lock(root: &Path) -> Result<Folder, Failure> {
         let lock = DirectoryLock::take(&root.join(LOCK)).map_err(failed(root))?;
+
+        // Without secrets it may be a whole repository, whose mode is not ours to change.
+        if root.join(KEYRING).exists() {
+            modes::repair(root)?;
+        }
         Ok(Folder { _lock: Some(lock), ..Folder::unlocked(root, Mode::Write) })
     }
 
@@ -433,10 +439,6 @@ fn bytes_max(path: &Path) -> u64 {
 
 pub(super) fn set_mode(path: &Path, mode: u32) -> Result<(), Failure> {
     fs::set_permissions(path, Permissions::from_mode(mode)).map_err(failed(path))
-}
-
-pub(super) fn failed<E: Display>(path: &Path) -> impl FnOnce(E) -> Failure {
-    move |error| Failure::Failed(format!("{path:?}: {error}"))
 }
 
 pub(super) fn refused(error: FileError) -> Failure {

@@ -91,7 +91,7 @@ pub(super) fn report_repetition(
 
     output.line(&format!(
         "Nothing was changed, because this rotation is under way ({}): {}\n\
-         next: unless you have done so, copy the files from {}/HOST to each host, and reload",
+         next: unless you have done so, copy {}/HOST to each host, and run `tidings setup install`",
         progress(rotation),
         title(rotation.step),
         quoted(&folder.path(HOSTS))

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use tidings_server::config::elsewhere;
+use tidings_server::config::fingerprints::HISTORY_FILE;
 use tidings_server::failure::Failure;
 use toml::{Table, Value};
 
@@ -49,6 +50,7 @@ impl Sources<'_> {
         }
 
         files.copy(KEYRING, &self.folder.read(KEYRING)?, SECRET)?;
+        files.copy(HISTORY_FILE, &self.folder.read(HISTORY_FILE)?, PUBLIC)?;
         self.update_authorities(files)?;
         self.pool.filter(|_| host.gateway).map_or(Ok(()), |pool| pool.share(files))?;
         Ok(action)

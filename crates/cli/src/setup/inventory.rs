@@ -29,6 +29,8 @@ pub(super) const ISSUER_DIGITS: usize = 8;
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Inventory {
     version: i64,
+    /// It shows that the cluster has secrets already, also in a clone that lacks them.
+    pub(super) id: Option<String>,
     #[serde(default = "usual_cluster")]
     pub(super) cluster: String,
     pub(super) datacenter: Option<String>,

@@ -3,11 +3,14 @@
 
 // Each part uses only those in the groups above its own.
 mod document;
-mod obstacle;
+mod listing;
 mod state;
+mod steps;
 
 mod inventory;
 mod merging;
+mod modes;
+mod obstacle;
 
 mod folder;
 
@@ -25,6 +28,7 @@ mod pool;
 
 mod certificates;
 mod edits;
+mod followups;
 mod guidance;
 mod issuers;
 mod tls;
@@ -33,6 +37,7 @@ mod tokens;
 mod damage;
 mod drafts;
 mod host;
+mod sharing;
 
 mod checking;
 mod image;
@@ -41,11 +46,12 @@ mod validating;
 mod applying;
 
 mod finish;
+mod install;
 mod removing;
 mod rotating;
 mod writing;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tidings_server::failure::Failure;
@@ -69,6 +75,8 @@ pub(crate) enum Setup {
         #[command(flatten)]
         output: Output,
     },
+    /// On a host: check its new files, put them into /etc/tidings, and reload or start the agent.
+    Install(install::Flags),
     /// Create the Raft log, the ring and the tokens once the agents run, and print the verdict.
     Finish {
         /// The folder of `setup init`.
@@ -214,12 +222,19 @@ pub(crate) fn run(command: Setup, daemon: &Daemon) -> Result<(), Failure> {
             let mode = if dry_run { folder::Mode::DryRun } else { folder::Mode::Write };
             writing::apply(&folder, mode, output, daemon)
         }
+        Setup::Install(flags) => install::run(&flags, daemon),
         Setup::Finish { folder, timeout, output } => finish::run(&folder, timeout, output, daemon),
         Setup::Add(flags) => writing::add(flags, daemon),
         Setup::Renew { folder, names, output } => writing::renew(&folder, &names, output, daemon),
         Setup::Remove(flags) => removing::run(&flags, daemon),
         Setup::Rotate(flags) => rotating::run(&flags, daemon),
     }
+}
+
+/// For `tidings validate`.
+pub(crate) fn check_file(file: &Path, daemon: &Daemon) -> Result<(), String> {
+    let text = tidings_server::text::read(file).map_err(|error| error.to_string())?;
+    validating::check_text(&text, daemon)
 }
 
 /// The inventory keeps the lifetime of certificates as a number of days.

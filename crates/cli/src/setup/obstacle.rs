@@ -3,6 +3,7 @@
 use serde::Serialize;
 use tidings_server::failure::Failure;
 
+use super::steps::STALE_REMEDY;
 use crate::plain;
 
 /// A reason not to take the next step of a rotation.
@@ -16,6 +17,7 @@ pub(super) struct Obstacle {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(into = "&'static str")]
 pub(super) enum Remedy {
+    TakePresentCopy,
     Deploy,
     Edit,
     AskAgain,
@@ -35,6 +37,7 @@ impl Obstacle {
 impl From<Remedy> for &'static str {
     fn from(remedy: Remedy) -> &'static str {
         match remedy {
+            Remedy::TakePresentCopy => STALE_REMEDY,
             Remedy::Deploy => {
                 "Bring any edits from those hosts into this folder, copy the files and \
                  reload. If one is gone for good, run `tidings setup remove`"

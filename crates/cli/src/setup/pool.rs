@@ -120,8 +120,16 @@ impl Pool {
 
     /// Writes the files that all gateways share.
     pub(super) fn share(&self, to: &mut Files<'_>) -> Result<(), Failure> {
-        to.copy("wan-keyring", &self.folder.read(KEYRING)?, SECRET)?;
-        to.copy("wan-authorities.txt", &self.folder.authorities()?, PUBLIC)
+        to.copy("wan-keyring", &self.keyring()?, SECRET)?;
+        to.copy("wan-authorities.txt", &self.authorities()?, PUBLIC)
+    }
+
+    pub(super) fn keyring(&self) -> Result<String, Failure> {
+        self.folder.read(KEYRING)
+    }
+
+    pub(super) fn authorities(&self) -> Result<String, Failure> {
+        self.folder.authorities()
     }
 
     pub(super) fn trusted_keys(&self) -> Result<Vec<Authority>, Failure> {

@@ -29,6 +29,8 @@ pub(super) struct Report {
     pub(super) preparation: Option<String>,
     /// What is left to do afterwards.
     pub(super) tasks: Vec<String>,
+    /// The hosts whose certificates have ended.
+    pub(super) expired: Vec<String>,
     pub(super) obstacles: Vec<Obstacle>,
     pub(super) skipped: Vec<Obstacle>,
     pub(super) is_complete: bool,
@@ -71,7 +73,13 @@ impl Output {
         if let Some(warning) = size_warning(&folder.path(LIST)) {
             folder.warn(&warning);
         }
-        if !folder.has_changed() {
+        if !report.expired.is_empty() {
+            folder.warn(&format!(
+                "the certificates of {} have expired: run `tidings setup renew {}`, and deploy",
+                report.expired.join(" "),
+                quoted(folder.root())
+            ));
+        } else if !folder.has_changed() {
             self.line("Nothing was changed, because all files are up to date.")?;
         }
 
@@ -81,13 +89,14 @@ impl Output {
         let need = |files: &[&str]| if needs_rebuild(files) { "a new image" } else { "nothing" };
         self.table("GROUP", report.groups.iter().map(|(name, files)| (name, need(files), files)))?;
         if folder.is_rehearsal() {
+            report.tasks.iter().try_for_each(|task| self.task(task))?;
             return self.line("This was a dry run, so no file was written.");
         }
 
         report.preparation.iter().try_for_each(|task| self.task(task))?;
         if !report.hosts.is_empty() {
             self.line(&format!(
-                "next: copy them from {}/HOST to /etc/tidings, and reload or restart each host\n\
+                "next: copy {}/HOST to each host, and run `tidings setup install` there\n\
                  note: that undoes what was edited only on a host, so make such edits in this folder",
                 quoted(&folder.path(HOSTS))
             ))?;

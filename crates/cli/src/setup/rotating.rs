@@ -6,7 +6,7 @@ use tidings_server::failure::Failure;
 use super::applying::{self, Renewal};
 use super::asking::{first_ready, voters};
 use super::checking::Check;
-use super::folder::{Folder, NEXT, create_folder, next};
+use super::folder::{Folder, NEXT, create_folder, failed, next};
 use super::guidance::{conclusion, print_tasks, progress, report_repetition, title};
 use super::inventory::Inventory;
 use super::obstacle::refusal;
@@ -14,7 +14,7 @@ use super::report::{Output, Report};
 use super::state::{EnrolTokens, Rotation, Secret, State, Step};
 use super::tls::TlsCertificates;
 use super::tokens::{Token, update_policy, words};
-use super::{Rotate, exposure, issuers, users, validating};
+use super::{Rotate, exposure, issuers, sharing, users, validating};
 use crate::{Daemon, block_on, plain};
 
 pub(super) fn run(flags: &Rotate, daemon: &Daemon) -> Result<(), Failure> {
@@ -37,6 +37,11 @@ pub(super) fn run(flags: &Rotate, daemon: &Daemon) -> Result<(), Failure> {
 
     let step = rotation.steps().get(rotation.taken()).copied();
     step.map_or(Ok(()), |step| check_keys(&folder, &inventory, &rotation, step))?;
+
+    // Even an interrupted step could bring a token back, if another copy has gone on since.
+    if !flags.force {
+        block_on(sharing::check_voters(&folder, &inventory))?;
+    }
 
     // An interrupted step has passed its check, and has changed the files since.
     let mut found = Report::default();
@@ -207,6 +212,10 @@ fn write_step(
     create_folder(&folder.path(NEXT))?;
     applying::create_secrets(folder, inventory)?;
 
+    // A first history follows from the secrets, so it must begin before they change.
+    let mut history = sharing::history(folder, inventory)?;
+    sharing::save_history(folder, &history)?;
+
     // This comes first, while the folder still has all that it needs to reach the voters.
     block_on(rotate_words(folder, inventory, rotation))?;
     if rotation.has(Secret::EnrolToken) && step == Step::Drop && !rotation.saw_revocation {
@@ -225,6 +234,10 @@ fn write_step(
         let former = Vec::from_iter(inventory.state.former_issuers().cloned());
         issuers::revoke(folder, &mut inventory.state, &former)?;
     }
+
+    let nonce = tidings_server::acl::new_id().map_err(failed(folder.root()))?;
+    history.add_rotation(&progress(rotation), &nonce);
+    sharing::save_history(folder, &history)?;
 
     let reissued = |secret| {
         let due = inventory.members().filter(|_| step == Step::Reissue && rotation.has(secret));

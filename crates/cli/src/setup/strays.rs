@@ -26,7 +26,8 @@ pub(super) fn complaint(folder: &Folder, inventory: &Inventory) -> Result<Option
     let names = Vec::from_iter(strays.iter().map(|name| quoted(name.as_ref()))).join(" ");
     Ok(Some(format!(
         "{INVENTORY} no longer lists {names}, whose keys may still be valid: put each entry back, \
-         or run `tidings setup remove {} {names}`",
+         or run `tidings setup remove {} {names}`. After a rename, first move your own files to \
+         the folder of the new name",
         quoted(folder.root())
     )))
 }

@@ -14,7 +14,7 @@ use super::folder::{Folder, INVENTORY, KEYRING, failed, is_secret, next};
 use super::inventory::{Group, Inventory, check_name};
 use super::settings::Wanted;
 use super::tokens::words;
-use super::{damage, exposure, issuers};
+use super::{damage, exposure, issuers, sharing};
 use crate::Daemon;
 
 /// These follow from other keys of the file. So does each setting that names a derived file.
@@ -38,10 +38,19 @@ pub(super) fn open(path: &Path, daemon: &Daemon) -> Result<(Folder, Inventory), 
     check_secrets(&folder, &inventory)?;
     check(&inventory, daemon).map_err(failed(&folder.path(INVENTORY)))?;
 
+    sharing::check_id(&folder, &inventory)?;
+    sharing::check_authority(&folder, &inventory)?;
     issuers::recall(&folder, &mut inventory)?;
     damage::check(&folder, &inventory)?;
     exposure::review(&folder, &mut inventory)?;
     Ok((folder, inventory))
+}
+
+/// Checks a `setup.toml` without its folder.
+pub(super) fn check_text(text: &str, daemon: &Daemon) -> Result<(), String> {
+    let inventory = Inventory::parse(text)?;
+    inventory.check()?;
+    check(&inventory, daemon)
 }
 
 pub(super) fn check(inventory: &Inventory, daemon: &Daemon) -> Result<(), String> {

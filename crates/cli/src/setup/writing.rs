@@ -107,13 +107,6 @@ pub(super) fn add(flags: Add, daemon: &Daemon) -> Result<(), Failure> {
     if !added.is_empty() {
         print_hosts(&folder.path(HOSTS), &added, output)?;
     }
-    if inventory.state.founded && store {
-        output.task("then: run `tidings ring commit`, which moves keys to the new members")?;
-    }
-    if inventory.state.founded && voter {
-        output
-            .line("note: a new voter is a spare, until `tidings consensus voters set` names it")?;
-    }
 
     let mut others = report.clone();
     others.hosts.retain(|name, _| added.iter().all(|host| host.name != *name));
@@ -289,8 +282,5 @@ fn print_hosts(parent: &Path, hosts: &[Host], output: Output) -> Result<(), Fail
         output
             .line(&format!("gateways: {names}; open port {port}, UDP and TCP, to all gateways"))?;
     }
-    output.line(
-        "next: copy the files of each folder to /etc/tidings on its host, with `scp -p`\n\
-         then: run `chgrp -R tidings /etc/tidings && systemctl restart --no-block tidings` there",
-    )
+    output.line("next: copy each folder to its host, and run `tidings setup install FOLDER` there")
 }

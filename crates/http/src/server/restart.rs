@@ -47,13 +47,13 @@ impl Restart {
         });
 
         let Settings { refusal, pending, .. } = self.facts.borrow().clone();
-        if let Some(why) = refusal.filter(|_| failure.is_none()) {
-            warnings.push(format!("a restart applies what its last reload has refused: {why}"));
-        }
+        // A start would take such files unchecked, even those of another cluster.
+        let refused =
+            refusal.map(|why| format!("it has refused these files at its last reload: {why}"));
         if !pending.is_empty() {
             warnings.push(format!("a restart changes {}", pending.join(", ")));
         }
-        Outlook { failure, warnings }
+        Outlook { failure: failure.or(refused), warnings }
     }
 
     async fn failure(&self) -> Option<String> {

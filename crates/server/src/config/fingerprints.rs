@@ -9,6 +9,11 @@ use crate::text;
 /// By the setting that names each file. A host that enrols also has some for parts of files.
 pub type Fingerprints = BTreeMap<String, String>;
 
+/// The rotations and revocations of `tidings setup`. It lies beside the file of authorities.
+pub const HISTORY_FILE: &str = "history.txt";
+/// The key of the fingerprint that is the id of the latest step in that file.
+pub const HISTORY: &str = "history";
+
 pub fn of_files(settings: &Settings) -> Fingerprints {
     let files = [
         ("keyring", &settings.keyring),
@@ -24,7 +29,7 @@ pub fn of_files(settings: &Settings) -> Fingerprints {
     let whole =
         files.into_iter().filter_map(|(key, file)| Some((key.to_owned(), of(file.as_ref()?)?)));
     if settings.signatures.enrolment.issuers.is_empty() {
-        return whole.collect();
+        return whole.chain(latest_step(settings)).collect();
     }
 
     let parts = [
@@ -55,6 +60,17 @@ pub fn of_lines(text: &str, kind: &str) -> Option<String> {
         words.next().filter(|first| first.eq_ignore_ascii_case(kind)).and(words.next())
     }));
     (!values.is_empty()).then(|| of_text(&Vec::from_iter(values).join(" ")))
+}
+
+/// The ids of the steps in a [`HISTORY_FILE`], the oldest first.
+pub fn steps_of(history: &str) -> impl Iterator<Item = &str> {
+    history.lines().filter_map(|line| line.strip_prefix("step ")?.split_whitespace().next())
+}
+
+fn latest_step(settings: &Settings) -> Option<(String, String)> {
+    let authorities = settings.signatures.authorities.as_ref()?;
+    let history = read(&authorities.with_file_name(HISTORY_FILE))?;
+    Some((HISTORY.to_owned(), steps_of(&history).last()?.to_owned()))
 }
 
 fn read(path: &Path) -> Option<String> {

@@ -74,7 +74,9 @@ fn the_example_of_the_manual_becomes_a_cluster_however_it_is_saved() {
         [format!("\u{feff}{}", clean.trim_end().replace('\n', " \r\n")), clean].map(|text| {
             let desk = Desk::with_file(&text);
             let report = desk.apply();
-            assert_eq!(desk.read(FILE), text);
+            let kept = desk.read(FILE);
+            let kept = kept.lines().filter(|line| !line.starts_with("id = "));
+            assert!(kept.map(str::trim).eq(example().lines()), "only the id is added");
             assert_eq!(desk.path("x").metadata().unwrap().permissions().mode() & 0o777, 0o700);
 
             let image = String::from_iter(files(&desk.path("x/groups/web")).into_values());

@@ -156,7 +156,7 @@ fn the_token_and_the_policy_of_a_group_follow_the_folder() {
         let tokens = || desk.at_voter("acl token list").matches("group web").count();
         desk.edit(FILE, |text| text.replace("api-*", "mail"));
         let printed = desk.run("setup apply x");
-        assert!(printed.find("setup finish").unwrap() < printed.find("copy them").unwrap());
+        assert!(printed.find("setup finish").unwrap() < printed.find("next: copy").unwrap());
         let report = desk.json("finish x");
         assert_eq!(report["changed"], false, "the policy stays empty, whatever the services are");
         desk.at_voter("reload");

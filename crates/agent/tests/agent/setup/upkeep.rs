@@ -122,10 +122,10 @@ fn a_repeated_rotation_changes_nothing_and_says_how_to_go_on() {
 fn a_repeated_rotation_resumes_only_an_interrupted_first_step() {
     let desk = Desk::with_cluster();
     let interrupt = |line| {
-        let tokens = desk.read("x/hosts/b/tokens");
-        fs::write(desk.path("x/hosts/b/tokens"), b"no text: \xff").unwrap();
+        let keyring = desk.read("x/hosts/b/keyring");
+        fs::write(desk.path("x/hosts/b/keyring"), b"no text: \xff").unwrap();
         assert!(!desk.attempt(line).status.success());
-        fs::write(desk.path("x/hosts/b/tokens"), tokens).unwrap();
+        fs::write(desk.path("x/hosts/b/keyring"), keyring).unwrap();
     };
 
     interrupt("setup rotate x keyring --force");
