@@ -56,7 +56,7 @@ impl Logins {
     pub fn load(loaded: &Loaded, running: &Settings) -> Result<Logins, Failure> {
         let ports = [("redis", running.redis), ("redis_tls", running.redis_tls)];
         let guarded = ports.into_iter().find_map(|(key, addr)| {
-            let why = match addr?.ip().to_canonical().is_loopback() {
+            let why = match addr?.ip().to_canonical().is_loopback() || running.is_dev {
                 true => running.acl_default_policy.map(|_| "acl_default_policy is set")?,
                 false => "other hosts can reach the Redis port",
             };

@@ -41,7 +41,11 @@ pub fn bind_reason(error: &io::Error, other: &str, flag: &str) -> String {
             "the port is taken, perhaps by another agent or by {other}; {flag} sets another one"
         ),
         io::ErrorKind::AddrNotAvailable => "this host does not have the address".to_owned(),
-        io::ErrorKind::PermissionDenied => "no permission for this port".to_owned(),
+        io::ErrorKind::PermissionDenied => {
+            "no permission for this port; under systemd, add CAP_NET_BIND_SERVICE to both \
+             AmbientCapabilities and CapabilityBoundingSet"
+                .to_owned()
+        }
         _ => error.to_string(),
     }
 }

@@ -25,6 +25,7 @@
 //! | `connections` | Limits the connections of clients. |
 //! | `memory` | Tells the node how much memory the process may use. |
 //! | `log` | Writes the log, as text or as JSON. |
+//! | `kept_name`, `last_run` | What the data directory knows of the earlier runs. |
 //! | `failure`, `journal`, `os`, `text` | Errors, events, the system, and text. |
 
 pub mod acl;
@@ -40,6 +41,7 @@ pub mod failure;
 pub mod handlers;
 pub mod joining;
 pub mod journal;
+pub mod kept_name;
 pub mod last_run;
 pub mod launcher;
 pub mod log;

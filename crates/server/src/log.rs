@@ -3,6 +3,7 @@
 
 mod json;
 pub mod monitor;
+mod priority;
 
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,7 +39,7 @@ pub enum LogFormat {
 }
 
 enum Item {
-    Line(Vec<u8>),
+    Line(Level, Vec<u8>),
     Flush(SyncSender<()>),
 }
 
@@ -102,6 +103,7 @@ pub fn lines_dropped() -> u64 {
 
 /// Prints an error at once and whatever the level is. Once the log has started, it has its format.
 pub fn print_failure(text: &str) {
+    let _ = std::io::stderr().write_all(priority::prefix(Level::ERROR).as_bytes());
     if is_json() {
         let _ = std::io::stderr().write_all(json::line(Level::ERROR, text).as_bytes());
     } else {
@@ -114,7 +116,7 @@ fn is_json() -> bool {
 }
 
 fn enqueue(queue: &SyncSender<Item>, level: Level, line: Vec<u8>) {
-    if level <= own_level() && queue.try_send(Item::Line(line)).is_err() {
+    if level <= own_level() && queue.try_send(Item::Line(level, line)).is_err() {
         DROPPED.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -135,8 +137,8 @@ fn write_lines(lines: &Receiver<Item>) {
     while let Ok(item) = lines.recv() {
         let mut out = std::io::stderr();
         match item {
-            Item::Line(line) => {
-                let _ = out.write_all(&line);
+            Item::Line(level, line) => {
+                let _ = out.write_all(&[priority::prefix(level).as_bytes(), &line].concat());
             }
             Item::Flush(done) => {
                 let _ = out.flush();

@@ -27,8 +27,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/server/src",
-        "connections failure journal last_run os refused text traffic < log memory < api children config \
-         < outbound < tls < audit backup launcher reload_socket verdict < checks \
+        "connections failure journal kept_name last_run os refused text traffic < log memory \
+         < api children config < outbound < tls < audit backup launcher reload_socket verdict < checks \
          < acl enrolment < handlers joining prepared",
     ),
     ("crates/http/src", "server < kv ui < consul native"),

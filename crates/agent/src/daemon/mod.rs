@@ -6,6 +6,8 @@ mod networks;
 #[cfg(feature = "sites")]
 mod pool;
 mod ports;
+#[cfg(feature = "consensus")]
+mod quorums;
 mod reloading;
 mod renewal;
 mod signatures;
@@ -17,6 +19,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tempfile::TempDir;
 use tidings::{Node, StartError};
 use tidings_http::{App, Setup};
 use tidings_server::config::flags::Agent;
@@ -33,6 +36,7 @@ use tokio::sync::mpsc;
 
 use self::ports::Ports;
 use self::reloading::{Parts, Reloader};
+use self::systemd::Supervisor;
 use self::upkeep::Upkeep;
 
 /// How long a leaving agent waits for its peers to hear of it.
@@ -48,6 +52,10 @@ pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
     {
         return Err(Failure::Failed(format!("--die-with-parent {parent}: that process is gone")));
     }
+    let throwaway = flags.dev.then(temporary_dir).transpose()?;
+    let temporary_dir = throwaway.as_ref().map(|dir| dir.path().to_owned());
+    let flags = &Agent { temporary_dir, ..flags.clone() };
+
     let loaded = config::load(flags)?;
     let shared_heap = os::share_heap_if_limited();
     let log = log::start(loaded.settings.log_level, loaded.settings.log_format);
@@ -61,6 +69,12 @@ pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
     log.flush();
     runtime.shutdown_background();
     result
+}
+
+fn temporary_dir() -> Result<TempDir, Failure> {
+    TempDir::with_prefix("tidings-dev-").map_err(|error| {
+        Failure::Failed(format!("--dev: {error}: expected a writable folder in TMPDIR or /tmp"))
+    })
 }
 
 /// Reads the files of the ports, for `tidings validate`.
@@ -113,8 +127,11 @@ impl Signals {
 async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Result<(), Failure> {
     let mut signals = Signals::install()
         .map_err(|error| Failure::Failed(format!("cannot listen for signals: {error}")))?;
+    let supervisor = Supervisor::new();
     let enrolled = tokio::select! {
+        biased;
         enrolled = Enrolled::begin(&loaded.settings) => enrolled?,
+        never = supervisor.report_enrolling() => match never {},
         () = signals.end() => return Ok(()),
     };
     let setup = Setup::read(&loaded)?;
@@ -151,7 +168,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
         gate: ports.gate.clone(),
     };
     ports.serve(&app, &loaded.settings, watches).await?;
-    tokio::spawn(systemd::supervise(node.clone()));
+    tokio::spawn(supervisor.supervise(node.clone()));
     tokio::spawn(app.tls.clone().follow_files());
     warn_about(&loaded, &doubts, &node);
     if let Err(failure) = app.tls.check_dates() {
@@ -231,7 +248,8 @@ fn note_start(app: &App, flags: &Agent, loaded: &Loaded) {
 
     let flags = flags.clone();
     let node = app.node.clone();
-    app.restart.check_with(move || starting::check(&flags, &node));
+    let data_dir = settings.data_dir.clone();
+    app.restart.check_with(move || starting::check(&flags, &node, data_dir.as_deref()));
 }
 
 async fn start(loaded: &mut Loaded) -> Result<(Node, Joining), Failure> {
@@ -260,6 +278,18 @@ async fn start(loaded: &mut Loaded) -> Result<(Node, Joining), Failure> {
         loaded.settings.voter.then(Default::default),
     ));
     joining.follow(&loaded.settings, &node);
+
+    #[cfg(feature = "store")]
+    if loaded.settings.is_dev {
+        let founded = quorums::found_alone(&node).await;
+        founded.map_err(|error| Failure::Failed(format!("--dev: {error}")))?;
+    }
+    #[cfg(feature = "consensus")]
+    if let config::Settings { data_dir: Some(data_dir), voter, store, .. } = &loaded.settings
+        && (*voter || *store)
+    {
+        tokio::spawn(quorums::keep_name(node.clone(), data_dir.clone()));
+    }
     Ok((node, joining))
 }
 

@@ -1,5 +1,6 @@
 //! Finds out whether the files of an agent would let it start.
 
+use std::path::Path;
 use std::time::SystemTime;
 
 use tidings::Node;
@@ -14,9 +15,10 @@ use tidings_server::{enrolment, os};
 use tokio::runtime::Handle;
 
 /// Reads all files as a start does, without a change to the running agent.
-pub(super) fn check(flags: &Agent, node: &Node) -> Result<(), Failure> {
+pub(super) fn check(flags: &Agent, node: &Node, data_dir: Option<&Path>) -> Result<(), Failure> {
     let loaded = config::load(flags)?;
     let settings = &loaded.settings;
+    check_move(data_dir, settings.data_dir.as_deref())?;
     check_logins(&loaded)?;
     Tls::check(&loaded)?;
 
@@ -49,6 +51,22 @@ pub(super) fn has_gateway_expired(settings: &Settings) -> bool {
     // The start of the gateway reports a file that cannot be read.
     let certificate = file.and_then(|file| read_certificate(file).ok());
     certificate.is_some_and(|certificate| certificate.expires <= SystemTime::now())
+}
+
+/// A rolling restart into new directories would leave no member with the data.
+fn check_move(present: Option<&Path>, next: Option<&Path>) -> Result<(), Failure> {
+    const DATABASE: &str = "tidings.redb";
+
+    // Any other content proves nothing, such as `lost+found` on a new disk.
+    let has_data = |dir: &Path| dir.join(DATABASE).exists();
+    match present.zip(next) {
+        Some((present, next)) if has_data(present) && !has_data(next) => Err(refused(format!(
+            "its new data_dir lacks its data: stop it, move {} to {}, and start it",
+            present.display(),
+            next.display()
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn check_certificate(settings: &Settings, node: &Node) -> Result<(), Failure> {

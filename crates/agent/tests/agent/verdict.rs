@@ -1,6 +1,7 @@
 //! Tests the verdict in `tidings status`, and the lines that changes of health write to the log.
 
-use crate::support::{Agent, eventually, one_line_failure, run, tidings};
+use crate::support::{Agent, WITHOUT_NAME, eventually, one_line_failure, run, tidings};
+use crate::voters::{Voters, with_quorum};
 
 fn status(agent: &Agent, flags: &[&str]) -> (Option<i32>, String) {
     let output = run(&[&["status", "--http-addr", &agent.http], flags].concat());
@@ -120,4 +121,52 @@ fn a_renamed_voter_takes_its_new_name() {
     let new = Agent::start("new", &flags);
     let voter = || new.get("/v1/tidings/status").json()["consensus"]["voters"][0].take();
     eventually("it is renamed", || (voter() == "new").then_some(()));
+}
+
+/// As in containers that are recreated: the host name differs from each name in the log.
+#[test]
+fn voters_that_return_without_a_name_keep_theirs_and_their_quorum() {
+    let mut voters = Voters::found(3, &["--strong", "s/"]);
+    assert_eq!(with_quorum(&voters.agents[0], "PUT", "/v1/kv/s/k", b"v").status, 200);
+    for at in 0..3 {
+        eventually("it keeps its name", || {
+            voters.data_dir(at).join("name.json").exists().then_some(())
+        });
+    }
+    voters.agents.iter_mut().for_each(Agent::kill);
+
+    let returned = [0, 1, 2].map(|at| {
+        let data = voters.data_dir(at).display().to_string();
+        let flags =
+            ["--voter", "--strong", "s/", "--data-dir", &data, "--bind", &voters.agents[at].gossip];
+        Agent::start(WITHOUT_NAME, &flags)
+    });
+    returned[2].wait_until_ready();
+    assert_eq!(with_quorum(&returned[2], "GET", "/v1/kv/s/k?raw", b"").text(), "v");
+}
+
+#[test]
+fn an_agent_may_not_restart_into_an_empty_directory_or_with_refused_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = dir.path().join("agent.toml");
+    let write = |text: &str| std::fs::write(&settings, text).unwrap();
+    let with_dir = |name: &str| format!("data_dir = {:?}\n", dir.path().join(name));
+    write(&with_dir("old"));
+    std::fs::create_dir_all(dir.path().join("new/lost+found")).unwrap();
+
+    let agent = Agent::start("a", &["--config", settings.to_str().unwrap()]);
+    agent.wait_until_ready();
+    let _peer = Agent::start("b", &["--join", &agent.gossip]);
+    eventually("it has a peer", || agent.sees("b", "alive").then_some(()));
+
+    let shuts_out_peer = with_dir("old") + "gossip_allow = ['127.9.0.0/16']";
+    for (text, reason) in [(with_dir("new"), "lacks its data"), (shuts_out_peer, "last reload")] {
+        write(&text);
+        agent.put("/v1/tidings/reload", b"");
+        let answer = agent.get("/v1/tidings/can-stop").json();
+        assert!(
+            answer["can_stop"] == false && answer["reasons"].to_string().contains(reason),
+            "{answer}"
+        );
+    }
 }

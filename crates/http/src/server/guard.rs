@@ -50,6 +50,8 @@ const REFUSED_WAIT: Duration = Duration::from_secs(2);
 pub struct Guard {
     /// Names in `Host` that are accepted beside IP addresses and `localhost`.
     hosts: Vec<String>,
+    /// Whether any name without a dot is accepted too, as containers have. No web site has one.
+    takes_short_names: bool,
     /// `None`: only direct requests over loopback are answered, and they need no token.
     tokens: Option<Tokens>,
 }
@@ -58,7 +60,11 @@ impl Guard {
     /// `running` has the addresses that the agent listens on.
     pub fn new(loaded: &Loaded, running: &Settings) -> Result<Guard, Failure> {
         let tokens = Tokens::load(loaded, running)?;
-        Ok(Guard { hosts: loaded.settings.http_hosts.clone(), tokens })
+        Ok(Guard {
+            hosts: loaded.settings.http_hosts.clone(),
+            takes_short_names: running.is_dev,
+            tokens,
+        })
     }
 
     pub(crate) fn tokens(&self) -> Option<Tokens> {
@@ -175,6 +181,7 @@ impl Guard {
         let known = |known: &str| known.eq_ignore_ascii_case(name);
         ip.parse::<IpAddr>().is_ok()
             || known("localhost")
+            || self.takes_short_names && !name.contains('.')
             || self.hosts.iter().any(|h| known(h))
             || tls.has_name(name)
     }
@@ -315,7 +322,11 @@ mod tests {
 
     fn guard(hosts: &[&str], tokens: Option<&str>) -> Guard {
         let hosts = hosts.iter().map(|&host| host.to_owned()).collect();
-        Guard { hosts, tokens: tokens.map(|text| Tokens::parse(text).unwrap()) }
+        Guard {
+            hosts,
+            takes_short_names: false,
+            tokens: tokens.map(|text| Tokens::parse(text).unwrap()),
+        }
     }
 
     /// The status of a refusal, or 200.

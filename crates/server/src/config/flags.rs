@@ -8,6 +8,15 @@ pub struct Agent {
     /// TOML file with settings; flags and TIDINGS_* variables override it.
     #[arg(long, env = "TIDINGS_CONFIG", value_name = "FILE", hide_env_values = true)]
     pub config: Option<PathBuf>,
+    /// Run a throwaway agent with DNS, locks and the store, which needs no tokens.
+    #[arg(long)]
+    pub dev: bool,
+    /// With --dev: the address for HTTP, DNS and Redis, such as 0.0.0.0 [default: 127.0.0.1].
+    #[arg(long, value_name = "IP", requires = "dev", value_parser = super::dev::client_address)]
+    pub client: Option<String>,
+    /// The data directory of `--dev`, once the agent has made it.
+    #[arg(skip)]
+    pub temporary_dir: Option<PathBuf>,
     /// Name of the node, unique in the cluster [default: the host name].
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,

@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod consul;
+mod dev;
 pub mod dns;
 pub mod elsewhere;
 pub mod fingerprints;
@@ -50,7 +51,7 @@ pub use self::table::is_datacenter;
 use self::table::{KEYS_EXPECTED, Setting, is_live, settings};
 use crate::failure::Failure;
 use crate::log::LogFormat;
-use crate::{os, text};
+use crate::{kept_name, os, text};
 
 pub(crate) const GOSSIP_PORT_DEFAULT: u16 = 7946;
 /// The port of Consul.
@@ -142,6 +143,8 @@ pub struct Settings {
     pub keyspaces: BTreeMap<String, Policy>,
     /// Programs that run for queries, events and changes. Only the file names them.
     pub handlers: Vec<Handler>,
+    /// Whether this is the throwaway agent of `--dev`, whose ports need no tokens.
+    pub is_dev: bool,
 }
 
 /// Where a value comes from.
@@ -201,6 +204,7 @@ pub fn examine(path: &Path) -> (Loaded, Vec<Failure>) {
 fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     let file = flags.config.as_ref().map(|path| from_file(&text::path(path), failures));
     let Content { mut given, handlers, join_command, slips } = file.unwrap_or_default();
+    given.extend(dev::values(flags));
     given.extend(from_environment().map_err(|failure| failures.push(failure)).unwrap_or_default());
     given.extend(from_flags(flags));
     let mut loaded = assemble(&given, failures);
@@ -212,6 +216,11 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
         loaded.origins.insert(join::KEY.to_owned(), origin);
     }
     loaded.slips = slips;
+    loaded.settings.is_dev = flags.dev;
+    // This comes first, because other errors would advise a keyring or a file of tokens.
+    failures.splice(..0, dev::check(flags, &loaded).err());
+    loaded.slips.extend(dev::warning(&loaded));
+    failures.extend(use_kept_name(&mut loaded).err());
     slips::check_paths(&mut loaded, failures);
     interfaces::resolve(&mut loaded, failures);
     failures.extend(following::redirect(&mut loaded).err());
@@ -424,6 +433,7 @@ impl Settings {
             gossip: Config::lan(),
             keyspaces: BTreeMap::new(),
             handlers: Vec::new(),
+            is_dev: false,
         }
     }
 
@@ -468,6 +478,26 @@ fn apply(loaded: &mut Loaded, table: &[Setting], value: &SourcedValue) -> Result
             .ok_or_else(|| refuse(&value.origin, setting.key, &value.text, setting.expected))?;
     }
     loaded.origins.insert(key, value.origin.clone());
+    Ok(())
+}
+
+/// A member of a quorum stays itself under another host name, unless a setting renames it.
+fn use_kept_name(loaded: &mut Loaded) -> Result<(), Failure> {
+    let Settings { voter, store, data_dir, is_dev, .. } = &loaded.settings;
+    let may_have_one = (*voter || *store) && !is_dev && loaded.is_default("name");
+    let Some(data_dir) = data_dir.as_ref().filter(|_| may_have_one) else { return Ok(()) };
+
+    let path = kept_name::path(data_dir);
+    let kept = kept_name::read(data_dir).map_err(|error| {
+        Failure::Failed(format!(
+            "{}: {error}: give this agent its name with --name",
+            path.display()
+        ))
+    })?;
+    if let Some(name) = kept {
+        loaded.settings.name = name;
+        loaded.origins.insert("name".to_owned(), Origin::File { path, line: 1 });
+    }
     Ok(())
 }
 

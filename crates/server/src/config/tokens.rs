@@ -81,7 +81,7 @@ impl Tokens {
             }
             return Ok(Some(tokens));
         }
-        if running.acl_default_policy == Some(DefaultPolicy::Deny) {
+        if running.is_dev || running.acl_default_policy == Some(DefaultPolicy::Deny) {
             return Ok(None);
         }
         for (key, addr) in [("http", running.http), ("https", running.https)] {

@@ -2,32 +2,67 @@
 
 pub(crate) mod reload;
 
+use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
 use sd_notify::NotifyState;
 use tidings::Node;
 use tidings_http::ready;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// A node whose seeds do not answer retries forever. Other units do not wait longer than this.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// Reports that the agent is ready, and then that it is alive for as long as its node answers.
-pub(crate) async fn supervise(node: Node) {
-    if let Err(reason) = ready(&node, READY_WITHIN).await {
-        notify(&[NotifyState::Status(&reason)]);
+/// Reports the progress of one start.
+pub(crate) struct Supervisor {
+    ready_by: Instant,
+}
+
+impl Supervisor {
+    pub(crate) fn new() -> Supervisor {
+        Supervisor { ready_by: Instant::now() + READY_WITHIN }
     }
-    notify(&[NotifyState::Ready]);
-    let Some(limit) = sd_notify::watchdog_enabled() else { return };
-    while node.query(|_, _| ()).await.is_ok() {
-        notify(&[NotifyState::Watchdog]);
-        sleep(limit / 3).await;
+
+    /// Keeps systemd from ending an agent that waits for its certificate.
+    pub(crate) async fn report_enrolling(&self) -> Infallible {
+        notify(&[NotifyState::Status("waiting for a voter to enrol this host")]);
+        sleep_until(self.ready_by).await;
+        notify(&[NotifyState::Ready]);
+
+        report_alive(|| async { true }).await;
+        std::future::pending().await
+    }
+
+    /// Reports that the agent is ready, and that it is alive for as long as its node answers.
+    pub(crate) async fn supervise(self, node: Node) {
+        // After a long enrolment, the watchdog runs before the node has joined.
+        let alive = report_alive(|| async { node.query(|_, _| ()).await.is_ok() });
+        tokio::join!(biased; self.report_ready(&node), alive);
+    }
+
+    async fn report_ready(&self, node: &Node) {
+        let patience = self.ready_by.saturating_duration_since(Instant::now());
+        if let Err(reason) = ready(node, patience).await {
+            notify(&[NotifyState::Status(&reason), NotifyState::Ready]);
+            if node.joined().await.is_err() {
+                return;
+            }
+        }
+        notify(&[NotifyState::Status(""), NotifyState::Ready]);
     }
 }
 
 pub(crate) fn stopping() {
     notify(&[NotifyState::Stopping]);
+}
+
+async fn report_alive<F: Future<Output = bool>>(is_alive: impl Fn() -> F) {
+    let Some(limit) = sd_notify::watchdog_enabled() else { return };
+    while is_alive().await {
+        notify(&[NotifyState::Watchdog]);
+        sleep(limit / 3).await;
+    }
 }
 
 fn notify(states: &[NotifyState<'_>]) {

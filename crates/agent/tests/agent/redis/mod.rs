@@ -4,6 +4,7 @@
 mod audit;
 mod client;
 mod databases;
+mod dev;
 mod pubsub;
 mod rechecks;
 mod refusals;
