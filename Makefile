@@ -2,7 +2,7 @@
 .PHONY: help demo demo-locks demo-store demo-sites experiments build package release test-package test-release test-crates fix
 .PHONY: check test test-changed coverage test-integrations test-quic test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
-.PHONY: test-agent test-disks test-essential test-suites test-packaging previous-release
+.PHONY: test-agent test-disks test-essential test-machine test-suites test-packaging previous-release
 .PHONY: soak-year bench bench-readme reconcile predict results results-store
 
 export CARGO ?= cargo
@@ -97,6 +97,9 @@ test-essential: test-agent  ## only the suites that CI runs for each change (nee
 
 test-suites: test-agent
 	./tests/run
+
+test-machine: $(if $(TIDINGS_BIN),,test-agent) ## systemd, power cuts and Docker in a virtual machine (needs root, but no KVM)
+	./tests/run machine/systemd machine/power machine/docker
 
 test-packaging: test-agent
 	./packaging/test-names

@@ -30,6 +30,11 @@ def layer(program, notices):
     raw = io.BytesIO()
     with tarfile.open(fileobj=raw, mode="w") as tar:
         tar.addfile(entry("data", mode=0o700, kind=tarfile.DIRTYPE, owner=USER))
+        tar.addfile(entry("tmp", mode=0o1777, kind=tarfile.DIRTYPE))  # for `agent --dev`
+        for folder in ["var", "var/log"]:
+            tar.addfile(entry(folder, kind=tarfile.DIRTYPE))
+        # The settings of `tidings setup` put the audit log there.
+        tar.addfile(entry("var/log/tidings", mode=0o700, kind=tarfile.DIRTYPE, owner=USER))
         tar.addfile(entry("tidings", len(program)), io.BytesIO(program))
         tar.addfile(entry("NOTICES", len(notices), 0o644), io.BytesIO(notices))
     return raw.getvalue()
@@ -64,7 +69,7 @@ def main(program, notices, version, archive):
         "architecture": "arm64" if code[18:20] == AARCH64 else "amd64",
         "os": "linux",
         "config": {
-            "User": str(USER),
+            "User": f"{USER}:{USER}",  # without a group, Docker would take that of root
             "Entrypoint": ["/tidings"],
             "Cmd": ["agent", "--data-dir", "/data"],
             "ExposedPorts": {"7946/tcp": {}, "7946/udp": {}, "8500/tcp": {}},
@@ -82,7 +87,11 @@ def main(program, notices, version, archive):
     }
     described = add(json.dumps(manifest).encode(), manifest["mediaType"])
     name = f"tidings:{version}"
-    described["annotations"] = {"org.opencontainers.image.ref.name": name}
+    described["annotations"] = {
+        "org.opencontainers.image.ref.name": name,
+        # A kubelet looks for the short name in this form.
+        "io.containerd.image.name": f"docker.io/library/{name}",
+    }
     described["platform"] = {"architecture": config["architecture"], "os": config["os"]}
 
     # Without containerd's image store, Docker reads only manifest.json.

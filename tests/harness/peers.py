@@ -111,6 +111,18 @@ def apt(packages: list[str], to: Path) -> None:
         call(["/usr/bin/python3", "-m", "compileall", "-q", modules], stdout=sys.stderr)
 
 
+def debian(packages: list[str], to: Path) -> None:
+    """The root file system of a virtual machine. This needs root."""
+    tools = ["mmdebstrap", "e2fsprogs", "qemu-system-x86", "openssh-client"]
+    call(
+        ["apt-get", "install", "-qq", "--yes", "--no-install-recommends", *tools], stdout=sys.stderr
+    )
+
+    included = "--include=" + ",".join(packages)
+    bootstrap = ["mmdebstrap", "--quiet", "--variant=apt", included, "bookworm", str(to)]
+    subprocess.run(bootstrap, check=True, timeout=1800)
+
+
 def conda(words: list[str], to: Path) -> None:
     lacking = f"{words[0]} comes from conda-forge: install micromamba, or fill the folder above"
     require(shutil.which("micromamba"), lacking)
@@ -129,6 +141,7 @@ def npm(packages: list[str], to: Path) -> None:
 
 
 PEERS = {
+    "age": Peer(apt, "age", "usr/bin/age usr/bin/age-keygen"),
     "chromium": Peer(apt, "chromium", "usr/lib/chromium/chromium"),
     "dig": Peer(apt, "bind9-dnsutils", "usr/bin/dig"),
     "haproxy": Peer(apt, "haproxy", "usr/sbin/haproxy"),
@@ -154,6 +167,14 @@ PEERS = {
     "skopeo": Peer(apt, "skopeo", "usr/bin/skopeo"),
     "victoria-metrics": Peer(apt, "victoria-metrics", "usr/bin/victoria-metrics"),
     "wrk": Peer(apt, "wrk", "usr/bin/wrk"),
+    "debian": Peer(
+        debian,
+        """systemd-sysv systemd-resolved libnss-resolve udev dbus kmod tiny-initramfs
+        linux-image-cloud-amd64 openssh-server iproute2 iputils-ping curl logrotate strace
+        monitoring-plugins-basic docker.io apparmor iptables busybox-static""",
+    ),
+    # Later versions refuse the Docker of Debian 12.
+    "compose": Peer(conda, "docker-compose=2.26.1 --no-deps"),
     "consul": Peer(conda, "consul=1.7.3 --no-deps", "bin/consul"),
     "etcd": Peer(conda, "etcd=3.4.16 --no-deps", "bin/etcd"),
     "kubernetes-client": Peer(conda, "kubernetes-client=1.34.3 --no-deps", "bin/kubectl"),

@@ -76,7 +76,7 @@ def commands(lines):
     """A command starts after `$ ` or `# `, and goes on while the shell would ask for more."""
     while lines:
         command = lines.pop(0)[2:]
-        while subprocess.run(["bash", "-n", "-c", command], capture_output=True).returncode:
+        while command.endswith("\\") or subprocess.run(["bash", "-n", "-c", command], capture_output=True).returncode:
             command += "\n" + lines.pop(0)
         expected = []
         while lines and lines[0][:2] not in ["$ ", "# "]:

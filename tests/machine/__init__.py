@@ -1,0 +1,1 @@
+"""The package and the image in a virtual machine with Debian."""
