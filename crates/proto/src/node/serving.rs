@@ -194,6 +194,7 @@ impl Node {
                     } else if refusal.is_none() && response.len() > before {
                         self.majority().put_roll(response);
                         self.announce_member_keys(response);
+                        self.lifecycle().announce_own_search(response);
                     }
                 }
                 kind::GONE_FOR => gone_for = Some(read_age(&mut Reader::new(body))?),

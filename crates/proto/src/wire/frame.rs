@@ -123,6 +123,8 @@ pub mod kind {
     /// Asks what is left of the TTLs of some writes. Releases before 0.7 skip it.
     pub const TTL_REQUEST: u8 = 87;
     pub const TTL_RESPONSE: u8 = 88;
+    /// In the response to a join, if the sender has not joined yet. Releases before 0.7 skip it.
+    pub const STILL_JOINING: u8 = 89;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

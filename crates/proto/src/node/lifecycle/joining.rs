@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::anti_entropy::digest::MemberDigest;
+use crate::anti_entropy::digest::{InSync, MemberDigest};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow;
@@ -294,6 +294,13 @@ impl LifecycleCx<'_> {
         }
     }
 
+    /// Tells a joiner that the members in this response may not be all.
+    pub(crate) fn announce_own_search(&self, response: &mut Vec<u8>) {
+        if self.in_sync() != InSync::Yes {
+            put_frame(response, kind::STILL_JOINING, |_| {});
+        }
+    }
+
     /// Handles the answer to a join request: a refusal, or a page of members.
     pub(crate) fn on_join_response(
         &mut self,
@@ -307,6 +314,9 @@ impl LifecycleCx<'_> {
             return self.on_join_refused(attempt, addr, refusal);
         }
         let end = self.swim().take_member_page(body, Source::Joining, cursor, |_| {})?;
+        if let Some(search) = &mut self.lifecycle.joins.search {
+            search.lists.on_page(addr, cursor, body, &end);
+        }
         let Some(next) = end.next else {
             self.on_joined(attempt, peer, addr, end.upto);
             return Ok(());

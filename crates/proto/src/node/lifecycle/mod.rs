@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `searching` | contacts seeds until one answers, or starts a new cluster |
 //! | `joining` | sends join requests, and handles the responses |
+//! | `member_lists` | knows whether a response had all members |
 //! | `arriving` | learns of nodes that have joined at the same time |
 //! | `leaving` | hands data over before the node leaves |
 //! | `farewell` | announces the leave over streams, where gossip is not enough |
@@ -12,6 +13,7 @@ mod arriving;
 mod farewell;
 mod joining;
 mod leaving;
+mod member_lists;
 mod searching;
 
 use std::net::SocketAddr;

@@ -17,6 +17,7 @@ use crate::io::{Alarm, CommandError, JoinFailure, Reply};
 use crate::membership::table::Slot;
 use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::joining::{PARALLEL_MAX, SEARCH};
+use crate::node::lifecycle::member_lists::MemberLists;
 use crate::node::replica::requests::SyncPurpose;
 
 /// The first rounds are fast so that nodes that start together find each other soon. Later rounds
@@ -48,6 +49,7 @@ pub(crate) struct SeedSearch {
     pub replaced_old: bool,
     /// In this round, this node has already requested the state of the member with the lowest id.
     asked_lowest: bool,
+    pub lists: MemberLists,
 }
 
 #[derive(Debug)]
@@ -87,6 +89,7 @@ impl SeedSearch {
             at: now,
             replaced_old: false,
             asked_lowest: false,
+            lists: MemberLists::default(),
         }
     }
 
@@ -402,6 +405,10 @@ impl LifecycleCx<'_> {
 
     /// A member has sent all of its state and said whether it is in sync itself.
     pub(crate) fn on_state_received(&mut self, peer: NodeId, in_sync: InSync) {
+        if in_sync == InSync::Yes && self.lacks_members() {
+            return self.ask_for_members(peer);
+        }
+
         self.swim.set_synced(self.swim.is_synced() || in_sync == InSync::Yes);
         if self.swim.is_synced() {
             return;
@@ -411,6 +418,25 @@ impl LifecycleCx<'_> {
         }
         self.ask_for_state();
         self.start_cluster_if_alone();
+    }
+
+    fn lacks_members(&self) -> bool {
+        let search = self.lifecycle.joins.search.as_ref();
+        !self.swim.is_synced() && search.is_some_and(|search| !search.lists.has_complete())
+    }
+
+    /// Repeats the join at a peer that has found its cluster since it has admitted this node.
+    fn ask_for_members(&mut self, peer: NodeId) {
+        let search = self.lifecycle.joins.search.as_mut().expect("only a search lacks members");
+        // With `Yes`, this node would take its search for over, and could start a second cluster.
+        search.on_state_received(peer, InSync::NotYet);
+
+        if let Some(slot) = self.swim.slot_of(peer)
+            && search.lists.may_ask_again(self.env.now.mono)
+        {
+            search.asked_lowest = false;
+            self.send_join(SEARCH, self.swim.table().addr(slot));
+        }
     }
 
     /// Starts a new cluster if every address was tried, no member is in sync or may still find one
