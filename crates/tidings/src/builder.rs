@@ -30,6 +30,7 @@ use crate::host::any_transport::AnyTransport;
 use crate::host::memory::Network;
 use crate::kv::Hook;
 use crate::node::Node;
+use crate::services::RestoredHealth;
 use crate::signatures::Signing;
 use crate::transport::secure::keys::{KeySource, Keys};
 
@@ -66,6 +67,7 @@ pub struct Builder {
     acl_tag: Option<String>,
     release_tag: Option<String>,
     follows_planned_stop: bool,
+    restored_health: RestoredHealth,
     config: Config,
     cluster: Option<String>,
     wants_thread: bool,
@@ -110,6 +112,7 @@ impl Builder {
             acl_tag: None,
             release_tag: None,
             follows_planned_stop: false,
+            restored_health: RestoredHealth::Critical,
             config: Config::lan(),
             cluster: None,
             wants_thread: false,
@@ -230,6 +233,13 @@ impl Builder {
     #[doc(hidden)]
     pub fn after_planned_stop(mut self) -> Builder {
         self.follows_planned_stop = true;
+        self
+    }
+
+    /// Restores services with their last results. This exists for the agent.
+    #[doc(hidden)]
+    pub fn keep_restored_health(mut self) -> Builder {
+        self.restored_health = RestoredHealth::Kept;
         self
     }
 

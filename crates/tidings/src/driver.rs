@@ -6,6 +6,7 @@
 
 mod attachment;
 pub(crate) mod changes;
+mod departed_keys;
 pub(crate) mod departure;
 pub(crate) mod flag;
 mod handle;

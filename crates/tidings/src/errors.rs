@@ -1,4 +1,7 @@
 //! Errors for callers. Each names the thing, its value and what was expected.
+//!
+//! A message includes its cause, so `Error::source` does not return that again. A field that is
+//! written `r#source` is named `source`, but thiserror does not take it for the cause.
 
 pub(crate) mod keyring;
 pub(crate) mod signing;
@@ -19,7 +22,7 @@ use self::keyring::KeyringFault;
 #[non_exhaustive]
 pub enum StartError {
     /// A setting is out of its bounds.
-    #[error("{0}")]
+    #[error(transparent)]
     Config(#[from] ConfigError),
     /// A name or an address that cannot be used.
     #[error("{what} {value:?}: expected {expected}")]
@@ -37,7 +40,7 @@ pub enum StartError {
         /// The bind address.
         addr: SocketAddr,
         /// The error of the operating system.
-        source: io::Error,
+        r#source: io::Error,
     },
     /// Other hosts can reach the address, and there is no keyring.
     #[error(
@@ -50,8 +53,8 @@ pub enum StartError {
     },
     /// The node of this data directory encrypts, and was started without a keyring.
     #[error(
-        "data directory {}: it was last used with encryption: expected its keyring (--keyring FILE), \
-         or --plaintext to give up encryption", path.display()
+        "data directory {}: it was last used with encryption: expected its `keyring`, or \
+         `plaintext` to give up encryption", path.display()
     )]
     Encrypted {
         /// The data directory.
@@ -92,7 +95,7 @@ pub enum StartError {
     )]
     ClockPaused,
     /// The certificate or the authorities cannot be used.
-    #[error("{0}")]
+    #[error(transparent)]
     Signing(#[from] signing::SigningError),
     /// The system gave no random numbers, no thread or no socket registration.
     #[error("the system refused {what}: {source}")]
@@ -100,13 +103,13 @@ pub enum StartError {
         /// What the node asked for.
         what: &'static str,
         /// The error of the operating system.
-        source: io::Error,
+        r#source: io::Error,
     },
     /// The node should be a voter, and has no data directory for its log.
-    #[error("a voter keeps its Raft log on disk: expected a data directory (--data-dir DIR)")]
+    #[error("a voter keeps its Raft log on disk: expected a data directory (`data_dir`)")]
     VoterWithoutDataDir,
     /// The node should keep a part of the store, and has no data directory for it.
-    #[error("the store keeps its keys on disk: expected a data directory (--data-dir DIR)")]
+    #[error("the store keeps its keys on disk: expected a data directory (`data_dir`)")]
     StoreWithoutDataDir,
     /// The keys that the program has passed cannot be used.
     #[error("keyring in memory: {fault}")]
@@ -118,7 +121,7 @@ pub enum StartError {
     #[error("the transport cannot listen: {source}")]
     Transport {
         /// The error of the transport.
-        source: io::Error,
+        r#source: io::Error,
     },
     /// The program has its own transport, and has chosen neither keys nor plaintext.
     #[error(
@@ -164,7 +167,7 @@ pub enum AllowListError {
         addr: SocketAddr,
     },
     /// The node has stopped.
-    #[error("{0}")]
+    #[error(transparent)]
     Stopped(#[from] Stopped),
 }
 
@@ -255,7 +258,7 @@ impl From<io::Error> for DataDirFault {
 #[non_exhaustive]
 pub enum Error {
     /// The node refused the request; the reason says what it expected.
-    #[error("{0}")]
+    #[error(transparent)]
     Refused(#[from] CommandError),
     /// The program's own merge function failed; nothing was stored.
     #[error("{}/{}: {}", one_line(keyspace), key.escape_ascii(), one_line(reason))]
@@ -349,7 +352,7 @@ pub enum SetKeysError {
     NotEncrypting,
     /// The keys cannot be used.
     #[error("keyring in memory: {0}")]
-    Keys(#[from] KeyringFault),
+    Keys(KeyringFault),
     /// The keys accept plaintext, but this node signs.
     #[error("signatures need encryption: expected keys without the line `plain`")]
     Plain,
@@ -363,8 +366,14 @@ pub enum SetKeysError {
         member: String,
     },
     /// The node has ended.
-    #[error("{0}")]
+    #[error(transparent)]
     Stopped(#[from] Stopped),
+}
+
+impl From<KeyringFault> for SetKeysError {
+    fn from(fault: KeyringFault) -> SetKeysError {
+        SetKeysError::Keys(fault)
+    }
 }
 
 /// Why a node keeps its previous keyring.
@@ -412,6 +421,6 @@ pub enum RekeyError {
         member: String,
     },
     /// The node has ended.
-    #[error("{0}")]
+    #[error(transparent)]
     Stopped(#[from] Stopped),
 }

@@ -31,6 +31,7 @@
 //! | a setting of the whole cluster | [`Node::flags`] |
 //! | a number over all instances, such as a sum or a quantile | [`Node::aggregate`] |
 //! | something that happened | events: [`Node::emit`], [`Node::watch_events`] |
+//! | a question to one instance, and its answer | [`Node::ask_member`], [`Node::questions`] |
 //! | a question to many instances, and their answers | [`Node::queries`] |
 //! | a lock, a leader, or keys with compare-and-set and transactions | the module `strong` |
 //! | more data than one node holds, such as sessions and carts | the module `store` |
@@ -76,29 +77,6 @@
 //! go back until the last member is upgraded.
 //!
 //! The protocol itself is in [`tidings_proto`], without I/O; this crate runs it on tokio.
-//!
-//! # Layers
-//!
-//! For readers of the source: each module uses only those in the rows above its own.
-//!
-//! | layer | modules | contains |
-//! |---|---|---|
-//! | plain types | `mutex`, [`members`], [`merge`] | what needs no node |
-//! | | [`errors`], [`watch`] | what all layers report |
-//! | | [`owners`] | which members own a key |
-//! | | `threads` | where blocking work runs |
-//! | host | `host` | the runtime, clock, sockets, timer and disk, real or in memory |
-//! | transport | [`transport`] | encryption, certificates, requests and lasting streams |
-//! | driver | `driver` | the loop that runs the core, the trait `Attachment`, and `Handle` |
-//! | subsystems | [`aggregate`], [`member_keys`], [`questions`], [`receipt`] | those that need only a handle |
-//! | | `acl`, [`kv`] | replicated keys |
-//! | | [`flags`], [`services`], [`session`], [`signatures`] | those that build on keys |
-//! | | `consensus`, [`queries`], `sites` | those that read the catalog of services |
-//! | | `relay` | what carries the pub/sub of agents |
-//! | | `store`, `strong` | those that need the Raft log |
-//! | top | `node` | [`Node`], which leads to every subsystem |
-//! | | `builder` | [`Builder`], which attaches and starts them |
-//! | | `testing`, `targets` | nodes on a network in memory; the list of fuzz targets |
 
 #![warn(missing_docs, missing_debug_implementations)]
 #![cfg_attr(docsrs, feature(doc_cfg))]

@@ -70,8 +70,8 @@ impl InSession<'_> {
         self.catch_up_to_read().await?;
         let (key, session) = (key.as_ref().to_vec(), self.session.clone());
         let wanted = key.clone();
-        let read = self.keyspace.read(move |view, name| {
-            let (entry, mut session) = (view.entry(name, &key), session);
+        let read = self.keyspace.read_at(key, move |view, name, key| {
+            let (entry, mut session) = (view.entry(name, key), session);
             entry.iter().try_for_each(|entry| view.add_to_session(entry, &mut session))?;
             Ok(((entry, view.counts_reads(name)), session))
         });
@@ -86,8 +86,8 @@ impl InSession<'_> {
     pub async fn list(&mut self, prefix: impl AsRef<[u8]>) -> Result<Vec<EntryView>, Error> {
         self.catch_up_to_read().await?;
         let (prefix, session) = (prefix.as_ref().to_vec(), self.session.clone());
-        let read = self.keyspace.read(move |view, name| {
-            let entries: Vec<EntryView> = view.entries(name, &prefix).collect();
+        let read = self.keyspace.read_at(prefix, move |view, name, prefix| {
+            let entries: Vec<EntryView> = view.entries(name, prefix).collect();
             let mut session = session;
             entries.iter().try_for_each(|entry| view.add_to_session(entry, &mut session))?;
             Ok((entries, session))

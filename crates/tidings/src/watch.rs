@@ -6,6 +6,7 @@
 //! [`MemberKeys::watch`](crate::member_keys::MemberKeys::watch), which never fall behind.
 
 mod events;
+pub(crate) mod steps;
 
 use std::collections::VecDeque;
 use std::pin::Pin;

@@ -14,8 +14,9 @@ async fn pass(seconds: u64) {
     sleep(Duration::from_secs(seconds)).await;
 }
 
+/// As an agent does, whose services stay healthy through a restart.
 async fn start(network: &Network, name: &str) -> Node {
-    network.node(name).data_dir("data").start().await.unwrap()
+    network.node(name).data_dir("data").keep_restored_health().start().await.unwrap()
 }
 
 /// An instance of `web`.

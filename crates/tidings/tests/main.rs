@@ -10,6 +10,7 @@ mod consensus;
 mod corpus;
 mod corrections;
 mod data_dir;
+mod deployments;
 mod dropped_start;
 mod edges;
 mod events;

@@ -186,7 +186,7 @@ async fn expired_questions_do_not_pile_up_before_new_ones() {
     while questions.recv().await.unwrap().text == b"old" {
         old += 1;
     }
-    assert_eq!(old, questions.max_capacity());
+    assert_eq!(old, 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -211,7 +211,7 @@ async fn a_member_answers_right_after_a_cut_and_after_an_unnoticed_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_answers_from_its_leave_until_it_stops() {
+async fn a_question_that_outlasts_the_leave_can_be_answered_until_the_stop() {
     let (_network, a, b, mut questions) = pair().await;
     let asked = ask(&a, &b, "last", LIMIT);
     let question = questions.recv().await.unwrap();
@@ -268,7 +268,7 @@ async fn the_questions_of_older_members_hold_only_some_connections() {
         asked.extend((0..16).map(|_| ask(&older, &b, "", LIMIT)));
     }
     sleep(SECOND).await;
-    assert_eq!(asked.iter().filter(|answer| !answer.is_finished()).count(), 48);
+    assert_eq!(asked.iter().filter(|answer| !answer.is_finished()).count(), 49);
 }
 
 #[tokio::test(start_paused = true)]
@@ -312,4 +312,104 @@ async fn unsent_answers_are_limited() {
     for answer in ended {
         assert_eq!(answer.await.unwrap(), Err(AskError::Congested { name: "b".into() }));
     }
+}
+
+/// The program needs `work` for each question, whether or not its asker still waits.
+fn keep_working(mut questions: Receiver<Question>, work: Duration) {
+    tokio::spawn(async move {
+        while let Some(question) = questions.recv().await {
+            sleep(work).await;
+            echo(question);
+        }
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overloaded_program_spends_its_time_on_questions_that_are_still_wanted() {
+    for (asker_count, work, percent) in [(1, 20, 120), (12, 20, 120), (1, 200, 120), (3, 20, 200)] {
+        let (network, a, b, questions) = pair().await;
+        let work = Duration::from_millis(work);
+        keep_working(questions, work);
+
+        let mut askers = vec![a];
+        for number in 1..asker_count {
+            askers.push(network.node(format!("asker-{number}")).start().await.unwrap());
+        }
+        sleep(SECOND).await;
+
+        let began = Instant::now();
+        let mut asked = Vec::new();
+        for (number, asker) in (0..10 * percent).zip(askers.iter().cycle()) {
+            tokio::time::sleep_until(began + work * number * 100 / percent).await;
+            asked.push(ask(asker, &b, "", SECOND));
+        }
+
+        let answers = futures_util::future::join_all(asked).await;
+        let useful = answers.iter().filter(|answer| matches!(answer, Ok(Ok(_)))).count();
+        // The last question can be answered a second after it was asked.
+        let capacity = 1000 + (SECOND.as_millis() / work.as_millis()) as usize;
+        println!("{asker_count} askers, {work:?}, {percent} %: {useful} of {capacity}");
+        assert!(10 * useful >= 9 * capacity, "{useful} of {capacity}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_of_patient_askers_is_served_in_order_and_in_turns() {
+    let (network, a, b, mut questions) = pair().await;
+    let other = network.node("c").start().await.unwrap();
+    let _many = Vec::from_iter((0..100).map(|number| ask(&a, &b, [number], LIMIT)));
+    sleep(5 * SECOND).await;
+    let _single = ask(&other, &b, [200], LIMIT);
+    sleep(SECOND).await;
+
+    let mut order = Vec::new();
+    for _ in 0..=100 {
+        let question = questions.recv().await.unwrap();
+        order.push(question.text[0]);
+        echo(question);
+    }
+    assert_eq!(order.remove(1), 200);
+    assert!(order.is_sorted(), "{order:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_sees_that_an_asker_has_given_up() {
+    let (_network, a, b, mut questions) = pair().await;
+    let _asked = ask(&a, &b, "", 2 * SECOND);
+    let mut question = questions.recv().await.unwrap();
+
+    assert!(timeout(SECOND, question.abandoned()).await.is_err());
+    assert!(timeout(2 * SECOND, question.abandoned()).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_question_ends_with_the_verdict_on_a_frozen_member() {
+    let (network, a, b, mut questions) = pair().await;
+    let asked = ask(&a, &b, "", 120 * SECOND);
+    let _held = questions.recv().await;
+    network.pause("b");
+
+    let error = asked.await.unwrap().unwrap_err();
+    assert_eq!(a.members().get("b").unwrap().status, tidings::Status::Failed);
+    assert!(error.may_have_arrived() && error.to_string().contains("declared failed"), "{error}");
+
+    let error = a.ask_member(b.id(), "", 120 * SECOND).await.unwrap_err();
+    assert!(matches!(error, AskError::Unreachable { .. }), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_handler_replaces_one_that_has_ended() {
+    let (_network, a, b, questions) = pair().await;
+    assert!(b.questions().is_none());
+
+    let waiting = [(); 3].map(|()| ask(&a, &b, "", LIMIT));
+    sleep(SECOND).await;
+    drop(questions);
+    keep_echoing(b.questions().unwrap());
+
+    // The first was in the channel.
+    let answers = futures_util::future::join_all(waiting).await;
+    let answers = Vec::from_iter(answers.into_iter().map(Result::unwrap));
+    let dropped = Err(AskError::Dropped { name: "b".into() });
+    assert_eq!(answers, [dropped, Ok(Vec::new()), Ok(Vec::new())]);
 }

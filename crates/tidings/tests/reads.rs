@@ -72,6 +72,7 @@ async fn assert_copies_match(node: &Node, seed: u64) {
     let handle = node.clone();
     let compared = node.query(move |view, _| {
         let mut members: Vec<Member> = view.members().collect();
+        members.iter_mut().for_each(|member| member.tags.retain(|name, _| !name.starts_with('.')));
         members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         assert_eq!(handle.members().iter().cloned().collect::<Vec<_>>(), members, "seed {seed}");
         let copies = handle.flags().list().into_iter().map(|f| (f.dot, f.value.clone()));

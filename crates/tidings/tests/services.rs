@@ -50,13 +50,16 @@ async fn a_service_is_seen_everywhere_and_shares_the_fate_of_its_node() {
     follow(&mut all, &["b critical"]).await;
 
     let b = returned("b", &dir, &a).await;
+    b.services().set_health("web", "alive", Health::Passing).await.unwrap();
+    assert_eq!(b.services().list()[0].health(), Health::Critical, "it is not registered yet");
+    b.services().register(Service::new("web", 80)).await.unwrap();
     follow(&mut healthy, &["b passing"]).await;
     timeout(LIMIT, b.leave()).await.unwrap().unwrap();
     b.stop().await;
     follow(&mut all, &[]).await;
 
     let b = returned("b", &dir, &a).await;
-    follow(&mut all, &["b passing"]).await;
+    follow(&mut all, &["b critical"]).await;
     assert!(b.services().deregister("web").await.unwrap());
     follow(&mut all, &[]).await;
     assert!(!b.services().deregister("web").await.unwrap());

@@ -269,6 +269,10 @@ async fn start(loaded: &mut Loaded) -> Result<(Node, Joining), Failure> {
             StartError::Bind { addr, source } => {
                 format!("gossip {addr}: {}", bind_reason(source, "Serf", "--bind"))
             }
+            StartError::Encrypted { .. } => format!("{error}: pass --keyring FILE or --plaintext"),
+            StartError::VoterWithoutDataDir | StartError::StoreWithoutDataDir => {
+                format!("{error}: pass --data-dir DIR")
+            }
             error => error.to_string(),
         };
         if error.misuse() { Failure::Misuse(text) } else { Failure::Failed(text) }

@@ -260,7 +260,7 @@ fn a_stranger_is_counted_and_not_answered() {
         let stranger = Agent::start("b", &[flags, &["--join", &agent.gossip]].concat());
         eventually("it says what is missing", || {
             let log = stranger.log();
-            (log.contains("no_seed") && log.contains("same --keyring")).then_some(())
+            (log.contains("no_seed") && log.contains("same `keyring`")).then_some(())
         });
         let refused = stranger.put(&format!("/v1/agent/join/{}", agent.gossip), b"");
         assert!(refused.text().contains("no key in common"), "{}", refused.text());
@@ -269,7 +269,7 @@ fn a_stranger_is_counted_and_not_answered() {
     let lines: Vec<String> = agent.log().lines().map(str::to_owned).collect();
     let alarms: Vec<&String> = lines.iter().filter(|line| line.contains("unknown_key")).collect();
     assert_eq!(alarms.len(), 1, "once for each address: {alarms:?}");
-    assert!(alarms[0].contains("127.0.0.1") && alarms[0].contains("--keyring FILE"));
+    assert!(alarms[0].contains("127.0.0.1") && alarms[0].contains("the same `keyring`"));
 }
 
 #[test]

@@ -170,7 +170,7 @@ pub enum CommandError {
     Left,
     /// This node has left, but no live member received all of its entries and events in time.
     NotHandedOver {
-        /// The number of entries and events that may be lost.
+        /// The number of entries and events that may be lost. The node's own keys count as one.
         entries: usize,
     },
     /// The deadline passed before enough members met the condition.
@@ -190,7 +190,7 @@ pub enum CommandError {
     /// The disk failed while it stored the write. The write is undone when the disk recovers, but it
     /// may take effect if the node restarts before that.
     OutcomeUnknown,
-    /// The key is under a strong prefix, so only the Raft log can set it.
+    /// The key is under a strong prefix, so only the Raft log holds it.
     StrongKey {
         /// The key.
         key: Vec<u8>,
@@ -259,7 +259,7 @@ impl fmt::Display for JoinFailure {
             JoinFailure::Timeout => "no answer in time",
             JoinFailure::Broken => "the connection broke: expected a member's gossip address",
             JoinFailure::NoSharedKey => {
-                "no key in common: use the same --keyring and --cluster as the other members"
+                "no key in common: use the same `keyring` and `cluster` as the other members"
             }
             JoinFailure::NameTaken => "a live member at another address has this name",
             JoinFailure::Certificate => {
@@ -397,7 +397,7 @@ fn put_reserved(f: &mut fmt::Formatter<'_>, keyspace: &str) -> fmt::Result {
 
 fn put_strong_key(f: &mut fmt::Formatter<'_>, key: &[u8]) -> fmt::Result {
     write!(f, "the key {:?} is under a strong prefix: ", String::from_utf8_lossy(key))?;
-    f.write_str("expected a write through /v1/kv or `Node::strong`, not through gossip")
+    f.write_str("gossip does not hold it; use /v1/kv, or `Node::strong` of the feature `consensus`")
 }
 
 pub(super) fn put_attempt(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::env::Phase;
-use super::signed::{Signed, SignedCx};
+use super::signed::{KeyDelivery, Signed, SignedCx};
 use super::{Node, View};
 use crate::base::id::NodeId;
 use crate::io::CommandError;
@@ -24,6 +24,14 @@ impl Node {
             return Err(CommandError::Left);
         }
         self.begin_member_keys().write_own_keys(writes)
+    }
+
+    /// Begins to deliver this node's keys for a leave. [`View::key_delivery`] shows the outcome.
+    #[doc(hidden)]
+    pub fn deliver_last_keys(&mut self) {
+        if let Some(mut keys) = self.documents(Collection::MemberKeys) {
+            keys.deliver_last_keys();
+        }
     }
 
     /// The component for a frame of a peer, unless this node has no use for that frame.
@@ -84,6 +92,12 @@ impl<'a> View<'a> {
         let table = self.node.swim.table();
         let slot = table.find(member)?;
         keys.keys_of(slot, MemberRun::of(table.facts(slot)))
+    }
+
+    pub fn key_delivery(&self) -> KeyDelivery {
+        let env = &self.node.env;
+        let keys = self.node.member_keys.as_ref().filter(|_| env.phase == Phase::Running);
+        keys.map_or(KeyDelivery::Done, |keys| keys.key_delivery(env.now.mono))
     }
 
     /// Rises whenever a member gets other keys. They go only with a change of its record.

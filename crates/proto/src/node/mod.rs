@@ -94,6 +94,8 @@ pub use gossip::pace::PaceStatus;
 pub use majority::attendance::Majority;
 #[doc(hidden)]
 pub use room::KeyspaceUse;
+#[doc(hidden)]
+pub use signed::KeyDelivery;
 pub use swim::past::{Measurement, PastSuspicion};
 pub use swim::report::{Evidence, SuspicionLevel};
 pub use view::{Contact, EntryView, FlagView, View};

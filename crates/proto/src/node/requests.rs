@@ -167,6 +167,7 @@ impl Node {
                 self.replica().on_response(request, peer, asked.addr, body)
             }
             RequestKind::Handover => self.lifecycle().on_handover_response(Some(body)),
+            RequestKind::LastKeys { reader } => self.on_reader_response(reader, Some(body)),
             RequestKind::EventCheck => self.replica().on_event_vectors(body, peer),
             RequestKind::Farewell => {
                 self.lifecycle().on_farewell_confirmed();
@@ -184,6 +185,15 @@ impl Node {
     fn on_pull_response(&mut self, lane: PullLane, body: Option<&[u8]>) -> Result<(), DecodeError> {
         let documents = self.receiver_in(lane.collection);
         documents.map_or(Ok(()), |mut documents| documents.on_response(lane, body))
+    }
+
+    fn on_reader_response(
+        &mut self,
+        reader: NodeId,
+        body: Option<&[u8]>,
+    ) -> Result<(), DecodeError> {
+        let keys = self.documents(Collection::MemberKeys);
+        keys.map_or(Ok(()), |mut keys| keys.on_reader_response(reader, body))
     }
 
     fn on_stream_frame(
@@ -219,6 +229,9 @@ impl Node {
             RequestKind::Sync { .. } => self.replica.on_sync_failed(),
             RequestKind::Handover => {
                 self.lifecycle().on_handover_response(None).expect("nothing to read");
+            }
+            RequestKind::LastKeys { reader } => {
+                self.on_reader_response(reader, None).expect("nothing to read");
             }
             RequestKind::Ttls { .. } => self.replica().on_ttl_request_failed(),
             RequestKind::Farewell => self.lifecycle().say_farewell(),

@@ -14,6 +14,7 @@ impl Loaded {
         let settings = &self.settings;
         let mut builder = builder
             .release_tag(env!("CARGO_PKG_VERSION").to_owned())
+            .keep_restored_health()
             .bind(settings.bind.to_string())
             .config(settings.gossip.clone())
             .cluster(settings.gossip.cluster.clone())

@@ -2,6 +2,7 @@
 //!
 //! A node publishes the key `shard/N` for each shard that it has loaded, and then `ready`. Each side
 //! of a partition loads all shards, which is safe because requests only read.
+//! Before it leaves, a node takes `ready` back, and serves its shards until their new owners have them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,18 +14,51 @@ use crate::shard::{SHARDS, Shard, shard_of};
 
 pub(crate) const COPIES: usize = 2;
 const ANSWER_LIMIT: Duration = Duration::from_millis(500);
+const ROUNDS: u32 = 3;
+const ROUND_PAUSE: Duration = Duration::from_millis(50);
 
 type Loaded = Mutex<BTreeMap<u16, Shard>>;
 
-/// Runs until the node stops. Call it once the node has joined.
-pub(crate) async fn hold_shards(node: &Node) -> Result<(), Error> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Intent {
+    Work,
+    Drain,
+}
+
+/// Runs until `shutdown` completes and the shards are handed over. Call it once the node has joined.
+pub(crate) async fn hold_shards(
+    node: &Node,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), Error> {
     let loaded = Loaded::default();
-    tokio::try_join!(follow_members(node, &loaded), answer_requests(node, &loaded))?;
-    Ok(())
+    let holding = async {
+        tokio::select! {
+            biased;
+            () = shutdown => drain(node, &loaded).await,
+            stopped = follow_members(node, &loaded) => stopped,
+        }
+    };
+
+    tokio::select! {
+        biased;
+        drained = holding => drained,
+        () = answer_requests(node, &loaded) => Ok(()),
+    }
+}
+
+/// Both copies can move between a look at the keys and the questions, so this looks several times.
+pub(crate) async fn route(node: &Node, number: u16) -> Result<String, String> {
+    for _ in 1..ROUNDS {
+        match ask_holders(node, number).await {
+            Ok(answer) => return Ok(answer),
+            Err(_) => tokio::time::sleep(ROUND_PAUSE).await,
+        }
+    }
+    ask_holders(node, number).await
 }
 
 /// Asks one holder of the shard after the other. The error is that of the last one.
-pub(crate) async fn route(node: &Node, number: u16) -> Result<String, String> {
+async fn ask_holders(node: &Node, number: u16) -> Result<String, String> {
     let key = key_of(shard_of(number));
     let keys = node.member_keys().snapshot();
     let holders = Owners::among(keys.having(&key).map(|(member, _)| member)).copies(usize::MAX);
@@ -48,7 +82,7 @@ async fn follow_members(node: &Node, loaded: &Loaded) -> Result<(), Error> {
     let mut changes = own_keys.watch("");
     while changes.next().await.is_some() {
         for shard in 0..SHARDS {
-            rebalance(node, shard, loaded).await?;
+            rebalance(node, shard, Intent::Work, loaded).await?;
         }
 
         // Whoever sees this key also sees the shards that were published before it.
@@ -57,14 +91,26 @@ async fn follow_members(node: &Node, loaded: &Loaded) -> Result<(), Error> {
     Ok(())
 }
 
+async fn drain(node: &Node, loaded: &Loaded) -> Result<(), Error> {
+    node.member_keys().delete("ready").await?;
+
+    let mut changes = node.member_keys().watch("");
+    while !loaded.lock().await.is_empty() && changes.next().await.is_some() {
+        for shard in 0..SHARDS {
+            rebalance(node, shard, Intent::Drain, loaded).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Takes a new snapshot, because members may have failed while the last shard was loading.
-async fn rebalance(node: &Node, shard: u16, loaded: &Loaded) -> Result<(), Error> {
+async fn rebalance(node: &Node, shard: u16, intent: Intent, loaded: &Loaded) -> Result<(), Error> {
     let keys = node.member_keys().snapshot();
     let members = node.members();
 
     // A new node counts itself, so it loads its share before the others count on it.
     let ready = keys.having("ready").map(|(member, _)| member);
-    let candidates = ready.chain(members.get(node.name()));
+    let candidates = ready.chain(members.get(node.name()).filter(|_| intent == Intent::Work));
     let placement = Owners::among(candidates).copies(COPIES).zones("zone");
 
     let key = key_of(shard);
@@ -77,7 +123,7 @@ async fn rebalance(node: &Node, shard: u16, loaded: &Loaded) -> Result<(), Error
         let data = Shard::load(shard).await;
         loaded.lock().await.insert(shard, data);
         node.member_keys().set(&key, "loaded").await?;
-    } else if is_handed_over && holds(node.name()) {
+    } else if is_handed_over && loaded.lock().await.contains_key(&shard) {
         node.member_keys().delete(&key).await?;
         loaded.lock().await.remove(&shard);
     }
@@ -85,7 +131,7 @@ async fn rebalance(node: &Node, shard: u16, loaded: &Loaded) -> Result<(), Error
 }
 
 /// A question that is dropped fails at once, and its sender asks the next holder.
-async fn answer_requests(node: &Node, loaded: &Loaded) -> Result<(), Error> {
+async fn answer_requests(node: &Node, loaded: &Loaded) {
     let mut questions = node.questions().expect("only this function takes the questions");
     while let Some(question) = questions.recv().await {
         let Ok(number) = question.text[..].try_into().map(u16::from_be_bytes) else { continue };
@@ -93,5 +139,4 @@ async fn answer_requests(node: &Node, loaded: &Loaded) -> Result<(), Error> {
             question.answer(shard.look_up(number).into_bytes());
         }
     }
-    Ok(())
 }

@@ -31,10 +31,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     println!("{} listens on {}", node.name(), listener.local_addr()?);
     let routes = Router::new().route("/{number}", get(look_up)).with_state(node.clone());
+    let shutdown = async { tokio::signal::ctrl_c().await.expect("signals can be caught") };
     tokio::select! {
-        held = cluster::hold_shards(&node) => held?,
+        held = cluster::hold_shards(&node, shutdown) => held?,
         served = axum::serve(listener, routes) => served?,
-        interrupted = tokio::signal::ctrl_c() => interrupted?,
     }
 
     node.leave().await?;

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 pub(crate) const SHARDS: u16 = 16;
 const NUMBERS_PER_SHARD: u16 = 4096;
+/// The tests have slow loads, which a deployment must wait for.
+const DOWNLOAD_TIME: Duration = Duration::from_millis(if cfg!(test) { 5000 } else { 100 });
 
 pub(crate) struct Shard {
     is_prime: Vec<bool>,
@@ -15,7 +17,7 @@ pub(crate) fn shard_of(number: u16) -> u16 {
 
 impl Shard {
     pub(crate) async fn load(shard: u16) -> Shard {
-        tokio::time::sleep(Duration::from_millis(100)).await; // stands for a download
+        tokio::time::sleep(DOWNLOAD_TIME).await;
 
         let first = usize::from(shard * NUMBERS_PER_SHARD);
         let mut is_prime = vec![true; NUMBERS_PER_SHARD.into()];

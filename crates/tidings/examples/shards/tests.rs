@@ -15,13 +15,29 @@ const PRIMES: [u16; SHARDS as usize] = [
     57347, 65521,
 ];
 
-/// The first letter of the name is the zone.
+/// Enough for a node to load all shards, one after the other.
+const LOADING_SECONDS: u64 = 90;
+
 async fn start(network: &Network, name: &str) -> Node {
+    start_until(network, name, std::future::pending()).await
+}
+
+/// The first letter of the name is the zone.
+async fn start_until(
+    network: &Network,
+    name: &str,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) -> Node {
     let node = network.node(name).tag("zone", &name[..1]).data_dir("data").start().await.unwrap();
     node.joined().await.unwrap();
 
     let holder = node.clone();
-    tokio::spawn(async move { hold_shards(&holder).await });
+    tokio::spawn(async move {
+        hold_shards(&holder, shutdown).await?;
+        holder.leave().await?;
+        holder.stop().await;
+        Ok::<_, tidings::Error>(())
+    });
     node
 }
 
@@ -30,7 +46,7 @@ async fn four_nodes(network: &Network) -> Vec<Node> {
     for name in ["e1", "e2", "w1", "w2"] {
         nodes.push(start(network, name).await);
     }
-    sleep(Duration::from_secs(5)).await;
+    sleep(Duration::from_secs(LOADING_SECONDS)).await;
     nodes
 }
 
@@ -39,7 +55,7 @@ async fn assert_answers_for(seconds: u64, node: &Node) {
     while Instant::now() < end {
         for prime in PRIMES {
             assert_eq!(route(node, prime).await, Ok(format!("{prime} is prime")));
-            sleep(Duration::from_millis(20)).await;
+            sleep(Duration::from_millis(50)).await;
         }
     }
 }
@@ -59,7 +75,10 @@ async fn both_sides_of_a_cut_answer_and_the_shards_return_afterwards() {
 
     // Each zone has a copy of every shard, so no request has to fail.
     network.partition(["e1", "e2"]);
-    tokio::join!(assert_answers_for(40, &nodes[0]), assert_answers_for(40, &nodes[2]));
+    tokio::join!(
+        assert_answers_for(LOADING_SECONDS, &nodes[0]),
+        assert_answers_for(LOADING_SECONDS, &nodes[2])
+    );
     assert!(holders(&nodes[0]).iter().all(|names| names == &["e1", "e2"]));
 
     network.heal();
@@ -79,7 +98,7 @@ async fn a_restarted_node_is_not_ready_before_it_has_its_shards_again() {
     sleep(Duration::from_millis(200)).await;
     assert!(!is_ready());
 
-    assert_answers_for(5, &nodes[0]).await;
+    assert_answers_for(LOADING_SECONDS, &nodes[0]).await;
     assert!(is_ready());
     assert_eq!(holders(&nodes[0]), before);
 }
@@ -97,11 +116,47 @@ async fn no_request_fails_while_every_node_is_replaced() {
         }
         network.crash(old.name());
         let _new = start(&network, &format!("{}-new", old.name())).await;
-        assert_answers_for(10, &client).await;
+        assert_answers_for(LOADING_SECONDS, &client).await;
     }
 
     for names in holders(&client) {
         assert!(names.len() == COPIES && names.iter().all(|name| name.ends_with("-new")));
     }
     assert_eq!(route(&client, 65535).await.unwrap(), "65535 is not prime");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_request_fails_while_nodes_are_replaced_in_pairs() {
+    let network = Network::seeded(4);
+    let mut old_nodes = Vec::new();
+    for name in ["e1", "w1", "e2", "w2", "e3", "w3", "e4", "w4"] {
+        let (shutdown, signal) = tokio::sync::oneshot::channel();
+        let node = start_until(&network, name, async { signal.await.unwrap() }).await;
+        old_nodes.push((node, shutdown));
+    }
+    let client = network.node("client").start().await.unwrap();
+    sleep(Duration::from_secs(LOADING_SECONDS)).await;
+
+    let deployment = async {
+        while !old_nodes.is_empty() {
+            let pair = old_nodes.split_off(old_nodes.len() - 2);
+            for (old, _) in &pair {
+                let new = start(&network, &format!("{}-new", old.name())).await;
+                while client.member_keys().snapshot().get(new.name(), "ready").is_none() {
+                    sleep(Duration::from_millis(100)).await;
+                }
+            }
+
+            let stopping = pair.into_iter().map(|(old, shutdown)| shutdown.send(()).map(|()| old));
+            for old in Vec::from_iter(stopping) {
+                old.unwrap().stopped().await;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = deployment => {}
+        () = assert_answers_for(10 * LOADING_SECONDS, &client) => panic!("the deployment hangs"),
+    }
+    assert!(holders(&client).iter().all(|names| names.len() == COPIES));
 }

@@ -46,7 +46,7 @@ impl Builder {
             return refuse("site", name.unwrap_or_default(), expected);
         }
         if is_gateway && self.data_dir.is_none() {
-            return refuse("gateway", &self.name, "a data directory (--data-dir DIR)");
+            return refuse("gateway", &self.name, "a data directory (`data_dir`)");
         }
         if self.sites.in_pool.is_none() && self.cluster_name() == POOL_CLUSTER {
             return refuse("cluster", POOL_CLUSTER, "another name than that of the gateways' pool");
@@ -69,6 +69,7 @@ impl Builder {
         let mut config = Config::wan();
         config.compression = home.shared().compresses;
         let mut builder = Builder::new(format!("{}.{site}", self.name))
+            .keep_restored_health() // it has no services
             .config(config)
             .cluster(POOL_CLUSTER)
             .tag("zone", site)

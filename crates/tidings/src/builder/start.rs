@@ -21,6 +21,7 @@ use crate::host::disk::{Disk, LastKey, Recovered};
 use crate::host::runtime::{Runtime, node_span};
 use crate::host::{Bound, Host};
 use crate::node::{KeysFrom, Node, Options, check_tag_name};
+use crate::services::{self, RestoredHealth};
 use crate::transport::allowed::AllowList;
 use crate::transport::secure;
 use crate::transport::secure::curve::ExchangeKey;
@@ -108,7 +109,7 @@ impl Builder {
         let mut launch = launch.map_err(|refused| self.refused(refused))?;
         let publisher = self.attach_subsystems(&mut launch, &seed);
         launch.join(self.keyspaces.clone());
-        publisher.start(&mut launch, before);
+        publisher.start(&mut launch, before, self.restored_health);
         launch.keep(self.options());
         Ok((Node { handle: launch.spawn() }, starting, known))
     }
@@ -139,7 +140,7 @@ impl Builder {
             return Err(StartError::DataDir { path: path.clone(), reason });
         }
         // Otherwise the first lookups would miss instances that the data directory has.
-        crate::services::catalog(node.handle.shared()).loaded().await;
+        services::catalog(node.handle.shared()).loaded().await;
         self.start_subsystems(&node.handle, known).await
     }
 
@@ -172,6 +173,9 @@ impl Builder {
         tags.extend(self.release_tag.clone().map(|release| (RELEASE_TAG.to_owned(), release)));
         tags.extend(self.follows_planned_stop.then(|| (PLANNED_TAG.to_owned(), String::new())));
         tags.extend(secure::announced(keyring).map(|ids| (secure::KEYS_TAG.to_owned(), ids)));
+        if id != fresh_id && self.restored_health == RestoredHealth::Critical {
+            tags.push(services::tag_at_restart());
+        }
         let boot = u64::from_le_bytes(random(host)?);
         Ok(Identity { id, name, addr, tags, boot, replaces, fresh: id == fresh_id })
     }

@@ -40,6 +40,8 @@ pub(crate) enum DriverRequest {
     Query(Box<dyn for<'a> FnOnce(&View<'a>, &Stats) + Send>),
     /// Writes keys of this node's run.
     OwnKeys(Vec<(Vec<u8>, Option<Vec<u8>>)>, oneshot::Sender<Result<(), CommandError>>),
+    /// Begins to deliver them, because the node is about to leave.
+    DeliverOwnKeys,
     /// Reports an alarm from outside the core.
     Report(Alarm),
     /// Logs the end of an alarm.
@@ -130,6 +132,7 @@ impl Driver {
                 }
                 Some(DriverRequest::Query(question)) => self.answer(question),
                 Some(DriverRequest::OwnKeys(writes, reply)) => self.write_own_keys(writes, reply),
+                Some(DriverRequest::DeliverOwnKeys) => self.deliver_own_keys(),
                 Some(DriverRequest::ReportEnd(alarm)) => self.readers.alarms.end(&alarm),
                 Some(DriverRequest::Report(alarm)) => {
                     let now = self.clock.now();
@@ -162,6 +165,14 @@ impl Driver {
             }
         }
         busy
+    }
+
+    fn deliver_own_keys(&mut self) {
+        // The core that is being replaced gets no inputs, so its delivery would never end.
+        if !self.renewal.is_storing() {
+            self.core.deliver_last_keys();
+            self.feed(Input::Tick);
+        }
     }
 
     fn write_own_keys(

@@ -14,7 +14,7 @@ pub(crate) const WRITTEN_BYTES_MAX: u64 = 64 * 1024;
 pub enum KeyringFault {
     /// The file cannot be read.
     #[error("{0}: expected a file that `tidings keyring add FILE` makes")]
-    Unreadable(#[from] io::Error),
+    Unreadable(io::Error),
     /// The file cannot be written.
     #[error("{0}: expected a file that can be written, in a directory that exists")]
     Unwritable(io::Error),
@@ -60,4 +60,10 @@ pub enum KeyringFault {
     /// The file is too large, or would be with another key.
     #[error("too large: expected at most {WRITTEN_BYTES_MAX} bytes with all keys: delete comments")]
     TooLarge,
+}
+
+impl From<io::Error> for KeyringFault {
+    fn from(error: io::Error) -> KeyringFault {
+        KeyringFault::Unreadable(error)
+    }
 }

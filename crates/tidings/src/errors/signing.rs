@@ -14,7 +14,7 @@ use super::{CommandError, Stopped};
 #[non_exhaustive]
 pub enum SigningError {
     /// A file cannot be used.
-    #[error("{0}")]
+    #[error(transparent)]
     File(#[from] FileError),
     /// The certificate is not valid for this node, or the settings do not allow it.
     #[error("certificate {}: {}", path.display(), reason(refused))]
@@ -25,9 +25,7 @@ pub enum SigningError {
         refused: CommandError,
     },
     /// Signatures need a keyring that does not accept plaintext.
-    #[error(
-        "signatures need encryption: expected a keyring without the line `plain` (--keyring FILE)"
-    )]
+    #[error("signatures need encryption: expected a `keyring` without the line `plain`")]
     NoKeyring,
     /// The data directory was used with signatures, and nothing says that they are to be off now.
     #[doc(hidden)]
@@ -53,8 +51,8 @@ pub enum SigningError {
     },
     /// The node is set up as a voter or as a store, and its certificate lacks that role.
     #[error(
-        "certificate {}: it lacks the role {role}, which --{role} needs: issue one with --role \
-         {role}, or start the node without --{role}", path.display()
+        "certificate {}: it lacks the role {role}, which `{role}` needs: issue one with `tidings \
+         authority issue --role {role}`, or start the node without `{role}`", path.display()
     )]
     LacksRole {
         /// The file of the certificate.
@@ -85,7 +83,7 @@ pub enum SigningError {
     )]
     HidesPolicies,
     /// The node has stopped.
-    #[error("{0}")]
+    #[error(transparent)]
     Stopped(#[from] Stopped),
     /// Without an authority that it trusts now, the node would drop what members have signed.
     #[error(
@@ -129,7 +127,7 @@ pub enum FileFault {
     #[error("{source}: expected {expected}")]
     Unreadable {
         /// The error of the system.
-        source: io::Error,
+        r#source: io::Error,
         /// The kind of file, and what makes one.
         expected: &'static str,
     },

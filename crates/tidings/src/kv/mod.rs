@@ -8,6 +8,7 @@ mod hooks;
 mod lease;
 #[cfg(feature = "disk")]
 mod stored;
+mod strong_prefixes;
 #[cfg(feature = "serde")]
 mod typed;
 mod watch;
@@ -47,7 +48,8 @@ use crate::receipt::{Version, Waiting};
 ///
 /// A key has 1 to 512 bytes, a value at most 512 KiB. Reads return what this node knows now. Writes
 /// complete when they are safe on this node. Before [`Node::joined`], writes are refused, and so are
-/// reads of keyspaces that the node does not know yet.
+/// reads of keyspaces that the node does not know yet. The keyspace `kv` refuses keys under the
+/// strong prefixes of its cluster, with [`CommandError::StrongKey`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -219,6 +221,11 @@ impl Keyspace {
     }
 
     pub(crate) async fn written(&self, command: Command) -> Result<Token, Error> {
+        // With consensus, the loop does this, and lets deletes pass that clean up hidden keys.
+        if cfg!(not(feature = "consensus")) {
+            strong_prefixes::check_write(&self.node, &command).await?;
+        }
+
         match self.command_patiently(command).await? {
             Reply::Written { dots, timestamp } => Ok(Token::new(dots, timestamp, &self.node)),
             other => unreachable!("a write is answered by its dots, not {other:?}"),
@@ -247,9 +254,9 @@ impl Keyspace {
     /// The entry with its timestamp and positions; a deleted one has no value.
     pub async fn entry(&self, key: impl AsRef<[u8]>) -> Result<Option<EntryView>, Error> {
         let key = key.as_ref().to_vec();
-        let wanted = key.clone();
-        let read =
-            self.read(move |view, name| Ok((view.entry(name, &wanted), view.counts_reads(name))));
+        let read = self.read_at(key.clone(), |view, name, key| {
+            Ok((view.entry(name, key), view.counts_reads(name)))
+        });
         let (entry, counted) = read.await?;
         if counted {
             self.count_read(key).await?;
@@ -268,7 +275,7 @@ impl Keyspace {
     /// All live entries whose key starts with `prefix`, sorted by key.
     pub async fn list(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<EntryView>, Error> {
         let prefix = prefix.as_ref().to_vec();
-        self.read(move |view, name| Ok(view.entries(name, &prefix).collect())).await
+        self.read_at(prefix, |view, name, prefix| Ok(view.entries(name, prefix).collect())).await
     }
 
     /// Waits until this node has this version of the key, and then until this many members have it.
@@ -286,6 +293,19 @@ impl Keyspace {
             }
         };
         Waiting::new(&self.node, what, receipt)
+    }
+
+    /// Reads one key or the keys with one prefix, unless only the Raft log has them.
+    pub(crate) async fn read_at<R: Send + 'static>(
+        &self,
+        key: Vec<u8>,
+        read: impl FnOnce(&View<'_>, &str, &[u8]) -> Result<R, CommandError> + Send + 'static,
+    ) -> Result<R, Error> {
+        let checked = self.read(move |view, name| {
+            strong_prefixes::check_read(view, name, &key)?;
+            read(view, name, &key)
+        });
+        checked.await
     }
 
     /// Checks that the keyspace can be read, and then reads.

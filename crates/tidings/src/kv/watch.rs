@@ -68,7 +68,10 @@ impl Keyspace {
     pub async fn watch(&self, prefix: impl AsRef<[u8]>) -> Result<KeyspaceWatch, Error> {
         let prefix = prefix.as_ref().to_vec();
         let prefixes = Arc::clone(&self.node.shared().mirror.prefixes);
-        let copy = self.read(move |view, name| Ok(prefixes.add(view, name, prefix))).await?;
+        let added = self.read_at(prefix, move |view, name, prefix| {
+            Ok(prefixes.add(view, name, prefix.to_vec()))
+        });
+        let copy = added.await?;
 
         let view = KeyspaceView { space: self.clone(), copy };
         Ok(KeyspaceWatch { view, failures: VecDeque::new() })

@@ -32,6 +32,8 @@
 //! | leaves or is forgotten | go |
 //! | restarts, even with a data directory | go, and the new run begins without keys |
 //!
+//! [`MemberKeys::departed`] still has the keys that have gone or are hidden.
+//!
 //! A reader always has a member's keys as they were at one moment of one run, and never goes back
 //! within that run. It may skip the values in between. There is no order between these keys and tags,
 //! events or shared keys.
@@ -105,6 +107,13 @@ impl MemberKeys {
     /// ones that it knew.
     pub fn snapshot(&self) -> MemberKeySnapshot {
         MemberKeySnapshot { runs: self.node.shared().mirror.member_keys.runs() }
+    }
+
+    /// The last keys of the members that have left, failed or restarted within ten minutes, as this
+    /// node has seen them. [`Node::leave`](crate::Node::leave) delivers them; after a crash or a
+    /// network partition, they may be stale. A name has only its latest run.
+    pub fn departed(&self) -> MemberKeySnapshot {
+        MemberKeySnapshot { runs: self.node.shared().mirror.member_keys.departed() }
     }
 
     /// Follows the keys of all members that start with `prefix`, those of this node included.

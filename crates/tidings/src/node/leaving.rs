@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tidings_proto::io::{Command, CommandError};
+use tidings_proto::node::KeyDelivery;
 use tokio::sync::oneshot;
 
 use super::{Node, Options};
@@ -10,20 +11,30 @@ use super::{Node, Options};
 use crate::consensus;
 use crate::driver::DriverRequest;
 use crate::errors::{Error, Stopped};
+use crate::questions;
 
 /// How long a leaving node waits until its leases are released.
 const LEASES_WAIT: Duration = Duration::from_secs(2);
 /// How long the last node with data looks for another one before it leaves.
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(1);
+const DELIVERY_POLL: Duration = Duration::from_millis(10);
 
 impl Node {
-    /// Announces that this node leaves, and stops gossiping. Releases the node's leases
-    /// first. Call [`Node::stop`] afterwards. Further calls wait for the result of the first one.
+    /// Finishes the work of this node, announces that it leaves, and stops gossiping. Call
+    /// [`Node::stop`] afterwards. Further calls wait for the result of the first one.
+    ///
+    /// The node refuses new questions, and gives the program up to 5 s to answer the others. It
+    /// releases its leases, and then takes up to 3 s to deliver [its own keys](crate::member_keys).
+    /// If no member has confirmed its keys, entries or events, it leaves all the same, and fails
+    /// with [`CommandError::NotHandedOver`].
     pub async fn leave(&self) -> Result<(), Error> {
         self.handle.hosted(self.depart()).await
     }
 
     async fn depart(&self) -> Result<(), Error> {
+        // A handler may need all that follows, and may write keys.
+        questions::finish(&self.handle).await;
+
         #[cfg(feature = "sites")]
         crate::sites::State::of(self.shared()).leave().await;
         // The node leaves even if a lease cannot be released.
@@ -35,11 +46,27 @@ impl Node {
         }
         // It also leaves if no seed answers: then it is the last node of its cluster.
         let _ = tokio::time::timeout(SUCCESSOR_WAIT, self.find_successor()).await;
+        let delivery = self.deliver_own_keys().await?;
         self.handle.command(Command::Leave).await?;
         if let Some(linger) = self.shared().state::<Options>().linger {
             tokio::time::sleep(linger).await;
         }
-        Ok(())
+
+        match delivery {
+            KeyDelivery::Unconfirmed => Err(CommandError::NotHandedOver { entries: 1 }.into()),
+            KeyDelivery::UnderWay | KeyDelivery::Done => Ok(()),
+        }
+    }
+
+    async fn deliver_own_keys(&self) -> Result<KeyDelivery, Stopped> {
+        self.handle.send_request(DriverRequest::DeliverOwnKeys).await?;
+        // The core ends the delivery at its time limit.
+        loop {
+            match self.query(|view, _| view.key_delivery()).await? {
+                KeyDelivery::UnderWay => tokio::time::sleep(DELIVERY_POLL).await,
+                outcome => return Ok(outcome),
+            }
+        }
     }
 
     /// As [`Node::leave`], for a node that will not come back. If it is a voter and there is a spare,

@@ -127,8 +127,9 @@ impl Node {
         answer.map_err(|error| error.without_cause(&self.handle, member))
     }
 
-    /// The questions that other nodes ask this program. Only the first call returns them.
-    /// Questions wait until the program reads them; if it drops the receiver, they fail at once.
+    /// The questions that other nodes ask this program. `None` while an earlier receiver exists.
+    /// Questions wait until the program reads them. If it drops the receiver, as a panic does, they
+    /// fail at once, until it calls this again.
     /// The channel is that of tokio, but works on any executor.
     pub fn questions(&self) -> Option<mpsc::Receiver<Question>> {
         questions::take(&self.handle)

@@ -1,17 +1,24 @@
 //! What a program that answers queries works with.
 
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_core::Stream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::message::{Asked, Reply};
 use super::{ANSWER_BYTES_MAX, MESSAGE_BYTES_MAX};
 use crate::driver::Ended;
+use crate::watch::steps::{Step, Steps};
 
 /// The queries for this node; see [`Queries::listen`](super::Queries::listen).
 #[derive(Debug)]
-pub struct Inbox {
+pub struct Inbox(Steps<ArrivingQueries>);
+
+#[derive(Debug)]
+struct ArrivingQueries {
     requests: mpsc::Receiver<Request>,
     ended: watch::Receiver<Option<Ended>>,
 }
@@ -21,12 +28,28 @@ impl Inbox {
         requests: mpsc::Receiver<Request>,
         ended: watch::Receiver<Option<Ended>>,
     ) -> Inbox {
-        Inbox { requests, ended }
+        Inbox(Steps::new(ArrivingQueries { requests, ended }))
     }
 
     /// The next query whose asker still waits, or `None` once the node has stopped. A cancelled
     /// call loses nothing.
     pub async fn next(&mut self) -> Option<Request> {
+        self.0.next().await
+    }
+}
+
+impl Stream for Inbox {
+    type Item = Request;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().0.poll_next(cx)
+    }
+}
+
+impl Step for ArrivingQueries {
+    type Item = Option<Request>;
+
+    async fn step(&mut self) -> Self::Item {
         loop {
             let request = tokio::select! {
                 biased;

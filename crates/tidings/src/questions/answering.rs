@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
+use super::backlog::{Backlog, Outcome};
 use super::message::{NoteKind, PIECE_BYTES, QuestionNote, malformed};
 use super::outgoing::OutgoingNotes;
 use super::{OPEN_MAX, Question, STALL_LIMIT, TEXT_BYTES_MAX};
@@ -17,7 +18,7 @@ use crate::transport::lasting::{Handler, Receiver, Sender};
 /// What the streams of all members share.
 #[derive(Clone)]
 struct Reception {
-    program: mpsc::Sender<Question>,
+    backlog: Arc<Backlog>,
     /// Bytes of questions that the program has not taken. Long ones cannot crowd out short ones.
     short_room: Arc<Semaphore>,
     long_room: Arc<Semaphore>,
@@ -26,9 +27,7 @@ struct Reception {
 /// What the questions of one stream share.
 struct Desk {
     reception: Reception,
-    outgoing: OutgoingNotes,
-    /// One question of each stream queues for the program, so that members take turns.
-    turn: Mutex<()>,
+    outgoing: Arc<OutgoingNotes>,
 }
 
 struct ServedQuestions {
@@ -45,9 +44,9 @@ struct ArrivingQuestion {
     room: OwnedSemaphorePermit,
 }
 
-pub(super) fn handler(program: mpsc::Sender<Question>, host: Host) -> Handler {
+pub(super) fn handler(backlog: Arc<Backlog>, host: Host) -> Handler {
     let room = || Arc::new(Semaphore::new(WAITING_BYTES_MAX));
-    let reception = Reception { program, short_room: room(), long_room: room() };
+    let reception = Reception { backlog, short_room: room(), long_room: room() };
     Arc::new(move |sender, receiver| {
         Box::pin(host.clone().gated(serve(reception.clone(), sender, receiver)))
     })
@@ -55,8 +54,8 @@ pub(super) fn handler(program: mpsc::Sender<Question>, host: Host) -> Handler {
 
 async fn serve(reception: Reception, sender: Sender, receiver: Receiver) {
     let from = receiver.addr();
-    let desk =
-        Arc::new(Desk { reception, outgoing: OutgoingNotes::default(), turn: Mutex::new(()) });
+    let desk = Arc::new(Desk { reception, outgoing: Arc::default() });
+    desk.reception.backlog.add_stream(&desk.outgoing);
     let mut served = ServedQuestions {
         desk: Arc::clone(&desk),
         receiver,
@@ -108,7 +107,7 @@ impl ServedQuestions {
     }
 
     fn begin(&mut self, note: QuestionNote<'_>) -> io::Result<()> {
-        let Desk { reception, outgoing, .. } = &*self.desk;
+        let Desk { reception, outgoing } = &*self.desk;
 
         // An asker stays below this, although an answer can count twice and a withdrawal be late.
         let held = self.arriving.len() + self.open.len() + outgoing.count();
@@ -148,12 +147,10 @@ impl ServedQuestions {
         let question = question.ok_or_else(malformed)?;
 
         let desk = Arc::clone(&self.desk);
+        let stream = Some(Arc::clone(&desk.outgoing));
+        let mut ticket = desk.reception.backlog.submit(question, stream, room);
         let task = self.tasks.spawn(async move {
-            if desk.hand_over(question, room).await {
-                desk.reply(number, answered.await.ok());
-            } else {
-                desk.outgoing.push(QuestionNote::bare(NoteKind::NotListening, number));
-            }
+            desk.reply(number, ticket.outcome(answered).await);
             number
         });
         self.open.insert(number, task);
@@ -173,25 +170,20 @@ impl ServedQuestions {
 }
 
 impl Desk {
-    /// Returns whether the program takes questions.
-    async fn hand_over(&self, question: Question, _room: OwnedSemaphorePermit) -> bool {
-        let _turn = self.turn.lock().await;
-        self.outgoing.room().await;
-        self.reception.program.send(question).await.is_ok()
-    }
-
-    fn reply(&self, number: u64, answer: Option<Vec<u8>>) {
-        match answer {
-            Some(text) if text.len() > TEXT_BYTES_MAX => {
+    fn reply(&self, number: u64, outcome: Outcome) {
+        let refusal = match outcome {
+            Outcome::Answered(text) if text.len() > TEXT_BYTES_MAX => {
                 let refusal = QuestionNote::bare(NoteKind::AnswerTooLong, number);
-                self.outgoing.push(QuestionNote { total: text.len(), ..refusal });
+                QuestionNote { total: text.len(), ..refusal }
             }
-            Some(text) if self.outgoing.can_take_answer(text.len()) => {
-                self.outgoing.push_text(number, text);
+            Outcome::Answered(text) if self.outgoing.can_take_answer(text.len()) => {
+                return self.outgoing.push_text(number, text);
             }
-            Some(_) => self.outgoing.push(QuestionNote::bare(NoteKind::Congested, number)),
-            None => self.outgoing.push(QuestionNote::bare(NoteKind::Dropped, number)),
-        }
+            Outcome::Answered(_) => QuestionNote::bare(NoteKind::Congested, number),
+            Outcome::Dropped => QuestionNote::bare(NoteKind::Dropped, number),
+            Outcome::Refused => QuestionNote::bare(NoteKind::NotListening, number),
+        };
+        self.outgoing.push(refusal);
     }
 }
 

@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::line::{LineOutcome, QuestionLine};
+use super::verdicts::Verdicts;
 use super::{AskError, TEXT_BYTES_MAX, single};
 use crate::driver::Handle;
 use crate::errors::Error;
@@ -132,7 +133,9 @@ impl AskedMembers {
 
         let mut ended = node.shared().ended.clone();
         let stopped = async move { ended.wait_for(Option::is_some).await.map(drop) };
-        node.runtime().spawn(task.run(Arc::clone(&node.shared().streams), to.addr, stopped));
+        let verdict = node.shared().state::<Verdicts>().on(to.id);
+        let streams = Arc::clone(&node.shared().streams);
+        node.runtime().spawn(task.run(streams, to.addr, stopped, verdict));
         line
     }
 

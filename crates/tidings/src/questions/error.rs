@@ -32,7 +32,8 @@ pub enum AskError {
         /// What went wrong.
         reason: String,
     },
-    /// The program there has dropped the receiver of [`Node::questions`](crate::Node::questions).
+    /// The program there has dropped the receiver of [`Node::questions`](crate::Node::questions), or
+    /// its node is leaving.
     #[error("the program on {} takes no questions", one_line(name))]
     NotListening {
         /// The name of the member.
@@ -66,8 +67,8 @@ pub enum AskError {
         /// The time that the caller allowed.
         limit: Duration,
     },
-    /// The connection has ended, as when either node stops. A member of a release before 0.6 shows
-    /// all its refusals like this.
+    /// The connection has ended, as when either node stops or the member is declared failed. A
+    /// member of a release before 0.6 shows all its refusals like this.
     #[error("the connection to {} has ended without an answer: {reason}", one_line(name))]
     Broken {
         /// The name of the member.

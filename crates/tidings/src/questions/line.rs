@@ -197,10 +197,17 @@ impl QuestionLine {
 }
 
 impl LineTask {
-    pub(super) async fn run(self, streams: Arc<Streams>, addr: SocketAddr, stopped: impl Future) {
+    pub(super) async fn run(
+        self,
+        streams: Arc<Streams>,
+        addr: SocketAddr,
+        stopped: impl Future,
+        verdict: oneshot::Receiver<()>,
+    ) {
         tokio::select! {
             biased;
             _ = stopped => {}
+            Ok(()) = verdict => self.0.end(&io::Error::other("it was declared failed")),
             () = self.0.idle() => {}
             Err(error) = self.0.converse(&streams, addr) => self.0.end(&error),
         }

@@ -2,7 +2,8 @@
 //!
 //! All questions to a member share one connection, and each is answered in its own time. A question
 //! waits until the program there takes it, or until its limit has passed. It is never delivered
-//! twice, and questions that are open at the same time arrive in any order.
+//! twice, and questions that are open at the same time arrive in any order. An overloaded program
+//! gets the newest first.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -23,6 +24,7 @@
 
 mod answering;
 mod asking;
+mod backlog;
 mod error;
 mod line;
 mod message;
@@ -30,9 +32,10 @@ mod outgoing;
 pub(crate) mod single;
 #[cfg(all(feature = "encryption", feature = "_trials"))]
 pub(crate) mod trials;
+mod verdicts;
 
 use std::net::SocketAddr;
-use std::sync::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::NodeId;
@@ -41,9 +44,10 @@ use tidings_proto::trust::is_bound;
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::asking::{ask, ask_subsystem};
+use self::backlog::Backlog;
 pub use self::error::AskError;
+use self::verdicts::Verdicts;
 use crate::driver::{Handle, Launch};
-use crate::mutex::locked;
 use crate::transport::lasting::{Protocol, QUESTIONS};
 
 /// A question that another node has asked this program.
@@ -65,6 +69,11 @@ impl Question {
         let _ = self.answer.send(text); // the other node no longer waits
     }
 
+    /// Completes when an answer is of no use any more: the asker's limit has passed, or it has gone.
+    pub async fn abandoned(&mut self) {
+        self.answer.closed().await;
+    }
+
     /// `body` is the id of the member and its text. `None` if the id is missing, or does not belong
     /// to the name that the sender has proven.
     fn read(
@@ -81,20 +90,28 @@ impl Question {
     }
 }
 
-/// The handles' side, until the program takes it.
-struct Untaken(Mutex<Option<mpsc::Receiver<Question>>>);
-
 pub(crate) fn attach(launch: &mut Launch) {
-    let (program, questions) = mpsc::channel(OFFERED_MAX);
-    let handler = answering::handler(program.clone(), launch.shared().host.clone());
+    let backlog = Arc::new(Backlog::default());
+    let handler = answering::handler(Arc::clone(&backlog), launch.shared().host.clone());
     launch.shared().streams.accept_at_once(PROTOCOL, handler);
-    launch.attach(single::Recipient::new(program));
-    launch.keep(Untaken(Mutex::new(Some(questions))));
+    launch.attach(single::Recipient::new(Arc::clone(&backlog)));
+    launch.keep(backlog);
+
+    let verdicts = Verdicts::default();
+    launch.attach(verdicts.clone());
+    launch.keep(verdicts);
     launch.keep(asking::AskedMembers::default());
 }
 
 pub(crate) fn take(node: &Handle) -> Option<mpsc::Receiver<Question>> {
-    locked(&node.shared().state::<Untaken>().0).take()
+    let (questions, feeding) = node.shared().state::<Arc<Backlog>>().listen()?;
+    node.runtime().spawn(node.shared().host.clone().gated(feeding));
+    Some(questions)
+}
+
+/// Refuses new questions, and lets the program answer the others.
+pub(crate) async fn finish(node: &Handle) {
+    node.shared().state::<Arc<Backlog>>().finish(FINISH_LIMIT).await;
 }
 
 const PROTOCOL: Protocol = Protocol {
@@ -105,8 +122,8 @@ const PROTOCOL: Protocol = Protocol {
 };
 /// Bytes of a question or an answer.
 const TEXT_BYTES_MAX: usize = STREAM_BYTES_MAX;
-/// Questions in the program's channel. The others wait where their askers can still withdraw them.
-const OFFERED_MAX: usize = 16;
+/// How long a leave waits for open questions.
+const FINISH_LIMIT: Duration = Duration::from_secs(5);
 /// Unanswered questions on one stream. Further ones wait at the asker.
 const OPEN_MAX: usize = 4096;
 /// A stream ends if a text stands still for this long, so that a frozen peer holds no memory.

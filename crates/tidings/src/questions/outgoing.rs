@@ -83,9 +83,18 @@ impl OutgoingNotes {
         bytes <= PIECE_BYTES || self.0.borrow().bytes + bytes <= ANSWERS_BYTES_MAX
     }
 
-    /// Waits while the peer is far behind with reading.
-    pub(super) async fn room(&self) {
-        self.until(|unsent| unsent.bytes < UNSENT_BYTES_MAX).await;
+    /// False while the peer is far behind with reading.
+    pub(super) fn has_room(&self) -> bool {
+        self.0.borrow().bytes < UNSENT_BYTES_MAX
+    }
+
+    /// Completes once nothing waits and the peer has confirmed all long texts, or the stream ends.
+    pub(super) fn sent(&self) -> impl Future<Output = ()> + use<> {
+        let mut notes = self.0.subscribe();
+        async move {
+            let is_sent = |unsent: &UnsentNotes| unsent.bytes == 0 && unsent.under_way == 0;
+            let _ = notes.wait_for(is_sent).await; // the stream has ended
+        }
     }
 
     /// Sends until the stream fails or stalls.

@@ -7,22 +7,22 @@ use std::sync::Arc;
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::wire::packet;
 use tidings_proto::{NodeId, View};
-use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, oneshot};
 
+use super::backlog::{Backlog, Outcome};
 use super::{AskError, Question};
 use crate::driver::{Attachment, Handle};
 use crate::transport::stream::{CONNECTIONS_MAX, Incoming};
 
 /// The loop's side.
 pub(super) struct Recipient {
-    program: mpsc::Sender<Question>,
+    backlog: Arc<Backlog>,
     waiting: Arc<Semaphore>,
 }
 
 impl Recipient {
-    pub(super) fn new(program: mpsc::Sender<Question>) -> Recipient {
-        Recipient { program, waiting: Arc::new(Semaphore::new(WAITING_MAX)) }
+    pub(super) fn new(backlog: Arc<Backlog>) -> Recipient {
+        Recipient { backlog, waiting: Arc::new(Semaphore::new(WAITING_MAX)) }
     }
 }
 
@@ -32,23 +32,30 @@ impl Attachment for Recipient {
     }
 
     fn serve(&self, request: Incoming) {
-        let Some(question) = question_in(request) else { return };
-        let Err(TrySendError::Full(mut question)) = self.program.try_send(question) else { return };
-        let Ok(waiting) = Arc::clone(&self.waiting).try_acquire_owned() else { return };
-        let program = self.program.clone();
+        let Some(mut question) = question_in(request) else { return };
+        let Ok(room) = Arc::clone(&self.waiting).try_acquire_owned() else { return };
+
+        let (answer, answered) = oneshot::channel();
+        let mut connection = std::mem::replace(&mut question.answer, answer);
+        let mut ticket = self.backlog.submit(question, None, room);
 
         tokio::spawn(async move {
-            let _waiting = waiting;
-            let place = tokio::select! {
+            let outcome = tokio::select! {
                 biased;
-                () = question.answer.closed() => return,
-                place = program.reserve() => place,
+                () = connection.closed() => return,
+                outcome = ticket.outcome(answered) => outcome,
             };
-            // If the program takes no questions, the connection closes without an answer.
-            if let Ok(place) = place {
-                place.send(question);
+            // In all other cases, the connection closes without an answer.
+            if let Outcome::Answered(text) = outcome {
+                let _ = connection.send(text); // the other node no longer waits
             }
         });
+    }
+}
+
+impl Drop for Recipient {
+    fn drop(&mut self) {
+        self.backlog.end();
     }
 }
 
@@ -102,12 +109,10 @@ fn seal(text: &[u8], cluster: &str, me: NodeId) -> Vec<u8> {
 const MARK: u8 = b'?';
 /// Questions that wait for the program's channel. Each holds one of the connections that joins and
 /// syncs need too, so that of a further one is closed.
-const WAITING_MAX: usize = CONNECTIONS_MAX / 4;
+const WAITING_MAX: usize = CONNECTIONS_MAX * 3 / 8;
 
 #[cfg(test)]
 mod tests {
-    use tokio::sync::oneshot;
-
     use super::*;
 
     #[test]

@@ -50,13 +50,28 @@ struct Entries {
     incarnations_left: u64,
 }
 
+/// The tag with which a program returns. Peers admit it before it can write, and would take its old
+/// entries for healthy until then.
+pub(crate) fn tag_at_restart() -> (String, String) {
+    (CORRECTIONS_TAG.to_owned(), Corrections::whole_node().encode())
+}
+
 impl Corrector {
     pub(super) fn start(
+        view: &View<'_>,
         link: WeakHandle,
         offered: watch::Receiver<Offers>,
         written: watch::Receiver<Written>,
     ) -> watch::Receiver<Published> {
-        let (announced, corrected) = Default::default();
+        let announced = Corrections::of(view, view.me().id);
+        let mut corrected = BTreeMap::new();
+        if !announced.is_empty() {
+            let entries = Entries::read(view);
+            let now = Instant::now();
+            corrected
+                .extend(entries.unpacked().map(|(seq, entry)| ((entries.me, seq), (entry, now))));
+        }
+
         let corrector = Corrector { link, offered, written, announced, corrected, refused: false };
         let (sender, published) = watch::channel(Published::default());
         tokio::spawn(corrector.run(sender).in_current_span());

@@ -33,6 +33,7 @@ mod dependencies;
 mod external;
 mod follower;
 mod instance;
+mod instance_watch;
 #[doc(hidden)]
 pub mod last_known;
 #[doc(hidden)]
@@ -42,6 +43,7 @@ mod packed;
 mod publisher;
 mod recent;
 mod record;
+mod restored;
 #[cfg(feature = "sites")]
 mod shipped;
 mod tags;
@@ -63,12 +65,15 @@ pub use catalog::Catalog;
 pub use external::StoredQueries;
 pub use external::{EXTERNAL_KEYSPACE, ExternalNode, ExternalServices, Registration};
 pub use instance::{Host, Instance, Listing, Names, avoid_suspects};
+pub use instance_watch::InstanceWatch;
 #[doc(hidden)]
 pub use packed::{Endpoint, PackedInstance, PackedListing, PackedService};
 pub use record::{Check, Health, Service, Weights};
 
+pub(crate) use corrector::tag_at_restart;
 pub(crate) use publisher::Publisher;
 use publisher::{Offers, Own};
+pub(crate) use restored::RestoredHealth;
 
 /// All services of the cluster, as this node knows them.
 pub(crate) fn catalog(node: &Shared) -> &Arc<Catalog> {
@@ -89,8 +94,12 @@ impl Services {
     /// Offers a service, or replaces the one with the same id. Checks that the old one had too keep
     /// their result. Completes when the entry is safe on this node. After an error, the node keeps
     /// trying, unless the service itself is invalid.
+    ///
+    /// After a restart with a data directory, the services of the previous run are critical until
+    /// they are registered again or deregistered. No check keeps a result from that run.
     pub async fn register(&self, mut service: Service) -> Result<(), Error> {
-        if let Some(old) = self.offers().borrow().get(&service.id) {
+        let old = self.offers().borrow().get(&service.id);
+        if let Some(old) = old.filter(|old| !restored::is_marked(old)) {
             for check in &mut service.checks {
                 let same = old.checks.iter().find(|known| known.id == check.id);
                 check.health = same.map_or(check.health, |known| known.health);
@@ -103,8 +112,11 @@ impl Services {
     /// is only for callers that want to know when it is safe on this node.
     pub fn replace(
         &self,
-        service: Service,
+        mut service: Service,
     ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        // A program may register what `list` has returned.
+        restored::unmark(&mut service);
+
         let fits = service.check_limits().and_then(|()| self.may_offer(&service));
         if fits.is_ok() {
             self.offers().send_if_modified(|offers| offers.put(&service));
@@ -269,8 +281,7 @@ impl Discovery {
 
     /// Follows the instances: first those of now, then again after each change.
     pub fn watch(&self) -> InstanceWatch {
-        let listing = self.catalog.follow(&self.name);
-        InstanceWatch { discovery: self.clone(), listing, last: None }
+        InstanceWatch::new(self.clone())
     }
 
     pub(crate) fn select(&self, listing: &Listing) -> Vec<Arc<Instance>> {
@@ -280,31 +291,5 @@ impl Discovery {
             avoid_suspects(&mut instances);
         }
         instances
-    }
-}
-
-/// Returns the instances of a service after each change.
-#[derive(Debug)]
-pub struct InstanceWatch {
-    discovery: Discovery,
-    listing: watch::Receiver<Arc<Listing>>,
-    last: Option<Vec<Arc<Instance>>>,
-}
-
-impl InstanceWatch {
-    /// The instances after the next change, or `None` once the node has stopped. Several changes
-    /// since the last call are returned as one.
-    pub async fn next(&mut self) -> Option<Vec<Arc<Instance>>> {
-        loop {
-            if self.last.is_some() {
-                self.listing.changed().await.ok()?;
-            }
-            let listing = self.listing.borrow_and_update().clone();
-            let instances = self.discovery.select(&listing);
-            if self.last.as_ref() != Some(&instances) {
-                self.last = Some(instances.clone());
-                return Some(instances);
-            }
-        }
     }
 }

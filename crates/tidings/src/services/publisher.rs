@@ -20,6 +20,7 @@ use super::follower::Follower;
 use super::packed::PackedService;
 use super::recent::Recent;
 use super::record::Service;
+use super::restored::{self, RestoredHealth};
 use crate::driver::departure::DepartureWatch;
 use crate::driver::{Launch, WeakHandle};
 use crate::errors::{Error, Stopped};
@@ -48,7 +49,7 @@ struct Scope {
 
 impl Offers {
     /// The offers that this node had before it restarted.
-    fn recover(view: &View<'_>, id: NodeId) -> Offers {
+    fn recover(view: &View<'_>, id: NodeId, health: RestoredHealth) -> Offers {
         let mut offers = Offers::default();
         // In the first start with signatures, only the unsigned entries have them.
         let entries = match id == view.me().id {
@@ -58,9 +59,10 @@ impl Offers {
         for entry in entries {
             let id = std::str::from_utf8(&entry.key[16..]).unwrap_or_default();
             let record = entry.value.as_deref().and_then(|value| Service::decode(id, value).ok());
-            if let Some(record) = record {
-                offers.put(&record);
-            }
+            let Some(record) = record else { continue };
+
+            let is_kept = health == RestoredHealth::Kept || id.is_empty();
+            offers.put(&if is_kept { record } else { restored::mark(record) });
         }
         offers
     }
@@ -152,14 +154,15 @@ impl Publisher {
     }
 
     /// Starts with the offers that the node had before it restarted, under the identity `before`.
-    pub(crate) fn start(self, launch: &mut Launch, before: NodeId) {
-        let (offers, offered) = watch::channel(Offers::recover(&launch.view(), before));
+    pub(crate) fn start(self, launch: &mut Launch, before: NodeId, health: RestoredHealth) {
+        let (offers, offered) = watch::channel(Offers::recover(&launch.view(), before, health));
         // Callers and the corrector have a channel each. The readers of one channel wake in a random
         // order, which would make runs on a test network differ.
         let progress = [watch::Sender::default(), watch::Sender::default()];
         let [written, followed] = progress.each_ref().map(watch::Sender::subscribe);
         let catalog = self.catalog.clone();
-        let published = Corrector::start(self.link.clone(), offered.clone(), followed);
+        let published =
+            Corrector::start(&launch.view(), self.link.clone(), offered.clone(), followed);
         tokio::spawn(self.run(offered, progress).in_current_span());
         launch.keep(Own { catalog, offers, written, published });
     }

@@ -1,13 +1,18 @@
 //! Finds the instances of a service in another site.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_core::Stream;
 
 use super::copies::{CopyReader, Held};
 use super::error::{Fault, SiteError};
 use super::message::Topic;
 use super::state::State;
 use crate::services::{Discovery, Instance, InstanceWatch, Listing};
+use crate::watch::steps::{Step, Steps};
 
 /// The instances of one service in a named site; see [`Discovery::in_site`].
 #[derive(Clone)]
@@ -19,7 +24,10 @@ pub struct SiteDiscovery {
 }
 
 /// Returns the instances of a service in a named site after each change.
-pub struct SiteWatch {
+#[derive(Debug)]
+pub struct SiteWatch(Steps<FollowedSite>);
+
+struct FollowedSite {
     discovery: SiteDiscovery,
     source: Source,
     last: Option<Result<Vec<Arc<Instance>>, SiteError>>,
@@ -71,7 +79,8 @@ impl SiteDiscovery {
 
     /// Follows the instances: first those of now, then again after each change.
     pub fn watch(&self) -> SiteWatch {
-        SiteWatch { discovery: self.clone(), source: Source::Closed, last: None }
+        let followed = FollowedSite { discovery: self.clone(), source: Source::Closed, last: None };
+        SiteWatch(Steps::new(followed))
     }
 
     fn open(&self) -> Result<CopyReader, SiteError> {
@@ -96,10 +105,28 @@ impl SiteWatch {
     /// The instances after the next change, or why they are unknown now. The watch goes on after an
     /// error. `None` once the node has stopped.
     pub async fn next(&mut self) -> Option<Result<Vec<Arc<Instance>>, SiteError>> {
+        self.0.next().await
+    }
+}
+
+impl Stream for SiteWatch {
+    type Item = Result<Vec<Arc<Instance>>, SiteError>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().0.poll_next(cx)
+    }
+}
+
+impl Step for FollowedSite {
+    type Item = Option<Result<Vec<Arc<Instance>>, SiteError>>;
+
+    async fn step(&mut self) -> Self::Item {
         let runtime = self.discovery.state.tasks.runtime.clone();
         runtime.hosted(self.next_news()).await
     }
+}
 
+impl FollowedSite {
     async fn next_news(&mut self) -> Option<Result<Vec<Arc<Instance>>, SiteError>> {
         loop {
             let next = self.look().await?;
@@ -156,9 +183,9 @@ impl fmt::Debug for SiteDiscovery {
     }
 }
 
-impl fmt::Debug for SiteWatch {
+impl fmt::Debug for FollowedSite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("SiteWatch").field(&self.discovery).finish()
+        self.discovery.fmt(f)
     }
 }
 

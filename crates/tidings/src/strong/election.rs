@@ -1,6 +1,13 @@
 //! Leader election: a lock whose holder the other nodes follow.
 
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures_core::Stream;
+
+use super::watch::until_stopped;
 use super::{Entry, Error, KeyWatch, Lock, Strong};
+use crate::watch::steps::{Step, Steps};
 
 /// An election, in which the holder of one lock is the leader. This leader is your program's, and
 /// has nothing to do with that of the voters.
@@ -41,7 +48,10 @@ pub struct Leader {
 
 /// Follows the leader of an [`Election`].
 #[derive(Debug)]
-pub struct LeaderWatch {
+pub struct LeaderWatch(Steps<FollowedElection>);
+
+#[derive(Debug)]
+struct FollowedElection {
     key: KeyWatch,
     /// The last answer, unless that was an error.
     last: Option<Option<Leader>>,
@@ -68,7 +78,7 @@ impl Election {
 
     /// Follows the leader, without being a candidate.
     pub fn watch(&self) -> LeaderWatch {
-        LeaderWatch { key: self.strong.watch(&self.key), last: None }
+        LeaderWatch(Steps::new(FollowedElection { key: self.strong.watch(&self.key), last: None }))
     }
 }
 
@@ -76,6 +86,22 @@ impl LeaderWatch {
     /// The present leader at first and after an error, and otherwise the next change, as with
     /// [`KeyWatch::next`].
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
+        self.0.next().await
+    }
+}
+
+impl Stream for LeaderWatch {
+    type Item = Result<Option<Leader>, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().0.poll_next(cx).map(until_stopped)
+    }
+}
+
+impl Step for FollowedElection {
+    type Item = Result<Option<Leader>, Error>;
+
+    async fn step(&mut self) -> Self::Item {
         loop {
             let entry = self.key.next().await.inspect_err(|_| self.last = None)?;
             let leader = entry.and_then(Leader::of);

@@ -1,11 +1,15 @@
 //! Follows strong keys with blocking reads.
 
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_core::Stream;
 use tidings_consensus::model::{self, List, Listing, Scope};
 use tidings_consensus::service::{Consistency, Wait};
 
 use super::{Entry, Error, RETRY_AFTER, Strong};
+use crate::watch::steps::{Step, Steps};
 
 /// Follows one strong key. A reader gets the latest state, so it can miss those in between.
 ///
@@ -24,21 +28,23 @@ use super::{Entry, Error, RETRY_AFTER, Strong};
 /// # Ok(()) }
 /// ```
 #[derive(Debug)]
-pub struct KeyWatch(Follower);
+pub struct KeyWatch(Steps<Follower>);
 
 /// Follows the strong keys under a prefix, as [`KeyWatch`] follows one.
 #[derive(Debug)]
-pub struct PrefixWatch(Follower);
+pub struct PrefixWatch(Steps<Follower>);
 
 impl Strong {
     /// Follows a key.
     pub fn watch(&self, key: impl AsRef<[u8]>) -> KeyWatch {
-        KeyWatch(Follower::new(self, Scope { key: key.as_ref().into(), is_prefix: false }))
+        let scope = Scope { key: key.as_ref().into(), is_prefix: false };
+        KeyWatch(Steps::new(Follower::new(self, scope)))
     }
 
     /// Follows all strong keys that begin with these bytes.
     pub fn watch_prefix(&self, prefix: impl AsRef<[u8]>) -> PrefixWatch {
-        PrefixWatch(Follower::new(self, Scope { key: prefix.as_ref().into(), is_prefix: true }))
+        let scope = Scope { key: prefix.as_ref().into(), is_prefix: true };
+        PrefixWatch(Steps::new(Follower::new(self, scope)))
     }
 }
 
@@ -47,15 +53,44 @@ impl KeyWatch {
     /// differs from the last answer, and fail when the quorum is lost. Dropping the future loses no
     /// change.
     pub async fn next(&mut self) -> Result<Option<Entry>, Error> {
-        Ok(self.0.next().await?.first().map(|entry| Entry::of(entry)))
+        self.0.next().await.map(only_entry)
     }
 }
 
 impl PrefixWatch {
     /// All the keys in order, at the same times as [`KeyWatch::next`].
     pub async fn next(&mut self) -> Result<Vec<Entry>, Error> {
-        Ok(self.0.next().await?.iter().map(|entry| Entry::of(entry)).collect())
+        self.0.next().await.map(all_entries)
     }
+}
+
+impl Stream for KeyWatch {
+    type Item = Result<Option<Entry>, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().0.poll_next(cx).map(|read| until_stopped(read.map(only_entry)))
+    }
+}
+
+impl Stream for PrefixWatch {
+    type Item = Result<Vec<Entry>, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().0.poll_next(cx).map(|read| until_stopped(read.map(all_entries)))
+    }
+}
+
+/// A stream ends with its node.
+pub(super) fn until_stopped<T>(read: Result<T, Error>) -> Option<Result<T, Error>> {
+    (!matches!(read, Err(Error::Stopped))).then_some(read)
+}
+
+fn only_entry(entries: List<model::Entry>) -> Option<Entry> {
+    entries.first().map(|entry| Entry::of(entry))
+}
+
+fn all_entries(entries: List<model::Entry>) -> Vec<Entry> {
+    entries.iter().map(|entry| Entry::of(entry)).collect()
 }
 
 #[derive(Debug)]
@@ -97,6 +132,14 @@ impl Follower {
                 return Ok(now.entries.clone());
             }
         }
+    }
+}
+
+impl Step for Follower {
+    type Item = Result<List<model::Entry>, Error>;
+
+    async fn step(&mut self) -> Self::Item {
+        self.next().await
     }
 }
 

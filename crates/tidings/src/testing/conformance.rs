@@ -76,7 +76,7 @@ pub struct BrokenRule {
     /// The rule, as a sentence.
     pub rule: &'static str,
     /// What happened instead.
-    pub source: io::Error,
+    pub r#source: io::Error,
 }
 
 /// A transport that listens.

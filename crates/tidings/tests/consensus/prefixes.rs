@@ -163,7 +163,8 @@ async fn an_import_that_is_interrupted_at_any_moment_resumes() {
         sleep(Duration::from_millis(100)).await;
         cluster.on("x").add_prefix(bytes(&prefix), true).await.unwrap();
         assert_eq!(strong_keys(&cluster, &prefix).await, keys, "after {milliseconds} ms");
-        assert_eq!(kv.list(&prefix).await.unwrap(), []);
+        let left = kv.list("p").await.unwrap();
+        assert!(left.iter().all(|entry| !entry.key.starts_with(prefix.as_bytes())), "{left:?}");
     }
     assert!(interrupted > 5, "{interrupted}");
 }

@@ -111,7 +111,7 @@ async fn a_voter_or_a_store_without_its_role_does_not_start() {
             line.contains(&format!("lacks the role {lacks}")) && !line.contains('\n'),
             "{line}"
         );
-        assert!(line.contains(&format!("issue one with --role {lacks}")), "{line}");
+        assert!(line.contains(&format!("authority issue --role {lacks}")), "{line}");
     }
 }
 

@@ -101,7 +101,7 @@ impl World {
     }
 
     async fn start(&self, name: String, builder: Builder) -> Node {
-        let node = builder.clone().start().await.unwrap();
+        let node = builder.clone().keep_restored_health().start().await.unwrap();
         node.sites().export(Some(Visibility::everything()));
         if let Some(mut inquiries) = node.sites().inquiries() {
             let (calls, node, cluster) = (self.calls.clone(), node.clone(), name[..1].to_owned());

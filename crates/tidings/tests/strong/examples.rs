@@ -7,6 +7,8 @@ mod leader_election;
 mod lock;
 #[path = "../../examples/shopping_cart.rs"]
 mod shopping_cart;
+#[path = "../../examples/tower_balance.rs"]
+mod tower_balance;
 #[path = "../../examples/transfer.rs"]
 mod transfer;
 
@@ -15,5 +17,6 @@ async fn the_examples_run() {
     super::within(60, lock::run()).await.unwrap();
     super::within(60, leader_election::run()).await.unwrap();
     super::within(60, transfer::run()).await.unwrap();
+    super::within(60, tower_balance::run()).await.unwrap();
     super::within(180, shopping_cart::run()).await.unwrap();
 }

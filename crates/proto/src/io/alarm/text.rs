@@ -283,7 +283,7 @@ impl Alarm {
             Alarm::ConsensusHiddenKey { key } => {
                 let key = String::from_utf8_lossy(key);
                 write!(f, "gossip has the key {key:?}, which a strong prefix hides: ")?;
-                f.write_str("upgrade its writer and give it --strong, then delete the gossip key")
+                f.write_str("upgrade its writer and give it the `strong` prefixes, then delete the gossip key")
             }
             _ => self.describe_store(f),
         }
@@ -432,12 +432,12 @@ fn put_too_few_seeds(f: &mut fmt::Formatter<'_>, answered: usize, seeds: usize) 
 
 fn put_unreachable(f: &mut fmt::Formatter<'_>, name: &str, addr: SocketAddr) -> fmt::Result {
     write!(f, "{name:?} is heard but never answers at {addr}: ")?;
-    f.write_str("check its --advertise and the firewalls on the way")
+    f.write_str("check its `advertise` address and the firewalls on the way")
 }
 
 fn put_stranger(f: &mut fmt::Formatter<'_>, name: &str, addr: SocketAddr) -> fmt::Result {
     write!(f, "{name:?} of another cluster runs at {addr}, where a member was: ")?;
-    f.write_str("give each cluster its own name (--cluster)")
+    f.write_str("give each cluster its own name (`cluster`)")
 }
 
 fn put_conflict(
@@ -475,7 +475,7 @@ fn put_unknown_key(
         key => write!(f, "{from} uses the key {key}, which this node lacks")?,
     }
     write!(f, " (count: {packets}; the address may be forged)")?;
-    f.write_str(": all members need the same keyring (--keyring FILE)")
+    f.write_str(": all members need the same `keyring`")
 }
 
 fn put_broken(f: &mut fmt::Formatter<'_>, from: SocketAddr, packets: u64) -> fmt::Result {

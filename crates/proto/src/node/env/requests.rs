@@ -60,6 +60,10 @@ pub(crate) enum RequestKind {
     Handover,
     /// This node is leaving: it sends its own record.
     Farewell,
+    /// This node is about to leave: it asks which version of its keys the reader holds.
+    LastKeys {
+        reader: NodeId,
+    },
     /// Asks how far the peer has delivered the events of this node.
     EventCheck,
     Fetch {
@@ -112,6 +116,7 @@ impl RequestKind {
             | RequestKind::Roll
             | RequestKind::Conflicts
             | RequestKind::Handover
+            | RequestKind::LastKeys { .. }
             | RequestKind::EventCheck
             | RequestKind::Signed { .. }
             | RequestKind::Fetch { .. }

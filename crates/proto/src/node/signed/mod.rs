@@ -22,6 +22,7 @@
 //! | `countersigning` | signs what other administrators have written |
 //! | `revoked` | keeps the deletes that only a revoked administrator has signed |
 //! | `runs`, `own_keys` | lets the keys of members follow their records; writes those of this node |
+//! | `last_keys` | delivers the keys of this node before it leaves |
 
 mod ahead;
 mod answering;
@@ -30,6 +31,7 @@ mod countersigning;
 mod forgetting;
 mod holding;
 mod lag;
+mod last_keys;
 mod lineage;
 mod mirroring;
 mod offers;
@@ -73,6 +75,8 @@ pub(crate) use arriving::Route;
 use countersigning::Countersigning;
 use forgetting::ForgottenServices;
 use lag::Lag;
+pub use last_keys::KeyDelivery;
+use last_keys::LastKeys;
 use own_keys::OwnKeys;
 use pulling::Pulls;
 use pushing::Fresh;
@@ -110,6 +114,8 @@ pub(crate) struct Signed {
     revoked: Revoked,
     runs: HeldRuns,
     own_keys: OwnKeys,
+    /// Set once this node is about to leave.
+    last_keys: Option<LastKeys>,
     /// When to look for members and documents whose certificate no longer counts.
     review_at: Time,
     /// The wall clock at the last review.
@@ -184,6 +190,7 @@ impl Signed {
             revoked: Revoked::default(),
             runs: HeldRuns::default(),
             own_keys: OwnKeys::default(),
+            last_keys: None,
             review_at: now,
             reviewed_ms: 0,
             agreed_at: Time::ZERO,
@@ -199,7 +206,10 @@ impl Signed {
                 .min(self.writes.next_deadline())
                 .min(self.forgotten.next_deadline())
                 .min(self.unstored.next_deadline()),
-            Collection::MemberKeys => self.own_keys.next_deadline(),
+            Collection::MemberKeys => match &self.last_keys {
+                Some(last_keys) if self.own_keys.is_published() => last_keys.next_deadline(),
+                _ => self.own_keys.next_deadline(),
+            },
         };
         own.min(self.arrivals.next_deadline())
             .min(self.spreading.next_deadline())
@@ -264,7 +274,10 @@ impl SignedCx<'_> {
                 self.run_writes();
                 self.run_storing();
             }
-            Collection::MemberKeys => self.run_own_keys(),
+            Collection::MemberKeys => {
+                self.run_own_keys();
+                self.run_last_keys();
+            }
         }
         self.run_spreading();
         self.run_pushing();

@@ -28,6 +28,10 @@ impl OwnKeys {
         if self.is_unpublished { self.rest_until } else { Time::NEVER }
     }
 
+    pub(super) fn is_published(&self) -> bool {
+        !self.is_unpublished
+    }
+
     pub(super) fn publish_soon(&mut self) {
         self.is_unpublished = true;
     }
@@ -36,6 +40,9 @@ impl OwnKeys {
 impl SignedCx<'_> {
     /// Applies all of the writes, or none.
     pub(crate) fn write_own_keys(&mut self, writes: KeyWrites) -> Result<(), CommandError> {
+        if self.signed.last_keys.is_some() {
+            return Err(CommandError::Left);
+        }
         check_sizes(writes.iter().map(|(key, value)| (&key[..], value.as_deref())))?;
 
         let mut edits = Edits::new();
@@ -96,7 +103,7 @@ impl SignedCx<'_> {
         self.install(SignedDocument { root: Arc::new(root), content }, Learned::Own);
     }
 
-    fn own_keys(&self) -> Option<&Arc<Content>> {
+    pub(super) fn own_keys(&self) -> Option<&Arc<Content>> {
         self.signed.keys_of(ME, MemberRun::of(self.swim.me()))
     }
 }

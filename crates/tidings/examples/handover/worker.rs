@@ -1,0 +1,253 @@
+//! Runs the rules of the handover for each shard, on the keys of the members.
+//!
+//! | key | value |
+//! |---|---|
+//! | `shard/N` | the worker's record for that shard |
+//! | `ready` | its weight, while it may hold shards and wants some |
+//! | `workers` | a checksum of the workers that it knows, while it may hold shards |
+
+use std::sync::{Arc, Mutex};
+
+use futures_util::future::try_join_all;
+use tidings::config::SplitPolicy;
+use tidings::member_keys::MemberKeySnapshot;
+use tidings::{Builder, Config, Error, Member, Node, Owners, Status};
+use tokio::sync::Notify;
+
+use super::rules::{self, Peer, Record, Role, Standing};
+
+/// What your program does with its shards.
+pub(crate) trait Shards {
+    type Loaded;
+
+    fn count(&self) -> usize;
+
+    /// Prepares a shard while its owner still serves it. The future may be dropped.
+    async fn load(&self, shard: usize) -> Self::Loaded;
+
+    /// Makes this worker the owner. Read here what the last owner has written since the load.
+    fn serve(&self, shard: usize, loaded: Self::Loaded);
+
+    /// Returns once no work on the shard is under way any more.
+    async fn stop(&self, shard: usize);
+}
+
+struct Worker<'a, S> {
+    node: &'a Node,
+    shards: &'a S,
+    cluster: Mutex<Arc<Cluster>>,
+    /// One for each shard.
+    wakeups: Vec<Notify>,
+}
+
+/// What concerns all shards.
+struct Cluster {
+    may_hold: bool,
+    intent: Intent,
+    own_run: u64,
+    /// The other workers, without those that certainly hold nothing.
+    peers: Vec<Member>,
+    checksum: String,
+    placement: Owners,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Intent {
+    Work,
+    Drain,
+}
+
+/// A tag marks the workers, because the keys of a member that has failed are hidden.
+pub(crate) fn configure(node: Builder, mut config: Config) -> Builder {
+    config.split_policy = SplitPolicy::KeepMajority;
+    config.seed_majority = true;
+    node.config(config).tag(WORKER_TAG, "yes")
+}
+
+/// Holds a share of the shards until `shutdown` completes, and returns once they are handed over.
+/// Call it once in each run, after `joined`. If you drop it, stop serving before you call `leave`.
+pub(crate) async fn hold_shards(
+    node: &Node,
+    shards: &impl Shards,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), Error> {
+    let cluster = Mutex::new(Arc::new(Cluster::read(node, Intent::Work).await?));
+    let wakeups = (0..shards.count()).map(|_| Notify::new()).collect();
+    let worker = Worker { node, shards, cluster, wakeups };
+
+    tokio::select! {
+        biased;
+        failed = worker.follow_cluster(shutdown) => failed,
+        drained = try_join_all((0..shards.count()).map(|shard| worker.hold(shard))) => drained.map(drop),
+    }
+}
+
+/// The member to which a request for this shard should go. There is none during a handover.
+pub(crate) fn owner(keys: &MemberKeySnapshot, shard: usize) -> Option<&Member> {
+    let records = keys.having(key_of(shard));
+    let parsed = records.filter_map(|(member, value)| Some((member, Record::parse(value)?)));
+    let serving = parsed.filter(|(_, record)| record.role == Role::Serving);
+    serving.max_by_key(|(_, record)| record.request).map(|(member, _)| member)
+}
+
+impl<S: Shards> Worker<'_, S> {
+    async fn follow_cluster(&self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
+        let mut shutdown = std::pin::pin!(shutdown);
+        let mut events = self.node.watch();
+        let mut keys = self.node.member_keys().watch("");
+        let mut intent = Intent::Work;
+        self.refresh(intent).await?;
+
+        loop {
+            let changes = tokio::select! {
+                biased;
+                () = &mut shutdown, if intent == Intent::Work => {
+                    intent = Intent::Drain;
+                    None
+                }
+                event = events.next() => event.map(|_| None).ok_or(Error::Stopped)?,
+                changes = keys.next() => Some(changes.ok_or(Error::Stopped)?),
+            };
+
+            let shards: Option<Vec<usize>> = changes
+                .and_then(|changes| changes.iter().map(|change| shard_of(&change.key)).collect());
+            match shards {
+                Some(shards) => shards.into_iter().for_each(|shard| self.wake(shard)),
+                None => self.refresh(intent).await?,
+            }
+        }
+    }
+
+    async fn refresh(&self, intent: Intent) -> Result<(), Error> {
+        let cluster = Arc::new(Cluster::read(self.node, intent).await?);
+        *self.cluster.lock().expect("nothing panics under it") = Arc::clone(&cluster);
+        self.wakeups.iter().for_each(Notify::notify_one);
+
+        let weight = (cluster.may_hold && intent == Intent::Work).then_some(WEIGHT);
+        let checksum = cluster.may_hold.then_some(&*cluster.checksum);
+        self.node.member_keys().write([("ready", weight), ("workers", checksum)]).await
+    }
+
+    fn wake(&self, shard: usize) {
+        self.wakeups.get(shard).into_iter().for_each(Notify::notify_one);
+    }
+
+    async fn hold(&self, shard: usize) -> Result<(), Error> {
+        let key = key_of(shard);
+        let mut own = Record::default();
+        let mut loaded = None;
+
+        loop {
+            let cluster = self.cluster();
+            let peers = cluster.peers_of(&key, &self.node.member_keys().snapshot());
+            if cluster.intent == Intent::Drain
+                && (rules::is_settled(own, &peers) || cluster.has_no_heir())
+            {
+                if own.role == Role::Serving {
+                    self.shards.stop(shard).await;
+                }
+                let idle = Record { role: Role::Idle, ..own };
+                return self.node.member_keys().set(&key, idle.to_string()).await;
+            }
+
+            let next = rules::next(own, cluster.own_run, cluster.standing(&key), &peers);
+            if next.role == Role::Asking && loaded.is_none() {
+                loaded = self.load_unless_draining(shard).await;
+                continue;
+            }
+            if next == own {
+                loaded.take_if(|_| own.role != Role::Asking);
+                self.wakeups[shard].notified().await;
+                continue;
+            }
+
+            // The order is what keeps a shard from having two owners: stop first, and then say so.
+            if own.role == Role::Serving {
+                self.shards.stop(shard).await;
+            } else if next.role == Role::Serving {
+                self.shards.serve(shard, loaded.take().expect("only a loaded shard is asked for"));
+            }
+            self.node.member_keys().set(&key, next.to_string()).await?;
+            own = next;
+        }
+    }
+
+    async fn load_unless_draining(&self, shard: usize) -> Option<S::Loaded> {
+        let draining = async {
+            while self.cluster().intent == Intent::Work {
+                self.wakeups[shard].notified().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = draining => None,
+            loaded = self.shards.load(shard) => Some(loaded),
+        }
+    }
+
+    fn cluster(&self) -> Arc<Cluster> {
+        Arc::clone(&self.cluster.lock().expect("nothing panics under it"))
+    }
+}
+
+impl Cluster {
+    async fn read(node: &Node, intent: Intent) -> Result<Cluster, Error> {
+        let take_over = node.take_over().await?;
+        let members = node.members();
+        let own_run = members.get(node.name()).ok_or(Error::Stopped)?.run;
+
+        // A worker stops serving before it leaves. One that has failed may only be cut off.
+        let has_left = |member: &Member| matches!(member.status, Status::Leaving | Status::Left);
+        let is_free = |member: &Member| take_over.free.iter().any(|free| free.id == member.id);
+        let workers = members.iter().filter(|member| member.tag(WORKER_TAG).is_some());
+        let others = workers.filter(|member| member.run != own_run);
+        let peers =
+            Vec::from_iter(others.filter(|member| !has_left(member) && !is_free(member)).cloned());
+        let checksum = peers.iter().fold(own_run, |sum, peer| sum ^ peer.run).to_string();
+
+        let keys = node.member_keys().snapshot();
+        let ready = keys.having("ready").map(|(member, _)| member);
+        let wanting = ready.filter(|member| member.run != own_run || intent == Intent::Work);
+        let weight =
+            |member: &Member| str::from_utf8(keys.get(&member.name, "ready")?).ok()?.parse().ok();
+        let placement = Owners::among(wanting).weights(|member| weight(member).unwrap_or(0));
+
+        Ok(Cluster { may_hold: take_over.may_hold, intent, own_run, peers, checksum, placement })
+    }
+
+    fn standing(&self, key: &str) -> Standing {
+        match self.placement.of(key).first() {
+            _ if !self.may_hold => Standing::MayNotHold,
+            Some(preferred) if preferred.run == self.own_run => Standing::Preferred,
+            _ => Standing::MayHold,
+        }
+    }
+
+    fn has_no_heir(&self) -> bool {
+        self.placement.of("").is_empty()
+    }
+
+    fn peers_of(&self, key: &str, keys: &MemberKeySnapshot) -> Vec<Peer> {
+        // The keys under a peer's name may be those of another run.
+        let value_of = |peer: &Member, key: &str| {
+            keys.having(key).find(|(member, _)| member.run == peer.run).map(|(_, value)| value)
+        };
+        let describe = |peer: &Member| Peer {
+            record: value_of(peer, key).and_then(Record::parse).unwrap_or_default(),
+            is_in_step: value_of(peer, "workers") == Some(self.checksum.as_bytes()),
+        };
+        self.peers.iter().map(describe).collect()
+    }
+}
+
+fn key_of(shard: usize) -> String {
+    format!("shard/{shard}")
+}
+
+fn shard_of(key: &[u8]) -> Option<usize> {
+    str::from_utf8(key).ok()?.strip_prefix("shard/")?.parse().ok()
+}
+
+const WORKER_TAG: &str = "worker";
+/// Give a larger host a higher weight.
+const WEIGHT: &str = "1";

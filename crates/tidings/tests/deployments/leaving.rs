@@ -1,0 +1,176 @@
+//! A leave delivers the member's last keys, and lets its program finish the open questions.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tidings::errors::CommandError;
+use tidings::questions::AskError;
+use tidings::testing::Network;
+use tidings::{Error, Node};
+use tidings_sweep::{seeds, sized};
+use tokio::time::{Instant, sleep};
+
+use crate::support::{self, LIMIT, noise, until};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+async fn cluster(network: &Network, size: usize) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for number in 0..size {
+        let node = network.node(format!("n{number}")).start().await.unwrap();
+        node.joined().await.unwrap();
+        nodes.push(node);
+    }
+    sleep(2 * SECOND).await;
+    nodes
+}
+
+fn last_position(reader: &Node, member: &str) -> Option<Vec<u8>> {
+    reader.member_keys().departed().get(member, "position").map(<[u8]>::to_vec)
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_peer_gets_the_last_write_before_a_leave() {
+    for seed in seeds(sized(4, 12, 300)) {
+        let network = Network::seeded(seed);
+        let mut nodes = cluster(&network, 10).await;
+        network.set_loss([0.0, 0.1][seed as usize % 2]);
+        let last = noise(seed, [8, 8, 100_000][seed as usize % 3]);
+
+        let mut watch = nodes[0].member_keys().watch("position");
+        let watched = tokio::spawn(async move {
+            let mut latest = None;
+            while let Some(changes) = watch.next().await {
+                latest =
+                    changes.into_iter().filter_map(|change| change.value).next_back().or(latest);
+            }
+            latest
+        });
+
+        let leaving = nodes.pop().unwrap();
+        leaving.member_keys().set("position", "first").await.unwrap();
+        leaving.member_keys().set("position", &last).await.unwrap();
+        leaving.leave().await.unwrap();
+        leaving.stop().await;
+
+        sleep(5 * SECOND).await;
+        for reader in &nodes {
+            assert!(last_position(reader, "n9") == Some(last.clone()), "seed {seed}: {reader:?}");
+            assert_eq!(reader.member_keys().snapshot().members().count(), 0);
+        }
+        nodes[0].stop().await;
+        assert!(watched.await.unwrap() == Some(last), "seed {seed}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_write_arrives_over_sockets() {
+    let (a, b) = support::pair().await;
+    b.member_keys().set("position", "42").await.unwrap();
+    b.leave().await.unwrap();
+    b.stop().await;
+    until("the keys are departed", || async { last_position(&a, "b") == Some(b"42".to_vec()) })
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_says_if_nobody_has_confirmed_the_keys() {
+    let network = Network::seeded(1);
+    let nodes = cluster(&network, 3).await;
+    network.partition(["n2"]);
+    nodes[2].member_keys().set("position", "42").await.unwrap();
+
+    let lost = Error::Refused(CommandError::NotHandedOver { entries: 1 });
+    assert_eq!(nodes[2].leave().await, Err(lost));
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_with_keys_leave_together_and_beside_a_frozen_one() {
+    let network = Network::seeded(1);
+    let nodes = cluster(&network, 5).await;
+    network.pause("n0");
+
+    let leaves = nodes[1..].iter().map(async |node| {
+        node.member_keys().set("position", "42").await?;
+        node.leave().await
+    });
+    assert_eq!(join_all(leaves).await, [const { Ok(()) }; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_keys_of_a_failed_member_are_departed_until_it_returns_or_ten_minutes_pass() {
+    let network = Network::seeded(1);
+    let nodes = cluster(&network, 3).await;
+    nodes[2].member_keys().set("position", "42").await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(last_position(&nodes[0], "n2"), None);
+
+    network.partition(["n2"]);
+    sleep(30 * SECOND).await;
+    assert_eq!(last_position(&nodes[0], "n2"), Some(b"42".to_vec()));
+
+    network.heal();
+    sleep(30 * SECOND).await;
+    assert_eq!(last_position(&nodes[0], "n2"), None);
+
+    network.crash("n2");
+    let restarted = network.node("n2").start().await.unwrap();
+    restarted.member_keys().set("position", "0").await.unwrap();
+    sleep(590 * SECOND).await;
+    assert_eq!(last_position(&nodes[0], "n2"), Some(b"42".to_vec()));
+    sleep(30 * SECOND).await;
+    assert_eq!(last_position(&nodes[0], "n2"), None);
+}
+
+/// Asks 300 times, of a program that needs `work` for each long answer and leaves halfway.
+async fn assert_no_question_breaks(a: &Node, b: &Node, work: Duration) {
+    let mut questions = b.questions().unwrap();
+    tokio::spawn(async move {
+        while let Some(question) = questions.recv().await {
+            tokio::spawn(async move {
+                sleep(work).await;
+                question.answer(vec![7; 300_000]);
+            });
+        }
+    });
+    a.ask_member(b.id(), "", LIMIT).await.unwrap();
+
+    let asking = join_all((0..300).map(async |number| {
+        sleep(work * number / 150).await;
+        a.ask_member(b.id(), "", LIMIT).await.map(|answer| answer.len())
+    }));
+    let leaving = async {
+        sleep(work).await;
+        b.leave().await.unwrap();
+        b.stop().await;
+    };
+    let (answers, ()) = tokio::join!(biased; asking, leaving);
+
+    let refusal = Err(AskError::NotListening { name: b.name().to_owned() });
+    let is_refused = |answer: &&Result<usize, AskError>| **answer == refusal;
+    let answered = answers.iter().filter(|answer| **answer == Ok(300_000)).count();
+    assert_eq!(answered + answers.iter().filter(is_refused).count(), 300, "{answers:?}");
+    assert!((149..=151).contains(&answered), "{answered}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_completes_the_accepted_questions_and_refuses_new_ones() {
+    let nodes = cluster(&Network::seeded(1), 2).await;
+    assert_no_question_breaks(&nodes[0], &nodes[1], 2 * SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_does_not_wait_for_a_program_that_takes_no_questions() {
+    let nodes = cluster(&Network::seeded(1), 2).await;
+    let leaving = async {
+        sleep(SECOND).await;
+        let began = Instant::now();
+        nodes[1].leave().await.unwrap();
+        began.elapsed()
+    };
+
+    let (answer, took) =
+        tokio::join!(biased; nodes[0].ask_member(nodes[1].id(), "", LIMIT), leaving);
+    assert_eq!(answer, Err(AskError::NotListening { name: "n1".to_owned() }));
+    assert!(took < SECOND, "{took:?}");
+}

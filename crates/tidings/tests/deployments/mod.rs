@@ -1,0 +1,10 @@
+//! A program that embeds the library starts, hands its work over and leaves without a lost request.
+
+mod fleet;
+mod handover;
+mod leaving;
+#[path = "../../examples/handover/rules.rs"]
+mod rules;
+mod starting;
+#[path = "../../examples/handover/worker.rs"]
+mod worker;
