@@ -41,6 +41,8 @@ def share_folder(me: Operator, hosts: Hosts) -> None:
     require(tracked == ["cluster/.gitignore", "cluster/setup.toml"], f"Git has {tracked}")
 
     refuses(me, hosts, "cd clone; tidings setup apply cluster", "lacks its secrets")
+    refuses(me, hosts, "cd clone; deploy", "cluster/hosts")
+    refuses(me, hosts, "cd clone; pack", "cluster/state.toml")
     me.type("cd clone; unpack; tidings setup apply cluster; deploy")
     me.type("unpack; test -e cluster/authority/authority.key")
 
@@ -81,6 +83,11 @@ def deploy_wrong_settings(me: Operator, hosts: Hosts) -> None:
     choose('services = "/etc/tidings/services"')
     refuses(me, hosts, "deploy a b c", "/etc/tidings/services")
 
+    choose('audit_log = "/var/log/tidngs/audit.log"')
+    refuses(me, hosts, "deploy a", "cannot create it")
+    me.run("cp -a cluster/hosts/a emptied; : > emptied/agent.toml")
+    refuses(me, hosts, "ssh a tidings setup install $PWD/emptied", "lacks the settings")
+
     # Only the running agent knows that this would shut its peers out.
     choose('gossip_allow = ["10.9.0.0/16"]')
     refuses(me, hosts, "deploy a", "the old files are back")
@@ -93,9 +100,9 @@ def deploy_wrong_settings(me: Operator, hosts: Hosts) -> None:
     )
     refuses(me, hosts, "cd clone; deploy a", "a rotation or a revocation")
 
-    # Only a start finds that the port is taken.
+    # Only a start finds that the log is a folder.
     me.run("sed '/^.settings.$/,$d' cluster/setup.toml > good")
-    choose('dns = "127.0.0.1:8500"')
+    choose('audit_log = "/var/log/tidings"')
     hosts["c"].run("systemctl stop tidings")
     me.fails(f"{me.before}\ndeploy c", "does not start")
     hosts["c"].run("systemctl start tidings")

@@ -73,7 +73,9 @@ pub(super) fn save_history(folder: &Folder, history: &History) -> Result<(), Fai
 
 /// Writes the history and `.gitignore`, and gives `setup.toml` the id of the cluster.
 pub(super) fn update(folder: &Folder, inventory: &mut Inventory) -> Result<(), Failure> {
-    let history = history(folder, inventory)?;
+    let mut history = history(folder, inventory)?;
+    let users = inventory.redis_users.iter().map(|(name, rules)| format!("user {name} {rules}\n"));
+    history.follow(Subject::RedisUsers, &String::from_iter(users));
     save_history(folder, &history)?;
 
     if inventory.id.is_none() {

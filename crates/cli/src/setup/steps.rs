@@ -21,6 +21,8 @@ pub(super) enum Subject {
     Authorities,
     PoolAuthorities,
     PoolKeyring,
+    /// Their names and rules. An older copy would let a removed user in again.
+    RedisUsers,
 }
 
 impl Subject {
@@ -29,6 +31,7 @@ impl Subject {
             Subject::Authorities => "authorities",
             Subject::PoolAuthorities => "pool-authorities",
             Subject::PoolKeyring => "pool-keyring",
+            Subject::RedisUsers => "redis-users",
         }
     }
 
@@ -78,10 +81,11 @@ impl History {
         self.add(&format!("rotation of {progress}"), nonce);
     }
 
-    /// Adds a step unless the subject has had this content at its last one.
+    /// Adds a step unless the subject has had this content at its last one. It begins empty.
     pub(super) fn follow(&mut self, subject: Subject, content: &str) {
         let present = subject.fingerprint(content);
-        if self.states_of(subject).last() != Some(&present) {
+        let last = self.states_of(subject).last();
+        if last.map_or(!content.is_empty(), |last| last != present) {
             self.add(&format!("{} {present}", subject.name()), "");
         }
     }

@@ -71,6 +71,20 @@ fn revocations_are_recorded_while_the_authority_is_offline_and_an_older_one_is_r
 }
 
 #[test]
+fn the_removal_of_a_redis_user_is_a_step() {
+    let desk = Desk::with_cluster();
+    let user = "\n[redis_users]\nshop = '~shop:* +@all'\n";
+    desk.edit(FILE, |text| format!("{text}{user}"));
+    desk.run("setup apply x");
+    let before = desk.read("x/hosts/a/history.txt");
+
+    desk.edit(FILE, |text| text.replace(user, ""));
+    desk.run("setup apply x");
+    let after = desk.read("x/hosts/a/history.txt");
+    assert!(after.strip_prefix(&before).unwrap().contains("redis-users"), "{after}");
+}
+
+#[test]
 fn a_new_key_of_the_pool_is_a_step() {
     let desk = Desk::with_cluster();
     desk.run("setup add x gate=127.0.0.5 --gateway gate --pool pool");

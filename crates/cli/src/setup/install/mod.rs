@@ -1,11 +1,11 @@
 //! `setup install`: gives a host the files of its folder, unless they would harm it.
 
+mod fitting;
 mod service;
 mod staged;
 mod target;
 
 use std::collections::BTreeSet;
-use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -65,7 +65,7 @@ pub(super) fn run(flags: &Flags, daemon: &Daemon) -> Result<(), Failure> {
     let changes = staged.changes(&target)?;
     if !flags.force {
         let checked = check_descent(&staged, &target)
-            .and_then(|()| check_address(&staged))
+            .and_then(|()| check_settings(&staged))
             .and_then(|()| check_files(&target, &changes, daemon));
         checked.map_err(|failure| failure.after("nothing was changed"))?;
     }
@@ -111,26 +111,31 @@ fn check_descent(staged: &Staged, target: &Target) -> Result<(), Failure> {
         refused(&format!("cannot compare them with {ROOT}/{HISTORY_FILE}: {why}"))
     })?;
 
-    match staged.text(HISTORY_FILE)?.and_then(|text| History::parse(&text).ok()) {
+    let history = staged.text(HISTORY_FILE)?.and_then(|text| History::parse(&text).ok());
+    // A copy from before a rotation of the authority shares only its first step with this host.
+    let is_older_copy = history.as_ref().is_some_and(|history| history.first() == own.first());
+    match history {
         Some(history) if history.has(own.latest()) => Ok(()),
-        _ if !shares_authority(staged, target)? => Err(of_stranger()),
+        _ if !is_older_copy && !shares_authority(staged, target)? => Err(of_stranger()),
         _ => Err(refused(&format!(
-            "this host has a rotation or a revocation that these files lack. {STALE_REMEDY}"
+            "this host has a rotation or a revocation that these files lack, or other Redis users. \
+             {STALE_REMEDY}"
         ))),
     }
 }
 
-fn check_address(staged: &Staged) -> Result<(), Failure> {
+fn check_settings(staged: &Staged) -> Result<(), Failure> {
     // The check of the files reports settings that cannot be read.
     let Ok(loaded) = elsewhere::read(&staged.text(SETTINGS)?.unwrap_or_default()) else {
         return Ok(());
     };
 
-    let address = loaded.settings.bind.ip();
-    UdpSocket::bind((address, 0)).map(drop).map_err(|error| {
-        let name = plain(&loaded.settings.name);
-        Failure::Failed(format!("these files are for {name} at {address}: {error}"))
-    })
+    // An empty file is valid, and would start an agent that belongs to no cluster.
+    if loaded.is_default("cluster") && staged.text(AUTHORITIES)?.is_some() {
+        let why = format!("{SETTINGS} lacks the settings of a host: run `tidings setup apply`");
+        return Err(Failure::Failed(why));
+    }
+    fitting::check(&loaded.settings).map_err(|why| Failure::Failed(plain(&why)))
 }
 
 /// Checks them together with the files of other programs, as a start would find them.
@@ -146,7 +151,10 @@ fn check_files(target: &Target, changes: &Changes, daemon: &Daemon) -> Result<()
         Ok(validate::errors_of(&settings, daemon).join("; ").replace(&*place, ROOT))
     })?;
 
-    if errors.is_empty() { Ok(()) } else { Err(Failure::Failed(plain(&errors))) }
+    match errors.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::Failed(plain(&format!("with these files, {errors}")))),
+    }
 }
 
 fn activation(staged: &Staged, target: &Target) -> Result<Activation, Failure> {
