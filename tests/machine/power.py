@@ -8,7 +8,7 @@ import threading
 import time
 from typing import NamedTuple
 
-from tests.harness import request, require, wait
+from tests.harness import Failed, request, require, wait
 
 from .guest import ADDRESS, Guest
 
@@ -104,6 +104,17 @@ def lost(written: dict[str, list[str]]) -> dict[str, int]:
     return {kind: count for kind, count in counts.items() if count}
 
 
+def first_loss(written: dict[str, list[str]]) -> str | None:
+    """Without fsync, files can also be so damaged that the agent refuses to answer from them."""
+    for kind, names in written.items():
+        try:
+            if missing := lost({kind: names}):
+                return f"it has lost {missing}"
+        except Failed as unreadable:
+            return str(unreadable)
+    return None
+
+
 def main(cuts: int = 20) -> None:
     guest = Guest()
     guest.add_file("power", INIT, 0o755)
@@ -127,9 +138,9 @@ def main(cuts: int = 20) -> None:
     writers.start("WITHOUT_FSYNC=1")
     written = writers.write_until_cut()
     writers.start()
-    missing = lost(written)
-    require(missing, "nothing is lost without fsync, so the cuts prove nothing")
-    print(f"without fsync, one cut loses {missing}")
+    loss = first_loss(written)
+    require(loss, "nothing is lost without fsync, so the cuts prove nothing")
+    print(f"without fsync, the same test fails after one cut: {loss}")
 
 
 main(*map(int, sys.argv[1:]))
