@@ -7,8 +7,9 @@
 //! | `reuse` | Keeps an interpreter for the next script of its user. |
 //! | `patterns` | Lua's patterns, within those limits. |
 //! | `values` | Converts between values of Lua and replies. |
-//! | `json` | `cjson.decode`. |
+//! | `json`, `encoding` | `cjson.decode` and `cjson.encode`. |
 
+mod encoding;
 mod json;
 mod library;
 mod patterns;

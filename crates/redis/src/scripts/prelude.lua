@@ -8,7 +8,7 @@ local is_spoilt = false
 local error, next, select, tonumber, tostring, type = error, next, select, tonumber, tostring, type
 local pcall, xpcall, rawget, unpack = pcall, xpcall, rawget, unpack
 local concat, insert, remove, sort = table.concat, table.insert, table.remove, table.sort
-local byte, format, rep, sub = string.byte, string.format, string.rep, string.sub
+local rep, sub = string.rep, string.sub
 local floor, huge, find, null = math.floor, math.huge, native.find, native.null
 
 -- These reach files, load code, or run where no limit can stop them.
@@ -158,40 +158,13 @@ function _G.xpcall(body, handler) return handled(handler, pcall(body)) end
 
 -- JSON
 
-local escapes = {
-  ['"'] = '\\"', ["\\"] = "\\\\", ["/"] = "\\/",
-  ["\b"] = "\\b", ["\f"] = "\\f", ["\n"] = "\\n", ["\r"] = "\\r", ["\t"] = "\\t",
-}
-
-local function escaped(sign) return escapes[sign] or format("\\u%04x", byte(sign)) end
-
--- It is 0 for an object.
-local function array_length(value)
-  local length, count = 0, 0
-  for key in next, value do
-    if type(key) ~= "number" or key < 1 or key % 1 ~= 0 then return 0 end
-    length, count = key > length and key or length, count + 1
-  end
-  if length > 10 and length > 2 * count then error("Cannot serialise table: excessively sparse array", 0) end
-  return length
-end
-
-local function encode(value, depth)
-  local kind = type(value)
-  if value == nil or value == null then return "null" end
-  if kind == "string" then return '"' .. gsub(value, '[%c"\\/]', escaped) .. '"' end
-  if kind == "boolean" or kind == "number" and value > -huge and value < huge then return tostring(value) end
-  if kind ~= "table" then error("Cannot serialise this " .. kind, 0) end
-  if depth > 1000 then error("Cannot serialise, excessive nesting", 0) end
-  local parts = {}
-  for place = 1, array_length(value) do parts[place] = encode(rawget(value, place), depth + 1) end
-  if parts[1] then return "[" .. concat(parts, ",") .. "]" end
-  for key, item in next, value do parts[#parts + 1] = encode(key .. "") .. ":" .. encode(item, depth + 1) end
-  return "{" .. concat(parts, ",") .. "}"
-end
-
 cjson = { null = null }
-function cjson.encode(value) return encode(value, 1) end
+
+function cjson.encode(value)
+  local text, why = native.encode(value)
+  return text or error(why, 0)
+end
+
 function cjson.decode(text) return native.decode(text) end
 
 -- The server

@@ -12,13 +12,13 @@ use mlua::{
 };
 use tidings_store::Bytes;
 
-use super::{json, patterns};
+use super::{encoding, json, patterns};
 use crate::errors::{Code, Failure, Outcome, over_limit, shown};
 use crate::texts;
 
 /// A script that reaches one of these three ends, and has no effect.
 const INSTRUCTIONS_MAX: usize = 20_000_000;
-const MEMORY_BYTES_MAX: usize = 32 << 20;
+pub(super) const MEMORY_BYTES_MAX: usize = 32 << 20;
 /// One instruction can copy megabytes, so their number alone does not limit the time.
 const TIME_MAX: Duration = Duration::from_secs(5);
 const INSTRUCTIONS_PER_CHECK: u32 = 200;
@@ -203,6 +203,8 @@ impl Sandbox {
         })?;
         let fuel = Rc::clone(shared_fuel);
         let decode = lua.create_function(move |lua, text| json::decode(lua, &fuel, text))?;
+        let fuel = Rc::clone(shared_fuel);
+        let encode = lua.create_function(move |lua, value| encoding::encode(lua, &fuel, value))?;
         let line = |lua: &Lua, ()| {
             Ok((1..16).find_map(|level| {
                 lua.inspect_stack(level, |it| {
@@ -222,6 +224,7 @@ impl Sandbox {
             ("log", lua.create_function(log)?),
             ("sha1", lua.create_function(|_, it: LuaString| Ok(texts::hash(&it.as_bytes())))?),
             ("decode", decode),
+            ("encode", encode),
             ("random", lua.create_function(|_, state| Ok(next_random(state)))?),
         ])?;
         natives.raw_set("null", Value::NULL).map(|()| natives)
@@ -245,7 +248,7 @@ fn is_memory(error: &Error) -> bool {
     }
 }
 
-const MEMORY: &str = "32 MiB of memory";
+pub(super) const MEMORY: &str = "32 MiB of memory";
 
 #[cfg(test)]
 mod tests {

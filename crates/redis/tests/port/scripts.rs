@@ -224,3 +224,22 @@ fn no_client_learns_what_a_script_has_made_of_a_stale_copy() {
         assert_eq!(client.reply(), reply, "{script}");
     }
 }
+
+#[test]
+fn json_is_encoded_as_in_redis_and_within_the_limits() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    client.wait_for("UNLINK k", ":0");
+    eval(
+        client,
+        r#"return cjson.encode({1, nil, {}, {{}}, '[', {a={b='{'}}, false}) -> [1,null,{},[{}],"[",{"a":{"b":"{"}},false]
+        return cjson.encode({0.1, -7, 1e14 - 1, 1e14, 2^63, 1/3}) -> [0.1,-7,99999999999999,1e+14,9.2233720368548e+18,0.33333333333333]
+        return cjson.encode({[1.5]=string.char(1, 8, 9, 10, 12, 13, 34, 92, 127)}) -> {"1.5":"\u0001\b\t\n\f\r\"\\\u007f"}
+        local t = {} for i = 1, 9000 do t['k' .. i] = {} end return #cjson.encode(t) -> :97894
+        local t = {} for i = 1, 999 do t = {a=t} end return #cjson.encode(t) -> :5996
+        local t = {} t.a = t return cjson.encode(t) -> -ERR Cannot serialise, excessive nesting
+        return cjson.encode({[11]=1}) -> -ERR Cannot serialise table: excessively sparse array
+        return select(2, pcall(cjson.encode, {[true]=1})) -> Cannot serialise table: a key must be a number or a string
+        local t = ('a'):rep(2^20) for i = 1, 40 do t = {t, t} end return pcall(cjson.encode, t) -> -ERR the script exceeds"#,
+    );
+}
