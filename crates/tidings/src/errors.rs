@@ -305,6 +305,9 @@ pub enum Error {
         /// What would have been valid.
         expected: String,
     },
+    /// The node has left, but no member has confirmed [its own keys](crate::member_keys).
+    #[error("this node has left, but no member has confirmed the last version of its own keys")]
+    KeysNotDelivered,
 }
 
 /// The node has ended.

@@ -326,7 +326,8 @@ fn keep_working(mut questions: Receiver<Question>, work: Duration) {
 
 #[tokio::test(start_paused = true)]
 async fn an_overloaded_program_spends_its_time_on_questions_that_are_still_wanted() {
-    for (asker_count, work, percent) in [(1, 20, 120), (12, 20, 120), (1, 200, 120), (3, 20, 200)] {
+    for (asker_count, work, percent) in [(1, 20, 120), (12, 20, 120), (12, 200, 120), (3, 20, 200)]
+    {
         let (network, a, b, questions) = pair().await;
         let work = Duration::from_millis(work);
         keep_working(questions, work);
@@ -350,6 +351,24 @@ async fn an_overloaded_program_spends_its_time_on_questions_that_are_still_wante
         let capacity = 1000 + (SECOND.as_millis() / work.as_millis()) as usize;
         println!("{asker_count} askers, {work:?}, {percent} %: {useful} of {capacity}");
         assert!(10 * useful >= 9 * capacity, "{useful} of {capacity}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_asker_that_overloads_a_program_does_not_starve_another() {
+    let (network, a, b, questions) = pair().await;
+    keep_working(questions, SECOND / 50);
+    let modest = network.node("c").start().await.unwrap();
+    modest.joined().await.unwrap();
+
+    let mut asked = Vec::new();
+    for number in 0..1000 {
+        drop(ask(&a, &b, "", SECOND));
+        asked.extend((number % 40 == 0).then(|| ask(&modest, &b, "", SECOND)));
+        sleep(SECOND / 200).await;
+    }
+    for answer in asked {
+        answer.await.unwrap().unwrap();
     }
 }
 

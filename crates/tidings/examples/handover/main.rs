@@ -27,7 +27,7 @@ impl Shards for Printer {
         tokio::time::sleep(Duration::from_secs(1)).await; // stands for a download
     }
 
-    fn serve(&self, shard: usize, (): ()) {
+    async fn serve(&self, shard: usize, (): ()) {
         println!("serves shard {shard}");
     }
 

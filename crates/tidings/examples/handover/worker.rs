@@ -6,17 +6,18 @@
 //! | `ready` | its weight, while it may hold shards and wants some |
 //! | `workers` | a checksum of the workers that it knows, while it may hold shards |
 
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use tidings::config::SplitPolicy;
 use tidings::member_keys::MemberKeySnapshot;
-use tidings::{Builder, Config, Error, Member, Node, Owners, Status};
+use tidings::{Builder, Config, Error, Member, Node, Owners};
 use tokio::sync::Notify;
 
 use super::rules::{self, Peer, Record, Role, Standing};
 
-/// What your program does with its shards.
+/// What your program does with its shards. All of it runs in one task, so nothing may block.
 pub(crate) trait Shards {
     type Loaded;
 
@@ -26,7 +27,7 @@ pub(crate) trait Shards {
     async fn load(&self, shard: usize) -> Self::Loaded;
 
     /// Makes this worker the owner. Read here what the last owner has written since the load.
-    fn serve(&self, shard: usize, loaded: Self::Loaded);
+    async fn serve(&self, shard: usize, loaded: Self::Loaded);
 
     /// Returns once no work on the shard is under way any more.
     async fn stop(&self, shard: usize);
@@ -38,6 +39,7 @@ struct Worker<'a, S> {
     cluster: Mutex<Arc<Cluster>>,
     /// One for each shard.
     wakeups: Vec<Notify>,
+    served: Mutex<BTreeSet<usize>>,
 }
 
 /// What concerns all shards.
@@ -73,13 +75,25 @@ pub(crate) async fn hold_shards(
 ) -> Result<(), Error> {
     let cluster = Mutex::new(Arc::new(Cluster::read(node, Intent::Work).await?));
     let wakeups = (0..shards.count()).map(|_| Notify::new()).collect();
-    let worker = Worker { node, shards, cluster, wakeups };
+    let worker = Worker { node, shards, cluster, wakeups, served: Mutex::default() };
 
-    tokio::select! {
+    let outcome = tokio::select! {
         biased;
         failed = worker.follow_cluster(shutdown) => failed,
         drained = try_join_all((0..shards.count()).map(|shard| worker.hold(shard))) => drained.map(drop),
+    };
+
+    // Shards are left only after an error, as when the node has stopped. Others will take them over.
+    let served = std::mem::take(&mut *locked(&worker.served));
+    join_all(served.into_iter().map(|shard| shards.stop(shard))).await;
+    outcome?;
+
+    // While it may not hold, an earlier worker with its name may still serve behind a cut. Without
+    // the tag, the others would no longer wait for that one.
+    if node.take_over().await?.may_hold {
+        node.remove_tag(WORKER_TAG).await?;
     }
+    Ok(())
 }
 
 /// The member to which a request for this shard should go. There is none during a handover.
@@ -120,7 +134,7 @@ impl<S: Shards> Worker<'_, S> {
 
     async fn refresh(&self, intent: Intent) -> Result<(), Error> {
         let cluster = Arc::new(Cluster::read(self.node, intent).await?);
-        *self.cluster.lock().expect("nothing panics under it") = Arc::clone(&cluster);
+        *locked(&self.cluster) = Arc::clone(&cluster);
         self.wakeups.iter().for_each(Notify::notify_one);
 
         let weight = (cluster.may_hold && intent == Intent::Work).then_some(WEIGHT);
@@ -144,7 +158,7 @@ impl<S: Shards> Worker<'_, S> {
                 && (rules::is_settled(own, &peers) || cluster.has_no_heir())
             {
                 if own.role == Role::Serving {
-                    self.shards.stop(shard).await;
+                    self.stop(shard).await;
                 }
                 let idle = Record { role: Role::Idle, ..own };
                 return self.node.member_keys().set(&key, idle.to_string()).await;
@@ -163,13 +177,20 @@ impl<S: Shards> Worker<'_, S> {
 
             // The order is what keeps a shard from having two owners: stop first, and then say so.
             if own.role == Role::Serving {
-                self.shards.stop(shard).await;
+                self.stop(shard).await;
             } else if next.role == Role::Serving {
-                self.shards.serve(shard, loaded.take().expect("only a loaded shard is asked for"));
+                let loaded = loaded.take().expect("only a loaded shard is asked for");
+                locked(&self.served).insert(shard);
+                self.shards.serve(shard, loaded).await;
             }
             self.node.member_keys().set(&key, next.to_string()).await?;
             own = next;
         }
+    }
+
+    async fn stop(&self, shard: usize) {
+        self.shards.stop(shard).await;
+        locked(&self.served).remove(&shard);
     }
 
     async fn load_unless_draining(&self, shard: usize) -> Option<S::Loaded> {
@@ -186,7 +207,7 @@ impl<S: Shards> Worker<'_, S> {
     }
 
     fn cluster(&self) -> Arc<Cluster> {
-        Arc::clone(&self.cluster.lock().expect("nothing panics under it"))
+        Arc::clone(&locked(&self.cluster))
     }
 }
 
@@ -196,13 +217,11 @@ impl Cluster {
         let members = node.members();
         let own_run = members.get(node.name()).ok_or(Error::Stopped)?.run;
 
-        // A worker stops serving before it leaves. One that has failed may only be cut off.
-        let has_left = |member: &Member| matches!(member.status, Status::Leaving | Status::Left);
+        // A worker that has failed may only be cut off. One that has drained has removed its tag.
         let is_free = |member: &Member| take_over.free.iter().any(|free| free.id == member.id);
         let workers = members.iter().filter(|member| member.tag(WORKER_TAG).is_some());
         let others = workers.filter(|member| member.run != own_run);
-        let peers =
-            Vec::from_iter(others.filter(|member| !has_left(member) && !is_free(member)).cloned());
+        let peers = Vec::from_iter(others.filter(|member| !is_free(member)).cloned());
         let checksum = peers.iter().fold(own_run, |sum, peer| sum ^ peer.run).to_string();
 
         let keys = node.member_keys().snapshot();
@@ -238,6 +257,10 @@ impl Cluster {
         };
         self.peers.iter().map(describe).collect()
     }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("nothing panics under these locks")
 }
 
 fn key_of(shard: usize) -> String {

@@ -109,8 +109,10 @@ impl MemberKeysCopy {
         match held {
             Some(run) if is_present(&run.member) => departed.forget(name, run.member.run),
             // The last version can arrive after the news that its member is leaving.
-            Some(run) => departed.keep(Arc::clone(name), run.clone()),
-            None => {}
+            Some(run) if run.member.status == Status::Leaving => {
+                departed.keep(Arc::clone(name), run.clone());
+            }
+            Some(_) | None => {}
         }
     }
 }

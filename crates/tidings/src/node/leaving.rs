@@ -11,6 +11,7 @@ use super::{Node, Options};
 use crate::consensus;
 use crate::driver::DriverRequest;
 use crate::errors::{Error, Stopped};
+use crate::members::Status;
 use crate::questions;
 
 /// How long a leaving node waits until its leases are released.
@@ -25,8 +26,8 @@ impl Node {
     ///
     /// The node refuses new questions, and gives the program up to 5 s to answer the others. It
     /// releases its leases, and then takes up to 3 s to deliver [its own keys](crate::member_keys).
-    /// If no member has confirmed its keys, entries or events, it leaves all the same, and fails
-    /// with [`CommandError::NotHandedOver`].
+    /// If no member confirms them, it leaves all the same, and fails with
+    /// [`Error::KeysNotDelivered`]. For entries and events, that is [`CommandError::NotHandedOver`].
     pub async fn leave(&self) -> Result<(), Error> {
         self.handle.hosted(self.depart()).await
     }
@@ -53,7 +54,7 @@ impl Node {
         }
 
         match delivery {
-            KeyDelivery::Unconfirmed => Err(CommandError::NotHandedOver { entries: 1 }.into()),
+            KeyDelivery::Unconfirmed => Err(Error::KeysNotDelivered),
             KeyDelivery::UnderWay | KeyDelivery::Done => Ok(()),
         }
     }
@@ -64,9 +65,23 @@ impl Node {
         loop {
             match self.query(|view, _| view.key_delivery()).await? {
                 KeyDelivery::UnderWay => tokio::time::sleep(DELIVERY_POLL).await,
+                KeyDelivery::Done if self.is_cut_off_with_keys() => {
+                    return Ok(KeyDelivery::Unconfirmed);
+                }
                 outcome => return Ok(outcome),
             }
         }
+    }
+
+    /// Such a node has nobody to ask. So has the last one of a cluster that shuts down, but most of
+    /// its peers have left.
+    fn is_cut_off_with_keys(&self) -> bool {
+        let members = self.members();
+        let count = |status| members.iter().filter(|member| member.status == status).count();
+        let is_alone = count(Status::Failed) + count(Status::Left) + 1 == members.len();
+
+        let has_keys = self.member_keys().snapshot().members().any(|member| member.id == self.id());
+        has_keys && is_alone && count(Status::Failed) > count(Status::Left)
     }
 
     /// As [`Node::leave`], for a node that will not come back. If it is a voter and there is a spare,

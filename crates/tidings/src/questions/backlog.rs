@@ -1,7 +1,8 @@
 //! The questions that wait for the program, and the order in which it gets them.
 //!
 //! Askers take turns, each with its oldest question. Once they give up on questions that wait, the
-//! program is overloaded, and the oldest would expire before their answers. It then gets the newest.
+//! program is overloaded, and the oldest would expire before their answers. It then gets the newest,
+//! still in turns as long as those are young enough.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use tidings_proto::NodeId;
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Question;
 use super::outgoing::OutgoingNotes;
@@ -32,6 +33,8 @@ struct BacklogState {
     last_served: NodeId,
     /// How many more questions are served newest first.
     newest_first: u32,
+    /// The age of the question that was withdrawn last.
+    patience: Duration,
     /// `None` until the program asks for its questions, and after the end of the node.
     program: Option<mpsc::Sender<Question>>,
     intake: Intake,
@@ -48,6 +51,7 @@ enum Intake {
 
 struct WaitingQuestion {
     question: Question,
+    since: Instant,
     /// `None` for a question on a connection of its own.
     stream: Option<Arc<OutgoingNotes>>,
     taken: oneshot::Sender<()>,
@@ -59,6 +63,7 @@ pub(super) struct Ticket {
     backlog: Arc<Backlog>,
     asker: NodeId,
     arrival: u64,
+    since: Instant,
     taken: oneshot::Receiver<()>,
     is_open: bool,
     _counted: watch::Receiver<()>,
@@ -81,12 +86,13 @@ impl Backlog {
     ) -> Ticket {
         let (taken, was_taken) = oneshot::channel();
         let asker = question.member;
+        let since = Instant::now();
 
         let mut state = locked(&self.state);
         state.arrivals += 1;
         let arrival = state.arrivals;
         if state.intake == Intake::Open && !state.has_lost_program() {
-            let waiting = WaitingQuestion { question, stream, taken, _room: room };
+            let waiting = WaitingQuestion { question, since, stream, taken, _room: room };
             state.askers.entry(asker).or_default().insert(arrival, waiting);
             self.changed.notify_one();
         }
@@ -95,6 +101,7 @@ impl Backlog {
             backlog: Arc::clone(self),
             asker,
             arrival,
+            since,
             taken: was_taken,
             is_open: true,
             _counted: self.tickets.subscribe(),
@@ -223,7 +230,7 @@ impl BacklogState {
     fn take_next(&mut self) -> Option<WaitingQuestion> {
         let (asker, arrival) = match self.newest_first {
             0 => self.oldest_in_turn()?,
-            _ => self.newest()?,
+            _ => self.young_in_turn().or_else(|| self.newest())?,
         };
 
         self.newest_first = self.newest_first.saturating_sub(1);
@@ -231,12 +238,24 @@ impl BacklogState {
         self.remove(asker, arrival)
     }
 
-    fn oldest_in_turn(&self) -> Option<(NodeId, u64)> {
+    fn in_turn(&self) -> impl Iterator<Item = (&NodeId, &BTreeMap<u64, WaitingQuestion>)> {
         let later = self.askers.range((Bound::Excluded(self.last_served), Bound::Unbounded));
-        let mut in_turn = later.chain(self.askers.range(..=self.last_served));
-        in_turn.find_map(|(&asker, questions)| {
+        later.chain(self.askers.range(..=self.last_served))
+    }
+
+    fn oldest_in_turn(&self) -> Option<(NodeId, u64)> {
+        self.in_turn().find_map(|(&asker, questions)| {
             let (&arrival, waiting) = questions.first_key_value()?;
             waiting.can_be_answered().then_some((asker, arrival))
+        })
+    }
+
+    /// Without turns, the busiest asker would always have the newest question.
+    fn young_in_turn(&self) -> Option<(NodeId, u64)> {
+        self.in_turn().find_map(|(&asker, questions)| {
+            let (&arrival, waiting) = questions.last_key_value()?;
+            let is_young = waiting.since.elapsed() < self.patience / 2;
+            (is_young && waiting.can_be_answered()).then_some((asker, arrival))
         })
     }
 
@@ -285,6 +304,7 @@ impl Drop for Ticket {
         state.remove(self.asker, self.arrival);
         if !state.askers.is_empty() {
             state.newest_first = NEWEST_AFTER_WITHDRAWAL;
+            state.patience = self.since.elapsed();
         }
     }
 }

@@ -62,7 +62,10 @@ impl Offers {
             let Some(record) = record else { continue };
 
             let is_kept = health == RestoredHealth::Kept || id.is_empty();
-            offers.put(&if is_kept { record } else { restored::mark(record) });
+            let offer = if is_kept { Some(record) } else { restored::mark(record) };
+            if let Some(offer) = offer {
+                offers.put(&offer);
+            }
         }
         offers
     }

@@ -12,7 +12,8 @@ pub(crate) enum RestoredHealth {
     Kept,
 }
 
-pub(super) fn mark(mut service: Service) -> Service {
+/// `None` if the service cannot be made critical. It is then withdrawn.
+pub(super) fn mark(mut service: Service) -> Option<Service> {
     unmark(&mut service);
     service.checks.iter_mut().for_each(|check| check.health = Health::Critical);
 
@@ -24,7 +25,10 @@ pub(super) fn mark(mut service: Service) -> Service {
         kind: KIND.to_owned(),
         ..Check::new(format!("_restored:{}", service.id))
     });
-    if marked.check_limits().is_ok() { marked } else { service }
+    if marked.check_limits().is_ok() {
+        return Some(marked);
+    }
+    (!service.checks.is_empty()).then_some(service)
 }
 
 pub(super) fn unmark(service: &mut Service) {

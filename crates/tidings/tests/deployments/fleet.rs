@@ -167,7 +167,7 @@ impl Shards for Program {
         sleep(Duration::from_millis(milliseconds)).await;
     }
 
-    fn serve(&self, shard: usize, (): ()) {
+    async fn serve(&self, shard: usize, (): ()) {
         let mut truth = self.truth.borrow_mut();
         if let Some(other) = truth.owners[shard].replace(self.name.clone()) {
             truth.violations.push(format!("{} and {other} serve shard {shard}", self.name));

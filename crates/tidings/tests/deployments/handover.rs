@@ -117,6 +117,9 @@ async fn run_with_faults(seed: u64) {
         match fleet.draw(6) {
             0 if names.len() > 3 => {
                 fleet.crash(victim).await;
+                if crashed.is_empty() && fleet.draw(2) == 0 {
+                    fleet.network.erase_disk(victim);
+                }
                 crashed.push(victim.clone());
             }
             1 => fleet.network.partition([&**victim, other]),
@@ -138,6 +141,38 @@ async fn run_with_faults(seed: u64) {
     sleep(30 * SECOND).await;
     fleet.until_all_are_served().await;
     assert_eq!(fleet.truth.borrow().violations, [""; 0], "seed {seed}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_whose_node_stops_gives_up_its_shards() {
+    let steps = async {
+        let fleet = Fleet::start(1, 16).await;
+        let name = fleet.truth.borrow().owners[0].clone().unwrap();
+        fleet.network.crash(&name);
+        sleep(SECOND).await;
+        assert!(!fleet.truth.borrow().owners.contains(&Some(name)));
+    };
+    LocalSet::new().run_until(steps).await;
+}
+
+/// Its predecessor could still be serving behind a cut.
+#[tokio::test(start_paused = true)]
+async fn the_others_wait_for_a_replacement_that_has_left_before_it_could_hold() {
+    let steps = async {
+        let mut fleet = Fleet::start(1, 16).await;
+        let name = fleet.truth.borrow().owners[0].clone().unwrap();
+        fleet.crash(&name).await;
+        fleet.network.erase_disk(&name);
+        fleet.start_worker(&name).await;
+        fleet.shut_down(&name).await;
+
+        let left = Instant::now();
+        fleet.until_all_are_served().await;
+        let take_over = fleet.client.take_over().await.unwrap();
+        assert!(take_over.free.iter().any(|free| free.name == name));
+        assert!(left.elapsed() > 5 * SECOND, "{:?}", left.elapsed());
+    };
+    LocalSet::new().run_until(steps).await;
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidings::errors::CommandError;
 use tidings::questions::AskError;
 use tidings::testing::Network;
 use tidings::{Error, Node};
@@ -75,13 +74,15 @@ async fn the_last_write_arrives_over_sockets() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leave_says_if_nobody_has_confirmed_the_keys() {
-    let network = Network::seeded(1);
-    let nodes = cluster(&network, 3).await;
-    network.partition(["n2"]);
-    nodes[2].member_keys().set("position", "42").await.unwrap();
+    for seconds_cut_off in [0, 5, 30] {
+        let network = Network::seeded(1);
+        let nodes = cluster(&network, 3).await;
+        network.partition(["n2"]);
+        sleep(seconds_cut_off * SECOND).await;
 
-    let lost = Error::Refused(CommandError::NotHandedOver { entries: 1 });
-    assert_eq!(nodes[2].leave().await, Err(lost));
+        nodes[2].member_keys().set("position", "42").await.unwrap();
+        assert_eq!(nodes[2].leave().await, Err(Error::KeysNotDelivered));
+    }
 }
 
 #[tokio::test(start_paused = true)]
