@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::io::MemberChange;
-use tidings_proto::lookup::{CutMark, CutMarks, GracePeriods, GraceTerms};
+use tidings_proto::lookup::{Company, CutMark, CutMarks, Grace, GracePeriods, GraceTerms};
 use tidings_sim::observe::is_in_lookups;
 use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
@@ -63,6 +63,18 @@ fn the_grace_period_ends_in_company_and_a_leader_then_ends_the_cut() {
     let marks = observer.after(200);
     assert!(!marks.is_dismissed);
     assert_eq!(Vec::from_iter(marks.hosts.into_values()), [CutMark::LastKnown; 2]);
+}
+
+#[test]
+fn a_host_that_only_later_looks_cut_off_gets_no_new_grace_period() {
+    let mut observer = Observer::after_loss(7, 8);
+    assert_eq!(observer.marks_after(120), []);
+
+    let Observer { world, mut grace, terms } = observer;
+    let dead = world.id(7);
+    grace.review(&[dead].into(), Company::Accompanied, &world.view(0), terms);
+    assert_eq!(grace.of(dead), Some(Grace::Expired));
+    assert!(grace.is_settled(dead, &world.view(0)));
 }
 
 #[test]

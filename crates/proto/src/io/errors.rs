@@ -170,7 +170,7 @@ pub enum CommandError {
     Left,
     /// This node has left, but no live member received all of its entries and events in time.
     NotHandedOver {
-        /// The number of entries and events that may be lost. The node's own keys count as one.
+        /// The number of entries and events that may be lost.
         entries: usize,
     },
     /// The deadline passed before enough members met the condition.

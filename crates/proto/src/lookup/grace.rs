@@ -121,7 +121,11 @@ impl GracePeriods {
         for &host in silent {
             self.hosts.entry(host).or_insert_with(|| {
                 self.compared_at = None;
-                SilentHost { grace: Grace::Running, failed_at: now, accompanied_since: now }
+
+                // A later loss can make an earlier one look like a part of a cut. If the period
+                // began only then, a host that has long been dead would return to lookups.
+                let failed_at = now - view.failed_for(host).unwrap_or_default();
+                SilentHost { grace: Grace::Running, failed_at, accompanied_since: failed_at }
             });
         }
 
