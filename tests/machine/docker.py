@@ -6,6 +6,7 @@ The machine has no route outside, and each image is there before a command names
 import re
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 from tests.harness import TIDINGS, call, peers, require, steps
@@ -19,6 +20,7 @@ mkdir -p /root/busybox/bin /root/busybox/tmp; cd /root/busybox
 cp /bin/busybox bin; chroot . /bin/busybox --install -s /bin
 cp -r /root/libraries/. .; tar -c . | docker import - busybox:1
 """
+IS_QUIET = "[ $(vmstat 5 2 | awk 'END { print $15 }') -ge 25 ]"  # the idle share, in percent
 # A release is static. Any other build needs the C library, which the image lacks.
 ADD_LIBRARIES = """set -e
 docker create --name bare {image} > /dev/null; docker cp /root/libraries/. bare:/
@@ -52,11 +54,15 @@ def commands(page: str, label: str) -> list[tuple[str, str]]:
     return [(command, expected) for block, command, expected in steps(page) if block == label]
 
 
-def run_production_container(guest: Guest) -> None:
-    (load, _), *others = commands("start/installing", "container")
+def load_image(guest: Guest) -> str:
+    load, _ = commands("start/installing", "container")[0]
     image = guest.run(load).split()[-1]
     guest.run(ADD_LIBRARIES.format(image=image))
-    for command, _ in others:
+    return image
+
+
+def run_production_container(guest: Guest, image: str) -> None:
+    for command, _ in commands("start/installing", "container")[1:]:
         guest.run(command)
 
     call(["tidings", "setup", "finish", "cluster", "--timeout", "4m"])
@@ -88,20 +94,30 @@ def run_throwaway_container(guest: Guest) -> None:
 def run_compose(guest: Guest) -> None:
     guest.run(BUSYBOX)
     for command, expected in commands("start/developing", "compose"):
-        printed = guest.run(f"cd /usr/share/tidings/compose && {command}")
+        # `up --wait` prints nothing about a container that does not become healthy.
+        logs = "{ docker compose ps --all; docker compose logs --tail 20; false; }"
+        printed = guest.run(f"cd /usr/share/tidings/compose && timeout 480 {command} || {logs}")
         require_output(command, printed, expected)
+        if " up " in command:
+            # Three agents on emulated processors miss deadlines until their start is over.
+            guest.wait_for(IS_QUIET, 600)
     print("the Compose file works as written")
 
 
-def main() -> None:
+def main(cases: list[str]) -> None:
     guest = Guest()
     prepare(guest)
     guest.boot()
     guest.run("systemctl start docker")
+    image = load_image(guest)
 
-    run_production_container(guest)
-    run_throwaway_container(guest)
-    run_compose(guest)
+    runs = {
+        "production": lambda: run_production_container(guest, image),
+        "dev": lambda: run_throwaway_container(guest),
+        "compose": lambda: run_compose(guest),
+    }
+    for case in cases or runs:
+        runs[case]()
 
 
-main()
+main(sys.argv[1:])

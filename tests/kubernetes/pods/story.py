@@ -246,8 +246,14 @@ class Story:
 
     def lose_a_volume(self) -> None:
         self.replace([VOTERS[-1]], keep_volumes=False)
+
+        # A commit before the voter has joined changes nothing, and it is not ready before one.
+        def restore_copies() -> None:
+            self.guide.follow("Use the store", 0)
+            require(self.cluster.pods[VOTERS[-1]].ready, "the wiped voter is not ready")
+
+        eventually(restore_copies)
         self.cluster.wait_until_ready(EVERYONE)
-        eventually(lambda: self.guide.follow("Use the store", 0))
         eventually(self.check_copies)
 
     def lose_all_volumes(self) -> None:
