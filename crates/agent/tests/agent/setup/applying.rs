@@ -119,9 +119,9 @@ fn an_edit_changes_only_what_depends_on_it() {
 
     fs::rename(desk.path("x/authority"), desk.path("offline")).unwrap();
     follow("east-1", "east-2", "a reload agent.toml");
-    follow("~shop:*", "~cart:*", "a reload redis-users");
+    follow("~shop:*", "~cart:*", "a reload history.txt,redis-users, proxy reload history.txt");
     follow("log_json = true", "dns = 'off'", "a restart agent.toml, proxy restart agent.toml");
-    follow("shop =", "#", "a reload redis-users");
+    follow("shop =", "#", "a reload history.txt,redis-users, proxy reload history.txt");
     assert!(!desk.read("x/hosts/a/redis-users").contains("shop"));
 
     desk.edit(FILE, |text| text.replace("mail", "cache").replace("east-2", "east-3"));
@@ -227,7 +227,8 @@ fn the_shared_edits_of_an_older_folder_are_pointed_out_and_can_move_into_the_fil
         });
         assert_eq!(
             changes(&desk.apply()),
-            "web reload agent.toml, d reload agent.toml,redis-users"
+            "a reload history.txt, b reload history.txt, c reload history.txt, \
+             web reload agent.toml,history.txt, d reload agent.toml,history.txt,redis-users"
         );
         assert!(desk.read("x/hosts/d/redis-users").contains(user));
         assert!(!desk.run("setup apply x").contains("warning"));

@@ -93,7 +93,7 @@ mod tests {
         for (line, words) in [
             ("audit_log = '/var/log/tidngs/audit.log'", "audit_log"),
             ("data_dir = '/proc/absent/data'", "data_dir"),
-            ("dns = '192.0.2.1:8600'", "an address of this host"),
+            ("dns = '192.0.2.1:8600'\ndns_clients = ['10.0.0.0/8']", "an address of this host"),
             ("dns = '127.0.0.1:8500'", "another port than that of http"),
         ] {
             let error = checked(line).unwrap_err();
