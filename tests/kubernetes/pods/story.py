@@ -246,13 +246,8 @@ class Story:
 
     def lose_a_volume(self) -> None:
         self.replace([VOTERS[-1]], keep_volumes=False)
-
-        # A commit before the voter has joined changes nothing, and it is not ready before one.
-        def restore_copies() -> None:
-            self.guide.follow("Use the store", 0)
-            require(self.cluster.pods[VOTERS[-1]].ready, "the wiped voter is not ready")
-
-        eventually(restore_copies)
+        # The commit succeeds once the voter has joined, which is not ready before it.
+        eventually(lambda: self.guide.follow("Use the store", 0))
         self.cluster.wait_until_ready(EVERYONE)
         eventually(self.check_copies)
 
