@@ -25,7 +25,7 @@ async fn start_among_seeds(network: &Network, number: usize) -> Node {
 /// Each seed has 100 starts.
 #[tokio::test(start_paused = true)]
 async fn nodes_that_restart_together_join_with_the_members_that_ran_all_along() {
-    for seed in seeds(sized(1, 2, 100)) {
+    for seed in seeds(sized(1, 4, 100)) {
         let network = Network::seeded(seed);
         let mut rng = Rng::from_u64(seed);
         (0..MEMBERS).for_each(|number| drop(network.node(format!("n{number}"))));
