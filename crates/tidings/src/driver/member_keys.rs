@@ -108,7 +108,7 @@ impl MemberKeysCopy {
 
         match held {
             Some(run) if is_present(&run.member) => departed.forget(name, run.member.run),
-            // The last version can arrive after the news that its member is leaving.
+            // The last version can arrive after its member has announced its leave.
             Some(run) if run.member.status == Status::Leaving => {
                 departed.keep(Arc::clone(name), run.clone());
             }

@@ -73,15 +73,15 @@ impl Node {
         }
     }
 
-    /// Such a node has nobody to ask. So has the last one of a cluster that shuts down, but most of
-    /// its peers have left.
+    /// Such a node has nobody to ask. So has the last one of a cluster that shuts down, but all of
+    /// its peers have left. A peer that has failed may still be running, and waiting for the keys.
     fn is_cut_off_with_keys(&self) -> bool {
         let members = self.members();
         let count = |status| members.iter().filter(|member| member.status == status).count();
         let is_alone = count(Status::Failed) + count(Status::Left) + 1 == members.len();
 
         let has_keys = self.member_keys().snapshot().members().any(|member| member.id == self.id());
-        has_keys && is_alone && count(Status::Failed) > count(Status::Left)
+        has_keys && is_alone && count(Status::Failed) > 0
     }
 
     /// As [`Node::leave`], for a node that will not come back. If it is a voter and there is a spare,

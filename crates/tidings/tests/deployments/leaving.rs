@@ -76,7 +76,11 @@ async fn the_last_write_arrives_over_sockets() {
 async fn a_leave_says_if_nobody_has_confirmed_the_keys() {
     for seconds_cut_off in [0, 5, 30] {
         let network = Network::seeded(1);
-        let nodes = cluster(&network, 3).await;
+        let nodes = cluster(&network, 6).await;
+        // After some deployments, more members have left than are running.
+        for former in &nodes[3..] {
+            former.leave().await.unwrap();
+        }
         network.partition(["n2"]);
         sleep(seconds_cut_off * SECOND).await;
 
