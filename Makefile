@@ -177,7 +177,7 @@ fix:                        ## formats and applies what clippy can
 
 # Rewrites the results page and the README, also after a missed target. bench/run builds the agent
 # unless TIDINGS_BIN names one.
-BESIDE_SERF = ./bench/run $(1) --only "$(ONLY)" --page docs/results/serf.md; status=$$?; \
+BESIDE_SERF = ./bench/run $(1) --only "$(ONLY)" --page bench/cluster/results.md; status=$$?; \
 	REWRITE=1 $(CARGO) test --locked -p tidings-tidy readme:: && exit $$status
 
 bench:                      ## compares real clusters of Serf and Tidings, in three to four hours (needs root, serf, nft)
@@ -191,10 +191,10 @@ bench-%:
 	./bench/run --record $*
 
 reconcile: build            ## measures each method of sync with 10^6 keys
-	./target/release/tidings sim reconcile --page --keys 1000000 > docs/results/reconcile.md
+	./target/release/tidings sim reconcile --page --keys 1000000 > bench/experiments/reconcile.md
 
 predict: build              ## how long a key takes to reach 50 real agents, compared with `tidings plan`
-	./bench/predict.py > docs/results/prediction.md
+	./bench/predict.py > bench/prediction.md
 
 soak: soak-tests soak-models soak-store soak-consensus soak-troubles soak-year ## all long runs
 
@@ -224,5 +224,5 @@ soak-year: $(if $(TIDINGS_BIN),,build) ## the playbook takes a cluster through n
 results-store:              ## what hints, read repair and Merkle repair each contribute
 	$(CARGO) test --workspace --locked --test scenarios -- --ignored write_the_page
 
-results: build              ## regenerates docs/results for all papers and questions
-	./target/release/tidings sim results --out docs/results
+results: build              ## regenerates bench/experiments for all papers and questions
+	./target/release/tidings sim results --out bench/experiments

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Writes the records in these files into the table of docs/results/serf.md.
+"""Writes the records in these files into the table of bench/cluster/results.md.
 
-  bench/page.py docs/results/serf.md bench/results/FILE.jsonl
+  bench/page.py bench/cluster/results.md bench/results/FILE.jsonl
 
 Rows that were not measured again stay as they are, with their releases.
 """

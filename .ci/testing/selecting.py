@@ -18,6 +18,7 @@ from .building import CHECKOUT, Program, Workspace
 NOT_COMPILED = [
     ".github",
     "bench",
+    "design",
     "docs",
     "fuzz",
     "models",

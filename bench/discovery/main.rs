@@ -145,7 +145,7 @@ fn halve(mut agents: Vec<Agent>, services: usize) {
     println!(
         "DNS in the next 20 s. After {settled:.1?}, none returns a service of a killed agent ({services} services)."
     );
-    println!("A silent host closes no port: [the comparison with Serf](serf.md) has its times.");
+    println!("A silent host closes no port: [the comparison with Serf](../cluster/results.md) has its times.");
 }
 
 /// Memory for requests that wait for a change, and which of them a change wakes.

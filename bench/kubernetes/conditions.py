@@ -21,7 +21,7 @@ PAGE = """# The Kubernetes reporter
 
 Written by `make bench-kubernetes`, with {release}: \
 kube-apiserver {version}, {nodes} Nodes with an agent each, and
-three more agents with a [reporter](../guides/kubernetes-reporter.md) each, on loopback on a machine
+three more agents with a [reporter](../../docs/guides/kubernetes.md) each, on loopback on a machine
 with {cores} cores. The agents have default timers, and the reporters have the arguments and rights
 of the manifests. No kubelet ran.
 
@@ -33,7 +33,7 @@ Node shows `TidingsAgentFailed=True`. The reads are 50 ms apart.
 {rows}
 
 A silent host takes longer by design: it may only be paused, so gossip waits for
-[`pause_tolerated`](../internals/protocol/detection.md#the-deadline), which is 5 s.
+[`pause_tolerated`](../../design/protocol/detection.md#the-deadline), which is 5 s.
 """
 
 

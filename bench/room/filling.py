@@ -45,7 +45,7 @@ Then the second agent is killed, and must start again under its cap.
 Memory is in MiB. *Calculated* is what the second agent shows for the keyspace, and *measured* is \
 the growth of its anonymous resident memory.
 A peak is the highest resident memory of any agent, including its program.
-[The limits](../internals/protocol/state.md#memory) explain where writes stop.
+[The limits](../../design/protocol/state.md#memory) explain where writes stop.
 
 Measured by `make bench-room` with {release()}, on \
 {os.cpu_count()} cores that the agents and the clients share.

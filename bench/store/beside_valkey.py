@@ -244,7 +244,7 @@ replies.
 the cache. Those of [Commands](#commands-beside-kvrocks) come from
 fewer keys, which do fit, and only serve to compare commands and systems.
 Releases before 0.6.0 lack \
-[the index and the ledger](../internals/store.md#the-index-and-the-ledger), \
+[the index and the ledger](../../design/store.md#the-index-and-the-ledger), \
 which add some work to each write.
 """ + "".join(f"\n## {title}\n\n{text}" for title, text in sections.items())
 

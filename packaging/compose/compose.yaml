@@ -1,5 +1,5 @@
 # Three agents with locks and a store, and a web application that counts its visits there.
-# It is for development: gossip is not encrypted. See docs/start/developing.md.
+# It is for development: gossip is not encrypted. See docs/start/installing.md.
 name: tidings
 
 x-agent: &agent

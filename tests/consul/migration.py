@@ -37,7 +37,7 @@ service {
   }
 }
 """
-# What docs/reference/trial-cluster.md leaves in the settings.
+# What docs/operating/without-setup.md leaves in the settings.
 INSTALLED_SETTINGS = """
 data_dir = "{directory}/tidings"
 cluster = "production"

@@ -1,4 +1,4 @@
-"""Follows the first section of docs/start/developing.md. tests/machine runs the containers."""
+"""Follows the first section of docs/start/installing.md. tests/machine runs the containers."""
 
 from tests.harness import Host, add_switches, peers, require, steps, wait
 
@@ -8,7 +8,7 @@ def main() -> None:
     peers.offer("dig", "valkey-cli")
     laptop = Host("laptop", "10.0.0.1")
 
-    for label, command, expected in steps("start/developing"):
+    for label, command, expected in steps("start/installing#an-agent-for-development"):
         if label == "agent":
             log = laptop.start("agent", command.split()).log
             wait("the agent has started", lambda log=log: "started" in log.read_text())

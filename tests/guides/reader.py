@@ -62,14 +62,14 @@ def follow(page):
     subprocess.run(["mount", "--bind", "etc", "/etc"], check=True)
     run(BEFORE)
     run("systemctl restart tidings")
-    for _, first, second in steps(f"guides/{page}"):
+    for _, first, second in steps(f"guides/integrations#{page}"):
         if first.startswith("/etc/"):
             path = pathlib.Path(first)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(second)
         else:
             run(first, second)
-    print(f"docs/guides/{page}.md works as written")
+    print(f"the guide for {page} works as written")
 
 
 follow(sys.argv[1])

@@ -1,4 +1,4 @@
-"""Follows docs/start/two-sites.md on fresh hosts, and checks what each site grants the other."""
+"""Follows docs/guides/sites.md on fresh hosts, and checks what each site grants the other."""
 
 from tests.harness import add_switches, require, wait
 
@@ -22,7 +22,7 @@ def check_expired_gateway(me: Operator) -> None:
 def main() -> None:
     add_switches()
     install(ADDRESSES)
-    me = Operator("start/two-sites")
+    me = Operator("guides/sites#two-sites-for-production")
     print(me.follow("setup finish west"))
     wait("the sites meet", lambda: "reaches west" in me.type("tidings setup finish east"), 0.5)
     me.follow("kv get")
@@ -42,7 +42,7 @@ def main() -> None:
     me.type("scp east/hosts/e1/wan-authorities.txt root@e1:/etc/tidings/")
     me.type("ssh root@e1 systemctl reload tidings")
     wait("w4 is out", lambda: "west does not answer" in me.type("tidings sites"), 0.5)
-    print("docs/start/two-sites.md works as written")
+    print("docs/guides/sites.md works as written")
 
 
 main()

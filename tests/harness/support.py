@@ -55,10 +55,27 @@ def request(addr, method, path, body=None, headers={}):
         connection.close()
 
 
+def manual(page: str) -> str:
+    """The text of a page, such as `guides/store`, or of one section: `guides/integrations#vault`."""
+    name, _, anchor = page.partition("#")
+    text = (CHECKOUT / "docs" / f"{name}.md").read_text()
+    if not anchor:
+        return text
+
+    # A single `#` is left out, because comments and prompts in code begin with it too.
+    headings = list(re.finditer(r"^(##+) (.*)$", text, re.M))
+    for index, heading in enumerate(headings):
+        if re.sub(r"[^\w-]", "", heading[2].lower().replace(" ", "-")) == anchor:
+            later = headings[index + 1 :]
+            ends = (other.start() for other in later if len(other[1]) <= len(heading[1]))
+            return text[heading.start() : next(ends, len(text))]
+    raise LookupError(f"docs/{name}.md has no section {anchor}")
+
+
 def steps(page):
     """The files and commands of a page, in order: (path, text) and (command, expected output). Before
     them is the rest of the line that opens the block, such as the name of a host."""
-    text = (CHECKOUT / "docs" / f"{page}.md").read_text()
+    text = manual(page)
     blocks = re.findall(r"^( *)```(\w*) ?(.*?)\n(.*?)^ *```$", text, re.M | re.S)
     for indent, kind, rest, block in blocks:
         lines = [line.removeprefix(indent) for line in block.splitlines()]

@@ -9,7 +9,7 @@ from tests.harness import PREFERRED, Agent, Host, add_switches, call, toml, wait
 from . import security
 from .guide import AGENT_SETTINGS
 
-# What docs/reference/trial-cluster.md leaves in the settings.
+# What docs/operating/without-setup.md leaves in the settings.
 INSTALLED_SETTINGS = {
     "data_dir": "/var/lib/tidings",
     "cluster": "production",

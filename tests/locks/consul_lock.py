@@ -21,7 +21,7 @@ wait
 
 class ConsulLock(Client):
     name, program, slots = "consul lock", "scheduler", 1
-    guide = Guide("consul-lock")
+    guide = Guide("consul-lock", "guides/locks#scripts-that-use-consul-lock")
 
     def settings(self) -> list[dict[str, Any]]:
         """The rest is only for semaphores."""

@@ -10,9 +10,11 @@ AGENT_SETTINGS = "/etc/tidings/agent.toml"
 
 
 class Guide:
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, page: str = "") -> None:
+        """Without a page, the guide is the section of that name among the integrations."""
+        page = page or f"guides/integrations#{name}"
         self.name, self.secret = name, "SECRET"
-        self.steps = [(first, second) for _, first, second in steps(f"guides/{name}")]
+        self.steps = [(first, second) for _, first, second in steps(page)]
 
     def settings(self) -> list[dict[str, Any]]:
         """Each block of settings for the agent."""

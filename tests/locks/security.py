@@ -10,7 +10,7 @@ from tests.harness.access import make_certificates, management_file
 
 from .guide import Guide
 
-MANUAL = Guide("../operating/acl")
+MANUAL = Guide("acl", "operating/acl")
 # Only the test knows this port, so a program that ignores its settings for HTTPS reaches nothing.
 PLAIN = "127.0.0.1:8510"
 

@@ -78,7 +78,7 @@ def run_production_container(guest: Guest, image: str) -> None:
 
 
 def run_throwaway_container(guest: Guest) -> None:
-    [(command, _)] = commands("start/developing", "container")
+    [(command, _)] = commands("start/installing#an-agent-for-development", "container")
     guest.run(command)
     guest.wait_for("curl -sf localhost:8500/readyz")
 
@@ -93,7 +93,7 @@ def run_throwaway_container(guest: Guest) -> None:
 
 def run_compose(guest: Guest) -> None:
     guest.run(BUSYBOX)
-    for command, expected in commands("start/developing", "compose"):
+    for command, expected in commands("start/installing#an-agent-for-development", "compose"):
         # `up --wait` prints nothing about a container that does not become healthy.
         logs = "{ docker compose ps --all; docker compose logs --tail 20; false; }"
         printed = guest.run(f"cd /usr/share/tidings/compose && timeout 480 {command} || {logs}")

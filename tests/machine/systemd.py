@@ -119,7 +119,7 @@ def serve_other_names() -> None:
 
 def try_dns(guest: Guest) -> None:
     threading.Thread(target=serve_other_names, daemon=True).start()
-    guest.write(*file_of("guides/haproxy", "tidings-dns.service"))
+    guest.write(*file_of("guides/integrations#haproxy", "tidings-dns.service"))
     guest.run("rm -f /etc/resolv.conf; systemctl enable --now tidings-dns")
 
     for path, text in RESOLVERS.items():

@@ -63,7 +63,7 @@ fn head() -> io::Result<String> {
     Ok(format!(
         "# The storage engine of the store
 
-Written by `make bench-engine` ([how](../../bench/README.md)), with Tidings {version}. Do not edit this page by hand. The machine had {cores} cores
+Written by `make bench-engine` ([how](../README.md)), with Tidings {version}. Do not edit this page by hand. The machine had {cores} cores
 ({model}) and a load average of {load}. Rates and times suffer from other load; counts and bytes do not.
 
 The store keeps its records with fjall 3. Here a process writes through the store's own `disk` module, in batches of {BATCH_WRITES}

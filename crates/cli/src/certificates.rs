@@ -24,7 +24,7 @@ pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
     }
     let report: Signatures = read_json(&json)?;
     if report.certificate.is_none() {
-        return print_line("signatures are off at this agent: see docs/operating/signatures.md");
+        return print_line("signatures are off at this agent: see docs/operating/certificates.md");
     }
     let header = ["NAME", "MODE", "AUTHORITY", "EXPIRES", "ROLES", "SERVICES"];
     print_line(&table(&header, report.members.iter().flatten().map(member_row).collect()))?;

@@ -68,7 +68,7 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let (missing, asked) = (results.missing.len(), counted(results.asked, "member"));
     let nobody_handles = results.missing.iter().all(|it| it.reason == Reason::NoHandler.as_str());
     let advice = match results.answered == 0 && nobody_handles {
-        true => ": add a handler (docs/guides/queries.md), or try `tidings query ping`",
+        true => ": add a handler (docs/guides/events.md), or try `tidings query ping`",
         false => "",
     };
     Err(Failure::Failed(format!("{missing} of {asked} did not answer{advice}")))

@@ -13,7 +13,7 @@ use tidings_server::{checks, enrolment, os, text};
 use super::{Daemon, counted, plain, print, print_json, print_line, to_json};
 
 const SERF_ADVICE: &str = "event_handlers is a setting of Serf, whose files an agent does not read: \
-    write a [[handlers]] table for each in the settings file (docs/guides/handlers.md#coming-from-serf)";
+    write a [[handlers]] table for each in the settings file (docs/guides/events.md#coming-from-serf)";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

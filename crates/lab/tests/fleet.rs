@@ -1,5 +1,5 @@
 //! Runs `scenarios/fleet.toml` at several sizes. With `SOAK=1` and `--nocapture`, the tests print the
-//! figures of `docs/results/fleet-simulated.md`.
+//! figures of `tests/results/fleet-simulated.md`.
 
 use std::time::Duration;
 

@@ -72,7 +72,7 @@ impl Default for Limits {
     }
 }
 
-/// The newest version of the protocol that this release understands. `docs/compatibility.md` says
+/// The newest version of the protocol that this release understands. `docs/operating/upgrading.md` says
 /// when to raise it.
 pub const PROTOCOL: u8 = 5;
 /// Bytes of a key, which is not empty. A write of a longer one is refused.

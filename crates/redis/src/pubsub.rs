@@ -1,4 +1,4 @@
-//! The commands of pub/sub, as `docs/reference/pubsub.md` describes them.
+//! The commands of pub/sub, as `docs/reference/redis.md` describes them.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! The partitioned store: a ring of owners, quorums, hints, repair and the removal of tombstones.
 //!
 //! [`Store`] is a state machine. It has no clock, no sockets and no random source, and reads its
-//! disk only through [`Disk`]. `docs/internals/store.md` explains its rules. Each module uses only
+//! disk only through [`Disk`]. `design/store.md` explains its rules. Each module uses only
 //! those above it:
 //!
 //! | module | contains |

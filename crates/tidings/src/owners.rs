@@ -134,7 +134,7 @@ impl Owners {
     }
 }
 
-// docs/library/owners.md specifies all that follows. Any change would move the keys of programs.
+// docs/library/sharding.md specifies all that follows. Any change would move the keys of programs.
 
 #[derive(Clone, Debug)]
 struct Candidate {

@@ -1,4 +1,4 @@
-//! Checks that the tests that `docs/internals/failures.md` names for each known failure of gossip
+//! Checks that the tests that `tests/known-failures.md` names for each known failure of gossip
 //! systems exist.
 
 use std::fs;
@@ -6,7 +6,7 @@ use std::fs;
 #[test]
 fn every_failure_names_tests_that_exist() {
     let root = crate::root();
-    let page = fs::read_to_string(root.join("docs/internals/failures.md")).expect("the page");
+    let page = fs::read_to_string(root.join("tests/known-failures.md")).expect("the page");
     let is_row = |line: &&str| line.starts_with("| ") && !line.starts_with("| what happened");
     let rows: Vec<&str> = page.lines().filter(is_row).collect();
     let mut named = 0;

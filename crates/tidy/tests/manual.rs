@@ -57,7 +57,8 @@ fn named_pages(text: &str) -> Vec<&str> {
     let in_path = |c: char| c.is_ascii_alphanumeric() || "/-_.#".contains(c);
     let words = text.split(|c| !in_path(c)).map(|word| word.trim_end_matches('.'));
     let ours = words.filter(|word| !word.starts_with("//"));
-    let paths = ours.filter_map(|word| Some(&word[word.find("docs/")?..]));
+    let start = |word: &str| ["docs/", "design/"].iter().find_map(|folder| word.find(folder));
+    let paths = ours.filter_map(|word| Some(&word[start(word)?..]));
     paths.filter(|path| path.contains(".md") || path.ends_with(".svg")).collect()
 }
 
@@ -91,11 +92,11 @@ fn every_link_and_every_named_page_exists() {
 #[test]
 fn an_index_lists_every_page() {
     let docs = root().join("docs");
-    let mut listed = vec![docs.join("README.md")];
-    for index in [docs.join("README.md"), docs.join("results/README.md")] {
-        let text = fs::read_to_string(&index).unwrap();
-        listed.extend(links(&text).iter().map(|target| index.with_file_name(target)));
-    }
+    let index = docs.join("README.md");
+    let text = fs::read_to_string(&index).unwrap();
+    let files = links(&text).into_iter().filter_map(|target| target.split('#').next());
+    let listed: Vec<_> = files.chain(["README.md"]).map(|file| docs.join(file)).collect();
+
     let pages = texts(&docs).into_iter().map(|(path, _)| path);
     let missing: Vec<_> = pages.filter(|it| is_markdown(it) && !listed.contains(it)).collect();
     assert!(missing.is_empty(), "no index lists {missing:?}");
@@ -106,8 +107,9 @@ fn every_page_of_results_names_its_release() {
     let names_release =
         |page: &str| page.split("Tidings ").skip(1).any(|rest| rest.starts_with(char::is_numeric));
 
-    let unnamed: Vec<_> = texts(&root().join("docs/results"))
+    let unnamed: Vec<_> = ["bench", "tests/results"]
         .into_iter()
+        .flat_map(|folder| texts(&root().join(folder)))
         .filter(|(path, _)| is_markdown(path) && !path.ends_with("README.md"))
         .filter_map(|(path, page)| (!names_release(&page)).then_some(path))
         .collect();

@@ -5,8 +5,9 @@ use std::path::Path;
 use crate::manual::texts;
 use crate::root;
 
-/// The page that lists the hidden names, and says what to type at older releases.
-const EXEMPT: &str = "docs/compatibility.md";
+/// These pages list the hidden names, and say what to type at older releases.
+const EXEMPT: &str = "docs/operating/upgrading.md";
+const UPGRADE_STEPS: &str = "UPGRADING.md";
 
 /// These count after `tidings`, and at the start of quoted code.
 const HIDDEN: [(&str, &[&str]); 11] = [
@@ -67,7 +68,9 @@ fn reaches_users(path: &Path) -> bool {
     let is_shipped = ["monitoring", "packaging"].iter().any(|folder| path.starts_with(folder));
     let is_page = path.extension().is_some_and(|extension| extension == "md");
 
-    (is_source || is_shipped || is_page) && path != Path::new(EXEMPT)
+    let is_exempt = [EXEMPT, UPGRADE_STEPS].map(Path::new).contains(&path);
+
+    (is_source || is_shipped || is_page) && !is_exempt
 }
 
 fn hidden_names(text: &str) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! The figures of the README are taken from the pages in `docs/results`.
+//! The figures of the README are taken from the results in `bench/`.
 //! `REWRITE=1 cargo test -p tidings-tidy readme` writes them anew.
 
 use std::fs;
@@ -21,25 +21,25 @@ enum Cells {
 const FIGURES: &[Figure] = &[
     Figure {
         says: "100 agents know that one was killed, s",
-        page: "serf",
+        page: "cluster",
         peer: "Serf",
         cells: Cells::Columns("100 | kill -9 known to all, s", [1, 0]),
     },
     Figure {
         says: "50 agents know that a host is silent, s",
-        page: "serf",
+        page: "cluster",
         peer: "Serf",
         cells: Cells::Columns("50 | silent host declared failed by all, s", [1, 0]),
     },
     Figure {
         says: "memory (RSS) of an idle agent, MiB",
-        page: "serf",
+        page: "cluster",
         peer: "Serf",
         cells: Cells::Columns("100 | idle RSS, MiB", [1, 0]),
     },
     Figure {
         says: "traffic of an agent while 30 of 100 keep freezing, B/s",
-        page: "serf",
+        page: "cluster",
         peer: "Serf",
         cells: Cells::Columns("100 | 30 agents freeze, UDP and TCP, B/s per agent", [1, 0]),
     },
@@ -105,7 +105,7 @@ const FIGURES: &[Figure] = &[
 impl Figure {
     fn row(&self) -> String {
         let Figure { says, page, peer, cells } = self;
-        let path = format!("docs/results/{page}.md");
+        let path = format!("bench/{page}/results.md");
         let text = fs::read_to_string(root().join(&path)).expect(&path);
 
         let [ours, theirs] = match cells {

@@ -157,7 +157,7 @@ fn the_advice_for_a_huge_cluster_names_the_limit_and_sites() {
 
 #[test]
 fn the_costs_of_services_follow_the_measurements_with_signatures() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/results/fleet.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../bench/fleet/results.md");
     let page = std::fs::read_to_string(path).unwrap();
     let advice = text(&["advise", "--need", "discovery", "--nodes", "200"]);
 

@@ -338,7 +338,7 @@ fn validate_finds_queries_that_are_taken_and_the_handlers_of_serf() {
     has(&taken, "0 errors and 2 warnings");
     host.write("serf.json", r#"{"event_handlers": ["a.sh"], "tags": {"role": "web"}}"#);
     let of_serf = problems("serf.json");
-    has(&of_serf, "[[handlers]] table for each in the settings file (docs/guides/handlers.md");
+    has(&of_serf, "[[handlers]] table for each in the settings file (docs/guides/events.md");
     has(&of_serf, "1 error and 0 warnings");
 }
 

@@ -152,10 +152,10 @@ fn text_output_shows_the_margin_and_gives_no_guarantee() {
     }
 }
 
-/// docs/operating/plan.md: each row of its tables, as printed.
+/// docs/operating/simulator.md: each row of its tables, as printed.
 #[test]
 fn the_documented_tables_match_the_output() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operating/plan.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operating/simulator.md");
     let page = std::fs::read_to_string(page).unwrap();
     let rows = page.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
     let mut held = 0;

@@ -133,7 +133,7 @@ fn a_keyspace_is_declared_once_and_holds_everywhere() {
 #[test]
 fn what_needs_consensus_is_refused_with_the_reason() {
     let a = Agent::start("a", &[]);
-    let reason = "docs/concepts/gossip-or-consensus.md";
+    let reason = "docs/concepts/consistency.md";
     let line =
         one_line_failure(&run_with(&a, &["keyspace", "set", "x", "--consistency", "strong"]), 2);
     assert!(line.contains(reason) && line.contains("consensus"), "{line}");

@@ -73,7 +73,7 @@ pub(super) fn delegate(flags: &Delegate) -> Result<(), Failure> {
     print_issuers(&[issuer])?;
     print_line(&format!(
         "\nnext: copy {file} and {authorities} to two or three agents with HTTPS, let their user \
-         read the key (mode 0640), and restart them with issuer_key; see docs/reference/issuers.md"
+         read the key (mode 0640), and restart them with issuer_key; see docs/operating/without-setup.md"
     ))
 }
 

@@ -82,7 +82,7 @@ fn roles(
     for role in others.into_iter().filter(|role| had(*role)) {
         files.warn(NODE_CERT, &format!(
             "loses the role {role}: hand over before you deploy it; its earlier certificate stays \
-             valid (docs/operating/rotating.md)"
+             valid (docs/operating/certificates.md)"
         ));
     }
     Ok(roles)

@@ -91,7 +91,7 @@ impl Folder {
         }
         Err(failed(&self.path(AUTHORITY))(
             "this command needs that folder: put it back, or link it; if it is lost, see \
-             docs/operating/rotating.md",
+             docs/operating/certificates.md",
         ))
     }
 

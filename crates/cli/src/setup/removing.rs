@@ -180,7 +180,7 @@ fn print_tasks(
         output.task(&format!("then: run `. {}` in each open shell", quoted(&folder.path(ENV))))?;
     }
     if !wiped && removed.iter().any(|host| host.gateway) {
-        output.task("then: change the keyring of the pool (docs/operating/rotating.md)")?;
+        output.task("then: change the keyring of the pool (docs/operating/certificates.md)")?;
     }
     if inventory.state.rotation.is_some() {
         output.task("then: finish the rotation that is under way")?;

@@ -28,7 +28,7 @@ impl TlsCertificates {
     ) -> Result<TlsCertificates, Failure> {
         let refused = |why: String| {
             Failure::Failed(format!(
-                "no certificate was written: {why}; docs/operating/rotating.md shows how to rotate \
+                "no certificate was written: {why}; docs/operating/certificates.md shows how to rotate \
                  tls-authority"
             ))
         };

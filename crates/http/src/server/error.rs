@@ -73,8 +73,7 @@ impl ApiError {
         } else {
             "this agent was built without the feature `consensus`"
         };
-        let text =
-            format!("{what} needs consensus: {advice}; see docs/concepts/gossip-or-consensus.md");
+        let text = format!("{what} needs consensus: {advice}; see docs/concepts/consistency.md");
         ApiError::new(StatusCode::NOT_IMPLEMENTED, text)
     }
 }

@@ -16,7 +16,7 @@ fn a_read_names_the_writes_of_its_session_that_are_missing() {
 #[test]
 fn a_request_that_needs_consensus_is_refused_with_the_reason() {
     let a = Agent::start("a", &[]);
-    let reason = "docs/concepts/gossip-or-consensus.md";
+    let reason = "docs/concepts/consistency.md";
     for (method, path) in [
         ("GET", "/v1/tidings/kv/kv/k?consistency=linearizable"),
         ("PUT", "/v1/tidings/kv/kv/k?cas=0"),

@@ -349,7 +349,7 @@ impl fmt::Display for PolicyError {
             PolicyError::Strong { asked } => write!(
                 f,
                 "consistency {asked:?} needs consensus: gossip can provide eventual or causal; put \
-                 such keys under a strong prefix; see docs/concepts/gossip-or-consensus.md"
+                 such keys under a strong prefix; see docs/concepts/consistency.md"
             ),
         }
     }
@@ -399,9 +399,7 @@ mod tests {
             let error = Policy::default().set("consistency", asked).unwrap_err();
             assert_eq!(error, PolicyError::Strong { asked: asked.to_owned() });
             let text = error.to_string();
-            assert!(
-                text.contains("consensus") && text.contains("docs/concepts/gossip-or-consensus.md")
-            );
+            assert!(text.contains("consensus") && text.contains("docs/concepts/consistency.md"));
         }
         let error = Policy::default().set("consistency", "maybe").unwrap_err();
         assert_eq!(error.to_string(), "consistency \"maybe\": expected eventual or causal");

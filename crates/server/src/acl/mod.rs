@@ -1,5 +1,5 @@
 //! Keeps policies, roles and tokens, and says what a secret allows. Every agent has all of them, so a
-//! check asks no other member. `docs/internals/acl.md` explains the design.
+//! check asks no other member. `design/acl.md` explains the design.
 //!
 //! | files | job |
 //! |---|---|

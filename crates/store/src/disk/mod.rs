@@ -2,7 +2,7 @@
 //!
 //! The [`Reader`] belongs to the thread of the store, and the [`Writer`] to one that may block.
 //! A [`Pool`] fetches what the reader would have to wait for.
-//! `docs/internals/store-files.md` explains the files. Every error begins with the path.
+//! `design/store-files.md` explains the files. Every error begins with the path.
 
 // The formats of the files.
 mod blocks;

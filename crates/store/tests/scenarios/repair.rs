@@ -101,7 +101,7 @@ fn each_kind_of_repair_contributes() {
 }
 
 #[test]
-#[ignore = "writes docs/results/store-repair.md"]
+#[ignore = "writes tests/results/store-repair.md"]
 fn write_the_page() {
     let mut page = INTRODUCTION.replace("VERSION", env!("CARGO_PKG_VERSION"));
     for (outage, title) in [
@@ -130,14 +130,14 @@ fn write_the_page() {
             .unwrap();
         }
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/results/store-repair.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/results/store-repair.md");
     std::fs::write(path, page).unwrap();
 }
 
 const INTRODUCTION: &str = "# What each kind of repair contributes
 
 Written by `make results-store`, with Tidings VERSION, from simulated stores in virtual time, so the hardware does not matter. Each figure is the mean
-of five seeds. [The store's rules](../internals/store.md#repair) describe the three kinds of repair.
+of five seeds. [The store's rules](../../design/store.md#repair) describe the three kinds of repair.
 
 Five members with default settings hold 2,000 keys with values of 100 bytes, in three copies. A packet takes up to 2 ms, and a commit
 up to 3 ms. One member misses a write of every key, and then returns. For the next 60 s, random members get 50 reads a second at R = 1

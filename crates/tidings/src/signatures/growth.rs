@@ -114,7 +114,7 @@ pub(crate) async fn aside_if_large<T: Send + 'static>(
 
 /// How to need fewer revocations.
 pub const WIPED: &str = "A host whose disk is wiped needs no revocation";
-const MANUAL: &str = "docs/reference/files.md";
+const MANUAL: &str = "docs/reference/settings.md";
 const LARGE_FILES_PROTOCOL: u8 = 5;
 /// A change of the authority takes a week if hosts enrol. This leaves that time at 2,000 revocations a day.
 const PERCENT_WARNED: u64 = 50;

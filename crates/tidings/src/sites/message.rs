@@ -1,4 +1,4 @@
-//! The messages between a node and a gateway, and their encoding. `docs/internals/sites.md` lists
+//! The messages between a node and a gateway, and their encoding. `design/sites.md` lists
 //! them. A later release may append fields to each, which this one ignores.
 
 use std::sync::Arc;

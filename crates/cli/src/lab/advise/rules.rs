@@ -129,13 +129,13 @@ pub(super) struct Advice {
     pub(super) reasons: Vec<String>,
 }
 
-const GUIDE: &str = "docs/concepts/gossip-or-consensus.md";
+const GUIDE: &str = "docs/concepts/consistency.md";
 const STORE: &str = "docs/guides/store.md";
 const RAFT: &str = "docs/operating/consensus.md";
-const DETECTION: &str = "docs/internals/protocol/detection.md";
-const MEMBERSHIP: &str = "docs/internals/protocol/membership.md";
-const STATE: &str = "docs/internals/protocol/state.md";
-const EVENTS: &str = "docs/internals/protocol/dissemination.md";
+const DETECTION: &str = "design/protocol/detection.md";
+const MEMBERSHIP: &str = "design/protocol/membership.md";
+const STATE: &str = "design/protocol/state.md";
+const EVENTS: &str = "design/protocol/dissemination.md";
 
 /// The recommendation for a need without other requirements.
 struct Rule {

@@ -14,7 +14,7 @@ pub(super) fn costs(nodes: u64) -> String {
 }
 
 const INSTANCES_PER_NODE: u64 = 20;
-/// The memory of an instance on another agent. A test compares it with docs/results/fleet.md.
+/// The memory of an instance on another agent. A test compares it with bench/fleet/results.md.
 const INSTANCE_BYTES: u64 = 2600;
 /// The traffic of a change for each member, from the same page.
 const CHANGE_BYTES: u64 = 600;

@@ -44,7 +44,7 @@ pub(crate) enum Sim {
     Question(question::Flags),
     /// Synchronise two replicas that differ, and print the cost.
     Reconcile(reconcile::Flags),
-    /// Write the pages of docs/results.
+    /// Write a page of results for each paper, and one for the questions.
     #[command(hide = true)]
     Results(results::Flags),
 }

@@ -2,7 +2,7 @@
 //!
 //! It is still one value that merges. The record of its key, the *head*, keeps the writers and what
 //! they have seen. Only batches move elements from there into pieces, so an unordered edit changes
-//! just the head. `docs/internals/pieces.md` has the rules.
+//! just the head. `design/pieces.md` has the rules.
 
 mod moving;
 mod selection;

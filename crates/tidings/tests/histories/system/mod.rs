@@ -1,5 +1,5 @@
 //! Histories of the whole system: gossip, Raft, the store and signatures, under faults that destroy
-//! data too. `docs/results/system.md` has the rules and their excuses.
+//! data too. `tests/results/system.md` has the rules and their excuses.
 //!
 //! | module | contains |
 //! |---|---|
@@ -86,7 +86,7 @@ const RARE: &[&str] = &[
     "takeovers",
 ];
 
-/// The shares of seeds in `docs/results/system.md`, with room for their error. No seed may need an
+/// The shares of seeds in `tests/results/system.md`, with room for their error. No seed may need an
 /// excuse that is not listed.
 const USUAL_EXCUSES: [(Excuse, f64); 9] = [
     (Excuse::ClockPastLease, 0.007),
