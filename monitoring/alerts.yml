@@ -32,8 +32,8 @@ groups:
         annotations:
           summary: "Agents of {{ $labels.job }} that see at most half of the cluster: {{ $value }}."
           action: >-
-            Compare `tidings members` on several hosts, and repair the network between the sides.
-            If they were never one cluster, use `tidings join ADDRESS`.
+            Compare `tidings members` on several hosts, and repair the network partition.
+            If the sides were never one cluster, use `tidings join ADDRESS`.
 
       # A member that stops cleanly has left, not failed. The rule above must come first.
       # Agents before 0.6 do not count the ordinary losses of autoscaled hosts.
@@ -111,10 +111,11 @@ groups:
         for: 10m
         labels: {severity: warning, problem: store_copies_missing}
         annotations:
-          summary: "Partitions of the store of {{ $labels.job }} that lack a copy: {{ $value }}."
+          summary: "Partitions of the store of {{ $labels.job }} that lack a replica: {{ $value }}."
           action: >-
-            Another loss may end their quorum. Start the members that `tidings ring status` names.
-            One that has lost its data directory needs `tidings ring commit`.
+            They may lose their quorum if another member fails. Start the members that
+            `tidings ring status` names. If one has lost its data directory, run
+            `tidings ring commit`.
 
       - alert: TidingsStoreFull
         expr: count by (job) (tidings_store_full == 1)
@@ -166,8 +167,8 @@ groups:
         annotations:
           summary: "Voters in {{ $labels.job }} that do not answer the leader: {{ $value }}."
           action: >-
-            Another loss may end the quorum. Start the voters that `tidings consensus status` names,
-            or replace them with `tidings consensus voters set`.
+            Raft may lose its quorum if another voter fails. Start the voters that
+            `tidings consensus status` names, or replace them with `tidings consensus voters set`.
 
       - alert: TidingsSlowSpread
         expr: |

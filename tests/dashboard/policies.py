@@ -58,7 +58,7 @@ def test(user: User) -> None:
     tab.sees("payroll", "Alarms")
     tab.click("button", "Change token")
     sign_in(tab, token)
-    tab.sees("may not read the verdict", within="h1")
+    tab.sees("may not read the health status", within="h1")
     look("overview", "guarded", "web", "shop/")
     user.run_commands(tab, omits="payroll")
     follow(tab, "web")

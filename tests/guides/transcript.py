@@ -14,7 +14,7 @@ VARYING = {
     "duration": r"[\d.]+ ms\b",
     "size of the Raft log": r"(?<=Raft log \()\d+",
     "elected voter": r"(?<=leader )n\d",
-    "majority of the owners": r"(?<= at )[23](?= owners$)",
+    "majority of the owners": r"(?<= at )[23](?= replicas$)",
     # The order of a key's owners depends on their random ids.
     "silent owners": r"n1 does not answer; n3|n3 does not answer; n1",
 }

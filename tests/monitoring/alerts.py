@@ -189,7 +189,7 @@ class Scene:
             },
             "consensus_no_quorum",
         )
-        require(self.verdict(PLAIN) == "No agent gives a verdict", "a dead cluster has no verdict")
+        require(self.verdict(PLAIN) == "No agent reports", "a dead cluster has no verdict")
 
     def expect_silence(self, what: str) -> None:
         """No alert is even pending for three seconds, in which all agents answered."""

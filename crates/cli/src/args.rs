@@ -48,10 +48,10 @@ pub(crate) enum Command {
     /// Register and deregister the services of an agent.
     #[command(subcommand)]
     Service(super::service::Service),
-    /// Take a node or a service out of lookups for a while.
+    /// Take a node or a service out of service discovery for a while.
     #[command(subcommand)]
     Maintenance(super::maintenance::Maintenance),
-    /// Show what is wrong, what to do about it, and the state of this agent.
+    /// Show the cluster's health status, what to do about each problem, and this agent's state.
     Status(status::Flags),
     /// Show how the latest write of a key reached each member, and who deleted it.
     Trace(receipt::Trace),
@@ -61,15 +61,15 @@ pub(crate) enum Command {
     Why(why::Flags),
     /// Estimate the round trip between two members.
     Rtt(rtt::Flags),
-    /// Show the sites that the gateways know, and whether they answer.
+    /// Show the sites (datacenters) that the gateways know, and whether they answer.
     Sites(sites::Flags),
     /// Make the agent join a cluster through one of its nodes.
     Join(join::Flags),
-    /// Make the agent leave the cluster and stop. A voter first gives its place to a spare.
+    /// Make the agent leave the cluster and stop. A voter first hands its role to a spare voter.
     Leave(super::leave::Flags),
-    /// Ask whether a member may stop now without costing a quorum.
+    /// Check whether a member can stop now without the loss of a quorum.
     CanStop(super::can_stop::Flags),
-    /// Mark a failed member as having left, or all failed members.
+    /// Mark one failed member, or all of them, as having left.
     ForceLeave(force_leave::Flags),
     /// Make the agent read its settings again, and list what changed and what needs a restart.
     Reload(reload::Flags),
@@ -87,7 +87,7 @@ pub(crate) enum Command {
     /// Manage policies, roles and tokens, and import those of Consul.
     #[command(subcommand)]
     Acl(super::acl::Acl),
-    /// Add fixed tokens to an agent's file. For tokens with policies, see `acl token`.
+    /// Add static tokens to an agent's token file. For tokens with policies, see `acl token`.
     #[command(subcommand)]
     TokenFile(super::token::Token),
     /// Make and list the keys that encrypt the traffic between agents.
@@ -99,10 +99,11 @@ pub(crate) enum Command {
     /// List the encryption keys, and who lacks them. The same as `keyring list`.
     #[command(hide = true)]
     Keys(Json),
-    /// Issue and revoke the certificates with which members sign. This needs no agent.
+    /// Manage the signing CA, which issues and revokes the certificates of members. This needs no
+    /// agent.
     #[command(subcommand)]
     Authority(super::authority::Command),
-    /// List the certificates of the members, the authorities, and the protected keyspaces.
+    /// List the members' certificates, the signing CAs, and the protected keyspaces.
     Certificates(Json),
     /// Replace all keys of a protected keyspace by a new, signed version.
     Publish(super::publish::Flags),
@@ -122,7 +123,7 @@ pub(crate) enum Command {
     Snapshot(backup::Snapshot),
     /// Back up the cluster to a folder: the Raft log, the store, ACLs and all other keys.
     Backup(super::everything::Backup),
-    /// Bring back a folder of `backup`, in a new cluster or in one that is in use.
+    /// Restore a folder that `backup` wrote, into a new cluster or one that is in use.
     Restore(super::everything::Restore),
     /// Set up and operate the Raft log for locks, sessions and strong keys.
     #[cfg(feature = "consensus")]
@@ -139,7 +140,7 @@ pub(crate) enum Command {
     #[cfg(feature = "store")]
     #[command(subcommand)]
     Store(super::store::Store),
-    /// Show and change which members own the keys of the store.
+    /// Show and change which members hold the replicas of the store's keys.
     #[cfg(feature = "store")]
     #[command(subcommand)]
     Ring(super::ring::Ring),
@@ -153,7 +154,7 @@ pub(crate) enum Command {
     /// Compute sums, means, extremes and quantiles over all members.
     #[command(subcommand)]
     Aggregate(aggregate::Aggregate),
-    /// Read and change typed settings of the whole cluster, at once or in stages.
+    /// Read and change feature flags, on all nodes at once or in a staged rollout.
     #[command(subcommand)]
     Flag(flag::Flag),
     /// Read and change the tags of the agent's node.
@@ -162,13 +163,13 @@ pub(crate) enum Command {
     /// Send events to all nodes, and list the events that the agent received.
     #[command(subcommand)]
     Event(event::Event),
-    /// Ask members a query, group their answers, and name those that did not answer.
+    /// Send a query to members, group their answers, and name those that did not answer.
     Query(super::query::Flags),
     /// Print changes in the cluster as they happen.
     Monitor(monitor::Flags),
     /// Set a condition on each Kubernetes Node whose agent has failed.
     KubernetesReporter(super::kubernetes::Flags),
-    /// Show the settings that a file, flags and variables give an agent.
+    /// Show the settings that result from an agent's file, flags and environment variables.
     #[command(subcommand)]
     Config(config::Config),
     /// Check settings and service files, or translate the configuration of a Consul agent.

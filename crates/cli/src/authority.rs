@@ -25,30 +25,31 @@ const INCOMPLETE: &str =
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Make the key of a new authority, and add it to the file of authorities.
+    /// Create the key of a new signing CA, and add the CA to the authorities file.
     Init(Files),
     /// Write a key and a certificate for a node, such as `issue web-1 --service web`.
     Issue(Issue),
-    /// Make the key of an issuer, with which agents enrol hosts and renew their certificates.
+    /// Create an intermediate CA, with which agents enrol hosts and renew their certificates.
     Delegate(issuers::Delegate),
-    /// Revoke all certificates that this authority has issued for a node so far.
+    /// Revoke all certificates that this CA has issued for a node so far.
     ///
-    /// A revocation stays until its authority is replaced. A host whose disk is wiped needs none,
-    /// unless it was an administrator.
+    /// A revocation stays in the authorities file until its CA is replaced. A host whose disk is
+    /// wiped needs no revocation, unless it was an administrator.
     Revoke {
         /// Name of the node.
         #[arg(value_parser = name)]
         name: String,
-        /// Also revoke what the list beside the key lacks, such as the work of a copy of the key.
+        /// Also revoke certificates that `authority list` does not show, such as those that were
+        /// issued with a copy of the CA's key.
         #[arg(long)]
         force: bool,
-        /// NAME is an issuer: revoke it, with all that it has signed.
+        /// NAME is an intermediate CA: revoke it, and all certificates that it has signed.
         #[arg(long, conflicts_with = "force")]
         issuer: bool,
         #[command(flatten)]
         files: Files,
     },
-    /// List the certificates that this authority has issued.
+    /// List the certificates that this CA has issued.
     List {
         #[command(flatten)]
         files: Files,
@@ -69,10 +70,10 @@ pub(crate) enum Command {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Files {
-    /// The private key of the authority.
+    /// The private key of the signing CA.
     #[arg(long, value_name = "FILE", default_value = "authority.key")]
     key: PathBuf,
-    /// The public file of authorities and revocations.
+    /// The authorities file, which is public and lists the trusted CAs and their revocations.
     #[arg(long, value_name = "FILE", default_value = "authorities.txt")]
     authorities: PathBuf,
 }
@@ -89,10 +90,11 @@ pub(crate) struct Issue {
     /// A role of the node; may be repeated.
     #[arg(long, value_name = "ROLE", value_delimiter = ',', value_parser = role())]
     role: Vec<Role>,
-    /// The time after which the certificate expires [default: as before, or 365d].
+    /// The validity period of the certificate [default: as before, or 365d].
     #[arg(long = "ttl", alias = "lifetime", value_name = "TIME", value_parser = lifetime)]
     lifetime: Option<Duration>,
-    /// Keep nothing of the earlier certificate, as with --service or --role.
+    /// Do not reuse the services, roles and validity period of the node's earlier certificate.
+    /// --service and --role imply this.
     #[arg(long)]
     reset: bool,
     /// The file to write [default: NAME.cert].

@@ -48,7 +48,7 @@ pub(crate) enum Flag {
     },
     /// Roll out a new value to a percentage of the nodes. Run it again to change the percentage.
     ///
-    /// The stage stops by itself when a node that has the new value fails, unless --tolerate
+    /// The rollout stops by itself when a node that has the new value fails, unless --tolerate
     /// allows that.
     #[command(mut_arg("patterns", |it| it.help("Only zone=NAME, which is the same as --zone")))]
     Stage {
@@ -60,7 +60,7 @@ pub(crate) enum Flag {
         /// Share of the nodes, which are selected by name.
         #[arg(long, value_name = "PERCENT", default_value_t = 100.0, value_parser = percent)]
         percent: f64,
-        /// Go on until more than this share of the selected nodes have failed, at most 50
+        /// Continue until more than this share of the selected nodes have failed, at most 50
         /// [default: 0].
         #[arg(long, value_name = "PERCENT", value_parser = tolerance)]
         tolerate: Option<f64>,
@@ -76,14 +76,14 @@ pub(crate) enum Flag {
         #[command(flatten)]
         wait: Wait,
     },
-    /// End the stage: all nodes return to the old value.
+    /// End the staged rollout: all nodes return to the old value.
     Rollback {
         /// The name of the flag.
         name: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Stop the stage because something is wrong: all nodes return to the old value.
+    /// Stop the staged rollout because of a fault: all nodes return to the old value.
     Alarm {
         /// The name of the flag.
         name: String,
@@ -112,8 +112,8 @@ pub(crate) struct Wait {
     /// or a count.
     #[arg(long, value_name = "HOW_MANY", value_parser = how_many)]
     receipt: Option<String>,
-    /// How long to wait for them, such as 5s [default: three times what an update takes to reach
-    /// all nodes].
+    /// How long to wait for them, such as 5s [default: three times as long as an update takes to
+    /// reach all nodes].
     #[arg(long, value_name = "DURATION", requires = "receipt", value_parser = timeout)]
     timeout: Option<Duration>,
 }

@@ -12,10 +12,12 @@ pub(crate) struct Flags {
     /// Name of the failed member.
     #[arg(required_unless_present = "failed")]
     name: Option<String>,
-    /// Remove all failed members. Make sure first that they are gone, and not merely cut off.
+    /// Remove all failed members. Make sure first that they are gone, and not just isolated by a
+    /// network partition.
     #[arg(long, conflicts_with = "name")]
     failed: bool,
-    /// Also drop it from the list, and retire its identity; writes that only it had are lost.
+    /// Also drop it from the member list; the host can return only as a new member. Writes that
+    /// only this member had are lost.
     #[arg(long)]
     prune: bool,
 }

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 12] = [
     ("Find what is wrong", &["status", "why", "monitor", "anomalies", "trace", "rtt"]),
     ("Discover services", &["services", "service", "maintenance"]),
     ("Share keys", &["kv", "keyspace", "flag", "publish"]),
-    ("Tell or ask everyone", &["event", "query", "aggregate"]),
+    ("Broadcast and query", &["event", "query", "aggregate"]),
     ("Use locks and Raft", &["lock", "consensus"]),
     ("Use the store", &["store", "ring"]),
     ("Back up", &["backup", "restore"]),

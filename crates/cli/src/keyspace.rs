@@ -27,7 +27,7 @@ pub(crate) enum Keyspace {
         /// eventual or causal. Stronger guarantees need consensus, see `tidings advise`.
         #[arg(long, value_name = "PROMISE", value_parser = word)]
         consistency: Option<String>,
-        /// How long plain values live unless a write sets another lifetime, such as 60s; 0s: forever.
+        /// The default TTL of plain values, such as 60s. With 0s, they do not expire.
         #[arg(long = "ttl", alias = "lifetime", value_name = "TIME", value_parser = word)]
         lifetime: Option<String>,
         /// How updates travel: push, pull (for updates that can wait) or push-pull.

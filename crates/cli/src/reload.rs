@@ -12,7 +12,8 @@ use super::{block_on, plain, print_json, print_line, read_json};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
-    /// Reload even if this cuts off a live member, or drops a service, a role or a signed document.
+    /// Reload even if this disconnects a live member, or drops a service, a role or a signed
+    /// document.
     #[arg(long)]
     force: bool,
     /// Print JSON.

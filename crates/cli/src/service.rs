@@ -20,7 +20,8 @@ pub(crate) enum Service {
     /// It survives a restart if the agent has a data directory. Without a flag for a check, a
     /// service that is registered again keeps its checks.
     Register(Box<Registration>),
-    /// Remove a service of the agent. One that a file defines returns at the next reload.
+    /// Remove a service of the agent. A service that is defined in a file returns at the next
+    /// reload.
     Deregister {
         /// The id of the instance, which is its name unless it was registered with another.
         #[arg(value_parser = NonEmpty::new())]
@@ -42,7 +43,7 @@ pub(crate) struct Registration {
     /// The address at which clients reach it [default: that of the node].
     #[arg(long, value_name = "HOST")]
     address: Option<String>,
-    /// Tells apart several instances on one node [default: the name].
+    /// Distinguishes several instances on one node [default: the name].
     #[arg(long, value_parser = NonEmpty::new())]
     id: Option<String>,
     /// A tag of the service; may be repeated.

@@ -17,7 +17,8 @@ pub(crate) struct Flags {
 
 #[derive(clap::Subcommand, Debug)]
 enum Action {
-    /// Make all sites forget one whose gateways are gone, with their copies of it. Run it on a gateway.
+    /// Make all sites forget a site whose gateways are gone, and their copies of its data. Run it
+    /// on a gateway.
     Remove {
         /// Name of the site.
         name: String,

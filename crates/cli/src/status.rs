@@ -21,10 +21,11 @@ type Line = (&'static str, String);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
-    /// Print only this agent's verdict, and exit with it: 0 ok, 1 warning, 2 critical, 3 no verdict.
+    /// Print only this agent's health status, and exit with 0 (ok), 1 (warning), 2 (critical) or 3
+    /// (unknown).
     #[arg(long, conflicts_with_all = ["wait", "history", "all"])]
     check: bool,
-    /// With --check: take the verdict of all members together.
+    /// With --check: report the health status of the whole cluster.
     #[arg(long, requires = "check")]
     cluster: bool,
     /// Also show the internals of gossip, and the alarms that have ended.
@@ -33,7 +34,8 @@ pub(crate) struct Flags {
     /// Wait until all live members know the same members and have the same data.
     #[arg(long)]
     wait: bool,
-    /// How long to wait, such as 5s [default: three times what an update takes to reach all nodes].
+    /// How long to wait, such as 5s [default: three times as long as an update takes to reach all
+    /// nodes].
     #[arg(long, value_name = "DURATION", requires = "wait", value_parser = timeout)]
     timeout: Option<Duration>,
     /// Show the traffic and the spread time of the last 15 minutes.

@@ -12,9 +12,9 @@ use super::print_line;
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Token {
-    /// Add a new random token to a file of tokens, and print it.
+    /// Add a new random token to a token file, and print it.
     Add {
-        /// The file that the agent has as --http-tokens. It is created if necessary.
+        /// The token file, which the agent reads with --http-tokens. It is created if necessary.
         file: PathBuf,
         /// What the token allows: only /metrics, all reads, writes too, or also policies and tokens.
         #[arg(long, value_parser = ["metrics", "read", "write", "management"])]

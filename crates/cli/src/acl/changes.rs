@@ -11,7 +11,7 @@ use crate::flags::word;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Description {
-    /// What it is for.
+    /// A description of what it is for.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
 }
@@ -35,10 +35,10 @@ pub(crate) struct Grants {
     /// The name of a policy. Repeatable.
     #[arg(long, value_name = "NAME")]
     policy: Vec<String>,
-    /// The right to register this service, and to read all services and nodes. Repeatable.
+    /// Permission to register this service, and to read all services and nodes. Repeatable.
     #[arg(long, value_name = "NAME[:DATACENTER,...]", value_parser = service_identity)]
     service_identity: Vec<Value>,
-    /// The right to write this node, and to read all services. Repeatable.
+    /// Permission to write this node, and to read all services. Repeatable.
     #[arg(long, value_name = "NAME:DATACENTER", value_parser = node_identity)]
     node_identity: Vec<Value>,
 }

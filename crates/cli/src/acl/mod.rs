@@ -42,9 +42,10 @@ pub(crate) enum Acl {
         #[arg(long, value_name = "URL")]
         from: String,
     },
-    /// Forget old deletes, to make room. Older backups can then bring their records back.
+    /// Remove the tombstones of deleted ACL records, to make room. Restoring an older backup can
+    /// then bring those records back.
     Prune {
-        /// Keep younger deletes; at least 1d.
+        /// Remove only tombstones that are older than this; at least 1d.
         #[arg(long, value_name = "DURATION", default_value = "30d")]
         older_than: String,
     },
@@ -126,7 +127,7 @@ pub(crate) enum Token {
         #[arg(long)]
         remove: bool,
     },
-    /// Create a token with the rights and the expiry of another, and print its secret.
+    /// Create a token with the permissions and the expiry of another, and print its secret.
     Clone {
         #[command(flatten)]
         which: Which,
@@ -139,16 +140,17 @@ pub(crate) enum Token {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Shared {
-    /// Show one in full.
+    /// Show all details of one record.
     Read(Which),
-    /// List all.
+    /// List all records of this kind.
     List(Json),
-    /// Delete one on all agents.
+    /// Delete one record on all agents.
     Delete {
         /// Its name, its ID or accessor, or at least the first eight characters of that.
         #[arg(value_name = "NAME|ID")]
         id: String,
-        /// Delete this whole ID although the agent does not list it, such as to repeat a delete.
+        /// Delete the record with this full ID even if the agent does not list it, for example to
+        /// repeat a delete.
         #[arg(long)]
         force: bool,
     },

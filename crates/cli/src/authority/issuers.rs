@@ -15,7 +15,7 @@ use crate::{print_json, print_line, to_json};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Delegate {
-    /// Name of the issuer.
+    /// Name of the intermediate CA.
     #[arg(value_parser = name)]
     name: String,
     /// The hosts that it may enrol; `web-*` stands for many, and `*` for all. May be repeated.
@@ -27,14 +27,15 @@ pub(crate) struct Delegate {
     /// A service that its hosts may offer, or a pattern. May be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     service: Vec<String>,
-    /// The time after which each of its certificates expires.
+    /// The validity period of the certificates that it issues.
     #[arg(long = "ttl", alias = "lifetime", value_name = "TIME", value_parser = lifetime)]
     #[arg(default_value = "7d")]
     lifetime: Duration,
-    /// Go on although the list beside the key may lack hosts with roles.
+    /// Continue even if the CA's list of issued certificates may lack hosts with roles.
     #[arg(long)]
     force: bool,
-    /// Let the revoked names of an earlier authority end with it. Replace the enrolment tokens first.
+    /// Do not carry over the names that an earlier CA has revoked. Replace the enrolment tokens
+    /// first.
     #[arg(long, requires = "force")]
     forget_revoked: bool,
     /// The file to write [default: NAME.issuer].

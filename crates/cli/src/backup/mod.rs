@@ -95,7 +95,7 @@ pub(crate) struct Source {
     /// Name of its cluster [default: the name in the directory, or else tidings].
     #[arg(long, value_name = "NAME", requires = "data_dir")]
     cluster: Option<String>,
-    /// Save only what gossip has, without the keys of the Raft log; with --data-dir, also without
+    /// Save only gossip keys, without the keys of the Raft log; with --data-dir, also without
     /// signed keys.
     #[arg(long)]
     gossip_only: bool,

@@ -20,17 +20,17 @@ const ROUTE: &str = "/v1/tidings/consensus";
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Consensus {
-    /// Create the Raft log, once in the life of a cluster. Keep this out of start scripts.
+    /// Bootstrap Raft, once in the life of a cluster. Keep this out of start scripts.
     Init {
         #[command(flatten)]
         voters: Names,
-        /// Move the keys that gossip has under the configured prefixes into the Raft log.
+        /// Move existing gossip keys under the configured prefixes into the Raft log.
         #[arg(long)]
         import: bool,
         #[command(flatten)]
         output: Json,
     },
-    /// Show the leader, the voters and the prefixes. Exits with 1 if the Raft log needs help.
+    /// Show the leader, the voters and the prefixes. Exits with 1 if the Raft log needs attention.
     Status(Json),
     /// List the sessions, and the keys that they hold.
     Locks {
@@ -43,7 +43,7 @@ pub(crate) enum Consensus {
     /// List and add the prefixes whose keys are in the Raft log.
     #[command(subcommand)]
     Prefix(Prefix),
-    /// List the voters and spares, or choose other voters.
+    /// List the voters and spare voters, or choose other voters.
     #[command(args_conflicts_with_subcommands = true)]
     Voters {
         #[command(subcommand)]
@@ -56,9 +56,10 @@ pub(crate) enum Consensus {
         /// The file, which is replaced only by a complete backup; "-" is standard output.
         file: PathBuf,
     },
-    /// Replace a Raft log that has lost its quorum for good. This can lose writes.
+    /// Replace a Raft log that has permanently lost its quorum (disaster recovery). This can lose
+    /// writes.
     Recover(recovery::Flags),
-    /// End the wait after a recovery, once all former holders of locks have stopped.
+    /// Grant locks again after a recovery, once all former lock holders have stopped.
     AllowLocks {
         /// Do not ask for confirmation.
         #[arg(long, short)]
@@ -68,18 +69,19 @@ pub(crate) enum Consensus {
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Prefix {
-    /// Make the keys under a prefix strong, for good. Repeating it resumes it.
+    /// Make the keys under a prefix strong (kept in the Raft log), permanently. If the command is
+    /// interrupted, run it again to resume.
     Add {
         /// Such as locks/, or / for all keys.
         #[arg(value_parser = prefix)]
         prefix: String,
-        /// Move the keys that gossip has under it into the Raft log.
+        /// Move existing gossip keys under the prefix into the Raft log.
         #[arg(long)]
         import: bool,
         #[command(flatten)]
         output: Json,
     },
-    /// Give up the addition of a prefix that has not opened yet.
+    /// Cancel a `prefix add` whose prefix is not open for requests yet.
     Cancel {
         /// A prefix that `prefix list` shows as closing.
         #[arg(value_parser = prefix)]
@@ -91,14 +93,14 @@ pub(crate) enum Prefix {
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Voters {
-    /// Make exactly these members the voters. The others become spares.
+    /// Make exactly these members the voters. The others become spare voters.
     Set {
         #[command(flatten)]
         voters: Names,
         #[command(flatten)]
         output: Json,
     },
-    /// List the voters and spares.
+    /// List the voters and spare voters.
     List(Json),
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Flags {
     /// Create a Raft log without keys, because no voter has a copy and there is no backup.
     #[arg(long, conflicts_with = "from")]
     empty: bool,
-    /// Replace the Raft log even if it has a quorum; with --empty, even if a voter is away.
+    /// Replace the Raft log even if it has a quorum; with --empty, even if a voter does not answer.
     #[arg(long)]
     force: bool,
     /// Do not ask for confirmation.

@@ -34,7 +34,7 @@ pub(crate) struct Flags {
     /// Show the partitioned store while one of its members is killed and returns.
     #[arg(long, conflicts_with_all = ["nodes", "locks"])]
     store: bool,
-    /// Show three sites that answer for each other while one of them is killed and returns.
+    /// Show failover between three sites while one of them is killed and returns.
     #[arg(long, conflicts_with_all = ["nodes", "locks", "store"])]
     sites: bool,
     /// Exit after the last step, even on a terminal.

@@ -30,7 +30,8 @@ pub(crate) struct Backup {
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Restore {
-    /// A folder of `tidings backup`. Of one that --keep has filled, the newest backup is taken.
+    /// A folder that `tidings backup` wrote. If it has several backups from --keep, the newest is
+    /// restored.
     folder: PathBuf,
     /// A voter for a cluster that has no Raft log yet; may be repeated [default: as in the backup].
     #[arg(long = "voter", value_name = "NAME")]

@@ -73,8 +73,8 @@ pub(crate) enum Kv {
         /// 0.9, or a count.
         #[arg(long, value_name = "HOW_MANY", value_parser = how_many)]
         receipt: Option<String>,
-        /// How long to wait for them, such as 5s [default: three times what an update takes to
-        /// reach all nodes].
+        /// How long to wait for them, such as 5s [default: three times as long as an update takes
+        /// to reach all nodes].
         #[arg(long, value_name = "DURATION", requires = "receipt", value_parser = timeout)]
         timeout: Option<Duration>,
         /// Count only members that have the write on disk.
@@ -97,7 +97,7 @@ pub(crate) enum Kv {
     Lease {
         /// The key, such as app/config.
         key: OsString,
-        /// The value that the key has meanwhile.
+        /// The value that the key has while this command runs.
         value: OsString,
         /// How long the key survives if this command dies, such as 30s.
         #[arg(long, value_name = "TIME", value_parser = word, default_value = "30s")]
@@ -113,7 +113,7 @@ pub(crate) enum Kv {
         #[command(flatten)]
         json: Json,
     },
-    /// Change a value that merges: a counter, set, flag, register, bound or map.
+    /// Update a CRDT: a counter, set, flag, register, bound or map.
     Update {
         /// The key, such as app/config.
         key: OsString,
@@ -215,7 +215,7 @@ pub(crate) enum Kv {
 
 #[derive(clap::Args, Debug, Default)]
 pub(crate) struct Side {
-    /// Ignore the Raft log, and use what gossip has, also under strong prefixes.
+    /// Ignore the Raft log, and use gossip keys, even under strong prefixes.
     #[arg(long)]
     gossip_only: bool,
 }

@@ -26,7 +26,7 @@ pub(crate) enum Ring {
         #[command(flatten)]
         output: Json,
     },
-    /// Make the first layout or change it, and wait until the keys have moved.
+    /// Assign the partitions to the store's members, and wait until the keys have moved.
     Commit {
         #[command(flatten)]
         change: Change,
@@ -44,7 +44,7 @@ pub(crate) enum Ring {
         #[command(flatten)]
         output: Json,
     },
-    /// List the members that own a key.
+    /// List the members that hold the replicas of a key.
     Owners {
         /// The key, which need not exist.
         key: OsString,
@@ -58,19 +58,19 @@ pub(crate) struct Change {
     /// Remove this member, whether or not it runs; may be repeated.
     #[arg(long, value_name = "NODE")]
     remove: Vec<String>,
-    /// Owners of each key [default: as before, at first 3].
+    /// The replication factor: how many members hold each key [default: as before, at first 3].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
     copies: Option<u8>,
-    /// Go on although too many owners are gone or damaged. What is readable is merged; other writes
-    /// that only they had are lost, and deleted keys may return.
+    /// Continue even if too many replicas are gone or corrupt. Their readable data is merged. Other
+    /// writes that only they had are lost, and deleted keys may return.
     #[arg(long)]
     force: bool,
-    /// Let clients of Redis flush, and select other databases than 0. This cannot be undone
+    /// Let Redis clients flush databases, and select databases other than 0. This cannot be undone
     /// [default: as before, at first true].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     databases: Option<bool>,
-    /// Order the commands that read before they write, as conditions, transactions and scripts need
-    /// [default: as before, at first true].
+    /// Run the commands that read before they write in one agreed order. Conditional writes,
+    /// transactions and scripts need this [default: as before, at first true].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     ordering: Option<bool>,
     /// Order every write with strict majorities, which makes each slot linearizable. It implies

@@ -65,7 +65,7 @@ use crate::Daemon;
 pub(crate) enum Setup {
     /// Write a folder for each host of a new cluster: settings, keys, certificates and tokens.
     Init(Init),
-    /// Derive the files of all hosts and groups from setup.toml.
+    /// Generate the files of all hosts and groups from setup.toml.
     Apply {
         /// A folder with a setup.toml.
         folder: PathBuf,
@@ -77,11 +77,12 @@ pub(crate) enum Setup {
     },
     /// On a host: check its new files, put them into /etc/tidings, and reload or start the agent.
     Install(install::Flags),
-    /// Create the Raft log, the ring and the tokens once the agents run, and print the verdict.
+    /// Once the agents run: bootstrap Raft, create the ring and tokens, and print the health
+    /// status.
     Finish {
         /// The folder of `setup init`.
         folder: PathBuf,
-        /// How long to wait for the agents, and again for a good verdict.
+        /// How long to wait for the agents, and again for the cluster to become healthy.
         #[arg(long, value_name = "DURATION", default_value = "2m")]
         #[arg(value_parser = crate::flags::timeout)]
         timeout: Duration,
@@ -102,7 +103,7 @@ pub(crate) enum Setup {
     },
     /// Revoke hosts or groups, and take them out of the files of all others.
     Remove(Remove),
-    /// Replace secrets or authorities, step by step, while the cluster goes on serving.
+    /// Rotate keys, tokens or CAs, step by step, while the cluster keeps serving.
     Rotate(Rotate),
 }
 
@@ -116,7 +117,8 @@ pub(crate) struct Remove {
     /// Their disks are wiped, so they need no revocation. An administrator still gets one.
     #[arg(long)]
     wiped: bool,
-    /// Do not ask the cluster whether they still vote, keep keys of the store, or run although wiped.
+    /// Do not check whether they are still voters or members of the store, or are still running
+    /// despite --wiped.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -130,16 +132,18 @@ pub(crate) struct Rotate {
     /// What to replace. Repeating it changes nothing; leave it out to take the next step.
     #[arg(value_name = "WHAT", value_delimiter = ',')]
     what: Vec<Secret>,
-    /// Take this step, unless it is taken already. The one after the last ends the rotation.
+    /// Take the step with this number, unless it is done already. The number after the last step
+    /// ends the rotation.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     step: Option<u8>,
-    /// A name for this rotation. Once it has ended, no call with that name begins another.
+    /// A name for this rotation. Once it has ended, repeating the command with the same name does
+    /// not start another rotation.
     #[arg(long, value_name = "NAME", value_parser = inventory::name)]
     id: Option<String>,
-    /// Go on without this host or group, which may be shut out. May be repeated.
+    /// Continue without this host or group, which may then be locked out. May be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     skip: Vec<String>,
-    /// Skip all checks. Hosts that lack the files of the last step will be shut out.
+    /// Skip all checks. Hosts that lack the files of the last step will be locked out.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -155,24 +159,26 @@ pub(crate) struct Init {
     /// Name of the cluster.
     #[arg(long, value_name = "NAME", default_value = inventory::CLUSTER, value_parser = inventory::name)]
     cluster: String,
-    /// Its name among other sites [default: dc1].
+    /// Name of the site (datacenter), by which other sites know this cluster [default: dc1].
     #[arg(long, alias = "dc", value_name = "SITE", value_parser = crate::flags::site)]
     datacenter: Option<String>,
-    /// How many of the hosts, from the first, vote and keep the store [default: up to 3].
+    /// How many hosts, counted from the first, are voters and members of the store [default: up to
+    /// 3].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
     voters: Option<u8>,
-    /// A prefix whose keys are in the Raft log, for good; may be repeated.
+    /// A prefix whose keys are kept in the Raft log, permanently; may be repeated.
     #[arg(long, value_name = "PREFIX", default_values = inventory::STRONG)]
     #[arg(value_parser = crate::consensus::prefix)]
     strong: Vec<String>,
-    /// The longest life of a certificate, in whole days.
+    /// The longest validity period of a certificate, in whole days.
     #[arg(long = "ttl", value_name = "TIME", default_value = "365d", value_parser = whole_days)]
     ttl_days: u16,
     /// The same as --ttl, without a unit.
     #[arg(long, value_name = "N", hide = true, conflicts_with = "ttl_days")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(DAYS_MAX)))]
     days: Option<u16>,
-    /// Let voters and the store check each token again, so that root on another host needs one.
+    /// Make the voters and the store's members check each token again, so that even root on another
+    /// host needs a token.
     #[arg(long)]
     recheck: bool,
     #[command(flatten)]
@@ -185,10 +191,10 @@ pub(crate) struct Add {
     folder: PathBuf,
     #[command(flatten)]
     new: NewHosts,
-    /// They can vote, and are administrators.
+    /// The new hosts can be voters, and are administrators.
     #[arg(long)]
     voter: bool,
-    /// They offer their disks to the store, and open its Redis port.
+    /// The new hosts offer their disks to the store, and open its Redis port.
     #[arg(long)]
     store: bool,
     #[command(flatten)]
@@ -200,14 +206,15 @@ struct NewHosts {
     /// A host and its own address. Further names for its TLS certificate may follow after commas.
     #[arg(required = true, value_name = "NAME=IP", value_parser = Host::parse)]
     hosts: Vec<Host>,
-    /// A service that they may offer; `web-*` stands for many. May be repeated.
+    /// A service that the hosts may offer; `web-*` stands for many. May be repeated.
     #[arg(long = "service", value_name = "NAME", value_delimiter = ',', default_value = "*")]
     services: Vec<String>,
-    /// Those of them that are gateways to other sites; give a site three.
+    /// The hosts that are gateways to other sites. Give each site three gateways.
     #[arg(long = "gateway", value_name = "NAME", value_delimiter = ',')]
     #[arg(value_parser = inventory::name)]
     gateways: Vec<String>,
-    /// With a site's first gateways: the folder that all sites share. The first site makes it.
+    /// The folder of the WAN pool, which all sites share. Give it with a site's first gateways; the
+    /// first site creates it.
     #[arg(long, value_name = "FOLDER", requires = "gateways")]
     pool: Option<PathBuf>,
     /// What other sites may do in this one [default: discovery].

@@ -28,7 +28,7 @@ pub(super) fn check(agent: &Client, flags: &Flags) -> ! {
         }
     });
     std::process::exit(shown.unwrap_or_else(|failure| {
-        print_error(&format!("no verdict: {}", agent.with_advice(failure)));
+        print_error(&format!("no health status: {}", agent.with_advice(failure)));
         UNKNOWN
     }))
 }

@@ -25,7 +25,8 @@ pub(crate) struct Flags {
     /// The database of that key [default: 0].
     #[arg(long, value_name = "N", requires = "key")]
     db: Option<u8>,
-    /// End the conflicts, and give each key this value.
+    /// Resolve the conflicts: give each key the value of its acknowledged write, or keep its
+    /// present value.
     #[arg(long, value_name = "WHICH", value_parser = ["acknowledged", "present"])]
     keep: Option<String>,
     #[command(flatten)]

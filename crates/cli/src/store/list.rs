@@ -32,7 +32,7 @@ pub(crate) struct Flags {
     /// Stop after this many keys.
     #[arg(long, value_name = "N")]
     limit: Option<NonZeroUsize>,
-    /// Print one JSON object per line, with the kind and the deadline of the key.
+    /// Print one JSON object per line, with the type and the expiry time of the key.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

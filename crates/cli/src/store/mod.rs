@@ -62,7 +62,8 @@ pub(crate) enum Store {
     },
     /// List the keys, in no order. This reads the whole store, even with a prefix.
     List(list::Flags),
-    /// List or end the conflicts that this agent's member keeps after a restore.
+    /// List or resolve conflicts in which an older value may have replaced a write. They can follow
+    /// a restore, and each agent shows only those of its own replicas.
     Conflicts(conflicts::Flags),
     #[command(flatten)]
     Ring(super::ring::Ring),
@@ -71,7 +72,7 @@ pub(crate) enum Store {
         /// The file, which is replaced only by a complete backup; "-" is standard output.
         file: PathBuf,
     },
-    /// Write the keys of a backup. Other keys stay as they are.
+    /// Restore the keys of a backup. Other keys stay as they are.
     Restore {
         /// The file; "-" reads standard input.
         file: PathBuf,
@@ -79,19 +80,20 @@ pub(crate) enum Store {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Copy the keys of a running Redis or Valkey, with their databases and lifetimes.
+    /// Copy the keys of a running Redis or Valkey, with their databases and TTLs.
     Import(import::Flags),
 }
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Quorums {
-    /// Owners that have to answer a read [default: a majority].
+    /// How many replicas have to answer a read [default: a majority].
     #[arg(long, short, value_name = "R")]
     read_quorum: Option<u8>,
-    /// Owners that have to store a write [default: a majority].
+    /// How many replicas have to store a write [default: a majority].
     #[arg(long, short, value_name = "W")]
     write_quorum: Option<u8>,
-    /// Let other members stand in for silent owners. Reads may be stale then.
+    /// Use a sloppy quorum: other members stand in for unresponsive replicas. Reads may then be
+    /// stale.
     #[arg(long)]
     sloppy: bool,
     #[command(flatten)]
@@ -180,7 +182,7 @@ fn number(answer: &Answer, name: &str) -> Option<u64> {
 }
 
 fn copies(answer: &Answer) -> String {
-    let owners = counted(number(answer, ACKS).unwrap_or(0), "owner");
+    let owners = counted(number(answer, ACKS).unwrap_or(0), "replica");
     match number(answer, HINTS).unwrap_or(0) {
         0 => format!("at {owners}"),
         hints => format!("at {owners} and {}", counted(hints, "other member")),

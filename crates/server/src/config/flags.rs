@@ -29,7 +29,7 @@ pub struct Agent {
     /// Address for HTTP, or off [default: 127.0.0.1:8500].
     #[arg(long, value_name = "IP[:PORT]")]
     pub http: Option<String>,
-    /// File of tokens for HTTP and Redis, with lines such as `read TOKEN`; required beyond loopback.
+    /// Token file for HTTP and Redis, with lines such as `read TOKEN`; required beyond loopback.
     #[arg(long, value_name = "FILE")]
     pub http_tokens: Option<String>,
     /// Address for HTTP with TLS [default: off].
@@ -41,16 +41,17 @@ pub struct Agent {
     /// The private key of that certificate.
     #[arg(long, value_name = "FILE")]
     pub tls_key_file: Option<String>,
-    /// The authorities that sign the certificates of clients and of other agents.
+    /// The CAs that sign the TLS certificates of clients and of other agents.
     #[arg(long, value_name = "FILE")]
     pub tls_ca_file: Option<String>,
     /// Require a client certificate on both TLS ports; needs --tls-ca-file.
     #[arg(long)]
     pub tls_verify_clients: bool,
-    /// deny or allow turns policies on, and applies where no rule does [default: off].
+    /// deny or allow: turns ACLs on, and decides requests that no rule matches [default: off].
     #[arg(long, value_name = "POLICY")]
     pub acl_default_policy: Option<String>,
-    /// send passes tokens on to voters and owners; require also checks them there [default: off].
+    /// send: forward the clients' tokens to voters and replicas; require: also check them there
+    /// [default: off].
     #[arg(long, value_name = "MODE")]
     pub acl_recheck: Option<String>,
     /// Append a line to this file for each write, refusal, backup and reload.
@@ -62,10 +63,10 @@ pub struct Agent {
     /// Address for DNS, or off [default: 127.0.0.1:8600 if it is free].
     #[arg(long, value_name = "IP[:PORT]")]
     pub dns: Option<String>,
-    /// Address at which the store speaks the protocol of Redis [default: off].
+    /// Address at which the store serves Redis clients [default: off].
     #[arg(long, value_name = "IP[:PORT]")]
     pub redis: Option<String>,
-    /// Address for the protocol of Redis with TLS [default: off].
+    /// Address for Redis clients with TLS [default: off].
     #[arg(long, value_name = "IP[:PORT]")]
     pub redis_tls: Option<String>,
     /// Users of the Redis port, in the format of Valkey's aclfile.
@@ -86,7 +87,7 @@ pub struct Agent {
     /// Directory for the node's identity and data; without one nothing is written to disk.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// Let this agent be a voter of the Raft log, or a spare for one; needs --data-dir.
+    /// Let this agent be a voter of the Raft log, or a spare voter; needs --data-dir.
     #[arg(long)]
     pub voter: bool,
     /// Keep the keys under PREFIX in the Raft log, or all with /; may be repeated. Give it to every agent.
@@ -95,7 +96,8 @@ pub struct Agent {
     /// Offer this agent's disk to the partitioned store; needs --data-dir.
     #[arg(long)]
     pub store: bool,
-    /// The disk may have been rolled back: count in no quorum of the store until caught up.
+    /// Use this after a restore or rollback of the disk: the member counts in no quorum of the
+    /// store until it has caught up.
     #[arg(long)]
     pub store_assume_restored: bool,
     /// A tag of this node; may be repeated.
@@ -120,7 +122,8 @@ pub struct Agent {
     /// The key and the certificate of this node. `tidings authority issue NAME` makes the file.
     #[arg(long, value_name = "FILE")]
     pub certificate: Option<String>,
-    /// The trusted authorities and their revocations. `tidings authority init` makes the file.
+    /// The authorities file: the trusted signing CAs and their revocations. `tidings authority
+    /// init` makes the file.
     #[arg(long, value_name = "FILE")]
     pub authorities: Option<String>,
     /// Show in this keyspace only what a publisher has signed; may be repeated.
@@ -131,10 +134,11 @@ pub struct Agent {
     #[arg(long, value_name = "CIDR")]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub gossip_allow: Vec<String>,
-    /// Name of this cluster among other sites, the same on all its agents [default: dc1].
+    /// Name of this site (datacenter), the same on all agents of the cluster [default: dc1].
     #[arg(long, value_name = "NAME")]
     pub datacenter: Option<String>,
-    /// Be a gateway to other sites, at this address; needs --data-dir [default: off].
+    /// Be a gateway to other sites (WAN federation), at this address; needs --data-dir
+    /// [default: off].
     #[arg(long, value_name = "IP[:PORT]")]
     pub wan: Option<String>,
     /// A gateway of another site, retried forever; may be repeated.

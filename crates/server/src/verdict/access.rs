@@ -27,9 +27,9 @@ fn tls(access: &Access) -> [Option<Problem>; 5] {
     let ending = access.tls_left.map(|left| {
         let row = if left.is_zero() { rows::TLS_EXPIRED } else { rows::TLS_EXPIRING };
         if access.tls_ending == Ending::Authority {
-            let what = format!("the authority of this agent's TLS certificate {}", expiry(left));
+            let what = format!("the CA of this agent's TLS certificate {}", expiry(left));
             let next = "run `tidings setup rotate FOLDER tls-authority`, because a renewal gains no \
-                time. Without a folder of `setup`, replace the authority and its certificates, and \
+                time. Without a folder of `setup`, replace the CA and its certificates, and \
                 run `tidings reload`";
             return row.problem(&what).advising(next);
         }
@@ -112,7 +112,7 @@ fn enrolment(access: &Access) -> [Option<Problem>; 3] {
 }
 
 fn revocations(fullness: Fullness) -> Option<Problem> {
-    let what = format!("in a file of authorities, the revocations take {}", fullness.if_high()?);
+    let what = format!("in an authorities file, the revocations take {}", fullness.if_high()?);
     let next = format!("{}. {WIPED}", fullness.limit.remedy());
     Some(rows::MANY_REVOCATIONS.problem(&what).advising(&next))
 }

@@ -83,7 +83,7 @@ pub(super) fn problem_of(differences: &[Difference]) -> Option<Problem> {
     let what = format!("the setting {key} is {}", Vec::from_iter(sides).join(", but "));
     let cost = match key.as_str() {
         "datacenter" => "requests and DNS names with one of these sites fail at the other agents",
-        "split_policy" => "after a cut, both sides may own, or neither",
+        "split_policy" => "in a network partition, both sides may own shards, or neither",
         "wan_access" => "other sites are refused or not, depending on the gateway that they use",
         _ => rows::SETTINGS_DIFFER.cost,
     };

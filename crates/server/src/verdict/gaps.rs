@@ -75,7 +75,7 @@ pub(super) fn problems(gaps: &Gaps) -> [Option<Problem>; 4] {
         rows::ACL_RECHECK_MISSING.problem(&what).at(level)
     });
     let tokenless = at(&gaps.tokenless).map(|names| {
-        let what = format!("voters or owners require tokens, but none are sent by {names}");
+        let what = format!("voters or replicas require tokens, but none are sent by {names}");
         rows::ACL_TOKENS_NOT_SENT.problem(&what)
     });
     [unapplied, unchecked, tokenless, allowing]

@@ -118,7 +118,7 @@ pub(super) fn cut_off(Facts { own, members, failed, .. }: &Facts) -> Option<Prob
         }
         _ => return None,
     };
-    let what = format!("the agent {} may be cut off: it {why}", own.name);
+    let what = format!("the agent {} may be isolated: it {why}", own.name);
     Some(rows::CUT_OFF.problem(&what))
 }
 
@@ -177,7 +177,7 @@ pub(super) fn services(facts: &Facts) -> [Option<Problem>; 2] {
 
     let none = of(unavailable, rows::SERVICE_UNAVAILABLE, "no healthy instance");
     let none = none.map(|found| match facts.own.cut {
-        Some(_) => found.costing("lookups find at most the instances from before the cut, or fail"),
+        Some(_) => found.costing("lookups fail, or find only instances from before the partition"),
         None => found,
     });
     [none, of(ailing, rows::SERVICE_DEGRADED, "a check that does not pass")]

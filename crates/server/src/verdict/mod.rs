@@ -52,7 +52,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         losses.push(gossip::failed(facts));
         // To give up members would harm a cluster that is healthy beyond the cut.
         for loss in losses.iter_mut().flatten().filter(|_| cut_off.is_some()) {
-            loss.next.insert_str(0, "First make sure that this agent is not the one cut off. ");
+            loss.next.insert_str(0, "First make sure that this agent is not the isolated one. ");
         }
         found.push(cut_off.or_else(|| gossip::no_majority(own)));
         found.extend(losses);

@@ -95,7 +95,7 @@ fn few_voters(log: &Log) -> Option<Problem> {
 /// A cluster of one agent is taken to be deliberate.
 fn few_owners(Ring { copies, copies_wanted, .. }: &Ring, members: usize) -> Option<Problem> {
     (copies < copies_wanted && members > 1).then(|| {
-        let what = format!("the store has owners for only {copies} of {copies_wanted} copies");
+        let what = format!("the store has members for only {copies} of {copies_wanted} replicas");
         let next = format!(
             "start more agents with `--store` and run `tidings ring commit`, or accept this with \
              `tidings ring commit --copies {copies}`"
@@ -112,7 +112,7 @@ fn no_layout() -> Problem {
 fn copies(ring: &Ring) -> Option<Problem> {
     let (row, count, state) = match (ring.without_quorum, ring.missing_copies) {
         (0, 0) => return None,
-        (0, count) => (rows::STORE_COPIES_MISSING, count, "too few copies"),
+        (0, count) => (rows::STORE_COPIES_MISSING, count, "too few replicas"),
         (count, _) => (rows::STORE_NO_QUORUM, count, "no quorum"),
     };
     let some = some_have(count, ring.partitions, "partition");
@@ -150,14 +150,14 @@ fn link(absent: &[Absent]) -> Option<String> {
 fn disks(ring: &Ring) -> Option<Problem> {
     ring.failed_disks.first()?;
     let what = format!("the store cannot use its disk on {}", listed(&ring.failed_disks));
-    let cost = "keys fail unless most of their owners have a working disk";
+    let cost = "keys fail unless most of their replicas have a working disk";
     Some(rows::STORE_DISK.problem(&what).costing(cost))
 }
 
 fn full(ring: &Ring) -> Option<Problem> {
     ring.full.first()?;
     let what = format!("the disk of the store is nearly full on {}", listed(&ring.full));
-    let cost = "additions get fewer copies, and fail if most owners of the key are full";
+    let cost = "additions reach fewer replicas, and fail if most replicas of the key are full";
     Some(rows::STORE_FULL.problem(&what).costing(cost))
 }
 

@@ -46,17 +46,17 @@ fn gateway(sites: &Sites) -> [Option<Problem>; 4] {
         rows::GATEWAY_NOT_SERVING.problem(&what)
     });
     let ending = sites.certificate_left.map(|left| {
-        let what = format!("the certificate of this gateway for the pool {}", expiry(left));
+        let what = format!("the certificate of this gateway for the WAN pool {}", expiry(left));
         let next = renewal("replace `wan_certificate`, and run `tidings reload`");
         rows::GATEWAY_CERTIFICATE.problem(&what).advising(&next)
     });
     let unknown = (sites.lacks_policy && !sites.is_starting).then(|| {
-        let what = "this gateway cannot tell what the policy `wan-access` allows";
+        let what = "this gateway cannot determine what the policy `wan-access` allows";
         rows::WAN_POLICY_UNKNOWN.problem(what)
     });
     let doubts = sites.health.doubts;
     let doubting = (doubts > 0 && !sites.is_starting).then(|| {
-        let what = format!("this gateway may be cut off from {doubts} of the members of its site");
+        let what = format!("this gateway may be isolated from {doubts} of the members of its site");
         rows::GATEWAY_IN_DOUBT.problem(&what)
     });
     [idle, doubting, ending, unknown]

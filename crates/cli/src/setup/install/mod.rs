@@ -31,7 +31,8 @@ pub(crate) struct Flags {
     /// Only check the files, and list what would change.
     #[arg(long)]
     dry_run: bool,
-    /// Skip all checks, also that against an older copy of the folder, and force the reload.
+    /// Skip all checks, including the one that refuses an outdated copy of the folder, and force
+    /// the reload.
     #[arg(long)]
     force: bool,
     /// Print JSON.

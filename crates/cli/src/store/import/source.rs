@@ -28,7 +28,7 @@ pub(super) struct Address {
     /// REDISCLI_AUTH has its password.
     #[arg(long, value_name = "URL")]
     from: String,
-    /// The authority of the server's certificate [default: those of the system].
+    /// The CA of the server's certificate [default: the system's CAs].
     #[arg(long, value_name = "FILE")]
     from_ca_file: Option<PathBuf>,
     /// A client certificate for the server.

@@ -113,8 +113,8 @@ function headlineOf({ data, error }, isOld, site) {
   if (error) return { summary: "This page has lost its agent." };
   if (!data) return { summary: "Loading…" };
   if (isOld) return { summary: "Waiting for the agent…" };
-  if (site) return { summary: `You are reading the site ${site}. For its verdict and for changes, open one of its own agents.` };
-  return data.limited ? { summary: "This token may not read the verdict." } : verdictOf(data);
+  if (site) return { summary: `You are reading the site ${site}. For its health status and for changes, open one of its own agents.` };
+  return data.limited ? { summary: "This token may not read the health status." } : verdictOf(data);
 }
 
 // An answer also grows old without an error: while a request hangs, or the page is hidden.

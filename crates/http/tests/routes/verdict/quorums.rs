@@ -67,7 +67,7 @@ fn the_advice_for_two_lost_owners_ends_the_outage() {
     let commit = "/v1/tidings/ring/commit?remove=y&remove=z";
     assert_ne!(x.put(commit, b"").status, 200);
     assert_eq!(x.put(&format!("{commit}&force"), b"").status, 200);
-    let next = expect(&x, "warning", "store_few_owners", "only 1 of 3 copies");
+    let next = expect(&x, "warning", "store_few_owners", "only 1 of 3 replicas");
     assert!(next.ends_with("`tidings ring commit --copies 1`."), "{next}");
     sleep(Duration::from_secs(30));
     assert_eq!(x.put("/v1/tidings/ring/commit?copies=1", b"").status, 200);

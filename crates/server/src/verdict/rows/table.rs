@@ -25,8 +25,9 @@ macro_rules! rows {
 rows! {
     // Members that are down, and what follows from that.
     CUT_OFF = "cut_off", Critical, Passing, Outage, Nodes {
-        title: "this agent may be cut off from its cluster",
-        cost: "its clients see only the changes of this side, and may get old instances or errors",
+        title: "this agent may be isolated from its cluster",
+        cost: "its clients see only the changes on this side of the network partition, and may get \
+            old instances or errors",
         remedy: "check the network of this host, and compare `tidings members` on another one. If \
             the missing members are gone for good, or are back without their data directory or at \
             new addresses, run `tidings force-leave --failed`",
@@ -51,13 +52,13 @@ rows! {
     CONSENSUS_VOTER_SILENT = "consensus_voter_silent", Warning, Announced, Outage, Nodes {
         title: "not all voters of the Raft log work",
         cost: "the Raft log survives fewer failures",
-        remedy: "start it, or replace it with `tidings consensus voters set`. If there is a spare, \
-            `tidings force-leave` does that at once, and the leader after \
+        remedy: "start that voter, or replace it with `tidings consensus voters set`. If there is \
+            a spare voter, `tidings force-leave` replaces it at once, and the leader does so after \
             `replace_failed_voter_after`",
     }
     STORE_COPIES_MISSING = "store_copies_missing", Warning, Announced, Outage, Nodes {
-        title: "in the store, partitions have too few copies",
-        cost: "requests go on, but their keys survive fewer failures. If another owner has \
+        title: "in the store, partitions have too few replicas",
+        cost: "requests go on, but their keys survive fewer failures. If another replica has \
             restarted, a set or hash may stop growing at 512 KiB",
         remedy: "start those members, or run the command that `tidings status` names",
     }
@@ -72,7 +73,7 @@ rows! {
         remedy: "run `tidings why --service NAME` to see the checks",
     }
     GATEWAY_IN_DOUBT = "gateway_in_doubt", Warning, Announced, Outage, Nodes {
-        title: "this gateway may be cut off from members of its site",
+        title: "this gateway may be isolated from members of its site",
         cost: "unless another gateway reaches them, other sites get old lists of their services",
         remedy: "check the network between this host and the failed members. If they are gone for \
             good, run `tidings force-leave --failed`",
@@ -81,8 +82,8 @@ rows! {
         title: "this agent reaches no gateway of its site",
         cost: "requests for other sites fail, and DNS and reads with `stale` get old answers",
         remedy: "start a gateway, or run `tidings status` on one that runs. To give up all other \
-            sites, remove them there with `tidings sites remove NAME` once it is cut off from \
-            them",
+            sites, run `tidings sites remove NAME` there for each, once that gateway no longer \
+            reaches them",
     }
 
     // Certificates.
@@ -115,15 +116,16 @@ rows! {
         remedy: "renew that certificate, and run `tidings reload`",
     }
     GATEWAY_CERTIFICATE = "gateway_certificate", Warning, Announced, Expiry, Nodes {
-        title: "this gateway needs a new certificate for the pool",
+        title: "this gateway needs a new certificate for the WAN pool",
         cost: "without one, other gateways refuse it",
         remedy: "renew that certificate, and run `tidings reload`",
     }
     REVOKED = "revoked", Warning, SeenByAll, Revocation, Nodes {
         title: "a revoked host still has the keyring",
         cost: "if that node is refused, clients see neither its services nor its writes",
-        remedy: "copy the file of authorities to all hosts, and change the key of the keyring, as \
-            `tidings setup rotate FOLDER keyring` does. If hosts enrol, replace their token first",
+        remedy: "copy the authorities file to all hosts, and rotate the gossip encryption key, as \
+            `tidings setup rotate FOLDER keyring` does. If hosts enrol, replace their token \
+            first",
     }
     UNCERTIFIED = "uncertified", Warning, SeenByAll, Revocation, Nodes {
         title: "a node has no valid certificate",
@@ -134,8 +136,8 @@ rows! {
     CERTIFICATE_REFUSED = "certificate_refused", Warning, Announced, Own, Nodes {
         title: "a peer refuses the certificate of this agent",
         cost: "this agent may be unable to join its cluster",
-        remedy: "issue a certificate from an authority that the cluster trusts, and compare the \
-            files of authorities and the clocks",
+        remedy: "issue a certificate from a CA that the cluster trusts, and compare the \
+            authorities files and the clocks of the hosts",
     }
     REJECTED = "rejected", Critical, Announced, Own, Nodes {
         title: "a peer has sent something unsigned or forbidden",
@@ -148,8 +150,8 @@ rows! {
         remedy: "correct that; the agent keeps trying",
     }
     ISSUER_BLOCKED = "issuer_blocked", Warning, Announced, Own, Nodes {
-        title: "this issuer enrols no hosts",
-        cost: "new hosts wait unless another issuer answers",
+        title: "this intermediate CA enrols no hosts",
+        cost: "new hosts wait unless another agent with an intermediate CA answers",
         remedy: "correct that, or remove `issuer_key`",
     }
     ENROL_TOKEN_EXPOSED = "enrol_token_exposed", Warning, Announced, Own, Nodes {
@@ -159,7 +161,7 @@ rows! {
             `tidings setup rotate FOLDER all`",
     }
     MANY_REVOCATIONS = "many_revocations", Warning, SeenByAll, Own, Nodes {
-        title: "the revocations are filling the file of authorities",
+        title: "the revocations are filling the authorities file",
         cost: "at the limit, no further host can be revoked",
         remedy: "run `tidings status` on that host, which says how to make room",
     }
@@ -171,8 +173,9 @@ rows! {
     TLS_NOT_YET_VALID = "tls_not_yet_valid", Critical, Announced, Own, Nodes {
         title: "the TLS certificate of this agent is not valid yet",
         cost: "clients cannot connect with TLS, unless this host's clock is behind",
-        remedy: "compare the clocks of this host and the certificate's issuer. If this one is \
-            right, replace `tls_cert_file` and `tls_key_file`, and run `tidings reload`",
+        remedy: "compare the clocks of this host and of the CA that issued the certificate. If \
+            this host's clock is correct, replace `tls_cert_file` and `tls_key_file`, and run \
+            `tidings reload`",
     }
     TLS_WITHOUT_NAMES = "tls_without_names", Warning, Announced, Own, Nodes {
         title: "the TLS certificate of this agent names no host",
@@ -225,7 +228,7 @@ rows! {
     }
     STORE_FULL = "store_full", Critical, Announced, Disk, Nodes {
         title: "a disk of the store is nearly full",
-        cost: "the keys of this member depend on their other owners",
+        cost: "the keys of this member depend on their other replicas",
         remedy: "delete keys, enlarge the disk, or add a member",
     }
     DISK_FAILED = "disk_failed", Critical, Announced, Disk, Nodes {
@@ -268,15 +271,15 @@ rows! {
             memory (`ulimit -d` or `-v`), because each thread needs a stack",
     }
     PAUSED = "paused", Warning, Passing, Own, Nodes {
-        title: "this agent has stood still",
-        cost: "requests to this agent have waited as long",
+        title: "the process of this agent was paused",
+        cost: "requests to this agent have waited for the length of the pause",
         remedy: "look for swapping, suspended machines, or a lack of CPU",
     }
     AUDIT_FAILED = "audit_failed", Warning, Announced, Own, Nodes {
         title: "the audit log of this agent fails",
         cost: "requests are answered, but may leave no record",
-        remedy: "free or repair the disk of `audit_log`, and check the rights to its folder. If \
-            the disk is too slow, turn off `audit_store_writes`",
+        remedy: "free or repair the disk of `audit_log`, and check the permissions of its folder. \
+            If the disk is too slow, turn off `audit_store_writes`",
     }
     WATCH_FAILED = "watch_failed", Warning, Announced, Own, Nodes {
         title: "a handler cannot read what it watches",
@@ -298,20 +301,20 @@ rows! {
         remedy: "give all agents the same `acl_default_policy`, and restart those that change",
     }
     ACL_RECHECK_MISSING = "acl_recheck_missing", Critical, SeenByAll, Own, Nodes {
-        title: "some voters or owners do not check tokens again",
+        title: "some voters or replicas do not check tokens again",
         cost: "root on any member reaches strong keys or the store there without a token",
         remedy: "once all agents have `acl_recheck`, set it to `require` and `acl_default_policy` \
             to `deny` there, and restart one at a time. Upgrade an older agent first. If you want \
             no rechecks, remove the setting from all agents",
     }
     ACL_TOKENS_NOT_SENT = "acl_tokens_not_sent", Critical, SeenByAll, Own, Nodes {
-        title: "some agents send no tokens to voters and owners",
+        title: "some agents send no tokens to voters and replicas",
         cost: "clients there cannot use strong keys, locks or the store",
         remedy: "set `acl_recheck = \"send\"` there, and restart",
     }
     ACL_NO_COPY = "acl_no_copy", Critical, Announced, Own, Nodes {
         title: "this agent has not received the tokens and policies",
-        cost: "it accepts only the tokens of its file",
+        cost: "it accepts only the tokens in its token file",
         remedy: "let it reach a member of its cluster",
     }
     ACL_UNREADABLE = "acl_unreadable", Critical, Announced, Own, Nodes {
@@ -333,13 +336,13 @@ rows! {
     ACL_NEARLY_FULL = "acl_nearly_full", Warning, SeenByAll, Own, Nodes {
         title: "the ACL records are close to their limit",
         cost: "at the limit, no token, policy or role can be created",
-        remedy: "delete those that you do not need, and forget old deletes with `tidings acl \
+        remedy: "delete those that you do not need, and remove old tombstones with `tidings acl \
             prune`",
     }
     ACL_FULL = "acl_full", Critical, SeenByAll, Own, Nodes {
         title: "the ACL records have reached their limit",
         cost: "no token, policy or role can be created",
-        remedy: "delete those that you do not need, and forget old deletes with `tidings acl \
+        remedy: "delete those that you do not need, and remove old tombstones with `tidings acl \
             prune`",
     }
     DNS_TOKEN_LOST = "dns_token_lost", Critical, Announced, Own, Nodes {
@@ -459,7 +462,7 @@ rows! {
             there",
     }
     BROKEN_PACKET = "broken_packet", Warning, Announced, Own, Nodes {
-        title: "forged or damaged packets arrive",
+        title: "forged or corrupt packets arrive",
         cost: "those packets are dropped, so updates from that address may be late",
         remedy: "look for a defective network card, or for the program that sends them",
     }
@@ -521,14 +524,14 @@ rows! {
         remedy: "correct the clock of that host, or of this one; no restart is needed",
     }
     UNREADABLE = "unreadable", Warning, Announced, Own, Nodes {
-        title: "the data directory has damaged records",
+        title: "the data directory has corrupt records",
         cost: "agents may give different answers for some keys",
         remedy: "check the disk. A lone agent has lost these records: restore them from a backup",
     }
     STATE_FAULT = "state_fault", Warning, Announced, Own, Nodes {
         title: "two members have differed unexpectedly",
         cost: "agents may give different answers for some keys",
-        remedy: "report it: it is a bug or damaged data",
+        remedy: "report it: it is a bug or corrupt data",
     }
     TWO_VALUES = "two_values", Warning, Announced, Own, Keys {
         title: "two copies of one write differ",
@@ -541,7 +544,7 @@ rows! {
         remedy: "replace the memory of the host if it happens again",
     }
     BIT_ROT_MENDED = "bit_rot_mended", Warning, Announced, Own, Keys {
-        title: "a damaged entry was fetched again",
+        title: "a corrupt entry was fetched again",
         cost: "clients may have read a wrong value until now",
         remedy: "replace the memory of the host if it happens again",
     }
@@ -570,8 +573,8 @@ rows! {
     EVENTS_MISSED = "events_missed", Warning, Announced, Own, Nodes {
         title: "this agent has missed user events",
         cost: "handlers and watchers at this agent never get those events",
-        remedy: "repeat what the events should have caused. To cover longer cuts or a slow agent, \
-            raise `events_per_origin` and `event_window` on all members",
+        remedy: "repeat what the events should have caused. To cover longer network partitions or \
+            a slow agent, raise `events_per_origin` and `event_window` on all members",
     }
     SERVICE_DEGRADED = "service_degraded", Warning, SeenByAll, Own, Nodes {
         title: "several services have a check that does not pass",
@@ -634,8 +637,9 @@ rows! {
     }
     CONSENSUS_VOTER_REPLACED = "consensus_voter_replaced", Warning, Announced, Own, Nodes {
         title: "the leader has replaced a voter",
-        cost: "nothing fails, but there may be no spare for the next loss",
-        remedy: "start another spare with `--voter`, or find out why the data directory was lost",
+        cost: "nothing fails, but there may be no spare voter for the next failure",
+        remedy: "start another spare voter with `--voter`, or find out why the data directory was \
+            lost",
     }
     CONSENSUS_VOTER_ROLLED_BACK = "consensus_voter_rolled_back", Warning, Announced, Own, Nodes {
         title: "the disk of a voter was rolled back",
@@ -652,7 +656,7 @@ rows! {
     CONSENSUS_STORAGE = "consensus_storage", Critical, Announced, Own, Nodes {
         title: "this voter cannot use its files",
         cost: "the Raft log survives fewer failures",
-        remedy: "free space or repair the disk; the agent tries again every 5 s. It sets damaged \
+        remedy: "free space or repair the disk; the agent tries again every 5 s. It sets corrupt \
             files aside by itself. If it does not vote again, run the command that `tidings \
             consensus status` names",
     }
@@ -669,38 +673,39 @@ rows! {
             kv get` and `delete`, with `--gossip-only`",
     }
     STORE_FEW_OWNERS = "store_few_owners", Warning, Announced, Own, Nodes {
-        title: "the store has fewer owners than copies",
+        title: "the store has fewer members than its replication factor",
         cost: "nothing fails yet, but its keys survive fewer failures",
         remedy: "start more agents with `--store`, and run `tidings ring commit`",
     }
     STORE_DISK = "store_disk", Critical, Announced, Own, Nodes {
         title: "the store cannot use a disk",
-        cost: "the keys of this member depend on their other owners",
+        cost: "the keys of this member depend on their other replicas",
         remedy: "wait if the agent is checking or salvaging its files. Otherwise free space or \
             repair the disk; the agent tries again every second. If the agent's log says that \
             `store/` was deleted or replaced, put it back or restart that agent",
     }
     STORE_SLOW_DISK = "store_slow_disk", Warning, Announced, Own, Nodes {
         title: "the disk of this member of the store is slow",
-        cost: "requests avoid that member, and become as slow if another owner fails",
+        cost: "requests avoid that member, but become slow too if another replica fails",
         remedy: "stop what else uses that disk, raise its limit of operations, or replace it",
     }
     STORE_DAMAGED = "store_damaged", Warning, Announced, Own, Nodes {
-        title: "files of the store were damaged",
-        cost: "the keys of this member depend on their other owners",
+        title: "files of the store were corrupt",
+        cost: "the keys of this member depend on their other replicas",
         remedy: "nothing unless `tidings ring status` names a command; replace the disk if it \
             happens again",
     }
     STORE_OUTDATED = "store_outdated", Warning, Announced, Own, Nodes {
         title: "this member of the store has missed deletes",
-        cost: "the keys of this member depend on their other owners",
+        cost: "the keys of this member depend on their other replicas",
         remedy: "nothing after a restore or a return to the ring; otherwise find out why the disk \
-            went back",
+            was rolled back",
     }
     STORE_WAITING = "store_waiting", Warning, Announced, Own, Nodes {
         title: "this member of the store waits for writes that it has lost",
-        cost: "the keys of this member depend on their other owners",
-        remedy: "start those owners, or run the command that `tidings ring status` names",
+        cost: "the keys of this member depend on their other replicas",
+        remedy: "start the members with the other replicas, or run the command that `tidings ring \
+            status` names",
     }
     STORE_DELETES_LOST = "store_deletes_lost", Critical, Announced, Own, Nodes {
         title: "the store may have lost recent writes and deletes",
@@ -714,11 +719,11 @@ rows! {
     }
     STORE_OVERSIZED = "store_oversized", Warning, Announced, Own, Nodes {
         title: "a set or hash is too large to merge",
-        cost: "its copies differ, and a change of the ring may wait for it",
+        cost: "its replicas differ, and a change of the ring may wait for it",
         remedy: "delete or replace the key that the log of that agent names",
     }
     STORE_CLOCK = "store_clock", Warning, Announced, Own, Nodes {
-        title: "a clock is too far off for the store",
+        title: "the clock skew is too large for the store",
         cost: "keys may expire at the wrong time",
         remedy: "set that clock, and run NTP on the host",
     }
@@ -756,18 +761,18 @@ rows! {
     GATEWAY_NOT_SERVING = "gateway_not_serving", Warning, Announced, Pool, Nodes {
         title: "this gateway does not serve",
         cost: "requests between sites fail, unless another gateway of this site serves",
-        remedy: "check `wan_join`, `wan_keyring`, `wan_certificate` and the way to the other \
-            members. If its part in the pool has ended, restart it",
+        remedy: "check `wan_join`, `wan_keyring`, `wan_certificate` and the network path to the \
+            other members. If it is no longer in the WAN pool, restart it",
     }
     SITE_UNREACHABLE = "site_unreachable", Warning, Announced, Site, Nodes {
         title: "another site does not answer",
         cost: "requests for it fail, and DNS and reads with `stale` get old answers",
-        remedy: "run `tidings sites`, and check those gateways and the way to them. If a site is \
-            gone for good, run `tidings sites remove NAME` on a gateway",
+        remedy: "run `tidings sites`, and check those gateways and the network path to them. If a \
+            site is gone for good, run `tidings sites remove NAME` on a gateway",
     }
     KEPT_PREFIX_BEHIND = "kept_prefix_behind", Warning, Announced, Site, Keys {
         title: "a kept prefix of another site is not up to date",
-        cost: "during a cut, reads of it may get old keys or none",
+        cost: "during a network partition, reads of it may get old keys or none",
         remedy: "if its site is unreachable, run `tidings sites`. Otherwise check that site's \
             `wan_access` and its policy `wan-access`, and the disk of this gateway",
     }
@@ -794,7 +799,7 @@ rows! {
             and services that other sites may see. Without rules, it keeps them out on purpose",
     }
     WAN_POLICY_UNKNOWN = "wan_policy_unknown", Warning, Announced, Own, Nodes {
-        title: "this gateway cannot tell what other sites may do",
+        title: "this gateway cannot determine what other sites may do",
         cost: "it refuses the requests of other sites",
         remedy: "make sure that `tidings acl policy list` shows one policy of that name, and that \
             this agent can read all policies",

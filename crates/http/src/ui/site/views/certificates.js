@@ -36,10 +36,10 @@ export function Certificates({ cluster, parameters, search }) {
 // Each member once: first those that are refused, then those whose certificate ends soonest.
 export function holdersOf({ members, refused: flawed, issuers, lacking_roles, unlisted_services }) {
   const flawedNames = new Set(flawed.map((member) => member.name));
-  const signers = new Map(issuers.map(({ id, name }) => [id, `issuer ${name}`]));
+  const signers = new Map(issuers.map(({ id, name }) => [id, `intermediate CA ${name}`]));
   const described = (member) => ({
     ...member,
-    signer: signers.get(member.authority) ?? `authority ${member.authority}`,
+    signer: signers.get(member.authority) ?? `CA ${member.authority}`,
     lacks: [
       ...lacking_roles.filter(({ name }) => name === member.name).map(({ role }) => `the role ${role}`),
       ...unlisted_services.filter(({ node }) => node === member.name).map(({ service }) => `the service ${service}`),
@@ -75,17 +75,17 @@ function Trust({ report: { mode, authorities, revoked, issuers }, search }) {
   const matching = revoked.filter((name) => contains(search, name));
   const facts = {
     mode,
-    authorities: authorities.map((id) => html`<div><code>${id}</code></div>`),
+    "signing CAs": authorities.map((id) => html`<div><code>${id}</code></div>`),
     revoked: html`<${Text} of=${some(matching) || (revoked.length ? many(revoked.length, "other name") : "none")} />`,
   };
 
   return html`
     <${Card} title="What this agent trusts" wide=${issuers.length === 0}><${Facts} of=${facts} /><//>
-    ${issuers.length > 0 && html`<${Card} title="Issuers" total=${issuers.length}><${List} of=${issuers} row=${issuer} /><//>`}`;
+    ${issuers.length > 0 && html`<${Card} title="Intermediate CAs" total=${issuers.length}><${List} of=${issuers} row=${issuer} /><//>`}`;
 }
 
 function issuer({ id, name, authority, names, except, services, lifetime_ms, revoked }) {
-  const facts = [`for ${some(names)}`, except.length > 0 && `except ${some(except)}`, offers(services), `authority ${authority}`];
+  const facts = [`for ${some(names)}`, except.length > 0 && `except ${some(except)}`, offers(services), `CA ${authority}`];
   const state = revoked ? "revoked" : `certificates last ${duration(lifetime_ms)}`;
   return html`<${Row} key=${id} name=${name} state=${html`<span class="when">${state}</span>`} more=${listed(facts)} />`;
 }

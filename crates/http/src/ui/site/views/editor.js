@@ -72,7 +72,7 @@ function editable(entry, bytes) {
   const advice = entry?.Flags || entry?.LifetimeMs
     ? "Change it with a PUT over HTTP, and repeat its “flags” and “ttl” there."
     : "Change it with “tidings kv put KEY -”.";
-  const obstacle = entry?.Kind ? "This value merges. Change it with “tidings kv update”."
+  const obstacle = entry?.Kind ? "This value is a CRDT. Change it with “tidings kv update”."
     : !isText ? `${whole === null || whole.includes("\0") ? "This value is not plain text." : "This value has mixed line ends."} ${advice}`
     : typeof entry?.Flags === "number" && !Number.isSafeInteger(entry.Flags) ? "This browser cannot keep the flags of the key."
     : null;

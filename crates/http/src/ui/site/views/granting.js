@@ -32,7 +32,7 @@ export function NewRecord({ noun, created, cancel }) {
         : html`<${Choices} name="Policies" list="policies" />`}
       ${noun === "token" && html`
         <${Choices} name="Roles" list="roles" />
-        <${Field} name="ExpirationTTL" label="Lifetime, such as 8h (without one, the token never expires)" />`}
+        <${Field} name="ExpirationTTL" label="TTL, such as 8h (without one, the token never expires)" />`}
       <div class="buttons">
         <button aria-disabled=${outcome.isBusy}>Create</button>
         <button type="button" class="quiet" onClick=${cancel}>Cancel</button>

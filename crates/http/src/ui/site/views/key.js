@@ -73,7 +73,7 @@ function facts(entry, isStrong, now) {
     "locked by": Session && html`<${Holder} key=${Session} id=${Session} />`,
     kind: Kind,
     flags: Flags ? JSON.stringify(Flags) : null,
-    lifetime: LifetimeMs && `${duration(LifetimeMs)}, which saving starts again`,
+    TTL: LifetimeMs && `${duration(LifetimeMs)}, which restarts when you save`,
   }} />`;
 }
 

@@ -91,7 +91,7 @@ function contents(kind, text) {
 }
 
 function owners({ data, error }) {
-  if (error) return html`<${Empty}>Its owners are not shown: <${Text} of=${error.message} /><//>`;
+  if (error) return html`<${Empty}>Its replicas are not shown: <${Text} of=${error.message} /><//>`;
 
   const owner = ({ name, alive }) => html`<${MemberLink} name=${name} />${!alive && html` <span class="bad">(down)</span>`}`;
   return data && html`<${Empty}>It belongs to partition ${data.partition}, which is on ${joined(data.owners.map(owner), ", ")}.<//>`;

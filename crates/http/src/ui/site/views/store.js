@@ -9,8 +9,8 @@ import { contains, count, many, size } from "../text.js";
 import { Lookup } from "./lookup.js";
 
 const STEPS = new Map(Object.entries({
-  copying: "The new owners are copying their partitions",
-  switching: "Reads are moving to the new owners",
+  copying: "The new replicas are copying their partitions",
+  switching: "Reads are moving to the new replicas",
   releasing: "The members that leave are handing over their records",
 }));
 
@@ -41,7 +41,7 @@ export function Store({ cluster, parameters, search }) {
 function summary({ epoch, copies, step, progress, without_quorum, missing_copies, partitions }) {
   const share = (part) => `${count(part)} of ${count(partitions)} partitions`;
   const state = without_quorum ? `${share(without_quorum)} have no quorum.` : "Every partition has a quorum.";
-  const all = copies === 1 ? "one copy" : `${copies} copies`;
+  const all = copies === 1 ? "one replica" : `${copies} replicas`;
   const held = !missing_copies ? `Each key has ${all}.`
     : missing_copies > without_quorum && `${share(missing_copies)} have fewer than ${all} in service.`;
   return html`<div class="summary">
@@ -52,7 +52,7 @@ function summary({ epoch, copies, step, progress, without_quorum, missing_copies
 
 function member({ id, name, zone, weight, partitions, share, leaving, silent, report }, toneOfFault) {
   const [text, tone] = silent ? [silent, toneOfFault]
-    : report.damaged ? ["damaged", toneOfFault]
+    : report.damaged ? ["corrupt", toneOfFault]
     : report.full ? ["full", "bad"]
     : report.lacking ? ["may have lost writes", toneOfFault]
     : leaving ? ["leaving", "warn"]

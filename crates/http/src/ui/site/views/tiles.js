@@ -57,9 +57,9 @@ const STORE = {
   describe({ members, step, progress }) {
     const reports = members.map((member) => member.report).filter(Boolean);
     const bytes = reports.reduce((sum, report) => sum + report.bytes, 0);
-    const lines = [`${size(bytes)}, counting each copy`, step && `The ring is changing: ${Math.floor(100 * progress)} %`];
+    const lines = [`${size(bytes)}, counting each replica`, step && `The ring is changing: ${Math.floor(100 * progress)} %`];
 
-    return { part: reports.length, whole: members.length, unit: "owners answered", lines };
+    return { part: reports.length, whole: members.length, unit: "members answered", lines };
   },
 };
 
