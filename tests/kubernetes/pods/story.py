@@ -50,7 +50,7 @@ class Story:
         self.replace(VOTERS[1:], keep_volumes=False)
         self.cluster.wait_until_ready(EVERYONE)
         eventually(self.check_members)
-        self.guide.follow("Recover the log")
+        self.guide.follow("Recover Raft")
         eventually(self.check_voters)
         lost = self.workload.acknowledged - set(self.workload.ask("GET", "/v1/kv/?keys&consistent"))
         require(not lost, f"the recovery has lost {sorted(lost)}")
@@ -127,7 +127,7 @@ class Story:
         self.cluster.create([VOTERS[0], *NODES])
         self.require_that_none_is_ready("with one voter of three")
         self.cluster.create(VOTERS[1:])
-        self.guide.follow("Found the log")
+        self.guide.follow("Bootstrap Raft")
         self.workload.hold_lock()
         eventually(lambda: self.workload.write(self.workload.agent(NODES[1]), "gossip"))
         self.check("install")
@@ -198,7 +198,7 @@ class Story:
 
     def change_the_key(self) -> None:
         def reload(expected: int) -> list[str]:
-            keys = self.guide.follow("Change the key", 1).splitlines()[1:]
+            keys = self.guide.follow("Rotate the gossip key and tokens", 1).splitlines()[1:]
             require(len(keys) == expected, f"the keys are {keys}")
             return keys
 
@@ -208,9 +208,9 @@ class Story:
             return new.split()[0]
 
         (old,) = [it["key"] for it in self.workload.ask("GET", "/v1/tidings/keys")]
-        self.guide.follow("Change the key", 0)
+        self.guide.follow("Rotate the gossip key and tokens", 0)
         new = eventually(new_key_is_used)
-        self.guide.follow("Change the key", 2)
+        self.guide.follow("Rotate the gossip key and tokens", 2)
         (left,) = eventually(lambda: reload(1))
         require(left.split()[0] == new, f"the key {new} should be left, not {left}")
 
