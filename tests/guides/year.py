@@ -26,7 +26,7 @@ SECRETS = [*TOKENS, "redis.password", "keyring", "tls-ca.pem"]
 VOTER_SECRETS = "keyring,metrics-token,dns-token,recovery-token,redis-password,issuer"
 DEPLOY = "deploy.yml -e tidings_package=tidings.deb"
 PRODUCTION = list(steps("start/production"))
-ROTATING = list(steps("operating/certificates#replace-hosts-secrets-and-authorities"))
+ROTATING = list(steps("operating/certificates"))
 REQUEST = "openssl req -x509 -newkey rsa:2048 -nodes -days 3650"
 COMPANY = f"""set -e; next=cluster/authority/next-tls-ca
     {REQUEST} -subj /O=Company/CN=Root -keyout root.key -out root.pem
