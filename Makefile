@@ -1,5 +1,5 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: help demo demo-locks demo-store demo-sites experiments build package release test-package test-release test-crates fix
+.PHONY: help demo demo-locks demo-store demo-sites experiments docs build package release test-package test-release test-crates fix
 .PHONY: check test test-changed coverage test-integrations test-quic test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
 .PHONY: test-agent test-disks test-essential test-machine test-suites test-packaging previous-release
@@ -49,6 +49,9 @@ experiments:                ## the classic failures of gossip in the simulator, 
 		echo; echo "$$ tidings sim run $$name"; ./target/debug/tidings sim run $$name || exit; \
 	done
 	@echo; echo "For more, run ./target/debug/tidings sim run, and read docs/concepts/how-gossip-works.md."
+
+docs:                       ## the manual as a book with search: target/book/index.html (needs micromamba)
+	tools=$$(./.ci/install mdbook mdbook=0.5.2) && ./.ci/book "$$tools/bin/mdbook"
 
 build:                      ## the optimised binary with all commands: target/release/tidings
 	$(CARGO) build --release --locked -p tidings-agent

@@ -89,17 +89,41 @@ fn every_link_and_every_named_page_exists() {
     assert!(checked > 300, "only {checked} links were found");
 }
 
+/// The Markdown files in and below `folder`, without the table of contents of the book.
+fn pages(folder: &Path) -> Vec<PathBuf> {
+    let files = texts(folder).into_iter().map(|(path, _)| path);
+    files.filter(|path| is_markdown(path) && !path.ends_with("SUMMARY.md")).collect()
+}
+
+/// The other pages of `folder` to which its file `index` has no link.
+fn unlisted(folder: &str, index: &str) -> Vec<PathBuf> {
+    let folder = root().join(folder);
+    let text = fs::read_to_string(folder.join(index)).unwrap();
+    let files = links(&text).into_iter().filter_map(|target| target.split('#').next());
+    let listed: Vec<_> = files.chain([index]).map(|file| folder.join(file)).collect();
+
+    pages(&folder).into_iter().filter(|page| !listed.contains(page)).collect()
+}
+
 #[test]
 fn an_index_lists_every_page() {
-    let docs = root().join("docs");
-    let index = docs.join("README.md");
-    let text = fs::read_to_string(&index).unwrap();
-    let files = links(&text).into_iter().filter_map(|target| target.split('#').next());
-    let listed: Vec<_> = files.chain(["README.md"]).map(|file| docs.join(file)).collect();
+    for folder in ["docs", "design"] {
+        let missing = unlisted(folder, "README.md");
+        assert!(missing.is_empty(), "{folder}/README.md does not list {missing:?}");
+    }
+}
 
-    let pages = texts(&docs).into_iter().map(|(path, _)| path);
-    let missing: Vec<_> = pages.filter(|it| is_markdown(it) && !listed.contains(it)).collect();
-    assert!(missing.is_empty(), "no index lists {missing:?}");
+#[test]
+fn the_book_has_every_page() {
+    let missing = unlisted("docs", "SUMMARY.md");
+    assert!(missing.is_empty(), "docs/SUMMARY.md does not list {missing:?}");
+}
+
+#[test]
+fn the_manual_has_few_pages() {
+    const PAGES_MAX: usize = 65;
+    let count = pages(&root().join("docs")).len();
+    assert!(count <= PAGES_MAX, "{count} pages, expected at most {PAGES_MAX}: extend another page");
 }
 
 #[test]
