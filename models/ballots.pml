@@ -1,4 +1,4 @@
-/* Ballots put the batches of one partition into one order (rules B1 to B14 of README.md).
+/* Ballots put the batches of one partition into one order (rules B1 to B15 of README.md).
  *
  * A command adds 1 to both keys x and y, or only reads them. A value is also its own stamp.
  *
@@ -16,13 +16,14 @@ hidden byte FROM_STABLE;       /* ballot 0 is from before that change */
 hidden byte BLIND;             /* a restored owner votes before it has heard the others */
 hidden byte TOGETHER;          /* a second disk is restored before the first has caught up */
 hidden byte EARLY;             /* a command is answered as soon as its batch is decided */
+hidden byte CLEARS;            /* an idle leader replaces its batch by an empty one */
 hidden byte GETS;              /* a client reads x from two owners, outside the order */
 
 hidden byte NO_PROMISE, NO_DURABLE_PROMISE, NO_DURABLE_BATCH, NO_OWN_FIRST, NO_FINISH;
 hidden byte NO_SECOND_ACCEPT, NO_NUMBERS, NO_READ_BALLOT, NO_UNANIMITY, NO_ACCEPT, NO_WAIT;
 hidden byte NO_HEARING_ALL, NO_COPIED_PROMISE, NO_COPIED_BATCH, NO_BOTH_LAYOUTS, NO_EPOCHS;
 hidden byte NO_READ_LAYOUT, NO_ANNOUNCEMENT, NO_SAME_EPOCH;
-hidden byte NO_HOLDING, NO_SECOND_LOOK, NO_GAP_AT_START;
+hidden byte NO_HOLDING, NO_SECOND_LOOK, NO_GAP_AT_START, NO_CLEARING_WAIT;
 
 /* Together these make the commands linearizable, in the order of their values. */
 hidden byte unique; /* no two commands produce the same value */
@@ -89,6 +90,12 @@ inline begin(b, next) {
 inline propose(id, new_x, new_y) {
     mine.is_sent = 1; mine.command = id; mine.x = new_x; mine.y = new_y;
     begin(b, Accept)
+}
+
+/* It counts as a command, which bounds the ranks. */
+inline clear() {
+    commands++; me.number++; reach(cleared);
+    propose(0, 0, 0)
 }
 
 inline decide() {
@@ -191,6 +198,10 @@ inline end_round() {
         }
     :: d_step { me.round == Read && GETS -> /* the command changes another key */
             commands++; me.number++; propose(0, 0, 0)
+        }
+    :: d_step { me.round == Read && CLEARS && mine.x > 0 -> clear() }
+    :: d_step { me.round == Accept && NO_CLEARING_WAIT && mine.x > 0 && commands < COMMANDS ->
+            decide(); raise(answered, mine.x); clear()
         }
     :: d_step { me.round == Accept ->
             decide();
