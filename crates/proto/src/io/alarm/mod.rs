@@ -456,11 +456,26 @@ pub enum Alarm {
         /// The name of the member.
         name: String,
     },
+    /// A Redis transaction over many slots takes so long that its client may send it again.
+    SlowTransaction {
+        /// How many parts run one after another.
+        parts: usize,
+    },
+    /// A sorted set in the store is above 80 % of its size limit.
+    LargeSortedSet {
+        /// The hash slot of its key.
+        slot: u16,
+    },
+    /// A sorted set in the store has refused members at its size limit.
+    SortedSetFull {
+        /// The hash slot of its key.
+        slot: u16,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 68;
+    pub const KINDS: usize = 71;
 
     /// An alarm that is not raised again for this long has ended, unless its cause is known to last.
     #[doc(hidden)]
@@ -551,4 +566,7 @@ number_kinds! {
     Alarm::PacketLoss { .. } => 65,
     Alarm::LinkCut { .. } => 66,
     Alarm::TransferSlow { .. } => 67,
+    Alarm::SlowTransaction { .. } => 68,
+    Alarm::LargeSortedSet { .. } => 69,
+    Alarm::SortedSetFull { .. } => 70,
 }

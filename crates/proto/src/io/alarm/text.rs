@@ -82,6 +82,9 @@ impl Alarm {
         "packet_loss",
         "link_cut",
         "transfer_slow",
+        "slow_transaction",
+        "large_sorted_set",
+        "sorted_set_full",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -103,6 +106,9 @@ impl Alarm {
             | Alarm::StoreWaiting { .. }
             | Alarm::StoreConflicts { .. }
             | Alarm::RedisRefused { .. }
+            | Alarm::SlowTransaction { .. }
+            | Alarm::LargeSortedSet { .. }
+            | Alarm::SortedSetFull { .. }
             | Alarm::Diverged { .. }
             | Alarm::ConsensusNearlyFull { .. } => String::new(),
             Alarm::ValueOversized { keyspace, key, .. } => quoted(keyspace, key),
@@ -348,6 +354,15 @@ impl Alarm {
             }
             Alarm::RedisRefused { command } => {
                 write!(f, "the Redis port has refused {command}, which it does not support")
+            }
+            Alarm::SlowTransaction { parts } => {
+                write!(f, "a transaction of {parts} parts takes seconds: its client may repeat it")
+            }
+            Alarm::LargeSortedSet { slot } => {
+                write!(f, "a sorted set in slot {slot} is above 80 % of its size limit")
+            }
+            Alarm::SortedSetFull { slot } => {
+                write!(f, "a sorted set in slot {slot} has refused members at its size limit")
             }
             Alarm::PubsubLost { name, reason } => {
                 write!(f, "subscribers at {name:?} may have missed messages: {reason}")

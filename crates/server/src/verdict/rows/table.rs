@@ -739,6 +739,24 @@ rows! {
             ask for less at once. For sorted sets or ordering, run `tidings ring commit \
             --linearizable`. Otherwise do without that command, or use a Redis server",
     }
+    SLOW_TRANSACTION = "slow_transaction", Warning, Announced, Own, Nodes {
+        title: "a Redis transaction over many slots is slow",
+        cost: "a client that times out may retry it, so its commands can run several times",
+        remedy: "set `redis_split_transactions = \"parallel\"`, and restart the agent. If it is \
+            set, send smaller transactions or a plain pipeline",
+    }
+    LARGE_SORTED_SET = "large_sorted_set", Warning, Announced, Own, Nodes {
+        title: "a sorted set is near its size limit",
+        cost: "it will refuse new members, and frameworks may hide that error",
+        remedy: "remove members from the key that the agent's log names. For Laravel's cache tags, \
+            run `cache:prune-stale-tags`, or use a Redis server",
+    }
+    SORTED_SET_FULL = "sorted_set_full", Warning, Announced, Own, Nodes {
+        title: "a sorted set has refused members at its size limit",
+        cost: "Laravel ignores that error, and then serves entries of a tag that it has flushed",
+        remedy: "remove members from the key that the agent's log names, and repeat the refused \
+            writes. If it is a cache tag of Laravel, flush the whole cache",
+    }
     PUBSUB_LOST = "pubsub_lost", Warning, Announced, Own, Nodes {
         title: "published messages have not reached another agent",
         cost: "missed messages are not sent again",
