@@ -22,6 +22,8 @@ pub struct Config {
     pub gathering: Duration,
     /// With ordering, a set or a hash with more elements or fields is split into pieces.
     pub split_above: usize,
+    /// A batch with so many bytes is worth replacing, because a new leader would send it again.
+    pub large_batch_bytes: usize,
     /// Whether each start is taken for a restore. Nothing on a disk shows that it was rolled back.
     pub assumes_restore: bool,
     /// With these, a node that may not replicate reaches keys only with a login.
@@ -44,6 +46,7 @@ impl Default for Config {
             upkeep: Duration::from_secs(30),
             gathering: Duration::from_secs(110),
             split_above: 1024,
+            large_batch_bytes: 8 << 10,
             assumes_restore: false,
             resolvers: None,
             hints: true,
@@ -155,4 +158,10 @@ pub enum Fault {
     ExpiresOutsideOrder,
     /// An expired value stays until all members are up and all owners have it.
     BuriesWithAll,
+    /// A large batch stays pending in an idle partition.
+    KeepsLargeBatch,
+    /// A batch without changes drops the receipts.
+    ClearsReceipts,
+    /// A comparison reads a slot while its hints are still arriving.
+    AwaitsNoHints,
 }

@@ -140,6 +140,14 @@ pub enum Trouble {
     Oversized {
         key: Key,
     },
+    /// A sorted set that is in use has reached four fifths of its limit.
+    LargeSortedSet {
+        key: Key,
+    },
+    /// A sorted set has refused members at its limit.
+    FullSortedSet {
+        key: Key,
+    },
     /// This node refuses additions.
     Full(Room),
     /// The clock of this node or of another is far ahead, or behind if the number is negative.

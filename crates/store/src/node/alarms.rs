@@ -4,13 +4,26 @@ use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
 use tidings_proto::Time;
+use tidings_proto::wire::record::Bytes;
 
 use super::Node;
 use crate::io::{Room, Trouble};
 use crate::key::Key;
+use crate::transaction::Fullness;
 
 /// The kinds of trouble that were reported lately, and when each is due again.
 pub(super) type Raised = Vec<(Discriminant<Trouble>, Time)>;
+
+#[derive(Default)]
+pub(super) struct Sightings {
+    /// Its copies were too large to merge.
+    oversized: Sighting,
+    large_sorted_set: Sighting,
+    full_sorted_set: Sighting,
+}
+
+/// The last key that had some trouble, and until when that counts.
+type Sighting = Option<(Bytes, Time)>;
 
 /// The agent ends an alarm that is not repeated.
 const REPETITION: Duration = Duration::from_secs(20);
@@ -47,11 +60,24 @@ impl Node {
 
     /// Each pass of the repair meets the key again, for as long as its copies differ.
     pub(super) fn note_oversized(&mut self, name: &[u8]) {
-        self.oversized = Some((name.into(), self.now.mono + 3 * self.config.upkeep));
+        self.sightings.oversized = Some((name.into(), self.now.mono + 3 * self.config.upkeep));
     }
 
     pub(super) fn oversized_key(&self) -> Option<Key> {
-        let (name, _) = self.oversized.as_ref().filter(|(_, until)| self.now.mono < *until)?;
+        self.key_in(&self.sightings.oversized)
+    }
+
+    /// Frameworks such as Laravel ignore the refusal at the limit, so nobody else would notice.
+    pub(crate) fn note_sorted_set(&mut self, name: &Bytes, fullness: Fullness) {
+        let sighting = Some((name.clone(), self.now.mono + REPETITION));
+        match fullness {
+            Fullness::Large => self.sightings.large_sorted_set = sighting,
+            Fullness::Full => self.sightings.full_sorted_set = sighting,
+        }
+    }
+
+    fn key_in(&self, sighting: &Sighting) -> Option<Key> {
+        let (name, _) = sighting.as_ref().filter(|(_, until)| self.now.mono < *until)?;
         Some(Key::named(name.clone(), self.shelf.sums.ring_id))
     }
 
@@ -64,6 +90,9 @@ impl Node {
             self.stuck.clone(),
             self.shadows.trouble(),
             self.oversized_key().map(|key| Trouble::Oversized { key }),
+            self.key_in(&self.sightings.large_sorted_set)
+                .map(|key| Trouble::LargeSortedSet { key }),
+            self.key_in(&self.sightings.full_sorted_set).map(|key| Trouble::FullSortedSet { key }),
             self.compare_clocks(),
         ];
         causes.into_iter().flatten().collect()

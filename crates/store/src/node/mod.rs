@@ -43,7 +43,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::wire::record::Bytes;
 use tidings_proto::{Now, Time};
 
-use self::alarms::Raised;
+use self::alarms::{Raised, Sightings};
 use self::by_partition::ByPartition;
 pub(crate) use self::calls::{Ask, Caller, Scope};
 use self::calls::{Calls, Waiting};
@@ -108,6 +108,8 @@ pub(crate) struct Node {
     pub(crate) unheard: BTreeSet<StoreId>,
     /// Whether it has compared all partitions with every owner, and so knows the latest fences.
     pub(crate) has_heard_all: bool,
+    /// Until then, the present comparison waits for hints before it reads a slot.
+    pub(crate) hints_due: Time,
     /// Whether another node has asked for a comparison.
     pub(crate) should_compare: bool,
     /// Whether other nodes take rings from this one.
@@ -128,8 +130,7 @@ pub(crate) struct Node {
     /// Why commits fail, or why the files cannot be opened.
     disk_failure: Option<String>,
     raised: Raised,
-    /// The last key whose copies were too large to merge, and until when that counts.
-    oversized: Option<(Bytes, Time)>,
+    sightings: Sightings,
     /// Since the last alarm about that.
     forgotten_fences: usize,
     clocks: Clocks,
@@ -199,6 +200,7 @@ impl Node {
             is_warm: false,
             unheard: BTreeSet::new(),
             has_heard_all: false,
+            hints_due: Time::ZERO,
             started: now,
             is_restored,
             should_compare: false,
@@ -213,7 +215,7 @@ impl Node {
             damage: None,
             disk_failure: None,
             raised: Raised::new(),
-            oversized: None,
+            sightings: Sightings::default(),
             forgotten_fences: 0,
             clocks: Clocks::default(),
             draining: Draining::default(),

@@ -47,6 +47,8 @@ struct Trace {
     decided: Rank,
     /// The commit that makes the last finished batch durable.
     commit: u64,
+    /// The size of the pending batch, or 0 if it is from before the start.
+    bytes: usize,
 }
 
 /// How a pending batch has reached this owner.
@@ -108,11 +110,16 @@ impl Node {
         if displaced.is_some() || arrival == Arrival::Pulled {
             trace.gap = pending.rank;
         }
+        trace.bytes = pending.batch.len();
 
         // The decision can overtake its batch.
         let decided = trace.decided;
         self.learn_decision(partition, decided);
         self.release_reads(partition);
+    }
+
+    pub(crate) fn pending_bytes(&self, partition: Partition) -> usize {
+        self.unfinished.traces.get(partition).bytes
     }
 
     /// B12: writes this owner's copy of its pending batch, if that is decided by this rank.

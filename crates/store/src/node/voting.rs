@@ -118,7 +118,7 @@ impl Node {
     }
 
     /// B7: an owner that lacks the partition may have forgotten a vote, and casts none.
-    pub(super) fn admit_voting(&self, partition: Partition) -> Result<(), Refusal> {
+    pub(crate) fn admit_voting(&self, partition: Partition) -> Result<(), Refusal> {
         if !self.has_ordering() || !self.standing(partition).is_owned || self.is_lacking(partition)
         {
             return Err(Refusal::Unready);
@@ -203,7 +203,7 @@ impl Node {
     }
 
     /// B12: a proposal shows that the one before it was decided.
-    fn learn_from_proposal(&mut self, partition: Partition, proposed: Rank) {
+    pub(crate) fn learn_from_proposal(&mut self, partition: Partition, proposed: Rank) {
         if let Some(number) = proposed.number.checked_sub(1) {
             self.learn_decision(partition, Rank { number, ..proposed });
         }

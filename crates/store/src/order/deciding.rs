@@ -28,6 +28,7 @@ impl Leader<'_> {
             match self.accept_and_write(&pending, batch, goal).await {
                 Ok((stage, votes)) => {
                     self.task.node().stats.batches += 1;
+                    self.task.node().watch_size(self.scope.partition, batch);
                     return Ok((stage, votes.copies));
                 }
                 // S5: a write under a new scope needs a new acceptance. Without it, a later batch

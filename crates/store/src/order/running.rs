@@ -132,6 +132,10 @@ impl<'a> Run<'a> {
         let mut has_moved = false;
 
         for ((key, draft), merged) in self.drafts.into_iter().zip(&self.reading.keys) {
+            if let Some(fullness) = draft.sorted_fullness() {
+                node.note_sorted_set(key, fullness);
+            }
+
             let ending = draft.end(time);
             has_moved |= ending.has_moved && self.fault != Some(Fault::HeadWithPieces);
             if let Some(family) = ending.record.as_ref().and_then(|head| head.family(key)) {
@@ -158,6 +162,10 @@ impl<'a> Run<'a> {
         if changes.is_empty() && !self.is_needed {
             return Effects::None(receipts);
         }
+        if changes.is_empty() && self.fault == Some(Fault::ClearsReceipts) {
+            receipts = Receipts::default();
+        }
+
         let changes = Arc::new(changes);
         Effects::Batch(Batch { changes, receipts, promised: scope.promised, has_moved })
     }

@@ -35,6 +35,8 @@ pub struct Draft {
     /// Those with which `changed` was opened.
     pieces: Arc<Pieces>,
     is_tidied: bool,
+    /// Whether a sorted set had no room for the members of an action.
+    has_refused_members: bool,
     /// How many actions have changed something.
     writes: usize,
     moment: Moment,
@@ -43,6 +45,13 @@ pub struct Draft {
     pub(crate) least_time: u64,
     /// The same, only for the tombstone of a delete.
     pub(crate) delete_time: u64,
+}
+
+/// How near a sorted set is to its limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fullness {
+    Large,
+    Full,
 }
 
 /// What the owners have said when the keys of a batch were read.
@@ -174,6 +183,7 @@ impl Draft {
             moment,
             least_time,
             delete_time,
+            has_refused_members: false,
             string_bytes_max: VALUE_BYTES_MAX,
         }
     }
@@ -200,6 +210,16 @@ impl Draft {
 
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// `None` unless this is a sorted set near its limit.
+    pub(crate) fn sorted_fullness(&self) -> Option<Fullness> {
+        if self.has_refused_members {
+            return Some(Fullness::Full);
+        }
+
+        let is_large = self.bytes > VALUE_BYTES_MAX / 5 * 4;
+        (is_large && self.record().is_sorted()).then_some(Fullness::Large)
     }
 
     /// About the bytes that it takes to yield what an action wants.
@@ -353,6 +373,7 @@ impl Draft {
         };
 
         let result = action(Arc::make_mut(&mut members));
+        self.has_refused_members |= matches!(result, Err(EditError::TooLong));
         if let Ok((_, Effect::Changed)) = result {
             let outline = (members.count() > 0).then(|| Value::Sorted(SortedSet::default()));
             self.replace(outline.as_ref(), self.deadline_ms());

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tidings_proto::wire::record::{Appended, Bytes, Decoded, Reader, Wire, record, variants};
 
-pub(crate) use self::draft::Moment;
 pub use self::draft::{Draft, float};
+pub(crate) use self::draft::{Fullness, Moment};
 use self::sorted::{Mode, Picking, Scoring, Then};
 use crate::io::{Copies, Entry, Level, Lifetime, Operation};
 use crate::key::Key;

@@ -1,5 +1,7 @@
 //! Compares sums with every other owner: after the start, and then again and again.
 
+use std::time::Duration;
+
 use tidings_proto::wire::record::Bytes;
 
 use super::pull::Source;
@@ -12,6 +14,8 @@ use crate::shelf::{Size, names};
 
 /// After so many attempts, a node that has started stops waiting for an owner that is not ready.
 const WARMING_ATTEMPTS: u32 = 60;
+/// Hints that take longer may be lost, as they are when their holder restarts.
+const HINT_TIME: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(task: Task) {
     let ring = ready(&task).await;
@@ -52,6 +56,9 @@ fn warm(node: &mut Node, is_warm: bool) {
 }
 
 async fn compare_with_all(task: &Task, ring: &Ring) {
+    let hints_due = task.now() + HINT_TIME;
+    task.node().hints_due = hints_due;
+
     let mut has_heard_all = true;
     for member in ring.members() {
         let is_own = member.id == task.node().id;

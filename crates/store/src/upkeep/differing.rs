@@ -11,6 +11,7 @@ use tidings_proto::Time;
 use super::dead::{Search, Wanted};
 use super::pull::Source;
 use super::sources::Heard;
+use crate::config::Fault;
 use crate::io::Refusal;
 use crate::message::{Answer, Question, Trust};
 use crate::node::{Ask, Node, Scope};
@@ -26,8 +27,13 @@ const LOOKS: u32 = 5;
 const LOOKS_BEFORE_HANDING: u32 = 3;
 /// The pause grows by this with each look.
 const PAUSE: Duration = Duration::from_millis(3);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Reading less is cheaper than looking again.
 const CHEAP_BYTES: u64 = 16 << 10;
+/// The same for a node that has just started. Most of its differences are real, and others wait.
+const CHEAP_BYTES_AT_START: u64 = 1 << 20;
+/// A pull waits a millisecond for hints for so many bytes that it would have to read.
+const BYTES_PER_MS: u64 = 1 << 10;
 /// Further tombstones are left to the pull.
 const HANDED_MAX: usize = 32;
 
@@ -78,22 +84,31 @@ impl Difference {
         let mut difference = Difference { scope, slots: partition.slots().collect() };
         let trust = difference.narrow(source, Duration::ZERO).await?;
 
-        for look in 1..LOOKS {
-            if !difference.is_worth_a_look(&source.task.node()) {
-                break;
-            }
+        let began = source.task.now();
+        let mut look = 1;
+        while difference.is_worth_a_look(&source.task.node(), look, began) {
             // A source that has become lacking may have lost what it had at the first look.
-            if difference.narrow(source, PAUSE * look).await? == Trust::Lacking {
+            if difference.narrow(source, PAUSE_MAX.min(PAUSE * look)).await? == Trust::Lacking {
                 return Ok((difference, Trust::Lacking));
             }
+            look += 1;
         }
         Ok((difference, trust))
     }
 
-    /// A node that has just started, or has to copy, does lack records, and others wait for it.
-    fn is_worth_a_look(&self, node: &Node) -> bool {
+    fn is_worth_a_look(&self, node: &Node, look: u32, began: Time) -> bool {
         let bytes: u64 = self.slots.iter().map(|&slot| node.shelf.sums.slot(slot).bytes).sum();
-        bytes > CHEAP_BYTES && node.is_warm && !node.must_copy(self.scope.partition)
+        let cheap_bytes = if node.is_warm { CHEAP_BYTES } else { CHEAP_BYTES_AT_START };
+
+        // A node that has to copy does lack records, and others wait for it.
+        if bytes <= cheap_bytes || node.must_copy(self.scope.partition) {
+            return false;
+        }
+
+        // One slot can hold the whole store, and hints bring only what one of the two has missed.
+        let until = node.hints_due.min(began + Duration::from_millis(bytes / BYTES_PER_MS));
+        let awaits_hints = node.config.hints && !node.config.has(Fault::AwaitsNoHints);
+        look < LOOKS || awaits_hints && node.now.mono < until
     }
 
     /// Drops the slots whose sums at the source this node has at any moment of the call, or of a

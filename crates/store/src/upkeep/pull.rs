@@ -101,12 +101,20 @@ impl Source<'_> {
         }
         let scope = task.node().scope(partition);
         task.node().admit_commit()?;
-        match self.ask(Some(scope), Question::Pending).await? {
-            Answer::Pending(found) => {
-                found.map_or(Ok(()), |it| task.node().keep_pending(partition, &it, Arrival::Pulled))
-            }
-            _ => Err(Refusal::Invalid),
+        let Answer::Pending(found) = self.ask(Some(scope), Question::Pending).await? else {
+            return Err(Refusal::Invalid);
+        };
+        let Some(pending) = found else { return Ok(()) };
+
+        // No hint brings a batch that this node had accepted before it stopped. If that batch were
+        // displaced unwritten, only reading its slots would find the records.
+        task.warm(|needs| needs.batch(partition)).await;
+        task.warm(|needs| needs.keys_of_batch(partition)).await;
+        let mut node = task.node();
+        if node.admit_voting(partition).is_ok() {
+            node.learn_from_proposal(partition, pending.rank);
         }
+        node.keep_pending(partition, &pending, Arrival::Pulled)
     }
 
     async fn pull_slots(&self, partition: Partition) -> Result<Trust, Refusal> {

@@ -2,7 +2,7 @@
 
 use tidings_store::io::{Command, Level, Lifetime, Operation, Trouble, notes};
 use tidings_store::record::Value;
-use tidings_store::{Bytes, Config};
+use tidings_store::{Bytes, Config, Fault};
 
 use crate::bytes;
 use crate::world::{Mode, World, ms};
@@ -43,6 +43,53 @@ fn a_member_counts_in_full_after_a_crash_without_reading_its_records() {
     assert!(world.run_until(ms(1000), |world| world.store(0).report().is_warm));
     let read = world.disk(0).records_read() - before;
     assert!(read < SESSIONS / 4, "{read} records");
+}
+
+#[test]
+fn a_member_that_restarts_among_writers_reads_no_slot() {
+    let slots_read = |fault, member| {
+        let mut world = with_sessions_by(Mode::Linearizable, 3, fault);
+        let writer = (member + 1) % 3;
+        let mut written = 0;
+        let mut write_for = |world: &mut World, seconds: u64| {
+            for _ in 0..100 * seconds {
+                written += 1;
+                world.submit(writer, set(&format!("new{written}"), 500, DAY));
+                world.run(ms(10));
+            }
+        };
+
+        let before = world.count(|stats| stats.slots_pulled);
+        write_for(&mut world, 1);
+        world.crash(member);
+        write_for(&mut world, 4);
+        world.start(member);
+        write_for(&mut world, 3);
+
+        assert!(world.store(member).report().is_warm);
+        world.run(ms(100));
+        assert_eq!(world.store(member).report().keys, SESSIONS + 800);
+        world.count(|stats| stats.slots_pulled) - before
+    };
+
+    // One of them leads the partition.
+    assert_eq!([0, 1, 2].map(|member| slots_read(None, member)), [0; 3]);
+    assert!(slots_read(Some(Fault::AwaitsNoHints), 0) > 0);
+}
+
+#[test]
+fn a_member_reads_the_slot_if_its_hints_are_lost() {
+    let mut world = with_sessions(Mode::Linearizable, 3);
+    world.crash(0);
+    for number in 0..3 {
+        world.command(1, set(&format!("new{number}"), 500, DAY)).unwrap();
+    }
+    world.run(ms(100));
+
+    [1, 2].into_iter().for_each(|member| world.crash(member));
+    [0, 1, 2].into_iter().for_each(|member| world.start(member));
+    assert!(world.run_until(ms(12_000), |world| world.store(0).report().is_warm));
+    assert_eq!(world.store(0).report().keys, SESSIONS + 3);
 }
 
 #[test]
@@ -110,7 +157,11 @@ fn with_one_key(members: usize, lifetime: Lifetime) -> World {
 }
 
 fn with_sessions(mode: Mode, members: usize) -> World {
-    let config = Config { upkeep: ms(500), gathering: ms(0), ..Config::default() };
+    with_sessions_by(mode, members, None)
+}
+
+fn with_sessions_by(mode: Mode, members: usize, fault: Option<Fault>) -> World {
+    let config = Config { fault, upkeep: ms(500), gathering: ms(0), ..Config::default() };
     let mut world = World::cluster_with(mode, 1, config, members, 0);
     for number in 0..SESSIONS {
         world.submit(0, set(&number.to_string(), SESSION_BYTES, DAY));

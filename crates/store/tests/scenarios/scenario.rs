@@ -69,7 +69,13 @@ pub(crate) fn config(fault: Option<Fault>) -> Config {
 
 impl Scenario {
     pub(crate) fn new(seed: u64, fault: Option<Fault>, mode: Mode) -> Scenario {
-        Scenario::with(seed, config(fault), mode)
+        let mut config = config(fault);
+
+        // The clients' values are small, so no batch would be replaced in an idle partition.
+        if fault.is_none() && seed % 3 == 1 {
+            config.large_batch_bytes = 1;
+        }
+        Scenario::with(seed, config, mode)
     }
 
     /// Sets and hashes are split as soon as they have one to three elements.

@@ -9,6 +9,7 @@ use tidings_proto::View;
 use tidings_proto::io::{Alarm, CommandError, Member};
 use tidings_store::io::{Overstep, Room, Trouble};
 use tidings_store::ring::{self, Ring, StoreId};
+use tidings_store::slot::slot_of;
 use tokio::time::sleep;
 use tracing::Instrument;
 
@@ -90,6 +91,15 @@ impl Gossip {
             }
             Trouble::Oversized { key } => {
                 return tracing::warn!("store: the copies of {key} are too large to merge");
+            }
+            // Every reader of the status sees an alarm, so only the log names the key.
+            Trouble::LargeSortedSet { key } => {
+                tracing::warn!("store: the sorted set {key} is near its size limit");
+                Alarm::LargeSortedSet { slot: slot_of(&key.bytes) }
+            }
+            Trouble::FullSortedSet { key } => {
+                tracing::warn!("store: the sorted set {key} has refused members at its size limit");
+                Alarm::SortedSetFull { slot: slot_of(&key.bytes) }
             }
             Trouble::Rejected { peer, overstep } => {
                 let (what, reason) = in_words(overstep);

@@ -1,6 +1,7 @@
 //! Ordered commands. All keys here have the slot of [`KEY`].
 
 mod commands;
+mod failover;
 mod leaders;
 mod linearizable;
 mod races;
