@@ -3,11 +3,13 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tidings_proto::io::Alarm;
+use tidings_proto::flow::transfer::{SHORT_BYTES, longest_time};
+use tidings_proto::io::{Alarm, Status};
 use tidings_proto::wire::record::{Bytes, Wire};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::AbortHandle;
@@ -15,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{Answer, Network, PATIENCE, PROTOCOL};
 use crate::mutex::locked;
+use crate::transport::lasting::Receiver;
 
 /// Dropping it closes the stream.
 pub(super) struct Link {
@@ -35,6 +38,8 @@ struct Queue {
     bytes: usize,
     /// Since when the member owes an answer.
     silent_since: Option<Instant>,
+    /// How long the oldest request on the present stream may take to cross a slow link.
+    transfer_time: Duration,
     /// Why the last stream has ended, unless an answer has come since.
     error: Option<io::Error>,
     alarmed_at: Option<Instant>,
@@ -86,7 +91,7 @@ impl Peer {
         loop {
             self.next_batch().await;
             let Err(error) = self.carry().await;
-            locked(&self.queue).error = Some(error);
+            locked(&self.queue).end_stream(error);
             sleep(RETRY_PAUSE).await;
         }
     }
@@ -107,8 +112,8 @@ impl Peer {
             };
             self.network.check(&proven)?;
             let reading = async {
-                for number in numbers {
-                    let answer = timeout(STALL_LIMIT, receiver.receive()).await??;
+                for (number, request) in numbers.into_iter().zip(&batch) {
+                    let answer = self.answer(&mut receiver, addr, request.len()).await?;
                     let answer = Answer::decode(&answer).map_err(|_| io::ErrorKind::InvalidData)?;
                     locked(&self.queue).confirm(number, answer);
                 }
@@ -116,6 +121,35 @@ impl Peer {
             };
             tokio::try_join!(sender.send(&batch), reading)?;
         }
+    }
+
+    /// A long request shows its sender no progress, so it gets the time of the slowest link. That
+    /// ends with the member, or a stream to a lost host would block its successor for minutes.
+    async fn answer(
+        &self,
+        receiver: &mut Receiver,
+        addr: SocketAddr,
+        request_bytes: usize,
+    ) -> io::Result<Vec<u8>> {
+        let transfer_time = longest_time(request_bytes.saturating_sub(SHORT_BYTES));
+        locked(&self.queue).transfer_time = transfer_time;
+        let deadline = Instant::now() + STALL_LIMIT + transfer_time;
+
+        loop {
+            match timeout(STALL_LIMIT, receiver.advance()).await {
+                Ok(Ok(Some(answer))) => return Ok(answer),
+                Ok(Ok(None)) => {}
+                Ok(Err(error)) => return Err(error),
+                Err(_) if Instant::now() < deadline && self.is_live_at(addr) => {}
+                Err(elapsed) => return Err(elapsed.into()),
+            }
+        }
+    }
+
+    fn is_live_at(&self, addr: SocketAddr) -> bool {
+        self.network.mirror.members().get(&self.name).is_some_and(|member| {
+            member.addr == addr && matches!(member.status, Status::Alive | Status::Suspect)
+        })
     }
 
     /// Waits for requests, and returns the numbers and copies of the oldest.
@@ -142,7 +176,11 @@ impl Peer {
     /// Gives up the requests that are too old or too many.
     fn trim(&self, queue: &mut Queue, bytes_max: usize) {
         let (now, mut lost) = (Instant::now(), 0);
-        let is_old = |request: &Queued| request.at + LIFETIME <= now;
+
+        // While answers come, a request only waits for its turn on a slow link.
+        let silent_since = queue.silent_since.unwrap_or(now);
+        let lifetime = LIFETIME + queue.transfer_time;
+        let is_old = |request: &Queued| request.at.max(silent_since) + lifetime <= now;
         while queue.bytes > bytes_max || queue.requests.front().is_some_and(is_old) {
             lost += u64::from(queue.pop().is_message);
         }
@@ -163,6 +201,11 @@ impl Queue {
         (self.silent_since, self.error) = (self.silent_since.map(|_| Instant::now()), None);
     }
 
+    fn end_stream(&mut self, error: io::Error) {
+        self.error = Some(error);
+        self.transfer_time = Duration::ZERO;
+    }
+
     fn pop(&mut self) -> Queued {
         let oldest = self.requests.pop_front().expect("the caller has seen a request");
         self.bytes -= oldest.bytes.len() + OVERHEAD_BYTES;
@@ -180,7 +223,8 @@ const LIFETIME: Duration = Duration::from_secs(10);
 /// What a request counts beside its bytes.
 const OVERHEAD_BYTES: usize = 256;
 const BATCH_BYTES: usize = 64 * 1024;
-/// A stream that takes longer to open or to answer is replaced, well within the lifetime.
+/// A stream that takes longer to open or to answer a short request is replaced, well within the
+/// lifetime.
 const STALL_LIMIT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Short enough to keep the alarm open while losses go on.
