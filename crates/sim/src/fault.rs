@@ -207,11 +207,6 @@ impl World {
         self.hosts[host].paused.is_some()
     }
 
-    /// The number of datagrams that were dropped because this host's socket buffer was full.
-    pub fn socket_drops(&self, host: usize) -> u64 {
-        self.hosts[host].inbox.dropped
-    }
-
     /// Sets how long the process takes for each input.
     pub fn set_service_time(&mut self, host: usize, service: Duration) {
         if std::mem::replace(&mut self.hosts[host].service, service) != service {

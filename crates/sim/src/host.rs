@@ -130,7 +130,6 @@ const SOCKET_OVERHEAD_BYTES: usize = 704;
 pub(crate) struct Inbox {
     waiting: Backlog<Waiting>,
     datagram_bytes: usize,
-    pub(crate) dropped: u64,
 }
 
 impl Inbox {
@@ -140,7 +139,6 @@ impl Inbox {
         if let Waiting::Datagram { bytes, .. } = &input {
             let cost = bytes.len() + SOCKET_OVERHEAD_BYTES;
             if self.datagram_bytes + cost > bytes_max {
-                self.dropped += 1;
                 return;
             }
             self.datagram_bytes += cost;
