@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tidings::Node;
 use tidings::watch::Alarm;
 use tidings_server::audit::Audit;
-use tidings_server::config::redis::RedisMode;
+use tidings_server::config::redis::{RedisMode, SplitTransactions};
 use tidings_server::connections::Activity;
 use tidings_server::refused;
 use tidings_server::tls::Stream;
@@ -33,8 +33,7 @@ pub struct Setup {
     pub audit: Audit,
     pub traffic: PortTraffic,
     pub mode: RedisMode,
-    /// Whether `MULTI` over several slots runs slot by slot, or is refused.
-    pub splits_transactions: bool,
+    pub split_transactions: SplitTransactions,
     /// How many files the connections may take.
     pub files_max: usize,
 }
@@ -57,14 +56,14 @@ pub struct Arrival {
 
 impl Service {
     pub async fn start(node: Node, setup: Setup) -> Result<Service, Box<dyn Error>> {
-        let Setup { gate, audit, traffic, mode, splits_transactions, files_max } = setup;
+        let Setup { gate, audit, traffic, mode, split_transactions, files_max } = setup;
         let texts = Arc::default();
         let server = Arc::new(Server {
             hub: Hub::open(&node, Arc::clone(&texts)).await?,
             #[cfg(feature = "scripts")]
             texts,
             workers: Workers::default(),
-            splits_transactions,
+            split_transactions,
             ring: node.ring(),
             store: node.store(),
             node,

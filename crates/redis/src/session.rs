@@ -7,7 +7,7 @@ use std::time::Instant;
 use tidings::Node;
 use tidings::store::{Pending, Ring, Store};
 use tidings_server::audit::Audit;
-use tidings_server::config::redis::RedisMode;
+use tidings_server::config::redis::{RedisMode, SplitTransactions};
 use tidings_server::refused;
 use tidings_server::tls::Secured;
 use tidings_store::Bytes;
@@ -43,7 +43,7 @@ pub(super) struct Server {
     pub(super) store: Store,
     pub(super) ring: Ring,
     pub(super) mode: RedisMode,
-    pub(super) splits_transactions: bool,
+    pub(super) split_transactions: SplitTransactions,
     pub(super) workers: Workers,
     #[cfg(feature = "scripts")]
     pub(super) texts: Arc<super::texts::Texts>,

@@ -2,11 +2,14 @@
 //! of their results.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use tidings::watch::Alarm;
 use tidings_store::Bytes;
 use tidings_store::key::Key;
 use tidings_store::slot::slot_of;
-use tidings_store::transaction::{Action, If, Revision};
+use tidings_store::transaction::Revision;
+use tokio::time::Instant;
 
 use super::arguments::only_slot;
 use super::drafts::Reach;
@@ -20,10 +23,11 @@ use super::replies::Replies;
 use super::session::Session;
 use super::several::{self, Answer};
 use super::shape::check_values;
+use super::stages::{self, SEQUENTIAL_MAX, Stage, record};
 use super::table::{Run, Spec};
 
-/// Further slots of a stage wait for these.
-const AT_ONCE: usize = 16;
+/// Clients begin to time out at about twice this time.
+const SLOW: Duration = Duration::from_secs(2);
 
 /// Scripts without keys of one slot have the slot `None`.
 #[derive(Default)]
@@ -35,11 +39,6 @@ pub(super) struct Slots {
     ran: BTreeMap<Option<u16>, Ran>,
     watched: Option<u16>,
 }
-
-/// Jobs that may run at once. A stage has one command, consecutive commands on one slot, or
-/// consecutive unconditional `SET`s.
-#[derive(Default)]
-struct Stage(BTreeMap<Option<u16>, (Job, Vec<AuditedWrite>)>);
 
 /// What the jobs that have ended amount to.
 #[derive(Default)]
@@ -94,7 +93,7 @@ impl Slots {
     }
 
     pub(super) fn are_several(&self) -> bool {
-        let mut slots = self.stages.iter().flat_map(|stage| stage.0.keys());
+        let mut slots = self.stages.iter().flat_map(|stage| stage.jobs.keys());
         slots.next().is_some_and(|first| slots.any(|slot| slot != first))
     }
 
@@ -108,7 +107,7 @@ impl Slots {
         is_resp3: bool,
     ) -> Outcome<Ticket> {
         let audit = |key: &Bytes| identity.begin_write(key).map(|write| *write);
-        let mut stage = Stage::default();
+        let mut stage = Stage::of(spec.name);
         if spec.run.has_steps() {
             let (steps, answer) = several::plan(spec.run, arguments)?;
             let slots = steps.into_iter().map(|(key, action)| {
@@ -148,50 +147,44 @@ impl Slots {
 
     fn push(&mut self, stage: Stage) {
         match self.stages.last_mut() {
-            _ if stage.0.contains_key(&None) => self.keyless.append(stage),
-            Some(last) if last.0.len() == 1 && last.0.keys().eq(stage.0.keys()) => {
+            _ if stage.jobs.contains_key(&None) => self.keyless.append(stage),
+            Some(last) if last.jobs.len() == 1 && last.jobs.keys().eq(stage.jobs.keys()) => {
                 last.append(stage);
             }
             _ => self.stages.push(stage),
         }
     }
 
-    /// `SET`s are joined only now, or one could be parted from the next command on its slot.
-    fn take_stages(&mut self) -> Vec<Stage> {
-        let mut joined: Vec<Stage> = Vec::new();
-        let mut follows_sets = false;
-        for stage in self.stages.drain(..) {
-            let only_sets = stage.only_sets();
-            match joined.last_mut() {
-                Some(last) if follows_sets && only_sets => last.append(stage),
-                _ => joined.push(stage),
-            }
-            follows_sets = only_sets;
-        }
-
-        joined.push(std::mem::take(&mut self.keyless));
-        joined
-    }
-
     /// Returns false if a guard has failed. After a failure, no further job begins.
     pub(super) async fn run(&mut self, session: &mut Session, queues: &Queues) -> Outcome<bool> {
-        let stages = self.take_stages();
-        let count: usize = stages.iter().map(|stage| stage.0.len()).sum();
+        let stages = std::mem::take(&mut self.stages);
+        let mut stages = stages::join(stages, session.server.split_transactions);
+        let parts = stages.len();
+        stages.push(std::mem::take(&mut self.keyless));
+
+        // A short transaction is slow only in an outage, for which the setting is no remedy.
+        let mut alarm_due = (parts > SEQUENTIAL_MAX).then(|| Instant::now() + SLOW);
+        let count: usize = stages.iter().map(|stage| stage.jobs.len()).sum();
         let keyless = if count == 1 { Reach::FirstSlot } else { Reach::Nothing };
         let budget = session.server.budget.clone();
         let mut share = budget.share();
         let mut progress = Progress::default();
 
         for mut stage in stages {
-            while progress.failure.is_none() && !stage.0.is_empty() {
+            if alarm_due.take_if(|due| *due <= Instant::now()).is_some() {
+                session.server.node.raise_alarm(Alarm::SlowTransaction { parts }).await;
+            }
+
+            let full_width = stage.width();
+            while progress.failure.is_none() && !stage.jobs.is_empty() {
                 if let Err(why) = check_values(progress.bytes, &budget) {
                     progress.failure = Some(why);
                     break;
                 }
 
-                let width = if budget.is_spent() { 1 } else { AT_ONCE };
+                let width = if budget.is_spent() { 1 } else { full_width };
                 let mut started = Vec::new();
-                for (slot, (job, audited)) in (0..width).map_while(|_| stage.0.pop_first()) {
+                for (slot, (job, audited)) in (0..width).map_while(|_| stage.jobs.pop_first()) {
                     started.push((
                         slot,
                         audited,
@@ -223,11 +216,11 @@ impl Slots {
 
     /// Takes the job out if there is only one, for a caller that runs it beside others.
     pub(super) fn take_single(&mut self) -> Option<(u16, Job, Vec<AuditedWrite>)> {
-        if self.are_several() || !self.keyless.0.is_empty() {
+        if self.are_several() || !self.keyless.jobs.is_empty() {
             return None;
         }
 
-        let (slot, (job, audited)) = self.stages.pop()?.0.pop_first()?;
+        let (slot, (job, audited)) = self.stages.pop()?.jobs.pop_first()?;
         assert!(self.stages.is_empty(), "the commands of one slot are one stage");
         Some((slot?, job, audited))
     }
@@ -266,36 +259,6 @@ impl Slots {
                 }
                 answer.write(budget, replies)
             }
-        }
-    }
-}
-
-impl Stage {
-    fn job(&mut self, slot: Option<u16>) -> &mut (Job, Vec<AuditedWrite>) {
-        self.0.entry(slot).or_default()
-    }
-
-    fn append(&mut self, mut later: Stage) {
-        for (slot, (Job { guards, parts }, writes)) in std::mem::take(&mut later.0) {
-            let (job, audited) = self.job(slot);
-            job.guards.extend(guards);
-            job.parts.extend(parts);
-            audited.extend(writes);
-        }
-    }
-
-    fn only_sets(&self) -> bool {
-        let mut parts = self.0.values().flat_map(|(job, _)| &job.parts);
-        parts.all(|part| {
-            matches!(part, Part::Step(_, Action::Set { only: If::Always, gets: false, .. }))
-        })
-    }
-}
-
-impl Drop for Stage {
-    fn drop(&mut self) {
-        for (_, audited) in std::mem::take(&mut self.0).into_values() {
-            record(audited, Code::ExecAbort.word());
         }
     }
 }
@@ -341,8 +304,4 @@ impl Progress {
         }
         Some(ran)
     }
-}
-
-fn record(writes: Vec<AuditedWrite>, reply: &'static str) {
-    writes.into_iter().for_each(|mut write| write.reply = Some(reply));
 }

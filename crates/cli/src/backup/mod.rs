@@ -79,7 +79,7 @@ pub(crate) struct Import {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Part {
-    /// Only this keyspace; "flags" holds the flags [default: all, with --prefix kv].
+    /// Only this keyspace; "flags" holds the flags [default: all, or "kv" if --prefix is given].
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
     /// Only the keys that start with PREFIX, and no policy.

@@ -113,7 +113,7 @@ pub(crate) enum Kv {
         #[command(flatten)]
         json: Json,
     },
-    /// Update a CRDT: a counter, set, flag, register, bound or map.
+    /// Update a CRDT: a counter, set, flag, register, max, min or map.
     Update {
         /// The key, such as app/config.
         key: OsString,

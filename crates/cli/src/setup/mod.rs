@@ -129,7 +129,7 @@ pub(crate) struct Remove {
 pub(crate) struct Rotate {
     /// The folder of `setup init`.
     folder: PathBuf,
-    /// What to replace. Repeating it changes nothing; leave it out to take the next step.
+    /// What to replace. Leave it out to take the next step of a rotation that has begun.
     #[arg(value_name = "WHAT", value_delimiter = ',')]
     what: Vec<Secret>,
     /// Take the step with this number, unless it is done already. The number after the last step

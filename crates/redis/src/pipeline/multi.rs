@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use tidings_server::config::redis::SplitTransactions;
 use tidings_server::refused::SPLIT_TRANSACTIONS;
 use tidings_store::Bytes;
 use tidings_store::key::Key;
@@ -133,7 +134,8 @@ impl Multi {
             tokio::task::coop::consume_budget().await;
         }
         if slots.are_several() {
-            if !self.watched.is_empty() || !session.server.splits_transactions {
+            let is_refused = session.server.split_transactions == SplitTransactions::Refused;
+            if !self.watched.is_empty() || is_refused {
                 return Err(session.noted(Refusal::of_slots("exec")));
             }
             SPLIT_TRANSACTIONS.fetch_add(1, Ordering::Relaxed);

@@ -1,5 +1,6 @@
 //! Sends commands to the Redis ports of agents that run in memory and in virtual time.
 
+mod bulk;
 mod client;
 mod keys;
 mod order;
@@ -7,6 +8,7 @@ mod outages;
 mod pubsub;
 mod reach;
 mod scripts;
+mod slow_links;
 mod sorted;
 mod support;
 mod traffic;

@@ -4,15 +4,17 @@
 mod world;
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::io::{self, BufReader, Read, Write};
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use tempfile::NamedTempFile;
 use tidings::Node;
 use tidings::store::Change;
 use tidings::testing::Network;
+use tidings::watch::{Event, What};
 use tidings_redis::{Arrival, Gate, Logins, Service, Setup};
 use tidings_server::audit::Audit;
 use tidings_server::tls::Stream;
@@ -45,8 +47,13 @@ pub(crate) fn lone_store(flags: &[&str]) -> Agent {
 
 /// Three members of a store, and an agent that only passes requests on.
 pub(crate) fn cluster() -> [Agent; 4] {
+    cluster_with(&[])
+}
+
+/// The flags are for the last agent.
+pub(crate) fn cluster_with(flags: &[&str]) -> [Agent; 4] {
     let [a, b, c] = ["a", "b", "c"].map(|name| Agent::start(name, &MEMBER));
-    let outsider = Agent::start("outsider", &[]);
+    let outsider = Agent::start("outsider", flags);
     found_store(&[&a, &b, &c]);
 
     let mut client = outsider.connect();
@@ -70,7 +77,7 @@ impl Agent {
             audit: Audit::default(),
             traffic: traffic.redis.clone(),
             mode: loaded.settings.redis_mode,
-            splits_transactions: loaded.settings.redis_split_transactions,
+            split_transactions: loaded.settings.redis_split_transactions,
             files_max: usize::MAX,
         };
 
@@ -81,6 +88,21 @@ impl Agent {
 
     pub(crate) fn network(&self) -> &Network {
         &self.world.network
+    }
+
+    /// The names of the alarms that it raises from now on.
+    pub(crate) fn alarms(&self) -> impl Fn() -> BTreeSet<&'static str> + use<> {
+        let names = Arc::new(Mutex::new(BTreeSet::new()));
+        let noted = Arc::clone(&names);
+        let mut watch = self.node.watch();
+        self.world.runtime.spawn(async move {
+            while let Some(change) = watch.next().await {
+                if let What::Event(Event::Alarm(alarm)) = change.what {
+                    noted.lock().unwrap().insert(alarm.name());
+                }
+            }
+        });
+        move || names.lock().unwrap().clone()
     }
 
     pub(crate) fn commit(&self, change: Change) {

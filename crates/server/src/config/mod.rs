@@ -103,8 +103,7 @@ pub struct Settings {
     /// The users of the Redis port, in the format of Valkey's `aclfile`.
     pub redis_users: Option<PathBuf>,
     pub redis_mode: redis::RedisMode,
-    /// Whether `MULTI` over several slots runs slot by slot, or is refused.
-    pub redis_split_transactions: bool,
+    pub redis_split_transactions: redis::SplitTransactions,
     pub join: Vec<String>,
     /// A program that prints further seeds, and its arguments; empty if there is none.
     pub(crate) join_command: Vec<String>,
@@ -408,7 +407,7 @@ impl Settings {
             redis_tls: None,
             redis_users: None,
             redis_mode: redis::RedisMode::default(),
-            redis_split_transactions: true,
+            redis_split_transactions: redis::SplitTransactions::default(),
             join: Vec::new(),
             join_command: Vec::new(),
             join_command_timeout: join::TIMEOUT_DEFAULT,

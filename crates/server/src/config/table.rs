@@ -10,7 +10,9 @@ use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_settings::{SETTINGS, duration, profile};
 
 use super::interfaces::Selector;
-use super::redis::{MODE_EXPECTED, read_mode, show_mode};
+use super::redis::{
+    MODE_EXPECTED, SPLITTING_EXPECTED, read_mode, read_splitting, show_mode, show_splitting,
+};
 use super::store::{WEIGHT_EXPECTED, read_store, read_weight};
 use super::strong::{PREFIX_EXPECTED, read_strong, read_voter};
 use super::{Settings, bare_ip, contact, existing_path, is_key};
@@ -153,9 +155,9 @@ fn names_and_addresses() -> Vec<Setting> {
         setting(
             "redis_split_transactions",
             None,
-            BOOLEAN_EXPECTED,
-            |s, text| text.parse().ok().map(|is_on| s.redis_split_transactions = is_on),
-            |s| s.redis_split_transactions.to_string(),
+            SPLITTING_EXPECTED,
+            read_splitting,
+            show_splitting,
         ),
         setting("datacenter", Some("--datacenter"), DATACENTER_EXPECTED, read_datacenter, |s| {
             s.datacenter.clone()

@@ -37,7 +37,7 @@ fn counters(stats: Stats) -> [(&'static str, &'static str, u64); 15] {
         ("no_quorum", "Requests that failed without any effect.", stats.no_quorum),
         ("outcome_unknown", "Failed writes that may take effect.", stats.outcome_unknown),
         ("busy", "Requests refused because too many were under way.", stats.busy),
-        ("second_rounds", "Writes repeated above an owner's timestamp.", stats.second_rounds),
+        ("second_rounds", "Writes repeated with a later timestamp.", stats.second_rounds),
         ("read_repairs", "Reads that found different copies.", stats.read_repairs),
         ("hints_sent", "Records sent to owners that had missed them.", stats.hints_sent),
         ("records_pulled", "Records changed here by a comparison or a move.", stats.records_pulled),

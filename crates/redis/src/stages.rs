@@ -1,0 +1,159 @@
+//! The steps in which a transaction over several slots runs, and which of them may be joined.
+
+use std::collections::BTreeMap;
+
+use tidings_server::config::redis::SplitTransactions;
+use tidings_store::transaction::{Action, If};
+
+use super::errors::Code;
+use super::identity::AuditedWrite;
+use super::jobs::{Job, Part};
+use super::window::WIDTH;
+
+/// So many consecutive uses of one command still run one after another.
+pub(super) const SEQUENTIAL_MAX: usize = 32;
+/// The width of a stage whose results can be large.
+const READS_AT_ONCE: usize = 16;
+
+/// Jobs that may run at once. A stage has one command, consecutive commands on one slot, or the
+/// stages that [`join`] has put together.
+#[derive(Default)]
+pub(super) struct Stage {
+    pub(super) jobs: BTreeMap<Option<u16>, (Job, Vec<AuditedWrite>)>,
+    /// `None` unless all its commands have the same name.
+    command: Option<&'static str>,
+    uses: usize,
+}
+
+/// Stages are joined only when all are known, or a command could be parted from the next one on
+/// its slot.
+pub(super) fn join(stages: Vec<Stage>, splitting: SplitTransactions) -> Vec<Stage> {
+    let stages = join_sets(stages);
+    if splitting != SplitTransactions::Parallel {
+        return stages;
+    }
+
+    let mut joined = Vec::new();
+    let mut stages = stages.into_iter().peekable();
+    while let Some(first) = stages.next() {
+        let command = first.unconditional_command();
+        let is_same = |next: &Stage| command.is_some() && next.unconditional_command() == command;
+        let mut run = vec![first];
+        run.extend(std::iter::from_fn(|| stages.next_if(is_same)));
+        joined.extend(join_run(run));
+    }
+    joined
+}
+
+fn join_sets(stages: Vec<Stage>) -> Vec<Stage> {
+    let mut joined: Vec<Stage> = Vec::new();
+    let mut follows_sets = false;
+    for stage in stages {
+        let only_sets = stage.only_sets();
+        match joined.last_mut() {
+            Some(last) if follows_sets && only_sets => last.append(stage),
+            _ => joined.push(stage),
+        }
+        follows_sets = only_sets;
+    }
+    joined
+}
+
+/// All these stages have the same unconditional command.
+fn join_run(mut run: Vec<Stage>) -> Vec<Stage> {
+    let uses: usize = run.iter().map(|stage| stage.uses).sum();
+    if uses <= SEQUENTIAL_MAX {
+        return run;
+    }
+
+    // The last may release a lock that covers the others.
+    let last = run.pop();
+
+    // A slot that comes again begins a new stage. One job for both could exceed the store's limits.
+    let mut joined: Vec<Stage> = Vec::new();
+    for stage in run {
+        match joined.last_mut() {
+            Some(open) if !open.shares_slot_with(&stage) => open.append(stage),
+            _ => joined.push(stage),
+        }
+    }
+    joined.extend(last);
+    joined
+}
+
+impl Stage {
+    pub(super) fn of(command: &'static str) -> Stage {
+        Stage { jobs: BTreeMap::new(), command: Some(command), uses: 1 }
+    }
+
+    pub(super) fn job(&mut self, slot: Option<u16>) -> &mut (Job, Vec<AuditedWrite>) {
+        self.jobs.entry(slot).or_default()
+    }
+
+    pub(super) fn append(&mut self, mut later: Stage) {
+        self.command = self.command.filter(|&command| later.command == Some(command));
+        self.uses += later.uses;
+
+        for (slot, (Job { guards, parts }, writes)) in std::mem::take(&mut later.jobs) {
+            let (job, audited) = self.job(slot);
+            job.guards.extend(guards);
+            job.parts.extend(parts);
+            audited.extend(writes);
+        }
+    }
+
+    /// How many of its jobs run at once.
+    pub(super) fn width(&self) -> usize {
+        if self.has_only(has_short_result) { WIDTH } else { READS_AT_ONCE }
+    }
+
+    fn unconditional_command(&self) -> Option<&'static str> {
+        self.command.filter(|_| self.has_only(is_unconditional))
+    }
+
+    fn only_sets(&self) -> bool {
+        self.has_only(|action| matches!(action, Action::Set { only: If::Always, gets: false, .. }))
+    }
+
+    /// False if it has a script or a move.
+    fn has_only(&self, fits: impl Fn(&Action) -> bool) -> bool {
+        let mut parts = self.jobs.values().flat_map(|(job, _)| &job.parts);
+        parts.all(|part| matches!(part, Part::Step(_, action) if fits(action)))
+    }
+
+    fn shares_slot_with(&self, other: &Stage) -> bool {
+        other.jobs.keys().any(|slot| self.jobs.contains_key(slot))
+    }
+}
+
+impl Drop for Stage {
+    fn drop(&mut self) {
+        for (_, audited) in std::mem::take(&mut self.jobs).into_values() {
+            record(audited, Code::ExecAbort.word());
+        }
+    }
+}
+
+pub(super) fn record(writes: Vec<AuditedWrite>, reply: &'static str) {
+    writes.into_iter().for_each(|mut write| write.reply = Some(reply));
+}
+
+fn is_unconditional(action: &Action) -> bool {
+    match action {
+        Action::Set { only, .. } | Action::Delete { only, .. } => *only == If::Always,
+        Action::Expire { only, .. } => only.is_empty(),
+        Action::Score(scoring) => scoring.only.is_empty(),
+        Action::SetNewField { .. } => false,
+        _ => true,
+    }
+}
+
+fn has_short_result(action: &Action) -> bool {
+    match action {
+        Action::Set { gets, .. } | Action::Delete { gets, .. } | Action::Expire { gets, .. } => {
+            !gets
+        }
+        Action::Get | Action::Select(_) | Action::Pick(_) | Action::Pop { .. } => false,
+        _ => true,
+    }
+}

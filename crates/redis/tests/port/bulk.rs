@@ -1,0 +1,130 @@
+//! Transactions with many commands on many slots, and sorted sets at their limit.
+
+use std::time::Duration;
+
+use crate::support::{
+    Agent, Client, Instant, cluster_with, eventually, lone_store, path, private_file, sleep,
+};
+
+/// The one-way delay. An ordered write takes six.
+const HOP: Duration = Duration::from_millis(5);
+
+fn distant_cluster(value: &str) -> [Agent; 4] {
+    let file = private_file(&format!("redis_split_transactions = {value}"));
+    let agents = cluster_with(&["--config", path(&file)]);
+    agents[0].network().set_delay(HOP..=HOP);
+    agents
+}
+
+fn each(count: usize, command: impl Fn(usize) -> String) -> Vec<String> {
+    (0..count).map(command).collect()
+}
+
+fn begin(client: &mut Client, commands: &[String]) {
+    client.check("MULTI -> +OK");
+    client.expect(&Vec::from_iter(commands.iter().map(|command| (command.as_str(), "+QUEUED"))));
+    client.send("EXEC\r\n");
+}
+
+/// The reply, and the virtual time that it has taken.
+fn exec(client: &mut Client, commands: &[String]) -> (String, Duration) {
+    begin(client, commands);
+    let began = Instant::now();
+    (client.reply(), began.elapsed())
+}
+
+fn array(replies: &[String]) -> String {
+    format!("*[{}]", replies.join(" "))
+}
+
+#[test]
+fn a_long_run_of_one_command_costs_about_as_much_as_a_pipeline() {
+    let [.., agent] = &distant_cluster("'parallel'");
+    let alarms = agent.alarms();
+    let client = &mut agent.connect();
+
+    let plain = each(300, |number| format!("INCR plain{number}"));
+    let began = Instant::now();
+    client.expect(&Vec::from_iter(plain.iter().map(|command| (command.as_str(), ":1"))));
+    let pipeline = began.elapsed();
+
+    let (reply, time) = exec(client, &each(300, |number| format!("INCR key{number}")));
+    assert_eq!(reply, array(&each(300, |_| ":1".into())));
+    assert!(time < 2 * pipeline, "{time:?} against {pipeline:?}");
+    assert!(!alarms().contains("slow_transaction"));
+}
+
+#[test]
+fn commands_on_one_key_keep_their_order_in_a_run() {
+    let [.., agent] = &distant_cluster("'parallel'");
+    let commands = each(60, |number| format!("INCR key{}", number % 10));
+    let (reply, _) = exec(&mut agent.connect(), &commands);
+    assert_eq!(reply, array(&each(60, |number| format!(":{}", number / 10 + 1))));
+}
+
+#[test]
+fn short_runs_conditions_and_scripts_stay_in_sequence() {
+    let [.., agent] = &distant_cluster("'parallel'");
+    let client = &mut agent.connect();
+    let transactions = [
+        each(32, |number| format!("INCR short{number}")),
+        each(40, |number| format!("SETNX lock{number} 1")),
+        each(40, |number| format!("EVAL \"return redis.call('incr', KEYS[1])\" 1 k{number}")),
+    ];
+
+    for commands in transactions {
+        let (reply, time) = exec(client, &commands);
+        assert_eq!(reply, array(&each(commands.len(), |_| ":1".into())));
+        assert!(time >= commands.len() as u32 * 4 * HOP, "{}: {time:?}", commands[0]);
+    }
+}
+
+#[test]
+fn a_final_delete_releases_its_lock_after_all_other_deletes() {
+    let [a, .., agent] = &distant_cluster("'parallel'");
+    let (client, observer) = (&mut agent.connect(), &mut a.connect());
+
+    // Without its wait, the lock would go first, because its slot is the lowest.
+    let lock = "{06S}lock";
+    client.check(&format!("CLUSTER KEYSLOT {lock} -> :0\nSET {lock} 1 -> +OK"));
+    exec(client, &each(200, |number| format!("SET key{number} 1")));
+
+    let mut commands = each(200, |number| format!("DEL key{number}"));
+    commands.push(format!("DEL {lock}"));
+    begin(client, &commands);
+
+    observer.wait_for(&format!("EXISTS {lock}"), ":0");
+    let keys = each(200, |number| format!("key{}", 199 - number)).join(" ");
+    assert_eq!(observer.ask(&format!("EXISTS {keys}")), ":0");
+    assert_eq!(client.reply(), array(&each(201, |_| ":1".into())));
+}
+
+#[test]
+fn a_transaction_that_takes_seconds_raises_an_alarm() {
+    let [.., agent] = &distant_cluster("true");
+    let alarms = agent.alarms();
+
+    let (_, time) = exec(&mut agent.connect(), &each(100, |number| format!("INCR key{number}")));
+    assert!(time > Duration::from_secs(2), "{time:?}");
+    assert!(alarms().contains("slow_transaction"));
+}
+
+#[test]
+fn a_sorted_set_raises_alarms_before_and_at_its_limit() {
+    let agent = lone_store(&[]);
+    let alarms = agent.alarms();
+    let client = &mut agent.connect();
+    client.wait_for("DEL tag", ":0");
+    let mut add = |letter: &str| client.ask(&format!("ZADD tag 1 {}", letter.repeat(150_000)));
+
+    assert_eq!([add("a"), add("b")], [":1", ":1"]);
+    sleep(Duration::from_secs(3));
+    assert!(!alarms().contains("large_sorted_set"));
+
+    assert_eq!(add("c"), ":1");
+    eventually("the warning", || alarms().contains("large_sorted_set").then_some(()));
+    assert!(!alarms().contains("sorted_set_full"));
+
+    assert!(add("d").starts_with("-ERR"));
+    eventually("the alarm", || alarms().contains("sorted_set_full").then_some(()));
+}
