@@ -29,8 +29,8 @@ PATRONI = "consul dig patroni-postgresql"
 KUBECTL = "kubernetes-client"
 PODS = f"valkey {KUBECTL}"
 API_SERVER = f"etcd kubernetes-server {KUBECTL}"
-PROGRAMS = "valkey python-programs node-programs php-programs ruby-programs"
-LIBRARIES = "valkey node-libraries php-libraries"
+PROGRAMS = "valkey python python-programs nodejs node-programs php ruby"
+LIBRARIES = "valkey nodejs node-libraries php"
 PICTURES = "[--pictures FOLDER]"
 # Its clients take all the CPU that they get. Beside other parts it takes three times as long.
 UPGRADE = Part("upgrade/rolling", "upgrade.rolling", 190, MACHINE, on_disk=True)
@@ -92,8 +92,10 @@ PARTS = [
     Part("redis/programs", "redis.programs", 40, ORDINARY, PROGRAMS, "[all | PROGRAM...]"),
     Part("redis/libraries", "redis.further", 20, ORDINARY, LIBRARIES),
     Part("redis/survey", "redis.further all", 120, ORDINARY,
-         f"{LIBRARIES} python-libraries ruby-libraries", "[LIBRARY...]", on_request=True),
-    Part("redis/outages", "redis.outages", 25, ORDINARY, f"{PROGRAMS} predis", root=True),
+         f"{LIBRARIES} python python-libraries ruby ruby-trixie ruby-bookworm", "[LIBRARY...]",
+         on_request=True),
+    Part("redis/bulk", "redis.bulk", 15, HEAVY, "valkey python python-programs", "[--slow-disks]"),
+    Part("redis/outages", "redis.outages", 25, ORDINARY, PROGRAMS, root=True),
     Part("redis/removal", "redis.removal", 30, ORDINARY, "valkey redis-py node-redis"),
     Part("store/restoring", "store.restoring", 90, ORDINARY, "", "[CASE...]", on_disk=True),
     Part("store/faults", "store.faults", 900, MACHINE, "libfaketime",

@@ -11,18 +11,21 @@ from tests.redis.programs import launcher
 from tests.redis.servers import ask, refusals, start, start_valkey
 
 LIBRARIES = {
-    "python": """django-ratelimit django-constance django-defender slowapi aiocache dogpile
-        requests-cache portalocker pottery python-socketio pyrate-limiter cashews channels-redis
-        django-cacheops python-redis-lock limits fastapi-cache""",
-    "node": """fastify-rate-limit graphql-subscriptions unstorage koa-ratelimit redis-semaphore
-        bottleneck client-side-cache""",
+    "python-libraries": """django-ratelimit django-constance django-defender slowapi aiocache
+        dogpile requests-cache portalocker pottery python-socketio pyrate-limiter cashews
+        channels-redis django-cacheops python-redis-lock limits fastapi-cache""",
+    "node-libraries": """fastify-rate-limit graphql-subscriptions unstorage koa-ratelimit
+        redis-semaphore bottleneck rsmq client-side-cache""",
     "php": """symfony-sessions laravel-tags php-lock symfony-lock symfony-rate-limiter
         symfony-semaphore symfony-tags laravel-funnel""",
-    "ruby": "rollout redis-rack action-cable moneta",
+    "ruby": "moneta",
+    "ruby-trixie": "action-cable",
+    "ruby-bookworm": "rollout redis-rack",
 }
-LANGUAGES = {name: language for language, names in LIBRARIES.items() for name in names.split()}
+PEER_OF = {name: peer for peer, names in LIBRARIES.items() for name in names.split()}
 USUAL = ["symfony-lock", "symfony-semaphore", "koa-ratelimit", "redis-semaphore", "bottleneck"]
-NEED_PREFIX = ["bottleneck", "django-cacheops", "laravel-funnel"]
+# The guide does not recommend Laravel's tags even so, because a tag can outgrow a sorted set.
+NEED_PREFIX = ["bottleneck", "django-cacheops", "laravel-funnel", "laravel-tags", "rsmq"]
 # It tries keys of other slots in a script, and deletes them itself after the error.
 HANDLED = {"symfony-tags": ["EVAL CROSSSLOT"]}
 FAIL = ["channels-redis", "python-redis-lock", "limits", "fastapi-cache", "client-side-cache"]
@@ -30,7 +33,7 @@ FAIL = ["channels-redis", "python-redis-lock", "limits", "fastapi-cache", "clien
 
 def failure(name: str, prefix: str, ports: list[int]) -> str:
     ask(ports[0], b"FLUSHALL")
-    words = [*launcher(LANGUAGES[name], "libraries", "further"), name, prefix, *map(str, ports)]
+    words = [*launcher(PEER_OF[name], "further"), name, prefix, *map(str, ports)]
     done = subprocess.run(["timeout", "60", *words], text=True, capture_output=True, check=False)
     return "" if done.stdout.endswith("passed\n") else f"fails: {done.stdout}{done.stderr}"
 
@@ -53,7 +56,7 @@ def is_as_documented(name: str, cluster: Cluster, ports: list[int], valkey: int)
 
 
 def main() -> None:
-    names = sys.argv[2:] or (list(LANGUAGES) if sys.argv[1:] else USUAL)
+    names = sys.argv[2:] or (list(PEER_OF) if sys.argv[1:] else USUAL)
     with Cluster() as cluster:
         ports = start(cluster, "abc")[2:]
         _, valkey = start_valkey()

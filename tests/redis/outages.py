@@ -5,7 +5,7 @@ import subprocess
 from collections import Counter
 from pathlib import Path
 
-from tests.harness import LONG_PATIENCE, Cluster, call, isolation, peers, require, wait
+from tests.harness import LONG_PATIENCE, Cluster, call, isolation, require, wait
 from tests.redis.programs import launcher
 from tests.redis.servers import start
 
@@ -13,8 +13,8 @@ FILLER_BYTES = 128 << 20  # of another program
 LITTLE_ROOM = 8 << 20  # less than a member's reserve on a disk of that size
 CLIENTS = {
     "php": ["phpredis", "Predis"],
-    "python": ["redis-py"],
-    "node": ["ioredis", "node-redis"],
+    "python-programs": ["redis-py"],
+    "node-programs": ["ioredis", "node-redis"],
     "ruby": ["redis-rb"],
 }
 
@@ -28,9 +28,8 @@ def expect(port: int, user: str, **outcomes: int) -> None:
 
 
 def expect_errors(port: int) -> None:
-    predis = peers.folder("predis") / "usr/share/php"
-    for language, clients in CLIENTS.items():
-        words = ["env", f"PREDIS={predis}", *launcher(language), "outage", *[str(port)] * 3]
+    for peer, clients in CLIENTS.items():
+        words = [*launcher(peer), "outage", *[str(port)] * 3]
         printed = subprocess.check_output(words, text=True, timeout=LONG_PATIENCE)
         raised = printed.count("nothing was changed")
         require(raised == len(clients), f"only {raised} of {clients} raise the error: {printed}")

@@ -1,4 +1,4 @@
-"""Removes one of four members while node-redis 4 and 5 use them in cluster mode.
+"""Removes one of four members while node-redis 4, 5 and 6 use them in cluster mode.
 
 These clients renew their map only after MOVED. A cluster of Valkey is the control.
 """
@@ -13,7 +13,7 @@ from tests.redis.servers import ask, refusals, run, start, start_valkey
 def survive(port: int, remove: Callable[[], object], stop: Callable[[], object]) -> None:
     script = Path(__file__).with_suffix(".js")
     env = {"NODE_PATH": str(peers.folder("node-redis") / "node_modules")}
-    libraries = ["redis4", "redis5"]
+    libraries = ["redis4", "redis5", "redis6"]
     clients = [Process(f"{it}-{port}", ["node", script, it, port], env) for it in libraries]
 
     def rounds(client: Process, primaries: int) -> int:
@@ -72,7 +72,7 @@ def with_valkey() -> None:
 
 def main() -> None:
     with_valkey()
-    print("node-redis 4 and 5 lose no request when a primary of Valkey is removed", flush=True)
+    print("node-redis 4, 5 and 6 lose no request when a primary of Valkey is removed", flush=True)
     with_tidings()
     print("they lose none when a member of the store is removed", flush=True)
 

@@ -24,8 +24,11 @@ function fail(error) {
 
 const programs = {
   async "express-session"() {
+    // It is only an ES module, and `import` ignores NODE_PATH.
+    const folder = `${process.env.NODE_PATH}/connect-redis`;
+    const { RedisStore } = await import(`${folder}/${require(`${folder}/package.json`).main}`);
     const [a, b, c] = await each(ports, async (port) => {
-      const store = new (require("connect-redis").RedisStore)({ client: await nodeRedis(port) });
+      const store = new RedisStore({ client: await nodeRedis(port) });
       const options = { store, secret: "test", resave: false, saveUninitialized: false };
       const app = require("express")().use(require("express-session")(options));
       app.get("/", (req, res) => res.json((req.session.visits = (req.session.visits ?? 0) + 1)));

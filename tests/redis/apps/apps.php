@@ -33,6 +33,7 @@ function laravel(array $ports): void
     $other = laravel_cache($ports[0], 0);
     $other->put('x', 'apart', 600);
     same($b->many(['x', 'y']), ['x' => 'tea', 'y' => 'jam']);
+    same([$c->touch('x', 900), $c->touch('none', 900)], [true, false]);
     $c->flush();
     same([$a->get('x'), $b->get('y'), $other->get('x')], [null, null, 'apart']);
 }
@@ -54,9 +55,8 @@ function laravel_logins(string $port, string $user): void
 }
 
 // Prints the error that each client raises.
-function outage(string $port, string $predis): void
+function outage(string $port): void
 {
-    set_include_path($predis . PATH_SEPARATOR . get_include_path());
     require 'Predis/Autoloader.php';
     Predis\Autoloader::register();
     $phpredis = new Redis();
@@ -114,7 +114,7 @@ function locked_sessions(array $ports): void
 match ($argv[1]) {
     'laravel' => laravel($ports),
     'laravel-logins' => laravel_logins($a, user: $argv[5]),
-    'outage' => outage($a, predis: getenv('PREDIS')),
+    'outage' => outage($a),
     'symfony-cache' => symfony($ports),
     'php-sessions' => same([visit($a), visit($b), visit($c, logs_out: true), visit($a)], [1, 2, 3, 1]),
     'php-locked-sessions' => locked_sessions($ports),

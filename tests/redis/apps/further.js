@@ -74,6 +74,16 @@ const libraries = {
     await Promise.all(Array.from({ length: 10 }, (_, n) => limiters[n % 2].schedule(job)));
   },
 
+  async rsmq() {
+    const [a, b] = servers.map((server) => new (require("rsmq"))({ ...server, ns: `${prefix}rsmq` }));
+    const qname = "jobs";
+    await a.createQueueAsync({ qname });
+    const id = await a.sendMessageAsync({ qname, message: "hello" });
+    assert.equal((await b.receiveMessageAsync({ qname })).message, "hello");
+    assert.deepEqual(await a.receiveMessageAsync({ qname }), {});
+    assert.equal(await b.deleteMessageAsync({ qname, id }), 1);
+  },
+
   async "client-side-cache"() {
     const client = await require("redis").createClient({ socket: servers[1], RESP: 3, clientSideCache: {} }).connect();
     assert.equal(await client.get("x"), null);
