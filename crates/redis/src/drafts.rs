@@ -11,7 +11,7 @@ use tidings_store::key::{Database, Key};
 use tidings_store::record::{Edit, EditError, Selection};
 use tidings_store::transaction::{Action, Draft, Yield};
 
-use super::errors::{Code, Failure, Outcome};
+use super::errors::{Cause, Code, Failure, Outcome};
 use super::excerpts::{Partial, REST};
 use super::identity::Identity;
 use super::pubsub::Kind;
@@ -84,6 +84,8 @@ pub(super) struct Notes {
     pub(super) lacking: BTreeSet<refused::Command>,
     pub(super) messages: Vec<(Kind, Bytes, Bytes)>,
     pub(super) bytes: usize,
+    /// The last sorted set that has refused members. Its leader never sees that write.
+    pub(super) full_sorted_set: Option<Key>,
     /// For the audit log: the keys that each script has written without declaring them.
     pub(super) undeclared: Vec<(Identity, BTreeSet<Bytes>)>,
 }
@@ -227,7 +229,12 @@ impl Scope<'_> {
     pub(super) fn run(&mut self, run: Run, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
         let ((steps, mut answer), budget) = (several::plan(run, arguments)?, &self.server.budget);
         for (key, action) in steps {
-            answer.add(self.drafts.apply(self.identity.key(&key), action), budget)?;
+            let adds_members = matches!(action, Action::Score(_));
+            let result = self.drafts.apply(self.identity.key(&key), action);
+            if adds_members && result.as_ref().is_err_and(|why| why.cause == Cause::Limit) {
+                self.notes.full_sorted_set = Some(self.identity.key(&key));
+            }
+            answer.add(result, budget)?;
         }
         answer.write(budget, replies)
     }

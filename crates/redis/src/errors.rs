@@ -117,8 +117,10 @@ impl Failure {
 
     /// For a command that may have had a part of its effect before this failure. The old code is
     /// left out, because some libraries search the whole text for a reason to repeat the command.
+    /// So is any promise that held only for the part that has failed.
     pub(super) fn after_part(self, what: &str) -> Failure {
-        self.within(Code::Uncertain, what).after_writes()
+        let text = self.text.replace(", and nothing was changed", "").into();
+        Failure { text, ..self }.within(Code::Uncertain, what).after_writes()
     }
 
     pub(super) fn after_writes(self) -> Failure {

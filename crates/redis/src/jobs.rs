@@ -20,6 +20,8 @@ use super::table::{Run, Spec};
 pub(super) struct Job {
     pub(super) guards: Vec<(Key, Revision)>,
     pub(super) parts: Vec<Part>,
+    /// What its steps count towards the store's limit for a transaction.
+    pub(super) step_bytes: usize,
 }
 
 pub(super) enum Part {
@@ -52,6 +54,11 @@ pub(super) struct Ran {
 pub(super) type Ended = Outcome<Option<Ran>>;
 
 impl Job {
+    pub(super) fn add_step(&mut self, key: Key, action: Action) {
+        self.step_bytes += action.bytes_with(&key);
+        self.parts.push(Part::Step(key, action));
+    }
+
     /// The keys that it declares.
     pub(super) fn names(&self) -> Vec<Name> {
         let mut keys = Vec::from_iter(self.guards.iter().map(|(key, _)| key.clone()));

@@ -78,6 +78,7 @@ impl Service {
             ports: KnownPorts::default(),
             walks: Semaphore::new(WALKS_MAX),
             refusal: Notify::new(),
+            full_sorted_sets: Default::default(),
             started: Instant::now(),
         });
 

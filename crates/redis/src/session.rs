@@ -1,11 +1,12 @@
 //! What a connection has chosen, and the commands that concern only that.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use tidings::Node;
 use tidings::store::{Pending, Ring, Store};
+use tidings::watch::Alarm;
 use tidings_server::audit::Audit;
 use tidings_server::config::redis::{RedisMode, SplitTransactions};
 use tidings_server::refused;
@@ -13,9 +14,10 @@ use tidings_server::tls::Secured;
 use tidings_store::Bytes;
 use tidings_store::access::Login;
 use tidings_store::io::{Command, Copies, Error, Level};
-use tidings_store::key::Database;
+use tidings_store::key::{Database, Key, RecentKeys};
 use tidings_store::limits::COPIES_MAX;
 use tidings_store::ring::{DATABASES_OFF, LINEARIZABLE_OFF};
+use tidings_store::slot::slot_of;
 use tokio::sync::{Notify, Semaphore};
 
 use super::arguments::{integer, keyword};
@@ -60,10 +62,22 @@ pub(super) struct Server {
     pub(super) walks: Semaphore,
     /// Wakes the task that raises the alarm.
     pub(super) refusal: Notify,
+    pub(super) full_sorted_sets: Mutex<RecentKeys>,
     pub(super) started: Instant,
 }
 
 impl Server {
+    pub(super) async fn report_full_sorted_set(&self, key: &Key) {
+        let is_new = {
+            let mut reported = self.full_sorted_sets.lock().unwrap_or_else(PoisonError::into_inner);
+            reported.admit(key, self.started.elapsed())
+        };
+        if is_new {
+            tracing::warn!("redis: the sorted set {key} has refused members at its size limit");
+            self.node.raise_alarm(Alarm::SortedSetFull { slot: slot_of(&key.bytes) }).await;
+        }
+    }
+
     /// The mode in the terms of Redis.
     pub(super) fn shown_mode(&self) -> &'static str {
         if self.mode == RedisMode::Cluster { "cluster" } else { "standalone" }

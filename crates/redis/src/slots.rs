@@ -113,7 +113,7 @@ impl Slots {
             let slots = steps.into_iter().map(|(key, action)| {
                 let (job, audited) = stage.job(Some(slot_of(&key)));
                 audited.extend(action.writes().then(|| audit(&key)).flatten());
-                job.parts.push(Part::Step(identity.key(&key), action));
+                job.add_step(identity.key(&key), action);
                 slot_of(&key)
             });
             let ticket = Ticket::Steps(slots.collect(), Box::new(answer));
@@ -159,6 +159,7 @@ impl Slots {
     pub(super) async fn run(&mut self, session: &mut Session, queues: &Queues) -> Outcome<bool> {
         let stages = std::mem::take(&mut self.stages);
         let mut stages = stages::join(stages, session.server.split_transactions);
+        stages.iter().try_for_each(Stage::check_size)?;
         let parts = stages.len();
         stages.push(std::mem::take(&mut self.keyless));
 
@@ -291,6 +292,9 @@ impl Progress {
 
         record(audited, "OK");
         ran.notes.lacking.iter().for_each(|command| session.note_refusal(*command));
+        if let Some(key) = &ran.notes.full_sorted_set {
+            session.server.report_full_sorted_set(key).await;
+        }
         ran.copies.iter().for_each(|copies| session.note_owners(copies.owners));
         self.may_have_written |= ran.copies.is_some() || !ran.notes.messages.is_empty();
         self.succeeded += 1;

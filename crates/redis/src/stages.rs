@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use tidings_server::config::redis::SplitTransactions;
+use tidings_store::limits::TRANSACTION_BYTES_MAX;
 use tidings_store::transaction::{Action, If};
 
-use super::errors::Code;
+use super::errors::{Code, Outcome, over_limit};
 use super::identity::AuditedWrite;
 use super::jobs::{Job, Part};
 use super::window::WIDTH;
@@ -51,7 +52,9 @@ fn join_sets(stages: Vec<Stage>) -> Vec<Stage> {
     for stage in stages {
         let only_sets = stage.only_sets();
         match joined.last_mut() {
-            Some(last) if follows_sets && only_sets => last.append(stage),
+            Some(last) if follows_sets && only_sets && last.has_room_for(&stage) => {
+                last.append(stage);
+            }
             _ => joined.push(stage),
         }
         follows_sets = only_sets;
@@ -94,11 +97,22 @@ impl Stage {
         self.command = self.command.filter(|&command| later.command == Some(command));
         self.uses += later.uses;
 
-        for (slot, (Job { guards, parts }, writes)) in std::mem::take(&mut later.jobs) {
+        for (slot, (Job { guards, parts, step_bytes }, writes)) in std::mem::take(&mut later.jobs) {
             let (job, audited) = self.job(slot);
             job.guards.extend(guards);
             job.parts.extend(parts);
+            job.step_bytes += step_bytes;
             audited.extend(writes);
+        }
+    }
+
+    /// The store would refuse such a job only after earlier stages have written.
+    pub(super) fn check_size(&self) -> Outcome {
+        match self.jobs.values().map(|(job, _)| job.step_bytes).max() {
+            Some(bytes) if bytes > TRANSACTION_BYTES_MAX => Err(over_limit(format!(
+                "a transaction of {bytes} bytes: expected at most {TRANSACTION_BYTES_MAX}"
+            ))),
+            _ => Ok(()),
         }
     }
 
@@ -119,6 +133,13 @@ impl Stage {
     fn has_only(&self, fits: impl Fn(&Action) -> bool) -> bool {
         let mut parts = self.jobs.values().flat_map(|(job, _)| &job.parts);
         parts.all(|part| matches!(part, Part::Step(_, action) if fits(action)))
+    }
+
+    fn has_room_for(&self, other: &Stage) -> bool {
+        other.jobs.iter().all(|(slot, (added, _))| {
+            let own_bytes = self.jobs.get(slot).map_or(0, |(job, _)| job.step_bytes);
+            own_bytes + added.step_bytes <= TRANSACTION_BYTES_MAX
+        })
     }
 
     fn shares_slot_with(&self, other: &Stage) -> bool {

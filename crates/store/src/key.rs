@@ -8,6 +8,7 @@
 
 use std::fmt;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire, record};
 
@@ -174,3 +175,22 @@ static TAGS: LazyLock<Vec<[u8; 2]>> = LazyLock::new(|| {
     }
     tags
 });
+
+/// The keys that were reported lately, so that a log names each of them, but none often.
+#[derive(Debug, Default)]
+pub struct RecentKeys(Vec<(Key, Duration)>);
+
+impl RecentKeys {
+    /// An alarm stays open if it is raised again after this time.
+    const PAUSE: Duration = Duration::from_secs(20);
+    /// Further keys are reported only when they recur after the pause.
+    const MAX: usize = 64;
+
+    /// Returns whether to report the key. `now` is the time since any fixed moment.
+    pub fn admit(&mut self, key: &Key, now: Duration) -> bool {
+        self.0.retain(|(_, reported)| now < *reported + RecentKeys::PAUSE);
+        let is_new = self.0.len() < RecentKeys::MAX && self.0.iter().all(|(known, _)| known != key);
+        self.0.extend(is_new.then(|| (key.clone(), now)));
+        is_new
+    }
+}

@@ -128,3 +128,51 @@ fn a_sorted_set_raises_alarms_before_and_at_its_limit() {
     assert!(add("d").starts_with("-ERR"));
     eventually("the alarm", || alarms().contains("sorted_set_full").then_some(()));
 }
+
+#[test]
+fn a_script_raises_the_alarm_of_a_full_sorted_set_too() {
+    let agent = lone_store(&[]);
+    let alarms = agent.alarms();
+    let client = &mut agent.connect();
+    client.wait_for("DEL tag", ":0");
+
+    let script = "redis.pcall('zadd',KEYS[1],1,string.rep(ARGV[1],300000))";
+    for letter in ["a", "b"] {
+        assert_eq!(client.ask(&format!("EVAL {script} 1 tag {letter}")), "$-1");
+    }
+    client.check("ZCARD tag -> :1");
+    eventually("the alarm", || alarms().contains("sorted_set_full").then_some(()));
+}
+
+#[test]
+fn only_a_part_that_is_too_large_is_refused_and_then_nothing_runs() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    client.wait_for("DEL counter", ":0");
+
+    let page = "x".repeat(100_000);
+    let mut exec_sets = |slots: usize| {
+        client.check("MULTI -> +OK\nINCR counter -> +QUEUED");
+        for number in 0..50 {
+            let key = format!("{{{}}}{number}", number % slots);
+            assert_eq!(client.ask(&format!("SET {key} {page}")), "+QUEUED");
+        }
+        client.ask("EXEC")
+    };
+
+    assert!(exec_sets(1).starts_with("-ERR a transaction of"));
+    assert_eq!(exec_sets(2), format!("*[:1{}]", " +OK".repeat(50)));
+}
+
+#[test]
+fn an_interrupted_transaction_does_not_claim_that_nothing_was_changed() {
+    let [.., agent] = &distant_cluster("true");
+    let client = &mut agent.connect();
+    begin(client, &each(100, |number| format!("INCR key{number}")));
+
+    sleep(Duration::from_millis(500));
+    ["a", "b", "c"].into_iter().for_each(|name| agent.network().crash(name));
+    let reply = client.reply();
+    assert!(reply.starts_with("-UNCERTAIN only"), "{reply}");
+    assert!(!reply.contains("nothing was changed"), "{reply}");
+}

@@ -8,7 +8,7 @@ use tidings_proto::wire::record::Bytes;
 
 use super::Node;
 use crate::io::{Room, Trouble};
-use crate::key::Key;
+use crate::key::{Key, RecentKeys};
 use crate::transaction::Fullness;
 
 /// The kinds of trouble that were reported lately, and when each is due again.
@@ -16,14 +16,11 @@ pub(super) type Raised = Vec<(Discriminant<Trouble>, Time)>;
 
 #[derive(Default)]
 pub(super) struct Sightings {
-    /// Its copies were too large to merge.
-    oversized: Sighting,
-    large_sorted_set: Sighting,
-    full_sorted_set: Sighting,
+    /// The last key whose copies were too large to merge, and until when that counts.
+    oversized: Option<(Bytes, Time)>,
+    large_sorted_sets: RecentKeys,
+    full_sorted_sets: RecentKeys,
 }
-
-/// The last key that had some trouble, and until when that counts.
-type Sighting = Option<(Bytes, Time)>;
 
 /// The agent ends an alarm that is not repeated.
 const REPETITION: Duration = Duration::from_secs(20);
@@ -64,21 +61,24 @@ impl Node {
     }
 
     pub(super) fn oversized_key(&self) -> Option<Key> {
-        self.key_in(&self.sightings.oversized)
+        let sighting = self.sightings.oversized.as_ref();
+        let (name, _) = sighting.filter(|(_, until)| self.now.mono < *until)?;
+        Some(Key::named(name.clone(), self.shelf.sums.ring_id))
     }
 
     /// Frameworks such as Laravel ignore the refusal at the limit, so nobody else would notice.
     pub(crate) fn note_sorted_set(&mut self, name: &Bytes, fullness: Fullness) {
-        let sighting = Some((name.clone(), self.now.mono + REPETITION));
+        let key = Key::named(name.clone(), self.shelf.sums.ring_id);
+        let now = self.now.mono.since(Time::ZERO);
         match fullness {
-            Fullness::Large => self.sightings.large_sorted_set = sighting,
-            Fullness::Full => self.sightings.full_sorted_set = sighting,
+            Fullness::Large if self.sightings.large_sorted_sets.admit(&key, now) => {
+                self.report(Trouble::LargeSortedSet { key });
+            }
+            Fullness::Full if self.sightings.full_sorted_sets.admit(&key, now) => {
+                self.report(Trouble::FullSortedSet { key });
+            }
+            Fullness::Large | Fullness::Full => {}
         }
-    }
-
-    fn key_in(&self, sighting: &Sighting) -> Option<Key> {
-        let (name, _) = sighting.as_ref().filter(|(_, until)| self.now.mono < *until)?;
-        Some(Key::named(name.clone(), self.shelf.sums.ring_id))
     }
 
     fn causes(&mut self) -> Vec<Trouble> {
@@ -90,9 +90,6 @@ impl Node {
             self.stuck.clone(),
             self.shadows.trouble(),
             self.oversized_key().map(|key| Trouble::Oversized { key }),
-            self.key_in(&self.sightings.large_sorted_set)
-                .map(|key| Trouble::LargeSortedSet { key }),
-            self.key_in(&self.sightings.full_sorted_set).map(|key| Trouble::FullSortedSet { key }),
             self.compare_clocks(),
         ];
         causes.into_iter().flatten().collect()

@@ -179,12 +179,17 @@ impl Transaction {
 
     /// About the length of its encoding, and of what it can add to its keys.
     pub fn bytes(&self) -> usize {
-        let keys = self.keys().map(|key| key.bytes.len() + STEP_BYTES);
-        keys.chain(self.steps.iter().flat_map(|(_, action)| action.sizes())).sum()
+        let guards = self.guards.iter().map(|(key, _)| key.bytes.len() + STEP_BYTES);
+        guards.chain(self.steps.iter().map(|(key, action)| action.bytes_with(key))).sum()
     }
 }
 
 impl Action {
+    /// What it adds to [`Transaction::bytes`] as a step on this key.
+    pub fn bytes_with(&self, key: &Key) -> usize {
+        key.bytes.len() + STEP_BYTES + self.sizes().into_iter().sum::<usize>()
+    }
+
     pub fn writes(&self) -> bool {
         match self {
             Action::Get | Action::Select(_) | Action::Watch => false,

@@ -742,8 +742,9 @@ rows! {
     SLOW_TRANSACTION = "slow_transaction", Warning, Announced, Own, Nodes {
         title: "a Redis transaction over many slots is slow",
         cost: "a client that times out may retry it, so its commands can run several times",
-        remedy: "set `redis_split_transactions = \"parallel\"`, and restart the agent. If it is \
-            set, send smaller transactions or a plain pipeline",
+        remedy: "set `redis_split_transactions = \"parallel\"`, or `parallel_transactions = \
+            true` in `setup.toml`, and restart the agent. If it is set, \
+            send smaller transactions or a plain pipeline",
     }
     LARGE_SORTED_SET = "large_sorted_set", Warning, Announced, Own, Nodes {
         title: "a sorted set is near its size limit",
