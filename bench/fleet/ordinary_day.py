@@ -157,7 +157,8 @@ Eight of {HOSTS} hosts offer a service, with an HTTP check every 10 s. A client 
 asks for its passing instances ten times a second, and keeps its last list after an error. A backend
 counts as dead while it hangs or its host is paused. Agents of both systems restart without leaving,
 and Tidings has `refused_wait = "5s"`. Each event runs once. The last event shows the price of
-[keeping the backends in a network partition](../../docs/guides/services.md#lookups-during-a-network-partition).
+[keeping the backends in a network partition]\
+(../../docs/guides/services.md#lookups-during-a-network-partition).
 """
 
 

@@ -29,7 +29,8 @@ HEAD = """\
 # A secure fleet with real agents
 
 `make bench-fleet` writes this page. The agents have the files of
-[`tidings setup`](../../docs/start/production.md): signatures, encryption, ACLs and an audit log. Three of
+[`tidings setup`](../../docs/start/production.md): signatures, encryption, ACLs and an audit \
+log. Three of
 them are administrators, which also vote and keep an empty store.
 
 Each host is a network namespace with one of three values of the tag `zone`. All share the cores and

@@ -24,7 +24,8 @@ HEAD = """\
 # What signatures cost
 
 `make bench-signatures` writes this page. It runs real agents with
-[signatures](../../docs/operating/certificates.md) on one machine, each cluster in a network of its own,
+[signatures](../../docs/operating/certificates.md) on one machine, each cluster in a network of \
+its own,
 which has no latency unless a section says so. All agents have a keyring and the profile `lan`.
 A cell with a range shows the median (minimum–maximum). CPU time is the scheduler's count over all
 threads.

@@ -25,7 +25,8 @@ PARTS = {
 HEAD = f"""\
 # Sites with real agents
 
-`make bench-sites` writes this page. Each [site](../../docs/guides/sites.md) is a network namespace on one
+`make bench-sites` writes this page. Each [site](../../docs/guides/sites.md) is a network \
+namespace on one
 machine. The round trip between any two takes {ROUND_TRIP * 1000:.0f} ms, without loss or a limit of
 bandwidth. Bytes include the IP headers, and all traffic between all sites in both directions.
 A cell with a range shows the median (minimum–maximum).
