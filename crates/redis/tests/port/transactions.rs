@@ -74,7 +74,7 @@ fn a_transaction_runs_unless_a_command_is_refused_or_a_watched_key_changes() {
     assert_eq!((0..40).take_while(|_| client.ask(&large) == "+QUEUED").count(), 31);
     client.check("EXEC -> -EXECABORT\nMULTI -> +OK\nINCR b -> +QUEUED");
     (0..5).for_each(|_| assert_eq!(client.ask(&large), "+QUEUED"));
-    client.check("EXEC -> -UNCERTAIN only 1 of 2 parts\nMGET a b -> *[2 3]");
+    client.check("EXEC -> -ERR a transaction of\nMGET a b -> *[2 2]");
 }
 
 #[test]

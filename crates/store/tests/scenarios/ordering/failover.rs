@@ -54,22 +54,21 @@ fn large_batches_that_are_still_pending_are_settled_in_turns() {
 
 #[test]
 fn the_empty_batch_keeps_the_receipt_of_a_large_command() {
-    needs(&[Fault::ClearsReceipts], 3, |world, owners| {
-        let leader = owners[0];
+    needs(&[Fault::ClearsReceipts], 3, |world, [leader, ..]| {
         let page = "x".repeat(PAGE_BYTES);
         world.count_other(GUEST);
         let batches = world.count(|stats| stats.batches);
 
-        // The answer is lost, and the command is sent again only after the empty batch.
+        // The answer is lost, and the command goes to the next leader only after the empty batch.
         world.network.cuts.insert((leader, GUEST));
         let id = world.submit(GUEST, on_key(Action::Append(bytes(&page))));
-        assert!(world.run_until(ms(100), |world| world.count(|stats| stats.batches) > batches));
-        world.network.cuts.extend(owners.map(|owner| (GUEST, owner)));
+        world.run(ms(50));
+        assert_eq!(world.count(|stats| stats.batches), batches + 1);
+        world.machines[GUEST].paused_until = world.now + ms(1500);
         world.run(ms(1500));
         assert!(world.count(|stats| stats.batches) >= batches + 2);
         assert!(!world.replies.contains_key(&id));
 
-        world.network.cuts.clear();
         first(world.wait_for(id)).unwrap();
         world.get(leader, KEY) == Ok(text(&page))
     });
