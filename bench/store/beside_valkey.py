@@ -15,9 +15,11 @@ from statistics import mean
 import loads
 from beside_kvrocks import commands
 from beside_peers import progress
+from equals import equals
 from large_values import collections
 from loads import CLIENTS, Load, Result
 from provenance import release
+from recovering import recovering
 from rounds import (
     FAULTY,
     FULL,
@@ -213,6 +215,8 @@ figures come from `ring plan`.
 
 
 PARTS = {
+    "equals": ("One member and three", equals),
+    "recovering": ("Failover with large values, and a restart", recovering),
     "rates": ("Writes and reads", rates),
     "commands": ("Commands, beside Kvrocks", commands),
     "collections": ("Large hashes and sets", collections),
@@ -240,9 +244,9 @@ that is damaged, belongs to another
 key, or is older than a write that was acknowledged in the same round. Rates count only correct \
 replies.
 
-**Plan with the rates of [Writes and reads](#writes-and-reads)**, whose keys do not all fit into \
-the cache. Those of [Commands](#commands-beside-kvrocks) come from
-fewer keys, which do fit, and only serve to compare commands and systems.
+**Plan with the uncached rates of [One member and three](#one-member-and-three).** Those of \
+[Commands](#commands-beside-kvrocks) come from
+keys that all fit into the cache, and only serve to compare commands and systems.
 Releases before 0.6.0 lack \
 [the index and the ledger](../../design/store.md#the-index-and-the-ledger), \
 which add some work to each write.

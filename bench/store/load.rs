@@ -12,6 +12,7 @@
 //! | `count` | sends `INCR` | the same |
 //! | `persist` | writes and reads, and repeats each request until it succeeds | |
 //! | `etcd` | as `write`, over gRPC | |
+//! | `etcd-fill`, `etcd-read` | as `fill` and `read`, over gRPC and without pipelines | |
 //! | `open-by-slot` | as `fill`, with sessions of 500 bytes that live for a day | the first key |
 //! | `open-by-name` | the same, in the order that suits Kvrocks | the same |
 //! | `visit` | reads sessions, and times each request | requests per second; no limit without it |
@@ -76,6 +77,8 @@ fn main() {
         "count" => load.repeat(ledger, |it, client| Request::Count(it.random_key(client))),
         "persist" => load.persist(ledger),
         "etcd" => load.etcd(ledger),
+        "etcd-fill" => load.etcd_fill(ledger),
+        "etcd-read" => load.etcd_read(ledger),
         "open-by-slot" => load.open_by_slot(ledger),
         "open-by-name" => load.open_by_name(ledger),
         "visit" => load.pace(ledger, |ledger, client| Request::Visit(ledger.random_key(client))),
@@ -196,11 +199,8 @@ impl Load<'_> {
     fn etcd(&self, ledger: Ledger) -> io::Result<Ledger> {
         let ledger = Mutex::new(ledger);
         let locked = || ledger.lock().expect("no panic");
-        let open = |client| {
-            grpc::Connection::open(BufReader::new(socket(self.address(client), PATIENCE)?))
-        };
         self.in_threads(|client| {
-            let mut etcd = open(client)?;
+            let mut etcd = self.open_etcd(client)?;
             while locked().elapsed() < self.time {
                 let key = locked().random_key(client);
                 let request = locked().set(key);
@@ -211,7 +211,7 @@ impl Load<'_> {
         })?;
         locked().stop();
         self.in_threads(|client| {
-            let mut etcd = open(client)?;
+            let mut etcd = self.open_etcd(client)?;
             for key in (client..self.keys).step_by(self.clients).filter(|&key| locked().has(key)) {
                 let value = etcd.get(&Request::Get(key).key())?;
                 locked().record(Request::Get(key), &Reply::Value(value));
@@ -219,6 +219,42 @@ impl Load<'_> {
             Ok(())
         })?;
         Ok(ledger.into_inner().expect("no panic"))
+    }
+
+    fn etcd_fill(&self, ledger: Ledger) -> io::Result<Ledger> {
+        let ledger = Mutex::new(ledger);
+        let locked = || ledger.lock().expect("no panic");
+        self.in_threads(|client| {
+            let mut etcd = self.open_etcd(client)?;
+            for key in (client..self.keys).step_by(self.clients) {
+                let request = locked().set(key);
+                etcd.put(&request.key(), &request.value().expect("a write"))?;
+                locked().record(request, &Reply::Done);
+            }
+            Ok(())
+        })?;
+        locked().stop();
+        Ok(ledger.into_inner().expect("no panic"))
+    }
+
+    fn etcd_read(&self, ledger: Ledger) -> io::Result<Ledger> {
+        let ledger = Mutex::new(ledger);
+        let locked = || ledger.lock().expect("no panic");
+        self.in_threads(|client| {
+            let mut etcd = self.open_etcd(client)?;
+            while locked().elapsed() < self.time {
+                let request = Request::Get(locked().random_key(client));
+                let value = etcd.get(&request.key())?;
+                locked().record(request, &Reply::Value(value));
+            }
+            Ok(())
+        })?;
+        locked().stop();
+        Ok(ledger.into_inner().expect("no panic"))
+    }
+
+    fn open_etcd(&self, client: usize) -> io::Result<impl Store> {
+        grpc::Connection::open(BufReader::new(socket(self.address(client), PATIENCE)?))
     }
 
     fn in_threads(&self, work: impl Fn(usize) -> io::Result<()> + Sync) -> io::Result<()> {

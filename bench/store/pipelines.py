@@ -3,6 +3,7 @@
 Run it in the checkout: `PYTHONPATH=$PWD TIDINGS_BIN=PROGRAM python3 bench/store/pipelines.py`.
 """
 
+import json
 import statistics
 import sys
 import threading
@@ -13,6 +14,8 @@ from tests.redis.comparison import Connection
 from tests.redis.servers import start, start_valkey
 
 SCRIPT = "EVAL return(redis.call('hincrby',KEYS[1],'own',1)) 1 @"
+JSON_SCRIPT = "EVAL return(#cjson.encode(cjson.decode(redis.call('get',KEYS[1])))) 1 @"
+DOCUMENT = json.dumps([{"id": n, "name": f"user-{n}"} for n in range(680)], separators=(",", ":"))
 PIPELINES = {
     "`INCR`": ["INCR @"],
     "scripts": [SCRIPT],
@@ -50,11 +53,14 @@ def beside_writers(ports: list[int]) -> float:
 
 def measure(ports: list[int]) -> dict[str, float]:
     client = Connection(ports[0], 2)
+    timed(client, [f"SET @ {DOCUMENT}"], "document", 20)
     runs: dict[str, list[float]] = {}
     for run in range(7):
         for place, (name, lines) in enumerate(PIPELINES.items()):
             seconds = timed(client, lines, f"{run}:{place}", 1000)
             runs.setdefault(f"a pipeline of 1,000 {name}", []).append(seconds)
+        seconds = timed(client, [JSON_SCRIPT], "document", 20)
+        runs.setdefault("20 scripts that decode and encode 19 kB of JSON", []).append(seconds)
     runs["the slowest of 200 scripts beside two writers of their key"] = [beside_writers(ports)]
 
     for part in range(200):
@@ -66,6 +72,10 @@ def measure(ports: list[int]) -> dict[str, float]:
     for _ in range(5):
         timed(client, ["SET @ 1"], keys=200)
         runs.setdefault("`FLUSHDB` of 200 beside those", []).append(timed(client, ["FLUSHDB"]))
+
+    for part in range(45):
+        timed(client, ["SET @ 1"], f"many:{part}", 1000)
+    runs["`FLUSHDB` of 45,000"] = [timed(client, ["FLUSHDB"])]
     return {name: statistics.median(times) for name, times in runs.items()}
 
 
