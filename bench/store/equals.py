@@ -48,12 +48,13 @@ def equals(plan: Plan, root: Path, stack: ExitStack) -> str:
             work["etcd"] = Load("etcd" if mode == "write" else "etcd-read", leader, etcd.voters)
 
             # The first round would pay for cold caches, and for the compactions after the fill.
-            in_turns(plan._replace(keys=keys, rounds=1), work)
-            for name, runs in in_turns(plan._replace(keys=keys), work).items():
-                results[f"{command}, {size}: {name}"] = runs
+            all_rounds = in_turns(plan._replace(keys=keys, rounds=1 + plan.rounds), work)
+            for name, runs in all_rounds.items():
+                label = f"{command}, {size}: {name}"
+                results[label] = runs[1:]
+                if name in (ONE, THREE) and any(run.faults for run in runs):
+                    FAULTY.append(label)
 
-    ours = {name: runs for name, runs in results.items() if name.endswith((ONE, THREE))}
-    FAULTY.extend(name for name, runs in ours.items() if any(run.faults for run in runs))
     return f"""\
 {ratios(results, list(sizes))}
 

@@ -197,19 +197,13 @@ impl Load<'_> {
     }
 
     fn etcd(&self, ledger: Ledger) -> io::Result<Ledger> {
-        let ledger = Mutex::new(ledger);
-        let locked = || ledger.lock().expect("no panic");
-        self.in_threads(|client| {
-            let mut etcd = self.open_etcd(client)?;
-            while locked().elapsed() < self.time {
-                let key = locked().random_key(client);
-                let request = locked().set(key);
-                etcd.put(&request.key(), &request.value().expect("a write"))?;
-                locked().record(request, &Reply::Done);
-            }
-            Ok(())
+        let written = self.ask_etcd(ledger, |ledger, client, _| {
+            let key = ledger.random_key(client);
+            (ledger.elapsed() < self.time).then(|| ledger.set(key))
         })?;
-        locked().stop();
+
+        let ledger = Mutex::new(written);
+        let locked = || ledger.lock().expect("no panic");
         self.in_threads(|client| {
             let mut etcd = self.open_etcd(client)?;
             for key in (client..self.keys).step_by(self.clients).filter(|&key| locked().has(key)) {
@@ -222,30 +216,34 @@ impl Load<'_> {
     }
 
     fn etcd_fill(&self, ledger: Ledger) -> io::Result<Ledger> {
-        let ledger = Mutex::new(ledger);
-        let locked = || ledger.lock().expect("no panic");
-        self.in_threads(|client| {
-            let mut etcd = self.open_etcd(client)?;
-            for key in (client..self.keys).step_by(self.clients) {
-                let request = locked().set(key);
-                etcd.put(&request.key(), &request.value().expect("a write"))?;
-                locked().record(request, &Reply::Done);
-            }
-            Ok(())
-        })?;
-        locked().stop();
-        Ok(ledger.into_inner().expect("no panic"))
+        self.ask_etcd(ledger, |ledger, client, turn| {
+            let key = client + turn * self.clients;
+            (key < self.keys).then(|| ledger.set(key))
+        })
     }
 
     fn etcd_read(&self, ledger: Ledger) -> io::Result<Ledger> {
+        self.ask_etcd(ledger, |ledger, client, _| {
+            (ledger.elapsed() < self.time).then(|| Request::Get(ledger.random_key(client)))
+        })
+    }
+
+    /// `next` gets a client and the count of its requests so far. `None` ends that client.
+    fn ask_etcd(
+        &self,
+        ledger: Ledger,
+        next: impl Fn(&mut Ledger, usize, usize) -> Option<Request> + Sync,
+    ) -> io::Result<Ledger> {
         let ledger = Mutex::new(ledger);
         let locked = || ledger.lock().expect("no panic");
         self.in_threads(|client| {
             let mut etcd = self.open_etcd(client)?;
-            while locked().elapsed() < self.time {
-                let request = Request::Get(locked().random_key(client));
-                let value = etcd.get(&request.key())?;
-                locked().record(request, &Reply::Value(value));
+            for request in (0..).map_while(|turn| next(&mut locked(), client, turn)) {
+                let reply = match request.value() {
+                    Some(value) => etcd.put(&request.key(), &value).map(|()| Reply::Done)?,
+                    None => Reply::Value(etcd.get(&request.key())?),
+                };
+                locked().record(request, &reply);
             }
             Ok(())
         })?;

@@ -14,6 +14,8 @@ from large_values import Client, counters
 from rounds import Plan, row, spread
 from stores import Node, Tidings
 
+from tests.harness import usage
+
 PAGE_BYTES = 100_000
 PARTITIONS = 1024
 SLOTS = 16_384
@@ -125,12 +127,12 @@ def restart(store: Tidings, stack: ExitStack, keys: int) -> tuple[float, float]:
     with repeating(lambda: add(1)):
         victim.kill()
         time.sleep(10)
-        before = [0] + [io_bytes(node, "rchar") for node in store.nodes[1:]]
+        before = [0] + [usage.io_bytes(node.pid, "rchar") for node in store.nodes[1:]]
         began = time.monotonic()
         store.start(victim)
         store.settle()
         seconds = time.monotonic() - began
-        after = [io_bytes(node, "rchar") for node in store.nodes]
+        after = [usage.io_bytes(node.pid, "rchar") for node in store.nodes]
     read = max(new - old for new, old in zip(after, before, strict=True))
     return seconds, read / 1e6
 
@@ -155,8 +157,4 @@ def repeating(step: Callable[[], None]) -> Iterator[None]:
 def traffic(store: Tidings) -> tuple[float, float]:
     """The bytes on loopback, and those of all calls to write."""
     _, sent, _ = counters(store)
-    return sent, sum(io_bytes(node, "wchar") for node in store.nodes)
-
-
-def io_bytes(node: Node, counter: str) -> int:
-    return int(Path(f"/proc/{node.pid}/io").read_text().partition(f"{counter}:")[2].split()[0])
+    return sent, sum(usage.io_bytes(node.pid, "wchar") for node in store.nodes)

@@ -19,8 +19,13 @@ def memory_bytes(pid: int, field: str) -> int:
 
 def written_bytes(pid: int) -> int:
     """What the process has caused to be written to a disk, in whole pages."""
+    return io_bytes(pid, "write_bytes")
+
+
+def io_bytes(pid: int, field: str) -> int:
+    """A field of /proc/PID/io, such as rchar."""
     words = Path(f"/proc/{pid}/io").read_text().split()
-    return int(words[words.index("write_bytes:") + 1])
+    return int(words[words.index(f"{field}:") + 1])
 
 
 def cpu_seconds_of_all() -> float:
