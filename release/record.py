@@ -26,11 +26,13 @@ from recording import (  # noqa: E402
     cluster,
     expiry,
     group,
+    history,
     linearizable,
     oversized,
     roll,
     rotation,
     site,
+    unround,
 )
 from recording.agent import launch  # noqa: E402
 
@@ -42,10 +44,12 @@ SITE_ANSWERS = ["can-stop", "sites", "verdict"]
 STATES = {
     "expiry": expiry.record,
     "group": group.record,
+    "history": history.record,
     "linearizable": linearizable.record,
     "oversized": oversized.record,
     "roll": roll.record,
     "rotation": rotation.record,
+    "unround": unround.record,
 }
 
 

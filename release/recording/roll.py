@@ -5,6 +5,7 @@ crates/agent/tests/agent/releases/roll.rs expects what is written here.
 
 import shutil
 import subprocess
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -20,6 +21,8 @@ CALL = f"meta l4proto udp {FRAME_KIND} 65"
 VOTE = f"meta l4proto udp {FRAME_KIND} 66 {HAS_ACCEPTED} 1"
 # On a stream, the packet follows its length.
 STREAMED_CALL = "meta l4proto tcp @ih,224,8 65"
+# A call without answers has ended after this time.
+CALL_SECONDS = 4
 
 
 def record(binary: str, folder: Path) -> None:
@@ -40,6 +43,7 @@ def record(binary: str, folder: Path) -> None:
         d = stack.enter_context(running(binary, folder / "d", *flags, "--join", a.gossip))
         e = stack.enter_context(running(binary, folder / "e", *flags, "--join", a.gossip))
         wait_long("all know each other", lambda: all(map(sees_five, [a, b, c, d, e])))
+        time.sleep(CALL_SECONDS)  # a call that has begun before e joined would add only d
 
         # No caller learns that its proposal was accepted.
         counters = [f"udp sport {port(voter)} {VOTE} {MEMBERS_ADDED} 2 counter" for voter in [a, b]]

@@ -3,6 +3,7 @@
 mod cluster;
 mod expiry;
 mod group;
+mod history;
 mod linearizable;
 mod oversized;
 mod roll;
@@ -25,6 +26,7 @@ const OFFERED: &str = include_str!("../../../../release/offered.txt");
 const WITHOUT_SERVICES: &str = "e6569ec";
 const RELEASE_0_5: &str = "4ac129c";
 const RELEASE_0_6: &str = "2d87bd4";
+const RELEASE_0_7: &str = "9be3427";
 
 #[test]
 fn the_data_directory_of_each_release_opens_whole() {
@@ -46,6 +48,17 @@ fn the_data_directory_of_each_release_opens_whole() {
             assert_eq!(ask(&agent, "kv get counter"), counter);
             ask(&agent, "kv update counter add 1");
         }
+    }
+}
+
+#[test]
+fn a_voter_keeps_the_name_that_each_release_has_stored() {
+    for dir in fixtures_since(RELEASE_0_7, "cluster") {
+        let settings = format!("voter = true\ndata_dir = {:?}", dir.path().join("b"));
+        let shown = printed(show(&settings, &[]));
+
+        let mut row = shown.split_whitespace().skip_while(|word| *word != "name");
+        assert_eq!(row.nth(1), Some("b"), "{shown}");
     }
 }
 
