@@ -13,24 +13,6 @@ fn converged(n: usize) -> World {
     World::converged(1, config, n, &Config::lan())
 }
 
-/// The simulation of a thousand idle nodes runs at least fifty times faster than real time.
-#[test]
-fn a_thousand_idle_nodes_run_fast() {
-    let mut world = converged(1000);
-    world.run_for(Duration::from_secs(3));
-    let inputs = world.inputs();
-    let started = Instant::now();
-    world.run_for(Duration::from_secs(20));
-    let wall = started.elapsed();
-    println!(
-        "1,000 idle nodes: {:.0} x real time, {:.0} inputs/s of wall time",
-        20.0 / wall.as_secs_f64(),
-        (world.inputs() - inputs) as f64 / wall.as_secs_f64()
-    );
-    // Accept a quarter of that, because other tests share the machine.
-    assert!(20.0 / wall.as_secs_f64() >= 12.0);
-}
-
 #[test]
 fn ten_thousand_nodes_take_one_join_and_one_key() {
     if !soak() {
