@@ -1,6 +1,6 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
 .PHONY: help demo demo-locks demo-store demo-sites experiments docs build package release test-package test-release test-crates fix
-.PHONY: check test test-changed coverage test-integrations test-quic test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
+.PHONY: check test test-core test-changed coverage test-integrations test-quic test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
 .PHONY: test-agent test-disks test-essential test-machine test-suites test-packaging previous-release
 .PHONY: soak-year bench bench-readme reconcile predict results results-store
@@ -14,7 +14,7 @@ DEMO = $(CARGO) build --locked --no-default-features -p tidings-agent -p tidings
 
 # The compiler's allocator takes huge pages only if it is asked, and they spare it many page faults.
 ifneq ($(wildcard /sys/kernel/mm/transparent_hugepage),)
-COMPILING = demo demo-locks demo-store demo-sites experiments build test test-changed test-quic previous-release
+COMPILING = demo demo-locks demo-store demo-sites experiments build test test-core test-changed test-quic previous-release
 $(COMPILING) check-%: export MALLOC_CONF ?= thp:always,metadata_thp:always
 endif
 
@@ -77,9 +77,12 @@ check:                      ## formatting, layers and links, in seconds and with
 	@if $(CARGO) fmt --version > /dev/null 2>&1 || [ -n "$$CI" ]; then $(MAKE) --no-print-directory check-format; \
 		else echo "skipped: the check of the formatting needs rustfmt"; fi
 
-test: check                 ## every test, with few seeds and small sizes; THOROUGH=1 for those of CI
+test: check                 ## the tests of all crates, with few seeds and small sizes; THOROUGH=1 for those of CI
 	./.ci/test
-	cd .ci && CARGO_TERM_QUIET=true python3 -m unittest --quiet testing.test_selecting testing.test_features
+	cd .ci && CARGO_TERM_QUIET=true python3 -m unittest --quiet testing.test_selecting testing.test_features testing.test_running
+
+test-core: check            ## only the tests of the gossip protocol and its simulator, in a quarter of that time
+	./.ci/test --core
 
 test-changed: check         ## only the tests that your uncommitted changes can affect, or those since BASE=COMMIT
 	./.ci/test --since $(or $(BASE),HEAD)
@@ -163,7 +166,7 @@ check-fuzz:                 ## compiles the fuzz targets
 
 check-bench:                ## compiles the crates in bench/
 	./bench/state/fetch
-	for crate in core engine service state; do $(CHECK_PROJECT) bench/$$crate/Cargo.toml --all-features || exit; done
+	for crate in core engine service simulator state; do $(CHECK_PROJECT) bench/$$crate/Cargo.toml --all-features || exit; done
 
 check-dependencies:         ## the licences, sources and advisories of the dependencies, by deny.toml
 	./.ci/dependencies
@@ -202,9 +205,9 @@ predict: build              ## how long a key takes to reach 50 real agents, com
 soak: soak-tests soak-models soak-store soak-consensus soak-troubles soak-year ## all long runs
 
 soak-tests:                 ## the full counts: 10,000 nodes, 10^6 schedules, 100 kills
-	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1
-	ORDERING=1 $(CARGO) test --workspace --locked --test scenarios
-	ORDERING=linearizable $(CARGO) test --workspace --locked --test scenarios
+	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1 $$(./.ci/costly)
+	ORDERING=1 $(CARGO) test --workspace --locked --test scenarios -- $$(./.ci/costly)
+	ORDERING=linearizable $(CARGO) test --workspace --locked --test scenarios -- $$(./.ci/costly)
 
 fuzz:                       ## runs each fuzz target under libFuzzer for SECONDS=60; ONLY="node entry" selects some
 	./fuzz/run $(or $(SECONDS),60) $(ONLY)

@@ -12,8 +12,9 @@ from typing import Any
 
 CHECKOUT = Path(__file__).resolve().parent.parent.parent
 CARGO = os.environ.get("CARGO", "cargo")
-# Any smaller choice of crates would have other features, and so compile the dependencies again.
-CARGO_TEST = [CARGO, "test", "--workspace", "--locked"]
+CARGO_TEST = [CARGO, "test", "--locked"]
+# The crates of `make test-core`.
+CORE = ["proto", "sim"]
 # Tests in real time must not wait for the compiler, and the compiler not for simulations.
 BUILD_PRIORITY = ["nice", "-n", "12"]
 
@@ -71,13 +72,16 @@ class Workspace:
             found |= further
         return found
 
-    def build(self) -> Iterator[Program]:
-        """Yields each program as soon as it can run. Exits if the build fails."""
-        command = [*BUILD_PRIORITY, *CARGO_TEST, "--tests", "--no-run"]
+    def build(self, crates: list[str] | None = None) -> Iterator[Program]:
+        """Yields each program of these crates, or of all, as soon as it can run.
+
+        Exits if the build fails.
+        """
+        command = [*BUILD_PRIORITY, *CARGO_TEST, *packages(crates), "--tests", "--no-run"]
         command += ["--message-format", "json-render-diagnostics"]
         cargo = subprocess.Popen(command, cwd=CHECKOUT, env=environment(), stdout=subprocess.PIPE)
         assert cargo.stdout
-        missing = set(self.roots)
+        missing = {root for root in self.roots if not crates or Path(root).parts[1] in crates}
         built: list[Program] = []
         try:
             for line in cargo.stdout:
@@ -118,6 +122,17 @@ class Workspace:
         name = "unit" if target["kind"] in (["lib"], ["bin"]) else target["name"]
         root = os.path.relpath(target["src_path"], CHECKOUT)
         return Program(crate, name, executable, root, sources_in(executable.with_suffix(".d")))
+
+
+def packages(crates: list[str] | None) -> list[str]:
+    """Cargo's flags for these crates, or for all.
+
+    Without tidings-features, a part would have other features, and compile the dependencies again.
+    """
+    if crates is None:
+        return ["--workspace"]
+
+    return [f"--package=tidings-{crate}" for crate in [*crates, "features"]]
 
 
 def environment() -> dict[str, str]:

@@ -5,18 +5,18 @@ after the other. The second has the simulations, which get only the CPU time tha
 """
 
 import os
+import re
 import signal
 import subprocess
 import sys
 import threading
 import time
 from collections import deque
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from .building import CARGO_TEST, CHECKOUT, Program, environment
-from .sizes import left_out
+from .building import CARGO_TEST, CHECKOUT, Program, environment, packages
 
 LOGS = CHECKOUT / "target/tmp/tests"
 CORES = os.cpu_count() or 2
@@ -33,11 +33,15 @@ SIMULATIONS = [
 # Most tests of these programs wait for a timer or a process, so more of them fit on a core. But
 # on a busy machine they then miss their deadlines sooner, and CI has other work for that time.
 THREADS = {} if os.environ.get("CI") else {"agent/agent": 3 * CORES, "tidings/library": 2 * CORES}
-# The only simulation with a limit in real time. It runs last, and alone.
-TIMED = ("sim/sim", "a_thousand_idle_nodes_run_fast")
 # `make check` has run this one.
 DONE_BEFORE = "tidy/tidy"
 PROGRESS_SECONDS = 30
+# As in the crate tidings-sweep.
+IS_SOAK = os.environ.get("SOAK", "") not in ["", "0"]
+IS_QUICK = not IS_SOAK and os.environ.get("THOROUGH", "") in ["", "0"]
+# A program fails if it prints nothing for so long. It prints a line for each test that ends. A
+# limit on its whole time would also end one that only gets little CPU time on a busy machine.
+SILENCE_SECONDS = 6 * 3600 if IS_SOAK else 20 * 60
 
 
 @dataclass
@@ -45,12 +49,15 @@ class Job:
     name: str
     command: list[str]
     folder: Path
-    skipped: list[str] = field(default_factory=list)
+    silence_seconds: float = SILENCE_SECONDS
+    has_hung: bool = False
     process: subprocess.Popen[bytes] | None = None
     status: int | None = None
     began: float = 0
     seconds: float = 0
     cpu_seconds: float = 0
+    log_bytes: int = 0
+    printed: float = 0
 
     @property
     def log(self) -> Path:
@@ -58,7 +65,7 @@ class Job:
 
     def start(self) -> None:
         variables = {**environment(), "CARGO_MANIFEST_DIR": str(self.folder)}
-        self.began = time.monotonic()
+        self.began = self.printed = time.monotonic()
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
                 self.command,
@@ -70,6 +77,16 @@ class Job:
                 process_group=0,  # so that an interruption also ends the agents of a test
             )
 
+    def kill_if_hung(self) -> None:
+        assert self.process
+        log_bytes = self.log.stat().st_size
+        if log_bytes > self.log_bytes:
+            self.log_bytes = log_bytes
+            self.printed = time.monotonic()
+        elif time.monotonic() - self.printed > self.silence_seconds and not self.has_hung:
+            self.has_hung = True
+            os.killpg(self.process.pid, signal.SIGKILL)
+
     def has_ended(self) -> bool:
         assert self.process
         pid, status, usage = os.wait4(self.process.pid, os.WNOHANG)
@@ -77,12 +94,20 @@ class Job:
             self.status = self.process.returncode = os.waitstatus_to_exitcode(status)
             self.seconds = time.monotonic() - self.began
             self.cpu_seconds = usage.ru_utime + usage.ru_stime
+        else:
+            self.kill_if_hung()
         return bool(pid)
+
+    def skipped(self) -> list[str]:
+        output = self.log.read_text(errors="replace")
+        return re.findall(r"^test (\S+) \.\.\. ignored, costly$", output, re.MULTILINE)
 
     def summary(self) -> str:
         verdict = "FAILED" if self.status else "ok"
-        if self.skipped:
-            verdict += f", {len(self.skipped)} skipped without THOROUGH=1"
+        if self.has_hung:
+            verdict += f", killed because no test has ended for {self.silence_seconds:.0f} s"
+        if skipped := self.skipped():
+            verdict += f", {len(skipped)} skipped without THOROUGH=1"
         return f"{self.name:20} {self.seconds:4.0f} s, {self.cpu_seconds:4.0f} s of CPU: {verdict}"
 
     def report(self) -> str:
@@ -90,7 +115,7 @@ class Job:
         lines = self.log.read_text(errors="replace").splitlines()
         if not self.status:
             lines = [line for line in lines if "test result:" in line or "skipped:" in line]
-        lines += [f"skipped: {name}" for name in self.skipped]
+        lines += [f"skipped: {name}" for name in self.skipped()]
         return "\n".join([f"== {self.summary()}", *lines])
 
 
@@ -100,7 +125,6 @@ class Schedule:
     def __init__(self) -> None:
         self.real_time: deque[Job] = deque()
         self.simulations: deque[Job] = deque()
-        self.timed: Job | None = None
         self.ended: list[Job] = []
         self.began = self.reported = time.monotonic()
         self.is_built = threading.Event()
@@ -126,21 +150,19 @@ class Schedule:
         command = [str(program.executable), *filters]
         if program.name in THREADS and "RUST_TEST_THREADS" not in os.environ:
             command += ["--test-threads", str(THREADS[program.name])]
-        if program.name == TIMED[0] and not filters:
-            self.timed = Job("sim/timed", [*command, TIMED[1]], folder)
-            command += ["--skip", TIMED[1]]
-
-        skipped = [] if filters else left_out(program)
-        command += [f"--skip={name}" for name in skipped]
+        # A test that reads a changed page runs even if it is costly.
+        if filters or not IS_QUICK:
+            command += subprocess.check_output([CHECKOUT / ".ci/costly"], text=True).split()
 
         if program.name in SIMULATIONS:
             command = ["nice", "-n", "19", *command]
-            self.simulations.append(Job(program.name, command, folder, skipped))
+            self.simulations.append(Job(program.name, command, folder))
         else:
-            self.real_time.append(Job(program.name, command, folder, skipped))
+            self.real_time.append(Job(program.name, command, folder))
 
-    def add_doctests(self) -> None:
-        self.real_time.append(Job("doctests", [*CARGO_TEST, "--doc", "--no-fail-fast"], CHECKOUT))
+    def add_doctests(self, crates: list[str] | None) -> None:
+        command = [*CARGO_TEST, *packages(crates), "--doc", "--no-fail-fast"]
+        self.real_time.append(Job("doctests", command, CHECKOUT))
 
     def finish(self) -> None:
         """Call this when the build has ended. Exits if a test has failed."""
@@ -148,9 +170,6 @@ class Schedule:
         self.is_built.set()
         self.beside_build.join()
         self.run_all()
-        if self.timed:
-            self.real_time.append(self.timed)
-            self.run_all()
 
         seconds = time.monotonic() - self.began
         summaries = [job.summary() for job in self.ended] or ["The changes affect no other test."]

@@ -399,6 +399,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "costly"]
     fn unsynchronised_timers_are_faster_and_eager_ones_faster_still() {
         let p99 = |timers: &Timers<'_>| {
             let plan = planned(timers, 1);

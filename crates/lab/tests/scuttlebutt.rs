@@ -5,6 +5,7 @@ use tidings_sim::work::Work;
 use tidings_sweep::{sized, soak};
 
 #[test]
+#[ignore = "costly"]
 fn the_overload_table_and_flow_control_meet_their_bars() {
     let work = Work { quick: !soak(), thinning: sized(2, 1, 1), ..Work::quiet(1) };
     let table = (find("scuttlebutt").expect("is listed").run)(&work);

@@ -1,7 +1,7 @@
 //! Runs the experiments on failure detection, from SWIM (2002) and Lifeguard (2017), in their quick
 //! form.
 
-use tidings_lab::paper::find;
+use tidings_lab::paper::{PAPERS, find};
 use tidings_lab::report::table::{Row, RowVerdict, Table};
 use tidings_sim::work::Work;
 use tidings_sweep::sized;
@@ -15,6 +15,23 @@ fn reproduce(name: &str) -> Table {
         println!("{:?} {row:?}", row.verdict());
     }
     table
+}
+
+/// The published pages have the names of all rows, and cost no run.
+#[test]
+fn the_finding_of_each_paper_quotes_rows_that_it_has() {
+    for paper in PAPERS {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../bench/experiments");
+        let page = std::fs::read_to_string(format!("{folder}/{}.md", paper.name)).unwrap();
+        assert!(page.contains(&format!("What runs: {}\n", paper.what_runs)), "{}", paper.name);
+
+        let names = page.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
+        let rows = names.map(|name| Row::new(name, 0.1234, 0.0)).collect();
+        let finding = paper.finding(&Table { rows, ..Table::default() }).expect(paper.name);
+
+        assert!(finding.contains("0.123") && !finding.contains(['{', '}']), "{finding}");
+        assert_eq!(paper.finding(&Table::default()), None, "a stopped run has found nothing");
+    }
 }
 
 #[test]
@@ -46,11 +63,13 @@ fn false_alarms_empty_a_group_that_cannot_refute() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn paused_members_make_no_false_accusations() {
     assert!(reproduce("lifeguard").passed());
 }
 
 #[test]
+#[ignore = "costly"]
 fn loss_causes_few_failed_probes_and_no_false_death() {
     assert!(reproduce("false-alarms").passed());
 }

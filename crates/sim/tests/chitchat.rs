@@ -19,6 +19,7 @@ fn holds(world: &World, host: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
 
 /// A node that joins a cluster of 1,050 gets all data, and no packet exceeds the smallest MTU.
 #[test]
+#[ignore = "costly"]
 fn chitchats_1050_nodes_in_one_cluster() {
     let n = 1050;
     let mut world = World::converged(1, WorldConfig::default(), n, &Config::lan());

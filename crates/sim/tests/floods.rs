@@ -172,6 +172,7 @@ impl Life {
 /// others examine at most a tenth more, and spread updates and detect failures as quickly as
 /// before.
 #[test]
+#[ignore = "costly"]
 fn a_flood_makes_the_others_examine_a_tenth_more_at_most() {
     let calm = run(Flood::default(), gossiping());
     let each = calm.looked_at as usize / (NODES - 1);

@@ -13,6 +13,7 @@ use tidings_sim::trace::Text;
 use tidings_sim::work::Work;
 
 #[test]
+#[ignore = "costly"]
 fn scenarios_that_once_failed_now_pass() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/found");
     let mut files: Vec<_> = std::fs::read_dir(folder)

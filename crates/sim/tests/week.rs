@@ -29,6 +29,7 @@ fn weeks_in_a_signed_fleet_keep_their_rules() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn planted_faults_break_their_rules() {
     let faults = [
         (PlantedFault::DiscoveryWaitsForVote, WeekRule::DiscoveryNeedsNoVote),

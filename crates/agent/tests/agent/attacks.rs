@@ -456,6 +456,7 @@ impl Liar {
 }
 
 #[test]
+#[ignore = "costly"]
 fn an_attacker_with_a_stolen_key_is_contained_and_reported() {
     let mut fixture = Fixture::start();
     fixture.write(1, "before", "value");

@@ -25,6 +25,7 @@ fn twelve_stalled_readers_of_a_listing_of_50_mib_add_less_than_64_mib() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn stalled_readers_of_any_large_answer_make_room_for_others() {
     let agent = with_large_values(1);
     let before = memory_mib(&agent, "VmRSS:");

@@ -131,6 +131,7 @@ fn the_broadcast_changes_at_run_time_and_the_status_says_why() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_burst_from_many_clients_is_neither_dropped_nor_a_flood() {
     const CLIENTS: usize = 32;
     const WRITES: usize = 100;

@@ -29,6 +29,7 @@ const SOAK: Duration = Duration::from_secs(600);
 const CHECK_TIME_MAX: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "costly"]
 fn strong_requests_are_linearizable_and_tokens_rise_whatever_fails() {
     in_a_network(|| {
         let is_soak = soak();

@@ -13,6 +13,7 @@ use crate::voters::Voters;
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 #[test]
+#[ignore = "costly"]
 fn a_rolling_restart_fails_no_request_at_the_other_agents() {
     let hosts = Hosts { gossip: NAMES.map(|_| free_address()), dir: TempDir::new().unwrap() };
     let mut agents = Vec::from_iter((0..5).map(|at| hosts.start(at)));

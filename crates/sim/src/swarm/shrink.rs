@@ -233,6 +233,7 @@ mod tests {
     /// Uses an artificial bug: no node may hold k0 while another node's clock is a year ahead. One
     /// write and one clock step are enough to trigger it.
     #[test]
+    #[ignore = "costly"]
     fn an_artificial_bug_shrinks_to_two_steps() {
         let year_ms = 365 * 86_400_000;
         let planted = move |world: &World| {

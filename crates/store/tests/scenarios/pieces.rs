@@ -107,6 +107,7 @@ impl World {
 const VALUE: &str = "sixteen bytes...";
 
 #[test]
+#[ignore = "costly"]
 fn a_change_among_a_hundred_thousand_fields_costs_no_more_than_among_a_hundred() {
     let mut world = World::cluster_with(Mode::with_order(), 1, Config::default(), 3, 0);
     world.edit(GUEST, STRICT, assign(0..100, VALUE)).unwrap();

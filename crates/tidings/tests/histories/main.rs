@@ -108,6 +108,7 @@ fn a_planted_stale_read_is_found() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_planted_missing_flush_is_found() {
     assert!(is_found(Planted::MissingFlush, Fault::CrashOfAllVoters));
 }

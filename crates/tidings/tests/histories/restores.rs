@@ -27,6 +27,7 @@ fn a_restore_that_keeps_replaces_no_acknowledged_write() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_restore_that_reads_and_then_writes_is_found() {
     for seed in [0, 1] {
         assert!(matches!(run(seed, Way::ReadsFirst), Err(Failure::Store(Rule::Kept, _))));

@@ -36,6 +36,7 @@ async fn a_repeated_lookup_sends_nothing_and_one_change_of_a_hundred_sends_littl
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "costly"]
 async fn a_member_that_asks_nothing_has_no_stream_and_an_unread_copy_ends() {
     let world = World::of_two(2, |it| it).await;
     assert_eq!(world.ports("e3").await, Ok(vec![1]));

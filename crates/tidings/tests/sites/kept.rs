@@ -127,6 +127,7 @@ async fn gateways_that_are_old_or_replaced_during_a_cut_take_the_newest_copy_fro
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "costly"]
 async fn the_clock_of_a_gateway_with_an_old_copy_does_not_roll_the_others_back() {
     for error_ms in [-120_000, 120_000] {
         let world = World::of_two(5, |gateway| gateway.keep("west", "config/")).await;

@@ -35,6 +35,7 @@ fn copies_end_equal_to_their_source_no_write_runs_twice_and_no_namesake_answers(
 }
 
 #[test]
+#[ignore = "costly"]
 fn each_rule_finds_a_planted_bug() {
     for (bug, rule) in [
         (Bug::RepeatsWrites, "a write ran twice"),

@@ -20,6 +20,7 @@ impl Desk {
 }
 
 #[test]
+#[ignore = "costly"]
 fn the_file_of_authorities_warns_early_and_outgrows_older_agents_only_with_its_version() {
     let desk = Desk::with_cluster();
     let revoke = format!("authority revoke web --force {FILES}");

@@ -78,6 +78,7 @@ impl Desk {
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_revoked_host_and_voter_stay_out_through_each_rotation_and_end_without_secrets() {
     in_a_network(|| {
         let (desk, _voter) = Desk::found("issuer");

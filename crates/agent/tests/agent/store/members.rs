@@ -18,6 +18,7 @@ impl Drop for Stop<'_> {
 }
 
 #[test]
+#[ignore = "costly"]
 fn no_write_is_lost_while_members_are_added_removed_and_replaced() {
     let (cluster, [mut x, mut y, mut z]) = Cluster::with(["x", "y", "z"]);
     for number in 0..KEYS {

@@ -12,6 +12,7 @@ const SMALL: &str = "-d 131072";
 const VALUE_BYTES: usize = 400_000;
 
 #[test]
+#[ignore = "costly"]
 fn full_voters_stay_up_keep_their_locks_restart_and_accept_deletes() {
     let mut voters = Voters::start_by(|_| limited(SMALL), 3, &FLAGS);
     voters.init();

@@ -71,6 +71,7 @@ fn revoking_an_administrator_neither_removes_nor_revives_an_entry() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_delete_outlasts_its_only_signer() {
     let mut cluster = Cluster::start("off");
     let web = cluster.agent("web", "off", "");

@@ -95,6 +95,7 @@ fn a_member_without_a_valid_token_reaches_no_strong_key_no_session_and_no_key_of
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_token_gives_a_member_its_rights_and_no_more_also_through_a_relay() {
     let cluster = Cluster::start("require");
     let (node, network) =

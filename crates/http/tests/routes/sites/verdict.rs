@@ -97,6 +97,7 @@ fn acls_without_a_policy_for_other_sites_are_a_problem() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_gateway_with_too_many_waiting_requests_is_named() {
     let sites = Sites::start(Site::default(), WRITABLE);
     sites.east.put("/v1/kv/a?dc=west", b"1");

@@ -122,12 +122,14 @@ fn one_seed_gives_one_history_with_signatures_too() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_restored_owner_that_discards_before_it_copies_is_found() {
     let script = &[Disaster::Rollback(Victims::AllServers)];
     find(Fault::DiscardsFirst, script, 4, |it| matches!(it, Failure::Store(Rule::Kept, _)));
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_restored_owner_that_counts_before_it_has_caught_up_is_found() {
     let script = &[Disaster::Rollback(Victims::AllServers)];
     let shows = |it: &Failure| matches!(it, Failure::Store(Rule::Kept | Rule::Deleted, _));
@@ -135,6 +137,7 @@ fn a_restored_owner_that_counts_before_it_has_caught_up_is_found() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_restored_owner_that_ignores_the_proof_of_a_delete_is_found() {
     let script = &[Disaster::Rollback(Victims::AllServers)];
     let shows = |failure: &Failure| matches!(failure, Failure::Store(Rule::Deleted, _));
@@ -142,18 +145,21 @@ fn a_restored_owner_that_ignores_the_proof_of_a_delete_is_found() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_lifetime_that_counts_from_an_owners_clock_is_found() {
     let shows = |it: &Failure| matches!(it, Failure::Store(Rule::Lifetime | Rule::Kept, _));
     find(Fault::TakesSlowestClock, &[Disaster::WrongClock; 2], 19, shows);
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_change_that_no_command_can_finish_is_found() {
     let script = &[Disaster::Rollback(Victims::One), Disaster::LostHost];
     find(Fault::CountsLackingAsWhole, script, 2, |it| matches!(it, Failure::Stuck(_)));
 }
 
 #[test]
+#[ignore = "costly"]
 fn an_ordered_command_that_runs_twice_is_found() {
     let script = &[
         Disaster::RingChange,
@@ -164,6 +170,7 @@ fn an_ordered_command_that_runs_twice_is_found() {
 }
 
 #[test]
+#[ignore = "costly"]
 fn a_policy_under_which_every_side_owns_is_found() {
     let script = Some(&[Disaster::Expiry { is_long: true }][..]);
     let plot = Plot { script, all_sides_own: true, planted: None };
