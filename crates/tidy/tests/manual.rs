@@ -143,7 +143,7 @@ fn every_page_of_results_names_its_release() {
 #[test]
 fn a_missing_file_or_heading_is_found() {
     let readme = root().join("README.md");
-    assert!(resolves(&readme, "#install") && resolves(&readme, "README.md#when-to-use-it"));
+    assert!(resolves(&readme, "#limits") && resolves(&readme, "README.md#why-choose-it"));
     assert!(!resolves(&readme, "#nowhere") && !resolves(&readme, "NOWHERE.md"));
     assert_eq!(anchors("# Why `x`, or y?\n```\n# a comment\n```\n"), ["why-x-or-y"]);
     assert_eq!(links("[a](b.md#c), [d](https://e)\n```\n[f](g)\n```\n"), ["b.md#c"]);

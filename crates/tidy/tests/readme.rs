@@ -35,7 +35,7 @@ const MEMBERSHIP: &[Figure] = &[
         page: "cluster",
         peer: "Serf",
         cells: Cells::Columns("100 | kill -9 known to all, s", [1, 0]),
-        shown: Shown::AlsoInReadme,
+        shown: Shown::InManual,
     },
     Figure {
         says: "50 agents know that a host is unresponsive, s",
@@ -87,14 +87,14 @@ const DISCOVERY: &[Figure] = &[
         page: "fleet",
         peer: "Consul",
         cells: Cells::Columns("flapping: until all watchers know, ms", [0, 1]),
-        shown: Shown::AlsoInReadme,
+        shown: Shown::InManual,
     },
     Figure {
         says: "CPU time of these 50 agents, ms/s",
         page: "fleet",
         peer: "Consul",
         cells: Cells::Columns("flapping: CPU time of all agents, ms/s", [0, 1]),
-        shown: Shown::AlsoInReadme,
+        shown: Shown::InManual,
     },
     Figure {
         says: "a day of restarts and failures: instance-seconds with a dead backend offered",
@@ -135,11 +135,11 @@ const DISCOVERY: &[Figure] = &[
         shown: Shown::InManual,
     },
     Figure {
-        says: "reads of a shared key per second",
+        says: "reads of a gossip key per second",
         page: "discovery",
         peer: "Consul",
         cells: Cells::Columns("reads of a key with 100 bytes", [0, 1]),
-        shown: Shown::AlsoInReadme,
+        shown: Shown::InManual,
     },
 ];
 
@@ -190,7 +190,7 @@ const STORE: &[Figure] = &[
         page: "store",
         peer: "Kvrocks",
         cells: Cells::Rows(["`SET`, uncached: one member", "`SET`, uncached: Kvrocks"], 0),
-        shown: Shown::AlsoInReadme,
+        shown: Shown::InManual,
     },
     Figure {
         says: "one member: CPU time for a `SET`, µs",
@@ -218,7 +218,7 @@ const STORE: &[Figure] = &[
         page: "store",
         peer: "etcd",
         cells: Cells::Rows(["`SET`, uncached: three members", "`SET`, uncached: etcd"], 0),
-        shown: Shown::AlsoInReadme,
+        shown: Shown::InManual,
     },
     Figure {
         says: "three members: CPU time for a `SET`, µs",
@@ -252,14 +252,14 @@ const STORE: &[Figure] = &[
             ["`GET`, uncached: three members", "`GET`, uncached: Valkey with two replicas"],
             0,
         ),
-        shown: Shown::AlsoInReadme,
+        shown: Shown::InManual,
     },
     Figure {
         says: "the store's pause after a host becomes unresponsive, ms",
         page: "store",
         peer: "Valkey Cluster",
         cells: Cells::Columns("silent: the longest stall, ms", [0, 1]),
-        shown: Shown::AlsoInReadme,
+        shown: Shown::InManual,
     },
     Figure {
         says: "a pipeline of 1,000 `INCR`, ms",
