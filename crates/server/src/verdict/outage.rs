@@ -1,4 +1,4 @@
-//! Says once which members are down, and then what has stopped because of that.
+//! Says once which members are down, and then what follows from that.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ pub(super) fn reword(joined: &mut Problem, parts: &[Problem], facts: &Facts) {
         let who =
             if down.len() > NAMED_MAX { format!("{} members", down.len()) } else { listed(&down) };
         let with_effect = |effect| one_line(format!("{who} {are} down, so {effect}."));
-        joined.headline = Some(stopped(parts, facts).map_or(cause, with_effect));
+        joined.headline = Some(consequences(parts, facts).map_or(cause, with_effect));
     }
 
     if !SELF_EXPLAINING.iter().any(|row| joined.is(row))
@@ -79,32 +79,29 @@ fn down(Facts { failed, quorums, .. }: &Facts) -> Vec<String> {
     names.into_iter().cloned().collect()
 }
 
-/// Such as "locks and the store have stopped".
-fn stopped(parts: &[Problem], Facts { quorums, services, .. }: &Facts) -> Option<String> {
+/// Such as "locks have stopped, and web has no healthy instance".
+fn consequences(parts: &[Problem], Facts { quorums, services, .. }: &Facts) -> Option<String> {
+    let has = |row: &Row| parts.iter().any(|part| part.is(row));
     let store =
         match quorums.ring.as_ref().is_some_and(|ring| ring.without_quorum < ring.partitions) {
             true => "part of the store",
             false => "the store",
         };
-    let (services, verb) = match &services.unavailable[..] {
-        [one] => (one.clone(), "has"),
-        all => (format!("{} services", all.len()), "have"),
+
+    let stopped = match (has(rows::CONSENSUS_NO_QUORUM), has(rows::STORE_NO_QUORUM)) {
+        (true, true) => Some(format!("locks and {store} have stopped")),
+        (true, false) => Some("locks have stopped".to_owned()),
+        (false, true) => Some(format!("{store} has stopped")),
+        (false, false) => None,
     };
 
-    let mut effects = vec![
-        (rows::CONSENSUS_NO_QUORUM, "locks".to_owned(), "have"),
-        (rows::STORE_NO_QUORUM, store.to_owned(), "has"),
-        (rows::SERVICE_UNAVAILABLE, services, verb),
-    ];
-    effects.retain(|(row, ..)| parts.iter().any(|part| part.is(row)));
+    // A service may outlive its agent, so nobody knows that it has stopped.
+    let unavailable = has(rows::SERVICE_UNAVAILABLE).then(|| match &services.unavailable[..] {
+        [one] => format!("{one} has no healthy instance"),
+        all => format!("{} services have no healthy instance", all.len()),
+    });
 
-    let verb = match effects[..] {
-        [] => return None,
-        [(_, _, verb)] => verb,
-        _ => "have",
-    };
-    let subjects = Vec::from_iter(effects.into_iter().map(|(_, subject, _)| subject));
-    Some(format!("{} {verb} stopped", listed(&subjects)))
+    stopped.into_iter().chain(unavailable).reduce(|first, second| format!("{first}, and {second}"))
 }
 
 /// The remedy for members that are down while the quorums hold.

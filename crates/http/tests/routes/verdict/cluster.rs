@@ -135,6 +135,23 @@ fn a_headline_names_the_cause_once_and_then_what_has_stopped() {
 }
 
 #[test]
+fn a_headline_does_not_say_that_the_service_of_a_dead_agent_has_stopped() {
+    let (mut voters, x) = storing(3);
+    wait_for_yes(&x, "c");
+    voters.agents[2].put("/v1/agent/service/register", br#"{"Name":"web"}"#);
+    sleep(SECOND);
+
+    for (place, cause) in
+        [(2, "c is down, so"), (1, "b and c are down, so locks and the store have stopped, and")]
+    {
+        voters.agents[place].kill();
+        sleep(15 * SECOND);
+        let headline = format!("{cause} web has no healthy instance.");
+        assert_eq!(verdict(&x)["cluster"]["summary"], headline);
+    }
+}
+
+#[test]
 fn a_long_reason_stays_out_of_the_headline() {
     let a = Agent::start("a", &[]);
     let b = Agent::start("b", &["--join", &a.gossip]);
