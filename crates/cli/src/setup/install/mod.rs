@@ -1,11 +1,16 @@
 //! `setup install`: gives a host the files of its folder, unless they would harm it.
 
+mod acls;
+mod authorities;
+mod descent;
 mod fitting;
+mod rehearsal;
+mod sandbox;
 mod service;
 mod staged;
 mod target;
+mod writable;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -15,11 +20,12 @@ use tidings_server::config::fingerprints::HISTORY_FILE;
 use tidings_server::failure::Failure;
 use tidings_server::text;
 
+use self::authorities::Lists;
+use self::descent::Descent;
 use self::service::{Outcome, Start};
 use self::staged::{MANIFEST, Staged};
 use self::target::{Changes, Content, Target};
 use super::folder::{AUTHORITIES, SETTINGS};
-use super::steps::{History, STALE_REMEDY};
 use crate::{Daemon, plain, print_json, print_line, to_json, validate};
 
 const ROOT: &str = "/etc/tidings";
@@ -31,8 +37,8 @@ pub(crate) struct Flags {
     /// Only check the files, and list what would change.
     #[arg(long)]
     dry_run: bool,
-    /// Skip all checks, including the one that refuses an outdated copy of the folder, and force
-    /// the reload.
+    /// Skip the checks, including the one that refuses an outdated copy of the folder, and force
+    /// the reload. Such a copy is still refused if it would invalidate the ACLs.
     #[arg(long)]
     force: bool,
     /// Print JSON.
@@ -63,26 +69,45 @@ enum Activation {
 pub(super) fn run(flags: &Flags, daemon: &Daemon) -> Result<(), Failure> {
     let target = Target::lock(Path::new(ROOT))?;
     let staged = Staged::read(&text::path(&flags.folder), &target, service::owner()?)?;
-    let changes = staged.changes(&target)?;
-    if !flags.force {
-        let checked = check_descent(&staged, &target)
-            .and_then(|()| check_settings(&staged))
-            .and_then(|()| check_files(&target, &changes, daemon));
-        checked.map_err(|failure| failure.after("nothing was changed"))?;
-    }
 
-    let activation = activation(&staged, &target)?;
+    let installed = install(&staged, &target, flags, daemon);
+    installed
+        .map_err(|failure| if flags.dry_run { failure } else { with_state(failure) })?
+        .print(flags)
+}
+
+fn install(
+    staged: &Staged,
+    target: &Target,
+    flags: &Flags,
+    daemon: &Daemon,
+) -> Result<Installed, Failure> {
+    let changes = staged.changes(target)?;
+    check(staged, target, &changes, flags, daemon).map_err(|failure| failure.after(UNCHANGED))?;
+
+    let lists = Lists::of_cluster(staged, target)?;
+    let activation = activation(staged, target, &lists)?;
     let mut installed = Installed::of(&changes, activation);
     if flags.dry_run {
-        return installed.print(flags);
+        return Ok(installed);
     }
+
+    let skips_certificate = lists.drop_own_authority();
+    let present = target.undoing(&changes)?;
+    let undoing = keep_revocations(present.clone(), staged, target)?;
 
     // If this command is killed later, the next one must not reload the former member.
     if activation == Activation::Replace {
         service::stop()?;
     }
-    let undoing = undoing(&staged, &target, &changes)?;
-    target.apply(&changes)?;
+    if let Err(failure) = target.apply(&changes) {
+        // On a full disk, going back would fail too, although the old files are still there.
+        let is_unchanged = target.undoing(&changes).is_ok_and(|found| found == present);
+        return Err(match is_unchanged {
+            true => resume(activation, failure),
+            false => put_back(target, &undoing, activation, &failure.to_string()),
+        });
+    }
 
     // Also without changes, because the last run may have ended before this.
     let outcome = match activation {
@@ -91,38 +116,32 @@ pub(super) fn run(flags: &Flags, daemon: &Daemon) -> Result<(), Failure> {
             installed.warnings.extend((start == Start::Waiting).then(|| STILL_STARTING.to_owned()));
         }),
     };
-    match outcome {
-        Ok(()) => installed.print(flags),
+    match outcome.map_err(|why| if skips_certificate { warn_of_forcing(&why) } else { why }) {
+        Ok(()) => Ok(installed),
         Err(why) if undoing.is_empty() => Err(Failure::Failed(why)),
-        Err(why) => Err(put_back(&target, &undoing, activation, &why)),
+        Err(why) => Err(put_back(target, &undoing, activation, &why)),
     }
 }
 
-/// Refuses the files of another cluster, and those that would undo a rotation or a revocation.
-fn check_descent(staged: &Staged, target: &Target) -> Result<(), Failure> {
-    let refused = |why: &str| Failure::Failed(format!("{why}; --force takes them all the same"));
-    let of_stranger = || refused("these files are of another cluster (docs/operating/team.md)");
-
-    let Some(own) = target.text(HISTORY_FILE)? else {
-        let has_cluster = target.text(AUTHORITIES)?.is_some();
-        let is_foreign = has_cluster && !shares_authority(staged, target)?;
-        return if is_foreign { Err(of_stranger()) } else { Ok(()) };
-    };
-    let own = History::parse(&own).map_err(|why| {
-        refused(&format!("cannot compare them with {ROOT}/{HISTORY_FILE}: {why}"))
-    })?;
-
-    let history = staged.text(HISTORY_FILE)?.and_then(|text| History::parse(&text).ok());
-    // A copy from before a rotation of the authority shares only its first step with this host.
-    let is_older_copy = history.as_ref().is_some_and(|history| history.first() == own.first());
-    match history {
-        Some(history) if history.has(own.latest()) => Ok(()),
-        _ if !is_older_copy && !shares_authority(staged, target)? => Err(of_stranger()),
-        _ => Err(refused(&format!(
-            "this host has a rotation or a revocation that these files lack, or other Redis users. \
-             {STALE_REMEDY}"
-        ))),
+fn check(
+    staged: &Staged,
+    target: &Target,
+    changes: &Changes,
+    flags: &Flags,
+    daemon: &Daemon,
+) -> Result<(), Failure> {
+    // This comes first, so that no refusal offers a flag that would do harm.
+    let descent = Descent::of(staged, target)?;
+    acls::check(staged, target, changes, descent)?;
+    if flags.force {
+        return Ok(());
     }
+
+    if let Some(why) = descent.objection() {
+        return Err(Failure::Failed(format!("{why}; --force takes them all the same")));
+    }
+    check_settings(staged)?;
+    check_files(target, changes, daemon)
 }
 
 fn check_settings(staged: &Staged) -> Result<(), Failure> {
@@ -136,7 +155,11 @@ fn check_settings(staged: &Staged) -> Result<(), Failure> {
         let why = format!("{SETTINGS} lacks the settings of a host: run `tidings setup apply`");
         return Err(Failure::Failed(why));
     }
-    fitting::check(&loaded.settings).map_err(|why| Failure::Failed(plain(&why)))
+
+    let sandbox = service::sandbox()?;
+    fitting::check(&loaded.settings)
+        .and_then(|()| writable::check(&loaded.settings, &sandbox))
+        .map_err(|why| Failure::Failed(plain(&why)))
 }
 
 /// Checks them together with the files of other programs, as a start would find them.
@@ -144,7 +167,7 @@ fn check_files(target: &Target, changes: &Changes, daemon: &Daemon) -> Result<()
     let errors = target.try_out(changes, |trial| {
         let settings = trial.join(SETTINGS);
         let place = trial.to_string_lossy();
-        let moved = text::read(&settings)?.replace(&format!("{ROOT}/"), &format!("{place}/"));
+        let moved = with_root(&text::read(&settings)?, trial);
 
         // It may be a link to the real file.
         std::fs::remove_file(&settings)?;
@@ -158,7 +181,12 @@ fn check_files(target: &Target, changes: &Changes, daemon: &Daemon) -> Result<()
     }
 }
 
-fn activation(staged: &Staged, target: &Target) -> Result<Activation, Failure> {
+/// The same settings for files that are in the folder `trial`.
+fn with_root(settings: &str, trial: &Path) -> String {
+    settings.replace(&format!("{ROOT}/"), &format!("{}/", trial.display()))
+}
+
+fn activation(staged: &Staged, target: &Target, lists: &Lists) -> Result<Activation, Failure> {
     if !service::is_running()? {
         return Ok(Activation::Start);
     }
@@ -166,21 +194,20 @@ fn activation(staged: &Staged, target: &Target) -> Result<Activation, Failure> {
     let name = |settings: Option<String>| settings?.parse::<toml::Table>().ok()?.remove("name");
     let names = name(target.text(SETTINGS)?).zip(name(staged.text(SETTINGS)?));
     let is_renamed = names.is_some_and(|(present, next)| present != next);
-    if is_renamed || !shares_authority(staged, target)? {
+    if is_renamed || !lists.share_authority() {
         return Ok(Activation::Replace);
     }
     Ok(Activation::Reload)
 }
 
-/// What brings the present files back. It keeps new revocations, with the step that records them.
-fn undoing(staged: &Staged, target: &Target, changes: &Changes) -> Result<Changes, Failure> {
-    let mut undoing = target.undoing(changes)?;
-
+/// Going back to the present files keeps new revocations, with the step that records them.
+fn keep_revocations(
+    mut undoing: Changes,
+    staged: &Staged,
+    target: &Target,
+) -> Result<Changes, Failure> {
     for list in [AUTHORITIES, "wan-authorities.txt"] {
-        let texts = target.text(list)?.zip(staged.text(list)?);
-        let Some(kept) = texts.and_then(|(present, next)| with_revocations(&present, &next)) else {
-            continue;
-        };
+        let Some(kept) = Lists::read(list, staged, target)?.with_revocations() else { continue };
 
         if let Some(Some(entry)) = undoing.get_mut(Path::new(list)) {
             entry.content = Content::File(kept.into_bytes());
@@ -190,17 +217,17 @@ fn undoing(staged: &Staged, target: &Target, changes: &Changes) -> Result<Change
     Ok(undoing)
 }
 
-/// The present file of authorities with the further revocations of the next, if that has any.
-fn with_revocations(present: &str, next: &str) -> Option<String> {
-    let known = BTreeSet::from_iter(present.lines());
-    let added = |kind: &'static str| {
-        next.lines().filter(|line| !known.contains(line)).filter(move |line| line.starts_with(kind))
-    };
-    added("revocation ").next().filter(|_| have_common_authority(present, next))?;
+/// Starts the agent again that was stopped for files which it has not got.
+fn resume(activation: Activation, failure: Failure) -> Failure {
+    let failure = failure.after(UNCHANGED);
+    if activation != Activation::Replace {
+        return failure;
+    }
 
-    // The version allows a larger file.
-    let lines = present.lines().chain(added("version ")).chain(added("revocation "));
-    Some(lines.flat_map(|line| [line, "\n"]).collect())
+    Failure::Failed(match service::start().unwrap_or_else(|error| Err(error.to_string())) {
+        Ok(_) => format!("{failure}; the agent was restarted with its old files"),
+        Err(second) => format!("{failure}; with its old files, {second}"),
+    })
 }
 
 fn put_back(target: &Target, undoing: &Changes, activation: Activation, why: &str) -> Failure {
@@ -220,16 +247,21 @@ fn put_back(target: &Target, undoing: &Changes, activation: Activation, why: &st
     })
 }
 
-fn shares_authority(staged: &Staged, target: &Target) -> Result<bool, Failure> {
-    let texts = target.text(AUTHORITIES)?.zip(staged.text(AUTHORITIES)?);
-    Ok(texts.is_some_and(|(present, next)| have_common_authority(&present, &next)))
+/// Adds that the agent does not run, whichever step has failed.
+fn with_state(failure: Failure) -> Failure {
+    Failure::Failed(match service::is_running() {
+        Ok(true) => return failure,
+        Ok(false) => format!("{failure}; the agent is stopped"),
+        Err(second) => format!("{failure}; the agent may be stopped: {second}"),
+    })
 }
 
-fn have_common_authority(one: &str, other: &str) -> bool {
-    fn keys(list: &str) -> BTreeSet<&str> {
-        list.lines().filter_map(|line| line.strip_prefix("authority ")?.split(' ').next()).collect()
+/// The agent advises force, but cannot know whether any peer has signed the ACLs again.
+fn warn_of_forcing(why: &str) -> String {
+    match why.contains(ADVICE_TO_FORCE) {
+        true => why.replace(ADVICE_TO_FORCE, "") + ". " + MISSED_CERTIFICATE,
+        false => why.to_owned(),
     }
-    !keys(one).is_disjoint(&keys(other))
 }
 
 impl Installed {
@@ -284,18 +316,8 @@ impl Installed {
 
 const STILL_STARTING: &str = "the agent is not ready yet, perhaps because it waits for other \
     hosts: see `systemctl status tidings`";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn old_files_come_back_with_their_authorities_and_with_new_revocations() {
-        let present = "authority old\nauthority new\nrevocation old a";
-        let kept = with_revocations(present, "authority new\nrevocation new b\n");
-        assert_eq!(kept.unwrap(), format!("{present}\nrevocation new b\n"));
-
-        assert_eq!(with_revocations(present, "authority new\nrevocation old a\n"), None);
-        assert_eq!(with_revocations(present, "authority foreign\nrevocation foreign c\n"), None);
-    }
-}
+const UNCHANGED: &str = "nothing was changed";
+const ADVICE_TO_FORCE: &str = ", or force the reload";
+const MISSED_CERTIFICATE: &str = "This host has missed its certificate of the new CA. If a voter \
+    already runs with these files and has the ACLs, stop this agent and deploy again. If none \
+    does, that would invalidate all ACLs, so follow docs/operating/team.md#if-the-folder-is-lost";

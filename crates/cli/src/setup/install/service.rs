@@ -8,6 +8,7 @@ use tidings_server::api::reload::Reloaded;
 use tidings_server::failure::Failure;
 use tidings_server::reload_socket;
 
+use super::sandbox::{PACKAGED, Sandbox};
 use super::target::Owner;
 use crate::progress::Progress;
 use crate::{block_on, plain, read_json};
@@ -40,6 +41,11 @@ pub(super) fn owner() -> Result<Owner, Failure> {
 /// An agent that still waits for its seeds counts, although systemd calls it "activating".
 pub(super) fn is_running() -> Result<bool, Failure> {
     Ok(output_of("systemctl", &["show", "--property", "MainPID", "--value", UNIT])?.trim() != "0")
+}
+
+pub(super) fn sandbox() -> Result<Sandbox, Failure> {
+    let properties = PACKAGED.map(|(property, _)| property).join(",");
+    Ok(Sandbox::parse(&output_of("systemctl", &["show", "--property", &properties, UNIT])?))
 }
 
 pub(super) fn stop() -> Result<(), Failure> {
