@@ -154,13 +154,14 @@ fn verdict(run: &Recording, suspicions: &[Change]) -> Step {
         own.last().expect("each member pings the victim before its verdict")
     });
 
-    let waited = verdicts[0].at.since(suspicions[0].at).as_secs_f64();
+    let end = verdicts[SURVIVORS - 1].at;
+    let took = end.since(suspicions[0].at).as_secs_f64();
     Step {
         title: "All reach the verdict".to_owned(),
-        when: seconds(run, verdicts[SURVIVORS - 1].at),
+        when: seconds(run, end),
         caption: [
-            format!("{} has {waited:.0} s to object, but stays silent.", NAMES[VICTIM]),
-            format!("All {SURVIVORS} others declare it failed."),
+            format!("{} does not object. Within {took:.1} s,", NAMES[VICTIM]),
+            format!("all {SURVIVORS} others declare it failed."),
         ],
         arrows: arrows(last_pings, |_| Stroke::Probe),
         before: [&changes(run, State::Dead, 1), suspicions].concat(),
