@@ -1,5 +1,7 @@
 //! The command line: the list of commands, and how it is read. Each command has its own flags.
 
+mod absent;
+
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -7,6 +9,7 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tidings_server::config::flags::Agent;
+use tidings_server::config::parts::Part;
 use tidings_server::failure::print_error;
 use tidings_server::text;
 
@@ -77,13 +80,6 @@ pub(crate) enum Command {
     #[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
     #[command(subcommand)]
     Setup(super::setup::Setup),
-    /// `setup` in a build without it: prints how to get it.
-    #[cfg(not(all(feature = "store", feature = "encryption", feature = "tls")))]
-    #[command(name = "setup", hide = true, disable_help_flag = true)]
-    WithoutSetup {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        _flags: Vec<OsString>,
-    },
     /// Manage policies, roles and tokens, and import those of Consul.
     #[command(subcommand)]
     Acl(super::acl::Acl),
@@ -129,13 +125,6 @@ pub(crate) enum Command {
     #[cfg(feature = "consensus")]
     #[command(subcommand)]
     Consensus(super::consensus::Consensus),
-    /// `consensus` in a build without it: prints how to get it.
-    #[cfg(not(feature = "consensus"))]
-    #[command(name = "consensus", hide = true, disable_help_flag = true)]
-    WithoutConsensus {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        _flags: Vec<OsString>,
-    },
     /// Read and write the keys of the partitioned store. `ring` manages its members.
     #[cfg(feature = "store")]
     #[command(subcommand)]
@@ -144,13 +133,6 @@ pub(crate) enum Command {
     #[cfg(feature = "store")]
     #[command(subcommand)]
     Ring(super::ring::Ring),
-    /// `store` and `ring` in a build without them: prints how to get them.
-    #[cfg(not(feature = "store"))]
-    #[command(name = "store", alias = "ring", hide = true, disable_help_flag = true)]
-    WithoutStore {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        _flags: Vec<OsString>,
-    },
     /// Compute sums, means, extremes and quantiles over all members.
     #[command(subcommand)]
     Aggregate(aggregate::Aggregate),
@@ -192,18 +174,15 @@ pub(crate) enum Command {
     #[cfg(feature = "lab")]
     #[command(subcommand)]
     Sim(Sim),
-    /// `sim`, `plan` and `advise` in a build without them: prints how to get them.
-    #[cfg(not(feature = "lab"))]
-    #[command(name = "sim", aliases = ["plan", "advise"], hide = true, disable_help_flag = true)]
-    WithoutLab {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        _flags: Vec<OsString>,
-    },
 }
 
 /// The definition of the command line, with its aliases and examples.
 pub(crate) fn definition() -> clap::Command {
-    super::examples::add(aliases::add(Args::command()))
+    definition_without(&absent::missing())
+}
+
+fn definition_without(missing: &[Part]) -> clap::Command {
+    super::examples::add(aliases::add(absent::with_placeholders(Args::command(), missing)))
 }
 
 /// Reads the command line. Prints help and the version itself; reports misuse in one line, exit 2.
@@ -226,6 +205,14 @@ pub fn parse() -> Result<Args, ExitCode> {
 }
 
 fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
+    read_without(line, &absent::missing())
+}
+
+fn read_without(
+    line: impl IntoIterator<Item = OsString>,
+    missing: &[Part],
+) -> Result<Args, clap::Error> {
+    let definition = || definition_without(missing);
     let words = output_as_json(line);
     // The `help` of clap takes no flags.
     if words.iter().skip(1).eq(["help", "--all"]) {
@@ -233,11 +220,17 @@ fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
         return Err(program.try_get_matches_from(["tidings", "--help"]).expect_err("the help"));
     }
 
-    let matches = matches(words.clone()).or_else(|error| match error.kind() {
-        ErrorKind::UnknownArgument => matches(with_two_dashes(words)).map_err(explained),
+    let matches = matches(definition(), words.clone()).or_else(|error| match error.kind() {
+        ErrorKind::UnknownArgument => {
+            matches(definition(), with_two_dashes(words)).map_err(explained)
+        }
         ErrorKind::InvalidSubcommand => Err(aliases::suggest_shown(error, &definition(), &words)),
         _ => Err(error),
     })?;
+    if let Some(text) = matches.subcommand_name().and_then(|name| absent::refusal(name, missing)) {
+        return Err(Args::command().error(ErrorKind::InvalidSubcommand, text));
+    }
+
     let mut args = Args::from_arg_matches(&matches)?;
     // The variable may be set for the other commands of this shell. Only the flag is a mistake.
     let asked = matches.value_source("http_addr") == Some(ValueSource::CommandLine);
@@ -275,8 +268,11 @@ fn explained(error: clap::Error) -> clap::Error {
 }
 
 /// Reads the value of a flag again as a [`text::word`] if it is refused as it was typed.
-fn matches(mut words: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
-    let mut command = super::help::grouped(definition());
+fn matches(
+    definition: clap::Command,
+    mut words: Vec<OsString>,
+) -> Result<clap::ArgMatches, clap::Error> {
+    let mut command = super::help::grouped(definition);
     let mut refused: Option<(String, clap::Error)> = None;
     // This ends, because each further round needs another flag whose value changes.
     loop {

@@ -128,8 +128,6 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         Command::Reload(flags) => reload::run(&agent?, &flags),
         #[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
         Command::Setup(command) => setup::run(command, daemon),
-        #[cfg(not(all(feature = "store", feature = "encryption", feature = "tls")))]
-        Command::WithoutSetup { .. } => Err(not_built("`setup` is")),
         Command::Acl(command) => acl::run(&agent?, command),
         Command::TokenFile(command) => token::run(&command),
         Command::Keyring(command) => keyring::run(agent, &command),
@@ -147,14 +145,10 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         Command::Snapshot(command) => backup::run(&agent?, command),
         #[cfg(feature = "consensus")]
         Command::Consensus(command) => consensus::run(&agent?, command),
-        #[cfg(not(feature = "consensus"))]
-        Command::WithoutConsensus { .. } => Err(not_built("`consensus` is")),
         #[cfg(feature = "store")]
         Command::Ring(command) => ring::run(&agent?, command),
         #[cfg(feature = "store")]
         Command::Store(command) => store::run(&agent?, command),
-        #[cfg(not(feature = "store"))]
-        Command::WithoutStore { .. } => Err(not_built("`store` and `ring` are")),
         Command::Aggregate(command) => aggregate::run(&agent?, command),
         Command::Flag(command) => flag::run(&agent?, command),
         Command::Tags(flags) => tags::run(&agent?, &flags),
@@ -171,23 +165,16 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         Command::Advise(flags) => lab::advise::run(&flags),
         #[cfg(feature = "lab")]
         Command::Sim(command) => lab::sim::run(agent, command),
-        #[cfg(not(feature = "lab"))]
-        Command::WithoutLab { .. } => Err(Failure::Misuse(WITHOUT_LAB.to_owned())),
     }
 }
-
-#[cfg(not(feature = "lab"))]
-const WITHOUT_LAB: &str =
-    "`sim`, `plan` and `advise` are not in this build: run `make experiments`";
 
 #[cfg(not(all(feature = "store", feature = "encryption", feature = "tls")))]
 fn check_setup(_: &std::path::Path, _: &Daemon) -> Result<(), String> {
     Err(not_built("`setup` is").to_string())
 }
 
-fn not_built(commands_are: &str) -> Failure {
-    let advice = "run `make build`, then use target/release/tidings";
-    Failure::Misuse(format!("{commands_are} not in this build: {advice}"))
+fn not_built(subject: &str) -> Failure {
+    Failure::Misuse(tidings_server::config::parts::not_built(subject))
 }
 
 /// Runs a future to its end on this thread.

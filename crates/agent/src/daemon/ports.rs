@@ -40,10 +40,8 @@ impl Ports {
             tls: tls.clone(),
         };
         #[cfg(not(feature = "dns"))]
-        if settings.dns.is_some() && !loaded.is_default("dns") {
-            tracing::warn!(
-                "this build has no DNS: run `make build`, then use target/release/tidings"
-            );
+        if settings.dns.is_some() && (settings.is_dev || !loaded.is_default("dns")) {
+            tracing::warn!("{}", tidings_server::config::parts::Part::Dns.absence());
         }
         Ok(Ports {
             endpoint: http.endpoint().expect("the settings have http or https"),

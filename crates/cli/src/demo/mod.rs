@@ -12,14 +12,15 @@ use std::time::{Duration, Instant};
 
 use hyper::Method;
 use hyper::body::Bytes;
+use tidings_server::config::parts::Part;
 use tidings_server::failure::Failure;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::cluster::Cluster;
 use super::{block_on, print_line, read_json, why};
 
-/// Time for all steps together.
-const STEPS_WAIT: Duration = Duration::from_secs(58);
+/// Time for all steps together. It is long enough for a busy machine.
+const STEPS_WAIT: Duration = Duration::from_secs(180);
 /// Time between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -46,19 +47,16 @@ pub(crate) struct Flags {
 /// steps are done.
 pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     if flags.sites {
-        let lacking = "--sites: sites are not in this build: run `make demo-sites`";
         return match cfg!(feature = "sites") {
             true => demonstrate(sites::AGENTS, flags.exit, sites::show),
-            false => Err(Failure::Misuse(lacking.to_owned())),
+            false => Err(lacking("--sites", Part::Sites)),
         };
     }
     if flags.store {
         #[cfg(feature = "store")]
         return demonstrate(store::AGENTS, flags.exit, store::show);
         #[cfg(not(feature = "store"))]
-        return Err(Failure::Misuse(
-            "--store: the store is not in this build: run `make demo-store`".to_owned(),
-        ));
+        return Err(lacking("--store", Part::Store));
     }
     match flags.locks {
         false => demonstrate(usize::from(flags.nodes), flags.exit, show),
@@ -66,10 +64,12 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
         #[cfg(feature = "consensus")]
         true => demonstrate(locks::AGENTS, true, locks::show),
         #[cfg(not(feature = "consensus"))]
-        true => Err(Failure::Misuse(
-            "--locks: consensus is not in this build: run `make demo-locks`".to_owned(),
-        )),
+        true => Err(lacking("--locks", Part::Consensus)),
     }
+}
+
+fn lacking(flag: &str, part: Part) -> Failure {
+    Failure::Misuse(format!("{flag}: {}", part.absence()))
 }
 
 fn demonstrate(

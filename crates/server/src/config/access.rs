@@ -157,7 +157,7 @@ pub(super) fn rows() -> Vec<Setting> {
     ]
 }
 
-/// Checks the settings against each other and the build. It reads no file.
+/// Checks the settings against each other. It reads no file.
 pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
     let settings = &loaded.settings;
     let (tls, port) = (&settings.tls, settings.tls_ports().next());
@@ -165,7 +165,6 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
         _ if settings.http.is_none() && settings.https.is_none() => {
             ("http", "off".to_owned(), "--https IP:PORT as well, so that commands reach the agent")
         }
-        Some((key, addr)) if !cfg!(feature = "tls") => (key, addr.to_string(), BUILD_EXPECTED),
         Some((key, addr)) if tls.cert_file.is_none() || tls.key_file.is_none() => {
             (key, addr.to_string(), "--tls-cert-file FILE and --tls-key-file FILE as well")
         }
@@ -220,8 +219,7 @@ fn those_on(
 }
 
 fn read_redis_tls(settings: &mut Settings, text: &str) -> Option<()> {
-    let addr = listens_or_off(text, 6380);
-    settings.redis_tls = addr.filter(|addr| addr.is_none() || cfg!(feature = "store"))?;
+    settings.redis_tls = listens_or_off(text, 6380)?;
     Some(())
 }
 
@@ -252,5 +250,6 @@ fn show_path(path: Option<&Path>) -> String {
 
 pub(super) const PEM_EXPECTED: &str = "the path of a file in PEM format";
 const FILE_EXPECTED: &str = "the path of a file";
+#[cfg(not(feature = "tls"))]
 pub(crate) const BUILD_EXPECTED: &str =
     "a build with TLS: run `make build`, then use target/release/tidings";

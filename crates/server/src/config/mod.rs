@@ -14,6 +14,7 @@ mod interfaces;
 pub(crate) mod join;
 mod leaving;
 mod node;
+pub mod parts;
 pub(crate) mod program;
 pub mod redis;
 pub mod signatures;
@@ -216,8 +217,9 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     }
     loaded.slips = slips;
     loaded.settings.is_dev = flags.dev;
-    // This comes first, because other errors would advise a keyring or a file of tokens.
+    // These come first, because other errors would advise flags that do not help.
     failures.splice(..0, dev::check(flags, &loaded).err());
+    failures.splice(..0, parts::check(&loaded, &parts::missing()).err());
     loaded.slips.extend(dev::warning(&loaded));
     failures.extend(use_kept_name(&mut loaded).err());
     slips::check_paths(&mut loaded, failures);

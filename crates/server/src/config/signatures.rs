@@ -94,7 +94,7 @@ pub(super) fn rows() -> [Setting; 10] {
     ]
 }
 
-/// Checks the settings against each other and the build. It reads no file.
+/// Checks the settings against each other. It reads no file.
 pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
     let Settings { signatures, keyring, .. } = &loaded.settings;
     let expected = match signatures {
@@ -103,9 +103,6 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
             return Err(loaded.refuse("protected_keyspaces", &protected.join(","), expected));
         }
         SignatureSettings { mode: Signatures::Off, .. } => return Ok(()),
-        _ if !cfg!(feature = "encryption") => {
-            "a build with encryption: run `make build`, then use target/release/tidings"
-        }
         SignatureSettings { certificate: None, .. } => {
             "--certificate FILE as well, which `tidings authority issue NAME` makes"
         }

@@ -166,8 +166,7 @@ pub(super) fn warning(loaded: &Loaded) -> Option<String> {
 }
 
 fn read_wan(settings: &mut Settings, text: &str) -> Option<()> {
-    let bind = listens_or_off(text, PORT_DEFAULT)?;
-    settings.sites.bind = (bind.is_none() || cfg!(feature = "sites")).then_some(bind)?;
+    settings.sites.bind = listens_or_off(text, PORT_DEFAULT)?;
     Some(())
 }
 
@@ -216,10 +215,7 @@ fn shown(path: Option<&Path>) -> String {
 
 const PORT_DEFAULT: u16 = 7947;
 const KEPT_MAX: usize = 256;
-const WAN_EXPECTED: &str = match cfg!(feature = "sites") {
-    true => "IP:PORT such as 0.0.0.0:7947, or off",
-    false => "off, or a build with sites: run `make build`, then use target/release/tidings",
-};
+const WAN_EXPECTED: &str = "IP:PORT such as 0.0.0.0:7947, or off";
 const ADVERTISE_EXPECTED: &str = "IP:PORT or an IP that other sites can reach";
 const JOIN_EXPECTED: &str = "HOST:PORT such as 10.1.0.7:7947";
 const KEEP_EXPECTED: &str =

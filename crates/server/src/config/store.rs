@@ -16,18 +16,9 @@ pub(super) fn read_weight(settings: &mut Settings, text: &str) -> Option<()> {
     Some(())
 }
 
-/// Checks both settings against the build and the data directory.
+/// Checks that a store has a data directory.
 pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
-    let Settings { store, store_weight, data_dir, .. } = &loaded.settings;
-    if !cfg!(feature = "store") {
-        let expected = "a build with the store: run `make build`, then use target/release/tidings";
-        if *store {
-            return Err(loaded.refuse("store", "true", expected));
-        }
-        if *store_weight != 1 {
-            return Err(loaded.refuse("store_weight", &store_weight.to_string(), expected));
-        }
-    }
+    let Settings { store, data_dir, .. } = &loaded.settings;
     if *store && data_dir.is_none() {
         let expected = "--data-dir DIR as well, where the store keeps its keys";
         return Err(loaded.refuse("store", "true", expected));

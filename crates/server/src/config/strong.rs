@@ -34,27 +34,18 @@ pub(super) fn read_strong(settings: &mut Settings, text: &str) -> Option<()> {
     Some(())
 }
 
-/// Checks both settings against the build and the data directory.
+/// Checks both settings against the data directory and the limits.
 pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
-    let Settings { voter, strong, data_dir, .. } = &loaded.settings;
-    let refuse_voter = |expected| Err(loaded.refuse("voter", "true", expected));
-    let refuse_strong = |expected: &str| Err(loaded.refuse("strong", &strong.join(","), expected));
-    if !cfg!(feature = "consensus") {
-        let expected = "a build with consensus: run `make build`, then use target/release/tidings";
-        if *voter {
-            return refuse_voter(expected);
-        }
-        if !strong.is_empty() {
-            return refuse_strong(expected);
-        }
-    }
+    let Settings { voter, data_dir, .. } = &loaded.settings;
     if *voter && data_dir.is_none() {
-        return refuse_voter("--data-dir DIR as well, where a voter keeps the Raft log");
+        let expected = "--data-dir DIR as well, where a voter keeps the Raft log";
+        return Err(loaded.refuse("voter", "true", expected));
     }
     #[cfg(feature = "consensus")]
-    if strong.len() > tidings_consensus::limits::PREFIXES_MAX {
+    if loaded.settings.strong.len() > tidings_consensus::limits::PREFIXES_MAX {
         let most = tidings_consensus::limits::PREFIXES_MAX;
-        return refuse_strong(&format!("at most {most} prefixes"));
+        let prefixes = loaded.settings.strong.join(",");
+        return Err(loaded.refuse("strong", &prefixes, &format!("at most {most} prefixes")));
     }
     Ok(())
 }

@@ -234,10 +234,7 @@ const HOSTS_EXPECTED: &str = "names of hosts without ports, such as tidings.exam
 const DNS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:8600, or off";
 const DNS_CLIENTS_EXPECTED: &str = "networks such as 10.0.0.0/8";
 pub(super) const ALLOW_EXPECTED: &str = "networks such as 10.0.0.0/8, or IP addresses";
-pub(super) const REDIS_EXPECTED: &str = match cfg!(feature = "store") {
-    true => "IP:PORT such as 127.0.0.1:6379, or off",
-    false => "off, or a build with the store: run `make build`, then use target/release/tidings",
-};
+pub(super) const REDIS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:6379, or off";
 const DATACENTER_EXPECTED: &str = "1 to 64 letters, digits, dashes and underscores";
 const JOIN_EXPECTED: &str = "HOST:PORT such as 10.0.0.7:7946";
 const LEVEL_EXPECTED: &str = "off, error, warn, info, debug or trace";
@@ -284,7 +281,7 @@ fn read_http_hosts(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_redis(settings: &mut Settings, text: &str) -> Option<()> {
-    let addr = listens(text, 6379).filter(|_| cfg!(feature = "store"));
+    let addr = listens(text, 6379);
     settings.redis = if text == "off" { None } else { Some(addr?) };
     Some(())
 }
