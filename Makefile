@@ -9,9 +9,6 @@ export CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
 TEST = env -u MAKEFLAGS -u MFLAGS $(CARGO) test --locked --no-fail-fast
 
-# With the features and levels of the tests, `make test` finds these dependencies built.
-DEMO = $(CARGO) build --locked --no-default-features -p tidings-agent -p tidings-features --features tidings-features/agent
-
 # The compiler's allocator takes huge pages only if it is asked, and they spare it many page faults.
 ifneq ($(wildcard /sys/kernel/mm/transparent_hugepage),)
 COMPILING = demo demo-locks demo-store demo-sites experiments build test test-core test-changed test-quic previous-release
@@ -20,7 +17,7 @@ endif
 
 demo:                       ## five agents on loopback: a key spreads, a node dies and returns
 	@test -e target/debug/tidings || echo "The first build takes about three minutes on two cores."
-	$(DEMO)
+	./.ci/build-demo
 	./target/debug/tidings demo
 
 help:                       ## lists these targets
@@ -29,22 +26,22 @@ help:                       ## lists these targets
 
 demo-locks:                 ## three voters and three contenders: a lock outlives the leader and passes on
 	@echo "The first build with consensus takes some minutes on two cores."
-	$(DEMO),tidings-agent/consensus
+	./.ci/build-demo consensus
 	./target/debug/tidings demo --locks
 
 demo-store:                 ## four members of the store: one is killed, writes go on, and it catches up
 	@echo "The first build with the store takes some minutes on two cores."
-	$(DEMO),tidings-agent/store
+	./.ci/build-demo store
 	./target/debug/tidings demo --store
 
 demo-sites:                 ## three sites: one is killed, a query fails over, and kept keys stay readable
 	@echo "The first build with sites takes some minutes on two cores."
-	$(DEMO),tidings-agent/sites
+	./.ci/build-demo sites
 	./target/debug/tidings demo --sites
 
 experiments:                ## the classic failures of gossip in the simulator, each without and with its remedy
 	@echo "After make demo, the first build with the simulator takes one to two minutes on two cores."
-	$(DEMO),tidings-agent/lab
+	./.ci/build-demo lab
 	@for name in long-partition amplification gc-pauses hot-key clock-skew seed-nodes; do \
 		echo; echo "$$ tidings sim run $$name"; ./target/debug/tidings sim run $$name || exit; \
 	done
@@ -79,9 +76,9 @@ check:                      ## formatting, layers and links, in seconds and with
 
 test: check                 ## the tests of all crates, with few seeds and small sizes; THOROUGH=1 for those of CI
 	./.ci/test
-	cd .ci && CARGO_TERM_QUIET=true python3 -m unittest --quiet testing.test_selecting testing.test_features testing.test_running
+	cd .ci && CARGO_TERM_QUIET=true python3 -m unittest --quiet testing.test_selecting testing.test_features testing.test_running testing.test_demo
 
-test-core: check            ## only the tests of the gossip protocol and its simulator, in a quarter of that time
+test-core: check            ## only the tests of the gossip protocol and its simulator, in a fraction of that time
 	./.ci/test --core
 
 test-changed: check         ## only the tests that your uncommitted changes can affect, or those since BASE=COMMIT
