@@ -1,6 +1,8 @@
 //! Tests the built-in scenarios, and what the experiments among them rely on: remedies, lost writes,
 //! stale reads, the counts of live members that are declared failed, hints and the timeline.
 
+mod controls;
+
 use std::path::Path;
 
 use tidings_lab::report::{self, experiment::Experiment};
@@ -109,6 +111,13 @@ fn readers_of_a_hot_key_get_stale_values_unless_they_are_served_first() {
 }
 
 #[test]
+fn no_read_of_the_hot_key_is_stale_in_the_default_mode() {
+    let text = built_in::find("hot-key").unwrap().text.replace("keyspaces.kv.mode = \"pull\"", "");
+    let reads = play(&parse(&text).1, 1).summary.reads.unwrap();
+    assert_eq!((reads.made, reads.stale), (3000, 0));
+}
+
+#[test]
 fn a_fast_clock_lets_an_older_write_win_unless_the_key_is_a_register() {
     experiment("clock-skew", "lost_writes", |runs| {
         let loss = "The write of \"new\" to kv/unseen (n4 at 13 s) was lost to the older write of \
@@ -175,8 +184,44 @@ fn a_write_that_one_side_never_saw_is_reported_as_overwritten() {
         { t = "9s", write = "cart", value = "eggs", by = "n5" },
         { t = "30s", write = "cart", value = "tea", by = "n1" },
     ]"#);
-    let text = report::summary::text(&outcome, "");
+    let text = report::summary::statistics(&outcome);
     assert!(text.contains("3 reached all nodes (1 of them only as a later write"), "{text}");
+}
+
+/// The sentences and the statistics of a built-in scenario, without its remedy.
+fn told(name: &str) -> (String, String) {
+    let (_, scenario) = parse(built_in::find(name).unwrap().text);
+    let outcome = play(&scenario, 1);
+    (report::summary::text(&scenario, &outcome, ""), report::summary::statistics(&outcome))
+}
+
+#[test]
+fn a_run_without_a_remedy_is_told_in_sentences() {
+    let (story, _) = told("quickstart");
+    for part in [
+        "ms. It took at most 2 hops.",
+        "No live node was declared failed.",
+        "that n7 was gone.",
+        "that n7 had joined.",
+        "The run met all expectations.",
+    ] {
+        assert!(story.contains(part), "{part}\n{story}");
+    }
+}
+
+#[test]
+fn no_count_of_zero_hides_a_live_node_that_was_declared_failed() {
+    let (story, statistics) = told("one-way-cut");
+    assert!(story.contains("One node was declared failed") && !story.contains("No "), "{story}");
+    assert!(statistics.contains("live members  declared failed while partitioned: 1 ("));
+    assert!(!statistics.contains("false deaths"), "{statistics}");
+}
+
+#[test]
+fn duplicates_of_signed_changes_are_not_reported_as_none() {
+    let (story, statistics) = told("withholding");
+    assert!(story.contains("Malicious nodes withheld") && !story.contains("duplicates"), "{story}");
+    assert!(!statistics.contains("duplicates    0"), "{statistics}");
 }
 
 /// What the report says about three nodes.

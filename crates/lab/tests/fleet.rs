@@ -162,7 +162,7 @@ fn read(text: &str) -> Scenario {
 
 fn run(scenario: &Scenario, seed: u64) -> Summary {
     let outcome = scenario::run(scenario, seed, &Work::quiet(1), &mut |_| {});
-    println!("{}", report::summary::text(&outcome, ""));
+    println!("{}", report::summary::statistics(&outcome));
     outcome.summary
 }
 

@@ -10,7 +10,6 @@ use tidings_lab::scenario::sweep::SweepPlan;
 use tidings_lab::scenario::{self, Scenario};
 use tidings_proto::Config;
 use tidings_sim::work::Work;
-use tidings_sweep::sized;
 
 fn no_files(path: &Path) -> Result<Config, String> {
     Err(format!("{} is not there", path.display()))
@@ -586,35 +585,6 @@ fn the_guide_names_every_key() {
     named.sort();
     known.sort();
     assert_eq!(named, known);
-}
-
-/// The examples at the root: all can be read, and the small ones show what they promise, with other
-/// seeds too.
-#[test]
-fn the_examples_pass() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scenarios");
-    let mut seen = 0;
-    for entry in std::fs::read_dir(folder).expect("the examples are there") {
-        let path = entry.expect("a readable folder").path();
-        if path.extension().is_none_or(|x| x != "toml") {
-            continue;
-        }
-        let text = std::fs::read_to_string(&path).expect("a readable example");
-        let file = path.display().to_string();
-        let scenario =
-            scenario::read(&file, &text, &no_files).unwrap_or_else(|refusal| panic!("{refusal}"));
-        seen += 1;
-        assert!(!scenario.expectations.is_empty(), "{file} expects nothing");
-        // `experiments.rs` runs those with a remedy.
-        if scenario.node_specs.members.len() <= 100 && !text.contains("[remedy]") {
-            for seed in scenario.seed..scenario.seed + sized(1, 6, 6) {
-                let outcome = scenario::run(&scenario, seed, &Work::quiet(1), &mut |_| {});
-                let s = outcome.summary;
-                assert!(s.passed(), "{file}, {seed}: {:?} {:?}", s.expectations, s.violations);
-            }
-        }
-    }
-    assert!(seen >= 10, "{seen} examples");
 }
 
 #[test]

@@ -46,8 +46,49 @@ fn json_lines_end_with_a_summary_and_equal_seeds_give_equal_traces() {
     assert_ne!(first["trace_hash"], other["trace_hash"]);
     assert_eq!(first["updates"]["reached"], 1);
     assert!(first["inputs_per_second"].as_f64().unwrap() > 0.0);
-    let text = stdout(&run(&["sim", "run", &path]));
+    let text = stdout(&run(&["sim", "run", &path, "--details"]));
     assert!(text.contains(first["trace_hash"].as_str().unwrap()), "{text}");
+}
+
+#[test]
+fn a_run_begins_with_sentences_and_has_statistics_only_on_request_or_after_a_failure() {
+    const REMEDY: &str = "[remedy]\nsettings.eager_fanout = 2\n";
+
+    for (remedy, runs) in [("", 1), (REMEDY, 2)] {
+        let printed = |limit: &str, flags: &[&str]| {
+            let (_dir, path) =
+                file(&format!("{SMALL}[expect]\nconvergence_max = '{limit}'\n{remedy}"));
+            stdout(&run(&[&["sim", "run", &path], flags].concat()))
+        };
+
+        let brief = printed("1s", &[]);
+        assert!(brief.lines().nth(3).unwrap().starts_with("  - An update from n"), "{brief}");
+        assert!(brief.contains("Add --details") && !brief.contains("p99"), "{brief}");
+
+        for detailed in [printed("1s", &["--details"]), printed("1us", &[])] {
+            let (story, statistics) = detailed.split_once("\nDetails").expect(&detailed);
+            assert!(story.contains("  - An update from n"), "{detailed}");
+            assert_eq!(statistics.matches("line 9: convergence_max").count(), runs, "{detailed}");
+        }
+    }
+}
+
+#[test]
+fn every_output_says_that_the_protocols_code_runs() {
+    let says_so = |output: &str| assert!(output.contains("code, on a virtual network"), "{output}");
+    says_so(&stdout(&run(&["sim", "run"])));
+
+    for (command, more) in
+        [("run", ""), ("run", "[remedy]\nnodes = 5"), ("sweep", "[sweep]\nseeds = 1")]
+    {
+        let (dir, path) = file(&format!("{SMALL}{more}"));
+        let html = dir.path().join("r.html");
+        says_so(&stdout(&run(&["sim", command, &path, "--html", html.to_str().unwrap()])));
+        says_so(&fs::read_to_string(html).unwrap());
+    }
+
+    let (_dir, path) = file(SMALL);
+    says_so(summary(&["sim", "run", &path, "--json"])["what_runs"].as_str().unwrap());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Shows a scenario that has run without and with its remedy, as text and as an HTML report.
 
 use super::html::{PageSection, Report};
-use super::summary::wrapped;
+use super::summary::{listed, opening, statistics, wrapped};
 use super::{run, story};
 use crate::scenario::Scenario;
 use crate::scenario::outcome::Outcome;
@@ -20,19 +20,22 @@ const WITH: &str = "with the remedy";
 impl Experiment<'_> {
     pub fn text(&self) -> String {
         let (scenario, outcome) = self.without_remedy;
-        let mut text = format!("{} (seed {})\n", outcome.file, outcome.summary.seed);
-        for paragraph in scenario.purpose.lines() {
-            text.push_str(&wrapped(paragraph, "  ", "  "));
-        }
+        let mut text = opening(outcome, &scenario.purpose);
 
         for (heading, sentences) in self.stories() {
-            text.push_str(&format!("\n{heading}:\n"));
-            sentences.iter().for_each(|sentence| text.push_str(&wrapped(sentence, "  - ", "    ")));
+            text.push_str(&listed(&heading, &sentences));
         }
         for note in self.notes() {
             text.push_str(&format!("\n{}", wrapped(&note, "", "")));
         }
         text
+    }
+
+    /// The figures and checks of both runs, each under a heading.
+    pub fn statistics(&self) -> String {
+        let without = statistics(self.without_remedy.1);
+        let with = statistics(self.with_remedy.1);
+        format!("Details {WITHOUT}:\n{without}\nDetails {WITH}:\n{with}")
     }
 
     pub fn html(&self) -> String {
@@ -53,12 +56,8 @@ impl Experiment<'_> {
             sections.extend(run::details(scenario, outcome).into_iter().map(named));
         }
 
-        Report {
-            title: format!("Scenario {}", outcome.file),
-            lead: scenario.purpose.clone(),
-            sections,
-        }
-        .html()
+        Report { title: format!("Scenario {}", outcome.file), lead: run::lead(scenario), sections }
+            .html()
     }
 
     /// A heading and the sentences for each run.

@@ -9,7 +9,7 @@ use tidings_sim::BytesSent;
 use super::chart::{Axis, Chart, Series, Style};
 use super::html::{PageSection, Report};
 use super::number::{brief, show};
-use super::summary::declared_failed;
+use super::summary::{declared_failed, what_runs};
 use super::{story, timeline};
 use crate::epidemic::eager::Cluster;
 use crate::scenario::Scenario;
@@ -28,15 +28,17 @@ const CAUSES_MAX: usize = 6;
 
 /// The complete page.
 pub fn html(scenario: &Scenario, outcome: &Outcome) -> String {
-    let mut sentences = story::sentences(scenario, outcome);
-    sentences.extend(story::expectations(outcome));
-    sentences.extend(outcome.summary.hints.iter().map(|hint| format!("Hint: {hint}.")));
-
+    let sentences = story::of_single_run(scenario, outcome);
     let mut sections = vec![overview("What happened".to_owned(), &sentences, outcome)];
     sections.extend(details(scenario, outcome));
 
     let title = format!("Scenario {}", outcome.file);
-    Report { title, lead: scenario.purpose.clone(), sections }.html()
+    Report { title, lead: lead(scenario), sections }.html()
+}
+
+/// What the scenario is for, and what runs.
+pub(super) fn lead(scenario: &Scenario) -> String {
+    format!("{}\n{}", scenario.purpose, what_runs()).trim_start().to_owned()
 }
 
 /// The outcome in sentences, and the timeline.
@@ -86,7 +88,7 @@ fn numbers(outcome: &Outcome) -> PageSection {
         row("seconds until the last node has an update", quantiles(&s.convergence)),
         row("seconds until each node has it", quantiles(&s.delivery)),
         row(
-            "false deaths: running and reachable members declared failed",
+            "times that running and reachable members were declared failed",
             format!("{} ({} confirmed)", s.false_deaths, s.false_deaths_confirmed),
         ),
         row("paused members declared failed", declared_failed(s.paused_declared_failed)),
@@ -96,8 +98,8 @@ fn numbers(outcome: &Outcome) -> PageSection {
         row("datagrams per node and second", show(s.traffic.datagrams_per_node_second)),
         row("bytes per node and second", show(s.traffic.bytes_per_node_second)),
         row(
-            "updates sent that were known already",
-            format!("{} of {}", s.traffic.duplicates, s.traffic.updates_sent),
+            "bytes of updates that were known to their receivers",
+            show(s.traffic.duplicate_bytes as f64),
         ),
         row(
             "datagrams received, busiest node over mean",

@@ -12,12 +12,23 @@ const UPDATES_FOR_TRAFFIC_MIN: u64 = 10;
 /// A smaller error of a clock is not mentioned.
 const CLOCK_OFFSET_SECONDS_MIN: f64 = 1.0;
 
+/// All that is said about a scenario without a remedy.
+pub(super) fn of_single_run(scenario: &Scenario, outcome: &Outcome) -> Vec<String> {
+    let mut sentences = sentences(scenario, outcome);
+    sentences.extend(expectations(outcome));
+    sentences.extend(outcome.summary.hints.iter().map(|hint| format!("Hint: {hint}.")));
+    sentences
+}
+
 /// The sentences about one run, in the order in which its events usually happen.
 pub(super) fn sentences(scenario: &Scenario, outcome: &Outcome) -> Vec<String> {
-    let mut sentences = live_members_declared_failed(scenario, outcome);
+    let mut sentences = attacks(outcome);
+    sentences.extend(spread(outcome));
+    sentences.extend(commands(outcome));
+    sentences.extend(live_members_declared_failed(scenario, outcome));
     sentences.extend(deaths(outcome));
-    sentences.extend(updates(outcome));
-    sentences.extend(traffic(outcome));
+    sentences.extend(joins(outcome));
+    sentences.extend(traffic(scenario, outcome));
     sentences.extend(floods(outcome));
     sentences.extend(writes(outcome));
     sentences.extend(reads(outcome));
@@ -77,6 +88,29 @@ fn origin(write: &Written) -> String {
     format!("({} at {} s)", write.by, show(write.at))
 }
 
+fn time(seconds: f64) -> String {
+    if seconds < 1.0 {
+        format!("{} ms", brief(seconds * 1000.0))
+    } else {
+        format!("{} s", brief(seconds))
+    }
+}
+
+fn expects(scenario: &Scenario, key: &str) -> bool {
+    scenario.expectations.iter().any(|expectation| expectation.key == key)
+}
+
+fn attacks(outcome: &Outcome) -> Vec<String> {
+    let summary = &outcome.summary;
+    let withheld = summary.services.as_ref().map_or(0, |services| services.frames_withheld);
+
+    [("forged", summary.traffic.forged, "packet"), ("withheld", withheld, "frame")]
+        .into_iter()
+        .filter(|(_, count, _)| *count > 0)
+        .map(|(verb, count, noun)| format!("Malicious nodes {verb} {}.", plural(count, noun)))
+        .collect()
+}
+
 /// A count of zero is mentioned only if the scenario has an expectation about it.
 fn live_members_declared_failed(scenario: &Scenario, outcome: &Outcome) -> Vec<String> {
     let summary = &outcome.summary;
@@ -85,10 +119,14 @@ fn live_members_declared_failed(scenario: &Scenario, outcome: &Outcome) -> Vec<S
         ("partitioned", "partitioned_declared_failed", summary.partitioned_declared_failed),
     ];
 
+    let is_none = summary.false_deaths == 0 && counts.iter().all(|(.., found)| found.members == 0);
+    if is_none && expects(scenario, "false_deaths") {
+        return vec!["No live node was declared failed.".to_owned()];
+    }
+
     let mut sentences = Vec::new();
     for (cause, key, found) in counts {
-        let is_expected = scenario.expectations.iter().any(|expectation| expectation.key == key);
-        if is_expected || found.members > 0 {
+        if expects(scenario, key) || found.members > 0 {
             sentences.push(declared_failed(cause, found));
         }
     }
@@ -118,26 +156,62 @@ fn deaths(outcome: &Outcome) -> Option<String> {
         return Some(format!("Some nodes never noticed {deaths}."));
     }
 
-    let longest = brief(detection.all_max?);
+    let longest = time(detection.all_max?);
     Some(match outcome.departures.as_slice() {
-        [only] => format!("All nodes knew after {longest} s that {} was gone.", only.who),
+        [only] => format!("All nodes knew after {longest} that {} was gone.", only.who),
         all => {
-            format!("All nodes noticed each of {} ended processes within {longest} s.", all.len())
+            format!("All nodes noticed each of {} ended processes within {longest}.", all.len())
         }
     })
 }
 
-fn updates(outcome: &Outcome) -> Vec<String> {
+fn joins(outcome: &Outcome) -> Option<String> {
+    let joins = &outcome.summary.joins;
+    if joins.unreached > 0 {
+        return Some(format!("Some nodes never learnt of {}.", plural(joins.unreached, "join")));
+    }
+
+    let longest = time(outcome.summary.join_seconds.max?);
+    let first = outcome.spreads.iter().find(|spread| spread.kind == "join");
+    Some(match first {
+        Some(only) if joins.made == 1 => {
+            format!("All nodes knew after {longest} that {} had joined.", only.by)
+        }
+        _ => format!("All nodes learnt of {} within {longest}.", plural(joins.reached, "join")),
+    })
+}
+
+fn spread(outcome: &Outcome) -> Option<String> {
+    let summary = &outcome.summary;
+    let made = plural(summary.updates.made, "update");
+    if summary.updates.unreached > 0 {
+        let unreached = show(summary.updates.unreached as f64);
+        return Some(format!("{unreached} of {made} did not reach all nodes."));
+    }
+    // A write that has lost a conflict counts as reached, although some nodes never held it.
+    if summary.updates.reached < summary.updates.made || !outcome.contested_keys.is_empty() {
+        return None;
+    }
+
+    let longest = time(summary.convergence.max.filter(|longest| *longest > 0.0)?);
+    let first = outcome.spreads.iter().find(|spread| spread.kind != "join");
+    let Some(only) = first.filter(|_| summary.updates.made == 1) else {
+        return Some(format!("{made} reached all nodes, in at most {longest}."));
+    };
+
+    let mut text = format!("An update from {} reached all nodes in {longest}.", only.by);
+    let are_all_hops_known = only.hops.iter().sum::<u64>() == only.reached as u64;
+    if are_all_hops_known {
+        let hops = plural(summary.hops_max as u64, "hop");
+        text.push_str(&format!(" It took at most {hops}."));
+    }
+    Some(text)
+}
+
+fn commands(outcome: &Outcome) -> Vec<String> {
     let summary = &outcome.summary;
     let mut sentences = Vec::new();
 
-    if let Some(longest) = summary.convergence.max.filter(|longest| *longest > 0.0)
-        && summary.updates.reached == summary.updates.made
-        && outcome.contested_keys.is_empty()
-    {
-        let (updates, longest) = (plural(summary.updates.made, "update"), brief(longest));
-        sentences.push(format!("{updates} reached all nodes, in at most {longest} s."));
-    }
     if summary.commands_refused > 0 {
         let commands = plural(summary.commands_refused, "command");
         sentences.push(format!("The nodes refused {commands} with an error."));
@@ -149,22 +223,27 @@ fn updates(outcome: &Outcome) -> Vec<String> {
     sentences
 }
 
-fn traffic(outcome: &Outcome) -> Option<String> {
+fn traffic(scenario: &Scenario, outcome: &Outcome) -> Option<String> {
     let summary = &outcome.summary;
-    if summary.updates.made < UPDATES_FOR_TRAFFIC_MIN {
+    let has_many_updates = summary.updates.made >= UPDATES_FOR_TRAFFIC_MIN;
+    if !has_many_updates && !expects(scenario, "bytes_per_node_second") {
         return None;
     }
 
     let rates = outcome.samples.windows(2).map(|pair| bytes_per_node_second(&pair[0], &pair[1]));
     let peak = brief(rates.fold(0.0, f64::max));
     let mean = brief(summary.traffic.bytes_per_node_second);
-    let deliveries = summary.updates.made as f64 * summary.nodes.saturating_sub(1).max(1) as f64;
-    let duplicates = summary.traffic.duplicates as f64 / deliveries;
+    let mut text =
+        format!("A node sent {mean} B/s over the whole run, and {peak} B/s at the peak.");
 
-    Some(format!(
-        "A node sent {mean} B/s over the whole run, and {peak} B/s at the peak. It received \
-         {duplicates:.1} duplicates for each update."
-    ))
+    // Nodes count only the bytes of signed duplicates, so their number would be too low.
+    if has_many_updates && !scenario.signs {
+        let receivers = summary.nodes.saturating_sub(1).max(1);
+        let deliveries = summary.updates.made as f64 * receivers as f64;
+        let duplicates = summary.traffic.duplicates as f64 / deliveries;
+        text.push_str(&format!(" It received {duplicates:.1} duplicates for each update."));
+    }
+    Some(text)
 }
 
 fn floods(outcome: &Outcome) -> Option<String> {

@@ -1,17 +1,24 @@
-//! The summary of a run for a terminal: one line per topic.
+//! A run for a terminal: what has happened in sentences, and its statistics with one line per topic.
 
 use super::story;
 use crate::scenario::outcome::{
     DeclaredFailed, Outcome, Quantiles, ServiceFigures, Summary, Updates,
 };
+use crate::scenario::{Scenario, WHAT_RUNS};
 
 /// The columns that a line of prose may fill.
 const COLUMNS: usize = 100;
 /// The most lost writes that are named.
 const LOST_WRITES_MAX: usize = 3;
 
-/// The summary; each line has a label. `purpose` comes before them, unless it is empty.
-pub fn text(outcome: &Outcome, purpose: &str) -> String {
+/// What has happened, in sentences. `purpose` comes before them.
+pub fn text(scenario: &Scenario, outcome: &Outcome, purpose: &str) -> String {
+    let sentences = story::of_single_run(scenario, outcome);
+    opening(outcome, purpose) + &listed("What happened", &sentences)
+}
+
+/// The figures of a run and its checks. Each line has a label.
+pub fn statistics(outcome: &Outcome) -> String {
     let s = &outcome.summary;
     let mut rows = vec![("ran", ran(s))];
     rows.extend(updates(s));
@@ -25,23 +32,31 @@ pub fn text(outcome: &Outcome, purpose: &str) -> String {
         let verdict = if e.pass { "pass" } else { "FAIL" };
         (verdict, format!("line {}: {}: {}", e.line, e.expected, e.found))
     }));
-    rows.extend(s.hints.iter().map(|hint| ("hint", hint.clone())));
     rows.push(("trace", s.trace_hash.clone()));
-    let mut text = format!("{} (seed {})\n", outcome.file, s.seed);
-    for paragraph in purpose.lines() {
-        text.push_str(&wrapped(paragraph, "  ", "  "));
-    }
-    if !purpose.is_empty() {
-        text.push('\n');
-    }
-    for (label, what) in rows {
-        text.push_str(&format!("  {label:<14}{what}\n"));
-    }
+
+    rows.iter().map(|(label, what)| format!("  {label:<14}{what}\n")).collect()
+}
+
+/// The paragraph that tells a scenario from a model.
+pub fn what_runs() -> String {
+    format!("What runs: {WHAT_RUNS}")
+}
+
+/// The name of a run, and what it is for.
+pub(super) fn opening(outcome: &Outcome, purpose: &str) -> String {
+    let mut text = format!("{} (seed {})\n", outcome.file, outcome.summary.seed);
+    text.extend(purpose.lines().map(|paragraph| wrapped(paragraph, "  ", "  ")));
+    text
+}
+
+pub(super) fn listed(heading: &str, sentences: &[String]) -> String {
+    let mut text = format!("\n{heading}:\n");
+    text.extend(sentences.iter().map(|sentence| wrapped(sentence, "  - ", "    ")));
     text
 }
 
 /// Breaks a paragraph into lines, each of which begins with one of the two prefixes.
-pub(super) fn wrapped(paragraph: &str, first_prefix: &str, later_prefix: &str) -> String {
+pub fn wrapped(paragraph: &str, first_prefix: &str, later_prefix: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for word in paragraph.split_whitespace() {
         match lines.last_mut() {
@@ -140,19 +155,30 @@ fn members(s: &Summary) -> Vec<(&'static str, String)> {
         let what = format!("{deaths}, {found}; first node {first}; last node {all}");
         rows.push(("deaths", what));
     }
-    let (deaths, confirmed) = (s.false_deaths, s.false_deaths_confirmed);
-    let paused = declared_failed(s.paused_declared_failed);
-    let partitioned = declared_failed(s.partitioned_declared_failed);
-
-    // They share a line, so that nobody reads "false deaths 0" as "no live member was declared failed".
-    rows.push((
-        "false deaths",
-        format!(
-            "{deaths} ({confirmed} confirmed); paused members declared failed: {paused}; \
-             partitioned: {partitioned}"
-        ),
-    ));
+    rows.push(("live members", live_members(s)));
     rows
+}
+
+/// Leaves out the counts of zero, which would read as "no live member was declared failed".
+fn live_members(summary: &Summary) -> String {
+    let mut counts = Vec::new();
+    if summary.false_deaths > 0 {
+        let times = story::plural(summary.false_deaths, "time");
+        counts.push(format!("reachable: {times} ({} confirmed)", summary.false_deaths_confirmed));
+    }
+    for (cause, found) in [
+        ("paused", summary.paused_declared_failed),
+        ("partitioned", summary.partitioned_declared_failed),
+    ] {
+        if found.members > 0 {
+            counts.push(format!("{cause}: {}", declared_failed(found)));
+        }
+    }
+
+    if counts.is_empty() {
+        return "none was declared failed".to_owned();
+    }
+    format!("declared failed while {}", counts.join("; while "))
 }
 
 fn traffic(s: &Summary) -> Vec<(&'static str, String)> {
@@ -165,9 +191,7 @@ fn traffic(s: &Summary) -> Vec<(&'static str, String)> {
         t.bytes_per_node_second,
         causes.join(", ")
     );
-    let (sent, known, bytes) = (t.updates_sent, t.duplicates, t.duplicate_bytes);
-    let duplicates =
-        format!("{known} of {sent} updates sent were known already; all duplicates took {bytes} B");
+    let duplicates = format!("{} B of updates were known to their receivers", t.duplicate_bytes);
 
     let mut rows = vec![("traffic", per), ("duplicates", duplicates)];
     if t.bytes_between_regions > 0 {

@@ -9,6 +9,7 @@ use tidings_sim::statistics::Summary;
 use super::chart::{Axis, Chart, Series, Style};
 use super::html::{PageSection, Report};
 use super::number::{brief, show};
+use super::summary::what_runs;
 use crate::scenario::sweep::Sweep;
 use crate::scenario::value;
 
@@ -38,9 +39,10 @@ pub fn html(sweep: &Sweep, rows: &[(usize, String)]) -> String {
         .collect();
     let passed = read.iter().filter(|(_, row)| row["passed"] == Value::Bool(true)).count();
     let lead = format!(
-        "{} of {} cells are complete; {passed} of them meet the expectations.",
+        "{} of {} cells are complete; {passed} of them meet the expectations.\n{}",
         read.len(),
-        sweep.cells.len()
+        sweep.cells.len(),
+        what_runs()
     );
     let mut sections = Vec::new();
     if (1..=2).contains(&sweep.axes.len()) {

@@ -63,6 +63,9 @@ use nodes::{Loader, NodeSpecs};
 
 pub use play::run;
 
+/// Tells the results of a scenario from those of a model.
+pub const WHAT_RUNS: &str = "The protocol's code, on a virtual network.";
+
 /// A valid scenario.
 #[derive(Clone, Debug)]
 pub struct Scenario {

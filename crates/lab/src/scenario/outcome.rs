@@ -174,6 +174,8 @@ pub struct Reads {
 /// The results of the run as numbers.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Summary {
+    /// Whether the protocol's code or a model has produced these results.
+    pub what_runs: &'static str,
     pub nodes: usize,
     pub seed: u64,
     pub virtual_seconds: f64,

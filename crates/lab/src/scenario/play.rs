@@ -22,7 +22,7 @@ use super::outcome::{Done, Line, Outcome, Summary};
 use super::sampler::Sampler;
 use super::timeline::TimelineRecorder;
 use super::tracker::{Tracker, seconds};
-use super::{Start, expect};
+use super::{Start, WHAT_RUNS, expect};
 
 /// An entry of the timeline.
 pub(super) enum Step {
@@ -357,6 +357,7 @@ impl<'a> Runner<'a> {
         let (first, all) = self.tracker.detection();
         let (hops_mean, hops_max) = self.tracker.hops();
         let mut summary = Summary {
+            what_runs: WHAT_RUNS,
             nodes: self.world.len(),
             seed,
             virtual_seconds: seconds(self.world.now()),

@@ -1,4 +1,4 @@
-//! `tidings sim run`: runs a scenario, also with its remedy, and prints JSON lines or a summary.
+//! `tidings sim run`: runs a scenario, also with its remedy, and prints sentences or JSON lines.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use tidings_lab::scenario::document::Document;
 use tidings_lab::scenario::hints::unused_settings;
 use tidings_lab::scenario::outcome::{Line, Outcome, Summary};
 use tidings_lab::scenario::remedy::Remedy;
-use tidings_lab::scenario::{self, Scenario};
+use tidings_lab::scenario::{self, Scenario, WHAT_RUNS};
 use tidings_server::failure::Failure;
 use tidings_sim::{script, setup};
 
@@ -31,6 +31,9 @@ pub(crate) struct Flags {
     /// Print events as JSON, one object per line, and the summary at the end.
     #[arg(long, requires = "file")]
     json: bool,
+    /// Also print the statistics and each check. A run that fails prints them anyway.
+    #[arg(long, requires = "file")]
+    details: bool,
     /// Write an HTML report with a timeline and charts.
     #[arg(long, value_name = "FILE", requires = "file")]
     html: Option<PathBuf>,
@@ -69,11 +72,16 @@ fn run_once(
     }
     // The author of a file has its comment at hand.
     let purpose = if source.is_built_in() { scenario.purpose.as_str() } else { "" };
-    match flags.json {
-        true => print_line(&outcome.summary.json())?,
-        false => print(report::summary::text(&outcome, purpose).as_bytes())?,
+    let verdict = check_expectations(&outcome.file, &outcome.summary);
+
+    if flags.json {
+        print_line(&outcome.summary.json())?;
+    } else {
+        let story = report::summary::text(scenario, &outcome, purpose);
+        let statistics = format!("Details:\n{}", report::summary::statistics(&outcome));
+        print_run(flags, &story, &statistics, &verdict)?;
     }
-    check_expectations(&outcome.file, &outcome.summary)
+    verdict
 }
 
 /// Runs a scenario without its remedy, and then with it. Only the second run has to meet the
@@ -107,14 +115,32 @@ fn run_twice(
     if let Some(path) = &flags.html {
         write_report(path, &experiment.html())?;
     }
-    if !flags.json {
-        print(experiment.text().as_bytes())?;
-    }
 
     let mut broken_rules = without.summary.clone();
     broken_rules.expectations.retain(|result| result.line == 0);
-    check_expectations(&without.file, &broken_rules)?;
-    check_expectations(&with.file, &with.summary)
+    let verdict = check_expectations(&without.file, &broken_rules)
+        .and_then(|()| check_expectations(&with.file, &with.summary));
+
+    if !flags.json {
+        print_run(flags, &experiment.text(), &experiment.statistics(), &verdict)?;
+    }
+    verdict
+}
+
+/// Prints what has happened. The statistics follow if they were asked for, or explain a failure.
+fn print_run(
+    flags: &Flags,
+    story: &str,
+    statistics: &str,
+    verdict: &Result<(), Failure>,
+) -> Result<(), Failure> {
+    let what_runs = report::summary::what_runs();
+    let text = if flags.details || verdict.is_err() {
+        format!("{story}\n{what_runs}\n\n{statistics}")
+    } else {
+        format!("{story}\n{what_runs}\nAdd --details for the statistics and each check.\n")
+    };
+    print(text.as_bytes())
 }
 
 /// A built-in scenario gets none, because its settings cannot be edited.
@@ -203,12 +229,16 @@ fn run_script(flags: &Flags, path: &Path, text: &str) -> Result<(), Failure> {
     let passed = ran.text == text;
     if flags.json {
         let hash = format!("{:032x}", ran.trace_hash);
-        let summary = json!({"summary": {"passed": passed, "trace_hash": hash}});
-        print_line(&summary.to_string())?;
+        let summary = json!({"passed": passed, "trace_hash": hash, "what_runs": WHAT_RUNS});
+        print_line(&json!({"summary": summary}).to_string())?;
     } else {
         print(ran.text.as_bytes())?;
     }
     if passed {
+        if !flags.json {
+            // Standard output is the script itself, so that it can be saved as one.
+            eprintln!("The run equals the script. {}", report::summary::what_runs());
+        }
         return Ok(());
     }
     let difference = script::difference(text, &ran.text);

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use tidings_lab::report::summary::what_runs;
 use tidings_lab::scenario::Scenario;
 use tidings_lab::scenario::built_in::{self, BuiltIn};
 use tidings_lab::scenario::document::{Document, ScenarioError};
@@ -69,10 +70,12 @@ pub(super) fn list() -> String {
     let row = |scenario: &BuiltIn| vec![scenario.name.to_owned(), scenario.about.to_owned()];
     let failures = table(&["name", "shows"], built_in::FAILURES.iter().map(row).collect());
     let examples = table(&["name", "shows"], built_in::EXAMPLES.iter().map(row).collect());
+    let what_runs = what_runs();
 
     format!(
         "The classic failures, which run without and with a remedy:\n{failures}\n\n\
          Other scenarios:\n{examples}\n\n\
+         {what_runs}\n\
          Run one with `tidings sim run NAME`, and add `--html report.html` for a timeline.\n\
          To change one, copy its file from the folder scenarios/ of the source code."
     )

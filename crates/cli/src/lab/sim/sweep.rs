@@ -125,6 +125,7 @@ fn conclude(
     let missed: Vec<usize> =
         rows.iter().filter(|(_, row)| missed(row)).map(|(cell, _)| *cell).collect();
     print_line(&what)?;
+    print_line(&report::summary::what_runs())?;
     for setting in plan.sweep.unused_settings(rows) {
         print_line(&format!(
             "hint: {setting} has had no effect: all its values give the same runs"
