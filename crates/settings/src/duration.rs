@@ -2,17 +2,21 @@
 
 use std::time::Duration;
 
-const UNITS: [(&str, f64); 7] = [
-    ("ns", 1e-9),
-    ("us", 1e-6),
-    ("ms", 1e-3),
-    ("s", 1.0),
-    ("m", 60.0),
-    ("h", 3600.0),
-    ("d", 86_400.0),
+const SECOND: u128 = 1_000_000_000;
+/// Each unit in nanoseconds. Go writes microseconds with the micro sign, and also reads the letter mu.
+const UNITS: [(&str, u128); 9] = [
+    ("ns", 1),
+    ("us", 1000),
+    ("\u{b5}s", 1000),
+    ("\u{3bc}s", 1000),
+    ("ms", 1_000_000),
+    ("s", SECOND),
+    ("m", 60 * SECOND),
+    ("h", 3600 * SECOND),
+    ("d", 86_400 * SECOND),
 ];
 
-/// Parses a duration. Returns `None` if the text is invalid.
+/// Parses a duration, exactly to the nanosecond. Returns `None` if the text is invalid.
 pub fn parse(text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);
@@ -21,15 +25,30 @@ pub fn parse(text: &str) -> Option<Duration> {
     let mut total = Duration::ZERO;
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let number: f64 = rest[..digits].parse().ok()?;
+        let number = &rest[..digits];
         rest = &rest[digits..];
         let letters = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
-        let (_, seconds) = UNITS.iter().find(|(unit, _)| *unit == &rest[..letters])?;
-        let part = Duration::try_from_secs_f64(number * seconds).ok()?;
-        total = total.checked_add(part)?;
+        let &(_, unit_nanos) = UNITS.iter().find(|(unit, _)| *unit == &rest[..letters])?;
+        total = total.checked_add(scaled(number, unit_nanos)?)?;
         rest = &rest[letters..];
     }
     (!text.is_empty()).then_some(total)
+}
+
+/// A decimal number of units, rounded to the nearest nanosecond.
+fn scaled(number: &str, unit_nanos: u128) -> Option<Duration> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let whole: u128 =
+        if whole.is_empty() && !fraction.is_empty() { 0 } else { whole.parse().ok()? };
+
+    // From the last digit to the first, so that no length of the fraction can overflow.
+    let mut half_nanos = 0;
+    for digit in fraction.chars().rev() {
+        half_nanos = (half_nanos + 2 * unit_nanos * u128::from(digit.to_digit(10)?)) / 10;
+    }
+
+    let nanos = whole.checked_mul(unit_nanos)?.checked_add(half_nanos.div_ceil(2))?;
+    Some(Duration::new(u64::try_from(nanos / SECOND).ok()?, (nanos % SECOND) as u32))
 }
 
 /// Writes a duration in the largest unit that needs no fraction.
@@ -75,6 +94,38 @@ mod tests {
         for ms in [0, 1, 250, 1000, 1500, 60_000, 90_000, 3_600_000, 72 * 3_600_000] {
             let duration = Duration::from_millis(ms);
             assert_eq!(parse(&show(duration)), Some(duration));
+        }
+    }
+
+    #[test]
+    fn each_duration_is_read_exactly_in_each_form() {
+        let mut rng = tidings_proto::base::rng::Rng::from_u64(1);
+        for _ in 0..10_000 {
+            let duration = Duration::from_nanos(rng.u64() >> rng.below(64));
+            let seconds = format!("{}.{:09}s", duration.as_secs(), duration.subsec_nanos());
+
+            for text in [show(duration), show_as_go(duration), seconds] {
+                assert_eq!(parse(&text), Some(duration), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn fractions_of_long_units_are_exact_and_those_of_a_nanosecond_are_rounded() {
+        let long = format!("0.{}s", "9".repeat(100));
+        for (text, nanos) in [
+            ("193.8d", 16_744_320_000_000_000),
+            ("31535999999ms", 31_535_999_999_000_000),
+            (".5s", 500_000_000),
+            ("5.s", 5_000_000_000),
+            ("1.4ns", 1),
+            ("1.5ns", 2),
+            (&long, 1_000_000_000),
+        ] {
+            assert_eq!(parse(text), Some(Duration::from_nanos(nanos)), "{text}");
+        }
+        for bad in [".s", "1.2.3s", "1..s"] {
+            assert_eq!(parse(bad), None, "{bad:?}");
         }
     }
 

@@ -29,7 +29,10 @@ struct TtlEstimate {
 }
 
 impl Lifetime {
+    /// Rounds up to the milliseconds in which a lifetime is sent and stored.
     pub fn from(now: Time, whole: Duration) -> Lifetime {
+        let whole_ms = whole.as_nanos().div_ceil(1_000_000).min(LIFETIME_MS_MAX.into());
+        let whole = Duration::from_millis(whole_ms as u64);
         Lifetime { whole, expires_at: now + whole, estimate: None }
     }
 
@@ -74,8 +77,9 @@ impl Lifetime {
     pub(super) fn read(body: &[u8], now: Now) -> Decoded<Lifetime> {
         let mut reader = Reader::new(body);
         let whole_ms = reader.varint("lifetime")?;
-        let left_ms = reader.varint("lifetime left")?;
-        if whole_ms > LIFETIME_MS_MAX || left_ms > whole_ms {
+        // Releases before 0.8 round the whole down and the remainder up.
+        let left_ms = reader.varint("lifetime left")?.min(whole_ms);
+        if whole_ms > LIFETIME_MS_MAX {
             return Err(DecodeError::Invalid("lifetime"));
         }
 
