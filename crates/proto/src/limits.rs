@@ -4,6 +4,8 @@
 //! that is not stored: it is counted, the version vector does not cover it, and a later sync brings
 //! it again.
 
+use std::time::Duration;
+
 /// The limits that a cluster can reach in ordinary use. They are in `Config` so that tests and the
 /// simulator can lower them and reach them with small clusters; users cannot set them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -311,10 +313,16 @@ pub const DELETED_KEY_BYTES_MAX: usize = 1 << 20;
 pub const CONFLICT_VALUE_BYTES_MAX: usize = 4096;
 /// Bytes of an aggregate's name. A longer one is refused.
 pub const AGGREGATE_NAME_BYTES_MAX: usize = 64;
+/// The magnitude of a contribution. Larger ones are refused, because the variance needs the sum of
+/// the squares of all members, which must stay finite.
+pub const AGGREGATE_VALUE_MAX: f64 = 1e150;
 /// Aggregates of one node. A further one is refused; an exchange about it is counted and dropped.
 pub const AGGREGATES_MAX: usize = 64;
 /// Peers with which one epoch of an aggregate exchanges values. A further one receives no answer.
 pub const AGGREGATE_PEERS_MAX: usize = 1024;
+
+/// How long a leaving node tries to hand its data over. It then leaves all the same.
+pub const HANDOVER_MAX: Duration = Duration::from_secs(4);
 /// Elements that one request can make a node encode into symbols. For more, the node answers with
 /// fewer symbols, and the peer asks for smaller ranges.
 pub const CODED_ELEMENTS_MAX: usize = 65_536;

@@ -175,9 +175,9 @@ fn invalid_contributions_are_refused() {
         let id = world.command(0, Command::Contribute { name: name.to_owned(), own });
         world.reply_to(id).cloned().expect("answered at once").err()
     };
-    for value in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
-        let error = refused("load", value, false).expect("refused");
-        assert_eq!(error.to_string(), "aggregate \"load\": expected a finite number");
+    for value in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, f64::MAX, -1e151] {
+        let error = refused("load", value, false).expect("refused").to_string();
+        assert_eq!(error, "aggregate \"load\": expected a finite number from -1e150 to 1e150");
     }
     assert_eq!(refused("load", 1.0, false), None);
     let changed = refused("load", 1.0, true).expect("refused").to_string();

@@ -252,8 +252,13 @@ fn record(
 
 /// Converts a value to JSON of its type.
 fn typed(text: &str, kind: ValueType) -> Value {
-    match kind {
-        ValueType::Text => text.into(),
-        _ => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
-    }
+    let json = || serde_json::from_str(text).ok();
+    let value = match kind {
+        ValueType::Text => None,
+        ValueType::Integer => text.parse::<i64>().ok().map(Value::from),
+        // A flag also takes numbers such as `.5` and `+5`, which JSON does not have.
+        ValueType::Number => json().or_else(|| text.parse::<f64>().ok().map(Value::from)),
+        _ => json(),
+    };
+    value.unwrap_or_else(|| text.into())
 }

@@ -12,6 +12,8 @@ fn invalid_contributions_are_refused_with_a_reason() {
     for (body, reason) in [
         (r#"{"value":"much"}"#, "expected"),
         (r#"{"value":1e999}"#, "expected"),
+        (r#"{"value":1.7976931348623157e308}"#, "-1e150 to 1e150"),
+        (r#"{"value":-1e200}"#, "-1e150 to 1e150"),
         (r#"{"valu":1}"#, "valu"),
     ] {
         let (status, text) = put(body);

@@ -35,6 +35,23 @@ fn a_wrong_request_is_refused_with_a_reason() {
 }
 
 #[test]
+fn a_numeric_flag_is_a_json_number_however_it_was_written() {
+    let agent = Agent::start("a", &[]);
+    for (kind, text, expected) in [
+        ("number", ".5", json!(0.5)),
+        ("number", "5.", json!(5.0)),
+        ("number", "+1e5", json!(100_000.0)),
+        ("number", "7", json!(7)),
+        ("integer", "+5", json!(5)),
+        ("integer", "-007", json!(-7)),
+        ("integer", "+9007199254740993", json!(9_007_199_254_740_993_i64)),
+    ] {
+        assert_eq!(put(&agent, kind, &json!({ "value": text, "type": kind })).0, 200, "{text}");
+        assert_eq!(agent.get(&format!("/v1/tidings/flags/{kind}")).json()["value"], expected);
+    }
+}
+
+#[test]
 fn a_stage_shows_the_failures_that_it_has_tolerated() {
     let agent = Agent::start("a", &[]);
     let mut others = ["b", "c"].map(|name| Agent::start(name, &["--join", &agent.gossip]));

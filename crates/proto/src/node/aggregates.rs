@@ -13,7 +13,7 @@ use crate::base::time::Time;
 use crate::config::Config;
 use crate::flow::budget::Traffic;
 use crate::io::{CommandError, CommandId, Contribution, Reply};
-use crate::limits::{AGGREGATE_NAME_BYTES_MAX, AGGREGATES_MAX};
+use crate::limits::{AGGREGATE_NAME_BYTES_MAX, AGGREGATE_VALUE_MAX, AGGREGATES_MAX};
 use crate::membership::table::{ME, Slot};
 use crate::node::env::BytesFor;
 use crate::node::env::Env;
@@ -123,8 +123,8 @@ impl AggregatesCx<'_> {
             return Err(refuse("a name of 1 to 64 bytes"));
         }
         let Some(own) = own else { return Ok(()) };
-        if !own.value.is_finite() {
-            return Err(refuse("a finite number"));
+        if !(-AGGREGATE_VALUE_MAX..=AGGREGATE_VALUE_MAX).contains(&own.value) {
+            return Err(refuse("a finite number from -1e150 to 1e150"));
         }
         let tallies = &self.aggregates.tallies;
         match tallies.get(name).and_then(Tally::own) {
