@@ -300,7 +300,7 @@ async fn start(loaded: &mut Loaded) -> Result<(Node, Joining), Failure> {
 /// Tells the cluster; a second signal ends the wait.
 async fn leave(node: &Node, signals: &mut Signals) {
     tokio::select! {
-        result = tokio::time::timeout(LEAVE_WAIT, node.leave()) => match result {
+        result = tokio::time::timeout(LEAVE_WAIT, node.leave_within(LEAVE_WAIT)) => match result {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!("cannot leave: {error}"),
             Err(_) => tracing::warn!("leaving the cluster timed out: stopping anyway"),

@@ -1,10 +1,13 @@
 //! The methods with which a node leaves or stops, and its subsystems with it.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use tidings_proto::io::{Command, CommandError};
+use tidings_proto::limits::HANDOVER_MAX;
 use tidings_proto::node::KeyDelivery;
 use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
 
 use super::{Node, Options};
 #[cfg(feature = "consensus")]
@@ -19,6 +22,8 @@ const LEASES_WAIT: Duration = Duration::from_secs(2);
 /// How long the last node with data looks for another one before it leaves.
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(1);
 const DELIVERY_POLL: Duration = Duration::from_millis(10);
+/// By so much a leave with a limit ends early, so that its caller gets the result.
+const LEAVE_MARGIN: Duration = Duration::from_millis(50);
 
 impl Node {
     /// Finishes the work of this node, announces that it leaves, and stops gossiping. Call
@@ -32,10 +37,33 @@ impl Node {
         self.handle.hosted(self.depart()).await
     }
 
+    /// As [`Node::leave`], for a caller that gives up after `limit`. Slow steps go on beside the later
+    /// ones, so that the announcement and the handover have all of their time.
+    #[doc(hidden)]
+    pub async fn leave_within(&self, limit: Duration) -> Result<(), Error> {
+        self.handle.hosted(self.depart_within(limit)).await
+    }
+
     async fn depart(&self) -> Result<(), Error> {
         // A handler may need all that follows, and may write keys.
         questions::finish(&self.handle).await;
+        self.end_duties().await;
+        self.announce_and_hand_over().await
+    }
 
+    async fn depart_within(&self, limit: Duration) -> Result<(), Error> {
+        let began = Instant::now();
+        let end = began + limit.saturating_sub(LEAVE_MARGIN);
+        let spare = limit.saturating_sub(HANDOVER_MAX + 2 * LEAVE_MARGIN);
+
+        let duties = timeout_at(end, self.end_duties());
+        let rest = overlapping(duties, began + spare, self.announce_and_hand_over());
+        let questions = timeout_at(end, questions::finish(&self.handle));
+        overlapping(questions, began + spare / 2, rest).await
+    }
+
+    /// Gives up the gateway's links, the leases, and the work for the Raft log and the store.
+    async fn end_duties(&self) {
         #[cfg(feature = "sites")]
         crate::sites::State::of(self.shared()).leave().await;
         // The node leaves even if a lease cannot be released.
@@ -45,6 +73,9 @@ impl Node {
             self.consensus().save_quorum().await;
             self.stop_serving().await;
         }
+    }
+
+    async fn announce_and_hand_over(&self) -> Result<(), Error> {
         // It also leaves if no seed answers: then it is the last node of its cluster.
         let _ = tokio::time::timeout(SUCCESSOR_WAIT, self.find_successor()).await;
         let delivery = self.deliver_own_keys().await?;
@@ -169,4 +200,15 @@ impl Node {
     pub async fn stopped(&self) -> Option<String> {
         self.handle.stopped().await
     }
+}
+
+/// Runs two steps in turn. If the first has not ended at `latest`, the second begins beside it.
+async fn overlapping<T>(first: impl Future, latest: Instant, second: impl Future<Output = T>) -> T {
+    let mut first = pin!(first);
+    if timeout_at(latest, &mut first).await.is_ok() {
+        return second.await;
+    }
+
+    let (_, result) = tokio::join!(first, second);
+    result
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tidings::questions::AskError;
 use tidings::testing::Network;
-use tidings::{Error, Node};
+use tidings::{Error, Node, Status};
 use tidings_sweep::{seeds, sized};
 use tokio::time::{Instant, sleep};
 
@@ -178,4 +178,53 @@ async fn a_leave_does_not_wait_for_a_program_that_takes_no_questions() {
         tokio::join!(biased; nodes[0].ask_member(nodes[1].id(), "", LIMIT), leaving);
     assert_eq!(answer, Err(AskError::NotListening { name: "n1".to_owned() }));
     assert!(took < SECOND, "{took:?}");
+}
+
+/// The handover needs three of the five seconds, and an open question would take all five.
+#[tokio::test(start_paused = true)]
+async fn a_leave_with_a_limit_hands_over_although_an_earlier_step_hangs() {
+    let network = Network::seeded(1);
+    let nodes = cluster(&network, 3).await;
+    let (peer, leaving) = (nodes[0].clone(), &nodes[2]);
+
+    let mut questions = leaving.questions().unwrap();
+    let id = leaving.id();
+    tokio::spawn(async move { peer.ask_member(id, "", 60 * SECOND).await });
+    let _unanswered = questions.recv().await.unwrap();
+
+    network.partition(["n2"]);
+    leaving.keyspace("kv").set("last", "write").await.unwrap();
+    let healing = async {
+        sleep(3 * SECOND).await;
+        network.heal();
+    };
+    let began = Instant::now();
+    let (left, ()) = tokio::join!(biased; leaving.leave_within(5 * SECOND), healing);
+    assert!(left.is_ok() && began.elapsed() < 5 * SECOND, "{left:?} after {:?}", began.elapsed());
+
+    network.crash("n2");
+    sleep(10 * SECOND).await;
+    for peer in &nodes[..2] {
+        assert_eq!(peer.members().get("n2").unwrap().status, Status::Left);
+        assert_eq!(peer.keyspace("kv").get("last").await.unwrap(), Some(b"write".to_vec()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_without_a_limit_lets_a_slow_handler_write() {
+    let nodes = cluster(&Network::seeded(1), 2).await;
+    let mut questions = nodes[1].questions().unwrap();
+    let (peer, id) = (nodes[0].clone(), nodes[1].id());
+    let asked = tokio::spawn(async move { peer.ask_member(id, "", 60 * SECOND).await });
+    let question = questions.recv().await.unwrap();
+
+    let handling = async {
+        sleep(4 * SECOND).await;
+        nodes[1].keyspace("kv").set("last", "write").await.unwrap();
+        question.answer(b"done".to_vec());
+    };
+    let (left, ()) = tokio::join!(biased; nodes[1].leave(), handling);
+
+    assert_eq!((left, asked.await.unwrap()), (Ok(()), Ok(b"done".to_vec())));
+    assert_eq!(nodes[0].keyspace("kv").get("last").await.unwrap(), Some(b"write".to_vec()));
 }

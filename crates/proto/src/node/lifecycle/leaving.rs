@@ -7,6 +7,7 @@ use crate::anti_entropy::digest::{Pairs, Vectors};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, CommandId, Event, Reply};
+use crate::limits::HANDOVER_MAX;
 use crate::membership::record::Standing;
 use crate::membership::table::Slot;
 use crate::node::env::INTERNAL;
@@ -18,8 +19,6 @@ use crate::node::replica::answering::lacks;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
 
-/// The agent allows five seconds for the whole shutdown.
-const HANDOVER_MAX: Duration = Duration::from_secs(4);
 /// The pause before the successor is asked again.
 const AGAIN: Duration = Duration::from_millis(50);
 const SILENT_AFTER: Duration = Duration::from_secs(1);
