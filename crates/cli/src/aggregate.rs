@@ -14,6 +14,8 @@ use super::{block_on, plain, print_json, print_line, read_json, to_json};
 /// Longer than 10,000 members need with the profile `wan`.
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);
 const ASKED_EVERY: Duration = Duration::from_millis(100);
+/// The further digits of an estimate are noise.
+const SIGNIFICANT_DIGITS: usize = 4;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Aggregate {
@@ -66,26 +68,27 @@ pub(crate) struct Aggregated {
     /// The name of the aggregate, such as load.
     name: String,
     /// Print the current estimate with its age and error, as JSON. Without this option, the command
-    /// waits until the members agree.
+    /// waits until the members agree, and rounds the estimate.
     #[arg(long)]
     json: bool,
 }
 
 pub(crate) fn run(agent: &Client, command: Aggregate) -> Result<(), Failure> {
     match command {
-        Aggregate::Sum(of) => print_part(agent, &of, |it| it.sum),
-        Aggregate::Avg(of) => print_part(agent, &of, |it| it.avg),
+        Aggregate::Sum(of) => print_part(agent, &of, |it| it.sum.map(rounded)),
+        Aggregate::Avg(of) => print_part(agent, &of, |it| it.avg.map(rounded)),
         Aggregate::Min(of) => print_part(agent, &of, |it| Some(it.min?.value)),
         Aggregate::Max(of) => print_part(agent, &of, |it| Some(it.max?.value)),
-        Aggregate::Count(of) => print_part(agent, &of, |it| it.count),
-        Aggregate::Variance(of) => print_part(agent, &of, |it| it.variance),
+        Aggregate::Count(of) => print_part(agent, &of, |it| it.count.map(f64::round)),
+        Aggregate::Variance(of) => print_part(agent, &of, |it| it.variance.map(rounded)),
         Aggregate::Quantile { of, q } => {
             if !(0.0..=1.0).contains(&q) {
                 return Err(Failure::Misuse(format!("-q {q}: expected a number from 0 to 1")));
             }
             let path = format!("{}?q={q}", path(&of.name));
             let lacking = "no node contributes to quantiles: use `aggregate put --quantiles`";
-            show(agent, &path, of.json, |it| it.quantiles?.remove(&q.to_string())?, lacking)
+            let quantile = |it: Estimate| it.quantiles?.remove(&q.to_string())?.map(rounded);
+            show(agent, &path, of.json, quantile, lacking)
         }
         Aggregate::Put { name, value, quantiles } => {
             if !value.is_finite() {
@@ -106,6 +109,16 @@ pub(crate) fn run(agent: &Client, command: Aggregate) -> Result<(), Failure> {
             names.iter().try_for_each(|name| print_line(&plain(name)))
         }
     }
+}
+
+/// Rounds an estimate to its significant digits, but keeps all digits before the point.
+fn rounded(estimate: f64) -> f64 {
+    if estimate.abs() >= 10f64.powi(SIGNIFICANT_DIGITS as i32) {
+        return estimate.round();
+    }
+
+    let digits = format!("{estimate:.decimals$e}", decimals = SIGNIFICANT_DIGITS - 1);
+    digits.parse().expect("a formatted number")
 }
 
 fn print_part(

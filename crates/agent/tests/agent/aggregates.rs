@@ -34,6 +34,9 @@ fn three_agents_add_up() {
         eventually("the greatest", || near(agent, &["max", "load"], 30.0));
         eventually("the median", || near(agent, &["quantile", "load", "-q", "0.5"], 10.0));
     }
+    for (part, exact) in [("count", 3.0), ("sum", 36.0), ("avg", 12.0), ("variance", 194.7)] {
+        eventually(part, || printed(&a, &[part, "load"]).filter(|number| *number == exact));
+    }
     let record = b.get("/v1/tidings/aggregate/load").json();
     assert_eq!((&record["max"]["node"], &record["population"]), (&json!("c"), &json!(3)));
     assert!(record["age_ms"].as_f64().is_some_and(|age| age < 60_000.0), "{record}");
