@@ -147,7 +147,7 @@ pub fn markdown(keys: usize, all: &[Measured], command: &str) -> String {
     let mut out = format!(
         "# The cost of syncing two replicas\n\n\
          Written by `{command}`, with Tidings {version}: \
-         two complete cores with {keys} keys together and one writer \
+         two nodes that run the protocol's code, with {keys} keys together and one writer \
          per hundred keys, until stores and version vectors are equal. *Metadata* is all bytes of \
          the sync in both directions, with packet headers and the data on the ack, but without \
          the missing entries. A round trip is a request and its answer. CPU time includes both \

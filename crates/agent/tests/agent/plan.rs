@@ -3,7 +3,8 @@
 use serde_json::Value;
 use tidings_sweep::sized;
 
-use crate::support::{Agent, eventually, one_line_failure, run};
+use crate::sim_paper::sentences;
+use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 
 fn plan(flags: &[&str]) -> Value {
     let output = run(&[&["plan", "--json"], flags].concat());
@@ -64,6 +65,9 @@ fn a_fanout_is_chosen_for_a_target_and_probabilities_are_shown() {
     assert!(within <= number(&chosen, "seconds_p99") && within >= number(&chosen, "seconds_p50"));
     let fewer = plan(&[&flags[..], &["--fanout", "5"]].concat());
     assert!(number(&fewer, "seconds_p99") > 3.0, "5 would not have done");
+
+    let text = sentences(&[&["plan"], &auto.concat()[..]].concat());
+    assert!(text.contains("probability 0.9, it") && text.contains("meets 3s is 6."), "{text}");
 }
 
 #[test]
@@ -95,8 +99,7 @@ fn agents_use_the_tree_unless_settings_or_a_large_value_rule_it_out() {
     assert_eq!(number(&tree["busiest_relay"], "messages").round(), 6.0);
     assert!(number(&of(&["--payload", "1000"]), "bytes_per_node") > 1050.0, "with an ack");
     assert_eq!(of(&["--payload", "5000"])["seconds_p99"], gossip["seconds_p99"]);
-    let text = String::from_utf8(run(&["plan", "--nodes", "100", "--broadcast", "tree"]).stdout);
-    let text = text.unwrap();
+    let text = sentences(&["plan", "--nodes", "100", "--broadcast", "tree", "--details"]);
     assert!(text.contains("(3 hops)") && text.contains("busiest relay sends 6."), "{text}");
     assert!(!text.contains("rounds"), "{text}");
     assert!(text.contains("The writer sends 6.") && text.contains("for one zone"), "{text}");
@@ -109,7 +112,7 @@ fn a_large_value_is_announced_and_counts_once() {
     let large = plan(&flags);
     assert_eq!((&large["announced"], &large["broadcast"]), (&true.into(), &"gossip".into()));
     assert!((5000.0..6000.0).contains(&number(&large, "bytes_per_node")), "{large}");
-    let text = String::from_utf8(run(&[&["plan"], &flags[..]].concat()).stdout).unwrap();
+    let text = sentences(&[&["plan"], &flags[..]].concat());
     assert!(text.contains("only its announcement is gossiped"), "{text}");
 }
 
@@ -144,11 +147,42 @@ fn plan_uses_the_settings_of_a_running_agent() {
 }
 
 #[test]
-fn text_output_shows_the_margin_and_gives_no_guarantee() {
-    let output = run(&["plan", "--nodes", "1000", "--mode", "push", "--margin", "3"]);
-    let text = String::from_utf8(output.stdout).unwrap();
-    for part in ["lower bound", "p99.9", "optimistic", "Wait 30.00 s", "No time is guaranteed"] {
+fn textbook_gossip_gets_a_margin_and_no_guarantee() {
+    let flags = ["plan", "--nodes", "1000", "--mode", "push", "--margin", "3"];
+    let text = sentences(&flags);
+    for part in ["not Tidings", "within 10.00 s", "allow 30.00 s", "No time is guaranteed"] {
         assert!(text.contains(part), "{part}: {text}");
+    }
+    assert!(!text.contains("p99.9"), "{text}");
+
+    let detailed = sentences(&[&flags[..], &["--details"]].concat());
+    for part in ["lower bound", "p99.9", "optimistic"] {
+        assert!(detailed.contains(part), "{part}: {detailed}");
+    }
+}
+
+#[test]
+fn agents_get_no_wait_but_a_receipt_after_which_no_read_is_stale() {
+    for broadcast in ["tree", "gossip"] {
+        let start = |name, flags: &[&str]| {
+            let mut command = tidings();
+            command.env("TIDINGS_GOSSIP_BROADCAST", broadcast);
+            Agent::start_by(command, name, flags)
+        };
+        let writer = start("writer", &[]);
+        let reader = start("reader", &["--join", &writer.gossip]);
+        eventually("the writer knows the reader", || writer.sees("reader", "alive").then_some(()));
+
+        let text = sentences(&["plan", "--agent", "--http-addr", &writer.http]);
+        assert!(
+            text.contains("ask for a receipt: tidings kv put KEY VALUE --receipt all"),
+            "{text}"
+        );
+        assert!(!text.contains("Wait") && !text.contains("allow"), "{text}");
+
+        let put = run(&["--http-addr", &writer.http, "kv", "put", "k", "v", "--receipt", "all"]);
+        assert!(put.status.success(), "{put:?}");
+        assert_eq!(reader.get("/v1/kv/k").status, 200, "{broadcast}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::sim_paper::sentences;
 use crate::support::{one_line_failure, run};
 
 /// The one line of JSON that a command prints.
@@ -66,16 +67,34 @@ fn rumor_json_matches_the_published_row() {
     assert!(number(&limited, "residue") < 0.025, "{limited}");
     let least = json("rumor", &[&more[..], &["--mode", "push-pull", "--minimize"]].concat());
     assert_eq!((number(&least, "residue"), number(&least, "complete")), (0.0, 1.0));
-    let text = String::from_utf8(run(&["sim", "rumor", "--runs", "10"]).stdout).unwrap();
-    assert!(text.contains("residue") && text.contains("10 runs"), "{text}");
 }
 
 #[test]
-fn text_output_has_a_table_and_a_curve() {
-    let output = run(&["sim", "epidemic", "--nodes", "100", "--fanout", "99"]);
-    let text = String::from_utf8(output.stdout).unwrap();
-    assert!(text.starts_with("ROUNDS") && text.contains("1.00"), "{text}");
-    assert!(text.ends_with(&format!("{}\n", "#".repeat(40))), "{text}");
+fn rumor_says_what_happened_in_plain_numbers() {
+    let flags = ["sim", "rumor", "-k", "2", "--runs", "300"];
+    let text = sentences(&flags);
+    for part in
+        ["cost 3.3 messages per node", "% of the 1,000 nodes", "in 0 of 300 runs", "A model"]
+    {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    assert!(!text.contains("MEAN"), "{text}");
+
+    let detailed = sentences(&[&flags[..], &["--details"]].concat());
+    assert!(detailed.contains("share of nodes that never receive it 0.03"), "{detailed}");
+    assert!(!detailed.contains("e-") && !detailed.contains("site"), "{detailed}");
+}
+
+#[test]
+fn epidemic_says_what_happened_and_draws_the_curve() {
+    let flags = ["sim", "epidemic", "--nodes", "100", "--fanout", "99"];
+    let text = sentences(&flags);
+    assert!(text.starts_with("By push-pull with 99 peers"), "{text}");
+    assert!(text.contains("reached 100 nodes after 1 round on") && text.contains("A model"));
+    assert!(text.ends_with(&"#".repeat(40)) && !text.contains("P99"), "{text}");
+
+    let detailed = sentences(&[&flags[..], &["--details"]].concat());
+    assert!(detailed.contains("RUNS LEVEL 1.00 0.000"), "{detailed}");
 }
 
 #[test]

@@ -12,6 +12,46 @@ fn printed(args: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
+/// The output of a command on one line, after a check that it is wrapped and says what runs.
+pub(crate) fn sentences(args: &[&str]) -> String {
+    let text = printed(args);
+    assert!(text.contains("\n\nWhat runs: "), "{text}");
+
+    let has_tables = args.contains(&"--details");
+    assert!(has_tables || text.lines().all(|line| line.chars().count() <= 100), "{text}");
+    unwrapped(&text)
+}
+
+fn unwrapped(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_question_prints_the_text_of_the_manual_and_its_checks_on_request() {
+    let page = include_str!("../../../../docs/concepts/questions.md");
+    let (_, section) = page.split_once("\n## 20. ").expect("the last question");
+    let (section, _) = section.split_once("```").expect("its command");
+
+    let text = sentences(&["sim", "question", "20"]);
+    assert!(text.starts_with(&format!("20. {}", unwrapped(&section.replace('*', "")))), "{text}");
+    assert!(text.contains("What runs: A model") && text.contains("passed all 12 checks"), "{text}");
+    assert!(!text.contains("PASS"), "{text}");
+
+    let detailed = sentences(&["sim", "question", "20", "--details"]);
+    assert!(detailed.contains("R 2, W 2: share of reads that are stale 0 = 0"), "{detailed}");
+    assert!(detailed.ends_with("PASS: 12 of 12 checked rows pass"), "{detailed}");
+}
+
+#[test]
+fn a_paper_begins_with_what_its_run_has_found() {
+    let text = sentences(&["sim", "paper", "announced", "--quick"]);
+
+    assert!(
+        text.starts_with("Among 1,000 nodes, an update that was sent at once cost 5.29 copies")
+    );
+    assert!(text.contains("What runs: A model") && !text.contains("PASS"), "{text}");
+}
+
 #[test]
 fn without_a_name_all_are_listed() {
     let list = printed(&["sim", "paper"]);
@@ -19,9 +59,9 @@ fn without_a_name_all_are_listed() {
         let line = list.lines().find(|l| l.starts_with(paper.name)).expect(paper.name);
         assert!(line.contains(paper.about), "{line}");
     }
-    let list = printed(&["sim", "question"]);
+    let list = unwrapped(&printed(&["sim", "question"]));
     for question in QUESTIONS {
-        assert!(list.contains(question.asked), "{}", question.number);
+        assert!(list.contains(question.text().asked), "{}", question.number);
     }
 }
 
@@ -55,6 +95,7 @@ fn a_paper_prints_its_rows_and_result_and_writes_its_charts() {
     }
     assert_eq!(last["summary"]["rows"], rows.len());
     assert_eq!(last["summary"]["verdict"], "PASS");
+    assert!(last["summary"]["what_runs"].as_str().unwrap().starts_with("A model"), "{last}");
     for chart in last["summary"]["charts"].as_array().expect("a list") {
         let svg = std::fs::read_to_string(chart.as_str().unwrap()).unwrap();
         assert!(svg.starts_with("<svg ") && svg.ends_with("</svg>\n"));
@@ -70,7 +111,8 @@ fn a_paper_prints_its_rows_and_result_and_writes_its_charts() {
 
 #[test]
 fn rows_that_differ_from_the_paper_do_not_fail_the_command() {
-    let text = printed(&["sim", "paper", "swim-figure4", "--quick"]);
+    let text = printed(&["sim", "paper", "swim-figure4", "--quick", "--details"]);
+    assert!(text.contains("failed no check, but differs from the paper in 3 of 5."), "{text}");
 
     let basic = text.lines().find(|line| line.starts_with("Basic:")).expect("a row");
     assert!(basic.contains("text on Figure 4; accepted: our simulation"), "{basic}");

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::sim_paper::sentences;
 use crate::support::{one_line_failure, run};
 
 fn cost(args: &[&str]) -> Value {
@@ -36,6 +37,27 @@ fn reconcile_json_meets_its_targets_and_is_reproducible() {
     let mut again = cost(&[&flags[..], &["sketch", "--seed", "1"]].concat());
     again["cpu_ms"] = sketch["cpu_ms"].clone();
     assert_eq!(again, sketch, "equal seeds give equal bytes");
+}
+
+#[test]
+fn the_sentences_name_the_method_and_its_cost() {
+    for (flags, means) in [
+        (["--diff", "0"], "fingerprints on their pings"),
+        (["--diff", "1"], "difference of their fingerprints"),
+        (["--method", "sketch"], "Coded symbols"),
+        (["--method", "merkle"], "Merkle trees"),
+        (["--method", "digest"], "version vectors"),
+    ] {
+        let flags = [&flags[..], &["--keys", "1000"]].concat();
+        let text = sentences(&[&["sim", "reconcile"], &flags[..]].concat());
+        assert!(text.starts_with("Two replicas differed in ") && text.contains(means), "{text}");
+        assert!(text.contains("What runs: The protocol's code") && !text.contains("CPU"), "{text}");
+
+        let bytes = number(&cost(&flags), "bytes");
+        assert!(text.replace(',', "").contains(&format!("exchanged {bytes} bytes")), "{text}");
+    }
+
+    assert!(sentences(&["sim", "reconcile", "--keys", "1000", "--details"]).contains("ms of CPU"));
 }
 
 #[test]

@@ -2,4 +2,5 @@
 
 pub(super) mod advise;
 pub(super) mod plan;
+mod prose;
 pub(super) mod sim;

@@ -1,5 +1,5 @@
 //! Compares updates that are announced first with the best variant of Demers et al. 1987: equally
-//! fast and reliable, but with one copy of the update per site.
+//! fast and reliable, but with one copy of the update per node.
 
 use tidings_sim::statistics::Summary;
 use tidings_sim::work::Work;
@@ -9,7 +9,7 @@ use crate::epidemic::rumor::{Interest, Outcomes, Rumor, Stop, sample};
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Origin, Row, Table, Tolerance};
 
-/// The best variant of the paper: two sites that meet compare counters, and only the smaller one
+/// The best variant of the paper: two nodes that meet compare counters, and only the smaller one
 /// counts.
 const BEST: Rumor = Rumor {
     mode: Mode::PushPull,
@@ -23,27 +23,27 @@ const BEST: Rumor = Rumor {
     hunt: 0,
 };
 
-/// Our earlier simulation of that variant among 1,000 sites gave these copies per site, and these
-/// cycles until the last site has the update.
+/// Our earlier simulation of that variant among 1,000 nodes gave these copies per node, and these
+/// cycles until the last node has the update.
 const EARLIER_COPIES: f64 = 5.29;
 const EARLIER_CYCLES: f64 = 9.15;
-/// The limit for the sends of one update per site: 1.3 log2 n.
+/// The limit for the sends of one update per node: 1.3 log2 n.
 const SENDS_FACTOR: f64 = 1.3;
 
 pub(super) fn run(work: &Work<'_>) -> Table {
     let mut table = Table {
-        title: "Announced updates: each site requests an update only once".to_owned(),
+        title: "Announced updates: each node requests an update only once".to_owned(),
         notes: vec![
-            "Push-pull, feedback, counter k = 3, minimised: two sites that meet exchange the names \
+            "Push-pull, feedback, counter k = 3, minimised: two nodes that meet exchange the names \
              of their updates and their counters. Sent at once: the best variant of the paper, in \
-             our own runs. Announced: the update itself is sent only to sites that request it. No \
+             our own runs. Announced: the update itself is sent only to nodes that request it. No \
              message is lost."
                 .to_owned(),
-            "The model assumes that a site requests an update only once, and counts only that \
-             request. So it always gives (n - 1)/n copies per site, and those rows are not \
+            "The model assumes that a node requests an update only once, and counts only that \
+             request. So it always gives (n - 1)/n copies per node, and those rows are not \
              checked."
                 .to_owned(),
-            format!("Limit for updates sent or announced: {SENDS_FACTOR} log2 n per site.",),
+            format!("Limit for updates sent or announced: {SENDS_FACTOR} log2 n per node.",),
         ],
         ..Table::default()
     };
@@ -64,9 +64,9 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     }
     table.charts.push(Chart {
         name: "announced".to_owned(),
-        title: "Copies of an update per site".to_owned(),
-        x: Axis::logarithmic("sites"),
-        y: Axis::linear("copies per site"),
+        title: "Copies of an update per node".to_owned(),
+        x: Axis::logarithmic("nodes"),
+        y: Axis::linear("copies per node"),
         series: series.map(|(how, points)| Series::new(how, Style::Line, points)).to_vec(),
     });
     table
@@ -76,13 +76,13 @@ fn rows(rumor: &Rumor, found: &Outcomes) -> [Row; 4] {
     let nodes = rumor.nodes;
     let how = if rumor.announce { "announced" } else { "sent at once" };
     let row = |what: &str, ours: Summary| {
-        Row::new(format!("{nodes} sites, {how}: {what}"), ours.mean, ours.se)
+        Row::new(format!("{nodes} nodes, {how}: {what}"), ours.mean, ours.se)
     };
 
-    let mut copies = row("copies of the update per site", found.copies);
-    let mut missed = row("share of sites that never receive it", found.residue);
-    let mut cycles = row("cycles until the last site has it", found.t_last);
-    let mut sends = row("sent or announced per site", found.traffic);
+    let mut copies = row("copies of the update per node", found.copies);
+    let mut missed = row("share of nodes that never receive it", found.residue);
+    let mut cycles = row("cycles until the last node has it", found.t_last);
+    let mut sends = row("sent or announced per node", found.traffic);
 
     if rumor.announce {
         let missed_most = if nodes <= 1_000 { 0.0 } else { 1e-6 };

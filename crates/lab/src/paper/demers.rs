@@ -1,4 +1,4 @@
-//! Compares rumor mongering among 1,000 sites with tables 1 to 3 of Demers et al. 1987: residue,
+//! Compares rumor mongering among 1,000 nodes with tables 1 to 3 of Demers et al. 1987: residue,
 //! traffic and delay. Variants that the paper only mentions have expected values of our own.
 
 use tidings_sim::statistics::Summary;
@@ -9,12 +9,12 @@ use crate::epidemic::rumor::{Interest, Outcomes, Rumor, Stop, sample};
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Origin, Row, Table, Tolerance, half_unit};
 
-const SITES: u64 = 1_000;
+const NODES: u64 = 1_000;
 /// Number of runs behind each value of our earlier simulation.
 const REFERENCE_RUNS: f64 = 20_000.0;
 /// Runs per variant without a table. All together take less than half a minute on one core.
 const OTHER_RUNS: usize = 5_000;
-/// Sites that all runs together may miss if our earlier simulation missed none.
+/// Nodes that all runs together may miss if our earlier simulation missed none.
 const RARE_MISSES: f64 = 3.0;
 
 /// A value as printed, or empty if there is none. Its last digit shows how it was rounded.
@@ -37,12 +37,12 @@ struct Variant {
 }
 
 const MEASURES: [&str; 4] =
-    ["residue s", "traffic m, updates per site", "t_ave, cycles", "t_last, cycles"];
+    ["residue s", "traffic m, updates per node", "t_ave, cycles", "t_last, cycles"];
 
 pub(super) fn run(work: &Work<'_>) -> Table {
     let runs = if work.quick { 2_000 / work.thinning } else { REFERENCE_RUNS as usize };
     let mut table = Table {
-        title: "Rumor mongering among 1,000 sites".to_owned(),
+        title: "Rumor mongering among 1,000 nodes".to_owned(),
         notes: vec![
             format!(
                 "{runs} runs per row, at most {OTHER_RUNS} without a table. The accepted ranges \
@@ -105,11 +105,11 @@ fn accepted(printed: Printed, measure: usize, ours: Summary) -> Tolerance {
     let reference: f64 = printed.parse().expect("a printed number");
     let runs = ours.runs as f64;
     if reference == 0.0 {
-        return Tolerance::AtMost(RARE_MISSES / (runs * SITES as f64));
+        return Tolerance::AtMost(RARE_MISSES / (runs * NODES as f64));
     }
 
-    // If no run missed a site, uses the variation that rare misses would have.
-    let sd = if measure == 0 { ours.sd.max((reference / SITES as f64).sqrt()) } else { ours.sd };
+    // If no run missed a node, uses the variation that rare misses would have.
+    let sd = if measure == 0 { ours.sd.max((reference / NODES as f64).sqrt()) } else { ours.sd };
     let both = (1.0 / runs + 1.0 / REFERENCE_RUNS).sqrt();
     Tolerance::Near { of: reference, tolerance: 3.0 * sd * both + half_unit(printed) }
 }
@@ -130,7 +130,7 @@ const PUSH: Rumor = Rumor {
     interest: Interest::Feedback,
     stop: Stop::Counter,
     k: 1,
-    nodes: SITES,
+    nodes: NODES,
     minimize: false,
     announce: false,
     connection_limit: None,
@@ -266,9 +266,9 @@ fn residue_against_traffic(found: Vec<(&'static str, Vec<(f64, f64)>)>) -> Chart
     series.push(Series::new("s = e^-1.58m", Style::Dashed, law(1.582).collect()));
     Chart {
         name: "demers-residue".to_owned(),
-        title: "Sites that an update misses, by its cost".to_owned(),
-        x: Axis::linear("traffic m, updates per site"),
-        y: Axis::logarithmic("residue s, share of sites missed"),
+        title: "Nodes that an update misses, by its cost".to_owned(),
+        x: Axis::linear("traffic m, updates per node"),
+        y: Axis::logarithmic("residue s, share of nodes missed"),
         series,
     }
 }

@@ -1,4 +1,4 @@
-//! Follows section 1.3 of Demers et al. 1987: how many sites anti-entropy leaves without an
+//! Follows section 1.3 of Demers et al. 1987: how many nodes anti-entropy leaves without an
 //! update after each cycle, from 10 % that miss it, and after rumor mongering.
 
 use tidings_sim::statistics::{deviation, mean};
@@ -10,8 +10,8 @@ use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Origin, Row, Table, Tolerance};
 
 const NODES: u64 = 1_000_000;
-/// Sites without the update before and after each cycle, from our earlier simulation: one run each
-/// with 10^6 sites.
+/// Nodes without the update before and after each cycle, from our earlier simulation: one run each
+/// with 10^6 nodes.
 const EARLIER: [(Mode, &[f64]); 3] = [
     (Mode::Push, &[1e5, 40_589.0, 15_623.0, 5_772.0, 2_096.0, 769.0, 272.0, 118.0, 35.0, 14.0]),
     (Mode::Pull, &[1e5, 9_979.0, 95.0, 0.0]),
@@ -20,7 +20,7 @@ const EARLIER: [(Mode, &[f64]); 3] = [
 
 pub(super) fn run(work: &Work<'_>) -> Table {
     let mut table = Table {
-        title: "The last sites: anti-entropy with one contact per site and cycle".to_owned(),
+        title: "The last nodes: anti-entropy with one contact per node and cycle".to_owned(),
         notes: vec![
             "The expected counts of each cycle are single runs of an earlier simulation by this \
              project, so three standard deviations are accepted. Counts so small that this would \
@@ -29,7 +29,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
             "The paper's formulas are p' = p^2 for pull, and p' = p (1 - 1/n)^(n (1 - p)) for \
              push. For push-pull, we apply both."
                 .to_owned(),
-            "Sites missed by rumor mongering: push-pull, feedback, counter k = 2, minimised; then \
+            "Nodes missed by rumor mongering: push-pull, feedback, counter k = 2, minimised; then \
              one cycle of push-pull anti-entropy."
                 .to_owned(),
         ],
@@ -47,7 +47,7 @@ fn setting(mode: Mode, nodes: u64) -> Setting {
     Setting { mode, nodes, fanout: 1, loss: 0.0 }
 }
 
-/// From 10 % of a million sites, cycle by cycle.
+/// From 10 % of a million nodes, cycle by cycle.
 fn from_ten_percent(work: &Work<'_>, table: &mut Table) {
     let runs = if work.quick { 1_000 } else { 10_000 };
     let mut series = Vec::new();
@@ -70,7 +70,7 @@ fn from_ten_percent(work: &Work<'_>, table: &mut Table) {
             let (ours, sd, runs) = (mean(&left), deviation(&left), runs as f64);
             let tolerance = 3.0 * sd * (1.0 + 1.0 / runs).sqrt() + 0.5;
 
-            let what = format!("{}, 10 % of 10^6: sites left after cycle {cycle}", mode.as_str());
+            let what = format!("{}, 10 % of 10^6: nodes left after cycle {cycle}", mode.as_str());
             let row = Row::new(what, ours, sd / runs.sqrt());
             table.rows.push(if earlier > 0.0 {
                 row.checked_against_earlier(earlier, tolerance)
@@ -89,14 +89,14 @@ fn from_ten_percent(work: &Work<'_>, table: &mut Table) {
     }
     table.charts.push(Chart {
         name: "endgame".to_owned(),
-        title: "Sites without the update, from 10 % of 10^6".to_owned(),
+        title: "Nodes without the update, from 10 % of 10^6".to_owned(),
         x: Axis::linear("cycles"),
-        y: Axis::logarithmic("sites without the update"),
+        y: Axis::logarithmic("nodes without the update"),
         series,
     });
 }
 
-/// The share of sites without the update after a cycle, from the share before it.
+/// The share of nodes without the update after a cycle, from the share before it.
 fn after_cycle(mode: Mode, p: f64) -> f64 {
     let n = NODES as f64;
     let by_push = (n * (1.0 - p) * (-1.0 / n).ln_1p()).exp();
@@ -110,7 +110,7 @@ fn law(mode: Mode, left: &[f64]) -> Row {
     let se = deviation(left) / (left.len() as f64).sqrt();
 
     let what = format!(
-        "{}, 10 % of 10^6: sites left after cycle 1, compared with the formula",
+        "{}, 10 % of 10^6: nodes left after cycle 1, compared with the formula",
         mode.as_str()
     );
     let range = Tolerance::Near { of: says, tolerance: 4.0 * se };
@@ -125,7 +125,7 @@ fn law_origin(mode: Mode) -> Origin {
     }
 }
 
-/// From 10 % of ten thousand sites, node by node: cycles until all have the update.
+/// From 10 % of ten thousand nodes, node by node: cycles until all have the update.
 fn ten_thousand(work: &Work<'_>, table: &mut Table) {
     let (runs, nodes) = (if work.quick { 500 } else { 10_000 }, 10_000);
     for mode in Mode::ALL {
@@ -147,7 +147,7 @@ fn ten_thousand(work: &Work<'_>, table: &mut Table) {
     }
 }
 
-/// Rumor mongering misses few sites, and one cycle of anti-entropy reaches them.
+/// Rumor mongering misses few nodes, and one cycle of anti-entropy reaches them.
 fn after_a_broadcast(work: &Work<'_>, table: &mut Table) {
     let nodes = 1_000;
     let rumor = Rumor {
@@ -180,6 +180,6 @@ fn after_a_broadcast(work: &Work<'_>, table: &mut Table) {
         Row::new(what, mean(values), se).checked(range, Origin::OwnTarget)
     };
     let most = 1.3 * (nodes as f64).log2();
-    table.rows.push(row("updates sent per site", &traffic, Tolerance::AtMost(most)));
+    table.rows.push(row("updates sent per node", &traffic, Tolerance::AtMost(most)));
     table.rows.push(row("share of runs that reach all", &closed, Tolerance::AtLeast(0.999)));
 }

@@ -1,5 +1,5 @@
 //! Compares the median-counter rule of Karp et al. 2000 with our earlier simulation: messages,
-//! time until the last site knows, and how often all do.
+//! time until the last node knows, and how often all do.
 
 use tidings_sim::statistics::Summary;
 use tidings_sim::work::Work;
@@ -22,7 +22,7 @@ const REFERENCE: [(u8, u8, u32, usize, f64, Option<f64>, Option<f64>); 7] = [
 
 pub(super) fn run(work: &Work<'_>) -> Table {
     let mut table = Table {
-        title: "Median counter: sites decide by themselves when to stop".to_owned(),
+        title: "Median counter: nodes decide by themselves when to stop".to_owned(),
         notes: vec![
             "All expected values come from an earlier simulation by this project, with equally \
              many runs. Accepted: 0.01 messages per node, and otherwise three standard errors of \

@@ -1,7 +1,8 @@
-//! Twenty common questions about gossip, each with a common answer, the correct answer, and an
-//! experiment. The common answers are those of one article, retold in our own words.
+//! The experiments for twenty common questions about gossip. The questions and their answers are
+//! those of the manual.
 
 mod cluster;
+mod manual;
 mod model;
 mod q01_epidemic;
 mod q02_modes;
@@ -26,18 +27,20 @@ mod q20_quorum;
 
 use tidings_sim::work::Work;
 
+pub use self::manual::QuestionText;
 use crate::report::table::{Origin, Row, Table, Tolerance};
 
 /// A question with an experiment that anybody can run.
 pub struct Question {
     /// 1 to 20.
     pub number: u8,
-    pub asked: &'static str,
-    /// The common answer, in short.
-    pub article_says: &'static str,
-    /// The correct answer. Each number in it appears in a row of the experiment.
-    pub true_answer: &'static str,
     pub run: fn(&Work<'_>) -> Table,
+}
+
+impl Question {
+    pub fn text(&self) -> QuestionText {
+        QuestionText::of(self.number)
+    }
 }
 
 /// All questions in order.

@@ -8,19 +8,7 @@ use crate::epidemic::{Mode, Setting, Spread, chain};
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Row, Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 1,
-    asked: "One node learns something new. How many know it after each round, and when does the \
-            last one?",
-    article_says: "The informed group is multiplied by the fanout k in every round, so it has k^r \
-                   members after round r, and log_k N rounds are enough.",
-    true_answer: "O(log N) is right, but k^r is not. Informed nodes keep sending, so their number \
-                  grows by 1 + k per round (64 of 10,000 know after 3 rounds of k = 3, not 27), \
-                  and the last nodes take (ln N)/k more rounds. Push with k = 3 takes 5.64, 8.17, \
-                  10.58 and 15.40 rounds for 100, 1,000, 10,000 and a million nodes; ceil(log_k N) \
-                  says 5, 7, 9 and 13.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 1, run };
 
 const FANOUT: u32 = 3;
 /// Nodes, and the mean number of rounds in our earlier simulations.

@@ -12,20 +12,7 @@ use super::{Question, calculated, exactly, near, row, shown, simulated, table, w
 use crate::epidemic::{Mode, Setting, Spread, chain, stream};
 use crate::report::table::{Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 2,
-    asked: "Should a node send its news, ask for news, or do both?",
-    article_says: "Sending is the quick way and asking the slow one, although only asking helps a \
-                   node that arrives late. Doing both finishes first, for twice the traffic.",
-    true_answer: "Push is the slowest of the three: it takes 18.0 rounds to reach 1,000 nodes with \
-                  one peer each, pull 13.8, and push-pull 9.2. When a tenth of the nodes is left, \
-                  push still misses 0.37 of them after another round, pull under 0.1. Push-pull \
-                  sends more in each round, but needs half the rounds. In all, it costs 1.2 times the \
-                  messages of push, not double. \
-                  In a cluster that only pushes, a late joiner has 0 of 20 older keys; if it can \
-                  pull, it has all 20.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 2, run };
 
 const NODES: u64 = 1000;
 const KEYS: usize = 20;

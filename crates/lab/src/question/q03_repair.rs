@@ -8,19 +8,7 @@ use super::cluster::{idle_cluster, secs, spread};
 use super::{Question, row, table};
 use crate::report::table::{Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 3,
-    asked: "If updates are already forwarded as they happen, what is left for a periodic \
-            comparison of replicas to do?",
-    article_says: "Forwarding provides the speed, and the comparison mends what has drifted apart. \
-                   Hinted handoff counts as part of that mending.",
-    true_answer: "Mostly right. Dissemination alone reaches all 40 members in under a second, but \
-                  a member that was away misses all 20 keys written in the meantime, forever. \
-                  Anti-entropy alone misses none, but takes seconds longer. Together they are fast \
-                  and complete. Hinted handoff is neither of them: it replays single writes. \
-                  Dynamo gossips membership, not the writes of clients.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 3, run };
 
 const NODES: usize = 40;
 const AWAY: usize = 7;

@@ -7,18 +7,7 @@ use super::model::merkle::{Tree, compare};
 use super::{Question, calculated, exactly, row, shown, table, with_usual_answer};
 use crate::report::table::{Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 4,
-    asked: "Two large replicas are almost equal. What does a hash tree charge for finding the \
-            differences, and for staying current?",
-    article_says: "A comparison costs a logarithmic amount of traffic, whatever it finds. The \
-                   price is building the tree again after many writes.",
-    true_answer: "It is O(d log N) for d differences, and one hash if there are none. With 131,072 \
-                  keys, 1 difference costs 35 hashes, and 1,000 differences cost over 800 times \
-                  the 17 hashes of the common answer. A tree is never rebuilt: each write updates \
-                  it with 18 hashes.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 4, run };
 
 const DEPTH: u32 = 17;
 

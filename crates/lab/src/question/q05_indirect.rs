@@ -1,5 +1,7 @@
 //! Question 5: how often a probe of a live member fails, with and without helpers.
 
+use std::time::Duration;
+
 use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_sim::network::Conditions;
@@ -10,20 +12,11 @@ use super::cluster::{idle_cluster, secs, total};
 use super::{Question, row, shown, table};
 use crate::report::table::{Origin, Row, Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 5,
-    asked: "A ping gets no reply on a lossy network. Is it enough to let other members try?",
-    article_says: "Yes. One reply through any of the k helpers clears the member, and silence from \
-                   all of them condemns it.",
-    true_answer: "At 10 % loss, a direct probe of a live member fails with probability 0.19, and \
-                  with 3 helpers with 0.0077. Among 1,000 members, that would still be about 8 \
-                  false verdicts per period. The common answer omits what prevents them: a failed \
-                  probe only raises a suspicion, which the member refutes. The core also repeats \
-                  its pings, and declares 0 live members failed under this loss.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 5, run };
 
 const LOSS: f64 = 0.1;
+/// At the usual loss, repeated pings are enough to prevent false verdicts.
+const HEAVY_LOSS: f64 = 0.3;
 const ROUNDS: u64 = 400_000;
 const NODES: usize = 60;
 
@@ -32,10 +25,16 @@ fn run(work: &Work<'_>) -> Table {
     let wrong = 1000.0 * formula(3);
     rows.push(shown("false verdicts per period, 1,000 members, no suspicion", wrong));
     let plain = Config { indirect_probes: 0, stream_probe: false, ..Config::lan() };
-    let cases = [plain, Config { stream_probe: false, ..Config::lan() }, Config::lan()];
-    let found = work.map("question 5", &cases, |config| lossy(work.seed, config));
+    let cases = [
+        (LOSS, plain.clone()),
+        (LOSS, Config { stream_probe: false, ..Config::lan() }),
+        (LOSS, Config::lan()),
+        (HEAVY_LOSS, plain.clone()),
+        (HEAVY_LOSS, with_shortest_suspicion(plain)),
+    ];
+    let found = work.map("question 5", &cases, |(loss, config)| lossy(work.seed, *loss, config));
     let found: Vec<(f64, f64)> = found.into_iter().flatten().collect();
-    if let [(alone, _), (helped, _), (all, failed)] = found[..] {
+    if let [(alone, _), (helped, _), (all, failed), (_, patient), (_, hasty)] = found[..] {
         let what = |how| format!("core, {NODES} members, 120 s: probes failed of 1,000, {how}");
         rows.push(row(what("no helpers"), alone, Tolerance::AtLeast(5.0)));
         rows.push(row(what("3 helpers"), helped, Tolerance::AtMost(alone / 5.0)));
@@ -45,15 +44,32 @@ fn run(work: &Work<'_>) -> Table {
             failed,
             Tolerance::AtMost(0.0),
         ));
+
+        let what = |how| format!("core, 30 % loss, no helpers, {how}: false verdicts");
+        rows.push(row(what("default suspicion"), patient, Tolerance::AtMost(0.0)));
+        rows.push(row(what("shortest suspicion"), hasty, Tolerance::AtLeast(1.0)));
     }
     table(
         "Indirect probes at 10 % loss",
         &["10 % of all messages are lost. Formula: a probe succeeds if the ping and its ack \
            arrive, or all four messages through one helper; it fails with probability \
            (1-q^2)(1-q^4)^k, q = 0.9 (Das et al. 2002). The core first repeats an unanswered \
-           ping, asks its helpers in parallel, and also tries a TCP connection."],
+           ping, asks its helpers in parallel, and also tries a TCP connection. The shortest \
+           suspicion lasts a sixth of a period, and needs no second accuser."],
         rows,
     )
+}
+
+fn with_shortest_suspicion(config: Config) -> Config {
+    Config {
+        pause_tolerated: Duration::ZERO,
+        suspicion_alpha: 0.1,
+        suspicion_beta: 1.0,
+        suspicion_confirmations: 0,
+        accusers_required: 1,
+        witnesses: 0,
+        ..config
+    }
 }
 
 fn formula(helpers: i32) -> f64 {
@@ -74,8 +90,8 @@ fn modelled(helpers: i32, seed: u64) -> Row {
 }
 
 /// (suspicions per thousand probes, verdicts) of a cluster in which nobody dies.
-fn lossy(seed: u64, config: &Config) -> (f64, f64) {
-    let conditions = Conditions { loss: LOSS, ..Conditions::lan() };
+fn lossy(seed: u64, loss: f64, config: &Config) -> (f64, f64) {
+    let conditions = Conditions { loss, ..Conditions::lan() };
     let weather = WorldConfig { conditions, ..WorldConfig::default() };
     let mut world = idle_cluster(seed, weather, NODES, config);
     world.run_for(secs(120));

@@ -8,20 +8,7 @@ use super::model::hot_key::{KeySpread, PeerBias, spread};
 use super::{Question, near, row, shown, simulated, table};
 use crate::report::table::{Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 6,
-    asked: "A few nodes read one key all the time. Can the choice of peers get its updates to them \
-            sooner?",
-    article_says: "Yes, by gossiping more often with the key's recent users, which hold its value \
-                   already. Cassandra is given as an example.",
-    true_answer: "It helps if it favours the nodes that need the update, not those that have it, \
-                  and only while the update is new. Then the last of 50 readers among 1,000 nodes \
-                  has it after 0.7 of the rounds, all others take at most 1.2 times as long as \
-                  with uniform choice, and readers ask the owner a third less often. With a bias \
-                  that never ends, all others wait about twice as long. Cassandra chooses peers \
-                  uniformly.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 6, run };
 
 const NODES: usize = 1000;
 const READERS: usize = 50;

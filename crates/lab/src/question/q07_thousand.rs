@@ -11,20 +11,7 @@ use super::{Question, near, row, shown, simulated, table, with_usual_answer};
 use crate::epidemic::{Mode, Setting, chain, stream};
 use crate::report::table::{Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 7,
-    asked: "How long should you wait for an update to reach 1,000 nodes that each contact 3 peers \
-            every 500 ms?",
-    article_says: "Seven rounds, because 3 to the power of 7 exceeds 1,000. That makes 3.5 s, and \
-                   a cautious plan allows up to 10 s.",
-    true_answer: "Push takes 8.17 rounds on average, and 9 to 10 at p99, which is up to 5 s. The \
-                  share of runs that are complete within 7 rounds is only 0.02. Push-pull takes \
-                  5.06 rounds, and 6 at p99, which is 3 s. That holds for the model: real machines \
-                  lose packets and are busy, so allow twice the p99. The core sends updates on at \
-                  once: it reached 1,000 members in under 1 s by gossip, and in under 0.01 s along \
-                  its tree.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 7, run };
 
 const NODES: u64 = 1000;
 const INTERVAL_SECONDS: f64 = 0.5;

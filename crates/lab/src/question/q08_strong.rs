@@ -11,18 +11,7 @@ use super::model::history::{ClientAction, Operation, is_linearizable};
 use super::{Question, exactly, row, table};
 use crate::report::table::{Row, Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 8,
-    asked: "What goes wrong if an account balance is kept in gossip?",
-    article_says: "Nobody can ever tell that a write has arrived everywhere, so such data belongs \
-                   in a consensus protocol.",
-    true_answer: "Gossip acknowledges a write before other members can read it, and 1 stale read \
-                  makes the history non-linearizable. During a partition, both sides can withdraw \
-                  the same 100, so 200 leave an account that held 100. A log with consensus pays \
-                  out 100 and refuses the minority. But gossip can tell that a write has arrived \
-                  everywhere: version vectors prove that all 5 members have applied a write.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 8, run };
 
 const NODES: usize = 5;
 const MINORITY: [usize; 2] = [0, 1];
@@ -47,6 +36,7 @@ fn run(work: &Work<'_>) -> Table {
         consensus_withdrawals(),
         exactly(100.0),
     ));
+    rows.push(known_to_one_side(work.seed));
     rows.extend(known_to_all(work.seed));
     table("A register and an account during a partition", &notes(&gossip), rows)
 }
@@ -59,7 +49,7 @@ fn notes(gossip: &[Operation]) -> [&'static str; 2] {
          acknowledged by a member of the smaller side. Later a member there reads 1, and still \
          later a member of the larger side reads nothing. No order of the three operations \
          respects real time and explains this.",
-        "Consensus: a log of single Paxos decrees among the same 5 members with the same \
+        "Consensus: a model of a log of Paxos decrees among the same 5 members with the same \
          partition. Transactions across shards and leader election need consensus too. A group of \
          keys in gossip is atomic on each member, but not between members.",
     ]
@@ -150,6 +140,20 @@ fn consensus_withdrawals() -> f64 {
     log.heal();
     paid += if first(log.execute(0, 3)) { BALANCE } else { 0 };
     paid as f64
+}
+
+/// Version vectors do not claim a write that a partition has kept from their member.
+fn known_to_one_side(seed: u64) -> Row {
+    let mut world = split(seed);
+    let write = world.set(MINORITY[0], "y", "1");
+    world.run_for(secs(3));
+
+    let Some(Ok(Reply::Written { dots, .. })) = world.reply_to(write) else {
+        panic!("an eventual write is acknowledged on any side");
+    };
+    let covered = world.up().filter(|&host| world.view(host).covers(dots[0])).count();
+    let what = "gossip: members whose vector covers a write of the smaller side";
+    row(what, covered as f64, exactly(MINORITY.len() as f64))
 }
 
 /// Version vectors show when all members have a write.

@@ -9,19 +9,7 @@ use super::cluster::{idle_cluster, secs, total, until};
 use super::{Question, exactly, row, table};
 use crate::report::table::{Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 9,
-    asked: "A cluster is cut in two for a minute, and both halves keep writing. Does it become one \
-            cluster again?",
-    article_says: "Yes, and without help: once the link is back, ordinary gossip carries the \
-                   writes of each half to the other.",
-    true_answer: "The halves reunite only if somebody still contacts the other side, because after \
-                  a while each of 40 members has declared the 20 others failed. If failed members \
-                  are contacted again, all views are equal within 5 s after the partition. Without \
-                  that, the partition lasts forever. The writes of both sides survive, except for \
-                  a key that both wrote: it keeps 1 value, and the other is counted as a conflict.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 9, run };
 
 const NODES: usize = 40;
 const SIDE: usize = 20;

@@ -19,20 +19,7 @@ use super::cluster::{idle_cluster, ms, secs};
 use super::{Question, exactly, row, table};
 use crate::report::table::{Row, Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 10,
-    asked: "How much harm can a lying member do, and how much can an outsider?",
-    article_says: "One bad member can spread invented data and get healthy members evicted. \
-                   Authenticated packets keep outsiders away, and quotas only contain the harm.",
-    true_answer: "A shared key stops outsiders (0 of 100,000 forged packets were accepted), but \
-                  not members. If one member of the core accuses a victim for 20 s, nobody is \
-                  evicted: a verdict needs 2 accusers, and the victim refutes, so even 2 accusers \
-                  together evict nobody. Without signatures, a member can speak for another one, \
-                  but all members ask the victim before they accept a verdict. So a verdict with \
-                  forged accusers evicts nobody, even if it is sent 5 times a second. But a false \
-                  value for a key reaches all 30 members.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 10, run };
 
 const NODES: usize = 30;
 const VICTIM: usize = 20;
@@ -40,11 +27,23 @@ const VICTIM: usize = 20;
 const EVERY: Duration = Duration::from_millis(200);
 const SECONDS: u64 = 20;
 const FORGERIES: usize = 100_000;
+/// Shorter than the pause that the cluster tolerates.
+const CUT_OFF_FOR: Duration = Duration::from_secs(3);
+
+/// Whether the victim can answer when the lies begin.
+#[derive(Clone, Copy, PartialEq)]
+enum Victim {
+    Answers,
+    CutOff,
+}
 
 fn run(work: &Work<'_>) -> Table {
     let seed = work.seed;
-    let (one, two) = (accused(seed, &[1]), accused(seed, &[1, 2]));
-    let (alone, forged) = (verdict(seed, &[1]), verdict(seed, &[1, 2]));
+    let one = accused(seed, &[1], Victim::Answers);
+    let two = accused(seed, &[1, 2], Victim::Answers);
+    let alone = verdict(seed, &[1], Victim::Answers);
+    let forged = verdict(seed, &[1, 2], Victim::Answers);
+
     let count = |what: &str, found: usize, bar| row(what, found as f64, bar);
     let mut rows = vec![
         count("1 liar accuses: members that declare the victim failed", one.failed, exactly(0.0)),
@@ -64,19 +63,42 @@ fn run(work: &Work<'_>) -> Table {
         ),
         row("a value over 512 KiB is refused (1: yes)", inflated(seed), exactly(1.0)),
     ];
-    rows.push(outsiders(seed));
+    rows.extend(without_an_answer(seed));
+    rows.extend(outsiders(seed));
+
     table(
         "Liars among 30 members, and outsiders",
         &[
-            "The core without signatures: liars have the cluster's key and send forged frames to \
-             all others five times a second for 20 s. A verdict needs accusers_required different \
-             accusers (2 by default), and any sign of life after the suspicion began overrides \
-             it.",
+            "The core without signatures: liars send forged frames to all others five times a \
+             second for 20 s, or a forged verdict once. A victim that is cut off can answer \
+             nobody during the first 3 s.",
             "The key of the packet checksum is the cluster's name: it stops accidents, not \
-             attackers who know the name. A keyring stops them too.",
+             attackers who know the name. The simulator has no keyring.",
         ],
         rows,
     )
+}
+
+/// The control: the same lies succeed if the victim cannot refute them.
+fn without_an_answer(seed: u64) -> [Row; 3] {
+    let unharmed = accused(seed, &[], Victim::CutOff).failed;
+    let by_accusers = accused(seed, &[1, 2], Victim::CutOff).failed;
+    let by_verdict = verdict(seed, &[1, 2], Victim::CutOff);
+
+    let what = |lie| format!("victim cut off for 3 s, {lie}: members that declare it failed");
+    [
+        row(what("no liar"), unharmed as f64, exactly(0.0)),
+        row(what("2 liars accuse"), by_accusers as f64, Tolerance::AtLeast(1.0)),
+        row(what("forged verdict"), by_verdict as f64, Tolerance::AtLeast(1.0)),
+    ]
+}
+
+fn cluster_with(seed: u64, victim: Victim) -> World {
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
+    if victim == Victim::CutOff {
+        world.split_off([VICTIM]);
+    }
+    world
 }
 
 struct Accused {
@@ -85,10 +107,15 @@ struct Accused {
     refuted: usize,
 }
 
-fn accused(seed: u64, liars: &[usize]) -> Accused {
-    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
+fn accused(seed: u64, liars: &[usize], victim: Victim) -> Accused {
+    let mut world = cluster_with(seed, victim);
     let victim = world.id(VICTIM);
-    for _ in 0..SECONDS * 1000 / EVERY.as_millis() as u64 {
+    let begun = world.now();
+
+    while world.now().since(begun) < secs(SECONDS) {
+        if world.now().since(begun) >= CUT_OFF_FOR {
+            world.net.heal();
+        }
         for &liar in liars {
             let incarnation = known_incarnation(&world, liar, victim);
             let mut accusers = Accusers::default();
@@ -106,9 +133,12 @@ fn accused(seed: u64, liars: &[usize]) -> Accused {
 }
 
 /// A liar sends a verdict with these accusers once. Returns how many members believed it.
-fn verdict(seed: u64, named: &[usize]) -> usize {
-    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
+fn verdict(seed: u64, named: &[usize], victim: Victim) -> usize {
+    let mut world = cluster_with(seed, victim);
     send_verdict(&mut world, named);
+    world.run_for(CUT_OFF_FOR);
+
+    world.net.heal();
     world.run_for(secs(30));
     let victim = world.id(VICTIM);
     world.seen().first_failed.keys().filter(|(_, s)| *s == victim).count()
@@ -188,15 +218,24 @@ fn inflated(seed: u64) -> f64 {
     f64::from(u8::from(refused))
 }
 
-/// Packets from a host that does not know the cluster's key.
-fn outsiders(seed: u64) -> Row {
+/// Without a keyring, an outsider needs only the name of the cluster.
+fn outsiders(seed: u64) -> [Row; 2] {
+    let what = |name| format!("outsider with {name} cluster name: packets accepted, of 100,000");
+    [
+        row(what("a wrong"), accepted(seed, "guessed"), exactly(0.0)),
+        row(what("the right"), accepted(seed, CLUSTER), exactly(FORGERIES as f64)),
+    ]
+}
+
+/// How many forged packets pass the checksum, if they are made for the cluster of this name.
+fn accepted(seed: u64, name: &str) -> f64 {
     let mut rng = Rng::from_u64(seed);
-    let (ours, theirs) = (HashKey::for_cluster(CLUSTER), HashKey::for_cluster("guessed"));
+    let (ours, theirs) = (HashKey::for_cluster(CLUSTER), HashKey::for_cluster(name));
     let mut accepted = 0;
     for _ in 0..FORGERIES {
         let mut bytes = sealed(&theirs, NodeId(rng.bytes16()), &rng.bytes32());
         bytes[1..4].copy_from_slice(&ours.cluster_tag()); // seen on the wire
         accepted += u32::from(packet::open(&bytes, &ours).is_ok());
     }
-    row("forged packets of an outsider accepted, of 100,000", f64::from(accepted), exactly(0.0))
+    f64::from(accepted)
 }

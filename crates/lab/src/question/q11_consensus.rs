@@ -11,19 +11,7 @@ use super::model::consensus::Log;
 use super::{Question, calculated, exactly, row, table};
 use crate::report::table::{Row, Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 11,
-    asked: "What does a majority vote cost compared with gossip, and what does it buy?",
-    article_says: "Gossip grows further and survives failures cheaply, as nothing has to be \
-                   agreed. Consensus is for decisions that must be unique, and works as long as a \
-                   majority is up.",
-    true_answer: "Right. Load: among 500 members, a leader handles 998 messages per update, and \
-                  the busiest gossip member a small fraction of that. Availability: if 2 of 5 \
-                  members are cut off, gossip accepts writes on both sides, and consensus only on \
-                  the side of 3. If 3 are gone, consensus stops; it tolerates 2 of 5. Safety: a \
-                  lock in gossip was granted 2 times, and by consensus once.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 11, run };
 
 const NODES: usize = 500;
 const FIVE: usize = 5;
@@ -66,7 +54,7 @@ fn run(work: &Work<'_>) -> Table {
     table(
         "Gossip and consensus compared",
         &[
-            "Consensus: a Paxos log. A stable leader sends each update to all members and \
+            "Consensus: a model of Paxos. A stable leader sends each update to all members and \
              receives an answer from each; a majority has answered after two message delays. \
              Gossip: the core on a LAN with broadcast = gossip; messages for one update, without \
              those of an idle cluster.",

@@ -12,20 +12,7 @@ use super::model::causality::{Dotted, Server, ServerVector, interleave, pairs};
 use super::{Question, calculated, exactly, row, shown, table};
 use crate::report::table::{Origin, Row, Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 12,
-    asked: "If every write carries a version vector, will readers see causes before their effects?",
-    article_says: "Yes, adding the vectors is what makes gossip causally consistent. Early \
-                   Cassandra is said to have had them, and to have given them up for timestamps.",
-    true_answer: "No. Vectors detect conflicts, but do not order the delivery. They misjudge 0 \
-                  pairs of events, while Lamport clocks order most concurrent ones. If two clients \
-                  write a key 50 times each, one vector per server leaves 100 siblings, and dotted \
-                  vectors leave 2. Last-writer-wins drops 99 writes that no later write had seen. \
-                  In the core too, an answer could be read before its question, unless the reader \
-                  waits until its vector covers the dependencies of the answer. Cassandra never \
-                  used vector clocks.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 12, run };
 
 const FIGURE: Origin = Origin::Printed("Almeida et al. 2014, Figure 3");
 const WRITES_EACH: usize = 50;

@@ -12,20 +12,7 @@ use super::{Question, row, shown, simulated, table};
 use crate::epidemic::{Mode, Setting, chain};
 use crate::report::table::{Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 13,
-    asked: "What do you gain by gossiping more often, and must a large cluster gossip less often?",
-    article_says: "You pay for speed with traffic and CPU. So a small cluster can afford several \
-                   rounds a second, while a large one should wait seconds between rounds.",
-    true_answer: "If all nodes send in rounds, time is rounds times interval: 6 rounds (p99 of \
-                  1,000 members, push-pull, 3 peers) are 3 s at 500 ms and 12 s at 2 s. A member \
-                  that sends updates on at once depends less on the interval: with 4 times the \
-                  interval, the gossip of the core takes under 3.5 times as long. The load per \
-                  member is the same among 30 and 300, and a cluster that is ten times larger \
-                  takes less than twice as long, so size is no reason for a longer interval. An \
-                  idle core sends only probes, so its gossip interval costs nothing.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 13, run };
 
 const NODES: usize = 60;
 const UPDATES: usize = 12;

@@ -12,18 +12,7 @@ use super::cluster::{idle_cluster, ms, secs};
 use super::{Question, exactly, row, table};
 use crate::report::table::{Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 14,
-    asked: "Which jobs do real systems give to gossip, and is failure detection a job of its own?",
-    article_says: "Cassandra is said to run a second gossiper just to detect failures. Consul is \
-                   said to have one layer for everything, even for its locks.",
-    true_answer: "Cassandra has one Gossiper, which feeds one FailureDetector; Scylla has a \
-                  separate detector. Consul's locks and leader election use Raft; gossip only \
-                  invalidates sessions through serfHealth. A separation is useful: in the core, \
-                  other settings for membership change 0 of the detector's measurements, to the \
-                  nanosecond, while the detector's own settings change them.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 14, run };
 
 const NODES: usize = 40;
 const VICTIM: usize = 11;

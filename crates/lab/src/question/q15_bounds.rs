@@ -8,19 +8,7 @@ use super::{Question, calculated, exactly, row, shown, simulated, table};
 use crate::epidemic::{Mode, Setting, chain, stream};
 use crate::report::table::{Row, Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 15,
-    asked: "Can gossip promise a deadline?",
-    article_says: "No, it can only state odds. Chance decides who talks to whom, and a firm \
-                   deadline would need a schedule that is fixed in advance.",
-    true_answer: "Right, and the probability can be calculated and kept: the p99 of 1,000 nodes \
-                  (push, 3 peers) is 9 to 10 rounds, and about 1 % of new runs took longer. Fixed \
-                  schedules exist: a hypercube informs 1,024 nodes in exactly 10 rounds. But they \
-                  are fragile. With 1 node down, 4 others miss the update on average, and up to \
-                  511; with 1 % loss, about 49 do. Random push with the same loss reached all \
-                  nodes in each of 500 runs.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 15, run };
 
 /// The dimensions of a hypercube with 1,024 corners.
 const DIMENSIONS: u32 = 10;

@@ -10,18 +10,7 @@ use super::model::hot_key::{PeerBias, spread};
 use super::{Question, row, shown, table};
 use crate::report::table::{Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 16,
-    asked: "A node joins a token ring. Is it worth telling the affected owners first?",
-    article_says: "Yes. Cassandra is said to prefer the new node's neighbours on the ring, so that \
-                   they agree sooner on who owns what.",
-    true_answer: "Cassandra does not do this: it chooses peers uniformly, and in new versions, ownership \
-                  is in a log instead of gossip. If it did, and there were 4 tokens per node among \
-                  1,000 nodes, the 12 affected owners would know in about half the rounds. With \
-                  256 tokens, over 500 of the 1,000 nodes are affected, and the bias saves only \
-                  about a twentieth of the rounds.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 16, run };
 
 const NODES: usize = 1000;
 const REPLICAS: usize = 3;

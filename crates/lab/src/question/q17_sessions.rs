@@ -11,21 +11,7 @@ use super::cluster::{idle_cluster, ms, secs, until};
 use super::{Question, exactly, row, table};
 use crate::report::table::{Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 17,
-    asked: "A client writes a key and reads it back at once. How can it be sure to see its own \
-            value?",
-    article_says: "Pin the client to the member that took its write. That member then carries \
-                   every read, and its crash hides the value for a while.",
-    true_answer: "Routing to the writer works: it gave 0 stale reads, while most other members are \
-                  stale right after the acknowledgement. It need not be a bottleneck: if a token \
-                  contains the write's dot, any member that has this write can answer, and within \
-                  1 s all 40 do. If the writer dies before it has sent the write, 0 of the 39 \
-                  others have it: it is lost, unless the writer returns with its disk. The core \
-                  sends updates together with the acknowledgement, so if the writer dies right \
-                  after it, all 39 have the write.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 17, run };
 
 const NODES: usize = 40;
 const WRITER: usize = 5;

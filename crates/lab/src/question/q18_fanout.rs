@@ -8,19 +8,7 @@ use crate::epidemic::{Mode, Setting, Spread, chain};
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Row, Table, Tolerance};
 
-pub(super) const QUESTION: Question = Question {
-    number: 18,
-    asked: "Is one peer per round too few, and how much do more peers help?",
-    article_says: "With one or two peers, the time grows almost in proportion to the cluster. \
-                   Among 1,000 nodes, 3 peers take some 6 rounds, and 6 peers still take 4.",
-    true_answer: "k = 1 is logarithmic too: 18.0 rounds among 1,000 nodes, not 999, and 34.9 among \
-                  a million. From k = 3 to 6, push improves from 8.17 to 5.49 rounds; each further \
-                  step gains less. Until all nodes know, push costs 8 to 10.5 messages per node \
-                  for k up to 6, and 20 for k = 16. The cost of push-pull grows from 9.8 to 25.5 \
-                  messages at k = 6. A low k misses nobody: even if 30 % of the messages are lost, \
-                  k = 1 reaches all nodes, in 24.5 rounds.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 18, run };
 
 const FANOUTS: [u32; 7] = [1, 2, 3, 4, 6, 10, 16];
 /// The position of 6 among them.

@@ -7,20 +7,7 @@ use super::model::replicas::{Quorum, Store};
 use super::{Question, calculated, exactly, near, row, shown, table};
 use crate::report::table::{Row, Table};
 
-pub(super) const QUESTION: Question = Question {
-    number: 20,
-    asked: "In a store like Dynamo, what keeps a read from returning an old value, and what \
-            repairs a replica that was away?",
-    article_says: "Once R + W exceeds N, each read consults most replicas and is therefore up to \
-                   date. Gossip announces the writes, and hash trees repair the rest.",
-    true_answer: "The overlap matters, not the majority: W = 3, R = 1 reads one replica and is \
-                  never stale, while R = W = 1 is stale in 0.667 of all reads. A sloppy quorum \
-                  loses the overlap: even with R + W > N, all reads on the other side of a \
-                  partition were stale, where a strict quorum refuses the writes. Dynamo gossips \
-                  membership, not writes. After an outage, 170 keys differ. Hints repair them \
-                  unless the node that has the hints dies; Merkle trees always do.",
-    run,
-};
+pub(super) const QUESTION: Question = Question { number: 20, run };
 
 const NODES: usize = 6;
 const READS: usize = 20_000;
@@ -50,7 +37,7 @@ fn run(work: &Work<'_>) -> Table {
     table(
         "Overlap, hints and repair",
         &[
-            "A store of 6 nodes, with 3 replicas per key unless noted. A write is acknowledged by \
+            "A model of 6 nodes, with 3 replicas per key unless noted. A write is acknowledged by \
              any W of its replicas, and then read at once from any R, while the rest is still on \
              its way. Expected share of stale reads: C(N-W, R)/C(N, R).",
             "Partition: the writer reaches only the last of three replicas and three other nodes, \

@@ -22,6 +22,11 @@ pub fn brief(value: f64) -> String {
     show(format!("{value:.2e}").parse().unwrap_or(value))
 }
 
+/// A share as a percentage with three significant digits: `3.68 %`.
+pub fn percent(share: f64) -> String {
+    format!("{} %", brief(share * 100.0))
+}
+
 /// A value with its standard error. Both have as many decimals as the first two digits of the error
 /// need: `18.041 ± 0.093`. An error of 0 means an exact value.
 pub fn with_error(value: f64, error: f64) -> String {

@@ -263,7 +263,7 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> S
         lines.push(String::new());
         lines.push(format!(
             "Start agents with --profile {profile} (see docs/operating/tuning.md). With {} \
-             and {rtt} round trip, {update} reaches all nodes within",
+             and {rtt} round trip, a model says that {update} reaches all nodes within",
             counted(flags.nodes, "node")
         ));
         for (share, rounds) in [
@@ -286,7 +286,8 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> S
 /// The command that runs the same simulation as [`estimate`].
 fn details(flags: &Flags, profile: &str, broadcast: Broadcast) -> String {
     let rtt = duration::show(flags.rtt);
-    let plan = |nodes| format!("tidings plan --nodes {nodes} --profile {profile} --rtt {rtt}");
+    let plan =
+        |nodes| format!("tidings plan --details --nodes {nodes} --profile {profile} --rtt {rtt}");
     match (flags.nodes, broadcast) {
         (nodes @ ..=NODE_BY_NODE_MAX, _) => {
             format!("Details: {} --broadcast {broadcast}", plan(nodes))

@@ -387,8 +387,8 @@ fn reasons(asked: &Requirements, recommendation: Recommendation) -> Vec<String> 
     let mut reasons = Vec::new();
     if gossips {
         reasons.push(
-            "gossip: spread times are probabilities, not guarantees; add a margin before you rely \
-             on them"
+            "gossip: spread times are probabilities, not guarantees; to know that a write has \
+             arrived, use --receipt all"
                 .to_owned(),
         );
         match asked.consistency {

@@ -60,7 +60,7 @@ pub(crate) struct Flags {
     /// 200us, 1ms or 100ms by profile].
     #[arg(long, value_name = "DURATION", value_parser = any_duration)]
     rtt: Option<Duration>,
-    /// Safety margin: multiply the 99th percentile by this factor.
+    /// Safety margin for textbook gossip: multiply the 99th percentile by this factor.
     #[arg(long, value_name = "FACTOR", default_value = "2", value_parser = margin)]
     margin: f64,
     /// Size of a message with headers; adds the bytes per node to the output [default for the
@@ -82,6 +82,9 @@ pub(crate) struct Flags {
     /// Seed of the simulated runs.
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
+    /// Also print the percentiles, the traffic of writers and relays, and the steps of a recovery.
+    #[arg(long)]
+    details: bool,
     /// Print JSON on one line; numbers are rounds unless named otherwise.
     #[arg(long)]
     json: bool,

@@ -4,13 +4,20 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidings_lab::plan::{Bound, Plan, Timers, article_rounds, article_verdict};
+use tidings_lab::report::number::fixed;
 use tidings_lab::tree::{
     ANNOUNCEMENT_BYTES, Datagrams, MESSAGE_BYTES_MAX, TreeLoad, TreeModel, USUAL_MESSAGE_BYTES,
 };
 use tidings_settings::duration;
 
 use super::{Flags, Kind, Parameters};
+use crate::lab::prose::{paragraphs, what_runs};
 use crate::{counted, table};
+
+/// The model has no CPU time and no batches, so real agents miss any wait that follows from it.
+const RECEIPTS: &str = "Do not rely on these times: real agents also wait for the CPU and for \
+    batches of writes. To know that a write has reached all nodes, ask for a receipt:";
+const WITH_RECEIPT: &str = "tidings kv put KEY VALUE --receipt all";
 
 pub(super) fn as_json(
     flags: &Flags,
@@ -30,6 +37,7 @@ pub(super) fn as_json(
         "loss": flags.loss,
         "timers": parameters.kind.as_str(),
         "model": model(parameters, timers, plan),
+        "what_runs": subject(parameters.kind),
         "runs": plan.runs(),
         "seconds_interval": parameters.config.tick.as_secs_f64(),
         "seconds_rtt": parameters.rtt.as_secs_f64(),
@@ -87,6 +95,74 @@ pub(super) fn as_text(
     timers: &Timers<'_>,
     plan: &Plan,
 ) -> String {
+    let model = model(parameters, timers, plan);
+    let mut sentences = vec![outcome(flags, parameters, plan)];
+    sentences.extend(advice(flags, parameters, plan));
+    sentences.extend(after_faults(parameters));
+    sentences.push(what_runs(&format!("{} Parameters: {model}.", subject(parameters.kind))));
+
+    let sentences = paragraphs(&sentences);
+    if !flags.details {
+        return format!("{sentences}\n\nAdd --details for statistics.");
+    }
+
+    let traffic = plan.tree.map(|load| traffic(flags.payload, load));
+    let notes: Vec<String> = traffic.into_iter().chain(recovery_steps(parameters)).collect();
+    let times = times(flags, parameters, timers, plan);
+    format!("{sentences}\n\n{times}\n\n{}", paragraphs(&notes)).trim_end().to_owned()
+}
+
+fn subject(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Agent => "A model of the agents' timers and network, and not the protocol's code.",
+        Kind::Synchronous | Kind::Jittered => {
+            "A model of textbook gossip, and not the protocol's code."
+        }
+    }
+}
+
+/// How long an update takes, and what it costs.
+fn outcome(flags: &Flags, parameters: &Parameters, plan: &Plan) -> String {
+    let opening = match (parameters.kind, plan.tree) {
+        (Kind::Agent, Some(_)) => "In the model, an update travels along a tree and reaches",
+        (Kind::Agent, None) => "In the model, an update reaches",
+        _ => "This is textbook gossip, not Tidings. An update reaches",
+    };
+    let mut text = format!(
+        "{opening} {} in {} on average, and within {} in 99 of 100 cases.",
+        counted(fixed(parameters.nodes as f64, 0), "node"),
+        show(plan.seconds(plan.expected())),
+        show(plan.seconds(plan.within(0.99))),
+    );
+
+    if let Some(probability) = flags.probability {
+        let time = show(plan.seconds(plan.within(probability)));
+        text.push_str(&format!(" With the probability {probability}, it takes at most {time}."));
+    }
+    if let Some(target) = flags.target {
+        let (fanout, target) = (parameters.fanout(), duration::show(target));
+        text.push_str(&format!(" The smallest fanout that meets {target} is {fanout}."));
+    }
+    format!("{text} {}", cost(flags.payload, parameters, plan))
+}
+
+fn advice(flags: &Flags, parameters: &Parameters, plan: &Plan) -> Vec<String> {
+    if parameters.kind == Kind::Agent {
+        return vec![RECEIPTS.to_owned(), WITH_RECEIPT.to_owned()];
+    }
+
+    let for_tidings =
+        if flags.timers.is_some() { "use --timers agent" } else { "add --profile lan" };
+    vec![format!(
+        "With such a protocol, allow {} ({} times the 99th percentile). No time is guaranteed. For \
+         Tidings, {for_tidings}.",
+        show(flags.margin * plan.seconds(plan.within(0.99))),
+        flags.margin,
+    )]
+}
+
+/// The table of percentiles.
+fn times(flags: &Flags, parameters: &Parameters, timers: &Timers<'_>, plan: &Plan) -> String {
     let line = |what: &str, rounds: f64, note: String| {
         vec![what.to_owned(), figure(rounds), show(plan.seconds(rounds)), note]
     };
@@ -113,7 +189,7 @@ pub(super) fn as_text(
         let note = format!("the mean by a formula; its p99 is {}", forecast.quantile(0.99));
         rows.push(line("mean field", forecast.expected(), note));
     }
-    let times = if plan.tree.is_some() {
+    if plan.tree.is_some() {
         rows.iter_mut().for_each(|row| _ = row.remove(1)); // the tree has no rounds
         table(&["", "time", ""], rows)
     } else {
@@ -124,20 +200,7 @@ pub(super) fn as_text(
         let note = format!("{formula}: {verdict}, off by {}", figure(error));
         rows.push(line("estimate", article as f64, note));
         table(&["", "rounds", "time", ""], rows)
-    };
-    let caveat = match (parameters.kind, flags.timers) {
-        (Kind::Agent, _) => "",
-        (_, None) => "This is textbook gossip, not Tidings. For Tidings, add --profile lan.\n",
-        (_, Some(_)) => "This is textbook gossip, not Tidings. For Tidings, use --timers agent.\n",
-    };
-    format!(
-        "{caveat}{}\n\n{times}\n\nWait {} before you rely on an update ({} times p99). No time is \
-         guaranteed.\n{}",
-        model(parameters, timers, plan),
-        show(flags.margin * plan.seconds(plan.within(0.99))),
-        flags.margin,
-        cost(flags.payload, parameters, plan),
-    ) + &after_faults(parameters)
+    }
 }
 
 fn add_tree(json: &mut Value, tree: TreeModel<'_>, load: TreeLoad, payload: u32) {
@@ -163,20 +226,26 @@ fn gossip_bytes(payload: u32, parameters: &Parameters, plan: &Plan) -> f64 {
 }
 
 fn cost(payload: Option<u32>, parameters: &Parameters, plan: &Plan) -> String {
-    let Some(TreeLoad { per_node, busiest_relay, writer }) = plan.tree else {
-        let messages = plan.messages_per_node;
-        let bytes = payload.map(|it| format!(", {:.0} bytes", gossip_bytes(it, parameters, plan)));
-        let bytes = bytes.unwrap_or_default();
-        let cost = format!("Cost until then: {messages:.1} messages{bytes} per node.");
-        if parameters.fetched.is_none() {
-            return cost;
-        }
-        return format!(
-            "{cost}\nA message above {MESSAGE_BYTES_MAX} bytes is too large for the tree and for gossip, so \
-             only its announcement is gossiped.\nEach member then fetches the value once. The \
-             bytes include this fetch, but the times do not."
-        );
+    let bytes = match plan.tree {
+        Some(load) => Some(load.per_node.bytes(payload.unwrap_or(USUAL_MESSAGE_BYTES))),
+        None => payload.map(|payload| gossip_bytes(payload, parameters, plan)),
     };
+    let bytes = bytes.map_or(String::new(), |bytes| format!(" and {} bytes", fixed(bytes, 0)));
+    let cost = format!("It costs {:.1} messages{bytes} per node.", plan.messages_per_node);
+
+    if parameters.fetched.is_none() {
+        return cost;
+    }
+    format!(
+        "{cost} A message above {MESSAGE_BYTES_MAX} bytes is too large for the tree and for \
+         gossip, so only its announcement is gossiped. Each member then fetches the value once. \
+         The bytes include this fetch, but the times do not."
+    )
+}
+
+/// What the writer and the relays of the tree send.
+fn traffic(payload: Option<u32>, load: TreeLoad) -> String {
+    let TreeLoad { per_node, busiest_relay, writer } = load;
     let size = payload.map_or("a value of 200".to_owned(), |it| format!("a message of {it}"));
     let sent = |sent: Datagrams| {
         let (Datagrams { messages, acks }, bytes) =
@@ -184,9 +253,9 @@ fn cost(payload: Option<u32>, parameters: &Parameters, plan: &Plan) -> String {
         format!("{messages:.1} messages and {acks:.1} acknowledgements, {bytes:.0} bytes")
     };
     format!(
-        "For {size} bytes, the average node sends {}.\nThe writer sends {}.\n\
-         The busiest relay sends {}, if all nodes write equally often.\n\
-         This is for one zone. With several, the writer sends one copy to each other zone.\n\
+        "For {size} bytes, the average node sends {}. The writer sends {}. \
+         The busiest relay sends {}, if all nodes write equally often. \
+         This is for one zone. With several, the writer sends one copy to each other zone. \
          Joins, failures and large values are gossiped: see --broadcast gossip.",
         sent(per_node),
         sent(writer),
@@ -195,18 +264,21 @@ fn cost(payload: Option<u32>, parameters: &Parameters, plan: &Plan) -> String {
 }
 
 /// The longest time to repair all differences after faults, which depends on the agent's settings.
-fn after_faults(parameters: &Parameters) -> String {
-    if parameters.kind != Kind::Agent {
-        return String::new();
-    }
-    let Some(healing) = parameters.healing() else {
-        return "\nAfter a partition: differences can remain, because anti-entropy is off."
-            .to_owned();
-    };
-    let part = |(name, time): (&str, Duration)| format!("{name} {}", show(time.as_secs_f64()));
-    let parts: Vec<String> = healing.parts().into_iter().map(part).collect();
-    let total = show(healing.total().as_secs_f64());
-    format!("\nAfter a partition: all nodes are in sync within {total} ({}).", parts.join(", "))
+fn after_faults(parameters: &Parameters) -> Option<String> {
+    (parameters.kind == Kind::Agent).then(|| match parameters.healing() {
+        Some(healing) => {
+            let total = show(healing.total().as_secs_f64());
+            format!("After a partition, all nodes are in sync within {total}.")
+        }
+        None => "After a partition, differences can remain: anti-entropy is off.".to_owned(),
+    })
+}
+
+fn recovery_steps(parameters: &Parameters) -> Option<String> {
+    let healing = parameters.healing().filter(|_| parameters.kind == Kind::Agent)?;
+    let step = |(name, time): (&str, Duration)| format!("{name} {}", show(time.as_secs_f64()));
+    let steps: Vec<String> = healing.parts().into_iter().map(step).collect();
+    Some(format!("The steps after a partition take at most: {}.", steps.join(", ")))
 }
 
 /// Describes the simulation in one line.

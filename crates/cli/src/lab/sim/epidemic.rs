@@ -5,10 +5,14 @@ use tidings_lab::epidemic::{
     Engine, FANOUT_MAX, LOSS_MAX, Mode, NODES_MAX, Setting, Spread, baseline, chain, jittered,
     rounds, sample,
 };
+use tidings_lab::report::number::{brief, fixed, percent};
 use tidings_server::failure::Failure;
 
 use super::Effort;
-use crate::{print_line, table};
+use crate::lab::prose::{paragraphs, what_runs};
+use crate::{counted, print_line, table};
+
+const WHAT_RUNS: &str = "A model of textbook gossip, and not the protocol's code.";
 
 /// Simulating every node needs one bit of memory per node, but much time.
 const NODE_LEVEL_MAX: u64 = 1_000_000;
@@ -44,6 +48,9 @@ pub(crate) struct Flags {
     /// default, the fastest that is correct.
     #[arg(long, value_name = "auto|node|chain", default_value = "auto", value_parser = level)]
     level: Level,
+    /// Also print the statistics of the runs.
+    #[arg(long)]
+    details: bool,
     /// Print one line of JSON.
     #[arg(long)]
     json: bool,
@@ -156,14 +163,51 @@ fn json_line(level: &str, spread: &Spread) -> String {
         "p50": rounds.p50, "p99": rounds.p99, "p999": rounds.p999, "max": rounds.max,
         "messages_per_node": messages.mean, "messages_per_node_se": messages.se,
         "runs": rounds.runs, "level": level, "curve_step": step, "curve": curve,
+        "what_runs": WHAT_RUNS,
     })
     .to_string()
 }
 
 fn text(level: &str, flags: &Flags, spread: &Spread) -> String {
-    let Spread { rounds, messages, curve } = spread;
-    let unit = if flags.timers == Timers::Jittered { "PERIODS" } else { "ROUNDS" };
-    let summary = table(
+    let sentences = paragraphs(&[outcome(flags, spread), what_runs(WHAT_RUNS)]);
+    let curve = curve(flags.nodes, &spread.curve);
+
+    match flags.details {
+        true => format!("{sentences}\n\n{}\n\n{curve}", statistics(level, flags.timers, spread)),
+        false => format!("{sentences} Add --details for statistics.\n\n{curve}"),
+    }
+}
+
+fn outcome(flags: &Flags, spread: &Spread) -> String {
+    let Spread { rounds, messages, .. } = spread;
+    let unit = if flags.timers == Timers::Jittered { "period" } else { "round" };
+    let how = match flags.mode {
+        Strategy::Gossip(mode) => {
+            format!("By {} with {} in each {unit}", mode.as_str(), counted(flags.fanout, "peer"))
+        }
+        Strategy::Broadcast => "With each node sending it to all others".to_owned(),
+        Strategy::Sequential => "With one node sending it to the others in turn".to_owned(),
+    };
+    let loss = match flags.loss > 0.0 {
+        true => format!(", although {} of the messages were lost", percent(flags.loss)),
+        false => String::new(),
+    };
+
+    format!(
+        "{how}, an update reached {} after {} on average{loss}. The slowest of {} took {}. The \
+         update cost {} per node.",
+        counted(fixed(flags.nodes as f64, 0), "node"),
+        counted(brief(rounds.mean), unit),
+        counted(fixed(rounds.runs as f64, 0), "run"),
+        counted(brief(rounds.max), unit),
+        counted(brief(messages.mean), "message"),
+    )
+}
+
+fn statistics(level: &str, timers: Timers, spread: &Spread) -> String {
+    let Spread { rounds, messages, .. } = spread;
+    let unit = if timers == Timers::Jittered { "PERIODS" } else { "ROUNDS" };
+    table(
         &[unit, "SE", "P50", "P99", "P99.9", "MESSAGES PER NODE", "RUNS", "LEVEL"],
         vec![vec![
             format!("{:.2}", rounds.mean),
@@ -175,14 +219,18 @@ fn text(level: &str, flags: &Flags, spread: &Spread) -> String {
             rounds.runs.to_string(),
             level.to_owned(),
         ]],
-    );
+    )
+}
+
+/// How many nodes know the update after each round, on average.
+fn curve(nodes: u64, curve: &[f64]) -> String {
     let know = curve.iter().enumerate().step_by(curve.len().div_ceil(CURVE_LINES));
     let rows = know.map(|(round, &know)| {
-        let share = know / flags.nodes as f64;
+        let share = know / nodes as f64;
         let bar = "#".repeat((share * 40.0).round() as usize);
         vec![round.to_string(), format!("{know:.1}"), format!("{:.3} %", share * 100.0), bar]
     });
-    format!("{summary}\n\n{}", table(&["AFTER", "INFORMED", "SHARE", ""], rows.collect()))
+    table(&["AFTER", "INFORMED", "SHARE", ""], rows.collect())
 }
 
 /// Points of a curve that are printed, at equal steps.

@@ -1,6 +1,7 @@
 //! `tidings sim paper`: runs experiments from papers, and shows where each expected value is from.
 
 use tidings_lab::paper::{self, PAPERS, Paper};
+use tidings_lab::report::table::Table;
 use tidings_server::failure::Failure;
 
 use super::table::{Experiment, OutputFlags};
@@ -31,7 +32,8 @@ fn list() -> String {
     format!(
         "{known}\n\nRun one with `tidings sim paper NAME`, or all with \
          `tidings sim paper all`. Add --quick for fewer runs.\n\
-         Each row says whether its expected value is a paper's or this project's own."
+         With --details, each row says whether its expected value is a paper's or this project's \
+         own."
     )
 }
 
@@ -41,6 +43,15 @@ fn unknown(name: &str) -> Failure {
 }
 
 fn experiment(paper: &'static Paper) -> Experiment<'static> {
-    let lead = format!("{}\nBased on: {}", paper.about, paper.source);
-    Experiment { name: paper.name.to_owned(), lead, run: &paper.run }
+    let lead = move |found: &Table| {
+        let source = format!("Based on: {}.", paper.source);
+        paper.finding(found).into_iter().chain([source]).collect()
+    };
+
+    Experiment {
+        name: paper.name.to_owned(),
+        lead: Box::new(lead),
+        what_runs: paper.what_runs.to_owned(),
+        run: &paper.run,
+    }
 }

@@ -1,10 +1,11 @@
 //! `tidings sim question`: answers questions about gossip with experiments.
 
-use tidings_lab::question::{self, QUESTIONS, Question};
+use tidings_lab::question::{self, QUESTIONS, Question, QuestionText};
+use tidings_lab::report::summary::wrapped;
 use tidings_server::failure::Failure;
 
 use super::table::{Experiment, OutputFlags};
-use crate::{print_line, table};
+use crate::print_line;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -27,10 +28,13 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
 }
 
 fn list() -> String {
-    let row = |q: &Question| vec![q.number.to_string(), q.asked.to_owned()];
-    let known = table(&["N", "question"], QUESTIONS.iter().map(row).collect());
+    let item = |question: &Question| {
+        wrapped(question.text().asked, &format!("{:>2}. ", question.number), "    ")
+    };
+
+    let known: String = QUESTIONS.iter().map(item).collect();
     format!(
-        "{known}\n\nRun one with `tidings sim question N`, or all with `tidings sim question all`."
+        "{known}\nRun one with `tidings sim question N`, or all with `tidings sim question all`."
     )
 }
 
@@ -39,10 +43,17 @@ fn unknown(number: &str) -> Failure {
 }
 
 fn experiment(question: &'static Question) -> Experiment<'static> {
-    let Question { number, asked, article_says, true_answer, run } = question;
-    let lead = format!(
-        "{number}. {asked}\n\nCommon answer, as one article gives it: {article_says}\n\
-         Correct answer: {true_answer}"
-    );
-    Experiment { name: format!("question-{number}"), lead, run }
+    let number = question.number;
+    let QuestionText { asked, common_answer, correct_answer, what_runs } = question.text();
+
+    let mut lead = vec![format!("{number}. {asked}"), format!("Common answer: {common_answer}")];
+    lead.push(format!("Correct answer: {}", correct_answer[0]));
+    lead.extend_from_slice(&correct_answer[1..]);
+
+    Experiment {
+        name: format!("question-{number}"),
+        lead: Box::new(move |_| lead.clone()),
+        what_runs,
+        run: &question.run,
+    }
 }

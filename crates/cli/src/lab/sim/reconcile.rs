@@ -2,12 +2,16 @@
 
 use serde_json::json;
 use tidings_lab::reconcile::{self, Measured};
+use tidings_lab::report::number::fixed;
 use tidings_proto::config::Reconciliation;
 use tidings_server::failure::Failure;
 use tidings_server::os::cpu_time;
 use tidings_sim::reconcile::{Cost, Difference, Lacks, Replicas};
 
-use crate::print_line;
+use crate::lab::prose::{paragraphs, what_runs};
+use crate::{counted, print_line};
+
+const WHAT_RUNS: &str = "The protocol's code, on a virtual network.";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -29,6 +33,9 @@ pub(crate) struct Flags {
     /// Seed of all randomness; equal seeds give equal results.
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
+    /// Also print the entries, the coded symbols and the CPU time.
+    #[arg(long)]
+    details: bool,
     /// Print one line of JSON.
     #[arg(long)]
     json: bool,
@@ -62,7 +69,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     let before = cpu_time();
     let cost = replicas.reconcile().map_err(Failure::Failed)?;
     let cpu_ms = (cpu_time() - before).as_secs_f64() * 1e3;
-    print_line(&if flags.json { json_line(&cost, cpu_ms) } else { text(&cost, cpu_ms) })
+    print_line(&if flags.json { json_line(&cost, cpu_ms) } else { text(flags, &cost, cpu_ms) })
 }
 
 fn print_page(keys: usize, seed: u64) -> Result<(), Failure> {
@@ -85,17 +92,47 @@ fn json_line(cost: &Cost, cpu_ms: f64) -> String {
         "round_trips": cost.round_trips, "cpu_ms": (cpu_ms * 10.0).round() / 10.0,
         "method": cost.method, "symbols": cost.symbols,
         "asker_lacked": cost.asker_lacked, "asked_lacked": cost.asked_lacked,
+        "what_runs": WHAT_RUNS,
     })
     .to_string()
 }
 
-fn text(cost: &Cost, cpu_ms: f64) -> String {
-    let Cost { bytes, metadata_bytes, round_trips, method, symbols, .. } = cost;
-    let Cost { asker_lacked, asked_lacked, .. } = cost;
+fn text(flags: &Flags, cost: &Cost, cpu_ms: f64) -> String {
+    let grouped = |count: u64| fixed(count as f64, 0);
+    let outcome = format!(
+        "Two replicas differed in {} of {}, and were in sync after {}. {}",
+        grouped(flags.diff as u64),
+        counted(grouped(flags.keys as u64), "key"),
+        counted(cost.round_trips, "round trip"),
+        how_found(cost),
+    );
+    let traffic = format!(
+        "They exchanged {} bytes, of which {} were metadata.",
+        grouped(cost.bytes),
+        grouped(cost.metadata_bytes),
+    );
+
+    let sentences = paragraphs(&[outcome, traffic, what_runs(WHAT_RUNS)]);
+    if !flags.details {
+        return format!("{sentences} Add --details for statistics.");
+    }
+
+    let Cost { asker_lacked, asked_lacked, symbols, .. } = cost;
     format!(
-        "in sync after {round_trips} round trips, method {method}\n\
-         the first replica received {asker_lacked} entries, the second {asked_lacked}\n\
-         {bytes} bytes in both directions; {metadata_bytes} of them are metadata\n\
-         {symbols} symbols, {cpu_ms:.1} ms of CPU on both sides"
+        "{sentences}\n\n\
+         the replica that asked received {asker_lacked} entries, the other {asked_lacked}\n\
+         {symbols} coded symbols, {cpu_ms:.1} ms of CPU on both sides"
     )
+}
+
+fn how_found(cost: &Cost) -> String {
+    let means = match cost.method {
+        "sum" => return "The fingerprints on their pings showed that.".to_owned(),
+        "single" => "The difference of their fingerprints identified the key",
+        "sketch" => "Coded symbols identified the keys",
+        "merkle" => "A comparison of Merkle trees identified the keys",
+        "digest" => "They compared version vectors, and sent what those did not cover",
+        other => unreachable!("no sync has the method {other}"),
+    };
+    format!("{means} (method {}).", cost.method)
 }

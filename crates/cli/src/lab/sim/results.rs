@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use tidings_lab::paper::{PAPERS, Paper};
-use tidings_lab::question::QUESTIONS;
+use tidings_lab::question::{QUESTIONS, QuestionText};
 use tidings_lab::report::table::{DIFFERS_MEANS, OriginKind, OriginTotals, Table, plain};
 use tidings_server::failure::Failure;
 use tidings_sim::work::Work;
@@ -84,10 +84,11 @@ fn page(out: &Path, name: &str) -> PathBuf {
 }
 
 fn paper_page(paper: &Paper, found: &Table) -> String {
-    let Paper { name, about, source, .. } = paper;
+    let Paper { name, about, source, what_runs, .. } = paper;
     let title = if found.title.is_empty() { about } else { found.title.as_str() };
     format!(
-        "# {}\n\n{}.\n\nBased on: {}.\nCommand: `tidings sim paper {name}`. \
+        "# {}\n\n{}.\n\nBased on: {}.\nWhat runs: {what_runs}\n\
+         Command: `tidings sim paper {name} --details`. \
          This page is written by `make results`, with {RELEASE}.\n\n{}\n{}",
         plain(title),
         plain(&sentence(about)),
@@ -112,23 +113,22 @@ fn questions_page(flags: &Flags, pictures: &mut BTreeSet<PathBuf>) -> Result<Str
         let found = flags.run_timed(&format!("question {number}"), &question.run)?;
         draw(&flags.out, &found, pictures)?;
         totals.add(&found.totals());
+
+        let QuestionText { asked, what_runs, .. } = question.text();
         let _ = write!(
             body,
-            "\n## {number}. {}\n\n**Common answer:** {}\n\n**Correct answer:** {}\n\n\
-             `tidings sim question {number}`\n\n{}",
-            plain(question.asked),
-            plain(question.article_says),
-            plain(question.true_answer),
+            "\n## {number}. {}\n\nWhat runs: {what_runs}\n\
+             Command: `tidings sim question {number} --details`.\n\n{}",
+            plain(asked),
             found.markdown(),
         );
     }
     Ok(format!(
-        "# Twenty questions, answered by experiments\n\nTwenty common questions about \
-         gossip, each answered by an experiment. This page is written by `make results`, \
-         with {RELEASE}.\n\n\
-         The \"common answers\" are those of one introductory article, retold in our own words. \
-         The column of that name has the number that the article gives or implies, and is never \
-         checked.\n\n{}{body}",
+        "# Twenty questions, answered by experiments\n\nThese are the measurements behind \
+         [the answers in the manual](../../docs/concepts/questions.md). This page is written by \
+         `make results`, with {RELEASE}.\n\n\
+         The column \"common answer\" has the number that the common answer gives or implies, and \
+         is never checked. *The core* is the protocol's code.\n\n{}{body}",
         summary(&totals),
     ))
 }

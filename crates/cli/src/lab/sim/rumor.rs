@@ -3,17 +3,22 @@
 use serde_json::json;
 use tidings_lab::epidemic::Mode;
 use tidings_lab::epidemic::rumor::{Interest, K_MAX, NODES_MAX, Outcomes, Rumor, Stop, sample};
+use tidings_lab::report::number::{brief, fixed, percent, show};
 use tidings_server::failure::Failure;
+use tidings_sim::statistics::Summary;
 
 use super::Effort;
-use crate::{print_line, table};
+use crate::lab::prose::{paragraphs, what_runs};
+use crate::{counted, print_line, table};
+
+const WHAT_RUNS: &str = "A model of rumor mongering, and not the protocol's code.";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
     /// push, pull or push-pull.
     #[arg(long, value_name = "MODE", default_value = "push", value_parser = mode)]
     mode: Mode,
-    /// When a site loses interest: only after contacts that already knew the update (feedback), or
+    /// When a node loses interest: only after contacts that already knew the update (feedback), or
     /// after any contact (blind).
     #[arg(long, value_name = "feedback|blind", default_value = "feedback")]
     interest: Interest,
@@ -24,7 +29,7 @@ pub(crate) struct Flags {
     #[arg(short, value_name = "K", default_value_t = 3)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(K_MAX)))]
     k: u32,
-    /// Number of sites.
+    /// Number of nodes.
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(2..=NODES_MAX))]
     nodes: u64,
@@ -32,20 +37,23 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "R", default_value_t = 2_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     runs: u64,
-    /// If two sites that both spread the update meet, only the smaller counter increases (needs
+    /// If two nodes that both spread the update meet, only the smaller counter increases (needs
     /// push-pull, feedback and counter).
     #[arg(long)]
     minimize: bool,
-    /// Announce the update first, and send it only to sites that request it.
+    /// Announce the update first, and send it only to nodes that request it.
     #[arg(long)]
     announce: bool,
-    /// Contacts that a site accepts per cycle [default: unlimited].
+    /// Contacts that a node accepts per round [default: unlimited].
     #[arg(long, value_name = "C", value_parser = clap::value_parser!(u32).range(1..))]
     connection_limit: Option<u32>,
-    /// Other sites that a refused site tries in the same cycle.
+    /// Other nodes that a refused node tries in the same round.
     #[arg(long, value_name = "H", default_value_t = 0, requires = "connection_limit")]
     #[arg(value_parser = clap::value_parser!(u32).range(0..=1_000))]
     hunt: u32,
+    /// Also print the statistics of the runs.
+    #[arg(long)]
+    details: bool,
     /// Print one line of JSON.
     #[arg(long)]
     json: bool,
@@ -66,7 +74,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     let found = flags.effort.work(false, |work| sample(&rumor, flags.runs as usize, work));
     let found = found
         .ok_or_else(|| Failure::Failed("stopped before the first run was complete".to_owned()))?;
-    print_line(&if flags.json { json_line(&found) } else { text(&found) })
+    print_line(&if flags.json { json_line(&found) } else { text(flags, &found) })
 }
 
 fn json_line(found: &Outcomes) -> String {
@@ -77,28 +85,46 @@ fn json_line(found: &Outcomes) -> String {
         "copies": copies.mean, "copies_se": copies.se,
         "t_ave": t_ave.mean, "t_ave_se": t_ave.se,
         "t_last": t_last.mean, "t_last_se": t_last.se,
-        "complete": complete, "runs": residue.runs,
+        "complete": complete, "runs": residue.runs, "what_runs": WHAT_RUNS,
     })
     .to_string()
 }
 
-fn text(found: &Outcomes) -> String {
-    let Outcomes { residue, traffic, copies, t_ave, t_last, complete } = found;
-    let row = |what: &str, s: &tidings_sim::statistics::Summary| {
-        vec![
-            what.to_owned(),
-            format!("{:.4e}", s.mean),
-            format!("{:.1e}", s.se),
-            format!("{:.4e}", s.sd),
-        ]
+fn text(flags: &Flags, found: &Outcomes) -> String {
+    let sentences = paragraphs(&[outcome(flags.nodes, found), what_runs(WHAT_RUNS)]);
+
+    match flags.details {
+        true => format!("{sentences}\n\n{}", statistics(found)),
+        false => format!("{sentences} Add --details for statistics."),
+    }
+}
+
+fn outcome(nodes: u64, found: &Outcomes) -> String {
+    let Outcomes { residue, traffic, t_last, complete, .. } = found;
+    format!(
+        "Until the nodes lost interest, an update cost {} per node and spread for {}, on average. \
+         It missed {} of the {} nodes, and reached them all in {} of {}.",
+        counted(brief(traffic.mean), "message"),
+        counted(brief(t_last.mean), "round"),
+        percent(residue.mean),
+        fixed(nodes as f64, 0),
+        fixed(complete * residue.runs as f64, 0),
+        counted(fixed(residue.runs as f64, 0), "run"),
+    )
+}
+
+fn statistics(found: &Outcomes) -> String {
+    let Outcomes { residue, traffic, copies, t_ave, t_last, .. } = found;
+    let row = |what: &str, summary: &Summary| {
+        vec![what.to_owned(), show(summary.mean), brief(summary.se), show(summary.sd)]
     };
+
     let rows = vec![
-        row("residue: share of sites that never receive it", residue),
-        row("traffic: updates sent or announced per site", traffic),
-        row("copies: complete updates sent per site", copies),
-        row("t_ave: cycles until a site receives it, on average", t_ave),
-        row("t_last: cycles until the last site receives it", t_last),
+        row("residue: share of nodes that never receive it", residue),
+        row("traffic: updates sent or announced per node", traffic),
+        row("copies: complete updates sent per node", copies),
+        row("t_ave: rounds until a node receives it, on average", t_ave),
+        row("t_last: rounds until the last node receives it", t_last),
     ];
-    let shown = table(&["", "MEAN", "SE", "SD"], rows);
-    format!("{shown}\n\n{} runs, {:.2} % of them reached all sites", residue.runs, complete * 100.0)
+    table(&["", "MEAN", "SE", "SD"], rows)
 }

@@ -1,14 +1,17 @@
-//! Prints tables of results as text or JSON, and writes their charts.
+//! Prints the result of a paper or a question as text or JSON, and writes its charts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use tidings_lab::report::table::{DIFFERS_MEANS, Origin, Row, RowVerdict, Table, Tolerance};
+use tidings_lab::report::table::{
+    DIFFERS_MEANS, Origin, OriginKind, Row, RowVerdict, Table, Tolerance,
+};
 use tidings_server::failure::Failure;
 use tidings_sim::work::Work;
 
 use super::Effort;
+use crate::lab::prose::{paragraphs, what_runs};
 use crate::{print, print_line, table};
 
 /// Options of commands that run one experiment or all.
@@ -25,6 +28,9 @@ pub(super) struct OutputFlags {
     /// Deprecated: this is the default.
     #[arg(long = "no-charts", hide = true, conflicts_with = "charts")]
     _no_charts: bool,
+    /// Also print each measurement with its check and its method, as after a failed check.
+    #[arg(long)]
+    details: bool,
     /// Print one JSON object per row, and a summary at the end.
     #[arg(long)]
     json: bool,
@@ -33,9 +39,26 @@ pub(super) struct OutputFlags {
 /// An experiment with the name that appears in its rows.
 pub(super) struct Experiment<'a> {
     pub(super) name: String,
-    /// Text above the table.
-    pub(super) lead: String,
+    /// The paragraphs with which the output begins.
+    pub(super) lead: Box<dyn Fn(&Table) -> Vec<String> + 'a>,
+    /// Whether the protocol's code or a model runs.
+    pub(super) what_runs: String,
     pub(super) run: &'a dyn Fn(&Work<'_>) -> Table,
+}
+
+/// How much of a result is printed.
+#[derive(Clone, Copy)]
+enum Extent {
+    Sentences,
+    Details,
+    /// The run was stopped, so its rows are all that it has.
+    Unfinished,
+}
+
+impl Extent {
+    fn of_finished(found: &Table, asked: Extent) -> Extent {
+        if found.passed() { asked } else { Extent::Details }
+    }
 }
 
 impl OutputFlags {
@@ -47,7 +70,11 @@ impl OutputFlags {
                 let found = (one.run)(work);
                 (found, work.stopped())
             });
-            self.show(one, &found)?;
+            let asked = if self.details { Extent::Details } else { Extent::Sentences };
+            let extent =
+                if stopped { Extent::Unfinished } else { Extent::of_finished(&found, asked) };
+
+            self.show(one, &found, extent)?;
             if stopped {
                 return Err(Failure::Failed(format!("{}: stopped before the end", one.name)));
             }
@@ -61,14 +88,14 @@ impl OutputFlags {
         }
     }
 
-    fn show(&self, one: &Experiment<'_>, found: &Table) -> Result<(), Failure> {
+    fn show(&self, one: &Experiment<'_>, found: &Table, extent: Extent) -> Result<(), Failure> {
         let charts = match &self.charts {
             Some(dir) => write_charts(dir, found)?,
             None => Vec::new(),
         };
         match self.json {
-            true => print(json_lines(&one.name, found, &charts).as_bytes()),
-            false => print_line(&text(one, found, &charts)),
+            true => print(json_lines(one, found, &charts).as_bytes()),
+            false => print_line(&text(one, found, &charts, extent)),
         }
     }
 }
@@ -91,16 +118,48 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), Failure> {
         .map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))
 }
 
-fn text(one: &Experiment<'_>, found: &Table, charts: &[PathBuf]) -> String {
+fn text(one: &Experiment<'_>, found: &Table, charts: &[PathBuf], extent: Extent) -> String {
+    let mut opening = (one.lead)(found);
+    opening.push(what_runs(&one.what_runs));
+    opening.push(match extent {
+        Extent::Sentences => format!("{} Add --details for the measurements.", verdict(found)),
+        Extent::Details => verdict(found),
+        Extent::Unfinished => "The run was stopped. These are its measurements so far.".to_owned(),
+    });
+
+    let opening = paragraphs(&opening);
+    let charts: String = charts.iter().map(|path| format!("chart: {}\n", path.display())).collect();
+    match extent {
+        Extent::Sentences => format!("{opening}\n{charts}"),
+        Extent::Details => format!("{opening}\n\n{}{charts}\n{}", rows(found), totals_text(found)),
+        Extent::Unfinished => format!("{opening}\n\n{}{charts}", rows(found)),
+    }
+}
+
+/// Says how the checks ended, and how many expected values are no paper's.
+fn verdict(found: &Table) -> String {
+    let totals = found.totals();
+    let all = totals.all();
+    let checks = all.checked();
+
+    let outcome = match (all.failed, all.differing) {
+        (0, 0) => format!("This run has passed all {checks} checks."),
+        (0, differing) => format!(
+            "This run has failed no check, but differs from the paper in {differing} of {checks}."
+        ),
+        (failed, _) => format!("This run has failed {failed} of its {checks} checks."),
+    };
+    match totals.sum(OriginKind::is_ours).checked() {
+        own if own == checks => format!("{outcome} The expected values are this project's own."),
+        own => format!("{outcome} In {own} of them, the expected value is this project's own."),
+    }
+}
+
+/// The table, and the notes on its method.
+fn rows(found: &Table) -> String {
     let (header, rows) = found.grid();
-    let mut text = format!("{}\n\n{}\n\n", one.lead, table(&header, rows));
-    for note in &found.notes {
-        text.push_str(&format!("{note}\n"));
-    }
-    for chart in charts {
-        text.push_str(&format!("chart: {}\n", chart.display()));
-    }
-    text + &totals_text(found)
+    let notes: Vec<String> = found.notes.iter().map(|note| format!("- {note}")).collect();
+    format!("{}\n\n{}\n", table(&header, rows), paragraphs(&notes))
 }
 
 /// One line for each origin, and then the verdict of the experiment.
@@ -110,7 +169,7 @@ fn totals_text(found: &Table) -> String {
 
     let mut text = String::new();
     if all.differing > 0 {
-        text.push_str(&format!("{DIFFERS_MEANS}\n"));
+        text.push_str(&format!("{}\n\n", paragraphs(&[DIFFERS_MEANS.to_owned()])));
     }
 
     text.push_str("Checked rows, by the origin of the expected value:\n");
@@ -127,7 +186,8 @@ fn totals_text(found: &Table) -> String {
     }
 }
 
-fn json_lines(name: &str, found: &Table, charts: &[PathBuf]) -> String {
+fn json_lines(one: &Experiment<'_>, found: &Table, charts: &[PathBuf]) -> String {
+    let name = &one.name;
     let mut lines: Vec<String> = found.rows.iter().map(|r| json_row(name, r).to_string()).collect();
 
     let totals = found.totals();
@@ -143,7 +203,8 @@ fn json_lines(name: &str, found: &Table, charts: &[PathBuf]) -> String {
     let charts: Vec<String> = charts.iter().map(|c| c.display().to_string()).collect();
     let summary = json!({"name": name, "title": found.title, "rows": found.rows.len(),
         "bars": all.checked(), "passed": all.passed, "differs": all.differing, "failed": all.failed,
-        "origins": origins, "verdict": verdict, "charts": charts, "notes": found.notes});
+        "origins": origins, "verdict": verdict, "charts": charts, "notes": found.notes,
+        "what_runs": one.what_runs});
     lines.push(json!({ "summary": summary }).to_string());
     lines.join("\n") + "\n"
 }
@@ -187,14 +248,30 @@ mod tests {
         Table { title: "T".to_owned(), notes: vec!["A note.".to_owned()], rows, charts: vec![] }
     }
 
-    #[test]
-    fn text_shows_the_origins_and_counts_by_them() {
-        let one = Experiment {
+    fn experiment() -> Experiment<'static> {
+        Experiment {
             name: "n".to_owned(),
-            lead: "Lead.".to_owned(),
+            lead: Box::new(|_| vec!["Lead.".to_owned()]),
+            what_runs: "A model.".to_owned(),
             run: &|_| Table::default(),
-        };
-        let text = text(&one, &found(), &[PathBuf::from("c/a.svg")]);
+        }
+    }
+
+    #[test]
+    fn a_stopped_run_shows_its_rows_and_no_verdict() {
+        let passing = Table { rows: found().rows[..1].to_vec(), ..found() };
+        let text = text(&experiment(), &passing, &[], Extent::Unfinished);
+
+        assert!(text.contains("was stopped") && text.contains("2.25 ± 0.10"), "{text}");
+        assert!(!text.contains("PASS:") && !text.contains("passed"), "{text}");
+    }
+
+    #[test]
+    fn a_failed_check_shows_the_origins_and_counts_by_them() {
+        let extent = Extent::of_finished(&found(), Extent::Sentences);
+        let text = text(&experiment(), &found(), &[PathBuf::from("c/a.svg")], extent);
+        let opening = "Lead.\n\nWhat runs: A model.\n\nThis run has failed 1 of its 3 checks";
+        assert!(text.starts_with(opening), "{text}");
 
         let rows = "what paper common answer ours accepted origin verdict\n\
                     x     2.25 ± 0.10  2 ± 0.5  our simulation                     PASS\n\
@@ -202,7 +279,8 @@ mod tests {
                     x  7  9.00 ± 0.10  ≤ 8      our target                         FAIL";
         let squeezed = |t: &str| t.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(squeezed(&text).contains(&squeezed(rows)), "{text}");
-        assert!(text.contains(&format!("A note.\nchart: c/a.svg\n{DIFFERS_MEANS}\n")), "{text}");
+        let notes = format!("- A note. chart: c/a.svg {DIFFERS_MEANS}");
+        assert!(squeezed(&text).contains(&notes), "{text}");
 
         let totals = "  printed in a paper: 1 differs\n  our simulation: 1 passes\n  \
                       our target: 1 fails\n\
@@ -212,7 +290,7 @@ mod tests {
 
     #[test]
     fn json_keeps_its_fields_and_gives_only_a_papers_value_as_paper() {
-        let lines: Vec<Value> = json_lines("n", &found(), &[])
+        let lines: Vec<Value> = json_lines(&experiment(), &found(), &[])
             .lines()
             .map(|line| serde_json::from_str(line).expect("JSON on one line"))
             .collect();
@@ -230,6 +308,7 @@ mod tests {
 
         let expected = json!({"name": "n", "title": "T", "rows": 3, "bars": 3, "passed": 1,
             "differs": 1, "failed": 1, "verdict": "FAIL", "charts": [], "notes": ["A note."],
+            "what_runs": "A model.",
             "origins": {
                 "paper_printed": {"passed": 0, "differs": 1, "failed": 0},
                 "own_simulation": {"passed": 1, "differs": 0, "failed": 0},
