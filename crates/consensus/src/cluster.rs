@@ -45,6 +45,12 @@ pub trait Cluster: Send + Sync + 'static {
     fn offer(&self, voter: Option<VoterId>) -> Later<'_, Result<(), String>>;
     /// Announces that this node is about to leave for good, or takes that back.
     fn announce_retirement(&self, retires: bool) -> Later<'_, Result<(), String>>;
+    /// Whether the ring of the store has a member of this name.
+    fn is_replica(&self, name: &str) -> bool;
+    /// Announces that an operator has removed a member. Gossip lists it like one that was stopped.
+    fn announce_removal<'a>(&'a self, name: &'a str) -> Later<'a, Result<(), String>>;
+    /// Whether some node announces the removal of this member, which has not run since.
+    fn was_removed<'a>(&'a self, name: &'a str) -> Later<'a, bool>;
     /// Stores a record durably for `Settings::remembered` at the next start. Without a data
     /// directory, it does nothing.
     fn remember(&self, record: Vec<u8>) -> Later<'_, Result<(), String>>;

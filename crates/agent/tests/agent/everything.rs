@@ -1,5 +1,7 @@
 //! Tests `tidings backup` and `tidings restore`.
 
+mod lost_voters;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

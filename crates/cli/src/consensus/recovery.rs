@@ -75,9 +75,28 @@ pub(super) fn recover(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.output.json { print_json(&json) } else { print_line(&report(&read_json(&json)?)) }
 }
 
-/// Founds the first log of a new cluster from a backup.
-pub(crate) fn restore(agent: &Client, path: &Path, voters: &[String]) -> Result<(), Failure> {
-    let done: Recovered = read_json(&found(agent, "force=false", voters, read(path)?)?)?;
+/// What the log of a restore takes the place of.
+#[derive(Clone, Copy)]
+pub(crate) enum Replaces {
+    Nothing,
+    LostLog,
+    /// What an interrupted restore has left, which may have a quorum by now.
+    UnfinishedLog,
+}
+
+/// Founds a log from the file of a whole backup.
+pub(crate) fn restore(
+    agent: &Client,
+    path: &Path,
+    voters: &[String],
+    replaces: Replaces,
+) -> Result<(), Failure> {
+    let query = match replaces {
+        Replaces::Nothing => "force=false",
+        Replaces::LostLog => "force=false&restoring",
+        Replaces::UnfinishedLog => "force=true&restoring",
+    };
+    let done: Recovered = read_json(&found(agent, query, voters, read(path)?)?)?;
     print_line(&format!(
         "restored {}\n{}",
         counted(done.status.keys, "strong key"),

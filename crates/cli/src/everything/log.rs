@@ -1,4 +1,4 @@
-//! The Raft log in a whole backup. A restore founds a log where there is none, and replaces none.
+//! The Raft log in a whole backup. A restore founds a log where there is none, or it is lost.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use tidings_server::failure::Failure;
 
 use super::{Cluster, Restore, Step, folder};
 use crate::client::Client;
-use crate::consensus::recovery;
+use crate::consensus::recovery::{self, Replaces};
 use crate::{block_on, read_json};
 
 pub(super) fn save(agent: &Client, folder: &Path) -> Result<Log, Failure> {
@@ -36,7 +36,20 @@ pub(super) fn plan<'a>(
     if cluster.has_log {
         return check_fit(&status(agent)?, saved, &path).map(|()| Vec::new());
     }
-    let voters = if flags.voters.is_empty() { &saved.voters } else { &flags.voters };
+    Ok(vec![create(agent, saved, flags, Replaces::Nothing)])
+}
+
+pub(super) fn voters<'a>(saved: &'a Log, flags: &'a Restore) -> &'a [String] {
+    if flags.voters.is_empty() { &saved.voters } else { &flags.voters }
+}
+
+pub(super) fn create<'a>(
+    agent: &'a Client,
+    saved: &'a Log,
+    flags: &'a Restore,
+    replaces: Replaces,
+) -> Step<'a> {
+    let (path, voters) = (flags.folder.join(CONSENSUS_FILE), voters(saved, flags));
     let advise = |failure| match failure {
         Failure::Misuse(why) => {
             Failure::Misuse(format!("{why}; `tidings restore --voter NAME` chooses other voters"))
@@ -44,7 +57,7 @@ pub(super) fn plan<'a>(
         other => other,
     };
     let title = format!("create the Raft log with the voters {}", voters.join(", "));
-    Ok(vec![Step::new(&title, move || recovery::restore(agent, &path, voters).map_err(advise))])
+    Step::new(&title, move || recovery::restore(agent, &path, voters, replaces).map_err(advise))
 }
 
 /// A log that stays gets its keys from the snapshot. Without their prefix, they would go to gossip.
@@ -67,6 +80,6 @@ fn check_fit(present: &Status, saved: &Log, path: &Path) -> Result<(), Failure> 
     })
 }
 
-fn status(agent: &Client) -> Result<Status, Failure> {
+pub(super) fn status(agent: &Client) -> Result<Status, Failure> {
     read_json(&block_on(agent.get("/v1/tidings/consensus"))?)
 }

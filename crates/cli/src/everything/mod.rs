@@ -4,11 +4,15 @@ mod acl;
 mod folder;
 #[cfg(feature = "consensus")]
 mod log;
+#[cfg(feature = "consensus")]
+mod recovery;
 mod restore;
 #[cfg(feature = "store")]
 mod ring;
 mod save;
 mod series;
+#[cfg(feature = "consensus")]
+mod survivors;
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -33,7 +37,8 @@ pub(crate) struct Restore {
     /// A folder that `tidings backup` wrote. If it has several backups from --keep, the newest is
     /// restored.
     folder: PathBuf,
-    /// A voter for a cluster that has no Raft log yet; may be repeated [default: as in the backup].
+    /// A voter for a cluster whose Raft log is lost, or that has none yet; may be repeated
+    /// [default: as in the backup].
     #[arg(long = "voter", value_name = "NAME")]
     voters: Vec<String>,
     /// Only check the folder. This needs no agent.
@@ -69,6 +74,21 @@ fn with_rights(failure: Failure, rights: &str) -> Failure {
         }
         other => other,
     }
+}
+
+/// A path as part of a command that the user is told to run.
+#[cfg(feature = "consensus")]
+fn typed(path: &std::path::Path) -> String {
+    let text = path.to_string_lossy();
+    let parts = text.split('/').map(tidings_proto::base::shell::word);
+    Vec::from_iter(parts).join("/")
+}
+
+/// All that a restore will do.
+struct Plan<'a> {
+    steps: Vec<Step<'a>>,
+    /// What the steps do to keys that clients may have written, which the user has to confirm.
+    effect: Option<String>,
 }
 
 /// One part of a restore. All are planned before the first one runs.

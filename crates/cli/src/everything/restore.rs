@@ -5,9 +5,10 @@ use std::io::{IsTerminal, stdin};
 use tidings_server::backup::manifest::{Manifest, SNAPSHOT_FILE};
 use tidings_server::failure::Failure;
 
-use super::{Cluster, Restore, Step, check_build, folder, unfinished};
+use super::{Cluster, Plan, Restore, Step, check_build, folder, unfinished};
 use crate::client::Client;
-use crate::{agree, backup, origin, print_line, timestamp, warn};
+use crate::progress::Progress;
+use crate::{agree, backup, block_on, origin, print_line, timestamp, warn};
 
 pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
     let untouched = |failure: Failure| failure.after("nothing was restored");
@@ -21,11 +22,12 @@ pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
         let files = Vec::from_iter(manifest.files().map(|(name, _)| name)).join(", ");
         return print_line(&format!("The {backup} is complete: {files}."));
     }
-    let cluster = Cluster::of(agent).map_err(untouched)?;
+    let cluster = survey(agent, &manifest).map_err(untouched)?;
     origin::compare(&manifest, &cluster.name);
-    let steps = plan(agent, &cluster, &manifest, flags).map_err(untouched)?;
-    if !flags.yes && (cluster.has_log || cluster.has_ring || backup::has_data(agent)?) {
-        ask(&cluster, &backup)?;
+    let Plan { steps, effect } =
+        plan(agent, &cluster, &manifest, flags, &backup).map_err(untouched)?;
+    if let Some(effect) = effect.filter(|_| !flags.yes) {
+        ask(&effect)?;
     }
     let count = steps.len();
     for (number, Step { title, run }) in (1..).zip(steps) {
@@ -36,14 +38,39 @@ pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
     print_line(&format!("The {backup} is restored."))
 }
 
+/// New voters that have just met surviving members may not know the old log and ring yet. They
+/// would pass for a new cluster, and the restore would write over the surviving gossip keys.
+fn survey(agent: &Client, manifest: &Manifest) -> Result<Cluster, Failure> {
+    let cluster = Cluster::of(agent)?;
+    let lacks_log = manifest.consensus.is_some() && !cluster.has_log;
+    let lacks_ring = manifest.store.is_some() && !cluster.has_ring;
+    if !lacks_log && !lacks_ring {
+        return Ok(cluster);
+    }
+
+    let patient = agent.patient();
+    let agreement = patient.get("/v1/tidings/agreement?timeout=15s");
+    // A member that never answers must not prevent the restore of a new cluster.
+    if block_on(Progress::new().during("syncing with the members", agreement)).is_err() {
+        warn("this agent is not in sync with all members: `tidings status --wait` names them");
+    }
+    Cluster::of(agent)
+}
+
 /// The ring needs a log, the store a ring, and the strong keys of the snapshot need their prefixes.
 fn plan<'a>(
     agent: &'a Client,
     cluster: &Cluster,
     manifest: &'a Manifest,
     flags: &'a Restore,
-) -> Result<Vec<Step<'a>>, Failure> {
+    backup: &str,
+) -> Result<Plan<'a>, Failure> {
     check_build(manifest.consensus.is_some(), manifest.store.is_some())?;
+    #[cfg(feature = "consensus")]
+    if let Some(plan) = super::recovery::plan(agent, cluster, manifest, flags, backup)? {
+        return Ok(plan);
+    }
+
     if !flags.voters.is_empty() && (cluster.has_log || manifest.consensus.is_none()) {
         warn("--voter has no effect, because this restore founds no Raft log");
     }
@@ -56,17 +83,19 @@ fn plan<'a>(
         vec![Step::new("write the keys, flags and policies of the snapshot", snapshot)],
         super::acl::plan(agent, manifest, &flags.folder)?,
     ];
-    Ok(parts.into_iter().flatten().collect())
-}
 
-fn ask(cluster: &Cluster, backup: &str) -> Result<(), Failure> {
+    let is_in_use = cluster.has_log || cluster.has_ring || !flags.yes && backup::has_data(agent)?;
     let effect = format!(
         "The cluster {:?} is in use. Each key in the {backup} gets its saved value, and other keys \
          stay.",
         cluster.name
     );
+    Ok(Plan { steps: parts.into_iter().flatten().collect(), effect: is_in_use.then_some(effect) })
+}
+
+fn ask(effect: &str) -> Result<(), Failure> {
     match stdin().is_terminal() {
-        true => agree(&effect),
+        true => agree(effect),
         false => Err(Failure::Misuse(format!("{effect} Confirm it with --yes."))),
     }
 }

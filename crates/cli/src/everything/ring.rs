@@ -1,14 +1,19 @@
-//! The store in a whole backup. A restore makes the first ring where there is none.
+//! The store in a whole backup. A restore makes a ring where there is none, or all replicas are lost.
 
 use std::path::Path;
 
-use tidings_server::api::ring::{Plan, Status};
+use tidings_proto::base::shell::word;
+use tidings_server::api::consensus::Absence;
+use tidings_server::api::ring::{Member, Plan, Status};
 use tidings_server::backup::manifest::{Manifest, STORE_FILE, Store};
 use tidings_server::failure::Failure;
 
-use super::{Cluster, Step, folder};
-use crate::client::Client;
+use super::recovery::{self, Attempt};
+use super::{Cluster, Step, folder, typed};
+use crate::client::{Client, segment};
+use crate::flags::Json;
 use crate::progress::Progress;
+use crate::ring::waiting;
 use crate::store::backup;
 use crate::{block_on, plain, read_json, warn};
 
@@ -30,13 +35,9 @@ pub(super) fn plan<'a>(
     let Some(Store { copies, databases, ordering, linearizable, .. }) = manifest.store else {
         return Ok(Vec::new());
     };
-    let write = || backup::restore(agent, &folder.join(STORE_FILE), false);
-    let write = Step::new("write the keys of the store", write);
+    let write = write_keys(agent, folder);
     if cluster.has_ring {
-        return match status(agent)?.why_no_quorum() {
-            Some(why) => Err(Failure::Failed(plain(&why))),
-            None => Ok(vec![write]),
-        };
+        return check_quorum(&status(agent)?, folder).map(|()| vec![write]);
     }
     let plan: Plan = read_json(&block_on(agent.get(&format!("{ROUTE}/plan?copies={copies}")))?)?;
     let members = Vec::from_iter(plan.members.into_iter().map(|it| it.name)).join(", ");
@@ -48,16 +49,120 @@ pub(super) fn plan<'a>(
         (plan.linearizable != linearizable).then(|| format!("&linearizable={linearizable}"));
     let choices = String::from_iter([databases, ordering, linearizable].into_iter().flatten());
     let query = format!("copies={copies}{choices}");
-    Ok(vec![Step::new(&title, move || commit(agent, &query)), write])
+    Ok(vec![Step::new(&title, move || commit(agent, &query).map(drop)), write])
 }
 
-fn commit(agent: &Client, query: &str) -> Result<(), Failure> {
-    let (agent, path) = (agent.patient(), format!("{ROUTE}/commit?{query}"));
-    let json = block_on(Progress::new().during("committing", agent.put(&path, "")))?;
-    for warning in read_json::<Plan>(&json)?.warnings {
-        warn(&plain(&warning));
+/// The steps for a ring whose Raft log is lost. `log_alone` is the command that recovers only that.
+pub(super) fn plan_recovery<'a>(
+    agent: &'a Client,
+    folder: &'a Path,
+    attempt: Attempt,
+    log_alone: &str,
+) -> Result<Vec<Step<'a>>, Failure> {
+    let ring = status(agent)?;
+    let write = write_keys(agent, folder);
+    if is_lost(&ring) {
+        let plan = block_on(agent.get(&format!("{ROUTE}/plan?{}", replacement(&ring))))?;
+        let mut members = read_json::<Plan>(&plan)?.members;
+        members.retain(|member| member.partitions_after > 0);
+
+        let names = Vec::from_iter(members.into_iter().map(|member| member.name)).join(", ");
+        let title = format!("make the ring of the store with {names}");
+        return Ok(vec![Step::new(&title, || replace(agent)), write]);
+    }
+
+    match attempt {
+        Attempt::Repeated if ring.step.is_some() => {
+            Ok(vec![Step::new("wait for the ring of the store", || settle(agent, None)), write])
+        }
+        Attempt::Repeated => check_quorum(&ring, folder).map(|()| vec![write]),
+        Attempt::First => Err(Failure::Failed(plain(&why_not_lost(&ring, log_alone)))),
+    }
+}
+
+fn write_keys<'a>(agent: &'a Client, folder: &'a Path) -> Step<'a> {
+    let write = || backup::restore(agent, &folder.join(STORE_FILE), false);
+    Step::new("write the keys of the store", write)
+}
+
+fn check_quorum(ring: &Status, folder: &Path) -> Result<(), Failure> {
+    let Some(why) = ring.why_no_quorum() else { return Ok(()) };
+    let removals = down(ring).map(|member| format!(" --remove {}", word(&member.name)));
+    let commit = format!("`tidings ring commit{} --force`", String::from_iter(removals));
+
+    let way_out = match ring.remedy {
+        Some(_) => String::new(),
+        None => format!("; start them, or give up the writes that only they had with {commit}"),
+    };
+    Err(Failure::Failed(plain(&format!(
+        "{why}{way_out}. Then repeat the restore, or write only the keys of the store with \
+         `tidings store restore {}`",
+        typed(&folder.join(STORE_FILE))
+    ))))
+}
+
+fn is_lost(ring: &Status) -> bool {
+    ring.members.iter().all(|member| recovery::has_nothing(member.absence))
+}
+
+fn why_not_lost(ring: &Status, log_alone: &str) -> String {
+    let log_alone = format!("{log_alone}, and then `tidings ring status`");
+    if let Some(Member { name, .. }) = ring.members.iter().find(|member| member.report.is_some()) {
+        return format!(
+            "the Raft log is lost, but {name:?} still has its part of the store, which may be \
+             newer than the backup: run {log_alone}"
+        );
+    }
+
+    let doubts = ring.members.iter().map(|member| recovery::Doubt {
+        name: &member.name,
+        trouble: member.silent.as_deref(),
+        absence: member.absence,
+    });
+    recovery::explain(doubts, "the store", &log_alone).expect("some member may have its data")
+}
+
+/// The members that are down and have no successor of their name, which a commit would put in place.
+fn down(ring: &Status) -> impl Iterator<Item = &Member> {
+    let is_down = |member: &&Member| member.absence.is_some_and(|why| why != Absence::Wiped);
+    ring.members.iter().filter(is_down)
+}
+
+/// The query of the change that gives up all present members.
+fn replacement(ring: &Status) -> String {
+    let removals = down(ring).map(|member| format!("&remove={}", segment(&member.name)));
+    format!("force=true{}", String::from_iter(removals))
+}
+
+fn replace(agent: &Client) -> Result<(), Failure> {
+    // If the members were lost while a change was switching, the first commit only ends that one.
+    for round in 0..2 {
+        let ring = status(agent)?;
+        match is_lost(&ring) {
+            true => settle(agent, Some(&commit(agent, &replacement(&ring))?))?,
+            false if round > 0 => break,
+            false => {
+                let text = "a member of the store may have returned: see `tidings ring status`";
+                return Err(Failure::Failed(text.to_owned()));
+            }
+        }
     }
     Ok(())
+}
+
+fn settle(agent: &Client, committed: Option<&Plan>) -> Result<(), Failure> {
+    // With JSON, it prints only warnings. Its other lines are about keys that move.
+    block_on(waiting::until_settled(agent, committed, &Json { json: true }))
+}
+
+fn commit(agent: &Client, query: &str) -> Result<Plan, Failure> {
+    let (agent, path) = (agent.patient(), format!("{ROUTE}/commit?{query}"));
+    let json = block_on(Progress::new().during("committing", agent.put(&path, "")))?;
+    let plan: Plan = read_json(&json)?;
+    for warning in &plan.warnings {
+        warn(&plain(warning));
+    }
+    Ok(plan)
 }
 
 fn status(agent: &Client) -> Result<Status, Failure> {

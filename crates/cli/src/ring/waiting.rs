@@ -16,7 +16,7 @@ use crate::{plain, print_line, read_json};
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 /// `committed` is the plan that has begun the change, if this command has done that.
-pub(super) async fn until_settled(
+pub(crate) async fn until_settled(
     agent: &Client,
     committed: Option<&Plan>,
     output: &Json,

@@ -40,6 +40,14 @@ pub struct VoterStatus {
 impl VoterStatus {
     /// The trouble of a voter that cannot be reached.
     pub const SILENT: &str = "does not answer";
+    pub(crate) const LOST: &str = "has lost its Raft log";
+    pub(crate) const COPIED: &str = "has lost its Raft log: it was a copy";
+
+    /// Whether it has answered that its files are gone or corrupt. Copied ones can be taken back.
+    pub fn is_wiped(&self) -> bool {
+        let trouble = self.trouble.as_deref().unwrap_or_default();
+        trouble.starts_with(Self::LOST) && !trouble.starts_with(Self::COPIED)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -42,7 +42,8 @@ pub(super) fn without_leader(directory: &Directory, greeted: &[Greeted]) -> Stri
             .to_owned();
     }
     let usable = answers().filter(|(_, hello)| matches!(hello.voter, Some(Ok(_))));
-    let names = joined(usable.map(|(name, _)| name).take(directory.voters.len()));
+    let usable = Vec::from_iter(usable.map(|(name, _)| name).take(directory.voters.len()));
+    let names = joined(usable.iter().copied());
     let has_copy = |hello: &Hello| {
         hello
             .copy
@@ -57,9 +58,13 @@ pub(super) fn without_leader(directory: &Directory, greeted: &[Greeted]) -> Stri
     } else if answers().any(|(_, hello)| hello.loss.0 == Some(Loss::Copied)) {
         format!("the voters have set their copied files aside: {TAKE_BACK}")
     } else {
+        let flags = usable.iter().map(|name| format!(" --voter {}", shell::word(name)));
         format!(
-            "no voter that answers has the Raft log: run `tidings consensus recover --from BACKUP \
-             {names}`, or without a backup `tidings consensus recover --empty {names}`"
+            "no voter that answers has the Raft log: run `tidings restore FOLDER{}` with a backup. \
+             If the store has survived, run `tidings consensus recover --from \
+             FOLDER/consensus.backup {names}` instead, or without a backup `tidings consensus \
+             recover --empty {names}`",
+            String::from_iter(flags)
         )
     }
 }

@@ -94,9 +94,17 @@ impl Consensus {
     /// An operator has removed a member. If it is a voter, a spare takes its place, also one that
     /// starts later. This waits only briefly for that, and the work goes on afterwards.
     pub async fn replace_removed(&self, name: String) {
-        if !self.0.is_removed_voter(&name) {
+        let is_voter = self.0.is_removed_voter(&name);
+        if is_voter || self.0.cluster.is_replica(&name) {
+            let announced = timeout(REMOVAL_WAIT, self.0.cluster.announce_removal(&name)).await;
+            if let Err(error) = announced.unwrap_or_else(|late| Err(late.to_string())) {
+                tracing::warn!("a restore will not know that {name:?} was removed: {error}");
+            }
+        }
+        if !is_voter {
             return;
         }
+
         let (shared, (done, ended)) = (self.0.clone(), oneshot::channel::<()>());
         self.spawn(async move {
             let (mut done, end) = (Some(done), Instant::now() + shared.replace_after);
@@ -113,6 +121,11 @@ impl Consensus {
         if timeout(REMOVAL_WAIT, ended).await.is_err() {
             tracing::info!("a spare is still catching up: see `tidings consensus status`");
         }
+    }
+
+    /// Whether an operator has removed this voter or member of the store since it last ran.
+    pub async fn was_removed(&self, name: &str) -> bool {
+        self.0.cluster.was_removed(name).await
     }
 }
 

@@ -205,11 +205,9 @@ fn rows(
 /// The files that were set aside are named after the new id.
 fn lost(new: VoterId, loss: Option<&Loss>) -> String {
     match loss {
-        None => "has lost its Raft log".to_owned(),
-        Some(Loss::Copied) => {
-            format!("has lost its Raft log: it was a copy, and is kept as *.old-{new}")
-        }
-        Some(Loss::Damaged { reason }) => format!("has lost its Raft log: {reason}"),
+        None => VoterStatus::LOST.to_owned(),
+        Some(Loss::Copied) => format!("{}, and is kept as *.old-{new}", VoterStatus::COPIED),
+        Some(Loss::Damaged { reason }) => format!("{}: {reason}", VoterStatus::LOST),
     }
 }
 

@@ -14,7 +14,7 @@ use tidings_consensus::access::{Secret, for_client};
 use tidings_consensus::model::{Bytes, Prefix, Role, Status, VoterStatus};
 use tidings_consensus::{Consensus, Error};
 use tidings_server::acl::Resource::Operator;
-use tidings_server::api::consensus::{self as api, BACKUP_BYTES_MAX, SALVAGED_FROM};
+use tidings_server::api::consensus::{self as api, Absence, BACKUP_BYTES_MAX, SALVAGED_FROM};
 use tidings_server::api::status::Consensus as Summary;
 use tidings_server::config::strong::{self, ALL_KEYS, PREFIX_EXPECTED};
 use tidings_server::text;
@@ -31,6 +31,10 @@ const UPLOAD_TIME_MAX: Duration = Duration::from_secs(3600);
 /// How long the status with `?brief` waits for a voter, and how long it is reused.
 const BRIEF_WAIT: Duration = Duration::from_millis(850);
 const BRIEF_REUSE: Duration = Duration::from_secs(1);
+/// This gossip key exists while `tidings restore` replaces a lost log. Once the log and the ring
+/// work again, nothing else tells a repetition of that command from an ordinary restore.
+const RESTORING_KEYSPACE: &str = "tidings-recovery";
+const RESTORING_KEY: &str = "restoring";
 
 /// The last status with `?brief`, and when it came. Viewers wait here while one of them asks.
 type Brief = Arc<Mutex<Option<(Result<Status, Error>, Instant)>>>;
@@ -47,6 +51,7 @@ pub(super) fn routes() -> Routes {
         .put("/v1/tidings/consensus/voters", Need::Write(Operator), set_voters)
         .get("/v1/tidings/consensus/backup", Need::Backup, backup)
         .put("/v1/tidings/consensus/recover", Need::Restore, recover)
+        .delete("/v1/tidings/consensus/recover", Need::Restore, end_restoring)
         .put("/v1/tidings/consensus/allow-locks", Need::Write(Operator), allow_locks)
 }
 
@@ -56,7 +61,7 @@ async fn status(
     query: Query,
 ) -> Result<Response, ApiError> {
     if !switch(&query, "brief")? {
-        return json(&shape(app.node.consensus().status().await?), query.pretty());
+        return json(&full_status(&app).await?, query.pretty());
     }
     let mut last = brief.lock().await;
     let (status, _) = match last.as_ref().filter(|(_, at)| at.elapsed() < BRIEF_REUSE) {
@@ -64,6 +69,40 @@ async fn status(
         None => last.insert((app.node.consensus().status_within(BRIEF_WAIT).await, Instant::now())),
     };
     json(&shape(status.clone()?), query.pretty())
+}
+
+/// With what `tidings restore` needs to know before it replaces the log.
+async fn full_status(app: &App) -> Result<api::Status, ApiError> {
+    let mut status = shape(app.node.consensus().status().await?);
+    for voter in &mut status.voters {
+        if voter.absence == Some(Absence::Silent) {
+            voter.absence = Some(why_silent(app, &voter.name).await);
+        }
+    }
+
+    status.unfinished = app.node.consensus().directory().is_some_and(|directory| {
+        let open = || directory.prefixes.iter().filter(|prefix| prefix.open);
+        let is_open = |inherited: &Bytes| open().any(|prefix| inherited.starts_with(&prefix.bytes));
+        !directory.founding.inherited.iter().all(is_open)
+    });
+
+    let restoring = app.node.query(|view, _| {
+        let entry = view.entry(RESTORING_KEYSPACE, RESTORING_KEY.as_bytes());
+        entry.is_some_and(|entry| entry.value.is_some())
+    });
+    status.restoring = restoring.await?;
+    Ok(status)
+}
+
+/// For a voter or a member of the store that does not answer.
+pub(super) async fn why_silent(app: &App, name: &str) -> Absence {
+    if app.node.consensus().was_removed(name).await {
+        Absence::Removed
+    } else if app.node.members().get(name).is_none() {
+        Absence::Forgotten
+    } else {
+        Absence::Silent
+    }
 }
 
 async fn init(State(app): State<Arc<App>>, query: Query, body: Body) -> Result<Response, ApiError> {
@@ -148,6 +187,11 @@ async fn recover(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
+    // The turn outlasts a client that disconnects, or its repetition would run at the same time.
+    tokio::spawn(recover_in_turn(app, query, body)).await.map_err(ApiError::internal)?
+}
+
+async fn recover_in_turn(app: Arc<App>, query: Query, body: Body) -> Result<Response, ApiError> {
     let (voters, force) = (query.all("voter").collect(), switch(&query, "force")?);
     let announced = body.size_hint().lower();
     if announced > BACKUP_BYTES_MAX as u64 {
@@ -160,6 +204,9 @@ async fn recover(
     let empty = switch(&query, "empty")?;
     if empty && !file.is_empty() {
         return Err(ApiError::bad("expected either a backup or `empty`".to_owned()));
+    }
+    if switch(&query, "restoring")? {
+        app.node.keyspace(RESTORING_KEYSPACE).set(RESTORING_KEY, "true").await?;
     }
     let recover = |log: Consensus| async move {
         match empty {
@@ -175,6 +222,11 @@ async fn recover(
         locks_withheld_ms: done.locks_withheld.as_millis() as u64,
     };
     json(&recovered, query.pretty())
+}
+
+async fn end_restoring(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
+    app.node.keyspace(RESTORING_KEYSPACE).delete(RESTORING_KEY).await?;
+    json(&true, false)
 }
 
 async fn allow_locks(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
@@ -297,10 +349,17 @@ fn shape(status: Status) -> api::Status {
         bytes: status.bytes,
         withholds_locks: status.withholds_locks,
         remedy: status.remedy,
+        ..api::Status::default()
     }
 }
 
-fn voter_shape(VoterStatus { voter, role, last, applied, trouble }: VoterStatus) -> api::Voter {
+fn voter_shape(status: VoterStatus) -> api::Voter {
+    let absence = match status.trouble.as_deref() {
+        Some(VoterStatus::SILENT) => Some(Absence::Silent),
+        _ => status.is_wiped().then_some(Absence::Wiped),
+    };
+
+    let VoterStatus { voter, role, last, applied, trouble } = status;
     let role = match role {
         Role::Leader => "leader",
         Role::Follower => "follower",
@@ -308,5 +367,5 @@ fn voter_shape(VoterStatus { voter, role, last, applied, trouble }: VoterStatus)
         Role::Spare => "spare",
     };
     let (id, role) = (voter.id.to_string(), role.to_owned());
-    api::Voter { name: voter.name, id, role, last, applied, trouble }
+    api::Voter { name: voter.name, id, role, last, applied, trouble, absence }
 }

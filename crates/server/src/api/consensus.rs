@@ -27,6 +27,12 @@ pub struct Status {
     pub withholds_locks: bool,
     /// What to do without a quorum or after a rollback; otherwise `null`.
     pub remedy: Option<String>,
+    /// A recovery has created this log, but not opened all of its prefixes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unfinished: bool,
+    /// `tidings restore` has begun to replace a lost log, and has not reached its end.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub restoring: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -40,6 +46,23 @@ pub struct Voter {
     pub applied: u64,
     /// Why it takes no part; `null` if it works.
     pub trouble: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub absence: Option<Absence>,
+}
+
+/// What has become of a voter, or of a member of the store, whose data is out of reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Absence {
+    /// It has answered that it has nothing.
+    Wiped,
+    /// `force-leave` has removed it.
+    Removed,
+    /// It does not answer, and gossip no longer lists it, so `force-leave` cannot remove it.
+    Forgotten,
+    /// It does not answer. It may have failed, or have been stopped.
+    #[serde(other)]
+    Silent,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::consensus::Absence;
+
 /// The ring, and what its members say about themselves.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Status {
@@ -53,6 +55,8 @@ pub struct Member {
     pub moving: usize,
     /// Why there is no report, such as "does not answer".
     pub silent: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub absence: Option<Absence>,
     pub report: Option<Report>,
 }
 

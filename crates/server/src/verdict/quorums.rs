@@ -14,7 +14,8 @@ pub(super) fn problems(quorums: &Quorums, members: usize) -> Vec<Option<Problem>
     };
     match &quorums.ring {
         Some(ring) => {
-            found.extend([copies(ring), disks(ring), full(ring), few_owners(ring, members)]);
+            let copies = copies(ring, quorums.log.as_ref());
+            found.extend([copies, disks(ring), full(ring), few_owners(ring, members)]);
             found.push(tombstones(ring));
         }
         None => found.push(quorums.wants_ring.then(no_layout)),
@@ -59,8 +60,13 @@ fn voters(log: &Log) -> Option<Problem> {
 fn recovery(log: &Log) -> String {
     let whole = log.voters.iter().filter(|name| log.absent.iter().all(|it| it.name != **name));
     let whole = Vec::from_iter(whole.map(|name| word(name))).join(" ");
-    let source = if whole.is_empty() { "--from BACKUP VOTER..." } else { &whole };
-    format!("If a majority is lost for good, run `tidings consensus recover {source}`")
+    if whole.is_empty() {
+        return "If they are lost for good, start new voters, run `tidings force-leave NAME` for \
+                each that is down, and then `tidings restore FOLDER --voter NAME` with a backup \
+                and all new voters"
+            .to_owned();
+    }
+    format!("If a majority is lost for good, run `tidings consensus recover {whole}`")
 }
 
 fn stuck(log: &Log) -> Option<Problem> {
@@ -109,7 +115,7 @@ fn no_layout() -> Problem {
     rows::STORE_NO_LAYOUT.problem(what)
 }
 
-fn copies(ring: &Ring) -> Option<Problem> {
+fn copies(ring: &Ring, log: Option<&Log>) -> Option<Problem> {
     let (row, count, state) = match (ring.without_quorum, ring.missing_copies) {
         (0, 0) => return None,
         (0, count) => (rows::STORE_COPIES_MISSING, count, "too few replicas"),
@@ -117,7 +123,13 @@ fn copies(ring: &Ring) -> Option<Problem> {
     };
     let some = some_have(count, ring.partitions, "partition");
     let what = format!("in the store, {some} {state}{}", reasons(&ring.absent));
-    let next = ring.remedy.clone().unwrap_or_else(|| way_to_copies(ring));
+    let next = match log {
+        // Every commit of the ring would fail.
+        Some(log) if !log.has_quorum && log.absent.len() == log.voters.len() => {
+            "first get the Raft log back; `tidings consensus status` says how".to_owned()
+        }
+        _ => ring.remedy.clone().unwrap_or_else(|| way_to_copies(ring)),
+    };
     Some(row.problem(&what).advising(&next))
 }
 

@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 
 use super::offers::Offers;
 use super::parties::{Own, Rejections};
+use super::removals::{self, Removals};
 use super::{Attached, gossip, known, streams};
 use crate::driver::DriverRequest;
 use crate::driver::Shared;
@@ -32,6 +33,9 @@ pub(crate) trait Rings: Send + Sync {
 
     /// The ring that continues a change after `present`, in a log with so many recoveries.
     fn next_step(&self, present: Option<&DecidedRing>, recoveries: usize) -> Option<DecidedRing>;
+
+    /// Whether the latest ring has a member of this name.
+    fn has_member(&self, name: &str) -> bool;
 }
 
 pub(super) struct NodeCluster {
@@ -42,6 +46,7 @@ pub(super) struct NodeCluster {
     streams: Arc<Streams>,
     pub(super) rejections: Arc<Rejections>,
     offers: Arc<Offers>,
+    removals: Removals,
     /// `None` in a build without the store, which cannot read rings.
     rings: Option<Arc<dyn Rings>>,
     /// Alarms also come from threads outside it.
@@ -58,6 +63,7 @@ impl NodeCluster {
             streams: node.streams.clone(),
             rejections: Arc::new(Rejections::new(node, Handle::current())),
             offers: Attached::of(node).offers.clone(),
+            removals: Removals::default(),
             rings,
             runtime: Handle::current(),
         }
@@ -164,6 +170,18 @@ impl Cluster for NodeCluster {
 
     fn announce_retirement(&self, retires: bool) -> Later<'_, Result<(), String>> {
         Box::pin(in_words(self.link.announce(RETIRES_TAG, retires.then(String::new))))
+    }
+
+    fn is_replica(&self, name: &str) -> bool {
+        self.rings.as_ref().is_some_and(|rings| rings.has_member(name))
+    }
+
+    fn announce_removal<'a>(&'a self, name: &'a str) -> Later<'a, Result<(), String>> {
+        Box::pin(in_words(self.removals.announce(&self.link, name)))
+    }
+
+    fn was_removed<'a>(&'a self, name: &'a str) -> Later<'a, bool> {
+        Box::pin(removals::is_announced(&self.link, &self.mirror, name))
     }
 
     fn remember(&self, record: Vec<u8>) -> Later<'_, Result<(), String>> {

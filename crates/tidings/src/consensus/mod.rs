@@ -10,6 +10,7 @@
 //! | `parties` | the rights that roles give, and the report of what exceeds them |
 //! | `gossip` | the records of logs, rings, and Consul's keys on their way into the log |
 //! | `offers` | the voters that members offer, and who retires |
+//! | `removals` | the voters and replicas that an operator has removed |
 //! | `known` | the format of what a node remembers |
 //! | `attachment` | the part that runs in the node's loop |
 //! | `hidden` | the search for gossip keys that strong prefixes hide |
@@ -22,6 +23,7 @@ mod known;
 mod offers;
 mod options;
 mod parties;
+mod removals;
 mod start;
 mod streams;
 

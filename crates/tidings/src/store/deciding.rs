@@ -114,6 +114,10 @@ impl Rings for Attached {
         let next = base.step().map(|_| base.advanced())?;
         Some(for_the_log(&Ring { epoch: next.epoch.saturating_add(skip), ..next }))
     }
+
+    fn has_member(&self, name: &str) -> bool {
+        self.ring().is_some_and(|ring| ring.members().any(|member| *member.name == *name))
+    }
 }
 
 fn skipped(recoveries: usize) -> u64 {

@@ -8,6 +8,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use tidings_proto::base::shell::word;
+use tidings_server::api::consensus::Absence;
 use tidings_server::api::ring as api;
 use tidings_server::api::status::Store as Summary;
 use tidings_store::io::{Command, Condition, Refusal, Reply, Report, Survey};
@@ -97,6 +98,12 @@ pub(super) fn missing_copies(survey: &Survey) -> usize {
 async fn ask(app: &App) -> Result<api::Status, ApiError> {
     let survey = survey(app).await?;
     let mut status = shape(&survey, &Nodes::of(app).await?);
+    for member in &mut status.members {
+        if member.absence == Some(Absence::Silent) {
+            member.absence = Some(consensus::why_silent(app, &member.name).await);
+        }
+    }
+
     if status.step.is_some() && consensus::summary(app).is_some_and(|log| !log.has_quorum()) {
         let text = "the change waits for a quorum of the Raft log: see `tidings consensus status`";
         status.warnings.push(text.to_owned());
@@ -161,7 +168,7 @@ pub(super) fn remedy(survey: &Survey, nodes: &Nodes) -> Option<String> {
     let removals: String =
         absent.iter().map(|it| format!(" --remove {}", word(&it.name))).collect();
     let way_out = match (&absent[..], &damaged[..]) {
-        _ if partitions == 0 => return None,
+        _ if partitions == 0 => return remedy_for_wiped(survey, is_wiped),
         ([], []) => format!(
             "`tidings ring commit --force` gives up the writes that only {} had",
             names(&silent)
@@ -178,6 +185,32 @@ pub(super) fn remedy(survey: &Survey, nodes: &Nodes) -> Option<String> {
     Some(format!("{partitions} partitions have too few whole owners to be repaired: {way_out}"))
 }
 
+/// A plain commit replaces wiped members only while the others have every write.
+fn remedy_for_wiped(survey: &Survey, is_wiped: impl Fn(&Member) -> bool) -> Option<String> {
+    let layout = survey.ring.read_layout();
+    let is_awaited = |member: &&Member| is_wiped(member) && !survey.ring.has_abandoned(member.id);
+    let wiped = Vec::from_iter(layout.members().iter().filter(is_awaited));
+    let names = Vec::from_iter(wiped.iter().map(|member| word(&member.name))).join(", ");
+
+    let is_short = |&partition: &Partition| {
+        let whole = layout.owners(partition).filter(|owner| !wiped.contains(owner));
+        whole.count() < layout.cover()
+    };
+    let partitions = Partition::all().filter(is_short).count();
+
+    // A commit needs the Raft log, and only voters and members of the store watch that.
+    let restore = match wiped.len() == layout.members().len() {
+        true => ". If the Raft log is lost too, run `tidings restore FOLDER` with a backup instead",
+        false => "",
+    };
+    (partitions > 0).then(|| {
+        format!(
+            "{partitions} partitions have too few whole owners to be repaired: `tidings ring \
+             commit --force` gives up the writes that only {names} had{restore}"
+        )
+    })
+}
+
 fn member(
     ring: &Ring,
     member: &Member,
@@ -186,6 +219,13 @@ fn member(
 ) -> api::Member {
     let owned = || Partition::all().filter(|&partition| ring.layout.owns(member.id, partition));
     let (partitions, is_copying) = (owned().count(), ring.step() == Some(Step::Copying));
+    let silence = report.as_ref().err().map(|&why| nodes.silence(member, why));
+    let absence = match silence {
+        Some(Silence::Refused(Refusal::Stranger)) => Some(Absence::Wiped),
+        Some(Silence::Refused(Refusal::Silent)) => Some(Absence::Silent),
+        _ => None,
+    };
+
     api::Member {
         id: member.id.to_string(),
         name: member.name.to_string(),
@@ -195,7 +235,8 @@ fn member(
         share: partitions as f64 / PARTITIONS as f64,
         leaving: !ring.layout.has(member.id),
         moving: owned().filter(|&partition| is_copying && ring.moves(partition)).count(),
-        silent: report.as_ref().err().map(|&why| nodes.silence(member, why).to_string()),
+        silent: silence.map(|why| why.to_string()),
+        absence,
         report: report.as_ref().ok().map(shape_report),
     }
 }
