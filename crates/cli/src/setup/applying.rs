@@ -96,6 +96,8 @@ pub(super) fn derive(
     if let Some(complaint) = strays::complaint(folder, inventory)? {
         folder.warn(&complaint);
     }
+
+    sharing::mark_applied(folder, inventory)?;
     folder.save(inventory).map(|()| report)
 }
 

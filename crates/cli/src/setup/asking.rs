@@ -3,17 +3,21 @@
 use serde::de::DeserializeOwned;
 use tidings_server::api::status::Status;
 use tidings_server::failure::Failure;
+use tokio::task::LocalSet;
 
 use super::folder::{CLIENT_CERT, CLIENT_KEY, Folder, RECOVERY_TOKEN, TLS_CA};
 use super::inventory::{Host, Inventory};
 use super::settings;
 use crate::client::Client;
+use crate::progress::Progress;
 use crate::{plain, read_json};
 
-pub(super) const STATUS: &str = "/v1/tidings/status";
+const STATUS: &str = "/v1/tidings/status";
+/// Each silent host takes seconds.
+const ASKED_AT_ONCE: usize = 32;
 
 /// `token` is the name of a file in the folder.
-pub(super) fn client(folder: &Folder, host: &Host, token: &str) -> Result<Client, Failure> {
+fn client(folder: &Folder, host: &Host, token: &str) -> Result<Client, Failure> {
     let own =
         folder.has(CLIENT_CERT).then(|| [CLIENT_CERT, CLIENT_KEY].map(|name| folder.path(name)));
 
@@ -39,6 +43,59 @@ pub(super) async fn first_ready(agents: &[Client]) -> Result<(&Client, Status), 
     Err(Failure::Failed(plain(&reasons.join("; "))))
 }
 
+/// `token` is the name of a file in the folder.
+pub(super) async fn statuses<'a>(
+    folder: &Folder,
+    hosts: &[&'a Host],
+    token: &str,
+) -> Result<Vec<(&'a Host, Result<Status, Failure>)>, Failure> {
+    let ask = |host: &Host| {
+        let agent = client(folder, host, token)?;
+        Ok(async move { get(&agent, STATUS).await })
+    };
+    ask_each(hosts, ask).await
+}
+
+/// Asks several hosts at a time, and returns the answers in the order of the hosts.
+pub(super) async fn ask_each<'a, F: Future + 'static>(
+    hosts: &[&'a Host],
+    ask: impl Fn(&Host) -> Result<F, Failure>,
+) -> Result<Vec<(&'a Host, F::Output)>, Failure> {
+    let tasks = LocalSet::new();
+    let mut answers = Vec::new();
+    let mut progress = Progress::new();
+
+    for some in hosts.chunks(ASKED_AT_ONCE) {
+        let mut pending = Vec::new();
+        for host in some {
+            pending.push((*host, tasks.spawn_local(ask(host)?)));
+        }
+
+        for (host, answer) in pending {
+            progress.show(format_args!("asking {}", host.name));
+            answers.push((host, tasks.run_until(answer).await.expect("a request does not panic")));
+        }
+    }
+    Ok(answers)
+}
+
+/// A member that announces no release has a guess such as `0.6+`, and counts as older.
+pub(super) fn is_before_0_7(release: &str) -> bool {
+    let numbers = release.split('.').map_while(|number| number.parse::<u32>().ok());
+    numbers.lt([0, 7])
+}
+
 pub(super) async fn get<T: DeserializeOwned>(agent: &Client, path: &str) -> Result<T, Failure> {
     read_json(&agent.get(path).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_are_compared_by_their_numbers() {
+        assert!(["0.6.0", "0.5", "0.3-0.4", "0.6+", "unknown"].into_iter().all(is_before_0_7));
+        assert!(!["0.7.0", "0.10.1", "1.0.0-rc.1"].into_iter().any(is_before_0_7));
+    }
 }

@@ -1,19 +1,20 @@
 //! Finds out whether the hosts have taken the last step of a rotation, so that the next shuts nobody out.
 
+mod deployed;
 mod members;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidings_server::api::status::Status;
-use tidings_server::config::fingerprints;
+use tidings_server::config::fingerprints::{self, Fingerprints};
 use tidings_server::failure::Failure;
-use tokio::task::LocalSet;
 
+pub(super) use self::deployed::Findings;
 pub(super) use self::members::strangers;
-use super::asking::{STATUS, client, get};
+use super::asking::statuses;
 use super::files::Files;
-use super::folder::{Folder, OPERATOR_TOKEN, TOKENS, USERS, next};
+use super::folder::{Folder, NODE_CERT, OPERATOR_TOKEN, RECOVERY_TOKEN, TOKENS, USERS, next};
 use super::inventory::{Group, Host, Inventory};
 use super::obstacle::{Obstacle, Remedy};
 use super::report::Report;
@@ -21,7 +22,6 @@ use super::sharing;
 use super::state::{Rotation, Secret, Step};
 use super::tokens::words;
 use super::users::hash_of;
-use crate::progress::Progress;
 
 #[derive(Clone, Copy)]
 pub(super) struct Check<'a> {
@@ -79,30 +79,18 @@ impl Check<'_> {
     async fn outdated_hosts(self) -> Result<Vec<Obstacle>, Failure> {
         let hosts = Vec::from_iter(self.inventory.members().filter(|_| self.concerns_hosts()));
         let history = sharing::history(self.folder, self.inventory)?;
-        let tasks = LocalSet::new();
         let mut found = Vec::new();
-        let mut progress = Progress::new();
 
-        for some in hosts.chunks(ASKED_AT_ONCE) {
-            let mut answers = Vec::new();
-            for host in some {
-                let agent = client(self.folder, host, OPERATOR_TOKEN)?;
-                answers.push(tasks.spawn_local(async move { get(&agent, STATUS).await }));
+        for (host, status) in statuses(self.folder, &hosts, OPERATOR_TOKEN).await? {
+            if status.as_ref().is_ok_and(|status| sharing::is_ahead(status, &history)) {
+                let what = "has a rotation or a revocation that this folder lacks";
+                found.push(Obstacle::at(&host.name, what, Remedy::TakePresentCopy));
+                continue;
             }
-
-            for (host, answer) in some.iter().zip(answers) {
-                progress.show(format_args!("asking {}", host.name));
-                let status = tasks.run_until(answer).await.expect("a request does not panic");
-                if status.as_ref().is_ok_and(|status| sharing::is_ahead(status, &history)) {
-                    let what = "has a rotation or a revocation that this folder lacks";
-                    found.push(Obstacle::at(&host.name, what, Remedy::TakePresentCopy));
-                    continue;
-                }
-                found.extend(
-                    self.fault_of(host, status)
-                        .map(|what| Obstacle::at(&host.name, &what, Remedy::Deploy)),
-                );
-            }
+            found.extend(
+                self.fault_of(host, status)
+                    .map(|what| Obstacle::at(&host.name, &what, Remedy::Deploy)),
+            );
         }
         Ok(found)
     }
@@ -113,14 +101,11 @@ impl Check<'_> {
             Ok(_) => return Some("cannot be checked (it runs a release before 0.5)".to_owned()),
             Err(failure) => return Some(format!("cannot be checked ({failure})")),
         };
-        let written = |name: &str| fingerprints::of(&self.folder.of_host(host).join(name));
 
-        let differing = FILES.iter().filter(|(secret, name, setting)| {
-            let both = written(name).zip(loaded.get(*setting));
-            self.rotation.has(*secret) && both.is_some_and(|(written, loaded)| written != *loaded)
-        });
-        let mut names = BTreeSet::from_iter(differing.map(|(_, name, _)| *name));
-        if written("groups.json").is_some_and(|own| loaded.get("issuer_groups") != Some(&own)) {
+        let mut names =
+            unloaded_files(self.folder, host, &loaded, |secret| self.rotation.has(secret));
+        let groups = fingerprints::of(&self.folder.of_host(host).join("groups.json"));
+        if groups.is_some_and(|own| loaded.get("issuer_groups") != Some(&own)) {
             names.insert("groups.json");
         }
 
@@ -162,8 +147,48 @@ impl Check<'_> {
     }
 }
 
-/// Each silent host takes seconds.
-const ASKED_AT_ONCE: usize = 32;
+/// Refuses to drop the old authority while only it has signed the ACLs, which would end with it.
+///
+/// No host can check this, because each may count on its peers to have the ACLs.
+pub(super) async fn check_reissued(folder: &Folder, inventory: &Inventory) -> Result<(), Failure> {
+    let voters = Vec::from_iter(inventory.voters());
+    let mut behind = Vec::new();
+
+    for (host, answer) in statuses(folder, &voters, RECOVERY_TOKEN).await? {
+        let Ok(status) = answer else { continue };
+        let unloaded =
+            unloaded_files(folder, host, &status.files, |secret| secret == Secret::Authority);
+        if !unloaded.contains(NODE_CERT) {
+            return Ok(());
+        }
+        behind.push(host.name.as_str());
+    }
+
+    // `--force` is also for a cluster that cannot be reached.
+    if behind.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!(
+        "nothing was changed: no voter that answers has its new certificate, so this step would \
+         invalidate all ACLs: run `deploy {}` first",
+        behind.join(" ")
+    )))
+}
+
+/// Of the files with the chosen secrets, those that a host has loaded with another content.
+fn unloaded_files(
+    folder: &Folder,
+    host: &Host,
+    loaded: &Fingerprints,
+    is_chosen: impl Fn(Secret) -> bool,
+) -> BTreeSet<&'static str> {
+    let differing = FILES.iter().filter(|(secret, name, setting)| {
+        let both = fingerprints::of(&folder.of_host(host).join(name)).zip(loaded.get(*setting));
+        is_chosen(*secret) && both.is_some_and(|(written, loaded)| written != *loaded)
+    });
+    differing.map(|(_, name, _)| *name).collect()
+}
+
 /// Gossip and enrolled hosts get this long to follow the last reload.
 const PATIENCE: Duration = Duration::from_secs(15);
 

@@ -14,6 +14,7 @@ use tidings_server::config::strong::ALL_KEYS;
 use tidings_server::failure::{Failure, print_error};
 
 use super::asking::{first_ready, get, voters};
+use super::checking::Findings;
 use super::folder::{ENV, Folder, TLS_CA, WAN_RULES, quoted, read_if_present};
 use super::host::Sources;
 use super::inventory::Inventory;
@@ -76,12 +77,18 @@ pub(super) fn run(
         if let Err(failure) = open_prefixes(agent, &folder, &inventory).await {
             warn(&format!("opening the strong prefixes: {failure}"));
         }
-        if inventory.gateways().next().is_some() {
-            let expected = usize::from(has_seeds(&folder, &inventory)?);
-            let reached = until("a gateway", timeout, || sites(agent, expected)).await;
-            output.line(&reached.map_err(|failure| failure.after("the cluster is founded"))?)?;
-        }
-        report(agent, timeout, output).await
+
+        // The hosts come last, because one may start with old files while the health is awaited.
+        let health = check_health(agent, &folder, &inventory, timeout, output).await;
+        let patience = if health.is_ok() { timeout } else { Duration::ZERO };
+        let Err(outdated) = check_hosts(agent, &folder, &inventory, patience).await else {
+            return health;
+        };
+
+        Err(match health {
+            Ok(()) | Err(Failure::PipeClosed) => outdated.after("the cluster is founded"),
+            Err(unhealthy) => outdated.after(&format!("{unhealthy}; also")),
+        })
     })?;
     output.line(&format!("next: run `. {}` to use the cluster", quoted(&folder.path(ENV))))?;
     output.end(&folder, &inventory, &Report::default())
@@ -218,6 +225,41 @@ async fn make_ring(agent: &Client, inventory: &Inventory) -> Result<(), Failure>
         read_json(&agent.patient().put(&format!("{RING}/commit{copies}"), "").await?)?;
     plan.warnings.iter().for_each(|it| warn(&plain(it)));
     Ok(())
+}
+
+async fn check_health(
+    agent: &Client,
+    folder: &Folder,
+    inventory: &Inventory,
+    timeout: Duration,
+    output: Output,
+) -> Result<(), Failure> {
+    if inventory.gateways().next().is_some() {
+        let expected = usize::from(has_seeds(folder, inventory)?);
+        let reached = until("a gateway", timeout, || sites(agent, expected)).await;
+        output.line(&reached.map_err(|failure| failure.after("the cluster is founded"))?)?;
+    }
+    report(agent, timeout, output).await
+}
+
+/// Fails unless each live host runs with the latest secrets of the folder.
+async fn check_hosts(
+    agent: &Client,
+    folder: &Folder,
+    inventory: &Inventory,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let ask = || async move {
+        let findings = Findings::collect(agent, folder, inventory).await?;
+        if !findings.is_final() {
+            findings.verdict()?;
+        }
+        Ok(findings)
+    };
+
+    let findings = until("the hosts", timeout, ask).await?;
+    findings.warnings.iter().for_each(|warning| warn(warning));
+    findings.verdict()
 }
 
 /// The gateways of the first site have none, because the others come later.

@@ -31,6 +31,8 @@ pub(super) struct Inventory {
     version: i64,
     /// It shows that the cluster has secrets already, also in a clone that lacks them.
     pub(super) id: Option<String>,
+    /// A hash of the secrets with which the file was last applied, perhaps in another copy.
+    pub(super) applied_with: Option<String>,
     #[serde(default = "usual_cluster")]
     pub(super) cluster: String,
     pub(super) datacenter: Option<String>,

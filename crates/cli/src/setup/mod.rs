@@ -143,7 +143,8 @@ pub(crate) struct Rotate {
     /// Continue without this host or group, which may then be locked out. May be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     skip: Vec<String>,
-    /// Skip all checks. Hosts that lack the files of the last step will be locked out.
+    /// Skip all checks but the one that protects the ACLs. Hosts that lack the files of the last
+    /// step will be locked out.
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -5,7 +5,7 @@ use tidings_server::failure::Failure;
 
 use super::applying::{self, Renewal};
 use super::asking::{first_ready, voters};
-use super::checking::Check;
+use super::checking::{Check, check_reissued};
 use super::folder::{Folder, NEXT, create_folder, failed, next};
 use super::guidance::{conclusion, print_tasks, progress, report_repetition, title};
 use super::inventory::Inventory;
@@ -61,6 +61,9 @@ pub(super) fn run(flags: &Rotate, daemon: &Daemon) -> Result<(), Failure> {
             Ok(()) | Err(Failure::PipeClosed) => Err(refusal(&found.obstacles)),
             other => other,
         };
+    }
+    if step == Some(Step::Drop) && rotation.is_written && rotation.has(Secret::Authority) {
+        block_on(check_reissued(&folder, &inventory))?;
     }
     for obstacle in &found.skipped {
         folder.warn(&plain(&format!("skipped: {}", obstacle.reason)));

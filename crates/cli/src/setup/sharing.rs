@@ -1,14 +1,18 @@
 //! Keeps the copies of a folder that a team shares from harming their cluster.
 
-use tidings_server::api::status::Status;
-use tidings_server::config::fingerprints::{HISTORY, HISTORY_FILE};
-use tidings_server::failure::Failure;
-use tokio::task::JoinSet;
+use std::collections::BTreeSet;
 
-use super::asking::{STATUS, get, voters};
+use tidings_server::api::status::Status;
+use tidings_server::config::fingerprints::{self, HISTORY, HISTORY_FILE};
+use tidings_server::failure::Failure;
+
+use super::asking::statuses;
 use super::document;
-use super::folder::{Folder, INVENTORY, KEYRING, LIST, PUBLIC, TLS_CA, failed};
-use super::inventory::Inventory;
+use super::folder::{
+    Folder, INVENTORY, KEYRING, LIST, NODE_CERT, PUBLIC, RECOVERY_TOKEN, TLS_CA, failed, names_in,
+};
+use super::inventory::{Host, Inventory};
+use super::issuers::ISSUERS;
 use super::pool::Pool;
 use super::steps::{History, STALE_REMEDY, Subject};
 use super::tokens::words;
@@ -71,17 +75,14 @@ pub(super) fn save_history(folder: &Folder, history: &History) -> Result<(), Fai
     folder.store(&folder.path(HISTORY_FILE), history.text(), PUBLIC)
 }
 
-/// Writes the history and `.gitignore`, and gives `setup.toml` the id of the cluster.
-pub(super) fn update(folder: &Folder, inventory: &mut Inventory) -> Result<(), Failure> {
+/// Writes the history and `.gitignore`.
+pub(super) fn update(folder: &Folder, inventory: &Inventory) -> Result<(), Failure> {
     let mut history = history(folder, inventory)?;
     let users = inventory.redis_users.iter().map(|(name, rules)| format!("user {name} {rules}\n"));
-    history.follow(Subject::RedisUsers, &String::from_iter(users));
+    // Two copies that add the same user draw different passwords, which the hosts must tell apart.
+    let secrets = all_secrets(folder, inventory)?;
+    history.follow_with(Subject::RedisUsers, &String::from_iter(users), &secrets);
     save_history(folder, &history)?;
-
-    if inventory.id.is_none() {
-        inventory.text = document::set(&inventory.text, "id", Some(&history.first().into()));
-        inventory.id = Some(history.first().to_owned());
-    }
 
     if !folder.has(IGNORE_FILE) {
         if !inventory.state.hosts.is_empty() {
@@ -92,15 +93,31 @@ pub(super) fn update(folder: &Folder, inventory: &mut Inventory) -> Result<(), F
     Ok(())
 }
 
+/// Gives `setup.toml` the id of the cluster, and the hash of the secrets that the folder has now.
+pub(super) fn mark_applied(folder: &Folder, inventory: &mut Inventory) -> Result<(), Failure> {
+    if inventory.id.is_none() {
+        let id = history(folder, inventory)?.first().to_owned();
+        inventory.text = document::set(&inventory.text, "id", Some(&id.as_str().into()));
+        inventory.id = Some(id);
+    }
+
+    let hash = hash_of_secrets(folder, inventory)?;
+    inventory.text = document::set(&inventory.text, "applied_with", Some(&hash.as_str().into()));
+    inventory.state.applied_with.insert(hash.clone());
+    inventory.applied_with = Some(hash);
+    Ok(())
+}
+
 /// Refuses a `setup.toml` whose cluster has other secrets than this folder, or than it would make.
 pub(super) fn check_id(folder: &Folder, inventory: &Inventory) -> Result<(), Failure> {
+    // Deleting `id` is enough to begin a new cluster, whatever `applied_with` says.
     let Some(id) = &inventory.id else { return Ok(()) };
     let finding = if !folder.has(KEYRING) && inventory.state.hosts.is_empty() {
         "lacks its secrets"
     } else if history(folder, inventory)?.first() != id {
         "has other or older secrets"
     } else {
-        return Ok(());
+        return check_applied(folder, inventory);
     };
 
     Err(failed(&folder.path(INVENTORY))(format!(
@@ -109,18 +126,27 @@ pub(super) fn check_id(folder: &Folder, inventory: &Inventory) -> Result<(), Fai
     )))
 }
 
+/// Refuses a `setup.toml` that is newer than the secrets beside it, which would be made once more.
+fn check_applied(folder: &Folder, inventory: &Inventory) -> Result<(), Failure> {
+    let Some(hash) = &inventory.applied_with else { return Ok(()) };
+
+    // A copy of an earlier release may have these very secrets, but no record of them.
+    if inventory.state.applied_with.contains(hash) || *hash == hash_of_secrets(folder, inventory)? {
+        return Ok(());
+    }
+    Err(failed(&folder.path(INVENTORY))(
+        "it was last applied with secrets that this folder lacks: get them from your team, as with \
+         `unpack`. If they are lost, delete the line `applied_with`, and follow \
+         docs/operating/team.md#if-the-latest-secrets-are-lost",
+    ))
+}
+
 /// Fails if a voter has taken a step that this folder lacks. Other checks report silent voters.
 pub(super) async fn check_voters(folder: &Folder, inventory: &Inventory) -> Result<(), Failure> {
     let history = history(folder, inventory)?;
+    let voters = Vec::from_iter(inventory.voters());
 
-    let mut answers = JoinSet::new();
-    let tasks = tokio::task::LocalSet::new();
-    for (host, agent) in inventory.voters().zip(voters(folder, inventory)?) {
-        let name = host.name.clone();
-        answers.spawn_local_on(async move { (name, get(&agent, STATUS).await) }, &tasks);
-    }
-
-    for (name, status) in tasks.run_until(answers.join_all()).await {
+    for (Host { name, .. }, status) in statuses(folder, &voters, RECOVERY_TOKEN).await? {
         if status.is_ok_and(|status| is_ahead(&status, &history)) {
             return Err(Failure::Failed(format!(
                 "nothing was changed: {name} has a rotation or a revocation that this folder \
@@ -133,6 +159,22 @@ pub(super) async fn check_voters(folder: &Folder, inventory: &Inventory) -> Resu
 
 pub(super) fn is_ahead(status: &Status, history: &History) -> bool {
     status.files.get(HISTORY).is_some_and(|latest| !history.has(latest))
+}
+
+/// The latest step alone would miss a new group, a new host and a renewal, which add no step.
+fn hash_of_secrets(folder: &Folder, inventory: &Inventory) -> Result<String, Failure> {
+    let mut parts = vec![history(folder, inventory)?.latest().to_owned()];
+    parts.push(all_secrets(folder, inventory)?);
+
+    // Each has a random name. `state.toml` lists them too, but may have been lost and written again.
+    let files = BTreeSet::from_iter(names_in(&folder.path(ISSUERS))?);
+    parts.extend(files.into_iter().filter(|name| name.ends_with(".issuer")));
+
+    for host in inventory.members() {
+        let keys = [NODE_CERT, "tls.key"].map(|name| folder.of_host(host).join(name));
+        parts.extend(keys.iter().filter_map(|key| fingerprints::of(key)));
+    }
+    Ok(fingerprints::of_text(&parts.join(" ")))
 }
 
 fn all_secrets(folder: &Folder, inventory: &Inventory) -> Result<String, Failure> {

@@ -26,6 +26,8 @@ pub(super) struct State {
     pub(super) revoked_holders: Option<usize>,
     /// `None` until such a revocation or a rotation of these tokens.
     pub(super) enrol_tokens: Option<EnrolTokens>,
+    /// Each value that `applied_with` in `setup.toml` has had in this folder.
+    pub(super) applied_with: BTreeSet<String>,
     /// The ids of the rotations that have ended, with what each has replaced.
     pub(super) ended: BTreeMap<String, BTreeSet<Secret>>,
     pub(super) last_rotation: Option<Rotation>,

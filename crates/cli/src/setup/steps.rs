@@ -83,10 +83,15 @@ impl History {
 
     /// Adds a step unless the subject has had this content at its last one. It begins empty.
     pub(super) fn follow(&mut self, subject: Subject, content: &str) {
+        self.follow_with(subject, content, "");
+    }
+
+    /// Two copies agree on this step only if they have the same `secrets`.
+    pub(super) fn follow_with(&mut self, subject: Subject, content: &str, secrets: &str) {
         let present = subject.fingerprint(content);
         let last = self.states_of(subject).last();
         if last.map_or(!content.is_empty(), |last| last != present) {
-            self.add(&format!("{} {present}", subject.name()), "");
+            self.add(&format!("{} {present}", subject.name()), secrets);
         }
     }
 

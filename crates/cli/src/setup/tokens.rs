@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tidings_server::api::members::Member;
 use tidings_server::failure::Failure;
 
-use super::asking::get;
+use super::asking::{get, is_before_0_7};
 use super::folder::{
     DNS_TOKEN, Folder, METRICS_TOKEN, OPERATOR_TOKEN, RECOVERY_TOKEN, enrol_token, quoted,
 };
@@ -162,7 +162,7 @@ pub(super) async fn update_policy(
 ) -> Result<(), Failure> {
     let members: Vec<Member> = get(agent, "/v1/tidings/members").await?;
     let is_voter = |member: &&Member| inventory.voters().any(|host| host.name == member.name);
-    let rules = match members.iter().filter(is_voter).find(|voter| needs_policy(voter.release())) {
+    let rules = match members.iter().filter(is_voter).find(|voter| is_before_0_7(voter.release())) {
         Some(voter) => {
             warn(&format!(
                 "the token of {} can change the catalog until you upgrade {} to 0.7, and run \
@@ -195,12 +195,6 @@ pub(super) async fn create_policy(agent: &Client, name: &str, rules: &str) -> Re
     Ok(())
 }
 
-/// A member that announces no release has a guess such as `0.6+`, and counts as older.
-fn needs_policy(release: &str) -> bool {
-    let numbers = release.split('.').map_while(|number| number.parse::<u32>().ok());
-    numbers.lt([0, 7])
-}
-
 fn rules_of(group: &Group) -> Value {
     let mut rules = json!({});
     let services = group.services.iter().map(|service| ("service", service));
@@ -231,15 +225,4 @@ async fn delete(agent: &Client, token: &Value) -> Result<(), Failure> {
         warn(&plain(&String::from_utf8_lossy(warning.as_bytes())));
     }
     answer.into_body().map(drop)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_releases_before_0_7_need_the_policy() {
-        assert!(["0.6.0", "0.5", "0.3-0.4", "0.6+", "unknown"].into_iter().all(needs_policy));
-        assert!(!["0.7.0", "0.10.1", "1.0.0-rc.1"].into_iter().any(needs_policy));
-    }
 }

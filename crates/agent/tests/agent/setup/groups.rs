@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::applying::FILE;
 use super::{Desk, files};
 use crate::network::in_a_network;
-use crate::support::{Agent, eventually, tidings, try_request_with};
+use crate::support::{Agent, eventually, one_line_failure, tidings, try_request_with};
 
 pub(super) const CLUSTER: &str = "version = 1
 [[hosts]]
@@ -146,6 +146,26 @@ fn a_step_lists_all_its_obstacles_and_skips_only_the_named_ones() {
             printed.contains("secrets: dead, web-1") && !printed.contains("complete"),
             "{printed}"
         );
+    });
+}
+
+#[test]
+fn no_flag_drops_the_old_authority_before_a_voter_has_signed_the_acls_again() {
+    in_a_network(|| {
+        let (desk, _voter) = Desk::found("issuer");
+        desk.step("authority");
+        desk.run("setup rotate x --force");
+
+        for flag in ["--force", "--skip a"] {
+            let before = files(&desk.path("x"));
+            let error = one_line_failure(&desk.attempt(&format!("setup rotate x {flag}")), 1);
+            assert!(error.contains("all ACLs: run `deploy a` first"), "{error}");
+            assert!(files(&desk.path("x")) == before);
+        }
+
+        desk.at_voter("reload");
+        assert!(desk.step("--force").contains("Step 3 of 3"));
+        assert!(desk.at_voter("acl token list").contains("operator"));
     });
 }
 

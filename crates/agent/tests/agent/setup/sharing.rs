@@ -1,5 +1,7 @@
 //! Several copies of one folder. `tests/guides/team.py` deploys them to real hosts.
 
+mod outdated;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -33,6 +35,76 @@ fn a_clone_without_the_secrets_invents_none() {
     desk.run("setup apply clone");
     desk.shell("cp x/setup.toml clone");
     desk.refuses("setup apply clone", 1, "other or older secrets");
+}
+
+#[test]
+fn a_file_that_is_pulled_without_its_secrets_is_refused_whatever_they_are() {
+    for (lines, command) in [
+        ("[redis_users]\nshop = '~shop:* +@all'\n", "apply x"),
+        ("[[groups]]\nname = 'app'\n", "apply x"),
+        ("", "add x d=127.0.0.5"),
+        ("", "renew x"),
+        ("", "remove x web"),
+        ("", "rotate x metrics-token --force"),
+    ] {
+        let desk = Desk::with_cluster();
+        desk.shell("cp -a x clone");
+        desk.edit(FILE, |text| format!("{text}\n{lines}"));
+        desk.run(&format!("setup {command}"));
+
+        // The clone has as many changes of its own, so a mere count would not notice.
+        desk.run("setup renew clone a");
+        desk.shell("cp x/setup.toml clone");
+        desk.refuses("setup apply clone", 1, "secrets that this folder lacks");
+    }
+}
+
+#[test]
+fn each_command_refuses_a_newer_file_until_its_secrets_arrive_or_are_given_up() {
+    let desk = Desk::with_cluster();
+    desk.shell("cp -a x clone");
+    desk.edit(FILE, |text| text + "\n[redis_users]\nshop = '~shop:* +@all'\n");
+    desk.run("setup apply x");
+    desk.shell("cp x/setup.toml clone");
+
+    for command in [
+        "apply clone --dry-run",
+        "add clone d=127.0.0.9",
+        "renew clone",
+        "remove clone web",
+        "rotate clone keyring --force",
+        "finish clone",
+    ] {
+        desk.refuses(&format!("setup {command}"), 1, "delete the line `applied_with`");
+    }
+
+    // The hosts refuse another password as a stale copy, and take the rescued one.
+    desk.edit("clone/setup.toml", |text| text.replace("applied_with = ", "# applied_with = "));
+    desk.shell("cp -a clone rescued && cp x/redis-shop.password rescued");
+    let history = |folder: &str| {
+        desk.run(&format!("setup apply {folder}"));
+        desk.read(&format!("{folder}/history.txt"))
+    };
+    assert_ne!(history("clone"), history("x"));
+    assert_eq!(history("rescued"), history("x"));
+}
+
+#[test]
+fn an_older_file_and_one_that_was_applied_with_the_same_secrets_are_accepted() {
+    let desk = Desk::with_cluster();
+    desk.shell("cp x/setup.toml older");
+    desk.run("setup renew x");
+    let newer = desk.read(FILE);
+    assert_ne!(newer, desk.read("older"));
+
+    desk.shell("cp older x/setup.toml");
+    desk.run("setup apply x");
+    assert_eq!(desk.read(FILE), newer);
+
+    // As a copy of release 0.7 has it.
+    desk.shell("sed -i /^applied_with/d x/state.toml");
+    desk.run("setup apply x");
+    assert_eq!(desk.read(FILE), newer);
 }
 
 #[test]
