@@ -7,7 +7,10 @@ use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
+use hyper::body::Bytes;
+use hyper::{Method, StatusCode};
 use tidings_server::api::members::Member;
 use tidings_server::api::status::Status;
 use tidings_server::failure::{Failure, print_error};
@@ -15,9 +18,16 @@ use tidings_server::os;
 
 use super::{POLL_INTERVAL, eventually};
 use crate::client::Client;
+use crate::{plain, print_line};
 
 /// Below the range from which systems assign ports, so nothing takes one in the meantime.
 const PORTS: std::ops::Range<u16> = 15_000..32_000;
+/// How long a request is retried before its error ends the demonstration.
+const RETRY_LIMIT: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// After the last of these, a write may have taken effect.
+const TRANSIENT: [StatusCode; 3] =
+    [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT];
 
 /// A directory that is deleted when this is dropped.
 pub(super) struct ScratchDir(pub(super) PathBuf);
@@ -49,12 +59,17 @@ pub(super) struct DemoAgent {
     pub(super) flags: Vec<&'static str>,
     /// Settings in its environment.
     pub(super) variables: Vec<(&'static str, String)>,
+    executable: PathBuf,
     process: Option<Child>,
 }
 
 impl Cluster {
     /// Chooses names, addresses and directories, but starts nothing.
     pub(super) fn plan(count: usize) -> Result<Cluster, Failure> {
+        // Once a build has replaced the file, Linux would report a path that does not exist.
+        let executable = std::env::current_exe()
+            .map_err(|error| Failure::Failed(format!("this program's own path: {error}")))?;
+
         let name = format!("tidings-demo-{}-{}", std::process::id(), os::unix_ms());
         let path = std::env::temp_dir().join(name);
         fs::create_dir(&path).map_err(|error| failed_at(&path, &error))?;
@@ -79,6 +94,7 @@ impl Cluster {
                 id,
                 flags: Vec::new(),
                 variables: Vec::new(),
+                executable: executable.clone(),
                 process,
             });
         }
@@ -148,12 +164,10 @@ impl Drop for Cluster {
 impl DemoAgent {
     /// This program, writing to the log of the agent.
     pub(super) fn program(&self) -> Result<Command, Failure> {
-        let program = std::env::current_exe()
-            .map_err(|error| Failure::Failed(format!("this program's own path: {error}")))?;
         let log_path = self.dir.join("log");
         let log = File::options().create(true).append(true).open(&log_path);
         let log = log.map_err(|error| failed_at(&log_path, &error))?;
-        let mut command = Command::new(program);
+        let mut command = Command::new(&self.executable);
         for (variable, _) in std::env::vars_os() {
             if variable.to_string_lossy().starts_with("TIDINGS_") {
                 command.env_remove(variable);
@@ -182,6 +196,27 @@ impl DemoAgent {
     async fn status(&self) -> Option<Status> {
         let answer = self.client.get("/v1/tidings/status").await.ok()?;
         serde_json::from_slice(&answer).ok()
+    }
+
+    /// Sends an idempotent request, and retries it after a transient error, as any client should.
+    pub(super) async fn with_retries(
+        &self,
+        method: Method,
+        path: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<Bytes, Failure> {
+        let body = body.into();
+        let began = Instant::now();
+        loop {
+            let answer = self.client.answer(method.clone(), path, body.clone()).await?;
+            if !TRANSIENT.contains(&answer.status) || began.elapsed() > RETRY_LIMIT {
+                return answer.into_body();
+            }
+
+            let error = String::from_utf8_lossy(&answer.body);
+            print_line(&format!("  {method} {path} is retried: {}", plain(error.trim())))?;
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
     }
 
     pub(super) async fn has(&self, key: &str, value: &str) {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::Child;
 use std::time::Instant;
 
+use hyper::Method;
 use serde_json::{Value, json};
 use tidings_server::failure::Failure;
 
@@ -104,7 +105,7 @@ async fn kill_voters(
 
 async fn discover(provider: &DemoAgent, user: &DemoAgent) -> Result<(), Failure> {
     let service = json!({"Name": "web", "Port": 8080}).to_string();
-    provider.client.put("/v1/agent/service/register", service).await?;
+    provider.with_retries(Method::PUT, "/v1/agent/service/register", service).await?;
     let began = Instant::now();
     eventually(async || {
         let answer = user.client.get("/v1/health/service/web?passing").await.ok()?;
@@ -149,7 +150,7 @@ impl Contender {
         let file = agent.dir.join("token");
         let mut command = agent.program()?;
         // The timeout ends a contender that outlives a killed demonstration.
-        command.args(["lock", LOCK, "--grace", "0", "--timeout", "1m"]);
+        command.args(["lock", LOCK, "--grace", "0", "--timeout", "3m"]);
         command.args(["--http-addr", &agent.http.to_string(), "--", "sh", "-c"]);
         command.arg(r#"echo "$TIDINGS_LOCK_TOKEN" > "$0"; exec sleep 600"#).arg(&file);
         let failed = |error| Failure::Failed(format!("cannot start `tidings lock`: {error}"));

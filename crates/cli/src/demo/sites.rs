@@ -74,7 +74,8 @@ async fn start(cluster: &mut Cluster, gateway: usize) -> Result<(), Failure> {
 async fn offer(cluster: &Cluster) -> Result<(), Failure> {
     let (asker, web) = (&cluster.agents[EAST + 1], json!({ "Name": "web", "Port": 8080 }));
     for site in [WEST, NORTH] {
-        cluster.agents[site + 1].client.put("/v1/agent/service/register", web.to_string()).await?;
+        let member = &cluster.agents[site + 1];
+        member.with_retries(Method::PUT, "/v1/agent/service/register", web.to_string()).await?;
     }
     print_line("  west and north offer the service web, and east does not")?;
     let began = Instant::now();
@@ -84,6 +85,7 @@ async fn offer(cluster: &Cluster) -> Result<(), Failure> {
     let service = json!({ "Service": "web", "Failover": { "Datacenters": ["west", "north"] } });
     let query = json!({ "Name": "web", "Service": service }).to_string();
     print_line(&format!("  POST /v1/query {query}"))?;
+    eventually(async || asker.client.get("/readyz").await.ok()).await;
     asker.client.call(Method::POST, "/v1/query", query.into()).await?;
     query_finds(asker, "west").await;
     done("this prepared query in east finds web in west")?;
@@ -102,7 +104,7 @@ async fn lose_west(cluster: &mut Cluster) -> Result<(), Failure> {
         return Err(Failure::Failed(format!("demo: {LOOKUP} gave {status}: expected 500")));
     }
     done("a lookup in west gives an error, and no empty list")?;
-    let value = kept(asker).await?;
+    let value = eventually(async || kept(asker).await.ok()).await;
     if value != "100" {
         return Err(Failure::Failed(format!("demo: the kept key is {value:?}: expected 100")));
     }

@@ -33,7 +33,9 @@ pub(super) async fn show(cluster: &mut Cluster) -> Result<(), Failure> {
     let victim = AGENTS - 1;
     let name = cluster.agents[victim].name.clone();
     cluster.agents[victim].kill();
-    print_line(&format!("  {name} killed with SIGKILL; there is no fail-over to wait for"))?;
+    print_line(&format!(
+        "  {name} killed with SIGKILL; its keys fail over to their other replicas"
+    ))?;
     write(&cluster.agents[1], KEYS..2 * KEYS).await?;
     read(&cluster.agents[2], 0..2 * KEYS).await?;
     let is_silent = |ring: &Status| ring.members.iter().any(|member| member.silent.is_some());
@@ -75,12 +77,12 @@ async fn lay_out(cluster: &Cluster) -> Result<(), Failure> {
     done(&format!("the ring has its first layout after {} ms", ms(began)))
 }
 
-/// A request that fails is not repeated: it ends the demonstration.
+/// The time of a write includes its retries.
 async fn write(agent: &DemoAgent, numbers: Range<u64>) -> Result<(), Failure> {
     let (count, mut longest) = (numbers.end - numbers.start, 0);
     for number in numbers {
         let began = Instant::now();
-        agent.client.put(&path(number), value(number)).await?;
+        agent.with_retries(Method::PUT, &path(number), value(number)).await?;
         longest = longest.max(ms(began));
     }
     done(&format!("{count} keys written through {}, the slowest in {longest} ms", agent.name))
@@ -88,7 +90,8 @@ async fn write(agent: &DemoAgent, numbers: Range<u64>) -> Result<(), Failure> {
 
 async fn read(agent: &DemoAgent, numbers: Range<u64>) -> Result<(), Failure> {
     for number in numbers.clone() {
-        let (found, expected) = (agent.client.get(&path(number)).await?, value(number));
+        let found = agent.with_retries(Method::GET, &path(number), "").await?;
+        let expected = value(number);
         if found != expected {
             return Err(Failure::Failed(format!("demo: read {found:?}: expected {expected:?}")));
         }
