@@ -53,6 +53,7 @@ pub(crate) fn grouped(program: Command) -> Command {
     }
     text += "\n{options}\n\n";
     text += FURTHER_HELP;
+    text += "{after-help}";
 
     hide_unused_address(program).help_template(text)
 }

@@ -25,6 +25,8 @@ const NEEDS: [(&str, Part); 18] = [
     ("advise", Part::Simulator),
 ];
 
+const NOTE: &str = "This build lacks some commands. `make build` builds the whole program.";
+
 /// The parts that this build lacks.
 pub(super) fn missing() -> Vec<Part> {
     let mut missing = parts::missing();
@@ -51,6 +53,7 @@ pub(super) fn with_placeholders(mut program: Command, missing: &[Part]) -> Comma
             Some(_) => program.mut_subcommand(name, |_| placeholder),
             None => program.subcommand(placeholder),
         };
+        program = program.after_help(NOTE);
     }
     program
 }
@@ -91,6 +94,8 @@ mod tests {
             assert!(is_listed(name, &[]) && !is_listed(name, &QUICK_BUILD), "{name}");
         }
         assert!(is_listed("members", &QUICK_BUILD));
-        assert!(!output_of("tidings --help").contains("sites"));
+
+        let help = output_of("tidings --help");
+        assert!(!help.contains("sites") && help.contains(NOTE), "{help}");
     }
 }
