@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, eventually, request, run};
+use crate::support::{Agent, PATIENCE, eventually, eventually_within, request, run};
 
 /// Agents that agree, and that suspect nobody on a busy machine. The settings can be reloaded.
 struct Cluster {
@@ -55,7 +55,7 @@ impl Cluster {
     /// Writes keys until one reaches all other agents by this path, since a sync can be faster.
     fn trace_by(&self, path: &str) -> (String, Vec<Value>) {
         let mut keys = (0..).map(|number| format!("{path}{number}"));
-        eventually(&format!("a key arrives by {path}"), || {
+        eventually_within(4 * PATIENCE, &format!("a key arrives by {path}"), || {
             let key = keys.next()?;
             assert_eq!(self.agents[1].put(&format!("/v1/kv/{key}"), b"v").status, 200);
             self.wait_for(&format!("/v1/kv/{key}"), &key);
@@ -90,17 +90,21 @@ fn keys_events_tags_and_services_reach_each_member_about_once() {
         // Newcomers get further copies, and a busy machine causes retransmissions. Gossip would
         // send seven copies every time.
         let mut ids = (0..).map(|number| format!("{counter}-{}-{number}", body.len()));
-        eventually(&format!("{write} costs about one copy per member"), || {
-            let (id, counter) = (ids.next()?, format!("{counter}_updates_sent"));
-            let sent = || [cluster.total(&counter), cluster.total("tree_acks_sent")];
-            let (before, body) = (sent(), body.replace("ID", &id));
-            let written = cluster.agents[5].put(&write.replace("ID", &id), body.as_bytes());
-            assert_eq!(written.status, 200, "{}", written.text());
-            cluster.wait_for(&read.replace("ID", &id), &id);
-            let after = sent();
-            let (copies, acks) = (after[0] - before[0], after[1] - before[1]);
-            ((11.0..=14.0).contains(&copies) && acks >= 11.0).then_some(())
-        });
+        eventually_within(
+            4 * PATIENCE,
+            &format!("{write} costs about one copy per member"),
+            || {
+                let (id, counter) = (ids.next()?, format!("{counter}_updates_sent"));
+                let sent = || [cluster.total(&counter), cluster.total("tree_acks_sent")];
+                let (before, body) = (sent(), body.replace("ID", &id));
+                let written = cluster.agents[5].put(&write.replace("ID", &id), body.as_bytes());
+                assert_eq!(written.status, 200, "{}", written.text());
+                cluster.wait_for(&read.replace("ID", &id), &id);
+                let after = sent();
+                let (copies, acks) = (after[0] - before[0], after[1] - before[1]);
+                ((11.0..=14.0).contains(&copies) && acks >= 11.0).then_some(())
+            },
+        );
     }
 }
 

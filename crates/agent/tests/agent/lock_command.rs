@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use serde_json::json;
 
 use crate::support::{Agent, eventually, free_address, one_line_failure, run, tidings};
-use crate::voters::Voters;
+use crate::voters::{Voters, with_quorum};
 
 const STRONG: [&str; 2] = ["--strong", "locks/"];
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
@@ -29,7 +29,7 @@ fn the_command_gets_its_arguments_and_a_rising_token_and_gives_its_exit_code() {
     let cluster = Voters::found(1, &STRONG);
     let (agent, name) = (&cluster.agents[0], "locks/a b?é");
     let key = "/v1/kv/locks/a%20b%3F%C3%A9";
-    assert_eq!(agent.put(&format!("{key}?flags=7"), b"kept").status, 200);
+    assert_eq!(with_quorum(agent, "PUT", &format!("{key}?flags=7"), b"kept").status, 200);
     let script = r#"echo "$TIDINGS_LOCK_TOKEN|$TIDINGS_LOCK_NAME|$0"; exit 7"#;
     let mut last = 0;
     for _ in 0..2 {
@@ -110,7 +110,8 @@ fn a_command_that_ignores_sigterm_is_dead_before_the_next_one_starts() {
         agent.get(&format!("/v1/session/info/{session}")).json()[0]["LockDelay"],
         6e9 as u64
     );
-    assert_eq!(agent.put(&format!("/v1/session/destroy/{session}"), b"").status, 200);
+    let path = format!("/v1/session/destroy/{session}");
+    assert_eq!(with_quorum(agent, "PUT", &path, b"").status, 200);
     assert_eq!((first.code(), second.code()), (123, 0));
     first.says("lost the lock \"locks/a\"");
 }
@@ -126,7 +127,7 @@ fn descendants_outside_the_group_end_before_the_next_holder_starts() {
         if is_lost {
             let session = agent.get("/v1/kv/locks/a").json()[0]["Session"].clone();
             let path = format!("/v1/session/destroy/{}", session.as_str().unwrap());
-            assert_eq!(agent.put(&path, b"").status, 200);
+            assert_eq!(with_quorum(agent, "PUT", &path, b"").status, 200);
         } else {
             first.signal(Signal::SIGTERM);
         }

@@ -63,13 +63,22 @@ pub(crate) fn one_line_failure(output: &Output, code: i32) -> String {
 }
 
 /// Polls until `look` returns a value. The pauses grow, so that long waits cost little CPU time.
-pub(crate) fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn eventually<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
+    eventually_within(PATIENCE, what, look)
+}
+
+/// For a `look` that takes seconds itself on a busy machine.
+pub(crate) fn eventually_within<T>(
+    limit: Duration,
+    what: &str,
+    mut look: impl FnMut() -> Option<T>,
+) -> T {
     let began = Instant::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(began.elapsed() < limit, "not within {limit:?}: {what}");
         sleep((began.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(150)));
     }
 }

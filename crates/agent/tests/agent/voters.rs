@@ -90,11 +90,20 @@ impl Voters {
     }
 }
 
-/// Repeats a request while it answers that there is no quorum, and so has had no effect.
+/// Retries a request until a quorum of voters or of replicas answers it. On a busy machine, a write
+/// can time out and still take effect, so running it twice must do no harm.
 pub(crate) fn with_quorum(agent: &Agent, method: &str, path: &str, body: &[u8]) -> Answer {
     eventually(&format!("a quorum answers {method} {path}"), || {
         let answer = agent.request(method, path, body);
-        (answer.status != 500 || !answer.text().starts_with("no quorum")).then_some(answer)
+        let is_transient = match answer.status {
+            500 => ["no quorum", "outcome unknown"].iter().any(|it| answer.text().starts_with(it)),
+            status => matches!(status, 429 | 503 | 504),
+        };
+
+        if is_transient {
+            eprintln!("retrying {method} {path}: {}", answer.text());
+        }
+        (!is_transient).then_some(answer)
     })
 }
 

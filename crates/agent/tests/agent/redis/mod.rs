@@ -87,7 +87,13 @@ fn an_agent_without_a_store_serves_the_keys_of_the_ring() {
 
     in_cluster_mode_an_agent_outside_the_ring_redirects(&a);
 
-    b.kill();
+    // A write that is on its way to a dead replica has an uncertain outcome.
+    let kill = |agent: &mut Agent, name: &str| {
+        agent.kill();
+        let has_failed = || a.sees(name, "failed") && gateway.sees(name, "failed");
+        eventually("the others know of the failure", || has_failed().then_some(()));
+    };
+    kill(&mut b, "b");
     client.expect(&[
         ("SET k one", "+OK"),
         ("GET k", "one"),
@@ -98,7 +104,7 @@ fn an_agent_without_a_store_serves_the_keys_of_the_ring() {
         let keys = format!("db0:keys={},", &client.ask("DBSIZE")[1..]);
         client.ask("INFO").contains(&keys).then_some(())
     });
-    c.kill();
+    kill(&mut c, "c");
     let refusal = client.ask("INCR n");
     assert!(refusal.starts_with("-NOREPLICAS no quorum, and nothing was changed"), "{refusal}");
     assert!(refusal.contains("b does not") && refusal.contains("c does not"), "{refusal}");
@@ -179,7 +185,7 @@ fn clients_that_never_read_large_values_hold_bounded_memory() {
     let agent = lone_store(folder.path(), &[]);
     let (mut client, value) = (Client::of(&agent), "v".repeat(512 * 1024));
     client.wait_for("SET ready 1", "+OK");
-    (0..64).for_each(|key| assert_eq!(client.ask(&format!("SET {key} {value}")), "+OK"));
+    (0..64).for_each(|key| client.wait_for(&format!("SET {key} {value}"), "+OK"));
     let gets: String = (0..64).map(|key| format!("GET {key}\r\n")).collect();
     let mget = (0..32).fold("MGET".to_owned(), |text, key| format!("{text} {key}")) + "\r\n";
     let mut idle: Vec<_> = (0..128).map(|_| Client::of(&agent)).collect();

@@ -10,7 +10,7 @@ const KEYS: usize = 40;
 
 fn write_keys(cluster: &Cluster) {
     for number in 0..KEYS {
-        let written = || cluster.key("PUT", &format!("key/{number}?w=3"), &[b'v'; 500]);
+        let written = || cluster.key_once("PUT", &format!("key/{number}?w=3"), &[b'v'; 500]);
         eventually("all owners take a write", || (written().status == 200).then_some(()));
     }
 }
@@ -60,7 +60,7 @@ fn a_member_without_its_directory_confirms_no_write_but_still_coordinates() {
     let (store, away) = (store_of(&cluster, "z"), cluster.path("away"));
     fs::rename(&store, &away).unwrap();
     eventually("the idle member notices", || z.log().contains("deleted or replaced").then_some(()));
-    assert_ne!(cluster.key("PUT", "key/0?w=3", b"refused").status, 200);
+    assert_ne!(cluster.key_once("PUT", "key/0?w=3", b"refused").status, 200);
     eventually("it reads from the others", || {
         (z.get("/v1/tidings/store/key/1").text().len() == 500).then_some(())
     });

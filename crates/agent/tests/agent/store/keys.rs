@@ -27,7 +27,8 @@ fn requests_get_their_quorum_or_the_names_of_the_silent_owners() {
     y.kill();
     let has_failed = |name| cluster.agent().sees(name, "failed");
     eventually("both have failed", || (has_failed("x") && has_failed("y")).then_some(()));
-    let (read, write) = (cluster.key("GET", "late", b""), cluster.key("PUT", "other", b"2"));
+    let read = cluster.key_once("GET", "late", b"");
+    let write = cluster.key_once("PUT", "other", b"2");
     assert_eq!((read.status, write.status), (503, 503), "{read:?} {write:?}");
     for text in [read.text(), write.text()] {
         assert!(text.contains("x does not answer") && text.contains("y does not answer"), "{text}");

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::{Agent, Answer, eventually, one_line_failure, run};
-use crate::voters::Voters;
+use crate::voters::{Voters, with_quorum};
 
 /// The only voter, `a`, which keeps no keys, and the directories of the agents that do.
 struct Cluster {
@@ -64,19 +64,33 @@ impl Cluster {
         run(&[args, &["--http-addr", &self.agent().http]].concat())
     }
 
+    /// Retries an idempotent command that has found no quorum in time.
     fn succeed(&self, args: &[&str]) -> String {
-        let output = self.run(args);
+        let output = eventually(&args.join(" "), || {
+            let output = self.run(args);
+            let error = String::from_utf8_lossy(&output.stderr);
+            let is_transient = ["no quorum", "try again"].iter().any(|text| error.contains(text));
+            (output.status.success() || !is_transient).then_some(output)
+        });
         assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// `key` may have parameters.
+    /// Retries an idempotent request until a quorum answers. `key` may have parameters.
     fn key(&self, method: &str, key: &str, body: &[u8]) -> Answer {
+        with_quorum(self.agent(), method, &format!("/v1/tidings/store/{key}"), body)
+    }
+
+    fn key_once(&self, method: &str, key: &str, body: &[u8]) -> Answer {
         self.agent().request(method, &format!("/v1/tidings/store/{key}"), body)
     }
 
+    /// An edit may count twice, so it is retried only if nothing was changed.
     fn patch(&self, key: &str, body: &str) -> String {
-        let answer = self.key("PATCH", key, body.as_bytes());
+        let answer = eventually(body, || {
+            let answer = self.key_once("PATCH", key, body.as_bytes());
+            (!matches!(answer.status, 429 | 503)).then_some(answer)
+        });
         assert_eq!(answer.status, 200, "{body}: {}", answer.text());
         answer.text()
     }

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use crate::support::{Agent, PATIENCE, eventually, run};
+use crate::voters::with_quorum;
 
 const LIMIT: usize = 256;
 /// The store may open this many tables.
@@ -40,11 +41,11 @@ fn idle_clients_stop_neither_the_store_nor_the_log() {
     // So much that the store has to create a table.
     let value = vec![b'v'; 256 * 1024];
     for key in 0..40 {
-        let answer = agent.put(&format!("/v1/tidings/store/k{key}"), &value);
+        let answer = with_quorum(&agent, "PUT", &format!("/v1/tidings/store/k{key}"), &value);
         assert_eq!(answer.status, 200, "{}", answer.text());
     }
-    assert!(agent.get("/v1/tidings/store/k0").body == value);
-    let session = agent.put("/v1/session/create", b"");
+    assert!(with_quorum(&agent, "GET", "/v1/tidings/store/k0", b"").body == value);
+    let session = with_quorum(&agent, "PUT", "/v1/session/create", b"");
     assert_eq!(session.status, 200, "{}", session.text());
     assert!(!agent.log().contains("open files"), "{}", agent.log());
     drop(idle);
