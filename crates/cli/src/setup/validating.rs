@@ -14,7 +14,7 @@ use super::folder::{Folder, INVENTORY, KEYRING, failed, is_secret, next};
 use super::inventory::{Group, Inventory, check_name};
 use super::settings::Wanted;
 use super::tokens::words;
-use super::{damage, exposure, issuers, sharing};
+use super::{damage, exposure, image, issuers, sharing};
 use crate::Daemon;
 
 /// These follow from other keys of the file. So does each setting that names a derived file.
@@ -37,6 +37,9 @@ pub(super) fn open(path: &Path, daemon: &Daemon) -> Result<(Folder, Inventory), 
     // This comes first, because other errors show the value that they refuse.
     check_secrets(&folder, &inventory)?;
     check(&inventory, daemon).map_err(failed(&folder.path(INVENTORY)))?;
+    for group in &inventory.groups {
+        image::check_services(&folder, &inventory, group)?;
+    }
 
     sharing::check_id(&folder, &inventory)?;
     sharing::check_authority(&folder, &inventory)?;
