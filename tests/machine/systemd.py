@@ -1,6 +1,7 @@
 """Follows the production guide with one host under the real unit, and tries what it affects."""
 
 import json
+import re
 import socket
 import threading
 import time
@@ -49,6 +50,42 @@ def follow_guide(guest: Guest) -> None:
     print("the production guide works, also after a reboot")
 
 
+def follow_refusal(guest: Guest, setting: str, line: str) -> None:
+    """Deploys a path that the unit makes read-only, with the commands of the refusal."""
+    operate(f"echo '{setting}' >> cluster/setup.toml; tidings setup apply cluster")
+    printed = operate("deploy || true")
+    require("nothing was changed" in printed and line in printed, printed)
+
+    for command in re.findall("`(.*?)`", printed):
+        guest.run(command)
+    operate("deploy")
+
+
+def try_other_disk(guest: Guest) -> None:
+    operate("echo '[settings]' >> cluster/setup.toml")
+    guest.run("install -d -o tidings /srv/tidings")
+    follow_refusal(guest, 'data_dir = "/srv/tidings"', "ReadWritePaths=/srv/tidings")
+    guest.run("systemctl stop tidings; mv -T /var/lib/tidings/cluster-production /srv/tidings")
+
+    # The control: the user may write there, and only the unit forbids it.
+    drop_in = f"{DROP_INS}/write-srv-tidings.conf"
+    guest.run(f"mv {drop_in} /root/aside; systemctl daemon-reload; ! systemctl start tidings")
+    guest.run("systemctl stop tidings; journalctl -u tidings | grep -q 'Read-only file system'")
+
+    # A drop-in counts only once systemd has loaded it.
+    guest.run(f"mv /root/aside {drop_in}")
+    printed = operate("deploy || true")
+    require("read-only" in printed and "the agent is stopped" in printed, printed)
+    guest.run("systemctl daemon-reload; systemctl start tidings")
+
+    follow_refusal(guest, 'audit_log = "/srv/audit 1%/audit.log"', "ReadWritePaths=")
+    guest.run("systemctl restart tidings")
+    operate(f"{PRODUCTION[3]}; tidings kv put audited yes")
+    guest.wait_for("grep -q audited '/srv/audit 1%/audit.log'", 30)
+    require(operate("tidings store get session/7") == "ada", "the move has lost the key")
+    print("the data and the audit log move to another disk with the printed drop-ins")
+
+
 def health(check: str) -> str:
     curl = 'curl -sSf --cacert $TIDINGS_CACERT -H "X-Consul-Token: $TIDINGS_TOKEN"'
     checks = json.loads(operate(f"{curl} $TIDINGS_HTTP_ADDR/v1/agent/checks"))
@@ -61,7 +98,7 @@ def expect(check: str, status: str) -> None:
 
 def deploy_checks(guest: Guest) -> None:
     guest.write(f"{DROP_INS}/memory.conf", "[Service]\nMemoryMax=256M\n")
-    guest.run("mount -t tmpfs -o size=1m tmpfs /home; head -c 2M /dev/zero > /home/full")
+    guest.run("mount -t tmpfs -o size=1m tmpfs /home && ! head -c 2M /dev/zero > /home/full")
     guest.run("systemctl daemon-reload")
 
     def service(name: str, script: str) -> dict[str, object]:
@@ -72,7 +109,7 @@ def deploy_checks(guest: Guest) -> None:
         }
 
     services = json.dumps({"services": [service(*check) for check in CHECKS.items()]})
-    settings = '[settings]\nscripts = true\nservices = "/etc/tidings/checks.json"'
+    settings = 'scripts = true\nservices = "/etc/tidings/checks.json"'
     operate(
         f"echo '{services}' > cluster/hosts/a/checks.json; echo '{settings}' >> cluster/setup.toml"
     )
@@ -168,6 +205,7 @@ def main() -> None:
     guest = Guest()
     guest.boot()
     follow_guide(guest)
+    try_other_disk(guest)
     deploy_checks(guest)
     try_checks(guest)
     try_dns(guest)
