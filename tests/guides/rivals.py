@@ -1,31 +1,45 @@
-"""Two copies of one folder apply, rotate and deploy in a random order, and some runs are killed."""
+"""Two copies of one folder apply, rotate and deploy in a random order, and some runs are killed.
+
+Their operators also forget `unpack`, leave hosts out, and use `--force`.
+"""
 
 import random
 import shlex
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
-from tests.harness import Host, require, wait
+from tests.harness import Host, eventually, require, wait
 
+from .ledger import AGENT
 from .production import Operator
+from .witness import Witness
 
 COPIES = ["ours", "theirs"]
 ROTATIONS = ["keyring", "recovery-token,redis-password", "metrics-token,dns-token", "all"]
 ACTIONS = ["deploy", "rotate", "apply", "renew", "share", "share", "restart"]
+ACTIONS += ["users", "users", "pull", "force", "force", "stop"]
 ORDERLY_SHARE = 0.6
-KILLED_SHARE = 0.25
-AGENT = "127.0.0.1:8500"
+KILLED_SHARE = 0.2
+SKIPPING_SHARE = 0.3
+FORCED_SHARE = 0.2
+APPLY = "tidings setup apply cluster"
+FINISH = "tidings setup finish cluster --timeout 0s"
 
 
 class Rivals:
+    """`cluster/setup.toml` must have a tag `team`, and end with the section `[redis_users]`."""
+
     def __init__(self, me: Operator, hosts: dict[str, Host], seed: int) -> None:
         self.me, self.hosts, self.dice = me, hosts, random.Random(seed)
         self.outcomes: Counter[str] = Counter()
-        self.tokens: set[tuple[str, str]] = set()
-        # By host: the secrets that it has accepted at the last look, and those that it has dropped.
-        self.accepted: dict[str, set[str]] = {name: set() for name in hosts}
-        self.retired: dict[str, set[str]] = {name: set() for name in hosts}
+        self.stopped: set[str] = set()
+        self.skipped = ""  # the host that the last deployment has left out
+
+        creation = ". cluster/env; tidings acl token create --policy global-management"
+        self.token = me.type(creation).split()[-1]
         me.run("for copy in ours theirs; do mkdir $copy && cp -a cluster $copy; done")
+        self.folders = {copy: me.directory / copy / "cluster" for copy in COPIES}
+        self.witness = Witness(self.folders, list(hosts.values()))
 
     def run(self, count: int) -> None:
         copy, action = COPIES[0], "deploy"
@@ -41,105 +55,181 @@ class Rivals:
             outcome = self.take(action, copy, number)
             self.outcomes[f"{action} {outcome}"] += 1
             self.check(f"step {number}, {action} in {copy}")
+            if action in ["deploy", "force", "users", "stop"]:
+                self.outcomes[f"finish {self.finish(copy)}"] += 1
 
-        for name in self.hosts:
-            self.restart(name)
-        retired = len(set().union(*self.retired.values()))
-        print(
-            f"{retired} secrets were retired, and none came back:", *sorted(self.outcomes.items())
-        )
+        self.recover()
+        retired = len(self.witness.kinds | self.witness.users)
+        print(f"{retired} tokens and passwords were tried:", *sorted(self.outcomes.items()))
 
     def take(self, action: str, copy: str, number: int) -> str:
-        if action == "share":
-            return self.share()
-        if action == "restart":
-            self.restart(self.dice.choice(list(self.hosts)))
-            return "done"
+        match action:
+            case "share":
+                return self.share()
+            case "pull":
+                return self.pull(copy, number)
+            case "force":
+                return self.force(copy, self.some_hosts())
+            case "stop":
+                return self.stop_or_start()
+            case "restart":
+                self.restart(self.dice.choice(self.running()))
+                return "done"
+            case "deploy":
+                return self.risk(copy, f"deploy {' '.join(self.some_hosts())}", 1)
+            case "rotate":
+                return self.risk(copy, self.rotation(copy), 0.3)
+            case "renew":
+                return self.risk(copy, "tidings setup renew cluster", 0.3)
+            case "users":
+                return self.risk(copy, f"{replace_user(number)}; {APPLY}", 0.3)
+            case _:
+                retag = f"sed -i 's/^team = .*/team = \"{number}\"/' cluster/setup.toml"
+                return self.risk(copy, f"{retag}; {APPLY}", 0.3)
 
+    def rotation(self, copy: str) -> str:
         is_rotating = "[rotation]" in self.read(copy, "state.toml")
         what = "" if is_rotating else self.dice.choice(ROTATIONS)
-        retag = f"sed -i 's/^team = .*/team = \"{number}\"/' cluster/setup.toml"
-        command = {
-            "deploy": "deploy",
-            "rotate": f"tidings setup rotate cluster {what}",
-            "renew": "tidings setup renew cluster",
-            "apply": f"{retag}; tidings setup apply cluster",
-        }[action]
+        skip = f"--skip {self.skipped}" if self.skipped else ""
+        force = "--force" if self.dice.random() < FORCED_SHARE else ""
+        return f"tidings setup rotate cluster {what} {skip} {force}"
 
+    def some_hosts(self) -> list[str]:
+        """All but one that is stopped, or that is sometimes left out although it runs."""
+        self.skipped = next(iter(self.stopped), "")
+        if not self.stopped and self.dice.random() < SKIPPING_SHARE:
+            self.skipped = self.dice.choice(list(self.hosts))
+        return [name for name in self.hosts if name != self.skipped]
+
+    def risk(self, copy: str, command: str, usual_seconds: float) -> str:
         is_killed = self.dice.random() < KILLED_SHARE
-        seconds = self.dice.uniform(0.02, 1 if action == "deploy" else 0.3) if is_killed else 100
+        seconds = self.dice.uniform(0.02, usual_seconds) if is_killed else 100
+        return self.attempt(copy, command, seconds)
+
+    def attempt(self, copy: str, command: str, seconds: float = 100) -> str:
         script = shlex.quote(f"{self.me.before}\ncd {copy}\n{command}")
         _, printed = self.me.attempt(f"timeout -s KILL {seconds:.3f} bash -c {script}; echo $?")
 
-        if printed.endswith("137"):
-            return "killed"
+        status = printed.splitlines()[-1]
+        if status in ["0", "137"]:
+            return "done" if status == "0" else "killed"
         if "a rotation or a revocation that" in printed:
             return "stale"
-        return "done" if printed.endswith("\n0") else "refused"
+        if "secrets that this folder lacks" in printed:
+            return "lacks secrets"
+        return "names a host" if "run `deploy " in printed else "refused"
+
+    def finish(self, copy: str) -> str:
+        outcome = self.attempt(copy, FINISH)
+        if outcome == "done":
+            for name in self.running():
+                self.witness.check_finished(copy, self.hosts[name])
+        return outcome
+
+    def force(self, copy: str, names: list[str]) -> str:
+        for name in names:
+            self.witness.excuse(self.hosts[name])
+        return self.attempt(copy, f"DEPLOY_FLAGS=--force deploy {' '.join(names)}")
+
+    def pull(self, copy: str, number: int) -> str:
+        """The other copy adds a user. This one gets the new `setup.toml`, and forgets `unpack`."""
+        other = other_than(copy)
+        self.me.type(f"cd {other}; {replace_user(number)}; {APPLY}")
+        inventory = self.folders[copy] / "setup.toml"
+        own = inventory.read_text()
+        inventory.write_text(self.read(other, "setup.toml"))
+
+        command = self.dice.choice([APPLY, "tidings setup renew cluster", self.rotation(copy)])
+        outcome = self.attempt(copy, command)
+        password = self.folders[copy] / f"redis-user{number}.password"
+        require(not password.exists(), f"`{command}` has made a second password in {copy}")
+
+        inventory.write_text(own)
+        return outcome
 
     def share(self) -> str:
         """The copy that all hosts accept replaces the other. Without one, the first is forced."""
         latest = [host.run("tail -n 1 /etc/tidings/history.txt") for host in self.hosts.values()]
-        current = [
-            copy
-            for copy in COPIES
-            if all(step in self.read(copy, "history.txt") for step in latest)
-        ]
+        for copy in COPIES:
+            if all(step in self.read(copy, "history.txt") for step in latest):
+                self.replace_other(copy)
+                return "done"
 
-        winner = (current or COPIES)[0]
-        [loser] = set(COPIES) - {winner}
+        # A host refuses even `--force` if the files would cost it the ACLs.
+        self.start_stopped()
+        for copy in COPIES:
+            self.me.type(f"cd {copy}; {APPLY}")
+            if self.force(copy, list(self.hosts)) == "done":
+                self.replace_other(copy)
+                return "forced"
+        return "refused"
+
+    def replace_other(self, winner: str) -> None:
+        loser = other_than(winner)
         self.me.run(f"rm -r {loser} && cp -a {winner} {loser}")
-        if not current:
-            self.me.type(f"cd {winner}; tidings setup apply cluster; DEPLOY_FLAGS=--force deploy")
-        return "done" if current else "forced"
+        self.witness.past[loser] = set(self.witness.past[winner])
+
+    def recover(self) -> None:
+        """Whatever has happened, one copy must bring all hosts up to date, with the ACLs intact."""
+        self.start_stopped()
+        require(self.share() != "refused", "the hosts take neither copy")
+        self.me.type(f"cd {COPIES[0]}; {APPLY}")
+        require(self.force(COPIES[0], list(self.hosts)) == "done", "a host refuses the last copy")
+
+        for name in self.hosts:
+            self.restart(name)
+        eventually(lambda: require(self.finish(COPIES[0]) == "done", "`finish` fails"), 2)
+        for name in self.hosts:
+            wait(f"{name} knows the program's token", partial(self.knows_token, name))
+
+    def stop_or_start(self) -> str:
+        if self.stopped:
+            self.start_stopped()
+            return "ended"
+
+        name = self.dice.choice(list(self.hosts))
+        self.hosts[name].run("systemctl stop tidings")
+        self.stopped.add(name)
+        return "done"
+
+    def start_stopped(self) -> None:
+        while self.stopped:
+            self.restart(self.stopped.pop())
 
     def restart(self, name: str) -> None:
+        """A host that has missed a rotation is cut off, and never becomes ready."""
         host = self.hosts[name]
-        host.run("systemctl restart tidings")
-        wait(f"{name} is ready", lambda: host.ask(AGENT, "GET", "/readyz")[0] == 200)
+        host.run("systemctl restart --no-block tidings")
+        wait(f"{name} runs", lambda: host.ask(AGENT, "GET", "/healthz")[0] == 200)
+
+    def running(self) -> list[str]:
+        return [name for name in self.hosts if name not in self.stopped]
 
     def read(self, copy: str, name: str) -> str:
-        return (self.me.directory / copy / "cluster" / name).read_text()
+        return (self.folders[copy] / name).read_text()
+
+    def knows_token(self, name: str) -> bool:
+        return self.hosts[name].ask(AGENT, "GET", "/v1/acl/token/self", token=self.token)[0] == 200
 
     def check(self, moment: str) -> None:
-        for kind in ["recovery", "metrics", "dns", "operator"]:
-            files = [
-                file
-                for copy in COPIES
-                for file in self.me.directory.glob(f"{copy}/**/{kind}.token")
-            ]
-            self.tokens |= {(kind, file.read_text().strip()) for file in files}
-
+        self.witness.note_secrets()
         for name, host in self.hosts.items():
             _, printed = host.attempt("tidings validate /etc/tidings/agent.toml")
             require("error:" not in printed, f"after {moment}, {name} could not start: {printed}")
 
-            accepted = self.secrets_of(host)
-            revived = accepted & self.retired[name]
-            require(not revived, f"after {moment}, {name} accepts {revived} again")
-            self.retired[name] |= self.accepted[name] - accepted
-            self.accepted[name] = accepted
-
-    def secrets_of(self, host: Host) -> set[str]:
-        """The tokens that work at a host, and the keys and passwords in its files."""
-        paths = {"dns": "/v1/acl/token/self", "operator": "/v1/acl/token/self"}
-
-        def works(known: tuple[str, str]) -> bool:
-            kind, token = known
-            status, _ = host.ask(AGENT, "GET", paths.get(kind, "/metrics"), token=token)
-            require(status in [200, 403], f"{host} answers {status} to the {kind} token")
-            return status == 200
-
-        # Refusals take their time, so all tokens are tried at once.
-        tokens = list(self.tokens)
-        with ThreadPoolExecutor(len(tokens)) as pool:
-            working = {
-                token
-                for (_, token), does in zip(tokens, pool.map(works, tokens), strict=True)
-                if does
-            }
-
-        stored = host.run(
-            "cd /etc/tidings; cat keyring redis-users; grep ^authority authorities.txt"
+        for name in self.running():
+            self.witness.check_revival(self.hosts[name], moment)
+        wait(
+            f"a host knows the program's token after {moment}",
+            lambda: any(map(self.knows_token, self.running())),
         )
-        return working | {word for word in stored.split() if len(word) >= 32}
+
+
+def other_than(copy: str) -> str:
+    [other] = set(COPIES) - {copy}
+    return other
+
+
+def replace_user(number: int) -> str:
+    line = f'user{number} = "~* +@all -@admin"'
+    return f"sed -i '/^user/d' cluster/setup.toml; echo '{line}' >> cluster/setup.toml"

@@ -52,6 +52,25 @@ def share_folder(me: Operator, hosts: Hosts) -> None:
     require(deployed(hosts) == before, "the hosts have taken the modes of the clone")
 
 
+def forget_to_unpack(me: Operator, hosts: Hosts) -> None:
+    me.write("cluster/setup.toml", '\n[redis_users]\nshop = "~shop:* +@all -@admin"\n', "a")
+    me.type("tidings setup apply cluster; pack; git commit -qm shop; deploy a b")
+    me.fails("tidings setup finish cluster", "run `deploy c`")
+    me.type("deploy c; tidings setup finish cluster")
+
+    me.type("cd clone; git checkout -q .; git pull -q")
+    refuses(me, hosts, "cd clone; tidings setup apply cluster", "secrets that this folder lacks")
+
+    # As if the new archive were lost. With the rescued password, no host needs `--force`.
+    me.type(f"cd clone; {commands('behind')}; deploy")
+    rescued = me.run("cat clone/cluster/redis-shop.password")
+    require(rescued == me.read("redis-shop.password"), "the application has lost its password")
+
+    me.run("sed -i '/^.redis_users/d; /^shop = /d' cluster/setup.toml")
+    me.type("tidings setup apply cluster; pack; git commit -qm 'no shop'; deploy")
+    me.type("cd clone; git checkout -q .; git pull -q; unpack; tidings setup apply cluster")
+
+
 def deploy_stale_and_foreign_files(me: Operator, hosts: Hosts) -> None:
     retired = me.read("recovery.token")
     rotate(me, "recovery-token,redis-password")
@@ -145,13 +164,14 @@ def main(seed: int = 1, count: int = 100) -> None:
     me.follow(". cluster/env")
 
     share_folder(me, hosts)
+    forget_to_unpack(me, hosts)
     deploy_stale_and_foreign_files(me, hosts)
     deploy_wrong_settings(me, hosts)
     rename_host(me, spare)
     lose_folder(me)
     print("docs/operating/team.md works as written")
 
-    me.write("cluster/setup.toml", '[settings.tags]\nteam = "first"\n', "a")
+    me.write("cluster/setup.toml", '[settings.tags]\nteam = "first"\n[redis_users]\n', "a")
     Rivals(me, hosts, seed).run(count)
 
 
