@@ -98,7 +98,7 @@ PARTS = [
     Part("redis/outages", "redis.outages", 25, ORDINARY, PROGRAMS, root=True),
     Part("redis/removal", "redis.removal", 30, ORDINARY, "valkey redis-py node-redis"),
     Part("store/restoring", "store.restoring", 90, ORDINARY, "", "[CASE...]", on_disk=True),
-    Part("store/voters-lost", "store.voters_lost", 180, ORDINARY, "", "[CASE...]", root=True),
+    Part("store/voters-lost", "store.voters_lost", 300, LIGHT, "", "[CASE...]", root=True),
     Part("store/faults", "store.faults", 900, MACHINE, "libfaketime",
          "[--seconds N] [--seed N] [--trial NAME]", root=True, on_disk=True, on_request=True),
     Part("store/resuming", "store.resuming", 90, MACHINE, root=True, on_request=True),

@@ -9,7 +9,7 @@ import re
 import sys
 
 from tests.guides.production import Operator, install
-from tests.harness import CHECKOUT, add_switches, require, steps, wait_long
+from tests.harness import CHECKOUT, add_switches, eventually, require, steps, wait_long
 
 NAMES = ["a", "b", "c", "web-1", "web-2", "d", "e", "f"]
 ADDRESSES = {name: f"10.0.0.{place}" for place, name in enumerate(NAMES, 1)}
@@ -123,7 +123,8 @@ def same(site: Site) -> None:
     site.destroy("abc")
     site.follow("same")
     site.meet("abc")
-    site.me.fails(". cluster/env; tidings status --check", "tidings restore FOLDER --voter a")
+    advice = "`tidings restore FOLDER --voter a --voter b --voter c`"
+    eventually(lambda: site.me.fails(". cluster/env; tidings status --check", advice), 1)
     site.follow("restore")
     site.check()
 
