@@ -236,10 +236,13 @@ impl Client {
     /// Reads a long answer as it arrives. This blocks, so it must be called outside a runtime.
     pub(crate) fn download(&self, path: &str) -> Result<Download, Failure> {
         let runtime = runtime()?;
-        let body = runtime
-            .block_on(async { tokio::time::timeout(DOWNLOAD_WAIT, self.stream(path)).await });
-        let body = body.map_err(|_| self.failed(&"no answer in time"))??;
-        Ok(Download { body, unread: Bytes::new(), runtime })
+        let asked = async {
+            let response = self.send(Method::GET, path, Bytes::new()).await?;
+            Ok::<_, Failure>((response.headers().clone(), self.successful(response).await?))
+        };
+        let answer = runtime.block_on(async { tokio::time::timeout(DOWNLOAD_WAIT, asked).await });
+        let (headers, body) = answer.map_err(|_| self.failed(&"no answer in time"))??;
+        Ok(Download { headers, body, unread: Bytes::new(), runtime })
     }
 
     async fn stream(&self, path: &str) -> Result<Incoming, Failure> {
@@ -349,6 +352,7 @@ impl Client {
 
 /// The body of a long answer.
 pub(crate) struct Download {
+    pub(crate) headers: header::HeaderMap,
     body: Incoming,
     unread: Bytes,
     runtime: Runtime,

@@ -86,6 +86,7 @@ mod systemd;
 mod tls;
 mod tokens;
 mod typed;
+mod unround;
 mod validate;
 mod values;
 mod verdict;

@@ -9,6 +9,7 @@ mod oversized;
 mod roll;
 mod rotation;
 mod site;
+mod unround;
 
 use std::collections::BTreeMap;
 use std::fs;

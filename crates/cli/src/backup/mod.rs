@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidings_proto::base::policy::{ACL, DEFAULT_KEYSPACE, LOGS};
+use tidings_server::api::snapshot::INCOMPLETE_HEADER;
 use tidings_server::api::status::Status;
 use tidings_server::backup::capture::Capture;
 use tidings_server::backup::file::Reader;
@@ -17,7 +18,7 @@ use tidings_server::backup::record::{Record, Selection};
 use tidings_server::failure::{Failure, print_error};
 
 use crate::client::{Client, segment, segment_of_bytes};
-use crate::{block_on, read_json};
+use crate::{block_on, read_json, warn};
 
 pub(super) use self::restore::{import, open};
 pub(super) use self::save::export;
@@ -120,12 +121,13 @@ pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
 }
 
 /// Saves all keys of an agent. `expected` is about their number.
-pub(crate) fn save_all(agent: &Client, file: &Path, expected: u64) -> Result<(), Failure> {
+pub(crate) fn save_all(agent: &Client, file: &Path, expected: u64) -> Result<Extent, Failure> {
     save::save(agent, file, &Selection::new(None, None), &Source::default(), Some(expected))
 }
 
 pub(crate) fn save_acl(agent: &Client, file: &Path) -> Result<(), Failure> {
-    save::save(agent, file, &Selection::new(Some(ACL.to_owned()), None), &Source::default(), None)
+    let selection = Selection::new(Some(ACL.to_owned()), None);
+    save::save(agent, file, &selection, &Source::default(), None).map(|_| ())
 }
 
 pub(crate) fn restore_all(agent: &Client, file: &Path) -> Result<(), Failure> {
@@ -134,7 +136,8 @@ pub(crate) fn restore_all(agent: &Client, file: &Path) -> Result<(), Failure> {
 
 /// Whether the agent has a key, a flag or a policy that a restore could replace.
 pub(crate) fn has_data(agent: &Client) -> Result<bool, Failure> {
-    for record in Source::default().download(agent, &Selection::new(None, None))? {
+    let (records, _) = Source::default().download(agent, &Selection::new(None, None))?;
+    for record in records {
         if !matches!(record?, Record::Keyspace(keyspace) if matches!(keyspace.policy(), Ok(None))) {
             return Ok(true);
         }
@@ -154,9 +157,25 @@ impl Part {
 
 type Records = Box<dyn Iterator<Item = Result<Record, Failure>>>;
 
+/// Whether a snapshot has all that its agent had stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Complete,
+    WithoutSkippedRecords,
+}
+
 impl Source {
-    fn records(&self, agent: &Client, selection: &Selection) -> Result<Records, Failure> {
-        let Some(dir) = &self.data_dir else { return self.download(agent, selection) };
+    fn records(&self, agent: &Client, selection: &Selection) -> Result<(Records, Extent), Failure> {
+        let Some(dir) = &self.data_dir else {
+            let (records, extent) = self.download(agent, selection)?;
+            if extent == Extent::WithoutSkippedRecords {
+                warn(
+                    "keys may be missing, because this agent has skipped corrupt records on its \
+                     disk: ask another agent, or repeat this once `tidings status --wait` succeeds",
+                );
+            }
+            return Ok((records, extent));
+        };
         let read = tidings::kv::read_unsigned(dir, self.cluster.as_deref());
         let (node, has_signed) = read.map_err(|error| Failure::Failed(error.to_string()))?;
         if has_signed && !self.gossip_only {
@@ -179,7 +198,7 @@ impl Source {
         }
         let list = |keyspace: &str| Arc::new(view.entries(keyspace, &selection.prefix).collect());
         let capture = Capture::take(&view, selection, list).map_err(Failure::Failed)?;
-        Ok(Box::new(capture.records().map(Ok)))
+        Ok((Box::new(capture.records().map(Ok)), Extent::Complete))
     }
 
     /// This is only for a hint after a complete snapshot, so an agent that does not answer has none.
@@ -191,7 +210,11 @@ impl Source {
         status.is_ok_and(|status: Status| status.store.is_some_and(|store| store.epoch.is_some()))
     }
 
-    fn download(&self, agent: &Client, selection: &Selection) -> Result<Records, Failure> {
+    fn download(
+        &self,
+        agent: &Client,
+        selection: &Selection,
+    ) -> Result<(Records, Extent), Failure> {
         let part = selection.keyspace.as_ref().map(|name| {
             format!("keyspace={}&prefix={}", segment(name), segment_of_bytes(&selection.prefix))
         });
@@ -200,8 +223,14 @@ impl Source {
         );
         let (body, agent) =
             (agent.download(&format!("{ROUTE}?{}", query.join("&")))?, agent.clone());
+        let extent = match body.headers.contains_key(INCOMPLETE_HEADER) {
+            true => Extent::WithoutSkippedRecords,
+            false => Extent::Complete,
+        };
+
         let reader = Reader::new(BufReader::new(body)).map_err(|error| agent.failed(&error))?;
-        Ok(Box::new(reader.map(move |record| record.map_err(|error| agent.failed(&error)))))
+        let records = reader.map(move |record| record.map_err(|error| agent.failed(&error)));
+        Ok((Box::new(records), extent))
     }
 }
 

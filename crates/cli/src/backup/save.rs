@@ -13,7 +13,7 @@ use tidings_server::backup::file::Writer;
 use tidings_server::backup::record::{PlainRecord, Record, Selection};
 use tidings_server::failure::{Failure, print_error};
 
-use super::{Export, Records, Source};
+use super::{Export, Extent, Records, Source};
 use crate::client::Client;
 use crate::progress::Progress;
 use crate::{counted, output_failure, print_line, warn};
@@ -24,11 +24,11 @@ pub(super) fn save(
     selection: &Selection,
     source: &Source,
     expected: Option<u64>,
-) -> Result<(), Failure> {
+) -> Result<Extent, Failure> {
     if file == "-" {
-        let records = source.records(agent, selection)?;
+        let (records, extent) = source.records(agent, selection)?;
         return write(records, io::stdout().lock(), beside_output(), expected, output_failure)
-            .map(|_| ());
+            .map(|_| extent);
     }
     let failed = |error: io::Error| Failure::Failed(format!("{file:?}: {error}"));
     let partial = Replacement::begin(file).map_err(failed)?;
@@ -36,15 +36,16 @@ pub(super) fn save(
     if source.data_dir.as_ref().is_some_and(is_its_folder) {
         return Err(Failure::Misuse(format!("{file:?}: expected a file outside --data-dir")));
     }
-    let records = source.records(agent, selection)?;
+    let (records, extent) = source.records(agent, selection)?;
     let keys = write(records, partial.file(), Progress::new(), expected, failed)?;
     partial.finish().map_err(failed)?;
-    print_line(&format!("saved {} to {}", counted(keys, "key"), file.display()))
+    print_line(&format!("saved {} to {}", counted(keys, "key"), file.display()))?;
+    Ok(extent)
 }
 
 pub(crate) fn export(agent: &Client, flags: Export) -> Result<(), Failure> {
     let selection = Selection::new(Some(flags.keyspace), Some(flags.prefix.into_vec()));
-    let records = flags.source.records(agent, &selection)?;
+    let (records, _) = flags.source.records(agent, &selection)?;
     let failed = |error: serde_json::Error| output_failure(error.into());
     let (mut out, mut progress) = (BufWriter::new(io::stdout().lock()), beside_output());
     let mut json =

@@ -7,6 +7,7 @@ use tidings_server::failure::Failure;
 use tidings_server::os;
 
 use super::{Cluster, check_build, folder, unfinished};
+use crate::backup::Extent;
 use crate::client::Client;
 use crate::{backup, print_line};
 
@@ -14,15 +15,25 @@ pub(super) fn save(agent: &Client, folder: &Path) -> Result<(), Failure> {
     let cluster = Cluster::of(agent)?;
     check_build(cluster.has_log, cluster.has_ring)?;
     folder::create(folder)?;
-    let saved = save_files(agent, &cluster, folder).and_then(|it| folder::finish(folder, &it));
-    saved.inspect_err(|_| folder::discard(folder)).map_err(|failure| {
+    let saved = save_files(agent, &cluster, folder)
+        .and_then(|(manifest, extent)| folder::finish(folder, &manifest).map(|()| extent));
+    let extent = saved.inspect_err(|_| folder::discard(folder)).map_err(|failure| {
         unfinished(failure, &format!("the backup {folder:?} is unfinished and was discarded"))
     })?;
-    print_line(&format!("The backup of the cluster {:?} is complete.", cluster.name))
+
+    let outcome = match extent {
+        Extent::Complete => "is complete",
+        Extent::WithoutSkippedRecords => "can be restored, but may lack keys",
+    };
+    print_line(&format!("The backup of the cluster {:?} {outcome}.", cluster.name))
 }
 
 /// The snapshot comes last, because a restore writes its strong keys over those of the log.
-fn save_files(agent: &Client, cluster: &Cluster, folder: &Path) -> Result<Manifest, Failure> {
+fn save_files(
+    agent: &Client,
+    cluster: &Cluster,
+    folder: &Path,
+) -> Result<(Manifest, Extent), Failure> {
     let taken_ms = os::unix_ms();
     let consensus = match cluster.has_log {
         #[cfg(feature = "consensus")]
@@ -36,7 +47,8 @@ fn save_files(agent: &Client, cluster: &Cluster, folder: &Path) -> Result<Manife
     };
     let acl = super::acl::save(agent, folder)?;
     let path = folder.join(SNAPSHOT_FILE);
-    backup::save_all(agent, &path, cluster.gossip_keys)?;
+    let extent = backup::save_all(agent, &path, cluster.gossip_keys)?;
     let snapshot = folder::checksum(&path)?;
-    Ok(Manifest { cluster: cluster.name.clone(), taken_ms, consensus, store, snapshot, acl })
+    let cluster = cluster.name.clone();
+    Ok((Manifest { cluster, taken_ms, consensus, store, snapshot, acl }, extent))
 }

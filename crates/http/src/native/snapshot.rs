@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use tidings::Error;
 use tidings_proto::View;
 use tidings_server::acl::{self, Resource};
+use tidings_server::api::snapshot::INCOMPLETE_HEADER;
 use tidings_server::backup::capture::Capture;
 use tidings_server::backup::file::{LINE_BYTES_MAX, Reader, Writer};
 use tidings_server::backup::record::{Record, Selection};
@@ -43,9 +44,11 @@ pub(super) async fn save(
             signatures = signatures.wrapping_add(signature);
             entries
         });
-        capture.map(|it| (it, signatures)).map_err(|why| ApiError::new(StatusCode::NOT_FOUND, why))
+        let capture = capture.map_err(|why| ApiError::new(StatusCode::NOT_FOUND, why))?;
+        let incomplete = view.awaits_skipped_records().then_some([(INCOMPLETE_HEADER, "true")]);
+        Ok::<_, ApiError>((capture, signatures, incomplete))
     };
-    let (capture, signatures) = app.listings.in_turn(&app.node, take).await??;
+    let (capture, signatures, incomplete) = app.listings.in_turn(&app.node, take).await??;
     let footprint = Footprint::of(capture.entries(), Some(signatures));
     #[cfg(feature = "consensus")]
     let (footprint, capture) = if query.has("gossip-only") {
@@ -62,7 +65,7 @@ pub(super) async fn save(
         None => writer.finish(out).map(|()| false),
     });
     let kind = [(header::CONTENT_TYPE, "application/x-ndjson")];
-    Ok((kind, Extension(footprint), body.map_err(ApiError::internal)?).into_response())
+    Ok((kind, incomplete, Extension(footprint), body.map_err(ApiError::internal)?).into_response())
 }
 
 /// The command sends a large snapshot as many small ones.

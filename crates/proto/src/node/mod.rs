@@ -239,6 +239,9 @@ impl Node {
             signed.recover(&disk.signed);
             node.env.out.clear(); // what the disk held is no change
         }
+        if node.env.journal.unreadable > 0 {
+            node.replica.on_records_skipped(now.mono);
+        }
         Ok(node)
     }
 

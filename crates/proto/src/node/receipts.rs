@@ -649,7 +649,9 @@ impl ReceiptsCx<'_> {
 
     fn own(&self) -> Own {
         let fingerprints = self.swim.fingerprints(self.replica);
-        Own { members: fingerprints.members, state: fingerprints.state }
+        // The fingerprint need not show a skipped record, and such a node must agree with nobody.
+        let damage = if self.replica.lacks_records() { self.env.boot | 1 } else { 0 };
+        Own { members: fingerprints.members, state: fingerprints.state ^ damage }
     }
 
     /// How the last write of the run arrived here, if that is still known.

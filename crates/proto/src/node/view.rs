@@ -650,6 +650,14 @@ impl<'a> View<'a> {
         (!self.synced()).then(|| self.node.swim.not_synced_error())
     }
 
+    /// Whether the start has skipped unreadable records, which other members have yet to supply.
+    #[doc(hidden)]
+    pub fn awaits_skipped_records(&self) -> bool {
+        let swim = &self.node.swim;
+        let has_peers = !swim.table().live().is_empty() || swim.absent().next().is_some();
+        has_peers && self.node.replica.lacks_records()
+    }
+
     /// Whether this node is still looking for its cluster.
     pub fn joining(&self) -> bool {
         self.node.lifecycle.is_joining()

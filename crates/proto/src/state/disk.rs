@@ -200,8 +200,8 @@ pub struct Recovered {
     pub unreadable: usize,
 }
 
-/// Restores entries and version vector into `store`, and returns the rest. A comparison with a
-/// peer brings an unreadable entry again.
+/// Restores entries and version vector into `store`, and returns the rest. A full sync with a peer
+/// brings an unreadable entry again.
 pub fn recover(
     pairs: impl IntoIterator<Item = impl Borrow<DiskPair>>,
     store: &mut Store,

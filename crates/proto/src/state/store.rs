@@ -162,13 +162,9 @@ impl Store {
         won: &mut dyn FnMut(EntrySlot),
     ) -> MergeResult {
         let entry = if force { entry } else { self.without_folded(entry) };
-        // An expiring entry may have expired here and not yet at the peer.
-        let expiring =
-            entry.fields.lifetime().is_some() && self.slot(&entry.keyspace, &entry.key).is_none();
-        let ordered = match force && !expiring {
+        let ordered = match force {
             true => Ok(entry),
             false if self.is_stale(&entry) => Err(MergeResult::Stale),
-            false if force => Ok(entry),
             false => self.in_order(entry),
         };
         match ordered {

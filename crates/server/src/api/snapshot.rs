@@ -1,6 +1,9 @@
-//! The answer to a restore through `/v1/tidings/snapshot`.
+//! The answers of `/v1/tidings/snapshot`.
 
 use serde::{Deserialize, Serialize};
+
+/// The header of a snapshot from an agent that has yet to get skipped records again.
+pub const INCOMPLETE_HEADER: &str = "x-tidings-incomplete";
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct Outcome {

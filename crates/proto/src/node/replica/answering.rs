@@ -339,7 +339,7 @@ impl ReplicaCx<'_> {
                 event.put(out, &self.env.key, now);
             }
         }
-        if closed {
+        if closed && !self.replica.lacks_records() {
             self.replica.put_applied(&request.have, out);
         }
         let closed = closed.then(|| (self.claims(), self.replica.fingerprint()));
@@ -348,10 +348,10 @@ impl ReplicaCx<'_> {
     }
 
     /// The version vectors to send. The entries are left out while an entry is held back because an
-    /// entry that it depends on is missing.
+    /// entry that it depends on is missing, and while this node lacks records of its disk.
     fn claims(&self) -> Vectors {
         let mut vectors = self.replica.vectors();
-        if self.replica.store.is_early(None) {
+        if self.replica.store.is_early(None) || self.replica.lacks_records() {
             vectors.entries.clear();
         }
         vectors

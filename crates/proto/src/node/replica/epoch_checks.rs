@@ -55,6 +55,12 @@ impl ReplicaCx<'_> {
         }
         let in_sync = self.is_in_sync(theirs);
         self.replica.gc.epochs.put(theirs, response);
+        if is_resync && self.replica.lacks_records() {
+            // The requester would take a skipped entry for deleted. It sends no entries before its
+            // resync either, so this node must not wait for it.
+            self.replica.on_incomplete_peer(sender, self.env.now.mono);
+            return Ok(false);
+        }
         if is_resync {
             return Ok(true);
         }

@@ -6,6 +6,7 @@
 //! | `emitting`, `events` | sends user events at the pace of the members; delivers them |
 //! | `merging`, `flags`, `policies` | values that merge; feature flags; declared policies of keyspaces |
 //! | `durability`, `scrub` | writes to disk; finds corrupted values in memory |
+//! | `skipped` | gets the records again that were unreadable at the start |
 //! | `pulling`, `interest` | keyspaces that are pulled; hot keys |
 //! | `sync`, `sync_state` | decides when to sync; what a sync is waiting for |
 //! | `requests`, `downloads` | sends the requests of a sync and dispatches their responses; runs one long sync at a time |
@@ -45,6 +46,7 @@ pub(crate) mod requests;
 pub(crate) mod resync;
 mod retention;
 mod scrub;
+mod skipped;
 pub(crate) mod sync;
 mod sync_state;
 mod ttl_checks;
@@ -77,6 +79,7 @@ use crate::node::replica::interest::Interests;
 use crate::node::replica::pulling::Pulling;
 use crate::node::replica::readers::Readers;
 use crate::node::replica::scrub::Scrub;
+use crate::node::replica::skipped::SkippedRecords;
 use crate::node::replica::sync::Syncs;
 use crate::node::replica::ttl_checks::TtlChecks;
 use crate::node::replica::writes::Writes;
@@ -107,6 +110,7 @@ pub(crate) struct Replica {
     interests: Interests,
     sync: Syncs,
     scrub: Scrub,
+    skipped: Option<SkippedRecords>,
     ttl_checks: TtlChecks,
     state_mismatch: Mismatch,
     divergence: Divergence,
@@ -147,6 +151,7 @@ impl Replica {
             interests: Interests::default(),
             sync: Syncs::default(),
             scrub: Scrub::default(),
+            skipped: None,
             ttl_checks: TtlChecks::new(now.mono),
             state_mismatch: Mismatch::default(),
             divergence: Divergence::default(),
@@ -178,6 +183,7 @@ impl Replica {
             .min(self.flags.next_deadline())
             .min(self.store.next_expiry())
             .min(self.ttl_checks.next_deadline(&self.store))
+            .min(self.skipped.as_ref().map_or(Time::NEVER, |skipped| skipped.next_try))
             .min(self.pulling.next_deadline())
             .min(self.emitter.next_deadline())
             .min(self.writes.retry_at)
@@ -320,6 +326,7 @@ impl ReplicaCx<'_> {
             self.run_flags();
             self.expire_entries();
             self.run_ttl_checks();
+            self.fetch_skipped_records();
             self.run_emitter();
         }
         self.run_policies();

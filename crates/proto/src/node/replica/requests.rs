@@ -56,7 +56,7 @@ pub(crate) struct SyncProgress {
 pub(crate) enum SyncPurpose {
     Repair,
     Joining,
-    /// The version vectors are equal but the entries differ, so all entries are compared.
+    /// The version vector may cover entries that this node lacks, so all entries are compared.
     Full,
     /// Perhaps only this peer has a write: a client session has seen it, or the peer is about to go.
     Reader,

@@ -379,7 +379,9 @@ impl ReplicaCx<'_> {
             };
             replica.env.stats.sync_entries_received += 1;
             let group = (entry.dot.origin, entry.group.0);
-            let applied = replica.apply_entry(entry, via, full);
+            // A write that is new here still has to wait for its group and its causes.
+            let force = full && replica.replica.store.vector().covers(entry.dot);
+            let applied = replica.apply_entry(entry, via, force);
             pages.holes |= !applied.is_stored();
             any_new |= applied == Applied::New;
             if replica.replica.store.is_staged(group) {
@@ -395,7 +397,7 @@ impl ReplicaCx<'_> {
         if nothing_new && had_all {
             self.pause_with(peer);
         }
-        let wasted = nothing_new && purpose != SyncPurpose::Joining;
+        let wasted = nothing_new && purpose != SyncPurpose::Joining && !full;
         let wasted = wasted && self.on_wasted_bytes(body.len());
         self.on_page_applied(peer, addr, pages, page, wasted)
     }
@@ -538,6 +540,12 @@ impl ReplicaCx<'_> {
         let EntryPage { end, beyond, .. } = page;
         let (at, in_sync) = ((end.boot, end.cursor), end.in_sync);
         let needs_this_peer = pages.purpose == SyncPurpose::Reader && self.swim.is_synced();
+        if let (SyncPurpose::Full, Some((theirs, _))) = (pages.purpose, &end.closed) {
+            match pages.holes {
+                false => self.replica.on_full_sync_ended(peer, &theirs.entries, self.env.now.mono),
+                true => self.replica.on_incomplete_peer(peer, self.env.now.mono),
+            }
+        }
         match end.closed {
             None if pages.count >= PAGES_MAX => return Err(DecodeError::TooLong("session")),
             None if wasted => self.skip_refused(peer, at),
