@@ -14,6 +14,8 @@ use tidings_proto::limits::VECTOR_ORIGINS_MAX;
 use tidings_proto::membership::known::Known;
 use tidings_proto::state::disk::{self, Reserved};
 use tidings_proto::state::entry::{Entry, Superseded};
+use tidings_proto::wire::frame::{Frames, kind};
+use tidings_proto::wire::packet;
 use tidings_proto::{Config, NodeId, Now, Snapshot, Time};
 
 use crate::world::{World, WorldConfig};
@@ -82,6 +84,8 @@ pub struct Cost {
     /// The method that found the last differences.
     pub method: &'static str,
     pub symbols: u64,
+    /// The Bloom filters that were sent before it, each for a range of the entries.
+    pub bloom_filters: usize,
     pub took: Duration,
 }
 
@@ -102,7 +106,8 @@ impl Replicas {
             compression: false,
             ..Config::lan()
         };
-        let world_config = WorldConfig { checks: false, ..WorldConfig::default() };
+        let world_config =
+            WorldConfig { checks: false, packets_kept: usize::MAX, ..WorldConfig::default() };
         let mut world = World::new(difference.seed, world_config);
         ["one", "other"].iter().for_each(|name| {
             world.place(name, config.clone());
@@ -146,6 +151,7 @@ impl Replicas {
             asked_lacked: self.lacking[1 - asker],
             method: method(world),
             symbols: sum(|s| s.sketch_symbols),
+            bloom_filters: bloom_filters(world),
             took: world.now().since(started),
         })
     }
@@ -161,6 +167,17 @@ fn method(world: &World) -> &'static str {
     ];
     let used = |count: fn(&Stats) -> u64| BOTH.iter().any(|&h| count(world.node(h).stats()) > 0);
     rungs.into_iter().find(|&(count, _)| used(count)).map_or("sum", |(_, name)| name)
+}
+
+/// Reads the requests that were sent, because the counters of a node take a filter for a sketch.
+fn bloom_filters(world: &World) -> usize {
+    let key = HashKey::for_cluster(world.cluster(BOTH[0]));
+    let has_filter = |request: &[u8]| {
+        let (_, frames) = packet::open(request, &key).expect("a node's own request");
+        Frames::new(frames).any(|frame| matches!(frame, Ok((kind::FILTER, _))))
+    };
+
+    world.sent_last().filter(|sent| sent.stream && has_filter(&sent.bytes)).count()
 }
 
 fn requests(world: &World) -> [u64; 2] {

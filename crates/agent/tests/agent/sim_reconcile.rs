@@ -61,6 +61,17 @@ fn the_sentences_name_the_method_and_its_cost() {
 }
 
 #[test]
+fn a_bloom_filter_is_named_only_where_one_is_sent() {
+    let names_filter = |flags: &[&str]| {
+        sentences(&[&["sim", "reconcile"], flags].concat()).contains("a Bloom filter")
+    };
+
+    assert!(names_filter(&["--diff", "5000"]));
+    assert!(!names_filter(&["--diff", "5000", "--method", "sketch"]));
+    assert!(!names_filter(&["--diff", "100"]));
+}
+
+#[test]
 fn a_page_has_each_method_and_its_bars() {
     let output = run(&["sim", "reconcile", "--page", "--keys", "500"]);
     assert!(output.status.success(), "{output:?}");

@@ -92,7 +92,7 @@ fn json_line(cost: &Cost, cpu_ms: f64) -> String {
         "round_trips": cost.round_trips, "cpu_ms": (cpu_ms * 10.0).round() / 10.0,
         "method": cost.method, "symbols": cost.symbols,
         "asker_lacked": cost.asker_lacked, "asked_lacked": cost.asked_lacked,
-        "what_runs": WHAT_RUNS,
+        "bloom_filters": cost.bloom_filters, "what_runs": WHAT_RUNS,
     })
     .to_string()
 }
@@ -134,5 +134,9 @@ fn how_found(cost: &Cost) -> String {
         "digest" => "They compared version vectors, and sent what those did not cover",
         other => unreachable!("no sync has the method {other}"),
     };
-    format!("{means} (method {}).", cost.method)
+    let filter = match cost.bloom_filters {
+        0 => "",
+        _ => "A replica first sent a Bloom filter of its keys, and got most that it lacked. ",
+    };
+    format!("{filter}{means} (method {}).", cost.method)
 }
