@@ -32,7 +32,7 @@ pub(crate) struct Lying {
 impl World {
     pub fn make_liar(&mut self, host: usize) {
         assert!(self.trust(host).is_some(), "a liar has a certificate");
-        (self.lying.liar, self.damaged) = (Some(host), true);
+        (self.lying.liar, self.damaged, self.forged) = (Some(host), true, true);
         self.set_trusted(host, false);
     }
 

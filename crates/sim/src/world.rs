@@ -122,6 +122,8 @@ pub struct World {
     pub(crate) frames_withheld: u64,
     /// Whether a packet was damaged or forged.
     pub(crate) damaged: bool,
+    /// Whether a packet was changed and got a valid checksum again.
+    pub(crate) forged: bool,
     /// Events since the last [`World::take_events`].
     recorded: Vec<RecordedEvent>,
     /// The sender of the packet that is being handled.
@@ -177,6 +179,7 @@ impl World {
             lying: Lying::default(),
             frames_withheld: 0,
             damaged: false,
+            forged: false,
             recorded: Vec::new(),
             sender: None,
             tap: None,
@@ -858,6 +861,11 @@ impl World {
             to,
             Waiting::Request { call: INJECTED_CALL, from, sender: None, bytes: Arc::from(bytes) },
         );
+    }
+
+    /// Whether packets have a valid checksum although no node has sent them in that form.
+    pub(crate) fn has_rewritten_packets(&self) -> bool {
+        self.forged || self.wire_versions.is_some()
     }
 
     /// Whether packets were damaged or forged, or nodes have different versions.

@@ -38,4 +38,5 @@ mod support;
 mod testing;
 mod traits;
 mod transports;
+mod unround;
 mod watches;

@@ -1,15 +1,19 @@
-//! Rule 17: nodes accept the packets of other nodes. A packet that its receiver cannot read is a
-//! fault of the sender or the receiver, as long as nothing damages or forges packets.
+//! Rule 17: nodes accept the packets of other nodes, and the records that they have stored. A packet
+//! that its receiver cannot read is a fault of the sender or the receiver, as long as nothing damages
+//! or forges packets.
 
 use crate::world::World;
 
 /// Checks the counters of refused packets and frames of all running nodes.
 pub fn packets_are_accepted(world: &World) -> Result<(), String> {
-    if world.has_damaged_packets() {
+    if world.has_rewritten_packets() {
         return Ok(());
     }
+
+    // A damaged packet fails its checksum, so it never counts as malformed.
+    let counters = if world.has_damaged_packets() { &["drop_malformed"][..] } else { &REFUSED };
     for host in world.up() {
-        let refused = |&(name, count): &(&str, u64)| count > 0 && REFUSED.contains(&name);
+        let refused = |&(name, count): &(&str, u64)| count > 0 && counters.contains(&name);
         if let Some((name, count)) = world.node(host).stats().each().find(refused) {
             return Err(format!(
                 "rule 17: {} refused packets of other nodes: {name} = {count}",
@@ -18,6 +22,14 @@ pub fn packets_are_accepted(world: &World) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Checks that no running node has skipped a record at its start. No scenario damages a disk.
+pub fn records_are_accepted(world: &World) -> Result<(), String> {
+    match world.up().find(|&host| world.view(host).has_found_damage()) {
+        Some(host) => Err(format!("rule 17: {} cannot read its own disk", world.name(host))),
+        None => Ok(()),
+    }
 }
 
 /// The counters that stay 0 among nodes of the same version.
@@ -55,6 +67,27 @@ mod tests {
         world.run_for(Duration::from_millis(100));
         let found = packets_are_accepted(&world).unwrap_err();
         assert!(found.starts_with("rule 17: n0 refused packets"), "{found}");
+
+        world.damaged = true;
+        assert_eq!(packets_are_accepted(&world), Err(found), "damage elsewhere is no excuse");
+    }
+
+    /// Breaks the rule: a node has stored a record that ends too early.
+    #[test]
+    fn a_skipped_record_is_found() {
+        let config = Config { durable: true, ..Config::local() };
+        let mut world = joined(1, WorldConfig::default(), 2, &config);
+        assert_eq!(records_are_accepted(&world), Ok(()));
+
+        world.crash(0);
+        let mut pairs = world.disk(0).snapshot();
+        pairs.insert(b"E\x02kvk".to_vec(), vec![0]);
+        world.disk_mut(0).roll_back(pairs);
+        world.restart(0);
+        assert_eq!(
+            records_are_accepted(&world).unwrap_err(),
+            "rule 17: n0 cannot read its own disk"
+        );
     }
 
     #[test]

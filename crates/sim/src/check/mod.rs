@@ -19,7 +19,7 @@
 //! | 14 an idle cluster sends only probes | `idle` | a minute after the last fault |
 //! | 15 tombstones are garbage-collected | `garbage` | an hour after the last delete |
 //! | 16 a process keeps its name and becomes a member | `swarm/processes.rs` | in random scenarios |
-//! | 17 nodes accept the packets of other nodes | `accepted` | at any moment |
+//! | 17 nodes accept the packets of other nodes, and their own stored records | `accepted` | at any moment |
 //! | 18 no node ignores a probe or a request of a live member | `silence` | at every packet |
 //! | 19 writes survive with any copy, and increments count once | `ledger` | at the end of a run |
 //! | 20 a delete wins against an earlier write of a failed member | `revoked` | at the end of a run |
@@ -65,7 +65,7 @@ mod silence;
 mod vector;
 mod verdict;
 
-pub use accepted::packets_are_accepted;
+pub use accepted::{packets_are_accepted, records_are_accepted};
 pub use bounds::{ProbeLoop, within_limits};
 pub use convergence::{ConvergenceTime, converges};
 pub use equal::equal_states;

@@ -221,6 +221,11 @@ pub enum Action {
         other: usize,
         number: u64,
     },
+    /// Gives a command with a value that is not round, such as a TTL in nanoseconds.
+    Unround {
+        host: usize,
+        seed: u64,
+    },
 
     // The network.
     /// Partitions the network: these hosts against the rest.
@@ -305,7 +310,7 @@ impl Action {
     pub(super) fn is_user_operation(&self) -> bool {
         use Action::*;
         matches!(self, Set { .. } | Delete { .. } | Group { .. } | Burst { .. })
-            || matches!(self, Count { .. } | Clash { .. } | Feature { .. })
+            || matches!(self, Count { .. } | Clash { .. } | Feature { .. } | Unround { .. })
             || matches!(self, Record { .. } | Grant { .. } | Revoke { .. } | Reuse { .. })
     }
 
@@ -348,6 +353,7 @@ impl Action {
             | Reuse { host, .. }
             | CountStarts { host, .. }
             | Keyspaces { host, .. }
+            | Unround { host, .. }
             | Ahead { host, .. } => vec![host],
             Newcomer { new, other, .. } => vec![new, other],
             Replace { host, other, new } | Double { host, other, new, .. } => {

@@ -11,6 +11,7 @@ use tidings_proto::wire::packet::{HEADER_BYTES, seal};
 
 use super::action::Action;
 use super::run::{Run, tags_of};
+use super::unround;
 use crate::check::changes_nothing;
 use crate::network::{Conditions, Latency, Transport};
 use crate::tap::Packet;
@@ -55,6 +56,7 @@ impl Run<'_> {
             | Action::Grant { host, .. }
             | Action::Revoke { host, .. }
             | Action::Reuse { host, .. }
+            | Action::Unround { host, .. }
             | Action::Tag { host, .. } => {
                 if self.is_running(host) {
                     self.user(action);
@@ -144,6 +146,9 @@ impl Run<'_> {
                 self.world.delete(host, &key);
                 self.world.run_for(Duration::from_millis(10));
                 self.world.set(host, key, value);
+            }
+            Action::Unround { host, seed } => {
+                self.world.command(host, unround::command(seed));
             }
             _ => unreachable!("not a user action"),
         }
@@ -317,6 +322,7 @@ impl Run<'_> {
             Action::Lie { host, other, packet, seed } => {
                 let of_liar = |p: &&Packet| p.host == other;
                 if let Some(packet) = self.recorded(packet, of_liar) {
+                    self.world.forged = true;
                     let lie = lie(&packet.bytes, self.world.cluster(other), seed);
                     deliver(&mut self.world, host, other, packet.stream, &lie);
                 }

@@ -34,6 +34,7 @@ mod restarts;
 mod run;
 mod settings;
 mod shrink;
+mod unround;
 mod workload;
 
 use std::fmt;

@@ -16,8 +16,10 @@ use super::action::{FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
 use super::clients::{self, Clients};
 use super::options::{Options, PermanentFault, Scenario, Step};
 use super::processes::Processes;
-use super::{Rule, ScenarioExcuse, Violation, Workload, features, network, restarts};
-use crate::check::{ConvergenceTime, converges, packets_are_accepted, within_limits};
+use super::{Rule, ScenarioExcuse, Violation, Workload, features, network, restarts, unround};
+use crate::check::{
+    ConvergenceTime, converges, packets_are_accepted, records_are_accepted, within_limits,
+};
 use crate::network::Conditions;
 use crate::trace::Text;
 use crate::world::{World, WorldConfig};
@@ -249,6 +251,7 @@ impl<'a> Run<'a> {
         let mut rng = Rng::fork(&seed, "swarm actions");
         let mut own = Rng::fork(&seed, "swarm clients");
         let mut rare = Rng::fork(&seed, "swarm features");
+        let mut odd = Rng::fork(&seed, "swarm unround values");
         let end = self.world.now() + self.options.safety();
         while self.world.now() < end {
             if own.below(100) < self.options.clients {
@@ -257,6 +260,10 @@ impl<'a> Run<'a> {
             }
             if self.options.workload.is_supervised() && rare.below(100) < features::SHARE {
                 let step = features::draw_step(self, &mut rare);
+                self.step(step, done)?;
+            }
+            if odd.below(100) < unround::SHARE {
+                let step = unround::draw_step(self, &mut odd);
                 self.step(step, done)?;
             }
             let steps = match self.options.workload {
@@ -320,6 +327,7 @@ impl<'a> Run<'a> {
         }
         within_limits(&self.world, honest)?;
         packets_are_accepted(&self.world)?;
+        records_are_accepted(&self.world)?;
         self.world.no_member_was_ignored()?;
         // Random settings may leave a suspect no time to answer.
         if self.options.workload.is_supervised() || honest && self.options.settings.is_empty() {
