@@ -99,10 +99,16 @@ async fn ready<'a>(
     voters: &'a [Client],
     inventory: &Inventory,
 ) -> Result<(&'a Client, Status), Failure> {
-    let (agent, status) = first_ready(voters).await?;
-    if !inventory.state.founded {
-        sees_founders(agent, inventory).await?;
+    if inventory.state.founded {
+        // Voters that have all missed a rotation refuse this folder's token, or have an old CA.
+        return first_ready(voters).await.map_err(|failure| {
+            let names = Vec::from_iter(inventory.voters().map(|host| &*host.name)).join(" ");
+            Failure::Failed(format!("{failure}; if they have older files, run `deploy {names}`"))
+        });
     }
+
+    let (agent, status) = first_ready(voters).await?;
+    sees_founders(agent, inventory).await?;
     Ok((agent, status))
 }
 

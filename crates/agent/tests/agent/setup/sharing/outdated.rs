@@ -138,3 +138,18 @@ fn finish_fails_for_a_live_host_that_it_cannot_reach_unless_the_settings_close_i
         assert!(desk.run("setup finish x").contains("d cannot be checked"));
     });
 }
+
+#[test]
+fn finish_names_the_remedy_if_all_voters_have_missed_a_rotation() {
+    in_a_network(|| {
+        let (desk, _voter) = Desk::found("issuer");
+        desk.run("setup rotate x recovery-token --force");
+        desk.run("setup rotate x --force");
+
+        let error = desk.failure_of("x --timeout 0s");
+        assert!(error.contains("run `deploy a`"), "{error}");
+
+        desk.at_voter("reload");
+        desk.run("setup finish x");
+    });
+}
