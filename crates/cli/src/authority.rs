@@ -108,9 +108,6 @@ pub(crate) struct Issue {
 }
 
 pub(crate) fn run(command: &Command) -> Result<(), Failure> {
-    if !cfg!(feature = "encryption") {
-        return Err(super::not_built("`authority` is"));
-    }
     match command {
         Command::Init(files) => init(files),
         Command::Issue(flags) => issue(flags),

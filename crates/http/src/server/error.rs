@@ -71,7 +71,7 @@ impl ApiError {
         } else if cfg!(feature = "consensus") {
             "start three agents with --voter and --strong PREFIX, then run `tidings consensus init`"
         } else {
-            "this agent was built without the feature `consensus`"
+            &tidings_server::config::parts::Part::Consensus.absence()
         };
         let text = format!("{what} needs consensus: {advice}; see docs/concepts/consistency.md");
         ApiError::new(StatusCode::NOT_IMPLEMENTED, text)

@@ -170,7 +170,7 @@ impl Pipeline {
             self.session.require_linearizable(spec.name)?;
         }
         if !cfg!(feature = "scripts") && matches!(spec.run, Run::Eval { .. } | Run::Script) {
-            let why = "this agent was built without the feature `scripts`";
+            let why = &tidings_server::config::parts::Part::Scripts.absence();
             return Err(self.session.noted(Refusal::lacking(spec.name, None, why)));
         } else if state == State::Refused {
             return Err(plain("not run, because MULTI was refused: send DISCARD"));

@@ -72,7 +72,7 @@ pub(super) fn extension(path: &Path) -> String {
 
 #[cfg(not(feature = "hcl"))]
 fn parse_hcl(_: &str) -> Result<(Value, Vec<String>), String> {
-    Err("this agent was built without HCL: expected the feature `hcl`".to_owned())
+    Err(crate::config::parts::Part::Hcl.absence())
 }
 
 fn parse_json(text: &str) -> serde_json::Result<Content> {

@@ -250,6 +250,3 @@ fn show_path(path: Option<&Path>) -> String {
 
 pub(super) const PEM_EXPECTED: &str = "the path of a file in PEM format";
 const FILE_EXPECTED: &str = "the path of a file";
-#[cfg(not(feature = "tls"))]
-pub(crate) const BUILD_EXPECTED: &str =
-    "a build with TLS: run `make build`, then use target/release/tidings";

@@ -6,9 +6,10 @@ use std::path::Path;
 use tokio::net::TcpStream;
 
 use super::Verification;
+use crate::config::parts::Part;
 
 pub fn check_authorities(_: &str) -> io::Result<()> {
-    Err(io::Error::other(WITHOUT_TLS))
+    Err(io::Error::other(Part::Tls.absence()))
 }
 
 pub(super) async fn handshake(
@@ -17,7 +18,7 @@ pub(super) async fn handshake(
     _: Verification<'_>,
     _: &[&str],
 ) -> io::Result<TcpStream> {
-    Err(io::Error::other(WITHOUT_TLS))
+    Err(io::Error::other(Part::Tls.absence()))
 }
 
 #[derive(Clone, Debug, Default)]
@@ -25,7 +26,7 @@ pub(super) struct ClientFiles;
 
 impl ClientFiles {
     pub(super) fn read(_: Option<&Path>, _: Option<(&Path, &Path)>) -> Result<Self, String> {
-        Err(WITHOUT_TLS.to_owned())
+        Err(Part::Tls.absence())
     }
 
     pub(super) fn for_any_server(self) -> Self {
@@ -38,8 +39,6 @@ impl ClientFiles {
         _: &str,
         _: Option<&str>,
     ) -> io::Result<TcpStream> {
-        Err(io::Error::other(WITHOUT_TLS))
+        Err(io::Error::other(Part::Tls.absence()))
     }
 }
-
-const WITHOUT_TLS: &str = "this agent was built without TLS: expected the feature `tls`";

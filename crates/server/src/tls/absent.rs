@@ -6,7 +6,8 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 
 use super::{Expiry, Stream};
-use crate::config::access::{BUILD_EXPECTED, TlsSettings};
+use crate::config::access::TlsSettings;
+use crate::config::parts::Part;
 
 pub(super) struct Credentials {
     pub(super) chain: Vec<u8>,
@@ -20,7 +21,7 @@ pub(super) struct Credentials {
 
 impl Credentials {
     pub(super) fn read(_: &TlsSettings) -> Result<Credentials, String> {
-        Err(format!("tls_cert_file: expected {BUILD_EXPECTED}"))
+        Err(format!("tls_cert_file: {}", Part::Tls.absence()))
     }
 
     pub(super) fn has_name(&self, _: &str) -> bool {
