@@ -3,6 +3,7 @@
 mod applying;
 mod damage;
 mod groups;
+mod installing;
 mod limits;
 mod revoked;
 mod sharing;
