@@ -103,9 +103,9 @@ def lose_voter(me: Player, hosts: Hosts) -> None:
 
 
 def break_restarts(me: Player, hosts: Hosts) -> None:
-    """The new port is taken on every host, which only a restart shows."""
+    """The new audit log is a folder on every host, which only a restart shows."""
     me.run("cp cluster/setup.toml good")
-    me.write("cluster/setup.toml", '[settings]\ndns = "127.0.0.1:8500"\n', "a")
+    me.write("cluster/setup.toml", '[settings]\naudit_log = "/var/log/tidings"\n', "a")
     foreseen = me.run("ansible-playbook deploy.yml --check")
     require(changes(foreseen) > len(hosts), f"--check misses a host:\n{foreseen}")
 

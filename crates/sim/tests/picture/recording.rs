@@ -101,7 +101,7 @@ impl Recording {
         for line in &lines {
             match Vec::from_iter(line.split(' '))[..] {
                 [_, _, "->", "datagram", _, "to", addr] => {
-                    receivers.push(self.member_at(world, addr))
+                    receivers.push(self.member_at(world, addr));
                 }
                 [_, name, "<-", "datagram", length, "from", addr] => {
                     let receiver = self.member(world.host_named(name).expect(line));
