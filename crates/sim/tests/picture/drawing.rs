@@ -12,7 +12,7 @@ use super::steps::{Step, Stroke};
 
 const COLUMNS: usize = 3;
 const PANEL_WIDTH: usize = 280;
-const PANEL_HEIGHT: usize = 236;
+const PANEL_HEIGHT: usize = 253;
 const MARGIN: usize = 6;
 const FOOTER_HEIGHT: usize = 52;
 const CENTRE: Point = Point(140.0, 112.0);
@@ -69,10 +69,11 @@ impl Canvas {
     }
 
     fn frame(&mut self, number: usize, step: &Step, pacing: &Pacing) {
-        let Step { title, when, caption: [first, second], .. } = step;
+        let Step { title, when, caption: [first, second], result, .. } = step;
         let (width, height) = (PANEL_WIDTH - 8, PANEL_HEIGHT - 8);
         let shape = format!(r#"x="4" y="4" width="{width}" height="{height}" rx="8""#);
         let animation = self.shown(pacing.start, pacing.end);
+        let delay = self.hidden(pacing.start, pacing.complete);
 
         self.lines.extend([
             format!(r#"<rect {shape} class="panel"/>"#),
@@ -81,6 +82,7 @@ impl Canvas {
             format!(r#"<text x="264" y="27" class="note right">{when}</text>"#),
             format!(r#"<text x="140" y="203" class="middle">{first}</text>"#),
             format!(r#"<text x="140" y="220" class="middle">{second}</text>"#),
+            format!(r#"<text x="140" y="237" class="middle"{delay}>{result}</text>"#),
         ]);
     }
 
@@ -161,7 +163,8 @@ impl Canvas {
 
     fn finish(self, steps: &[Step], height: usize) -> String {
         let width = 2 * MARGIN + COLUMNS * PANEL_WIDTH;
-        let story = Vec::from_iter(steps.iter().map(|step| step.caption.join(" "))).join(" ");
+        let text_of = |step: &Step| format!("{} {}", step.caption.join(" "), step.result);
+        let story = Vec::from_iter(steps.iter().map(text_of)).join(" ");
         let (arrived, faded) = (self.share(BEAT), self.share(BEAT + FADE));
         let keyframes = Vec::from_iter(self.keyframes).join("\n");
         let markers = ["update", "probe", "suspicion"].map(marker).join("\n");

@@ -19,6 +19,8 @@ pub(super) struct Pacing {
     pub(super) departures: Vec<usize>,
     /// One for each change of the step.
     pub(super) changes: Vec<usize>,
+    /// When all arrows and changes are there.
+    pub(super) complete: usize,
     pub(super) end: usize,
 }
 
@@ -34,7 +36,13 @@ impl Pacing {
     }
 
     fn new(step: &Step, start: usize) -> Pacing {
-        let mut pacing = Pacing { start, departures: Vec::new(), changes: Vec::new(), end: start };
+        let mut pacing = Pacing {
+            start,
+            departures: Vec::new(),
+            changes: Vec::new(),
+            complete: start,
+            end: start,
+        };
         for (datagram, _) in &step.arrows {
             pacing.departures.push(pacing.moment(step, datagram.from, datagram.sent));
         }
@@ -53,6 +61,7 @@ impl Pacing {
             pacing.changes.push(moment);
         }
 
+        pacing.complete = pacing.changes.iter().copied().fold(all_arrived, usize::max);
         pacing.end = (all_arrived + 2 * BEAT).max(start + STEP_MIN);
         pacing
     }

@@ -12,6 +12,8 @@ pub(super) struct Step {
     /// The time of the run at which it happens.
     pub(super) when: String,
     pub(super) caption: [String; 2],
+    /// The last line of the caption, which is true only at the end of the step.
+    pub(super) result: String,
     pub(super) arrows: Vec<(Datagram, Stroke)>,
     /// What the members know or are as the step begins.
     pub(super) before: Vec<Change>,
@@ -38,7 +40,7 @@ pub(super) fn steps(run: &Recording) -> [Step; 6] {
 
     [
         update(run),
-        death(run),
+        pings(run),
         direct_probe(run, probe),
         indirect_probe(run, probe, accuser),
         gossip(run, &suspicions),
@@ -56,30 +58,36 @@ fn update(run: &Recording) -> Step {
         title: "An update spreads".to_owned(),
         when: seconds(run, run.written),
         caption: [
-            format!("{} writes a key, and others pass it on.", NAMES[WRITER]),
-            format!("All {} members have it after {took:.1} ms.", changes.len()),
+            format!("{} writes a key, and sends it to some", NAMES[WRITER]),
+            "members, which pass it on.".to_owned(),
         ],
+        result: format!("All {} members have it after {took:.1} ms.", changes.len()),
         arrows: arrows(copies, |copy| news_or_duplicate(copy, &changes, Stroke::Update)),
         before: Vec::new(),
         changes,
     }
 }
 
-fn death(run: &Recording) -> Step {
+fn pings(run: &Recording) -> Step {
     let last_period = Time(run.died.0 - Config::lan().probe_period.as_nanos() as u64)..=run.died;
     let pings = arrows(carrying(run, &PINGS, last_period), |_| Stroke::Probe);
     assert_eq!(pings.len(), NAMES.len(), "the caption promises one ping of each member");
 
+    let distance = |ping: &Datagram| (ping.to + NAMES.len() - ping.from) % NAMES.len();
+    let first = &pings[0].0;
+    assert!(pings.iter().all(|(ping, _)| distance(ping) == distance(first)), "equal distances");
+
     Step {
-        title: "A host dies".to_owned(),
-        when: seconds(run, run.died),
+        title: "Members ping".to_owned(),
+        when: seconds(run, first.sent),
         caption: [
-            "Every second, each member pings".to_owned(),
-            format!("one other. Then {} loses power.", NAMES[VICTIM]),
+            "Each second, all ping the member that".to_owned(),
+            "is k places on, with a new k each time.".to_owned(),
         ],
+        result: "So everyone is pinged exactly once.".to_owned(),
         arrows: pings,
         before: Vec::new(),
-        changes: changes(run, State::Dead, 1),
+        changes: Vec::new(),
     }
 }
 
@@ -90,9 +98,10 @@ fn direct_probe(run: &Recording, probe: &Datagram) -> Step {
         title: "A probe fails".to_owned(),
         when: seconds(run, probe.sent),
         caption: [
-            format!("{prober} pings {victim}, and gets no answer."),
-            "But that could be one lost packet.".to_owned(),
+            format!("{victim} has lost power at {}.", seconds(run, run.died)),
+            format!("{prober} pings it, and gets no answer."),
         ],
+        result: "But that could be one lost packet.".to_owned(),
         arrows: vec![(probe.clone(), Stroke::Probe)],
         before: changes(run, State::Dead, 1),
         changes: Vec::new(),
@@ -118,9 +127,10 @@ fn indirect_probe(run: &Recording, probe: &Datagram, accuser: Change) -> Step {
         title: "Others are asked".to_owned(),
         when: seconds(run, requests[0].sent),
         caption: [
-            format!("{prober} asks {} members to ping {victim}.", requests.len()),
-            format!("They fail too, so {prober} suspects {victim}."),
+            format!("{prober} asks {} members to ping {victim},", requests.len()),
+            "in case only its own path is broken.".to_owned(),
         ],
+        result: format!("They fail too, so {prober} suspects {victim}."),
         arrows: arrows(datagrams.into_iter(), |_| Stroke::Probe),
         before: changes(run, State::Dead, 1),
         changes: vec![accuser],
@@ -139,6 +149,7 @@ fn gossip(run: &Recording, suspicions: &[Change]) -> Step {
             "Whoever hears it tells a few others.".to_owned(),
             "The faint lines are duplicates.".to_owned(),
         ],
+        result: format!("Now all {SURVIVORS} suspect {}.", NAMES[VICTIM]),
         arrows: arrows(to_survivors, |copy| news_or_duplicate(copy, suspicions, Stroke::Suspicion)),
         before: [&changes(run, State::Dead, 1), &suspicions[..1]].concat(),
         changes: suspicions[1..].to_vec(),
@@ -155,14 +166,15 @@ fn verdict(run: &Recording, suspicions: &[Change]) -> Step {
     });
 
     let end = verdicts[SURVIVORS - 1].at;
-    let took = end.since(suspicions[0].at).as_secs_f64();
+    let took = end.since(run.died).as_secs_f64();
     Step {
         title: "All reach the verdict".to_owned(),
         when: seconds(run, end),
         caption: [
-            format!("{} does not object. Within {took:.1} s,", NAMES[VICTIM]),
-            format!("all {SURVIVORS} others declare it failed."),
+            format!("Each waits for {} to object, pings it", NAMES[VICTIM]),
+            "a last time, and declares it failed.".to_owned(),
         ],
+        result: format!("All have done so {took:.1} s after its death."),
         arrows: arrows(last_pings, |_| Stroke::Probe),
         before: [&changes(run, State::Dead, 1), suspicions].concat(),
         changes: verdicts,
