@@ -19,6 +19,7 @@ fn main() -> ExitCode {
     let daemon = Daemon {
         run: daemon::run,
         check_http: daemon::check_http,
+        dns_warning: daemon::dns_warning,
         #[cfg(feature = "store")]
         check_users: tidings_redis::check_users,
     };

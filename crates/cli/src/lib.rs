@@ -87,6 +87,8 @@ pub struct Daemon {
     pub run: fn(&Agent) -> Result<(), Failure>,
     /// Fails if the HTTP port would refuse these settings.
     pub check_http: fn(&Loaded) -> Result<(), Failure>,
+    /// Warns if these settings ask for DNS, and this build lacks it.
+    pub dns_warning: fn(&Loaded) -> Option<String>,
     /// Says what the Redis port expects, if it would refuse this file of users.
     #[cfg(feature = "store")]
     pub check_users: fn(&str) -> Result<(), String>,

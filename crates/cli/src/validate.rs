@@ -111,7 +111,8 @@ impl Report {
         self.slips += loaded.slips.len();
         self.notes.push(format!("{}: settings of an agent", file.display()));
         let refused = [(daemon.check_http)(&loaded).err(), keyring_fault(&loaded)];
-        if let Ok(Some(warning)) = Tls::check(&loaded) {
+        let of_ports = [Tls::check(&loaded).ok().flatten(), (daemon.dns_warning)(&loaded)];
+        for warning in of_ports.into_iter().flatten() {
             self.warnings.push(warning);
             self.slips += 1;
         }

@@ -231,6 +231,14 @@ fn warn_about(loaded: &Loaded, doubts: &[String], node: &Node) {
     }
 }
 
+/// Warns if the settings ask for DNS, and this build lacks it.
+pub(crate) fn dns_warning(loaded: &Loaded) -> Option<String> {
+    let settings = &loaded.settings;
+    let is_wanted = settings.dns.is_some() && (settings.is_dev || !loaded.is_default("dns"));
+    let is_missing = is_wanted && cfg!(not(feature = "dns"));
+    is_missing.then(|| config::parts::Part::Dns.absence())
+}
+
 /// Gives the verdict and `can-stop` what only the start knows.
 fn note_start(app: &App, flags: &Agent, loaded: &Loaded) {
     // Of several agents on one host, only that with the default port for HTTP needs the one for DNS.

@@ -39,9 +39,8 @@ impl Ports {
             secure: listen("https", settings.https, "Consul")?,
             tls: tls.clone(),
         };
-        #[cfg(not(feature = "dns"))]
-        if settings.dns.is_some() && (settings.is_dev || !loaded.is_default("dns")) {
-            tracing::warn!("{}", tidings_server::config::parts::Part::Dns.absence());
+        if let Some(warning) = super::dns_warning(loaded) {
+            tracing::warn!("{warning}");
         }
         Ok(Ports {
             endpoint: http.endpoint().expect("the settings have http or https"),

@@ -56,6 +56,8 @@ pub(super) async fn overview(
         services: ServiceCounts { total: services.total(), unhealthy: services.unhealthy },
         #[cfg(feature = "consensus")]
         consensus: super::consensus::summary(&app),
+        #[cfg(not(feature = "consensus"))]
+        consensus_not_built: Some(tidings_server::config::parts::Part::Consensus.absence()),
         #[cfg(feature = "consensus")]
         strong_prefixes: super::consensus::open_prefixes(&app),
         #[cfg(feature = "store")]

@@ -49,7 +49,7 @@ use self::interfaces::Selector;
 use self::signatures::SignatureSettings;
 use self::sources::{Content, from_environment, from_file, from_flags};
 pub use self::table::is_datacenter;
-use self::table::{KEYS_EXPECTED, Setting, is_live, settings};
+use self::table::{Setting, is_live, settings};
 use crate::failure::Failure;
 use crate::log::LogFormat;
 use crate::{kept_name, os, text};
@@ -518,7 +518,7 @@ fn restrict_to_loopback(loaded: &mut Loaded) -> Result<(), Failure> {
         Some(seed) => ("join", seed.clone()),
         None => return Ok(()),
     };
-    Err(refuse(&loaded.origin(key), key, &value, KEYS_EXPECTED))
+    Err(refuse(&loaded.origin(key), key, &value, &parts::keys_expected("--keyring")))
 }
 
 /// The default opens no port in IPv6 unless the agent could not work without it.

@@ -49,6 +49,18 @@ pub fn not_built(subject: &str) -> String {
     )
 }
 
+/// The ways forward from an address that other hosts can reach, if `flag` names no keyring.
+pub(super) fn keys_expected(flag: &str) -> String {
+    if cfg!(not(feature = "encryption")) {
+        return format!("a loopback address, or --plaintext; {}", Part::Encryption.absence());
+    }
+
+    format!(
+        "a loopback address, or {flag} FILE to encrypt (`tidings keyring add FILE` makes it), or \
+         --plaintext"
+    )
+}
+
 /// The parts that this build lacks, of those that this crate has a feature for.
 pub fn missing() -> Vec<Part> {
     let parts = [

@@ -142,10 +142,14 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
     }
     if sites.keyring.is_none() && !plaintext {
         if !bind.ip().to_canonical().is_loopback() {
-            return refuse(KEYS_EXPECTED);
+            return refuse(&super::parts::keys_expected(KEYRING_FLAG));
         }
         if let Some(seed) = sites.join.iter().find(|seed| !join::is_local(seed)) {
-            return Err(loaded.refuse("wan_join", seed, KEYS_EXPECTED));
+            return Err(loaded.refuse(
+                "wan_join",
+                seed,
+                &super::parts::keys_expected(KEYRING_FLAG),
+            ));
         }
     }
     let is_signed = sites.certificate.is_some() || sites.authorities.is_some();
@@ -220,5 +224,4 @@ const ADVERTISE_EXPECTED: &str = "IP:PORT or an IP that other sites can reach";
 const JOIN_EXPECTED: &str = "HOST:PORT such as 10.1.0.7:7947";
 const KEEP_EXPECTED: &str =
     "at most 256 times SITE:PREFIX such as west:config/, without empty or dotted parts";
-const KEYS_EXPECTED: &str = "a loopback address, or --wan-keyring FILE to encrypt (`tidings \
-    keyring add FILE` makes it), or --plaintext";
+const KEYRING_FLAG: &str = "--wan-keyring";

@@ -241,8 +241,6 @@ const LEVEL_EXPECTED: &str = "off, error, warn, info, debug or trace";
 pub(super) const KEYRING_EXPECTED: &str =
     "the path of a file that `tidings keyring add FILE` makes";
 pub(super) const BOOLEAN_EXPECTED: &str = "true or false";
-pub(super) const KEYS_EXPECTED: &str = "a loopback address, or --keyring FILE to encrypt (`tidings \
-                             keyring add FILE` makes it), or --plaintext";
 
 fn read_name(settings: &mut Settings, text: &str) -> Option<()> {
     let fits = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);

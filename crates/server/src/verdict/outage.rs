@@ -134,10 +134,15 @@ fn way_out(Facts { failed, quorums, .. }: &Facts) -> Option<String> {
     let down =
         BTreeSet::from_iter(failed.iter().map(|name| word(name)).chain(voters).chain(owners));
     let down = Vec::from_iter(down);
+
+    // Only the whole program has `setup`.
+    let in_folder = match cfg!(all(feature = "store", feature = "encryption", feature = "tls")) {
+        true => ". If you made this cluster with `tidings setup`, also run `tidings setup remove`",
+        false => "",
+    };
     Some(format!(
         "start {} or repair the network; `tidings why {}` has the evidence. If that is \
-         impossible, {successor}run `{}`. With a folder of `setup`, also run \
-         `tidings setup remove`",
+         impossible, {successor}run `{}`{in_folder}",
         listed(&down),
         down.first()?,
         commands.join(" && ")

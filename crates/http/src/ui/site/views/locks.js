@@ -4,13 +4,17 @@ import { path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import { toneOfProblem } from "../levels.js";
 import {
-  Answer, Card, Empty, List, MemberLink, PAGE, Prose, Row, Search, State, Text, Toolbar, html, joined,
+  Answer, Card, Empty, List, MemberLink, Notice, PAGE, Prose, Row, Search, State, Text, Toolbar, html, joined,
 } from "../parts.js";
 import { link } from "../route.js";
 import { contains, count, duration, many } from "../text.js";
 import { keyLink } from "./keys.js";
 
 export function Locks({ cluster, search }) {
+  if (cluster.consensus_not_built) {
+    return html`<${Card} title="Locks" wide><${Notice}><${Prose} of=${cluster.consensus_not_built} /><//><//>`;
+  }
+
   return html`
     <${Toolbar}><${Search} label="Search keys, sessions and members" value=${search} /><//>
     ${cluster.consensus?.log ? html`<${Log} cluster=${cluster} search=${search} />` : html`<${Card} title="Locks" wide>
