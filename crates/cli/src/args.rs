@@ -199,7 +199,7 @@ pub fn parse() -> Result<Args, ExitCode> {
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let _ = error.print();
         }
-        _ => print_error(&one_line(&error.render().to_string())),
+        _ => print_error(&(one_line(&error.render().to_string()) + pointer_to_help(&error))),
     }
     Err(ExitCode::from(2))
 }
@@ -332,6 +332,19 @@ fn with_two_dashes(mut words: Vec<OsString>) -> Vec<OsString> {
         }
     }
     words
+}
+
+/// An ending for the errors that do not say what would be right.
+fn pointer_to_help(error: &clap::Error) -> &'static str {
+    use clap::error::ContextKind::{InvalidSubcommand, SuggestedSubcommand};
+
+    if error.kind() == ErrorKind::MissingRequiredArgument {
+        "; --help explains them"
+    } else if error.get(InvalidSubcommand).is_some() && error.get(SuggestedSubcommand).is_none() {
+        "; --help in its place lists the commands"
+    } else {
+        ""
+    }
 }
 
 /// The error message of clap on one line, without the usage, and without the advice to pass a

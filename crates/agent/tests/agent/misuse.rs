@@ -38,6 +38,8 @@ fn bad_flags_give_a_one_line_error_and_exit_2() {
         (&["demo", "--nodes", "2"], "2 is not in 3..=50"),
         (&["kv", "put", "k"], "VALUE"),
         (&["kv", "frobnicate"], "'frobnicate'"),
+        (&["rtt"], "<A>; --help explains them"),
+        (&["event", "hi"], "; --help in its place lists the commands"),
         (&["join", "a b"], r#"address "a b": expected HOST:PORT"#),
         (&["tags", "set", "novalue"], r#"tag "novalue": expected KEY=VALUE"#),
         (&["frobnicate"], "'frobnicate'"),
