@@ -150,7 +150,7 @@ fn compression_saves_most_bytes_of_a_join() {
 fn the_least_recently_contacted_peers_even_out_the_load() {
     experiment("peer-selection", "inbound_max_over_mean", |runs| {
         let mean = |outcome: &Outcome| outcome.summary.convergence.mean.unwrap();
-        assert!(mean(&runs.with) < 1.2 * mean(&runs.without), "it is no slower");
+        assert!(mean(&runs.with) < 1.2 * mean(&runs.without), "about as fast on average");
     });
 }
 

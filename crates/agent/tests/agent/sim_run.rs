@@ -203,6 +203,27 @@ fn a_sweep_names_the_settings_whose_values_make_no_difference() {
     assert_eq!(text.matches("hint:").count(), 1, "{text}");
 }
 
+#[test]
+fn a_sweep_begins_with_what_happened() {
+    let expect = "[expect]\nmembers_at_end = 10\n[sweep.grid]\nnodes = [10, 11]\n";
+    let (dir, path) = file(&format!("{SMALL}{expect}"));
+    let text = stdout(&sweep(&path, &dir.path().join("o.jsonl"), "1"));
+
+    assert!(text.starts_with("What happened:\n  - 1 of 2 cells met all expectations."), "{text}");
+    assert!(text.contains("all nodes took between ") && text.contains("Add --html FILE"), "{text}");
+}
+
+#[test]
+fn the_sentences_of_a_run_agree_and_have_units() {
+    let skewed = stdout(&run(&["sim", "run", "clock-skew"]));
+    assert!(skewed.contains("was lost") && !skewed.contains("did not reach"), "{skewed}");
+
+    let (_dir, path) = file("nodes = 3\nduration = '5s'\nexpect.bytes_per_node_second = 1\n");
+    let calm = stdout(&run(&["sim", "run", &path]));
+    assert!(calm.contains("At the end, all running nodes are in sync."), "{calm}");
+    assert!(calm.contains(" B/s)."), "{calm}");
+}
+
 const GRID: &str = "[sweep]\nseeds = 2\n[sweep.grid]\nnetwork.loss = [0.0, 0.1]\nnodes = { from = 5, to = 15, step = 5 }\n";
 
 fn sweep(path: &str, out: &Path, jobs: &str) -> Output {

@@ -51,7 +51,19 @@ pub(super) fn expectations(outcome: &Outcome) -> Vec<String> {
 
 pub(super) fn expectation(result: &ExpectationResult) -> String {
     let verdict = if result.pass { "met" } else { "missed" };
-    format!("The limit {} was {verdict} (result: {}).", result.expected, result.found)
+    format!("The limit {} was {verdict} (result: {}).", result.expected, found(result))
+}
+
+/// Rounds a bare number, and gives it its unit. Times have both already.
+fn found(result: &ExpectationResult) -> String {
+    let Ok(number) = result.found.parse::<f64>() else { return result.found.clone() };
+
+    let unit = match &result.expected {
+        limit if limit.starts_with("bytes_per_node_second") => " B/s",
+        limit if limit.starts_with("bytes_") => " bytes",
+        _ => "",
+    };
+    format!("{}{unit}", show(number))
 }
 
 /// A lost write, and the write or the delete that has won.
@@ -88,7 +100,7 @@ fn origin(write: &Written) -> String {
     format!("({} at {} s)", write.by, show(write.at))
 }
 
-fn time(seconds: f64) -> String {
+pub(super) fn time(seconds: f64) -> String {
     if seconds < 1.0 {
         format!("{} ms", brief(seconds * 1000.0))
     } else {
@@ -184,9 +196,9 @@ fn joins(outcome: &Outcome) -> Option<String> {
 fn spread(outcome: &Outcome) -> Option<String> {
     let summary = &outcome.summary;
     let made = plural(summary.updates.made, "update");
-    if summary.updates.unreached > 0 {
-        let unreached = show(summary.updates.unreached as f64);
-        return Some(format!("{unreached} of {made} did not reach all nodes."));
+    let unreached = summary.updates.unreached.saturating_sub(lost_on_the_way(outcome));
+    if unreached > 0 {
+        return Some(format!("{} of {made} did not reach all nodes.", show(unreached as f64)));
     }
     // A write that has lost a conflict counts as reached, although some nodes never held it.
     if summary.updates.reached < summary.updates.made || !outcome.contested_keys.is_empty() {
@@ -206,6 +218,18 @@ fn spread(outcome: &Outcome) -> Option<String> {
         text.push_str(&format!(" It took at most {hops}."));
     }
     Some(text)
+}
+
+/// Counts the writes that stopped spreading because they lost a conflict. [`writes`] reports those.
+fn lost_on_the_way(outcome: &Outcome) -> u64 {
+    if outcome.summary.equal_seconds.is_none() {
+        return 0;
+    }
+
+    let is_lost =
+        |what: &str| outcome.lost_writes.iter().any(|lost| what == format!("write {}", lost.key));
+    let unreached = outcome.spreads.iter().filter(|spread| spread.seconds.is_none());
+    unreached.filter(|spread| is_lost(&spread.what)).count() as u64
 }
 
 fn commands(outcome: &Outcome) -> Vec<String> {
@@ -297,6 +321,7 @@ fn end(outcome: &Outcome) -> String {
     let summary = &outcome.summary;
     let mut text = match (summary.equal_seconds, summary.groups_at_end) {
         (_, 0) => "At the end, no node is running.".to_owned(),
+        (Some(..0.05), _) => "At the end, all running nodes are in sync.".to_owned(),
         (Some(seconds), _) => {
             format!("All running nodes were in sync {seconds:.1} s after the last action.")
         }

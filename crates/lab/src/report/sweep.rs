@@ -9,7 +9,8 @@ use tidings_sim::statistics::Summary;
 use super::chart::{Axis, Chart, Series, Style};
 use super::html::{PageSection, Report};
 use super::number::{brief, show};
-use super::summary::what_runs;
+use super::story::{plural, time};
+use super::summary::{listed, what_runs};
 use crate::scenario::sweep::Sweep;
 use crate::scenario::value;
 
@@ -30,6 +31,40 @@ const FIGURES: [(&str, &str, &str); 11] = [
 /// The maximum number of lines in a chart.
 const LINES_MAX: usize = 8;
 const ROWS_MAX: usize = 1000;
+
+/// Says in a few sentences what has happened in the cells.
+pub fn story(rows: &[(usize, String)]) -> String {
+    let read: Vec<Value> =
+        rows.iter().filter_map(|(_, row)| serde_json::from_str(row).ok()).collect();
+    let passed = read.iter().filter(|row| row["passed"] == true).count();
+    let cells = plural(read.len() as u64, "cell");
+
+    let has_expectations = read.iter().any(|row| row["summary"]["expectations"][0].is_object());
+    let mut sentences = vec![match has_expectations {
+        true => format!("{passed} of {cells} met all expectations. Each cell is one run."),
+        false => format!("The sweep ran {cells}. The scenario has no expectations."),
+    }];
+
+    if let Some(times) = range(&read, "/convergence/max", time) {
+        sentences.push(format!("The slowest update that reached all nodes took {times}."));
+    }
+    if let Some(times) = range(&read, "/detection/all_max", time) {
+        sentences.push(format!("The slowest detection of a death by all nodes took {times}."));
+    }
+    if let Some(rates) = range(&read, "/traffic/bytes_per_node_second", brief) {
+        sentences.push(format!("A node sent {rates} B/s."));
+    }
+    listed("What happened", &sentences).trim_start().to_owned()
+}
+
+/// The least and the greatest value of a measurement, if any cell has it.
+fn range(rows: &[Value], pointer: &str, shown: fn(f64) -> String) -> Option<String> {
+    let values = || rows.iter().filter_map(|row| row["summary"].pointer(pointer)?.as_f64());
+    let least = shown(values().reduce(f64::min)?);
+    let greatest = shown(values().reduce(f64::max)?);
+
+    Some(if least == greatest { least } else { format!("between {least} and {greatest}") })
+}
 
 /// The page of a sweep. Rows are in the order of their cells.
 pub fn html(sweep: &Sweep, rows: &[(usize, String)]) -> String {

@@ -65,7 +65,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
         std::fs::write(path, html)
             .map_err(|error| Failure::Failed(format!("--html {}: {error}", path.display())))?;
     }
-    conclude(&plan, &out, &rows, earlier)
+    conclude(&plan, &out, flags.html.as_deref(), &rows, earlier)
 }
 
 /// Far more than the results of the largest sweep.
@@ -110,6 +110,7 @@ fn unwritable(out: &Path, error: &std::io::Error) -> Failure {
 fn conclude(
     plan: &SweepPlan,
     out: &Path,
+    html: Option<&Path>,
     rows: &[(usize, String)],
     earlier: usize,
 ) -> Result<(), Failure> {
@@ -124,8 +125,15 @@ fn conclude(
     };
     let missed: Vec<usize> =
         rows.iter().filter(|(_, row)| missed(row)).map(|(cell, _)| *cell).collect();
-    print_line(&what)?;
+
+    print_line(&report::sweep::story(rows))?;
     print_line(&report::summary::what_runs())?;
+    print_line(&format!("Saved {what}."))?;
+    print_line(&match html {
+        Some(path) => format!("{} has the charts, and a table of the cells.", path.display()),
+        None => "Add --html FILE for charts, and a table of the cells.".to_owned(),
+    })?;
+
     for setting in plan.sweep.unused_settings(rows) {
         print_line(&format!(
             "hint: {setting} has had no effect: all its values give the same runs"
