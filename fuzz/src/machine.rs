@@ -262,9 +262,12 @@ impl Scene {
         self.handle(Input::Request { from: addr(from), sender: None, id, bytes: &bytes });
     }
 
-    /// Answers an open request, sometimes from the wrong member.
+    /// Answers an open request, sometimes from the wrong member. Without one, the answer is late.
     fn answer(&mut self, choices: &mut Choices<'_>) {
-        let Some((id_asked, to)) = self.take_request(choices) else { return };
+        let Some((id_asked, to)) = self.take_request(choices) else {
+            let bytes = reseal::packet_of(&key(), id(1), &[]);
+            return self.handle(Input::Response { id: RequestId(u64::MAX), result: Ok(&bytes) });
+        };
         let honest = (0..CAST).find(|&n| addr(n) == to).unwrap_or(1);
         let sender = if choices.below(4) == 0 { choices.below(CAST) } else { honest };
         let bytes = reseal::packet_of(&key(), id(sender), &frames(choices));
