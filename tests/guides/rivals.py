@@ -1,6 +1,7 @@
 """Two copies of one folder apply, rotate and deploy in a random order, and some runs are killed.
 
-Their operators also forget `unpack`, leave hosts out, and use `--force`.
+Their operators also forget `unpack`, leave hosts out, and use `--force`, also with the files of an
+earlier deployment.
 """
 
 import random
@@ -16,12 +17,14 @@ from .witness import Witness
 
 COPIES = ["ours", "theirs"]
 ROTATIONS = ["keyring", "recovery-token,redis-password", "metrics-token,dns-token", "all"]
+ROTATIONS += ["authority", "authority"]
 ACTIONS = ["deploy", "rotate", "apply", "renew", "share", "share", "restart"]
 ACTIONS += ["users", "users", "pull", "force", "force", "stop"]
 ORDERLY_SHARE = 0.6
 KILLED_SHARE = 0.2
 SKIPPING_SHARE = 0.3
 FORCED_SHARE = 0.2
+REVERTED_SHARE = 0.5
 APPLY = "tidings setup apply cluster"
 FINISH = "tidings setup finish cluster --timeout 0s"
 
@@ -34,6 +37,7 @@ class Rivals:
         self.outcomes: Counter[str] = Counter()
         self.stopped: set[str] = set()
         self.skipped = ""  # the host that the last deployment has left out
+        self.earlier: list[str] = []  # the files of each step that was deployed, as Git has them
 
         creation = ". cluster/env; tidings acl token create --policy global-management"
         self.token = me.type(creation).split()[-1]
@@ -76,7 +80,7 @@ class Rivals:
                 self.restart(self.dice.choice(self.running()))
                 return "done"
             case "deploy":
-                return self.risk(copy, f"deploy {' '.join(self.some_hosts())}", 1)
+                return self.deploy(copy)
             case "rotate":
                 return self.risk(copy, self.rotation(copy), 0.3)
             case "renew":
@@ -86,6 +90,28 @@ class Rivals:
             case _:
                 retag = f"sed -i 's/^team = .*/team = \"{number}\"/' cluster/setup.toml"
                 return self.risk(copy, f"{retag}; {APPLY}", 0.3)
+
+    def deploy(self, copy: str) -> str:
+        names = self.some_hosts()
+        outcome = self.risk(copy, f"deploy {' '.join(names)}", 1)
+        if outcome != "done":
+            return outcome
+
+        step = self.read(copy, "history.txt").splitlines()[-1].split()[1]
+        folder = f"step-{step}"
+        if folder in self.earlier:
+            return outcome
+
+        self.me.run(f"mkdir -p {folder}/cluster && cp -a {copy}/cluster/hosts {folder}/cluster")
+        if self.earlier and self.dice.random() < REVERTED_SHARE:
+            self.revert(self.dice.choice(self.earlier[-2:]), copy, names)
+        self.earlier.append(folder)
+        return outcome
+
+    def revert(self, folder: str, copy: str, names: list[str]) -> None:
+        """Two copies alone hardly ever stand at different steps of the same rotation."""
+        self.outcomes[f"revert {self.force(folder, names)}"] += 1
+        self.force(copy, names)
 
     def rotation(self, copy: str) -> str:
         is_rotating = "[rotation]" in self.read(copy, "state.toml")
@@ -129,7 +155,10 @@ class Rivals:
     def force(self, copy: str, names: list[str]) -> str:
         for name in names:
             self.witness.excuse(self.hosts[name])
-        return self.attempt(copy, f"DEPLOY_FLAGS=--force deploy {' '.join(names)}")
+
+        outcome = self.attempt(copy, f"DEPLOY_FLAGS=--force deploy {' '.join(names)}")
+        self.witness.check_authorities(f"forcing {copy}")
+        return outcome
 
     def pull(self, copy: str, number: int) -> str:
         """The other copy adds a user. This one gets the new `setup.toml`, and forgets `unpack`."""
@@ -213,6 +242,7 @@ class Rivals:
 
     def check(self, moment: str) -> None:
         self.witness.note_secrets()
+        self.witness.check_authorities(moment)
         for name, host in self.hosts.items():
             _, printed = host.attempt("tidings validate /etc/tidings/agent.toml")
             require("error:" not in printed, f"after {moment}, {name} could not start: {printed}")

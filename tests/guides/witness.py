@@ -25,6 +25,8 @@ class Witness:
         # By host: the secrets that it has accepted at the last look, and those that it has dropped.
         self.accepted: dict[Host, set[str]] = {host: set() for host in hosts}
         self.dropped: dict[Host, set[str]] = {host: set() for host in hosts}
+        # By host: the CA of each certificate that it has had, without repetitions.
+        self.authorities: dict[Host, list[str]] = {host: [] for host in hosts}
 
     def note_secrets(self) -> None:
         for copy, folder in self.folders.items():
@@ -39,6 +41,17 @@ class Witness:
     def excuse(self, host: Host) -> None:
         """`--force` may bring back old secrets, and drop newer ones that are still in use."""
         self.accepted[host], self.dropped[host] = set(), set()
+
+    def check_authorities(self, moment: str) -> None:
+        """A host that returns to a CA signs the ACLs under it, and loses them at the next step."""
+        for host, past in self.authorities.items():
+            # The id of the CA follows the version of the certificate.
+            line = host.run("grep ^certificate /etc/tidings/node.cert")
+            authority = line.split()[1][2:18]
+            require(authority not in past[:-1], f"after {moment}, {host} is back at an old CA")
+
+            if authority not in past:
+                past.append(authority)
 
     def check_revival(self, host: Host, moment: str) -> None:
         accepted = self.working_tokens(host) | stored_secrets(host)

@@ -117,8 +117,9 @@ impl Host {
         for flag in ["", "--force"] {
             let error =
                 self.refuses(&format!("{folder}/hosts/a {flag}"), "would invalidate the ACLs");
+            let (with_data, _) = error.split_once("move that directory aside").unwrap();
             assert!(
-                error.contains("#if-the-folder-is-lost") && !error.contains("force"),
+                with_data.contains("#if-the-folder-is-lost") && !with_data.contains("force"),
                 "{error}"
             );
         }
@@ -186,11 +187,82 @@ fn no_flag_brings_back_a_copy_from_before_a_rotation_of_the_authority() {
 }
 
 #[test]
+fn a_forced_copy_of_any_step_of_two_rotations_never_brings_an_older_authority_back() {
+    in_a_network(|| {
+        let host = Host::founded();
+        host.run("cp -a x step0");
+        // The certificates change at the second step of each rotation.
+        let authority_at = |step: usize| (step + 1) / 3;
+
+        for step in 1..=6 {
+            host.rotate(if step % 3 == 1 { "authority" } else { "" });
+            host.run(&format!("cp -a x step{step}"));
+
+            for earlier in 0..step {
+                if authority_at(earlier) < authority_at(step) {
+                    host.protects_acls_from(&format!("step{earlier}"));
+                    continue;
+                }
+                host.run(&format!("tidings setup install step{earlier}/hosts/a --force"));
+                host.assert_has_acls();
+                host.run("systemctl stop tidings; tidings setup install x/hosts/a");
+                host.assert_has_acls();
+            }
+            if step == 3 {
+                host.rotate("");
+            }
+        }
+
+        // The files of step 4 trust the authority of the data, but have an older certificate.
+        host.run("systemctl stop tidings; rm -r /etc/tidings && mkdir /etc/tidings");
+        host.protects_acls_from("step4");
+        host.run("tidings setup install step5/hosts/a");
+        host.assert_has_acls();
+    });
+}
+
+#[test]
+fn of_two_rival_rotations_the_one_that_has_issued_certificates_can_be_forced() {
+    in_a_network(|| {
+        let host = Host::founded();
+        host.run("cp -a x rival; tidings setup rotate rival authority");
+        host.rotate("authority");
+        host.run("cp -a x first; tidings setup rotate x --force");
+
+        host.run("tidings setup install rival/hosts/a --force");
+        host.run("tidings setup install x/hosts/a --force");
+        host.protects_acls_from("rival");
+        host.protects_acls_from("first");
+
+        host.rotate("");
+        host.run("systemctl restart tidings");
+        host.assert_has_acls();
+    });
+}
+
+#[test]
+fn the_latest_step_does_not_excuse_settings_that_ignore_the_acls() {
+    in_a_network(|| {
+        let host = Host::founded();
+        for (copy, edit) in [
+            ("unsigned", "/^signatures =/d; /^certificate =/d; /^authorities =/d"),
+            ("renamed", "s/^cluster = .*/cluster = \"other\"/"),
+        ] {
+            host.run(&format!("cp -a x {copy}; sed -i '{edit}' {copy}/hosts/a/agent.toml"));
+            for flag in ["", "--force"] {
+                host.refuses(&format!("{copy}/hosts/a {flag}"), "`signatures` or `cluster`, undo");
+            }
+        }
+    });
+}
+
+#[test]
 fn another_cluster_gets_a_host_only_after_its_data_is_moved_aside() {
     in_a_network(|| {
         let host = Host::founded();
         host.run("tidings setup init y a=127.0.0.1");
         host.protects_acls_from("y");
+        host.refuses("y/hosts/a", "aside, and only then run `DEPLOY_FLAGS=--force deploy`");
         host.assert_has_acls();
 
         host.run(&format!("systemctl stop tidings; mv {DATA_DIR} /var/lib/tidings/former"));

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use tidings::signatures::read_certificate;
 use tidings_files::Identity;
 use tidings_server::config::{Settings, elsewhere};
 use tidings_server::failure::Failure;
@@ -16,7 +17,7 @@ use super::staged::Staged;
 use super::target::{Changes, Target};
 use super::with_root;
 use crate::plain;
-use crate::setup::folder::SETTINGS;
+use crate::setup::folder::{NODE_CERT, SETTINGS};
 
 /// A copy that is taken during a commit of the running agent can be unreadable.
 const ATTEMPTS: usize = 3;
@@ -38,11 +39,12 @@ pub(super) fn check(
     let present = read(&present).ok().filter(|_| is_in_use);
 
     // A host that has missed a rotation must be able to catch up. Its peers have the ACLs.
-    if is_in_use && descent == Descent::Current {
+    let hides_acls = |present: &Settings| read(&text).is_ok_and(|next| disowns(present, &next));
+    if is_in_use && descent == Descent::Current && !present.as_ref().is_some_and(hides_acls) {
         return Ok(());
     }
 
-    let lists = Lists::of_cluster(staged, target)?;
+    let lists = lasting_lists(staged, target, changes)?;
     let keeps_trust = |present: &Settings| {
         lists.keep_all_certificates() && read(&text).is_ok_and(|next| signs_alike(present, &next))
     };
@@ -57,6 +59,7 @@ pub(super) fn check(
 
     let attempt = || {
         target.try_out(changes, |trial| {
+            lists.write_next(trial)?;
             let next = read(&with_root(&text, trial));
             Ok(next.and_then(|next| keeps_records(&dir, trial, present.as_ref(), &next)))
         })
@@ -80,6 +83,22 @@ pub(super) fn check(
     }
 }
 
+/// The files count as trusting no authority that is newer than that of their certificate.
+///
+/// The agent would sign the ACLs again under the older one, and the current files, which no
+/// longer trust that, would then skip this check and delete them.
+fn lasting_lists(staged: &Staged, target: &Target, changes: &Changes) -> Result<Lists, Failure> {
+    let lists = Lists::of_cluster(staged, target)?;
+    let certificate =
+        target.try_out(changes, |trial| Ok(read_certificate(&trial.join(NODE_CERT))))?;
+
+    // A host without a readable certificate signs nothing.
+    Ok(match certificate {
+        Ok(certificate) => lists.up_to(&certificate.authority),
+        Err(_) => lists,
+    })
+}
+
 /// Whether a start with the next settings would show all records that the directory has now.
 fn keeps_records(
     dir: &Path,
@@ -100,6 +119,12 @@ fn keeps_records(
         // Each administrator signs all records, so one valid document is enough.
         None => Ok(!after.is_empty() || !may_have_records?),
     }
+}
+
+/// Whether the next settings would ignore the signed ACLs, whichever authorities they trust.
+fn disowns(present: &Settings, next: &Settings) -> bool {
+    let is_signing = |settings: &Settings| settings.signatures.signing().is_some();
+    present.gossip.cluster != next.gossip.cluster || is_signing(present) && !is_signing(next)
 }
 
 fn signs_alike(present: &Settings, next: &Settings) -> bool {
@@ -129,9 +154,17 @@ fn would_invalidate(dir: &Path, descent: Descent) -> Failure {
 
 fn refusal(descent: Descent, harm: &str) -> Failure {
     let objection = descent.objection().map(|why| format!("{why}; ")).unwrap_or_default();
+    let undoing = match descent {
+        Descent::Current => " If you have changed `signatures` or `cluster`, undo that.",
+        _ => "",
+    };
+    // Moving the directory does not end the objection.
+    let command = if objection.is_empty() { "deploy" } else { "DEPLOY_FLAGS=--force deploy" };
+
     Failure::Failed(plain(&format!(
-        "{objection}{harm}. If the current folder is lost, back the cluster up and move its data \
-         aside, as in docs/operating/team.md#if-the-folder-is-lost. If the other voters already \
-         run with these files, stop this agent, move that directory aside, and deploy again"
+        "{objection}{harm}.{undoing} If the current folder is lost, back the cluster up and move \
+         its data aside, as in docs/operating/team.md#if-the-folder-is-lost. If the other voters \
+         already run with these files, stop this agent, move that directory aside, and only then \
+         run `{command}` for this host"
     )))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::{fs, io};
 
 use tidings::signatures::read_certificate;
 use tidings_proto::trust::PublicKey;
@@ -28,6 +29,28 @@ impl Lists {
 
     pub(super) fn of_cluster(staged: &Staged, target: &Target) -> Result<Lists, Failure> {
         Lists::read(AUTHORITIES, staged, target)
+    }
+
+    /// Leaves those authorities out of the next file that were added after this one.
+    pub(super) fn up_to(self, authority: &str) -> Lists {
+        let ids = self.next.lines().filter_map(authority_in);
+        let newer = Vec::from_iter(ids.skip_while(|id| id != authority).skip(1));
+
+        let is_kept = |line: &&str| authority_in(line).is_none_or(|id| !newer.contains(&id));
+        let next = self.next.lines().filter(is_kept).flat_map(|line| [line, "\n"]).collect();
+        Lists { next, ..self }
+    }
+
+    /// Puts the next file, if there is one, into the folder of a trial.
+    pub(super) fn write_next(&self, trial: &Path) -> io::Result<()> {
+        if self.next.is_empty() {
+            return Ok(());
+        }
+
+        // It may be a link to the real file.
+        let file = trial.join(AUTHORITIES);
+        fs::remove_file(&file)?;
+        fs::write(&file, &self.next)
     }
 
     pub(super) fn share_authority(&self) -> bool {
@@ -64,14 +87,15 @@ impl Lists {
     }
 }
 
-/// The ids of the authorities, as certificates show them.
 fn trusted(list: &str) -> BTreeSet<String> {
-    let id_in = |line: &str| {
-        let mut words = line.split_whitespace();
-        let digits = words.next().filter(|kind| *kind == "authority").and(words.next())?;
-        Some(AuthorityId::of(&public_key(digits)?).to_string())
-    };
-    list.lines().filter_map(id_in).collect()
+    list.lines().filter_map(authority_in).collect()
+}
+
+/// Its id, as certificates show it.
+fn authority_in(line: &str) -> Option<String> {
+    let mut words = line.split_whitespace();
+    let digits = words.next().filter(|kind| *kind == "authority").and(words.next())?;
+    Some(AuthorityId::of(&public_key(digits)?).to_string())
 }
 
 fn public_key(digits: &str) -> Option<PublicKey> {
