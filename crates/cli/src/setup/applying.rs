@@ -50,6 +50,15 @@ pub(super) fn check(
     derive(&folder.rehearsal(Mode::Check), &mut inventory.clone(), renewal).map(drop)
 }
 
+/// The files of each host that `apply` would change.
+pub(super) fn pending(
+    folder: &Folder,
+    inventory: &Inventory,
+) -> Result<BTreeMap<String, Change>, Failure> {
+    let rehearsal = folder.rehearsal(Mode::Check);
+    Ok(derive(&rehearsal, &mut inventory.clone(), &Renewal::default())?.hosts)
+}
+
 pub(super) fn derive(
     folder: &Folder,
     inventory: &mut Inventory,

@@ -10,7 +10,7 @@ use tidings_server::api::status::Status;
 use tidings_server::config::fingerprints::{self, Fingerprints};
 use tidings_server::failure::Failure;
 
-pub(super) use self::deployed::Findings;
+pub(super) use self::deployed::{Findings, check_applied};
 pub(super) use self::members::strangers;
 use super::asking::statuses;
 use super::files::Files;

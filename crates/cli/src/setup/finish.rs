@@ -14,7 +14,7 @@ use tidings_server::config::strong::ALL_KEYS;
 use tidings_server::failure::{Failure, print_error};
 
 use super::asking::{first_ready, get, voters};
-use super::checking::Findings;
+use super::checking::{Findings, check_applied};
 use super::folder::{ENV, Folder, TLS_CA, WAN_RULES, quoted, read_if_present};
 use super::host::Sources;
 use super::inventory::Inventory;
@@ -255,6 +255,8 @@ async fn check_hosts(
     inventory: &Inventory,
     timeout: Duration,
 ) -> Result<(), Failure> {
+    check_applied(folder, inventory)?;
+
     let ask = || async move {
         let findings = Findings::collect(agent, folder, inventory).await?;
         if !findings.is_final() {

@@ -12,12 +12,12 @@ use super::unloaded_files;
 use crate::client::Client;
 use crate::plain;
 use crate::setup::asking::{ask_each, get, is_before_0_7, statuses};
-use crate::setup::folder::{Folder, OPERATOR_TOKEN, quoted};
+use crate::setup::folder::{Folder, KEYRING, OPERATOR_TOKEN, TOKENS, USERS, quoted};
 use crate::setup::inventory::{Host, Inventory};
 use crate::setup::settings::{HTTPS, Wanted, address};
-use crate::setup::sharing;
 use crate::setup::state::Secret;
 use crate::setup::steps::{History, STALE_REMEDY};
+use crate::setup::{applying, sharing};
 
 /// What is wrong with the hosts. Each text names its host, and the remedy.
 #[derive(Default)]
@@ -91,6 +91,28 @@ impl Findings {
             self.silent.push(format!("{reason}: run `deploy {name}`, or open its port {HTTPS}"));
         }
     }
+}
+
+/// Fails if the files of a host are themselves outdated, so that a comparison with them is void.
+pub(in crate::setup) fn check_applied(
+    folder: &Folder,
+    inventory: &Inventory,
+) -> Result<(), Failure> {
+    let apply = format!("`tidings setup apply {}`", quoted(folder.root()));
+    let mut pending = applying::pending(folder, inventory)
+        .map_err(|failure| failure.after(&format!("{apply} would fail")))?;
+
+    pending.retain(|_, change| {
+        [KEYRING, TOKENS, USERS].iter().any(|name| change.files.contains(name))
+    });
+    if pending.is_empty() {
+        return Ok(());
+    }
+
+    let names = Vec::from_iter(pending.into_keys()).join(" ");
+    Err(Failure::Failed(format!(
+        "a change of secrets or Redis users is not applied: run {apply} and `deploy {names}`"
+    )))
 }
 
 /// Gossip alone cannot tell, because old keys cut a host off while it goes on serving its clients.

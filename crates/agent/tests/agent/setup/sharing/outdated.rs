@@ -70,6 +70,32 @@ fn finish_does_its_work_and_then_names_each_host_that_lacks_the_latest_step() {
 }
 
 #[test]
+fn finish_fails_while_a_retired_secret_has_not_reached_the_files_of_the_hosts() {
+    in_a_network(|| {
+        let (desk, _voter) = Desk::found("issuer");
+        let deploy = || {
+            desk.run("setup apply x");
+            desk.at_voter("reload");
+            desk.run("setup finish x");
+        };
+        let names_remedy = || {
+            let error = desk.failure_of("x");
+            assert!(error.contains("run `tidings setup apply x` and `deploy a`"), "{error}");
+        };
+        desk.edit(FILE, |text| format!("{text}\n{USER}"));
+        deploy();
+
+        desk.edit(FILE, |text| text.replace(USER, ""));
+        names_remedy();
+        deploy();
+
+        fs::write(desk.path("x/redis.password"), "a-password-that-was-chosen\n").unwrap();
+        names_remedy();
+        deploy();
+    });
+}
+
+#[test]
 fn finish_names_a_host_that_has_the_latest_step_but_an_old_token() {
     in_a_network(|| {
         let (desk, _voter, _host) = Desk::with_second_host();
