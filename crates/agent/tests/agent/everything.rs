@@ -19,7 +19,10 @@ fn one_folder_brings_back_all_kinds_of_keys_in_a_new_cluster_and_in_the_old_one(
     let dir = TempDir::new().unwrap();
     let (old, new) = (Site::saved(dir.path()), Site::member("b", dir.path()));
     assert_eq!(fs::metadata(dir.path().join("monday")).unwrap().permissions().mode() & 0o77, 0);
-    new.fails("restore monday", 2, "--voter NAME");
+    let refused = new.run("restore monday");
+    assert_eq!(refused.status.code(), Some(2));
+    let said = String::from_utf8(refused.stderr).unwrap();
+    assert!(said.contains("counts as a new cluster") && said.contains("--voter NAME"), "{said}");
     assert!(new.ok("restore monday --voter b").contains("Step 4 of 4"));
     new.expect("saved");
     assert_eq!(new.agent.get("/v1/tidings/consensus").json()["keys"], 1);

@@ -75,13 +75,17 @@ pub(super) fn recover(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.output.json { print_json(&json) } else { print_line(&report(&read_json(&json)?)) }
 }
 
-/// What the log of a restore takes the place of.
+/// What the log of a restore takes the place of. `taken_ms` identifies the backup.
 #[derive(Clone, Copy)]
 pub(crate) enum Replaces {
     Nothing,
-    LostLog,
+    LostLog {
+        taken_ms: u64,
+    },
     /// What an interrupted restore has left, which may have a quorum by now.
-    UnfinishedLog,
+    UnfinishedLog {
+        taken_ms: u64,
+    },
 }
 
 /// Founds a log from the file of a whole backup.
@@ -92,11 +96,11 @@ pub(crate) fn restore(
     replaces: Replaces,
 ) -> Result<(), Failure> {
     let query = match replaces {
-        Replaces::Nothing => "force=false",
-        Replaces::LostLog => "force=false&restoring",
-        Replaces::UnfinishedLog => "force=true&restoring",
+        Replaces::Nothing => "force=false".to_owned(),
+        Replaces::LostLog { taken_ms } => format!("force=false&restoring={taken_ms}"),
+        Replaces::UnfinishedLog { taken_ms } => format!("force=true&restoring={taken_ms}"),
     };
-    let done: Recovered = read_json(&found(agent, query, voters, read(path)?)?)?;
+    let done: Recovered = read_json(&found(agent, &query, voters, read(path)?)?)?;
     print_line(&format!(
         "restored {}\n{}",
         counted(done.status.keys, "strong key"),

@@ -10,7 +10,7 @@ use tidings_server::failure::Failure;
 use super::{Cluster, Restore, Step, folder};
 use crate::client::Client;
 use crate::consensus::recovery::{self, Replaces};
-use crate::{block_on, read_json};
+use crate::{block_on, read_json, timestamp, warn};
 
 pub(super) fn save(agent: &Client, folder: &Path) -> Result<Log, Failure> {
     let path = folder.join(CONSENSUS_FILE);
@@ -33,10 +33,20 @@ pub(super) fn plan<'a>(
 ) -> Result<Vec<Step<'a>>, Failure> {
     let Some(saved) = &manifest.consensus else { return Ok(Vec::new()) };
     let path = flags.folder.join(CONSENSUS_FILE);
-    if cluster.has_log {
-        return check_fit(&status(agent)?, saved, &path).map(|()| Vec::new());
+    if !cluster.has_log {
+        return Ok(vec![create(agent, saved, flags, Replaces::Nothing)]);
     }
-    Ok(vec![create(agent, saved, flags, Replaces::Nothing)])
+
+    let present = status(agent)?;
+    check_fit(&present, saved, &path)?;
+    let Some(taken_ms) = present.restoring else { return Ok(Vec::new()) };
+
+    warn(&format!(
+        "a recovery from the backup of {:.0} was interrupted. Only a restore of that backup \
+         resumes it and keeps the gossip keys, whereas this one gives them their saved values",
+        timestamp(taken_ms)
+    ));
+    Ok(vec![Step::new("end the interrupted recovery", || super::recovery::end(agent))])
 }
 
 pub(super) fn voters<'a>(saved: &'a Log, flags: &'a Restore) -> &'a [String] {

@@ -39,8 +39,11 @@ pub(super) fn plan<'a>(
         return Ok(None);
     };
     let present = log::status(agent)?;
+    let taken_ms = manifest.taken_ms;
     let attempt = match present {
-        Status { restoring: true, .. } => Attempt::Repeated,
+        Status { restoring: Some(begun), .. } if begun == taken_ms => Attempt::Repeated,
+        // No ordinary restore fits the log that the recovery from another backup has left.
+        Status { restoring: Some(_), unfinished: true, .. } => Attempt::Repeated,
         Status { leader: None, .. } => Attempt::First,
         _ => return Ok(None),
     };
@@ -57,9 +60,9 @@ pub(super) fn plan<'a>(
         check_lost(&present, voters, &log_alone)?;
     }
     let replaces = match attempt {
-        Attempt::First => Some(Replaces::LostLog),
+        Attempt::First => Some(Replaces::LostLog { taken_ms }),
         Attempt::Repeated if is_unfinished || present.leader.is_none() => {
-            Some(Replaces::UnfinishedLog)
+            Some(Replaces::UnfinishedLog { taken_ms })
         }
         Attempt::Repeated => None,
     };
@@ -79,7 +82,7 @@ pub(super) fn plan<'a>(
     // Until its last request, a repetition finds the cluster in this recovery.
     steps.push(Step::new("write the strong keys of the snapshot", move || {
         survivors::restore_strong_keys(agent, &flags.folder)?;
-        block_on(agent.delete("/v1/tidings/consensus/recover")).map(drop)
+        end(agent)
     }));
 
     let effect = (attempt == Attempt::Repeated).then(|| {
@@ -90,6 +93,11 @@ pub(super) fn plan<'a>(
         )
     });
     Ok(Some(Plan { steps, effect }))
+}
+
+/// From now on, a restore is an ordinary one.
+pub(super) fn end(agent: &Client) -> Result<(), Failure> {
+    block_on(agent.delete("/v1/tidings/consensus/recover")).map(drop)
 }
 
 /// Silence is never enough, because the member may return with later writes.
@@ -114,13 +122,17 @@ pub(super) fn explain<'a>(
     let way_out = match doubts.iter().all(|doubt| doubt.absence == Some(Absence::Silent)) {
         true => {
             let removals = Vec::from_iter(doubts.iter().map(removal)).join(" && ");
-            format!("`{removals}`, and repeat the restore")
+            // `force-leave` refuses a member until gossip has noticed its failure.
+            format!(
+                "wait until `tidings members` lists each as failed or left, run `{removals}`, and \
+                 repeat the restore"
+            )
         }
-        false => otherwise.to_owned(),
+        false => format!("run {otherwise}"),
     };
     Some(format!(
         "{data} has no quorum, but may not be lost: {troubles}. Start each with its files, or if \
-         those are lost for good, run {way_out}"
+         those are lost for good, {way_out}"
     ))
 }
 

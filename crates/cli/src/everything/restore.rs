@@ -1,14 +1,18 @@
 //! `tidings restore`: checks the folder and the cluster, asks, and only then writes.
 
 use std::io::{IsTerminal, stdin};
+use std::time::Duration;
 
 use tidings_server::backup::manifest::{Manifest, SNAPSHOT_FILE};
-use tidings_server::failure::Failure;
+use tidings_server::failure::{Failure, print_error};
 
 use super::{Cluster, Plan, Restore, Step, check_build, folder, unfinished};
 use crate::client::Client;
 use crate::progress::Progress;
 use crate::{agree, backup, block_on, origin, print_line, timestamp, warn};
+
+/// The time that a person gets to stop the restore of a new cluster.
+const PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
     let untouched = |failure: Failure| failure.after("nothing was restored");
@@ -26,9 +30,22 @@ pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
     origin::compare(&manifest, &cluster.name);
     let Plan { steps, effect } =
         plan(agent, &cluster, &manifest, flags, &backup).map_err(untouched)?;
-    if let Some(effect) = effect.filter(|_| !flags.yes) {
-        ask(&effect)?;
+    let is_new = manifest.consensus.is_some() && !cluster.has_log;
+    if is_new {
+        warn(
+            "no member knows a Raft log, so this counts as a new cluster. If a host of the old \
+             one has survived, `tidings members` must list it as alive first, or its later gossip \
+             keys and ACLs are overwritten",
+        );
     }
+
+    match effect {
+        _ if flags.yes => {}
+        Some(effect) => ask(&effect)?,
+        None if is_new => pause(),
+        None => {}
+    }
+
     let count = steps.len();
     for (number, Step { title, run }) in (1..).zip(steps) {
         let state = format!("the restore has stopped in step {number} of {count}");
@@ -91,6 +108,14 @@ fn plan<'a>(
         cluster.name
     );
     Ok(Plan { steps: parts.into_iter().flatten().collect(), effect: is_in_use.then_some(effect) })
+}
+
+/// A question would block the scripts that restore a new cluster on a terminal without `--yes`.
+fn pause() {
+    if stdin().is_terminal() {
+        print_error(&format!("the restore begins in {PAUSE:?}, unless you press Ctrl-C"));
+        std::thread::sleep(PAUSE);
+    }
 }
 
 fn ask(effect: &str) -> Result<(), Failure> {

@@ -37,7 +37,7 @@ pub(super) fn plan<'a>(
     };
     let write = write_keys(agent, folder);
     if cluster.has_ring {
-        return check_quorum(&status(agent)?, folder).map(|()| vec![write]);
+        return check_quorum(agent, &status(agent)?, folder).map(|()| vec![write]);
     }
     let plan: Plan = read_json(&block_on(agent.get(&format!("{ROUTE}/plan?copies={copies}")))?)?;
     let members = Vec::from_iter(plan.members.into_iter().map(|it| it.name)).join(", ");
@@ -61,21 +61,26 @@ pub(super) fn plan_recovery<'a>(
 ) -> Result<Vec<Step<'a>>, Failure> {
     let ring = status(agent)?;
     let write = write_keys(agent, folder);
-    if is_lost(&ring) {
+    if is_lost(&ring, attempt) {
         let plan = block_on(agent.get(&format!("{ROUTE}/plan?{}", replacement(&ring))))?;
         let mut members = read_json::<Plan>(&plan)?.members;
         members.retain(|member| member.partitions_after > 0);
 
         let names = Vec::from_iter(members.into_iter().map(|member| member.name)).join(", ");
         let title = format!("make the ring of the store with {names}");
-        return Ok(vec![Step::new(&title, || replace(agent)), write]);
+        return Ok(vec![Step::new(&title, move || replace(agent, attempt)), write]);
     }
 
     match attempt {
         Attempt::Repeated if ring.step.is_some() => {
             Ok(vec![Step::new("wait for the ring of the store", || settle(agent, None)), write])
         }
-        Attempt::Repeated => check_quorum(&ring, folder).map(|()| vec![write]),
+        // A member that gossip still lists may have run since, so it has to be removed again.
+        Attempt::Repeated if ring.members.iter().all(|member| member.report.is_none()) => {
+            let otherwise = format!("{}, and repeat the restore", forced_commit(&ring));
+            Err(Failure::Failed(plain(&explain_silence(&ring, &otherwise))))
+        }
+        Attempt::Repeated => check_quorum(agent, &ring, folder).map(|()| vec![write]),
         Attempt::First => Err(Failure::Failed(plain(&why_not_lost(&ring, log_alone)))),
     }
 }
@@ -85,24 +90,38 @@ fn write_keys<'a>(agent: &'a Client, folder: &'a Path) -> Step<'a> {
     Step::new("write the keys of the store", write)
 }
 
-fn check_quorum(ring: &Status, folder: &Path) -> Result<(), Failure> {
+fn check_quorum(agent: &Client, ring: &Status, folder: &Path) -> Result<(), Failure> {
     let Some(why) = ring.why_no_quorum() else { return Ok(()) };
-    let removals = down(ring).map(|member| format!(" --remove {}", word(&member.name)));
-    let commit = format!("`tidings ring commit{} --force`", String::from_iter(removals));
+    let commit = forced_commit(ring);
 
     let way_out = match ring.remedy {
         Some(_) => String::new(),
         None => format!("; start them, or give up the writes that only they had with {commit}"),
     };
-    Err(Failure::Failed(plain(&format!(
-        "{why}{way_out}. Then repeat the restore, or write only the keys of the store with \
-         `tidings store restore {}`",
-        typed(&folder.join(STORE_FILE))
-    ))))
+
+    // Only a restore ends a recovery that has begun.
+    let alternative = match super::log::status(agent)?.restoring {
+        Some(_) => String::new(),
+        None => format!(
+            ", or write only the keys of the store with `tidings store restore {}`",
+            typed(&folder.join(STORE_FILE))
+        ),
+    };
+    Err(Failure::Failed(plain(&format!("{why}{way_out}. Then repeat the restore{alternative}"))))
 }
 
-fn is_lost(ring: &Status) -> bool {
-    ring.members.iter().all(|member| recovery::has_nothing(member.absence))
+fn forced_commit(ring: &Status) -> String {
+    let removals = down(ring).map(|member| format!(" --remove {}", word(&member.name)));
+    format!("`tidings ring commit{} --force`", String::from_iter(removals))
+}
+
+/// The first attempt has found all members lost. An agent that restarts afterwards no longer lists
+/// those that were removed, whereas it would list one that has returned.
+fn is_lost(ring: &Status, attempt: Attempt) -> bool {
+    ring.members.iter().all(|member| match member.absence {
+        Some(Absence::Forgotten) => attempt == Attempt::Repeated,
+        absence => recovery::has_nothing(absence),
+    })
 }
 
 fn why_not_lost(ring: &Status, log_alone: &str) -> String {
@@ -113,13 +132,16 @@ fn why_not_lost(ring: &Status, log_alone: &str) -> String {
              newer than the backup: run {log_alone}"
         );
     }
+    explain_silence(ring, &log_alone)
+}
 
+fn explain_silence(ring: &Status, otherwise: &str) -> String {
     let doubts = ring.members.iter().map(|member| recovery::Doubt {
         name: &member.name,
         trouble: member.silent.as_deref(),
         absence: member.absence,
     });
-    recovery::explain(doubts, "the store", &log_alone).expect("some member may have its data")
+    recovery::explain(doubts, "the store", otherwise).expect("some member may have its data")
 }
 
 /// The members that are down and have no successor of their name, which a commit would put in place.
@@ -134,11 +156,11 @@ fn replacement(ring: &Status) -> String {
     format!("force=true{}", String::from_iter(removals))
 }
 
-fn replace(agent: &Client) -> Result<(), Failure> {
+fn replace(agent: &Client, attempt: Attempt) -> Result<(), Failure> {
     // If the members were lost while a change was switching, the first commit only ends that one.
     for round in 0..2 {
         let ring = status(agent)?;
-        match is_lost(&ring) {
+        match is_lost(&ring, attempt) {
             true => settle(agent, Some(&commit(agent, &replacement(&ring))?))?,
             false if round > 0 => break,
             false => {

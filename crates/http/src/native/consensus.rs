@@ -16,6 +16,7 @@ use tidings_consensus::{Consensus, Error};
 use tidings_server::acl::Resource::Operator;
 use tidings_server::api::consensus::{self as api, Absence, BACKUP_BYTES_MAX, SALVAGED_FROM};
 use tidings_server::api::status::Consensus as Summary;
+use tidings_server::backup::record::RECOVERY_KEYSPACE;
 use tidings_server::config::strong::{self, ALL_KEYS, PREFIX_EXPECTED};
 use tidings_server::text;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -31,9 +32,8 @@ const UPLOAD_TIME_MAX: Duration = Duration::from_secs(3600);
 /// How long the status with `?brief` waits for a voter, and how long it is reused.
 const BRIEF_WAIT: Duration = Duration::from_millis(850);
 const BRIEF_REUSE: Duration = Duration::from_secs(1);
-/// This gossip key exists while `tidings restore` replaces a lost log. Once the log and the ring
-/// work again, nothing else tells a repetition of that command from an ordinary restore.
-const RESTORING_KEYSPACE: &str = "tidings-recovery";
+/// This gossip key names the backup while `tidings restore` replaces a lost log. Once the log and
+/// the ring work again, nothing else tells a repetition of that command from an ordinary restore.
 const RESTORING_KEY: &str = "restoring";
 
 /// The last status with `?brief`, and when it came. Viewers wait here while one of them asks.
@@ -87,8 +87,8 @@ async fn full_status(app: &App) -> Result<api::Status, ApiError> {
     });
 
     let restoring = app.node.query(|view, _| {
-        let entry = view.entry(RESTORING_KEYSPACE, RESTORING_KEY.as_bytes());
-        entry.is_some_and(|entry| entry.value.is_some())
+        let value = view.entry(RECOVERY_KEYSPACE, RESTORING_KEY.as_bytes())?.value?;
+        std::str::from_utf8(&value).ok()?.parse::<u64>().ok()
     });
     status.restoring = restoring.await?;
     Ok(status)
@@ -205,8 +205,10 @@ async fn recover_in_turn(app: Arc<App>, query: Query, body: Body) -> Result<Resp
     if empty && !file.is_empty() {
         return Err(ApiError::bad("expected either a backup or `empty`".to_owned()));
     }
-    if switch(&query, "restoring")? {
-        app.node.keyspace(RESTORING_KEYSPACE).set(RESTORING_KEY, "true").await?;
+    if let Some(taken_ms) = query.text("restoring") {
+        let bad = |_| ApiError::bad(format!("restoring={taken_ms:?}: expected a number"));
+        let taken_ms: u64 = taken_ms.parse().map_err(bad)?;
+        app.node.keyspace(RECOVERY_KEYSPACE).set(RESTORING_KEY, taken_ms.to_string()).await?;
     }
     let recover = |log: Consensus| async move {
         match empty {
@@ -225,7 +227,7 @@ async fn recover_in_turn(app: Arc<App>, query: Query, body: Body) -> Result<Resp
 }
 
 async fn end_restoring(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
-    app.node.keyspace(RESTORING_KEYSPACE).delete(RESTORING_KEY).await?;
+    app.node.keyspace(RECOVERY_KEYSPACE).delete(RESTORING_KEY).await?;
     json(&true, false)
 }
 

@@ -30,9 +30,10 @@ pub struct Status {
     /// A recovery has created this log, but not opened all of its prefixes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unfinished: bool,
-    /// `tidings restore` has begun to replace a lost log, and has not reached its end.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub restoring: bool,
+    /// `tidings restore` has begun to replace a lost log, and has not reached its end. The number
+    /// is the time at which its backup was taken, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restoring: Option<u64>,
 }
 
 #[derive(Default, Serialize, Deserialize)]

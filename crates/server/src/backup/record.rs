@@ -86,6 +86,9 @@ pub struct Selection {
     pub prefix: Vec<u8>,
 }
 
+/// It describes a restore that is under way in one cluster, so a backup must not carry it elsewhere.
+pub const RECOVERY_KEYSPACE: &str = "tidings-recovery";
+
 impl Selection {
     /// A prefix without a keyspace means the default keyspace, as in `tidings kv`.
     pub fn new(keyspace: Option<String>, prefix: Option<Vec<u8>>) -> Selection {
@@ -94,7 +97,7 @@ impl Selection {
     }
 
     pub fn has_keyspace(&self, name: &str) -> bool {
-        self.keyspace.as_ref().is_none_or(|selected| selected == name)
+        self.keyspace.as_ref().map_or(name != RECOVERY_KEYSPACE, |selected| selected == name)
     }
 
     pub fn has(&self, record: &Record) -> bool {

@@ -21,6 +21,7 @@ fn one_restore_replaces_the_log_and_the_store_and_only_it_keeps_the_gossip_keys(
         eventually(advice, || advice_of(site).contains(advice).then_some(()));
     }
     assert!(!advice_of(&new).contains("ring commit --force"), "{}", advice_of(&new));
+    assert!(advice_of(&survivor).contains("only restart it"), "{}", advice_of(&survivor));
 
     let said = new.ok("restore monday");
     assert!(said.contains("no longer has 1 gossip key"), "{said}");
@@ -45,20 +46,55 @@ fn gossip_keys_stay_wherever_the_restore_is_interrupted() {
 
     for request in requests {
         voter = replace(voter, "a", &survivor);
-        let mut first = tidings();
-        first.args(["--http-addr", &relay_until(request, &voter.agent.http), "restore", "monday"]);
-        let first = first.current_dir(dir.path()).output().unwrap();
-        assert!(String::from_utf8_lossy(&first.stderr).contains("has stopped in"), "{first:?}");
+        interrupt(&voter, "restore monday", request);
 
         // The agent goes on with its last request, and another one repeats the restore.
-        eventually("the survivor knows of the recovery", || {
-            (survivor.agent.get("/v1/tidings/consensus").json()["restoring"] == true).then_some(())
-        });
+        eventually("the survivor knows of the recovery", || is_marked(&survivor).then_some(()));
         eventually("the repetition succeeds", || {
             survivor.run("restore monday --yes").status.success().then_some(())
         });
         expect_recovered(&survivor);
     }
+}
+
+#[test]
+fn an_interrupted_recovery_concerns_only_its_own_backup() {
+    let dir = TempDir::new().unwrap();
+    let (old, survivor) = changed_after_backup(dir.path());
+    let voter = replace(old, "a", &survivor);
+    interrupt(&voter, "restore monday", "PUT /v1/tidings/store-backup");
+    assert!(is_marked(&voter));
+
+    voter.ok("backup tuesday");
+    let snapshot = std::fs::read_to_string(dir.path().join("tuesday/keys.snapshot")).unwrap();
+    assert!(!snapshot.contains("tidings-recovery"), "{snapshot}");
+
+    voter.ok("kv put plain bad");
+    voter.ok("restore tuesday --yes");
+    assert_eq!(voter.ok("kv get plain").trim(), "later");
+    assert!(!is_marked(&voter));
+}
+
+#[test]
+fn a_recovery_resumes_after_the_agent_has_forgotten_the_removed_member() {
+    let dir = TempDir::new().unwrap();
+    let (new, _survivor) = restarted_in_recovery(dir.path(), "force-leave a --prune");
+
+    eventually("it resumes", || new.run("restore monday --yes").status.success().then_some(()));
+    expect_recovered(&new);
+    assert!(!is_marked(&new));
+}
+
+#[test]
+fn a_member_that_is_still_listed_is_removed_again_before_the_recovery_resumes() {
+    let dir = TempDir::new().unwrap();
+    let (new, _survivor) = restarted_in_recovery(dir.path(), "force-leave a");
+    refuses_with(&new, "the store has no quorum", "force-leave a");
+
+    new.ok("force-leave a");
+    eventually("it resumes", || new.run("restore monday --yes").status.success().then_some(()));
+    expect_recovered(&new);
+    assert!(!is_marked(&new));
 }
 
 #[test]
@@ -74,7 +110,7 @@ fn a_stopped_voter_is_lost_only_from_its_removal_until_it_runs_again() {
     };
 
     stop(&mut old);
-    new.fails("restore monday --yes --voter b", 1, "`tidings force-leave a`");
+    new.fails("restore monday --yes --voter b", 1, "failed or left, run `tidings force-leave a`");
     assert!(advice_of(&new).contains("`tidings restore FOLDER"), "{}", advice_of(&new));
     survivor.ok("force-leave a");
 
@@ -146,6 +182,23 @@ fn changed_after_backup(dir: &Path) -> (Site<'_>, Site<'_>) {
     (voter, survivor)
 }
 
+/// The new voter `b` has removed `a` and replaced the log, but not the ring. Then it has restarted.
+fn restarted_in_recovery<'a>(dir: &'a Path, removal: &str) -> (Site<'a>, Site<'a>) {
+    let (old, survivor) = changed_after_backup(dir);
+    let new = join("b", &survivor);
+    drop(old);
+    eventually("a is removed", || new.run(removal).status.success().then_some(()));
+    eventually("b knows of the removal", || {
+        let said = String::from_utf8(new.run("restore monday").stderr).unwrap();
+        said.contains("`--voter b`").then_some(())
+    });
+
+    interrupt(&new, "restore monday --voter b", "PUT /v1/tidings/consensus/recover");
+    eventually("the log works", || new.run("kv get s/strong").status.success().then_some(()));
+    drop(new);
+    (join("b", &survivor), survivor)
+}
+
 fn expect_recovered(site: &Site) {
     let reads = ["kv get plain", "kv get s/strong", "kv get t/moved", "store get large"];
     let found = reads.map(|line| site.ok(line).trim().to_owned());
@@ -169,6 +222,17 @@ fn replace<'a>(old: Site<'a>, name: &str, survivor: &Site<'a>) -> Site<'a> {
         (ring.status == 200 && ring.json()["members"][0]["absence"] == "wiped").then_some(())
     });
     new
+}
+
+fn interrupt(site: &Site, line: &str, last_request: &'static str) {
+    let mut command = tidings();
+    command.args(["--http-addr", &relay_until(last_request, &site.agent.http)]);
+    let output = command.args(line.split(' ')).current_dir(site.dir).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("has stopped in"), "{output:?}");
+}
+
+fn is_marked(site: &Site) -> bool {
+    !site.agent.get("/v1/tidings/consensus").json()["restoring"].is_null()
 }
 
 fn refuses_with(site: &Site, words: &str, command: &str) {

@@ -200,7 +200,10 @@ fn remedy_for_wiped(survey: &Survey, is_wiped: impl Fn(&Member) -> bool) -> Opti
 
     // A commit needs the Raft log, and only voters and members of the store watch that.
     let restore = match wiped.len() == layout.members().len() {
-        true => ". If the Raft log is lost too, run `tidings restore FOLDER` with a backup instead",
+        true => {
+            ". But if the store works at other agents, this one has missed a restore: only restart \
+             it. If the Raft log is lost too, run `tidings restore FOLDER` with a backup instead"
+        }
         false => "",
     };
     (partitions > 0).then(|| {
