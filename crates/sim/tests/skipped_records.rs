@@ -135,6 +135,58 @@ fn a_member_that_has_missed_a_garbage_collection_does_not_resync_from_the_node()
     }
 }
 
+/// Newcomers have only what the damaged node has given them, however many they are.
+#[test]
+fn the_node_waits_for_a_member_that_is_down_and_admits_newcomers_meanwhile() {
+    let mut world = cluster(6, 2);
+    world.crash(1);
+    damage(&mut world, 0, "lease");
+    world.restart(0);
+    world.run_for(30 * SECOND);
+    assert!(world.view(0).synced() && !agrees(&mut world, 0));
+
+    let newcomers = ["c", "d", "e", "f"].map(|name| world.add_node_with(name, config(), &[], &[0]));
+    world.run_for(120 * SECOND);
+    assert!(newcomers.iter().all(|&host| world.view(host).synced() && has(&world, host, "other")));
+    assert!(world.view(0).awaits_skipped_records());
+
+    world.restart(1);
+    world.run_for(60 * SECOND);
+    assert!(world.up().all(|host| has(&world, host, "lease")) && agrees(&mut world, 0));
+}
+
+#[test]
+fn the_wait_ends_when_the_member_that_is_down_is_removed() {
+    let mut world = cluster(7, 2);
+    world.crash(1);
+    damage(&mut world, 0, "lease");
+    world.restart(0);
+    let newcomer = world.add_node_with("newcomer", config(), &[], &[0]);
+    world.run_for(30 * SECOND);
+    assert!(!agrees(&mut world, newcomer));
+
+    world.command(0, Command::ForceLeave { name: "n1".to_owned(), prune: false });
+    world.run_for(30 * SECOND);
+    assert!(!world.view(0).awaits_skipped_records() && agrees(&mut world, newcomer));
+}
+
+/// A member that has joined through an agent of 0.7 with a skipped record has such a gap, and cannot
+/// know of it.
+#[test]
+fn a_peer_that_silently_lacks_a_key_does_not_make_a_restarted_node_hide_it() {
+    let mut world = cluster(8, 2);
+    world.crash(0);
+    world.crash(1);
+    let mut pairs = world.disk(0).snapshot();
+    pairs.remove(&b"E\x02kvlease"[..]).expect("the key is on the disk");
+    world.disk_mut(0).roll_back(pairs);
+
+    world.restart(0);
+    world.restart(1);
+    world.run_for(30 * SECOND);
+    assert!(world.view(1).synced() && has(&world, 1, "lease"));
+}
+
 #[test]
 fn a_lone_node_waits_for_nobody_and_admits_a_newcomer() {
     let mut world = cluster(3, 1);
@@ -150,8 +202,7 @@ fn a_lone_node_waits_for_nobody_and_admits_a_newcomer() {
     assert!(agrees(&mut world, 0));
 }
 
-/// The first peer that a node asks may have skipped the same record. All ask each other for their
-/// TTLs too, and must not take a skipped key for expired.
+/// The first peer that a node asks may have skipped the same record.
 #[test]
 fn nodes_that_restart_together_repair_each_other() {
     for seed in seeds(sized(10, 100, 2000)) {

@@ -46,7 +46,8 @@ fn a_backup_warns_until_a_peer_has_supplied_a_skipped_record() {
     let mut a = start_a();
     let mut b = start_b();
     for key in ["lease", "other"] {
-        let written = a.put(&format!("/v1/kv/{key}?ttl=1h&receipt=all&durable"), b"held");
+        let path = format!("/v1/tidings/kv/kv/{key}?ttl=1h&receipt=all&durable");
+        let written = a.put(&path, b"held");
         assert_eq!(written.status, 200, "{}", written.text());
     }
     a.kill();
@@ -59,6 +60,9 @@ fn a_backup_warns_until_a_peer_has_supplied_a_skipped_record() {
     for output in [saved, run(&dir, &a, "kv backup file"), run(&dir, &a, "kv export")] {
         assert!(text(&output.stderr).contains("keys may be missing"), "{output:?}");
     }
+    let agreement = a.get("/v1/tidings/agreement?timeout=100ms");
+    assert!(agreement.status == 504 && agreement.text().contains("members that are down"));
+
     let restored = start(&dir, "c", &[]);
     run(&dir, &restored, "restore early");
     assert_eq!(restored.get("/v1/kv/other?raw").text(), "held");

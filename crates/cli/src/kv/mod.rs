@@ -499,7 +499,7 @@ fn lifetime(text: &str) -> Result<Duration, Failure> {
 }
 
 fn millis(lifetime: Duration) -> String {
-    format!("{}ms", lifetime.as_millis())
+    format!("{}ms", lifetime.as_nanos().div_ceil(1_000_000))
 }
 
 /// Renews the key three times per lifetime, so two renewals may fail.

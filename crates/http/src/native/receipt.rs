@@ -26,6 +26,8 @@ use crate::server::{ApiError, App, Caller};
 /// How long a request for agreement waits for a node that is joining, if it names no timeout.
 const JOINING_MAX: Duration = Duration::from_secs(10);
 const TRACE_PREFIX: &str = "/v1/tidings/trace/";
+const AWAITS_RECORDS: &str = "; this agent has yet to get its corrupt records from another member: \
+    start the members that are down, or remove them with `tidings force-leave`";
 const NOT_COMPARED: &str =
     "members of a release before 0.6 cannot confirm signed changes, so they may still lack some";
 
@@ -70,7 +72,12 @@ pub(super) async fn agreement(
     ready(&app.node, joining).await.map_err(unavailable)?;
 
     let agreed = wanted.of(app.node.agreement()).await;
-    let Waited { answer: receipt, error } = outcome(agreed, &mut app.writers(&caller))?;
+    let Waited { answer: receipt, mut error } = outcome(agreed, &mut app.writers(&caller))?;
+    if let Some(error) = &mut error
+        && app.node.query(|view, _| view.awaits_skipped_records()).await?
+    {
+        error.push_str(AWAITS_RECORDS);
+    }
 
     let has_older =
         app.node.members().healthy().any(|member| member.protocol < SIGNED_CHANGES_SINCE);

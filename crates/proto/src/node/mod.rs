@@ -240,7 +240,7 @@ impl Node {
             node.env.out.clear(); // what the disk held is no change
         }
         if node.env.journal.unreadable > 0 {
-            node.replica.on_records_skipped(now.mono);
+            node.replica.on_records_skipped(&disk.members, now.mono);
         }
         Ok(node)
     }

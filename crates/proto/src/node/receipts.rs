@@ -587,6 +587,9 @@ impl ReceiptsCx<'_> {
         let survey = waiting.survey.as_ref().unwrap_or(&nobody);
         receipt.writes = survey.goal().runs.first().copied();
         let me = match waiting.own {
+            true if survey.goal().same_state && self.replica.awaits_records(self.swim) => {
+                Err(MissingReason::OtherState)
+            }
             true => Ok(()),
             false if survey.goal().durable && !self.env.config.durable => {
                 Err(MissingReason::NoDisk)
@@ -650,7 +653,7 @@ impl ReceiptsCx<'_> {
     fn own(&self) -> Own {
         let fingerprints = self.swim.fingerprints(self.replica);
         // The fingerprint need not show a skipped record, and such a node must agree with nobody.
-        let damage = if self.replica.lacks_records() { self.env.boot | 1 } else { 0 };
+        let damage = if self.replica.awaits_records(self.swim) { self.env.boot | 1 } else { 0 };
         Own { members: fingerprints.members, state: fingerprints.state ^ damage }
     }
 

@@ -653,9 +653,7 @@ impl<'a> View<'a> {
     /// Whether the start has skipped unreadable records, which other members have yet to supply.
     #[doc(hidden)]
     pub fn awaits_skipped_records(&self) -> bool {
-        let swim = &self.node.swim;
-        let has_peers = !swim.table().live().is_empty() || swim.absent().next().is_some();
-        has_peers && self.node.replica.lacks_records()
+        self.node.replica.awaits_records(&self.node.swim)
     }
 
     /// Whether this node is still looking for its cluster.

@@ -6,7 +6,7 @@ use super::entry::Advert;
 use super::lifetime::{Lifetime, millis_until};
 use super::store::{EntrySlot, Store};
 use crate::base::clocks::Dot;
-use crate::base::time::Time;
+use crate::base::time::{Now, Time};
 use crate::limits::LIFETIME_MS_MAX;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_varint};
 
@@ -15,8 +15,8 @@ use crate::wire::codec::{DecodeError, Decoded, Reader, put_varint};
 pub enum TtlAnswer {
     /// It lacks the write, has another one, or has only an estimate itself.
     Unknown,
-    /// It has applied the write, and no longer has the key.
-    Collected,
+    /// It has applied the write, and no longer has the key at this time of its wall clock.
+    Collected { wall_ms: u64 },
     /// So many milliseconds are left by monotonic clocks, and 0 after the expiry.
     Left(u64),
 }
@@ -30,18 +30,22 @@ pub enum Visibility {
 
 impl TtlAnswer {
     pub fn put(self, out: &mut Vec<u8>) {
-        let number = match self {
-            TtlAnswer::Unknown => 0,
-            TtlAnswer::Collected => 1,
-            TtlAnswer::Left(left_ms) => 2 + left_ms,
-        };
-        put_varint(out, number);
+        match self {
+            TtlAnswer::Unknown => put_varint(out, 0),
+            TtlAnswer::Collected { wall_ms } => {
+                put_varint(out, 1);
+                put_varint(out, wall_ms);
+            }
+            TtlAnswer::Left(left_ms) => put_varint(out, 2 + left_ms),
+        }
     }
 
     pub fn decode(body: &[u8]) -> Decoded<TtlAnswer> {
-        match Reader::new(body).varint("TTL")? {
+        let mut reader = Reader::new(body);
+        match reader.varint("TTL")? {
             0 => Ok(TtlAnswer::Unknown),
-            1 => Ok(TtlAnswer::Collected),
+            1 if reader.is_empty() => Ok(TtlAnswer::Unknown), // release 0.7 sends no time
+            1 => Ok(TtlAnswer::Collected { wall_ms: reader.varint("wall time")? }),
             number if number - 2 <= LIFETIME_MS_MAX => Ok(TtlAnswer::Left(number - 2)),
             _ => Err(DecodeError::Invalid("TTL")),
         }
@@ -61,18 +65,19 @@ impl Store {
         Some((slot, self.set_lifetime(slot, lifetime.hidden_from(now))))
     }
 
-    pub fn ttl_of(&self, write: &Advert<'_>, now: Time) -> TtlAnswer {
+    pub fn ttl_of(&self, write: &Advert<'_>, now: Now) -> TtlAnswer {
         let Some(kept) = self.find(write.keyspace, write.key) else {
             let is_pruned = self.pruned(write.dot.origin).is_some_and(|last| last >= write.dot.seq);
             let is_applied = is_pruned || self.vector.covers(write.dot);
-            return if is_applied { TtlAnswer::Collected } else { TtlAnswer::Unknown };
+            let collected = TtlAnswer::Collected { wall_ms: now.wall_ms };
+            return if is_applied { collected } else { TtlAnswer::Unknown };
         };
 
         match kept.entry.expires_at() {
             _ if kept.entry.dot != write.dot || kept.entry.has_estimated_ttl() => {
                 TtlAnswer::Unknown
             }
-            Some(expires_at) => TtlAnswer::Left(millis_until(expires_at, now)),
+            Some(expires_at) => TtlAnswer::Left(millis_until(expires_at, now.mono)),
             None if kept.entry.is_tombstone() => TtlAnswer::Left(0),
             None => TtlAnswer::Unknown,
         }
@@ -85,10 +90,17 @@ impl Store {
             return Visibility::Unchanged;
         };
 
+        let written_ms = self.kept(slot).entry.timestamp.wall_ms();
+        let expiry_ms = written_ms.saturating_add(estimated.whole.as_millis() as u64);
+
         let corrected = match answer {
             TtlAnswer::Unknown => return Visibility::Unchanged,
-            // A peer with a corrupt disk answers the same, so this may be the last copy.
-            TtlAnswer::Collected => estimated.hidden_from(now),
+            // The key cannot have expired there, so that peer has lost it or has never had it.
+            TtlAnswer::Collected { wall_ms } if wall_ms < expiry_ms => {
+                return Visibility::Unchanged;
+            }
+            // That clock may be wrong too, and this may be the last copy.
+            TtlAnswer::Collected { .. } => estimated.hidden_from(now),
             TtlAnswer::Left(0) => None,
             TtlAnswer::Left(left_ms) => {
                 Some(estimated.confirmed(now + Duration::from_millis(left_ms)))

@@ -502,7 +502,7 @@ impl LifecycleCx<'_> {
                     search.candidates.iter().all(|candidate| candidate.is_asked(waited, has_state));
                 if over { InSync::NoMemberIs } else { InSync::NotYet }
             }
-            _ if self.replica.lacks_records() => InSync::NotYet,
+            _ if self.replica.is_fetching_records(self.swim) => InSync::NotYet,
             _ => InSync::Yes,
         }
     }

@@ -11,25 +11,55 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
 use crate::flow::budget::Traffic;
+use crate::membership::facts::Facts;
+use crate::membership::table::Slot;
 use crate::node::env::Phase;
 use crate::node::replica::answering::upto;
 use crate::node::replica::requests::SyncPurpose;
 use crate::node::replica::{Replica, ReplicaCx};
+use crate::node::swim::Swim;
 
 /// The search for a peer that has the skipped records.
 #[derive(Debug)]
 pub(super) struct SkippedRecords {
     /// The version vector from the disk. A peer that covers it has applied every skipped write.
     stored: Pairs,
+    /// The members from the disk. A later one may have nothing but what this node has given it.
+    former_peers: BTreeSet<NodeId>,
     /// Peers that have answered, but may lack a skipped write.
     incomplete_peers: BTreeSet<NodeId>,
     pub(super) next_try: Time,
 }
 
+impl SkippedRecords {
+    fn is_worth_asking(&self, peer: NodeId) -> bool {
+        let is_promising =
+            self.former_peers.contains(&peer) || self.incomplete_peers.len() < PEERS_MAX;
+        is_promising && !self.incomplete_peers.contains(&peer)
+    }
+
+    fn live_sources<'a>(&'a self, swim: &'a Swim) -> impl Iterator<Item = Slot> + 'a {
+        let live = swim.table().live().iter().copied();
+        live.filter(|&slot| self.is_worth_asking(swim.table().id(slot)))
+    }
+
+    /// Silence is not enough: a member that is down may have the last copy.
+    fn is_hopeless(&self, swim: &Swim) -> bool {
+        let is_unasked_former =
+            |id: NodeId| self.former_peers.contains(&id) && !self.incomplete_peers.contains(&id);
+        let has_source = self.live_sources(swim).next().is_some()
+            || swim.absent().any(|(facts, _)| is_unasked_former(facts.id));
+
+        let former_answers = self.incomplete_peers.intersection(&self.former_peers).count();
+        former_answers >= PEERS_MAX || !has_source && !self.incomplete_peers.is_empty()
+    }
+}
+
 impl Replica {
-    pub(crate) fn on_records_skipped(&mut self, now: Time) {
+    pub(crate) fn on_records_skipped(&mut self, members: &[Facts], now: Time) {
         self.skipped = Some(SkippedRecords {
             stored: self.vectors().entries,
+            former_peers: members.iter().map(|facts| facts.id).collect(),
             incomplete_peers: BTreeSet::new(),
             next_try: now,
         });
@@ -38,6 +68,16 @@ impl Replica {
     /// Whether the version vector may cover entries that this node lacks.
     pub(crate) fn lacks_records(&self) -> bool {
         self.skipped.is_some()
+    }
+
+    /// Whether it lacks them, and knows a member that could have them. A lone node has lost them.
+    pub(crate) fn awaits_records(&self, swim: &Swim) -> bool {
+        self.lacks_records() && (!swim.table().live().is_empty() || swim.absent().next().is_some())
+    }
+
+    /// Whether a live peer has yet to be asked for them, so that they may arrive in a moment.
+    pub(crate) fn is_fetching_records(&self, swim: &Swim) -> bool {
+        self.skipped.as_ref().is_some_and(|skipped| skipped.live_sources(swim).next().is_some())
     }
 
     /// A full sync has stored all entries of a peer with this version vector.
@@ -52,13 +92,11 @@ impl Replica {
     }
 
     pub(super) fn on_incomplete_peer(&mut self, peer: NodeId, now: Time) {
-        let Some(skipped) = &mut self.skipped else { return };
-
-        if skipped.incomplete_peers.insert(peer) {
+        if let Some(skipped) = &mut self.skipped
+            && skipped.is_worth_asking(peer)
+        {
+            skipped.incomplete_peers.insert(peer);
             skipped.next_try = now;
-        }
-        if skipped.incomplete_peers.len() >= PEERS_MAX {
-            self.skipped = None;
         }
     }
 }
@@ -76,27 +114,24 @@ impl ReplicaCx<'_> {
             return;
         };
 
-        let table = self.swim.table();
-        let live = table.live().iter().copied();
-        let unasked = Vec::from_iter(
-            live.filter(|&slot| !skipped.incomplete_peers.contains(&table.id(slot))),
-        );
-        if unasked.is_empty() && !skipped.incomplete_peers.is_empty() {
+        if skipped.is_hopeless(self.swim) {
             self.replica.skipped = None;
             return;
         }
 
-        if unasked.is_empty() || !may_sync || !self.gossip.budget_allows(Traffic::Syncs) {
+        let sources = Vec::from_iter(skipped.live_sources(self.swim));
+        if sources.is_empty() || !may_sync || !self.gossip.budget_allows(Traffic::Syncs) {
             skipped.next_try = now + self.env.config.probe_period;
             return;
         }
 
         skipped.next_try = now + SYNC_TIMEOUT;
-        let peer = self.gossip.choose(&unasked);
+        let peer = self.gossip.choose(&sources);
+        let table = self.swim.table();
         self.start_delta_sync(table.id(peer), table.addr(peer), SyncPurpose::Full);
     }
 }
 
-/// The search ends after so many incomplete peers. If this node has stopped before it could spread
-/// its last writes, no peer covers its version vector, and it would otherwise read all of them.
+/// The search ends after so many incomplete former peers. If this node has stopped before it could
+/// spread its last writes, no peer covers its version vector, and it would otherwise read all of them.
 const PEERS_MAX: usize = 3;

@@ -98,11 +98,7 @@ impl ReplicaCx<'_> {
     pub(super) fn put_ttls(&self, request: &[u8], response: &mut Vec<u8>) -> Decoded<()> {
         for frame in Frames::new(request).take(PAGE_ENTRIES) {
             let write = Advert::decode(frame?.1)?;
-            let answer = match self.replica.store.ttl_of(&write, self.env.now.mono) {
-                // It may be a skipped record, and the peer would hide its own copy.
-                TtlAnswer::Collected if self.replica.lacks_records() => TtlAnswer::Unknown,
-                answer => answer,
-            };
+            let answer = self.replica.store.ttl_of(&write, self.env.now);
             put_frame(response, kind::TTL_RESPONSE, |out| answer.put(out));
         }
         Ok(())

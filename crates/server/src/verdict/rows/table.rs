@@ -526,7 +526,8 @@ rows! {
     UNREADABLE = "unreadable", Warning, Announced, Own, Nodes {
         title: "the data directory has corrupt records",
         cost: "agents may give different answers for some keys",
-        remedy: "check the disk. A lone agent has lost these records: restore them from a backup",
+        remedy: "check the disk. `tidings status --wait` succeeds once other members have supplied \
+            these records. A lone agent has lost them: restore them from a backup",
     }
     STATE_FAULT = "state_fault", Warning, Announced, Own, Nodes {
         title: "two members have differed unexpectedly",
