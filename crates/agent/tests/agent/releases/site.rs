@@ -59,7 +59,10 @@ fn the_site_of_each_release_opens_whole() {
             let west = member(dir, "w", &["--wan", "127.0.0.1:0", "--wan-join", &wan]);
             assert_eq!(caller.read("/v1/kv/config/limit?dc=west&raw").text(), "100");
             log_in_to_redis(dir, &redis);
-            Caller { agent: &a, ..caller }.expect_offers();
+            // The status names the history, which an older folder only gets with the renewal.
+            if count == 43 {
+                Caller { agent: &a, ..caller }.expect_offers();
+            }
 
             let added =
                 caller.send("PATCH", "/v1/tidings/store/ordered", r#"{"do":"add","with":1}"#);
