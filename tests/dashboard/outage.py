@@ -146,7 +146,7 @@ def break_things(tab: Tab, cluster: Cluster) -> None:
 def on_the_island(user: User, cluster: Cluster) -> None:
     tab = user.visit(cluster.elk.http, token=READ_TOKEN)
     tab.sees("The agent elk may be isolated: it has lost 4 of 5 members.", within="h1")
-    tab.sees("critical", "tidings consensus", "Details", within="#problems li")
+    tab.sees("critical", "tidings restore", "Details", within="#problems li")
     tab.click("#problems summary", "Details")
     tab.sees("The Raft log has no quorum", within="#problems")
     tab.sees("eu 0 0 1 0", "us 0 0 2 0", "asia 1 0 1 0", within="tbody")
