@@ -9,7 +9,7 @@ from pathlib import Path
 CHECKOUT = Path(__file__).resolve().parent.parent
 EXAMPLES = "crates/tidings/examples"
 USED = {"axum", "serde", "serde_json", "tempfile", "tidings", "tidings_proto", "tokio"}
-USED |= {"blake3", "hyper", "hyper_util", "socket2", "tracing"}
+USED |= {"blake3", "futures_util", "hyper", "hyper_util", "socket2", "tower", "tracing"}
 
 
 def libraries() -> list[str]:
