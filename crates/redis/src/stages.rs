@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use tidings_server::config::redis::SplitTransactions;
 use tidings_store::limits::TRANSACTION_BYTES_MAX;
-use tidings_store::transaction::{Action, If};
+use tidings_store::transaction::{Action, If, IfDeadline};
 
 use super::errors::{Code, Outcome, over_limit};
 use super::identity::AuditedWrite;
 use super::jobs::{Job, Part};
 use super::window::WIDTH;
 
-/// So many consecutive uses of one command still run one after another.
+/// Consecutive stages with the same commands still run one after another if they have so many in all.
 pub(super) const SEQUENTIAL_MAX: usize = 32;
 /// The width of a stage whose results can be large.
 const READS_AT_ONCE: usize = 16;
@@ -21,8 +21,8 @@ const READS_AT_ONCE: usize = 16;
 #[derive(Default)]
 pub(super) struct Stage {
     pub(super) jobs: BTreeMap<Option<u16>, (Job, Vec<AuditedWrite>)>,
-    /// `None` unless all its commands have the same name.
-    command: Option<&'static str>,
+    /// The names of its commands, in their order. A name that repeats directly is listed once.
+    commands: Vec<&'static str>,
     uses: usize,
 }
 
@@ -37,10 +37,10 @@ pub(super) fn join(stages: Vec<Stage>, splitting: SplitTransactions) -> Vec<Stag
     let mut joined = Vec::new();
     let mut stages = stages.into_iter().peekable();
     while let Some(first) = stages.next() {
-        let command = first.unconditional_command();
-        let is_same = |next: &Stage| command.is_some() && next.unconditional_command() == command;
         let mut run = vec![first];
-        run.extend(std::iter::from_fn(|| stages.next_if(is_same)));
+        while let Some(next) = stages.next_if(|next| next.may_run_beside(&run[run.len() - 1])) {
+            run.push(next);
+        }
         joined.extend(join_run(run));
     }
     joined
@@ -62,7 +62,7 @@ fn join_sets(stages: Vec<Stage>) -> Vec<Stage> {
     joined
 }
 
-/// All these stages have the same unconditional command.
+/// All these stages may run beside each other.
 fn join_run(mut run: Vec<Stage>) -> Vec<Stage> {
     let uses: usize = run.iter().map(|stage| stage.uses).sum();
     if uses <= SEQUENTIAL_MAX {
@@ -86,7 +86,7 @@ fn join_run(mut run: Vec<Stage>) -> Vec<Stage> {
 
 impl Stage {
     pub(super) fn of(command: &'static str) -> Stage {
-        Stage { jobs: BTreeMap::new(), command: Some(command), uses: 1 }
+        Stage { jobs: BTreeMap::new(), commands: vec![command], uses: 1 }
     }
 
     pub(super) fn job(&mut self, slot: Option<u16>) -> &mut (Job, Vec<AuditedWrite>) {
@@ -94,7 +94,8 @@ impl Stage {
     }
 
     pub(super) fn append(&mut self, mut later: Stage) {
-        self.command = self.command.filter(|&command| later.command == Some(command));
+        let repeats = self.commands.last() == later.commands.first();
+        self.commands.extend(later.commands.iter().skip(usize::from(repeats)));
         self.uses += later.uses;
 
         for (slot, (Job { guards, parts, step_bytes }, writes)) in std::mem::take(&mut later.jobs) {
@@ -121,8 +122,10 @@ impl Stage {
         if self.has_only(has_short_result) { WIDTH } else { READS_AT_ONCE }
     }
 
-    fn unconditional_command(&self) -> Option<&'static str> {
-        self.command.filter(|_| self.has_only(is_unconditional))
+    fn may_run_beside(&self, other: &Stage) -> bool {
+        self.commands == other.commands
+            && self.has_only(may_overtake)
+            && other.has_only(may_overtake)
     }
 
     fn only_sets(&self) -> bool {
@@ -159,10 +162,11 @@ pub(super) fn record(writes: Vec<AuditedWrite>, reply: &'static str) {
     writes.into_iter().for_each(|mut write| write.reply = Some(reply));
 }
 
-fn is_unconditional(action: &Action) -> bool {
+/// A conditional write may take a lock, so it keeps its place. `EXPIRE … NX` only adds a missing TTL.
+fn may_overtake(action: &Action) -> bool {
     match action {
         Action::Set { only, .. } | Action::Delete { only, .. } => *only == If::Always,
-        Action::Expire { only, .. } => only.is_empty(),
+        Action::Expire { only, .. } => matches!(only[..], [] | [IfDeadline::Absent]),
         Action::Score(scoring) => scoring.only.is_empty(),
         Action::SetNewField { .. } => false,
         _ => true,

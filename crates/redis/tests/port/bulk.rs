@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tidings::store::Change;
+
 use crate::support::{
     Agent, Client, Instant, cluster_with, eventually, lone_store, path, private_file, sleep,
 };
@@ -18,6 +20,12 @@ fn distant_cluster(value: &str) -> [Agent; 4] {
 
 fn each(count: usize, command: impl Fn(usize) -> String) -> Vec<String> {
     (0..count).map(command).collect()
+}
+
+/// The commands of a group, which `; ` separates, for each of so many keys in place of `@`.
+fn for_keys(count: usize, prefix: &str, group: &str) -> Vec<String> {
+    let groups = each(count, |number| group.replace('@', &format!("{prefix}{number}")));
+    groups.iter().flat_map(|group| group.split("; ")).map(String::from).collect()
 }
 
 fn begin(client: &mut Client, commands: &[String]) {
@@ -52,6 +60,81 @@ fn a_long_run_of_one_command_costs_about_as_much_as_a_pipeline() {
     assert_eq!(reply, array(&each(300, |_| ":1".into())));
     assert!(time < 2 * pipeline, "{time:?} against {pipeline:?}");
     assert!(!alarms().contains("slow_transaction"));
+}
+
+#[test]
+fn repeated_groups_of_commands_cost_about_as_much_as_a_pipeline() {
+    let [.., agent] = &distant_cluster("'parallel'");
+    let client = &mut agent.connect();
+
+    let plain = for_keys(100, "plain", "INCR @; EXPIRE @ 600");
+    let began = Instant::now();
+    client.expect(&Vec::from_iter(plain.iter().map(|command| (command.as_str(), ":1"))));
+    let pipeline = began.elapsed();
+
+    for (prefix, group) in [
+        ("counter", "INCR @; EXPIRE @ 600"),
+        ("window", "INCR @; EXPIRE @ 600 NX"),
+        ("hash", "HSET @ field 1; PEXPIRE @ 600000"),
+        ("tagged", "SADD {@}a 1; INCR {@}b; EXPIRE {@}b 600"),
+    ] {
+        let commands = for_keys(100, prefix, group);
+        let (reply, time) = exec(client, &commands);
+        assert_eq!(reply, array(&each(commands.len(), |_| ":1".into())));
+        assert!(time < 2 * pipeline, "{group}: {time:?} against {pipeline:?}");
+    }
+}
+
+#[test]
+fn a_run_of_groups_is_parallel_from_33_commands_however_often_each_part_repeats_one() {
+    let [.., agent] = &distant_cluster("'parallel'");
+    let mut commands = for_keys(16, "set", "SADD @ a; EXPIRE @ 600");
+    commands.insert(10, "SADD set5 b".into());
+
+    let (reply, time) = exec(&mut agent.connect(), &commands);
+    assert_eq!(reply, array(&each(33, |_| ":1".into())));
+    assert!(time < 24 * HOP, "{time:?}");
+}
+
+#[test]
+fn groups_stay_in_sequence_if_they_are_few_or_differ_or_have_a_condition() {
+    let [.., agent] = &distant_cluster("'parallel'");
+    let client = &mut agent.connect();
+    let script = "INCR @; EVAL \"return redis.call('expire', KEYS[1], 600)\" 1 @";
+
+    for (parts, commands) in [
+        (16, for_keys(16, "few", "INCR @; EXPIRE @ 600")),
+        (20, for_keys(10, "unlike", "INCR a@; EXPIRE a@ 600; SADD b@ 1; EXPIRE b@ 600")),
+        (20, for_keys(20, "lock", "SETNX @ 1; EXPIRE @ 600")),
+        (20, for_keys(20, "earlier", "INCR @; EXPIRE @ 600 LT")),
+        (20, for_keys(20, "script", script)),
+    ] {
+        let (reply, time) = exec(client, &commands);
+        assert_eq!(reply, array(&each(commands.len(), |_| ":1".into())));
+        assert!(time >= parts * 4 * HOP, "{}: {time:?}", commands[0]);
+    }
+}
+
+#[test]
+fn after_a_failure_in_a_run_each_group_is_whole_and_the_last_has_not_run() {
+    let [a, .., agent] = &distant_cluster("'parallel'");
+    a.commit(Change::new().copies(1));
+    eventually("one copy", || a.node.ring().current()?.step().is_none().then_some(()));
+    let is_alive = |key: &String| a.node.ring().owners(key).unwrap() != ["c"];
+    let last = each(100, |number| format!("last{number}")).into_iter().find(is_alive).unwrap();
+    agent.network().crash("c");
+    sleep(Duration::from_secs(20));
+
+    let client = &mut agent.connect();
+    let mut commands = for_keys(40, "key", "INCR @; EXPIRE @ 600 NX");
+    commands.extend([format!("INCR {last}"), format!("EXPIRE {last} 600 NX")]);
+    let (reply, _) = exec(client, &commands);
+    assert!(reply.starts_with("-UNCERTAIN only"), "{reply}");
+
+    client.check(&format!("EXISTS {last} -> :0"));
+    for key in each(40, |number| format!("key{number}")).into_iter().filter(is_alive) {
+        client.check(&format!("GET {key} -> 1\nPERSIST {key} -> :1"));
+    }
 }
 
 #[test]

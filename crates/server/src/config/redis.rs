@@ -43,7 +43,7 @@ pub enum SplitTransactions {
     /// Its parts run in the client's order.
     #[default]
     Sequential,
-    /// Long runs of one command run side by side.
+    /// Long runs of parts with the same commands run side by side.
     Parallel,
 }
 
