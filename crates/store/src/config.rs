@@ -78,6 +78,12 @@ pub enum Fault {
     CopiesFromOne,
     /// A node drops a record that it does not own, whether or not the owners have it.
     DropsStrays,
+    /// An owner confirms a sum or a digest before its disk has the records.
+    ComparesUnwritten,
+    /// A node drops a stray that the owners have confirmed in an earlier epoch.
+    DropsInLaterEpoch,
+    /// A pass over the strays goes on under a ring that has been replaced.
+    FinishesOldPass,
     /// Tombstones are removed although an owner lacks them.
     CollectsAlone,
     /// Writes that began before a removal of tombstones are accepted after it.

@@ -20,6 +20,7 @@ pub enum Lie {
     Hand,
     DropShadow,
     Sums,
+    Digests,
     /// The first round of a removal of tombstones.
     Check,
     /// The last ballot that there is, and a look at the pending batch.
@@ -55,6 +56,7 @@ impl Lie {
             }
             Lie::Pending => Question::Pending,
             Lie::Sums => Question::Slots,
+            Lie::Digests => Question::Digests(vec![(key, 0)]),
             Lie::Check => Question::Check { pass: 1, dead: Vec::new() },
         };
         let scope = Some((partition, fence));

@@ -168,6 +168,9 @@ pub(crate) enum Question {
     Pending,
     Ping,
     Confirm(Arc<Vec<Claim>>),
+    /// The names of strays, each with its digest. Only a node that has said `reads_digests` can read
+    /// this question.
+    Digests(Vec<(Bytes, u128)>),
 }
 
 /// Narrows a scan.
@@ -286,6 +289,7 @@ pub(crate) enum Answer {
     Sums {
         sums: Vec<u128>,
         trust: Trust,
+        reads_digests: Appended<bool>,
     },
     Partitions(Vec<PartitionSum>),
     /// `None` if the span has too many records for a walk.
@@ -312,6 +316,8 @@ pub(crate) enum Answer {
         agreed: Vec<bool>,
         wall_ms: u64,
     },
+    /// For each of the digests, whether the owner has exactly that record on its disk.
+    Matched(Vec<bool>),
 }
 
 /// Whether an owner has all writes that it has acknowledged.
@@ -412,6 +418,7 @@ variants!(Question {
     18 Shadow { key, shadow },
     19 Order(order), 20 Vote { motion, insists }, 21 Pending, 22 Ping, 23 Confirm(claims),
     24 Pieces { names, is_weak },
+    25 Digests(records),
 });
 variants!(Answer {
     1 Done,
@@ -419,7 +426,7 @@ variants!(Answer {
     3 Held { newest, trust },
     4 Edited(result),
     5 Page { records, end, trust, wall_ms, vouched, vouched_ms, progress },
-    6 Sums { sums, trust },
+    6 Sums { sums, trust, reads_digests },
     7 Partitions(sums),
     8 Walked(page),
     9 Report(report),
@@ -433,4 +440,5 @@ variants!(Answer {
     21 Confirmed { agreed, wall_ms },
     22 Pieces { found, trust, progress },
     23 Outlines { outlines, end, trust, wall_ms, progress },
+    24 Matched(matches),
 });

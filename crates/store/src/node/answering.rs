@@ -223,7 +223,16 @@ impl Node {
                 Ok(Answer::Sums {
                     sums: self.shelf.sums.slots(partition).map(|it| it.sum).into(),
                     trust,
+                    reads_digests: true.into(),
                 })
+            }
+            // Unlike a read, this waits for all commits, and so gets no answer while they fail.
+            Question::Digests(records) => {
+                let mut matches = Vec::with_capacity(records.len());
+                for (key, digest) in &records {
+                    matches.push(self.unchanged(key, *digest)?.is_some());
+                }
+                Ok(Answer::Matched(matches))
             }
             Question::Pending => self.pending(partition).map(Answer::Pending),
             Question::Walk { span, page } => self.walk(within(span)?, &page),
@@ -246,9 +255,11 @@ impl Node {
         }
         let summary = |partition| self.shelf.sums.partition(partition);
         match question {
-            Question::Total { with } => {
-                Ok(Answer::Sums { sums: vec![self.total(with)], trust: Trust::Whole })
-            }
+            Question::Total { with } => Ok(Answer::Sums {
+                sums: vec![self.total(with)],
+                trust: Trust::Whole,
+                reads_digests: true.into(),
+            }),
             Question::Partitions(all) if all.len() <= crate::slot::PARTITIONS => {
                 let sum = |it| PartitionSum {
                     sum: summary(it).sum,

@@ -416,8 +416,11 @@ impl Node {
     }
 
     pub(super) fn answer_now(&mut self, caller: Caller, scope: Option<Scope>, question: Question) {
+        let is_early = self.config.has(Fault::ComparesUnwritten)
+            && matches!(question, Question::Slots | Question::Digests(_));
         match self.answer(scope, question) {
             Err(refusal) => self.reply(caller, Err(refusal)),
+            Ok((answer, _)) if is_early => self.reply(caller, Ok(answer)),
             Ok((answer, commit)) => self.reply_after(commit, caller, Ok(answer)),
         }
     }

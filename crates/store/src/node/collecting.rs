@@ -99,7 +99,11 @@ impl Node {
         (self.standing(partition).pass == Some(pass)).then_some(()).ok_or(Refusal::Unready)
     }
 
-    fn unchanged(&mut self, key: &[u8], digest: u128) -> Result<Option<Encoded>, Refusal> {
+    pub(super) fn unchanged(
+        &mut self,
+        key: &[u8],
+        digest: u128,
+    ) -> Result<Option<Encoded>, Refusal> {
         Ok(self.with_shelf(|shelf| shelf.get(key))?.filter(|record| record.digest(key) == digest))
     }
 }

@@ -200,6 +200,7 @@ impl Needs<'_> {
             Question::Write { key, .. } => self.write(key),
             Question::Pieces { names, .. } => self.records(names),
             Question::Check { dead, .. } | Question::Remove { dead, .. } => self.records(dead),
+            Question::Digests(records) => self.records(records),
             Question::Pending => self.note(Note::Pending(partition)),
             Question::Vote { motion, .. } => self.motion(partition, motion),
             _ => return,

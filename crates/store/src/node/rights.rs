@@ -57,6 +57,7 @@ impl Node {
             | Question::Total { .. }
             | Question::Partitions(_)
             | Question::Slots
+            | Question::Digests(_)
             | Question::Vote { .. }
             | Question::Pending
             | Question::Walk { .. }

@@ -36,9 +36,9 @@ pub(crate) async fn run(task: Task) {
         }
         let mut missing = task.node().missing();
         missing.retain(|it| !is_outdated(it));
-        for group in missing.chunks(GROUP) {
+        for (turn, group) in missing.chunks(GROUP).enumerate() {
             if is_current(&task.node(), &ring) && is_announced(&task, &ring).await {
-                copy(&task, &ring, group, &mut progress).await;
+                copy(&task, &ring, group, turn, &mut progress).await;
             }
         }
         // The first attempt often comes before the other owners have the ring.
@@ -73,10 +73,11 @@ async fn is_announced(task: &Task, ring: &Ring) -> bool {
 
 /// Pulls from every owner that answers, and not only from as many as are needed: one of them may have
 /// a write that asked for fewer copies.
-async fn copy(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Progress) {
+async fn copy(task: &Task, ring: &Ring, group: &[Partition], turn: usize, progress: &mut Progress) {
     let secrets: Vec<_> = group.iter().map(|&it| task.node().standing(it).secret).collect();
     let mut sources: BTreeMap<_, _> = group.iter().map(|&it| (it, Answers::default())).collect();
-    for member in ring.read_layout().members() {
+    let members = in_order_of_asking(&task.node(), ring, turn);
+    for member in members {
         let is_wanted = |it: &Partition| {
             let has_one = !sources[it].heard.is_empty();
             let has_enough = task.node().config.has(Fault::CopiesFromOne) && has_one;
@@ -121,6 +122,18 @@ async fn copy(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Prog
             });
         }
     }
+}
+
+/// The first owner that is asked sends the records, and the others only what it lacked. So members
+/// in this node's zone come first, and otherwise they take turns from group to group.
+fn in_order_of_asking<'a>(node: &Node, ring: &'a Ring, turn: usize) -> Vec<&'a Member> {
+    let mut members = Vec::from_iter(ring.read_layout().members());
+    let first = turn % members.len();
+    members.rotate_left(first);
+
+    let own_zone = ring.members().find(|member| member.id == node.id).map(|own| &own.zone);
+    members.sort_by_key(|member| Some(&member.zone) != own_zone);
+    members
 }
 
 /// What fails is tried again, and `tidings ring status` shows that it is left.

@@ -121,7 +121,7 @@ impl Difference {
         task.node().shelf.watch(partition, task.id());
         let answer = source.ask(Some(self.scope), Question::Slots).await;
         let seen = task.node().shelf.unwatch(partition, task.id());
-        let Answer::Sums { sums, trust } = answer? else { return Err(Refusal::Invalid) };
+        let Answer::Sums { sums, trust, .. } = answer? else { return Err(Refusal::Invalid) };
         self.drop_seen(&sums, &seen);
 
         if !self.slots.is_empty() && !pause.is_zero() {

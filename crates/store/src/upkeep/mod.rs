@@ -10,6 +10,7 @@ pub(crate) mod copy;
 mod dead;
 mod differing;
 pub(crate) mod hints;
+mod offer;
 mod pull;
 mod review;
 pub(crate) mod settle;

@@ -4,6 +4,7 @@
 
 use tidings_store::io::{Input, Level, Lifetime, Operation};
 use tidings_store::record::Value;
+use tidings_store::ring::Step;
 use tidings_store::{Config, Fault};
 
 use crate::bytes;
@@ -11,7 +12,7 @@ use crate::clients::SLOPPY;
 use crate::history::History;
 use crate::rules::{self, Findings, Rule};
 use crate::scenario::{Scenario, config};
-use crate::world::{Mode, World, ms};
+use crate::world::{Machine, Mode, World, ms};
 
 #[test]
 fn random_scenarios_find_the_broad_faults() {
@@ -83,6 +84,52 @@ fn a_stray_stays_until_the_owners_have_it() {
             script.history.crash(&mut script.world, node);
             script.world.machines[node].is_full = false;
         }
+    });
+}
+
+#[test]
+fn a_matching_sum_counts_only_once_the_owner_has_the_stray_on_its_disk() {
+    finds(Fault::ComparesUnwritten, Rule::Kept, 5, |script| {
+        script.lose_owners_memory(|machine| machine.least_commit = ms(5000));
+    });
+    finds(Fault::ComparesUnwritten, Rule::Kept, 5, |script| {
+        script.lose_owners_memory(|machine| machine.is_full = true);
+    });
+}
+
+#[test]
+fn a_matching_digest_counts_only_once_the_owner_has_the_stray_on_its_disk() {
+    finds(Fault::ComparesUnwritten, Rule::Kept, 5, |script| {
+        // The stand-ins lack this key, so the sums of its slot differ.
+        script.set(0, NEIGHBOUR, "value");
+        script.lose_owners_memory(|machine| machine.least_commit = ms(5000));
+    });
+}
+
+#[test]
+fn a_match_from_an_earlier_epoch_drops_no_record() {
+    finds(Fault::DropsInLaterEpoch, Rule::Kept, 1, |script| {
+        // The call has to outlast a whole change.
+        script.world.config.timeout = ms(10_000);
+        for node in [0, 1] {
+            script.history.crash(&mut script.world, node);
+            script.world.start(node);
+        }
+        script.world.run(ms(500));
+        script.set(0, KEY, "value");
+
+        let end = script.world.now + ms(10_000);
+        assert!(script.world.change_to(&[1], 1));
+        while script.world.ring().step() != Some(Step::Releasing) {
+            assert!(script.world.step(end), "the change stops");
+        }
+
+        // The answer of n1 arrives when the key has moved back, and n1 has dropped its copy.
+        script.world.input(1, Input::Ring(script.world.ring()));
+        script.world.network.detours.insert((1, 0), ms(5000));
+        script.world.run(ms(30));
+        script.world.network.detours.clear();
+        assert!(script.world.change_to(&[0], 1));
     });
 }
 
@@ -199,6 +246,23 @@ impl Script {
 
     fn set(&mut self, node: usize, key: &str, text: &str) {
         self.call(node, key, set(text), STRICT);
+    }
+
+    /// A sloppy write reaches the disks of two stand-ins, but only the memory of the owners, which
+    /// then lose power.
+    fn lose_owners_memory(&mut self, stop_disk: fn(&mut Machine)) {
+        let owners = self.world.owners(KEY.as_bytes());
+        let other = (0..5).find(|node| !owners.contains(node)).unwrap();
+        owners.iter().for_each(|&node| stop_disk(&mut self.world.machines[node]));
+        self.call(other, KEY, set("value"), SLOPPY);
+        self.world.run(ms(3000));
+
+        for &node in &owners {
+            self.world.machines[node].is_full = true;
+            self.history.crash(&mut self.world, node);
+            let machine = &mut self.world.machines[node];
+            (machine.is_full, machine.least_commit) = (false, ms(0));
+        }
     }
 
     fn move_to(&mut self, nodes: &[usize]) {

@@ -16,6 +16,7 @@ mod history;
 mod hostile;
 mod index;
 mod linear;
+mod moves;
 mod ordering;
 mod oversized;
 mod pieces;

@@ -40,6 +40,7 @@ async fn a_member_without_roles_does_not_replicate_and_forges_no_ring_and_no_fen
         (Lie::Hand, false, upkeep),
         (Lie::DropShadow, false, upkeep),
         (Lie::Sums, false, upkeep),
+        (Lie::Digests, false, upkeep),
         (Lie::Check, false, upkeep),
         (Lie::Prepare, false, upkeep),
         (Lie::Pending, false, upkeep),
