@@ -16,6 +16,7 @@ import loads
 from beside_kvrocks import commands
 from beside_peers import progress
 from equals import equals
+from joins import joins
 from large_values import collections
 from loads import CLIENTS, Load, Result
 from provenance import release
@@ -223,6 +224,7 @@ PARTS = {
     "kill": ("After a node fails", kills),
     "memory": ("Memory", memory),
     "balance": ("Balance and joins", balance),
+    "joins": ("The traffic of joins and removals", joins),
 }
 
 

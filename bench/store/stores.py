@@ -114,12 +114,15 @@ class Tidings(Store):
     def secret_flags(self, node: Node) -> list[str]:
         return [f"--keyring={self.scratch / 'keyring'}"]
 
-    def join(self, count: int) -> Any:
-        """Adds spare nodes to the layout, and returns the plan of that change."""
+    def start_spares(self, count: int) -> None:
         for _ in range(count):
             self.nodes.append(self.spare.pop(0))
             self.start(self.nodes[-1])
         wait("all nodes offer a store", lambda: self.offers() == len(self.nodes))
+
+    def join(self, count: int) -> Any:
+        """Adds spare nodes to the layout, and returns the plan of that change."""
+        self.start_spares(count)
         plan = self.nodes[0].ask("GET", "/v1/tidings/ring/plan")
         self.operate("ring", "commit")
         return plan
