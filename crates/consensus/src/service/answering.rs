@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tidings_proto::wire::record::Appended;
 use tokio::time::{Instant, timeout_at};
 
+use super::buffer::Buffer;
 use super::knowledge::Heard;
 use super::messages::{Answer, Hello, Refusal, Reply, Request, VERSION};
 use super::rights::{OTHER_NAME, RAFT};
@@ -39,7 +40,7 @@ impl Shared {
                     is
                 };
                 let answer = self.seat.enter(log, voter)?.replica.answer(&message, is_sender).await;
-                answer.map(|bytes| Answer::Bytes(bytes.into())).ok_or(Refusal::NotVoter)
+                answer.map(|bytes| Answer::Bytes(Buffer(bytes))).ok_or(Refusal::NotVoter)
             }
             Request::Leader { log, task, .. } => {
                 self.seat.member_of(log)?.lead(self, task, from).await
@@ -109,7 +110,8 @@ impl Shared {
             return Err(Error::Conflict { reason }.into());
         }
         self.remember().await.map_err(blocked)?;
-        Ok(Answer::Bytes(self.cluster.written().await.map_err(blocked)?))
+        let mark = self.cluster.written().await.map_err(blocked)?;
+        Ok(Answer::Bytes(Buffer(mark.to_vec())))
     }
 
     /// Waits for gossip to bring a directory that an administrator has sent, because only voters
@@ -133,7 +135,7 @@ impl Shared {
         let founding = founding.ok_or(Refusal::NotVoter)?;
         let (last, state) = store.salvage().await.map_err(blocked)?.ok_or(Refusal::NotVoter)?;
         let backup = self.tasks.compute(backup::encode(founding, state)).await?;
-        Ok(Answer::Salvaged { last, backup })
+        Ok(Answer::Salvaged { last, backup: Buffer(backup) })
     }
 }
 

@@ -1,19 +1,19 @@
 //! The file of a backup: a line that names it, a version, the founding, the state, and a checksum.
 
 use crate::Error;
-use crate::model::{Bytes, Founding};
+use crate::model::Founding;
 use crate::state::State;
 use tidings_proto::wire::record::{Reader, Wire};
 
 /// The work is returned, because a large state takes too long for the task of a node.
-pub(super) fn encode(founding: Founding, state: State) -> impl FnOnce() -> Bytes + Send {
+pub(super) fn encode(founding: Founding, state: State) -> impl FnOnce() -> Vec<u8> + Send {
     move || {
         let mut file = [MAGIC, &[VERSION]].concat();
         founding.put(&mut file);
         file = state.encode_after(file);
         let checksum = blake3::hash(&file);
         file.extend_from_slice(checksum.as_bytes());
-        file.into()
+        file
     }
 }
 
@@ -40,7 +40,7 @@ const VERSION: u8 = 1;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Command, LogId, Operation};
+    use crate::model::{Bytes, Command, LogId, Operation};
 
     fn sample() -> (Founding, State) {
         let (mut state, prefix) = (State::new(100), Bytes::from(&b"a/"[..]));
@@ -79,7 +79,7 @@ mod tests {
         let file = encode(founding, state)();
         assert!(decode(&file).is_ok());
         for bit in 0..file.len() * 8 {
-            let mut damaged = file.to_vec();
+            let mut damaged = file.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             assert!(matches!(decode(&damaged), Err(Error::Invalid { .. })), "bit {bit}");
             assert!(matches!(decode(&file[..bit / 8]), Err(Error::Invalid { .. })), "bit {bit}");

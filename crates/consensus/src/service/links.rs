@@ -265,7 +265,9 @@ impl Calls {
                 }
                 call.bytes.extend_from_slice(content);
                 if kind == Kind::LastPart {
-                    let bytes = std::mem::take(&mut call.bytes);
+                    let mut bytes = std::mem::take(&mut call.bytes);
+                    // It has grown by doubling, and decoding makes a copy, even of a backup.
+                    bytes.shrink_to_fit();
                     self.finish(number, Arrived::Whole(bytes));
                 }
             }

@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::admission::Admission;
+use super::buffer::Buffer;
 use super::forwarding::WAIT_MAX;
 use super::knowledge::shown;
 use super::listings::Listings;
@@ -92,7 +93,7 @@ impl Member {
             Task::Backup => {
                 self.confirm().await?;
                 let backup = backup::encode(self.founding.clone(), self.state(State::clone));
-                Ok(Answer::Bytes(shared.tasks.compute(backup).await?))
+                Ok(Answer::Bytes(Buffer(shared.tasks.compute(backup).await?)))
             }
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::buffer::Buffer;
 use super::{SessionScope, Wait};
 use crate::Error;
 use crate::access::Secret;
@@ -137,7 +138,7 @@ pub(super) type Reply = Result<Answer, Refusal>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Done,
-    Bytes(Bytes),
+    Bytes(Buffer),
     Hello(Arc<Hello>),
     Outcome(Outcome),
     /// `changed` is false if a blocking read has only run out of time.
@@ -155,7 +156,7 @@ pub(super) enum Answer {
     /// A backup, with the term and the position of its last entry.
     Salvaged {
         last: (u64, u64),
-        backup: Bytes,
+        backup: Buffer,
     },
 }
 

@@ -11,6 +11,7 @@
 mod admission;
 mod answering;
 mod backup;
+mod buffer;
 mod contact;
 mod divergence;
 mod duties;
@@ -346,7 +347,7 @@ impl Consensus {
         }
         recovery::check_recovered(&self.operation(self.0.latest_directory()).await?)?;
         match self.operation(self.0.ask_leader(|| Task::Backup)).await? {
-            Answer::Bytes(file) => Ok(file.to_vec()),
+            Answer::Bytes(file) => Ok(file.0),
             other => Err(other.unexpected()),
         }
     }
@@ -355,8 +356,7 @@ impl Consensus {
     /// Also returns its name.
     pub async fn salvage(&self) -> Result<(String, Vec<u8>), Error> {
         self.0.may_operate(rights::BACKUP)?;
-        let (name, file) = self.operation(self.0.salvage()).await?;
-        Ok((name, file.to_vec()))
+        self.operation(self.0.salvage()).await
     }
 
     /// Founds a successor log with the content of a backup. Without `force`, it fails with

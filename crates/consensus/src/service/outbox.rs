@@ -10,6 +10,7 @@ use tidings_proto::wire::record::Wire;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::{Instant, sleep};
 
+use super::buffer::encode_in_place;
 use super::messages::{Envelope, Kind, Reply, Urgency};
 use super::times::LIST_BEATS;
 use super::turns::Turns;
@@ -109,8 +110,7 @@ impl<'a> Outbox<'a> {
             return Box::pin(self.send_listing(call, envelope, list)).await;
         }
 
-        let bytes = reply.encode();
-        drop(reply);
+        let bytes = encode_in_place(reply);
         let is_urgent = urgency == Urgency::First && bytes.len() <= PART_BYTES;
         let queue = if is_urgent { &self.urgent } else { &self.bulk };
 

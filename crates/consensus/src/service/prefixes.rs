@@ -44,7 +44,7 @@ impl Shared {
         let marks = self.ask_all(&Request::Learn(closed.clone()), Absent::Block).await?;
         let catch_up = |(name, answer): (String, Answer)| async move {
             let Answer::Bytes(mark) = answer else { return Err(answer.unexpected()) };
-            self.cluster.catch_up(&name, mark).await.map_err(blocked)
+            self.cluster.catch_up(&name, mark.0.into()).await.map_err(blocked)
         };
         stream::iter(marks).map(catch_up).buffer_unordered(16).try_collect::<()>().await?;
         let mut entries = self.keys_to_import(prefixes, import).await?;

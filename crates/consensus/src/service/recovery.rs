@@ -18,14 +18,14 @@ use crate::Error;
 use crate::cluster::Health;
 use crate::limits::LOCK_DELAY_MAX;
 use crate::model::{
-    Behavior, Bytes, Command, Directory, Entry, Founding, LogId, Loss, Recovered, SessionSpec,
+    Behavior, Command, Directory, Entry, Founding, LogId, Loss, Recovered, SessionSpec,
 };
 use crate::state::State;
 
 impl Shared {
     /// The backup of the voter whose last entry has the highest term and position. By Raft's rule for
     /// elections, no other survivor has a committed entry that it lacks.
-    pub(super) async fn salvage(&self) -> Result<(String, Bytes), Error> {
+    pub(super) async fn salvage(&self) -> Result<(String, Vec<u8>), Error> {
         let directory = self.directory()?;
         check_recovered(&directory)?;
         let (log, mut best) = (directory.founding.log, None);
@@ -47,7 +47,7 @@ impl Shared {
             match explain(&name, self.ask(&name, request, self.beats(COPY_BEATS)).await)? {
                 Answer::Salvaged { last, backup } => {
                     if best.as_ref().is_none_or(|(best, _)| last > *best) {
-                        best = Some((last, (name, backup)));
+                        best = Some((last, (name, backup.0)));
                     }
                 }
                 other => return Err(other.unexpected()),

@@ -402,7 +402,7 @@ impl Peers for RaftPeers {
         let call = self.links.call(&to.name, lane, &request);
         Box::pin(async move {
             match call.unless_stalled(limit).await {
-                Ok(Ok(Answer::Bytes(answer))) => Some(answer.to_vec()),
+                Ok(Ok(Answer::Bytes(answer))) => Some(answer.0),
                 _ => None,
             }
         })

@@ -1,10 +1,12 @@
 //! Voters whose memory holds less than the state machine allows.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::{Agent, Answer, eventually, tidings};
+use crate::support::{Agent, Answer, PATIENCE, eventually, tidings};
 use crate::voters::Voters;
 
 const FLAGS: [&str; 4] = ["--strong", "s/", "--profile", "lan"];
@@ -65,6 +67,34 @@ fn full_voters_stay_up_keep_their_locks_restart_and_accept_deletes() {
     assert_eq!(ask(agent, "PUT", "kv/s/new", &[3; VALUE_BYTES]).status, 200);
 }
 
+/// The capacity of a voter leaves room for three copies of its state, and a snapshot takes one.
+#[test]
+#[ignore = "costly"]
+fn backups_take_two_copies_of_the_state_while_their_clients_are_slow() {
+    // Just above a power of two, a buffer that doubles wastes the most.
+    const VALUES: usize = (16 << 20) / VALUE_BYTES + 1;
+
+    let voters = Voters::found(3, &FLAGS);
+    for number in 0..VALUES {
+        let path = format!("kv/s/{number}");
+        assert_eq!(ask(&voters.agents[0], "PUT", &path, &[1; VALUE_BYTES]).status, 200);
+    }
+
+    for agent in &voters.agents {
+        eventually("the voter has all values", || {
+            let last = agent.get(&format!("/v1/kv/s/{}?stale&keys", VALUES - 1));
+            (last.status == 200).then_some(())
+        });
+        leave_memory(agent, VALUES * VALUE_BYTES * 27 / 10);
+    }
+
+    let _unread = Vec::from_iter(voters.agents.iter().map(begin_backup));
+
+    for agent in &voters.agents {
+        assert_eq!(agent.get("/healthz").status, 200);
+    }
+}
+
 #[test]
 fn the_leader_refuses_what_a_smaller_follower_cannot_hold() {
     let program = |name: &str| if name == "c" { limited("-d 81920") } else { tidings() };
@@ -97,6 +127,32 @@ fn limited(limit: &str) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", &script, env!("CARGO_BIN_EXE_tidings")]);
     command
+}
+
+/// Limits a running agent to so many bytes beyond those that it uses now.
+fn leave_memory(agent: &Agent, bytes: usize) {
+    let pid = agent.process.id();
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let used = status.split_whitespace().skip_while(|word| *word != "VmData:").nth(1);
+    let used_kib: usize = used.unwrap().parse().unwrap();
+
+    let flags = [format!("--pid={pid}"), format!("--data={}", used_kib * 1024 + bytes)];
+    assert!(Command::new("prlimit").args(flags).status().unwrap().success());
+}
+
+/// The agent has to keep the backup for as long as this connection is open.
+fn begin_backup(agent: &Agent) -> TcpStream {
+    const REQUEST: &[u8] = b"GET /v1/tidings/consensus/backup HTTP/1.1\r\nHost: localhost\r\n\r\n";
+
+    eventually("a backup begins", || {
+        let mut stream = TcpStream::connect(&agent.http).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.write_all(REQUEST).unwrap();
+
+        let mut start = [0; 12];
+        stream.read_exact(&mut start).unwrap_or_else(|error| panic!("{error}: {}", agent.log()));
+        (&start == b"HTTP/1.1 200").then_some(stream)
+    })
 }
 
 /// Returns the paths of the acknowledged keys, and the refusal.

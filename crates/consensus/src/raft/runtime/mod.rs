@@ -37,6 +37,8 @@ struct Shared {
     ending: Notify,
     running: Mutex<Running>,
     file_users: tokio::sync::watch::Sender<()>,
+    /// The thread of [`Tasks::compute`] holds it.
+    computing: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
@@ -69,6 +71,7 @@ impl Tasks {
             ending: Notify::new(),
             running: Mutex::default(),
             file_users: Default::default(),
+            computing: Arc::default(),
         }))
     }
 
@@ -106,10 +109,17 @@ impl Tasks {
             return Ok(work());
         }
 
-        // The pool of tokio would panic if the system refused a thread.
+        // Work goes on if its caller gives up. A repeated backup would copy the state beside it.
+        let turn = self.0.computing.clone().lock_owned().await;
         let (done, result) = oneshot::channel();
+        let job = move || {
+            drop(done.send(work()));
+            drop(turn);
+        };
+
+        // The pool of tokio would panic if the system refused a thread.
         let thread = std::thread::Builder::new().name("tidings-backup".to_owned());
-        thread.spawn(move || drop(done.send(work()))).map_err(|error| crate::Error::Blocked {
+        thread.spawn(job).map_err(|error| crate::Error::Blocked {
             reason: format!("cannot start a thread, so raise the limit of processes: {error}"),
         })?;
         result.await.map_err(|_| crate::Error::Stopped)

@@ -121,3 +121,16 @@ async fn a_thread_without_a_runtime_can_use_timers() {
     let poll = move || tasks.run(async { sleep(SECOND * 3600).await }).now_or_never();
     assert_eq!(std::thread::spawn(poll).join().unwrap(), None);
 }
+
+#[tokio::test]
+async fn long_work_waits_for_earlier_work_whose_caller_has_given_up() {
+    let tasks = Tasks::new([1; 32], None);
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    assert!(tasks.compute(move || released.recv()).now_or_never().is_none());
+
+    let mut later = pin!(tasks.compute(|| 7));
+    assert!(tokio::time::timeout(SECOND / 10, &mut later).await.is_err());
+
+    drop(release);
+    assert_eq!(later.await, Ok(7));
+}

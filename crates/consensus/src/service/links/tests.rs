@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use super::*;
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::{LogId, VoterId};
+use crate::service::buffer::Buffer;
 use crate::service::messages::{Answer, Read};
 use crate::service::serving::serve;
 use crate::service::turns::Turns;
@@ -82,7 +83,7 @@ fn request(bytes: u64, beats: u64) -> Request {
 }
 
 fn answer(bytes: usize) -> Result<Reply, Lost> {
-    Ok(Ok(Answer::Bytes((0..bytes).map(|at| (at / 7) as u8).collect())))
+    Ok(Ok(Answer::Bytes(Buffer((0..bytes).map(|at| (at / 7) as u8).collect()))))
 }
 
 async fn connect(peer: Arc<Peer>) -> io::Result<Stream> {

@@ -93,7 +93,7 @@ async fn a_short_call_overtakes_a_thousand_listings() {
     let _watches: Vec<_> = (0..1000).map(|index| watch(&links, index)).collect();
     let count_calls = || links.call("peer", Lane::Forwarding, &Request::Hello).within(BEAT);
 
-    let Ok(Ok(Answer::Bytes(begun))) = count_calls().await else { panic!("no answer") };
+    let Ok(Ok(Answer::Bytes(Buffer(begun)))) = count_calls().await else { panic!("no answer") };
     assert!(begun.len() < 200, "{}", begun.len());
 
     sleep(BEAT).await;
