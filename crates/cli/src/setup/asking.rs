@@ -22,7 +22,7 @@ fn client(folder: &Folder, host: &Host, token: &str) -> Result<Client, Failure> 
         folder.has(CLIENT_CERT).then(|| [CLIENT_CERT, CLIENT_KEY].map(|name| folder.path(name)));
 
     // Without a scheme, the client reads no files that the environment names for another cluster.
-    let client = Client::new(&settings::address(host, settings::HTTPS))?;
+    let client = Client::new(&settings::https_address(host))?;
     client.trusting(folder.path(TLS_CA), own)?.with_token(&folder.secret(token)?)
 }
 

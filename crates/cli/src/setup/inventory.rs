@@ -1,7 +1,7 @@
 //! The file `setup.toml`: the hosts of a cluster, and what they have in common. It holds no secret.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -127,6 +127,9 @@ pub(super) struct Host {
     /// `tidings authority revoke` has shut it out, and `setup remove` has yet to delete it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) revoked: bool,
+    /// The port of its setting `https`, if `setup.toml` has one that other hosts can reach.
+    #[serde(skip)]
+    pub(super) https_port: Option<u16>,
 }
 
 impl Inventory {
@@ -150,6 +153,7 @@ impl Inventory {
         for host in &mut inventory.hosts {
             host.address = host.address.to_canonical();
             host.services = host.services.as_ref().map(trimmed);
+            host.https_port = https_port(&host.settings, &inventory.settings);
         }
         for group in &mut inventory.groups {
             group.services = trimmed(&group.services);
@@ -167,7 +171,8 @@ impl Inventory {
         hosts.chain(self.groups.iter().map(|group| &group.name))
     }
 
-    pub(super) fn add(&mut self, host: Host) -> Result<(), String> {
+    pub(super) fn add(&mut self, mut host: Host) -> Result<(), String> {
+        host.https_port = https_port(&host.settings, &self.settings);
         let entry = toml::to_string(&host).map_err(|error| error.to_string())?;
         self.text = document::append(&self.text, &format!("[[hosts]]\n{entry}"));
         self.hosts.push(host);
@@ -304,6 +309,13 @@ impl Group {
     }
 }
 
+/// Beside Consul, the usual port is taken.
+fn https_port(own: &Table, common: &Table) -> Option<u16> {
+    let text = own.get("https").or(common.get("https"))?.as_str()?;
+    let addr: SocketAddr = text::trim(text).parse().ok()?;
+    Some(addr.port()).filter(|port| *port > 0 && !addr.ip().is_loopback())
+}
+
 impl Host {
     pub(super) fn new(name: &str, address: IpAddr) -> Host {
         Host {
@@ -317,6 +329,7 @@ impl Host {
             services: None,
             settings: Table::new(),
             revoked: false,
+            https_port: None,
         }
     }
 

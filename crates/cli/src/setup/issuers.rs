@@ -12,7 +12,7 @@ use super::folder::{
     refused,
 };
 use super::inventory::{Group, ISSUER_DIGITS, Inventory, SecretsFrom};
-use super::settings::{HTTPS, address};
+use super::settings::https_address;
 use super::state::{EnrolTokens, Issuer, State};
 
 /// It is not in `authority`, because every rotation needs it.
@@ -46,7 +46,7 @@ pub(super) fn update(
     let groups = inventory.groups.iter().map(|group| for_voters(folder, &inventory.state, group));
     let groups = Groups {
         succession: folder.read(SUCCESSION)?,
-        issuers: inventory.voters().map(|host| address(host, HTTPS)).collect(),
+        issuers: inventory.voters().map(https_address).collect(),
         has_exposed_tokens: inventory.has_exposed_tokens(),
         groups: groups.collect::<Result<_, _>>()?,
     };

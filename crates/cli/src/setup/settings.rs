@@ -223,10 +223,14 @@ pub(super) fn of_client(folder: &Path) -> String {
 }
 
 pub(super) fn url(host: &Host) -> String {
-    format!("https://{}", address(host, HTTPS))
+    format!("https://{}", https_address(host))
 }
 
-pub(super) fn address(host: &Host, port: u16) -> String {
+pub(super) fn https_address(host: &Host) -> String {
+    address(host, host.https_port.unwrap_or(HTTPS))
+}
+
+fn address(host: &Host, port: u16) -> String {
     SocketAddr::new(host.address, port).to_string()
 }
 

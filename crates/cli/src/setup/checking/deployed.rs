@@ -14,7 +14,7 @@ use crate::plain;
 use crate::setup::asking::{ask_each, get, is_before_0_7, statuses};
 use crate::setup::folder::{Folder, KEYRING, OPERATOR_TOKEN, TOKENS, USERS, quoted};
 use crate::setup::inventory::{Host, Inventory};
-use crate::setup::settings::{HTTPS, Wanted, address};
+use crate::setup::settings::{HTTPS, Wanted, https_address};
 use crate::setup::state::Secret;
 use crate::setup::steps::{History, STALE_REMEDY};
 use crate::setup::{applying, sharing};
@@ -124,7 +124,7 @@ async fn hosts_that_are_down<'a>(
     let is_absent = |host: &&Host| alive.iter().all(|member| member.name != host.name);
     let absent = Vec::from_iter(inventory.members().filter(is_absent));
 
-    let probed = ask_each(&absent, |host| Ok(is_listening(address(host, HTTPS)))).await?;
+    let probed = ask_each(&absent, |host| Ok(is_listening(https_address(host)))).await?;
     let down = probed.into_iter().filter(|(_, listens)| !listens);
     Ok(down.map(|(host, _)| host.name.as_str()).collect())
 }

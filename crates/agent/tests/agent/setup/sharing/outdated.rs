@@ -161,6 +161,9 @@ fn finish_fails_for_a_live_host_that_it_cannot_reach_unless_the_settings_close_i
         assert!(error.contains("d cannot be checked") && error.contains("port 8501"), "{error}");
 
         desk.edit(FILE, |text| text + "settings = { https = '0.0.0.0:9501' }\n");
+        assert!(!desk.run("setup finish x").contains("d cannot be checked"));
+
+        desk.edit(FILE, |text| text.replace(":9501", ":9502"));
         assert!(desk.run("setup finish x").contains("d cannot be checked"));
     });
 }
