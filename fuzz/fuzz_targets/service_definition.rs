@@ -1,4 +1,4 @@
-//! Fuzzes the readers of services and checks: in requests, in files, and in the data directory.
+//! Fuzzes the readers of services and checks: in requests, files, the data directory and Consul.
 #![no_main]
 
 use std::fs;
@@ -8,6 +8,7 @@ use tidings_server::checks::{Definition, Fields, Saved, Source, StoredService, r
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     request(data);
     files(data);
+    tidings_server::checks::mirror_trial(data);
 });
 
 /// What a client can register is readable after a restart. Otherwise the agent would not start.

@@ -30,7 +30,7 @@ use tidings_server::handlers::Handlers;
 use tidings_server::joining::Joining;
 use tidings_server::log::{self, Log};
 use tidings_server::tls::Tls;
-use tidings_server::{memory, os};
+use tidings_server::{checks, memory, os};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
@@ -77,9 +77,10 @@ fn temporary_dir() -> Result<TempDir, Failure> {
     })
 }
 
-/// Reads the files of the ports, for `tidings validate`.
+/// Reads the files of the ports and of the mirror, for `tidings validate`.
 pub(crate) fn check_http(loaded: &Loaded) -> Result<(), Failure> {
     starting::check_logins(loaded)?;
+    checks::check_mirror_files(&loaded.settings.mirror)?;
     Tls::load(loaded)?.check_dates()
 }
 

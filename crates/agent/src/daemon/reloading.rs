@@ -8,7 +8,7 @@ use tidings::keyring::Rekeyed;
 use tidings::{Config, Node};
 use tidings_http::{App, Guard, ReloadRequest};
 use tidings_server::api::reload::Reloaded;
-use tidings_server::checks::{Defined, check_services};
+use tidings_server::checks::{Defined, check_mirror_files, check_services};
 use tidings_server::config::flags::Agent;
 use tidings_server::config::{self, Loaded, Settings};
 use tidings_server::enrolment::{self, Issuing};
@@ -153,6 +153,7 @@ async fn reload_settings(
     let services =
         Defined::of(&newer.settings, |path, scripts| app.registrar.reread_files(path, scripts))?;
     check_services(&running.settings.signatures, services.services())?;
+    check_mirror_files(&newer.settings.mirror)?;
     parts.handlers.prepare(&newer.settings.handlers)?;
     let (mut changed, restart) = running.differing(&newer);
     apply_settings(&running.settings, &newer.settings, &app.node, &mut parts.joining)
@@ -175,6 +176,8 @@ async fn reload_settings(
     if app.registrar.replace_files(services) && !changed.iter().any(|key| key == "services") {
         changed.push("services".to_owned()); // the same path with other services
     }
+    // After the files, so that an instance which moves into one is never withdrawn.
+    app.registrar.mirror(&newer.settings.mirror);
     changed.extend(app.enrolment.replace(issuing).then(|| "issuer_groups".to_owned()));
     parts.handlers.apply(&newer.settings.handlers).await;
     let mut warnings = app.registrar.file_warnings();

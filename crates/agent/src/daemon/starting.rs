@@ -21,6 +21,7 @@ pub(super) fn check(flags: &Agent, node: &Node, data_dir: Option<&Path>) -> Resu
     check_move(data_dir, settings.data_dir.as_deref())?;
     check_logins(&loaded)?;
     Tls::check(&loaded)?;
+    checks::check_mirror_files(&settings.mirror)?;
 
     for keyring in settings.keyring.iter().chain(&settings.sites.keyring) {
         tidings::keyring::count_keys(keyring)

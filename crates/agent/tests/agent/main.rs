@@ -50,6 +50,7 @@ mod lifecycle;
 mod linearizable;
 #[cfg(target_os = "linux")]
 mod lock_command;
+mod mirror;
 mod misuse;
 mod names;
 #[cfg(target_os = "linux")]

@@ -291,6 +291,13 @@ async fn fields(body: Body) -> Result<Fields, ApiError> {
 /// Answers after a change of a service or, without an id, of the node: with success if the change is
 /// both published and saved. It stands in any case.
 async fn changed(app: &App, found: bool, service: Option<&str>) -> Result<Response, ApiError> {
+    if let Some(id) = service.filter(|id| !found && app.registrar.is_mirrored(id)) {
+        let text = format!(
+            "Unknown service ID {id:?}: this agent only mirrors it; change it in Consul, or \
+             register it here"
+        );
+        return Err(ApiError::new(StatusCode::NOT_FOUND, text));
+    }
     if !found {
         return Err(unknown("service", service.unwrap_or_default()));
     }

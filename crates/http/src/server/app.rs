@@ -14,6 +14,7 @@ use tidings_server::acl::{self, Acl, Resource};
 use tidings_server::api::writers::Writers;
 use tidings_server::audit::Audit;
 use tidings_server::checks::{self, Defined, Registrar, Saved};
+use tidings_server::config::mirror::MirrorSettings;
 use tidings_server::config::tokens::Tokens;
 use tidings_server::config::{Loaded, Settings};
 use tidings_server::enrolment::Enrolment;
@@ -53,6 +54,7 @@ pub struct Setup {
     pub tls: Tls,
     enrolment: Arc<Enrolment>,
     services: Defined,
+    mirror: MirrorSettings,
     data_dir: Option<PathBuf>,
     saved: Saved,
     runners: Option<Handle>,
@@ -66,6 +68,7 @@ impl Setup {
         let guard = Guard::new(loaded, settings)?;
         let services = Defined::of(settings, checks::read_files)?;
         checks::check_services(&settings.signatures, services.services())?;
+        checks::check_mirror_files(&settings.mirror)?;
         let data_dir = settings.data_dir.clone();
         let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
         let (tls, enrolment) = (Tls::load(loaded)?, Enrolment::read(settings)?);
@@ -77,6 +80,7 @@ impl Setup {
             tls,
             enrolment,
             services,
+            mirror: settings.mirror.clone(),
             data_dir,
             saved,
             runners: None,
@@ -195,6 +199,7 @@ impl App {
         let registrar =
             Registrar::start(node.clone(), data_dir.as_deref(), saved, last_run, services, runners)
                 .map_err(|error| Failure::Failed(format!("services: {error}")))?;
+        registrar.mirror(&setup.mirror);
         // Microseconds since 1970: no node applies that many changes in its lifetime.
         let index_base = about.started_ms.max(newest_ms + 1).saturating_mul(1000);
         let (name, own) = (node.name().to_owned(), Arc::clone(&registrar));

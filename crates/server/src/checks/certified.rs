@@ -15,6 +15,7 @@ impl Registrar {
     pub fn publish_again(&self) {
         let state = self.state();
         state.services().keys().for_each(|id| self.publish(&state, id));
+        state.mirrored().for_each(|service| self.publish(&state, &service.id));
     }
 
     /// A warning for each service that is registered but not offered.

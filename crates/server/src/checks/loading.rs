@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use tidings::Node;
 use tidings::services::{Check, Health};
+use tokio::time::Instant;
 
 use super::aging::HealthAge;
 use super::results::REPORTS_SAVED_EVERY;
 use super::state::{NODE, State, service_id};
 use super::{CheckDefinition, Defined, Definition, Registrar, Saved, files};
-use crate::last_run::Absence;
+use crate::last_run::LastRun;
 
 const SERVICES_AT_ONCE: usize = 128;
 
@@ -37,10 +38,12 @@ impl Registrar {
     pub(super) fn restore(
         self: &Arc<Registrar>,
         saved: Saved,
-        absence: Option<Absence>,
+        last_run: Option<LastRun>,
         files: Defined,
     ) {
-        let offered = Offered::by(&self.node);
+        let mut offered = Offered::by(&self.node);
+        self.resume_mirror(&saved, last_run, &mut offered);
+        let absence = last_run.map(|run| run.absence);
         let (mut state, silence) = (self.state(), saved.age().saturating_sub(REPORTS_SAVED_EVERY));
         let add_checks = |state: &mut State, owner: &str| {
             for check in &saved.records[owner].checks {
@@ -75,6 +78,19 @@ impl Registrar {
         // A service can be offered still whose file was removed while the agent was down.
         owners.extend(offered.0.into_keys());
         owners.iter().for_each(|owner| self.publish(&state, owner));
+    }
+
+    /// Gives the mirror its instances back, so that they stay until Consul has answered.
+    fn resume_mirror(&self, saved: &Saved, last_run: Option<LastRun>, offered: &mut Offered) {
+        let mut state = self.state();
+        for service in self.node.services().list() {
+            if saved.records.get(&service.id).is_some_and(|record| record.is_mirrored) {
+                // A new file with this id must not begin with Consul's results.
+                offered.0.remove(&service.id);
+                state.note_change(service.id.clone());
+                state.mirror.resume(Instant::now(), Arc::unwrap_or_clone(service), last_run);
+            }
+        }
     }
 
     /// Fails the checks whose recorded health is too old to trust.

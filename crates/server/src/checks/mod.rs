@@ -10,6 +10,7 @@ mod formats;
 #[cfg(feature = "hcl")]
 pub mod hcl; // public for its fuzz target
 mod mesh;
+mod ports;
 mod probe;
 mod unsupported;
 
@@ -17,6 +18,7 @@ mod unsupported;
 mod aging;
 mod certified;
 mod loading;
+mod mirror;
 mod namesakes;
 mod registrar;
 mod state;
@@ -41,12 +43,15 @@ pub use document::Fields;
 pub use files::{Defined, examine as examine_files, list as service_files, read as read_files};
 pub(crate) use formats::parse_strictly;
 pub use formats::read_document;
+pub use mirror::check_files as check_mirror_files;
+pub use mirror::trial as mirror_trial; // for its fuzz target
+pub use ports::{named_ports, service_port};
 pub use registrar::Registrar;
 pub use results::Unreported;
 pub use store::Saved;
 pub use store::StoredService; // for its fuzz target
 pub use store::trials as saved_trials; // for its fuzz target
-pub use unsupported::{check_namespace, service_port};
+pub use unsupported::check_namespace;
 pub use views::CheckView;
 
 /// Bytes of a check's output that are kept. The rest is cut off.

@@ -52,7 +52,7 @@ impl Registrar {
         let registrar =
             Arc::new(Registrar { node, state: Mutex::default(), saver, run_file, runners, clock });
         registrar.start_expiry();
-        registrar.restore(saved, last_run.map(|run| run.absence), files);
+        registrar.restore(saved, last_run, files);
         if let Some(file) = registrar.run_file.clone() {
             registrar.runners.spawn(aging::note_running(Arc::downgrade(&registrar), file));
         }
@@ -191,7 +191,10 @@ impl Registrar {
             }
             Some(known) => drop(services.replace(Service { checks, ..known })),
             None if owner == NODE => drop(services.set_node_checks(checks)),
-            None => drop(services.withdraw(owner)),
+            None => match state.mirror.offer(owner) {
+                Some(offer) if services.may_offer(&offer).is_ok() => self.offer_mirrored(offer),
+                _ => drop(services.withdraw(owner)),
+            },
         }
     }
 }

@@ -13,6 +13,7 @@ use tokio::task::AbortHandle;
 use super::definition::{CheckDefinition, Probe};
 use super::expiry::Deadlines;
 use super::files::Readable;
+use super::mirror::Mirror;
 use super::recent::Recent;
 use super::store::Record;
 
@@ -37,6 +38,9 @@ pub(super) struct State {
     pub(super) warnings: BTreeMap<Subject, Vec<String>>,
     pub(super) file_warnings: Vec<String>,
     pub(super) readable: Readable,
+    /// The instances of Consul. Each counts only while `services` lacks its id.
+    pub(super) mirror: Mirror,
+    pub(super) polling: Option<Task>,
 }
 
 #[derive(Debug)]
@@ -93,9 +97,19 @@ impl State {
         Some(self.services.get(id)?.service.unpack(id))
     }
 
-    /// By id, without checks.
+    /// Without checks, and with the mirrored ones.
     pub(super) fn all_services(&self) -> impl Iterator<Item = Service> {
-        self.services.iter().map(|(id, known)| known.service.unpack(id))
+        let own = self.services.iter().map(|(id, known)| known.service.unpack(id));
+        own.chain(self.mirrored().cloned())
+    }
+
+    /// The instances of Consul that no file or request replaces, without checks.
+    pub(super) fn mirrored(&self) -> impl Iterator<Item = &Service> {
+        self.mirror.services().filter(|service| !self.has_owner(&service.id))
+    }
+
+    pub(super) fn is_mirrored(&self, id: &str) -> bool {
+        !self.has_owner(id) && self.mirror.service(id).is_some()
     }
 
     pub(super) fn deadlines_mut(&mut self) -> &mut Deadlines {
@@ -198,6 +212,10 @@ impl State {
         self.maintenance.get(owner).map(|reason| maintenance_check(owner, reason))
     }
 
+    pub(super) fn note_change(&mut self, owner: String) {
+        self.changed.insert(owner);
+    }
+
     pub(super) fn take_changed(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.changed)
     }
@@ -221,6 +239,7 @@ impl State {
             service: service.map(|registered| registered.service.clone()),
             checks: checks.map(|running| running.definition.clone()).collect(),
             maintenance: self.maintenance.get(owner).cloned(),
+            is_mirrored: self.is_mirrored(owner),
         }
     }
 
@@ -249,7 +268,9 @@ pub(super) fn maintenance_check(owner: &str, reason: &str) -> Check {
 
 /// Whether the check with this id stands for maintenance mode.
 pub fn is_maintenance(check: &str) -> bool {
-    check == NODE_MAINTENANCE || check.starts_with(SERVICE_MAINTENANCE)
+    // A mirrored instance has a copy of Consul's check, whose id ends with that of the instance.
+    let of_node = check.split(':').next() == Some(NODE_MAINTENANCE);
+    of_node || check.starts_with(SERVICE_MAINTENANCE)
 }
 
 /// The id of the service, unless the owner is the node.

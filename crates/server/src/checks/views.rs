@@ -1,5 +1,6 @@
 //! Shows the registrations of this agent, with what only it knows.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,18 +33,23 @@ impl Registrar {
 
     /// With these, a long list takes the lock for one service at a time, and reports get their turn.
     pub fn service_ids(&self) -> Vec<String> {
-        self.state().services().keys().cloned().collect()
+        let state = self.state();
+        let mirrored = state.mirrored().map(|service| &service.id);
+        let ids = BTreeSet::from_iter(state.services().keys().chain(mirrored));
+        ids.into_iter().cloned().collect()
     }
 
     pub fn service(&self, id: &str) -> Option<Service> {
-        self.state().service(id)
+        let state = self.state();
+        state.service(id).or_else(|| state.mirror.service(id).cloned())
     }
 
-    /// The services of this agent that have exactly this name, by id.
+    /// The services of this agent that have exactly this name, by id, and the mirrored ones last.
     pub fn services_named(&self, name: &str) -> Vec<Service> {
         let state = self.state();
         let named = state.services().iter().filter(|(_, known)| known.service.name() == name);
-        named.map(|(id, known)| known.service.unpack(id)).collect()
+        let mirrored = state.mirrored().filter(|service| service.name == name);
+        named.map(|(id, known)| known.service.unpack(id)).chain(mirrored.cloned()).collect()
     }
 
     /// The checks of one service, or those of the node.
@@ -58,7 +64,8 @@ impl Registrar {
         let over_http = state.warnings.iter().flat_map(|(subject, warnings)| {
             warnings.iter().map(|warning| subject.warning(warning))
         });
-        listed(namesakes.chain(state.file_warnings.iter().cloned()).chain(over_http))
+        let of_files = state.file_warnings.iter().cloned();
+        listed(namesakes.chain(state.mirror.warnings()).chain(of_files).chain(over_http))
     }
 
     /// Those of the warnings that concern service files.
@@ -76,7 +83,21 @@ fn listed(mut all: impl Iterator<Item = String>) -> Vec<String> {
     listed
 }
 
+fn mirrored_views(mut service: Service) -> Vec<CheckView> {
+    let checks = std::mem::take(&mut service.checks);
+    let service = Some(Arc::new(service));
+    let view = |mut check: Check| {
+        let output = std::mem::take(&mut check.output);
+        CheckView { check, output, service: service.clone(), interval: None, timeout: None }
+    };
+    checks.into_iter().map(view).collect()
+}
+
 fn views(state: &State, owner: &str) -> Vec<CheckView> {
+    if state.is_mirrored(owner) {
+        return state.mirror.offer(owner).map(mirrored_views).unwrap_or_default();
+    }
+
     let service = state.service(owner).map(Arc::new);
     let view = |running: &Running| CheckView {
         check: running.definition.record(running.health),

@@ -239,14 +239,14 @@ fn read_recheck(settings: &mut Settings, text: &str) -> Option<()> {
     Some(())
 }
 
-fn read_path(path: &mut Option<PathBuf>, text: &str) -> Option<()> {
+pub(super) fn read_path(path: &mut Option<PathBuf>, text: &str) -> Option<()> {
     *path = Some(secret_file(text)?);
     Some(())
 }
 
-fn show_path(path: Option<&Path>) -> String {
+pub(super) fn show_path(path: Option<&Path>) -> String {
     path.map_or_else(String::new, existing_path)
 }
 
 pub(super) const PEM_EXPECTED: &str = "the path of a file in PEM format";
-const FILE_EXPECTED: &str = "the path of a file";
+pub(super) const FILE_EXPECTED: &str = "the path of a file";

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::sources::from_text;
 use super::{
-    Loaded, access, assemble, following, or_first, signatures, sites, slips, store, strong,
+    Loaded, access, assemble, following, mirror, or_first, signatures, sites, slips, store, strong,
 };
 
 /// An error names the setting but no line, because the text is in no file yet.
@@ -16,6 +16,7 @@ pub fn read(text: &str) -> Result<Loaded, String> {
 
         let checks = [signatures::check, strong::check, store::check, sites::check, access::check];
         failures.extend(checks.iter().filter_map(|check| check(&loaded).err()));
+        failures.extend(mirror::check(&loaded).err());
         failures.extend(loaded.check_dns().err());
         loaded
     });

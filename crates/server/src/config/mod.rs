@@ -13,6 +13,7 @@ pub(crate) mod handlers;
 mod interfaces;
 pub(crate) mod join;
 mod leaving;
+pub mod mirror;
 mod node;
 pub mod parts;
 pub(crate) mod program;
@@ -139,6 +140,8 @@ pub struct Settings {
     pub services: Option<PathBuf>,
     /// Whether service files may run programs as checks.
     pub scripts: bool,
+    /// The Consul agent whose services this agent offers too.
+    pub mirror: mirror::MirrorSettings,
     /// Declarations of keyspaces, which apply unless the cluster has declared them already.
     pub keyspaces: BTreeMap<String, Policy>,
     /// Programs that run for queries, events and changes. Only the file names them.
@@ -230,6 +233,7 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     bind_ipv6_if_needed(&mut loaded);
     failures.extend(strong::check(&loaded).err());
     failures.extend(store::check(&loaded).err());
+    failures.extend(mirror::check(&loaded).err());
     failures.extend(sites::check(&loaded).err());
     loaded.slips.extend(sites::warning(&loaded));
     failures.extend(access::check(&loaded).err());
@@ -431,6 +435,7 @@ impl Settings {
             gossip_allow: Vec::new(),
             services: None,
             scripts: false,
+            mirror: mirror::MirrorSettings::default(),
             gossip: Config::lan(),
             keyspaces: BTreeMap::new(),
             handlers: Vec::new(),

@@ -65,6 +65,7 @@ pub(super) fn is_live(key: &str) -> bool {
         .contains(&key)
         || ["gossip_allow", "join_command_timeout", "leave_on_terminate"].contains(&key)
         || key.starts_with("tls_")
+        || key.starts_with("mirror_consul")
         || ["issuer_groups", "redis_users"].contains(&key)
         || of_core(name)
 }
@@ -75,6 +76,7 @@ pub(super) fn settings() -> Vec<Setting> {
     table.extend(super::access::tls_rows());
     table.extend(super::access::rows());
     table.extend(own_settings());
+    table.extend(super::mirror::rows());
     table.push(super::join::timeout_row());
     table.extend(super::leaving::rows());
     table.extend(super::signatures::rows());

@@ -1,4 +1,4 @@
-//! Connections to the servers of others, with or without TLS, and one HTTP request on each.
+//! Connections to the servers of others, with or without TLS, and HTTP on them.
 
 #[cfg(feature = "tls")]
 pub(crate) mod anchors;
@@ -88,9 +88,18 @@ async fn exchange(
     request: Request<Full<Bytes>>,
     connections: &mut JoinSet<hyper::Result<()>>,
 ) -> io::Result<Response<Incoming>> {
+    let mut sender = begin_http(stream, connections).await?;
+    sender.send_request(request).await.map_err(io::Error::other)
+}
+
+/// Prepares a connection for requests. It ends when `connections` is dropped.
+pub(crate) async fn begin_http(
+    stream: Box<dyn Stream>,
+    connections: &mut JoinSet<hyper::Result<()>>,
+) -> io::Result<http1::SendRequest<Full<Bytes>>> {
     let mut client = http1::Builder::new();
     let handshake = client.max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(io::Error::other)?;
+    let (sender, connection) = handshake.map_err(io::Error::other)?;
     connections.spawn(connection);
-    sender.send_request(request).await.map_err(io::Error::other)
+    Ok(sender)
 }

@@ -66,6 +66,8 @@ pub struct Own {
     pub certificate_left: Option<Duration>,
     pub requires_signatures: bool,
     pub signed_lag: Option<SignedLag>,
+    /// Why the instances that it mirrors from Consul are critical.
+    pub mirror_alarm: Option<String>,
     pub room: Room,
 }
 

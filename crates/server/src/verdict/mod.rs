@@ -42,6 +42,7 @@ pub fn judge(facts: &Facts) -> Verdict {
     let mut found = vec![gossip::disk(own), gossip::certificate(facts), gossip::not_ready(facts)];
     found.extend([gossip::space(own), gossip::threads(own), gossip::oversized_record(own)]);
     found.push(gossip::slow_disk(own));
+    found.push(own.mirror_alarm.as_deref().map(|why| rows::MIRROR_FAILING.problem(why)));
     found.extend(room::problems(&own.room));
     found.extend(access::problems(&facts.access));
     found.extend(settings::problems(&facts.settings));

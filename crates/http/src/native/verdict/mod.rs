@@ -114,6 +114,7 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
 async fn own_facts(app: &App) -> Result<Facts, ApiError> {
     let free_bytes = app.free_space.bytes().await;
     let settings = app.restart.facts.borrow().clone();
+    let mirror_alarm = app.registrar.mirror_alarm();
     #[cfg(feature = "store")]
     let store = app.node.store().report().and_then(|report| report.condition.0);
     let own = app.node.query(move |view, _| Own {
@@ -136,6 +137,7 @@ async fn own_facts(app: &App) -> Result<Facts, ApiError> {
         certificate_left: certificate_left(view),
         requires_signatures: view.trust().is_some_and(|trust| trust.requires),
         signed_lag: signed_lag(view),
+        mirror_alarm,
         room: super::room::facts(view),
         ..Own::default()
     });

@@ -210,7 +210,7 @@ mod tests {
         let fields = Fields::parse(text.as_bytes()).unwrap();
         let Definition { service, checks } = Definition::read(&fields, Source::Http).unwrap();
         let (id, checks) = (service.id.clone(), checks.into_iter().map(Arc::new).collect());
-        [(id, Record { service: Some(PackedService::new(&service)), checks, maintenance: None })]
+        [(id, Record { service: Some(PackedService::new(&service)), checks, ..Record::default() })]
             .into()
     }
 

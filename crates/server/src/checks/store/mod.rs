@@ -30,6 +30,8 @@ pub(super) struct Record {
     pub(super) checks: Vec<Arc<CheckDefinition>>,
     /// The reason, in maintenance mode.
     pub(super) maintenance: Option<String>,
+    /// The service comes from Consul. Its published entry has all else that a restart needs.
+    pub(super) is_mirrored: bool,
 }
 
 /// By the id of the service. That of the node is empty.

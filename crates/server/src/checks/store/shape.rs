@@ -12,6 +12,7 @@ use tidings::services::{Health, PackedService};
 use tidings_settings::duration;
 
 use super::{Record, Records, Saved};
+use crate::api::catalog as api;
 use crate::checks::state::NODE;
 use crate::checks::{CheckDefinition, Definition, Fields, Probe, Source};
 
@@ -32,6 +33,9 @@ pub(super) struct Document<'a> {
     /// The reasons for maintenance mode: that of the node, and those of services.
     maintenance: Option<&'a str>,
     maintained: BTreeMap<&'a str, &'a str>,
+    /// The services that come from Consul. Releases before 0.8 ignore this, and withdraw them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    mirrored: Vec<&'a str>,
 }
 
 /// A service that is unpacked only while it is written, so that a large file takes little memory.
@@ -83,6 +87,7 @@ impl<'a> Document<'a> {
                 }));
             }
         }
+        self.mirrored.extend(record.is_mirrored.then_some(owner));
         match (owner, record.maintenance.as_deref()) {
             (NODE, reason) => self.maintenance = reason,
             (id, reason) => self.maintained.extend(reason.map(|reason| (id, reason))),
@@ -101,7 +106,7 @@ pub(super) fn apply(text: &[u8], saved: &mut Saved) -> Result<(), String> {
         let (id, checks) = (service.id.clone(), checks.into_iter().map(Arc::new).collect());
         records.insert(
             id,
-            Record { service: Some(PackedService::new(&service)), checks, maintenance: None },
+            Record { service: Some(PackedService::new(&service)), checks, ..Record::default() },
         );
     }
     for list in ["checks", "tls_checks", "added_checks"] {
@@ -113,6 +118,9 @@ pub(super) fn apply(text: &[u8], saved: &mut Saved) -> Result<(), String> {
     let of_node = fields.text("maintenance")?.map(|reason| (NODE.to_owned(), reason));
     for (owner, reason) in fields.map("maintained")?.into_iter().chain(of_node) {
         records.entry(owner).or_default().maintenance = Some(reason);
+    }
+    for id in fields.texts("mirrored")? {
+        records.entry(id).or_default().is_mirrored = true;
     }
     saved.at = fields.text("saved_at")?.and_then(|text| text.parse().ok());
     fields.warnings().iter().for_each(|warning| tracing::warn!("saved services: {warning}"));
@@ -128,6 +136,8 @@ pub struct StoredService<'a> {
     tags: &'a [String],
     address: &'a str,
     port: u16,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ports: Vec<api::NamedPort>,
     meta: &'a BTreeMap<String, String>,
     tagged_addresses: BTreeMap<&'a str, StoredAddress<'a>>,
     weights: StoredWeights,
@@ -171,6 +181,7 @@ impl<'a> StoredService<'a> {
             tags: &service.tags,
             address: &service.address,
             port: service.port,
+            ports: service.ports.iter().map(api::NamedPort::from).collect(),
             meta: &service.meta,
             tagged_addresses: addresses.collect(),
             weights: StoredWeights { passing, warning },

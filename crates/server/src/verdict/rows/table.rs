@@ -577,6 +577,13 @@ rows! {
         remedy: "repeat what the events should have caused. To cover longer network partitions or \
             a slow agent, raise `events_per_origin` and `event_window` on all members",
     }
+    MIRROR_FAILING = "mirror_failing", Critical, Announced, Own, Nodes {
+        title: "this agent cannot read the Consul agent that it mirrors",
+        cost: "the mirrored instances that it cannot read are critical, and new ones are missing",
+        remedy: "start the Consul agent and its servers, or correct the `mirror_consul` settings \
+            and their token. If the migration is over, remove `mirror_consul`. After a change, run \
+            `tidings reload`",
+    }
     SERVICE_DEGRADED = "service_degraded", Warning, SeenByAll, Own, Nodes {
         title: "several services have a check that does not pass",
         cost: "lookups may find fewer instances",

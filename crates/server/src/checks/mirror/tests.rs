@@ -1,0 +1,400 @@
+//! Tests the decisions of the mirror alone, with answers in the shape of Consul's.
+
+use std::time::Duration;
+
+use serde_json::{Map, Value, json};
+use tidings::services::Health::{self, Critical, Passing, Warning};
+use tidings_proto::base::rng::Rng;
+use tidings_sweep::{seeds, sized};
+use tokio::time::Instant;
+
+use super::answers::{self, Checks};
+use super::decisions::{
+    Around, Change, KEPT_MAX, Lookup, Mirror, REPEATED_LOOKUPS_MAX, SILENCE_MAX,
+};
+use crate::last_run::{Absence, LastRun, RunState};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+struct Rig {
+    mirror: Mirror,
+    now: Instant,
+}
+
+impl Rig {
+    fn new() -> Rig {
+        let mut rig = Rig { mirror: Mirror::default(), now: Instant::now() };
+        rig.mirror.begin(rig.now);
+        rig
+    }
+
+    /// With the instance `web`, whose check of this type passes.
+    fn with_web(kind: &str) -> Rig {
+        let mut rig = Rig::new();
+        rig.list_web(kind, "passing", "ok");
+        rig.mirror.take_changes();
+        rig
+    }
+
+    fn list_web(&mut self, kind: &str, status: &str, output: &str) {
+        self.list(&[service("web")], &[check("web", kind, status, output)]);
+    }
+
+    fn list(&mut self, services: &[Value], checks: &[Value]) -> Vec<String> {
+        self.list_between(checks, services, checks)
+    }
+
+    fn list_between(&mut self, before: &[Value], all: &[Value], after: &[Value]) -> Vec<String> {
+        let services = answers::services(body(all, "ID").as_bytes()).unwrap();
+        let checks = Around { before: &read_checks(before), after: &read_checks(after) };
+        let warnings = self.mirror.listed(self.now, &services, checks);
+        self.mirror.tick(self.now);
+        warnings
+    }
+
+    fn postpones(&mut self, services: &[Value], checks: &[Value]) -> bool {
+        let services = answers::services(body(services, "ID").as_bytes()).unwrap();
+        let checks = read_checks(checks);
+        self.mirror.postpones(&services, Around { before: &checks, after: &checks })
+    }
+
+    fn fail(&mut self) {
+        self.mirror.failed("connection refused".to_owned());
+        self.mirror.tick(self.now);
+    }
+
+    /// Time passes without an answer.
+    fn wait(&mut self, time: Duration) {
+        self.now += time;
+        self.mirror.tick(self.now);
+    }
+
+    /// Time passes while Consul repeats its answers.
+    fn idle(&mut self, time: Duration) {
+        for _ in 0..time.as_secs() {
+            self.now += SECOND;
+            self.mirror.listed_again(self.now);
+            self.mirror.tick(self.now);
+        }
+    }
+
+    fn health(&self, id: &str) -> Option<Health> {
+        Some(self.mirror.offer(id)?.health())
+    }
+
+    fn restarted(&self, absence: Absence, state: RunState) -> Rig {
+        let mut mirror = Mirror::default();
+        let offer = self.mirror.offer("web").unwrap();
+        mirror.resume(self.now, offer, Some(LastRun { absence, state }));
+        mirror.begin(self.now);
+        Rig { mirror, now: self.now }
+    }
+}
+
+fn service(id: &str) -> Value {
+    json!({ "ID": id, "Service": "web", "Tags": [], "Meta": {}, "Port": 80, "Address": "",
+        "Weights": { "Passing": 1, "Warning": 1 }, "EnableTagOverride": false })
+}
+
+fn with(mut object: Value, field: &str, value: impl Into<Value>) -> Value {
+    object[field] = value.into();
+    object
+}
+
+fn check(owner: &str, kind: &str, status: &str, output: &str) -> Value {
+    json!({ "Node": "a", "CheckID": format!("{kind}-{owner}"), "Name": "a check", "Status": status,
+        "Notes": "", "Output": output, "ServiceID": owner, "Type": kind, "Definition": {} })
+}
+
+fn body(items: &[Value], key: &str) -> String {
+    let entry = |item: &Value| (item[key].as_str().unwrap_or_default().to_owned(), item.clone());
+    Value::Object(Map::from_iter(items.iter().map(entry))).to_string()
+}
+
+fn read_checks(checks: &[Value]) -> Checks {
+    answers::checks(body(checks, "CheckID").as_bytes()).unwrap()
+}
+
+#[test]
+fn an_instance_has_the_definition_and_the_results_of_consul() {
+    let mut rig = Rig::new();
+    let web = json!({ "ID": "web-1", "Service": "web", "Tags": ["v2"], "Meta": { "a": "b" },
+        "Ports": [{ "Name": "http", "Port": 80, "Default": true }, { "Name": "grpc", "Port": 90 }],
+        "Port": 80, "Address": "10.0.0.1", "Weights": { "Passing": 5, "Warning": 2 },
+        "TaggedAddresses": { "wan": { "Address": "192.0.2.1", "Port": 81 } }, "Datacenter": "dc1" });
+    let proxy = with(service("sidecar"), "Kind", "connect-proxy");
+    let warnings = rig.list(&[web, proxy], &[check("web-1", "http", "warning", "429")]);
+
+    let offer = rig.mirror.offer("web-1").unwrap();
+    assert_eq!((&*offer.name, &*offer.address, offer.port), ("web", "10.0.0.1", 80));
+    assert_eq!((&*offer.tags[0], &*offer.meta["a"], offer.weights.passing), ("v2", "b", 5));
+    assert_eq!(offer.tagged_addresses["wan"], ("192.0.2.1".to_owned(), 81));
+    assert_eq!((&*offer.ports[1].name, offer.ports[1].port), ("grpc", 90));
+    let found = &offer.checks[0];
+    assert_eq!((&*found.kind, found.health, &*found.output), ("http", Warning, "429"));
+
+    assert_eq!(Vec::from_iter(rig.mirror.take_changes()), [("web-1".into(), Change::Presence)]);
+    assert_eq!(warnings, [""; 0]);
+}
+
+#[test]
+fn the_same_answers_change_nothing() {
+    let mut rig = Rig::with_web("http");
+    rig.idle(KEPT_MAX * 2);
+    rig.fail();
+    rig.list_web("http", "passing", "ok");
+
+    assert!(rig.mirror.take_changes().is_empty());
+    assert_eq!((rig.mirror.alarm(), rig.mirror.warnings().count()), (None, 0));
+}
+
+#[test]
+fn each_instance_gets_its_own_copy_of_the_checks_of_the_node() {
+    let mut rig = Rig::new();
+    let services = [service("a"), service("b")];
+    let maintenance =
+        with(check("", "maintenance", "critical", ""), "CheckID", "_node_maintenance");
+    rig.list(&services, &[maintenance]);
+
+    for id in ["a", "b"] {
+        let found = rig.mirror.offer(id).unwrap().checks.remove(0);
+        assert_eq!(found.id, format!("_node_maintenance:{id}"));
+        assert!(found.health == Critical && crate::checks::is_maintenance(&found.id));
+    }
+
+    rig.list(&services, &[]);
+    assert_eq!(rig.health("a"), Some(Passing));
+}
+
+#[test]
+fn a_service_that_comes_or_goes_between_two_requests_has_its_checks() {
+    let failing = [check("web", "http", "critical", "500")];
+    for (before, after) in [(&failing[..], &[][..]), (&[][..], &failing[..])] {
+        let mut rig = Rig::new();
+        rig.list_between(before, &[service("web")], after);
+        assert_eq!(rig.health("web"), Some(Critical));
+    }
+
+    let mut rig = Rig::new();
+    rig.list_between(&failing, &[service("web")], &[check("web", "http", "passing", "200")]);
+    assert_eq!(rig.health("web"), Some(Passing));
+}
+
+#[test]
+fn lists_that_lack_a_service_or_a_check_are_postponed_once() {
+    let mut rig = Rig::new();
+    let web = [service("web")];
+    let checks = [check("web", "http", "critical", "500"), check("", "ttl", "passing", "")];
+    assert!(!rig.postpones(&web, &checks));
+    rig.list(&web, &checks);
+
+    for (services, fewer) in [(&web[..0], &checks[..]), (&web, &checks[1..]), (&web, &checks[..1])]
+    {
+        assert!(!rig.postpones(&web, &checks));
+        assert!(rig.postpones(services, fewer));
+        assert!(!rig.postpones(services, fewer));
+    }
+}
+
+#[test]
+fn only_a_404_removes_an_instance() {
+    let mut rig = Rig::with_web("http");
+    rig.list(&[], &[]);
+    assert_eq!(rig.mirror.to_look_up(), ["web"]);
+
+    rig.mirror.looked_up(rig.now, "web", Lookup::Other("403".to_owned()));
+    rig.idle(SILENCE_MAX - SECOND);
+    assert_eq!((rig.health("web"), rig.mirror.alarm()), (Some(Passing), None));
+
+    rig.idle(SECOND);
+    assert_eq!(rig.health("web"), Some(Critical));
+    assert!(rig.mirror.alarm().unwrap().contains(r#"service "web", and answers 403"#));
+
+    rig.mirror.looked_up(rig.now, "web", Lookup::NotFound);
+    rig.wait(SECOND);
+    assert_eq!((rig.health("web"), rig.mirror.alarm()), (None, None));
+    assert_eq!(rig.mirror.take_changes()["web"], Change::Presence);
+}
+
+#[test]
+fn hidden_instances_take_turns_to_be_looked_up_again() {
+    let mut rig = Rig::new();
+    let ids = Vec::from_iter((0..2 * REPEATED_LOOKUPS_MAX).map(|number| number.to_string()));
+    rig.list(&Vec::from_iter(ids.iter().map(|id| service(id))), &[]);
+
+    let (first, second) = ids.split_at(REPEATED_LOOKUPS_MAX);
+    for expected in [&ids[..], first, second, first] {
+        rig.wait(SECOND);
+        rig.list(&[], &[]);
+        assert_eq!(rig.mirror.to_look_up(), expected);
+        for id in expected {
+            rig.mirror.looked_up(rig.now, id, Lookup::Other("403".to_owned()));
+        }
+    }
+}
+
+#[test]
+fn without_a_readable_answer_even_an_instance_without_checks_becomes_critical() {
+    let mut rig = Rig::new();
+    rig.list(&[service("web")], &[]);
+    rig.fail();
+    rig.wait(SILENCE_MAX - SECOND);
+    assert_eq!((rig.health("web"), rig.mirror.alarm()), (Some(Passing), None));
+    assert!(rig.mirror.warnings().any(|warning| warning.contains("connection refused")));
+
+    rig.wait(SECOND);
+    assert_eq!(rig.health("web"), Some(Critical));
+    assert!(rig.mirror.alarm().unwrap().contains("connection refused"));
+
+    rig.mirror.take_changes();
+    rig.list(&[service("web")], &[]);
+    assert_eq!((rig.health("web"), rig.mirror.alarm()), (Some(Passing), None));
+    assert_eq!(rig.mirror.take_changes()["web"], Change::Content);
+}
+
+#[test]
+fn a_source_that_has_never_answered_raises_the_alarm() {
+    let mut rig = Rig::new();
+    rig.wait(SILENCE_MAX);
+    assert!(rig.mirror.alarm().is_some());
+
+    rig.mirror.end();
+    assert_eq!(rig.mirror.alarm(), None);
+}
+
+#[test]
+fn a_restarted_check_keeps_its_status_until_it_has_run() {
+    for (status, output, health) in [("passing", "", Passing), ("critical", "500", Critical)] {
+        let mut rig = Rig::with_web("http");
+        rig.fail();
+        rig.list_web("http", "critical", "");
+        rig.list_web("http", "critical", "");
+        assert!(rig.mirror.take_changes().is_empty());
+
+        rig.list_web("http", status, output);
+        assert_eq!(rig.health("web"), Some(health));
+        rig.list_web("http", "critical", "");
+        assert_eq!(rig.health("web"), Some(Critical));
+    }
+}
+
+#[test]
+fn a_check_that_restarts_with_the_output_of_an_earlier_success_keeps_its_status() {
+    let mut rig = Rig::new();
+    rig.list_web("http", "passing", "HTTP GET http://a: 200 OK Output: up for 9 s");
+    rig.fail();
+    rig.list_web("http", "critical", "HTTP GET http://a: 200 OK Output: up for 1 s");
+    assert_eq!(rig.health("web"), Some(Passing));
+
+    rig.list_web("http", "critical", "HTTP GET http://a: 500 Internal Server Error Output: ");
+    assert_eq!(rig.health("web"), Some(Critical));
+}
+
+#[test]
+fn further_restarts_do_not_prolong_the_minute() {
+    let mut rig = Rig::with_web("http");
+    for _ in 0..3 {
+        rig.fail();
+        rig.list_web("http", "critical", "");
+        assert_eq!(rig.health("web"), Some(Passing));
+        rig.idle(KEPT_MAX / 3);
+    }
+    assert_eq!(rig.health("web"), Some(Critical));
+    assert_eq!(rig.mirror.take_changes()["web"], Change::Content);
+}
+
+#[test]
+fn a_status_is_kept_although_consul_first_hides_the_instance() {
+    let mut rig = Rig::with_web("http");
+    rig.list(&[], &[]);
+    rig.list_web("http", "critical", "");
+    assert_eq!(rig.health("web"), Some(Passing));
+}
+
+#[test]
+fn a_failure_without_output_counts_at_once_if_consul_has_not_restarted() {
+    let mut rig = Rig::with_web("ttl");
+    let mut later = rig.restarted(Absence::AtLeast(SECOND), RunState::Stopped);
+
+    for rig in [&mut rig, &mut later] {
+        rig.list_web("ttl", "critical", "");
+        assert_eq!(rig.health("web"), Some(Critical));
+    }
+}
+
+#[test]
+fn an_outdated_status_is_not_kept() {
+    let mut rig = Rig::with_web("http");
+    rig.fail();
+    rig.wait(SILENCE_MAX);
+    let mut later = rig.restarted(Absence::AtLeast(SECOND), RunState::Stopped);
+    assert_eq!(later.mirror.offer("web").unwrap().checks.len(), 2);
+
+    for rig in [&mut rig, &mut later] {
+        rig.list_web("http", "critical", "");
+        assert_eq!(rig.health("web"), Some(Critical));
+    }
+}
+
+#[test]
+fn only_a_quick_restart_of_this_agent_keeps_an_instance_healthy() {
+    for (absence, state, health) in [
+        (Absence::AtLeast(SECOND), RunState::Stopped, Passing),
+        (Absence::AtLeast(KEPT_MAX), RunState::Running, Passing),
+        (Absence::AtLeast(SILENCE_MAX), RunState::Stopped, Critical),
+        (Absence::Reboot, RunState::Running, Critical),
+    ] {
+        let mut rig = Rig::with_web("http").restarted(absence, state);
+        assert_eq!(rig.health("web"), Some(health), "{absence:?}");
+
+        rig.list_web("http", "critical", "");
+        assert_eq!(rig.health("web"), Some(health), "{absence:?}");
+        rig.list_web("http", "passing", "ok");
+        assert_eq!(rig.health("web"), Some(Passing), "{absence:?}");
+    }
+}
+
+#[test]
+fn a_refused_service_is_named_once_and_holds_up_no_other() {
+    let mut rig = Rig::new();
+    rig.list(&[service("large")], &[]);
+    let services = [
+        with(service("large"), "Tags", vec!["t".repeat(1000); 100]),
+        with(service("port"), "Port", 70_000),
+        service("http://a"),
+        service("web"),
+    ];
+
+    let warnings = rig.list(&services, &[]);
+    assert_eq!(warnings.len(), 3);
+    assert!(warnings[1].contains(r#""large" of Consul"#) && warnings[1].contains("64 KiB"));
+    assert_eq!(Vec::from_iter(rig.mirror.services().map(|offered| &*offered.id)), ["web"]);
+
+    assert_eq!(rig.list(&services, &[]), [""; 0]);
+    assert_eq!(Vec::from_iter(rig.mirror.warnings()), warnings);
+    rig.list(&[service("web")], &[]);
+    assert_eq!(rig.mirror.warnings().count(), 0);
+}
+
+#[test]
+fn any_answers_give_instances_that_fit() {
+    let long = |bytes: usize| Value::from("x".repeat(bytes));
+    let values = [json!(null), json!(-1), json!(""), json!([1]), json!({ "a": {} }), long(300)];
+    let values = [&values[..], &[long(16_380), json!("web")]].concat();
+    let fields = ["ID", "Service", "Tags", "Meta", "Port", "Ports", "Kind", "Weights", "Connect"];
+    let of_checks = ["CheckID", "ServiceID", "Name", "Notes", "Status", "Output", "Type"];
+
+    for seed in seeds(sized(200, 2000, 50_000)) {
+        let mut rng = Rng::from_u64(seed);
+        let owners = (0..rng.index(70)).map(|_| ["", "web"][rng.index(2)]).enumerate();
+        let mut checks =
+            Vec::from_iter(owners.map(|(n, owner)| check(owner, &n.to_string(), "passing", "")));
+        let mut spoil = |object: Value, fields: &[&str]| {
+            with(object, fields[rng.index(fields.len())], values[rng.index(values.len())].clone())
+        };
+        checks.push(spoil(check("web", "ttl", "passing", ""), &of_checks));
+        let services = [spoil(service("web"), &fields), spoil(service("other"), &fields)];
+
+        super::trial(format!("{}\n{}", body(&services, "ID"), body(&checks, "CheckID")).as_bytes());
+    }
+}
