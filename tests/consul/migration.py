@@ -14,6 +14,12 @@ from tests.harness import TIDINGS, Host, Process, add_switches, call, peers, req
 
 # The last host is Consul's server, which the guide stops last.
 HOSTS = {"10.0.0.1": "one", "10.0.0.2": "two", "10.0.0.3": "three"}
+MIGRATION = [
+    "run-tidings-alongside-consul",
+    "move-the-clients",
+    "remove-consul",
+    "roll-back-to-consul",
+]
 KEYS = {"app/color": (0, "green"), "app/size": (42, "10"), "größe": (2**64 - 1, "two words")}
 CONSUL = """
 datacenter = "dc1"
@@ -50,7 +56,7 @@ seed_majority = true
 SYSTEMCTL = """#!/bin/bash
 verb=$1 unit=${!#}
 if [ "$verb" = set-environment ]; then echo "${@:2}" > environment; exit; fi
-if [ "$verb" = disable ]; then # many units of Consul stop it like this
+if [ "$verb $unit" = "disable consul" ]; then # many units of Consul stop it like this
     grep -qx ExecStop= /etc/systemd/system/consul.service.d/*.conf || consul leave
 fi
 if [ -e "$unit.pid" ]; then
@@ -63,12 +69,12 @@ if [ -e "$unit.pid" ]; then
     done > /dev/null
     rm "$unit.pid"
 fi
-[ "$verb" = restart ] || exit 0
+[[ $verb = *start ]] || exit 0
 case $unit in
-    consul) flag=-config-dir=/etc/consul.d ;;
-    tidings) flag=--config=/etc/tidings/agent.toml ;;
+    consul) words="agent -config-dir=/etc/consul.d" ;;
+    tidings) words="agent --config=/etc/tidings/agent.toml" ;;
 esac
-env -i PATH="$PATH" $(cat environment) "$unit" agent "$flag" >> "$unit.log" 2>&1 &
+env -i PATH="$PATH" $(cat environment) "$unit" $words >> "$unit.log" 2>&1 &
 echo $! > "$unit.pid"
 """
 # One shell's variables and functions carry over to the next, as if a reader typed into the same.
@@ -204,7 +210,9 @@ def main() -> None:
     peers.add_script("systemctl", SYSTEMCTL)
     hosts = start_with_consul()
 
-    guide = list(steps("guides/from-consul"))
+    guide = list(steps("guides/from-consul#mirror-the-services"))
+    for section in MIGRATION:
+        guide += steps(f"guides/from-consul#{section}")
     removal = next(at for at, step in enumerate(guide) if "stop.conf" in step[1])
     back = next(at for at, step in enumerate(guide) if step[0].startswith("back"))
 
