@@ -17,7 +17,7 @@ use super::blocks;
 use super::directory::{self, Directory, numbered};
 use super::manifest::{TABLES, Tables};
 use super::progress::Meter;
-use super::tree::{RESTART_INTERVAL, TABLE_BYTES, storage};
+use super::tree::{LAST_LEVEL, RESTART_INTERVAL, TABLE_BYTES, storage};
 use crate::io::notes::IDENTITY;
 
 /// The tables in a folder.
@@ -203,5 +203,3 @@ impl Drop for Output<'_> {
         let _ = fs::remove_file(self.path()); // after a success, there is none
     }
 }
-
-const LAST_LEVEL: u8 = 6;

@@ -13,7 +13,7 @@ use lsm_tree::{InternalValue, Slice, Table};
 
 use super::engine::Engine;
 use super::space::COMPACTION_BYTES;
-use super::tree::{ALL_VERSIONS, MEMTABLE_BYTES, TABLE_BYTES, storage};
+use super::tree::{ALL_VERSIONS, LAST_LEVEL, MEMTABLE_BYTES, TABLE_BYTES, storage};
 use crate::io::notes::{INDEX, INDEX_END, TOTALS, Totals};
 
 pub(super) struct Reclaim {
@@ -28,15 +28,16 @@ pub(super) struct Reclaim {
 }
 
 enum Phase {
-    Resting {
-        since: Instant,
-    },
+    Resting { since: Instant },
     Surveying(Survey),
-    /// The tables of the last level up to this key are done.
-    Thinning {
-        after: Slice,
-        dead_bytes: u64,
-    },
+    Thinning(Thinning),
+}
+
+struct Thinning {
+    level: u8,
+    /// The tables of that level up to this key are done.
+    after: Slice,
+    dead_bytes: u64,
 }
 
 struct Survey {
@@ -44,6 +45,12 @@ struct Survey {
     end: [u8; 2],
     live_bytes: u64,
     stored_at_start: u64,
+}
+
+impl Phase {
+    fn thinning(level: u8, dead_bytes: u64) -> Phase {
+        Phase::Thinning(Thinning { level, after: Slice::empty(), dead_bytes })
+    }
 }
 
 impl Reclaim {
@@ -73,7 +80,7 @@ impl Reclaim {
         let next = match std::mem::replace(&mut self.phase, resting) {
             Phase::Resting { since } => self.rest(engine, since),
             Phase::Surveying(survey) => self.survey(engine, survey),
-            Phase::Thinning { after, dead_bytes } => self.thin_next(engine, &after, dead_bytes),
+            Phase::Thinning(thinning) => self.thin_next(engine, thinning),
         };
         if !matches!(next, Ok(Some(_))) {
             self.rested_at = committed;
@@ -145,7 +152,7 @@ impl Reclaim {
         engine.flush()?;
         let is_small = tree.stored_bytes() <= COMPACTION_BYTES || live <= TABLE_BYTES;
         if !is_small || !engine.space().has_room_for(live)? {
-            return Ok(Some(Phase::Thinning { after: Slice::empty(), dead_bytes }));
+            return Ok(Some(Phase::thinning(LAST_LEVEL, dead_bytes)));
         }
         let all = Vec::from_iter(tree.inner().current_version().iter_tables().map(Table::id));
         engine.tables().require(&engine.directory, all)?;
@@ -154,27 +161,30 @@ impl Reclaim {
         engine.with_room(live, compact).map(|()| None)
     }
 
-    fn thin_next(
-        &mut self,
-        engine: &Engine,
-        after: &Slice,
-        dead_bytes: u64,
-    ) -> io::Result<Option<Phase>> {
+    fn thin_next(&mut self, engine: &Engine, thinning: Thinning) -> io::Result<Option<Phase>> {
+        let Thinning { level, after, dead_bytes } = thinning;
         let version = engine.tree.inner().current_version();
-        let last_level = version.iter_levels().last().into_iter().flat_map(|level| level.iter());
-        let ranges = last_level.flat_map(|run| run.iter()).map(|table| &table.metadata.key_range);
-        let Some(range) = ranges.filter(|range| range.min() > after).min_by_key(|it| it.min())
+        let runs = version.iter_levels().nth(level.into()).into_iter().flat_map(|runs| runs.iter());
+        let ranges = runs.flat_map(|run| run.iter()).map(|table| &table.metadata.key_range);
+        let Some(range) = ranges.filter(|range| range.min() > &after).min_by_key(|it| it.min())
         else {
+            // This level had nothing to free, so the dead records are recent or were moved up.
+            // Without further writes, no compaction would ever reach them there.
+            if self.surveyed.is_some() && level > 1 {
+                return Ok(Some(Phase::thinning(level - 1, dead_bytes)));
+            }
+
             self.stuck_bytes = if self.surveyed.is_some() { dead_bytes } else { 0 };
             return Ok(None);
         };
         let (first, last) = (range.min().clone(), range.max().clone());
         // The files of the tables go only when nobody holds them.
         drop(version);
-        if engine.has_many_runs() || thin(engine, &first, &last)? {
+        let bytes_max = if level == LAST_LEVEL { COMPACTION_BYTES / 2 } else { UPPER_BYTES_MAX };
+        if engine.has_many_runs() || thin(engine, &first, &last, bytes_max)? {
             self.surveyed = None;
         }
-        Ok(Some(Phase::Thinning { after: last, dead_bytes }))
+        Ok(Some(Phase::Thinning(Thinning { level, after: last, dead_bytes })))
     }
 }
 
@@ -188,14 +198,14 @@ fn outruns_pauses(written: u64, stored: u64, headroom: u64) -> bool {
 ///
 /// fjall can only add a table on top of all others, and drop all tables within a range. So the new
 /// one has the latest entries of its keys, and one beyond the range.
-fn thin(engine: &Engine, first: &Slice, last: &Slice) -> io::Result<bool> {
+fn thin(engine: &Engine, first: &Slice, last: &Slice, bytes_max: u64) -> io::Result<bool> {
     let tree = engine.tree.inner();
     let is_within =
         |it: &Table| it.metadata.key_range.min() >= first && it.metadata.key_range.max() <= last;
     let (doomed, others): (Vec<Table>, Vec<Table>) =
         tree.current_version().iter_tables().cloned().partition(is_within);
     let before: u64 = doomed.iter().map(|table| table.metadata.file_size).sum();
-    if before > COMPACTION_BYTES / 2 {
+    if before > bytes_max {
         return Ok(false);
     }
     let require = |table: &Table| engine.tables().require(&engine.directory, [table.id()]);
@@ -282,6 +292,9 @@ pub(super) const DEAD_BYTES_MIN: u64 = MEMTABLE_BYTES / 4;
 const REST: Duration = Duration::from_millis(if cfg!(test) { 300 } else { 20_000 });
 const SURVEYED_BYTES_PER_SECOND: u64 = 4 << 20;
 const SLICE_ENTRIES: usize = 50_000;
+/// A table above the last level is thinned together with those below it, in memory. If they take
+/// more than this, it is skipped, and is only a small share of its range.
+const UPPER_BYTES_MAX: u64 = 5 * TABLE_BYTES;
 
 #[cfg(test)]
 mod tests {

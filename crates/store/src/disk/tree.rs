@@ -31,6 +31,7 @@ pub(super) const MEMTABLE_BYTES: u64 = if cfg!(test) { 64 << 10 } else { 8 << 20
 pub(super) const TABLE_BYTES: u64 = 2 * MEMTABLE_BYTES;
 /// Neighbouring keys share only a few bytes, so long runs would save little and slow reads.
 pub(super) const RESTART_INTERVAL: u8 = 4;
+pub(super) const LAST_LEVEL: u8 = 6;
 /// No reader uses a snapshot, so only the latest entry of each key is ever needed.
 pub(super) const ALL_VERSIONS: SeqNo = SeqNo::MAX;
 

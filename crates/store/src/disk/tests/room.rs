@@ -43,6 +43,25 @@ fn space_comes_back_without_new_writes() {
     }
 }
 
+/// The last level holds the oldest records, so most dead ones are above it.
+#[test]
+fn the_space_of_recent_records_comes_back() {
+    let (dir, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let (mut reader, mut writer) = open(dir.path()).unwrap();
+    write(&mut writer, &mut model, 0..9000, 1000);
+
+    let removed = Vec::from_iter(records(6000..9000, 0).into_iter().map(|(key, _)| (key, None)));
+    writer.commit(&removed).unwrap();
+    apply(&mut model, removed);
+
+    let most = 6000 * 1040 + 3000 * 1000 / 2;
+    wait_until("half of the space is back", || {
+        let files = files_below(dir.path()).into_iter().flat_map(|path| path.metadata());
+        files.map(|file| file.len()).sum::<u64>() < most
+    });
+    assert!(scanned(&mut reader, &[], &[0xFF], usize::MAX) == model);
+}
+
 /// Runs a test again in a namespace of its own, after a script has mounted a disk on `$DISK/disk`.
 /// Returns `$DISK` in that run.
 #[cfg(target_os = "linux")]
