@@ -1,4 +1,4 @@
-//! Sends several steps of one slot as one transaction, or in parts if the store refuses that.
+//! Sends several steps of one partition as one transaction, or in parts if the store refuses that.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -17,6 +17,7 @@ pub(super) type StepResult = Outcome<(Yield, Copies)>;
 
 pub(super) struct Group {
     origin: Origin,
+    level: Level,
     /// Those that have no result yet.
     steps: VecDeque<(Key, Action)>,
     /// So many of them go into one request.
@@ -39,8 +40,19 @@ impl Group {
         origin: Origin,
         steps: VecDeque<(Key, Action)>,
     ) -> Group {
+        Group::start_at(session, session.level, origin, steps)
+    }
+
+    /// The same with this level in place of the connection's.
+    pub(super) fn start_at(
+        session: &Session,
+        level: Level,
+        origin: Origin,
+        steps: VecDeque<(Key, Action)>,
+    ) -> Group {
         let width = steps.len();
-        let mut group = Group { origin, steps, width, reply: None, results: VecDeque::new() };
+        let mut group =
+            Group { origin, level, steps, width, reply: None, results: VecDeque::new() };
         group.reply = Some(group.send(session));
         group
     }
@@ -76,7 +88,7 @@ impl Group {
     }
 
     fn send(&self, session: &Session) -> Pending {
-        let level = session.level;
+        let level = self.level;
         if self.width == 1 {
             let (key, action) = self.steps[0].clone();
             return session.send(command(key, action, level));
@@ -198,7 +210,9 @@ mod tests {
         ] {
             let key = Key::from(Bytes::from(&b"k"[..]));
             let steps = vec![(key, action); 4].into();
-            let mut group = Group { origin, steps, width: 4, reply: None, results: [].into() };
+            let level = Level::default();
+            let mut group =
+                Group { origin, level, steps, width: 4, reply: None, results: [].into() };
 
             group.divide_or_fail(error.clone());
             assert_eq!(group.results.is_empty().then_some(group.width), next_width, "{error}");

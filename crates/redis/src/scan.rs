@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tidings_store::Bytes;
 use tidings_store::glob::Pattern;
-use tidings_store::io::{Command, Level, Reply};
-use tidings_store::key::{Database, Filter, Key};
+use tidings_store::io::{Command, Reply};
+use tidings_store::key::{Filter, Key};
 use tidings_store::slot::{Partition, Position};
 use tokio::time::Instant;
 
@@ -19,8 +19,8 @@ use super::shape::type_of;
 use super::turns;
 use super::window::WIDTH;
 
-/// `KEYS` and flushes take about so many keys in each step.
-pub(super) const WALK_KEYS: usize = 256;
+/// `KEYS` takes about so many keys in each step.
+const WALK_KEYS: usize = 256;
 /// `KEYS` fails if its reply would be longer.
 const KEYS_BYTES_MAX: usize = 64 << 20;
 /// A call returns after so many rounds, even if it has found only tombstones. They are enough to
@@ -31,11 +31,10 @@ const TIME_MAX: Duration = Duration::from_millis(250);
 
 /// What some pages have together, with types in place of values.
 #[derive(Default)]
-pub(super) struct Found {
-    pub(super) keys: Vec<(Key, &'static str)>,
-    pub(super) doubtful: Vec<Key>,
-    pub(super) withheld: Vec<Database>,
-    pub(super) next: Position,
+struct Found {
+    keys: Vec<(Key, &'static str)>,
+    doubtful: Vec<Key>,
+    next: Position,
 }
 
 pub(super) async fn run(session: &Session, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
@@ -79,7 +78,7 @@ async fn matching(
         database: Some(session.identity.database()),
         pattern: options.pattern.map(Bytes::from),
     };
-    let found = gather(session, &filter, from, options.count, session.level).await?;
+    let found = gather(session, &filter, from, options.count).await?;
     let mut pattern = options.pattern.map(Pattern::new);
     let mut keys = Vec::new();
     for (Key { database, bytes: key }, kind) in found.keys {
@@ -97,13 +96,13 @@ async fn matching(
 
 /// About `count` keys. A page is of one partition, so each round asks twice as many
 /// partitions as the last, until enough keys are found.
-pub(super) async fn gather(
+async fn gather(
     session: &Session,
     filter: &Filter,
     from: Position,
     count: usize,
-    level: Level,
 ) -> Outcome<Found> {
+    let level = session.level;
     let (mut found, mut width) = (Found { next: from, ..Found::default() }, 1);
     let began = Instant::now();
 
@@ -126,7 +125,6 @@ pub(super) async fn gather(
             let Reply::Page(page) = page.await? else { unreachable!("a scan gets `Reply::Page`") };
             found.keys.extend(page.entries.into_iter().map(|(key, it)| (key, type_of(&it.value))));
             found.doubtful.extend(page.doubtful);
-            found.withheld.extend(page.withheld);
             found.next = page.next;
             if found.keys.len() + found.doubtful.len() >= count || found.next >= Position::END {
                 return Ok(found);

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use tidings::store::Pending;
 use tidings_store::Bytes;
-use tidings_store::io::{Done, Entry, Lifetime, Reply};
+use tidings_store::io::{Entry, Lifetime, Reply};
 use tidings_store::record::Selection;
 use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, Transacted, Yield};
@@ -354,13 +354,6 @@ impl<T> Started<T> {
             audited: action.writes().then(|| session.identity.begin_write(key)).flatten(),
             _place: place,
         }
-    }
-}
-
-pub(super) fn done(reply: Reply) -> Done {
-    match reply {
-        Reply::Done(done) => done,
-        _ => unreachable!("a command on a key gets `Reply::Done`"),
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod bulk;
 mod client;
+mod flush;
 mod keys;
 mod order;
 mod outages;

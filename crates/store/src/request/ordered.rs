@@ -17,7 +17,7 @@ use crate::limits::{EDIT_PIECES_MAX, TRANSACTION_BYTES_MAX};
 use crate::message::{Answer, Outcome};
 use crate::node::{LaneId, Node, Task, Weight};
 use crate::record::{Edit, EditError, PIECES, Selection, piece_of};
-use crate::slot::{Partition, slot_of};
+use crate::slot::Partition;
 use crate::transaction::{Action, Transacted, Transaction, Verdict, Yield};
 
 /// An edit that has begun sends so many parts again, before load leaves it half done.
@@ -80,10 +80,10 @@ pub(crate) fn refusal_of(node: &mut Node, order: &Order) -> Option<Outcome> {
 /// Fails unless the transaction is within its limits.
 pub(super) fn partition_of(transaction: &Transaction, wall_ms: u64) -> Result<Partition, Error> {
     check(transaction, wall_ms)?;
-    let mut slots = transaction.keys().map(|key| slot_of(&key.bytes));
-    let slot = slots.next().filter(|&first| slots.all(|slot| slot == first));
-    let text = "a transaction on several slots or none: expected keys of one slot";
-    slot.map(Partition::of_slot).ok_or_else(|| Error::Invalid(text.to_owned()))
+    let mut partitions = transaction.keys().map(|key| Partition::of(&key.bytes));
+    let common = partitions.next().filter(|&first| partitions.all(|other| other == first));
+    let text = "a transaction on several partitions or none: expected keys of one partition";
+    common.ok_or_else(|| Error::Invalid(text.to_owned()))
 }
 
 impl Request<'_> {

@@ -17,7 +17,7 @@ use crate::key::Key;
 use crate::limits::{STRING_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::record::{Edit, EditError, Selection, Value};
 
-/// If all guards hold, the steps run in their order and at one moment. All keys have one slot.
+/// If all guards hold, the steps run in their order and at one moment. All keys have one partition.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Transaction {
     pub guards: Vec<(Key, Revision)>,
