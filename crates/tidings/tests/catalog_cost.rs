@@ -78,7 +78,7 @@ async fn a_start_shows_its_own_records_in_several_steps_before_it_ends() {
 
     let mut by_index = BTreeMap::<u64, usize>::new();
     for instance in &listing.instances {
-        *by_index.entry(instance.created).or_default() += 1;
+        *by_index.entry(instance.registered).or_default() += 1;
     }
     assert!(by_index.values().all(|count| *count < RECORDS / 2), "{by_index:?}");
 }

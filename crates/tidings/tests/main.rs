@@ -9,6 +9,7 @@ mod consensus;
 #[cfg(feature = "encryption")]
 mod corpus;
 mod corrections;
+mod creation;
 mod data_dir;
 mod deployments;
 mod dropped_start;

@@ -14,7 +14,7 @@ use tidings::services::{Check, ExternalNode, Health, Registration, Weights};
 use tidings::{Member, Service};
 use tidings_server::acl::Resource;
 use tidings_server::audit::{Action, Change};
-use tidings_server::checks::{Fields, Source, check_namespace, service_port};
+use tidings_server::checks::{Fields, Source, check_namespace, named_ports, service_port};
 
 use super::administrators::pass_on;
 use super::lookup::may_look_up;
@@ -270,6 +270,7 @@ fn service(fields: &Fields) -> Result<Service, String> {
     let id = fields.text("ID")?.unwrap_or_else(|| name.clone());
     let mut service = Service::new(name, service_port(fields, Source::Http)?).id(id);
     (service.tags, service.meta) = (fields.texts("Tags")?, fields.map("Meta")?);
+    service.ports = named_ports(fields);
     service.address = address(fields)?;
     let tagged = fields.object("TaggedAddresses")?.map(|all| all.members()).transpose()?;
     for (tag, own) in tagged.into_iter().flatten() {
@@ -286,7 +287,7 @@ fn service(fields: &Fields) -> Result<Service, String> {
     service.enable_tag_override = fields.flag("EnableTagOverride")?;
     (service.proxy, service.connect) = (as_given(fields, "Proxy")?, as_given(fields, "Connect")?);
     ignore(fields, &["CreateIndex", "ModifyIndex", "ContentHash", "Datacenter"]);
-    ignore(fields, &["Ports", "SocketPath"]); // beside `Port`
+    ignore(fields, &["SocketPath"]); // beside `Port`
     fields.warn_of_unused("a service");
     Ok(service)
 }

@@ -139,6 +139,7 @@ pub(super) fn as_registered(service: &Service, created: u64, modified: u64) -> a
         tagged_addresses: service.tagged_addresses.iter().map(address).collect::<BTreeMap<_, _>>(),
         meta: service.meta.clone(),
         port: service.port,
+        ports: service.ports.iter().map(api::NamedPort::from).collect(),
         weights: api::Weights { passing: weights.passing, warning: weights.warning },
         enable_tag_override: service.enable_tag_override,
         proxy,

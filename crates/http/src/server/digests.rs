@@ -45,6 +45,7 @@ pub(crate) fn registration(instance: &Instance) -> u64 {
         tags,
         address,
         port,
+        ports,
         meta,
         tagged_addresses,
         weights,
@@ -56,7 +57,10 @@ pub(crate) fn registration(instance: &Instance) -> u64 {
     } = &*instance.service;
     let endpoint = (address, port, tagged_addresses, weights.passing, weights.warning);
     let rest = (kind, enable_tag_override, proxy, connect);
-    of(&(node(&instance.host), id, name, tags, meta, endpoint, rest))
+    let without_ports = of(&(node(&instance.host), id, name, tags, meta, endpoint, rest));
+
+    // A service without named ports has the digest that earlier releases give it.
+    ports.iter().fold(without_ports, |sum, own| of(&(sum, &own.name, own.port, own.is_default)))
 }
 
 /// An instance with its health.

@@ -79,10 +79,13 @@ fn a_registration_in_another_namespace_or_without_a_port_is_refused() {
 }
 
 #[test]
-fn a_service_with_named_ports_is_served_at_its_default_port() {
+fn named_ports_are_returned_as_sent_and_the_default_is_the_port() {
     let agent = Agent::start("a", &[]);
     agent.wait_until_ready();
-    let ports = json!([{"Name": "rpc", "Port": 90}, {"Name": "http", "Port": 80, "Default": true}]);
+    let ports = json!([
+        { "Name": "rpc", "Port": 90, "Default": false },
+        { "Name": "http", "Port": 80, "Default": true },
+    ]);
 
     for (name, port, served) in [("named", 0, 80), ("both", 70, 70)] {
         let own = json!({ "Name": name, "Port": port, "Ports": ports });
@@ -93,6 +96,36 @@ fn a_service_with_named_ports_is_served_at_its_default_port() {
 
         let found = agent.get(&format!("/v1/catalog/service/{name}")).json();
         assert_eq!([&found[0]["ServicePort"], &found[1]["ServicePort"]], [served; 2]);
+        assert_eq!([&found[0]["ServicePorts"], &found[1]["ServicePorts"]], [&ports; 2]);
+        assert_eq!(agent.get(&format!("/v1/agent/service/{name}")).json()["Ports"], ports);
+
+        let health = |port: u16| {
+            agent
+                .get(&format!("/v1/health/service/{name}?filter=Service.Ports.Port=={port}"))
+                .json()
+        };
+        assert_eq!(health(90)[0]["Service"]["Ports"], ports);
+        assert_eq!(health(91), json!([]));
+    }
+    assert_eq!(agent.get("/v1/tidings/status").json()["warnings"], json!([]));
+}
+
+#[test]
+fn a_new_named_port_changes_the_index_of_its_service() {
+    for (name, settings) in [("a", ""), ("b", crate::hashed::SETTING)] {
+        let file = crate::support::private_file(settings);
+        let agent = Agent::start(name, &["--config", file.path().to_str().unwrap()]);
+        agent.wait_until_ready();
+        let index_with = |port: u16| {
+            let service =
+                json!({ "Name": "api", "Port": 80, "Ports": [{ "Name": "rpc", "Port": port }] });
+            assert_eq!(put(&agent, "agent/service/register", &service).status, 200);
+            agent.get("/v1/catalog/service/api").index()
+        };
+
+        let first = index_with(90);
+        assert_eq!(index_with(90), first);
+        assert_ne!(index_with(91), first);
     }
 }
 

@@ -46,6 +46,8 @@ pub struct Service {
     pub tagged_addresses: BTreeMap<String, Address>,
     pub meta: BTreeMap<String, String>,
     pub port: u16,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<NamedPort>,
     pub weights: Weights,
     pub enable_tag_override: bool,
     /// As it was registered, like `connect`.
@@ -54,6 +56,14 @@ pub struct Service {
     pub peer_name: String,
     pub create_index: u64,
     pub modify_index: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NamedPort {
+    pub name: String,
+    pub port: u16,
+    pub default: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -117,6 +127,8 @@ pub struct CatalogEntry {
     service_weights: Weights,
     service_meta: BTreeMap<String, String>,
     service_port: u16,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    service_ports: Vec<NamedPort>,
     service_socket_path: &'static str,
     service_enable_tag_override: bool,
     service_proxy: Map<String, Value>,
@@ -132,6 +144,12 @@ pub struct CatalogEntry {
 pub struct NodeServices<S> {
     pub node: Option<Node>,
     pub services: Option<S>,
+}
+
+impl From<&tidings::services::NamedPort> for NamedPort {
+    fn from(named: &tidings::services::NamedPort) -> NamedPort {
+        NamedPort { name: named.name.clone(), port: named.port, default: named.is_default }
+    }
 }
 
 impl CatalogEntry {
@@ -152,6 +170,7 @@ impl CatalogEntry {
             service_weights: service.weights,
             service_meta: service.meta,
             service_port: service.port,
+            service_ports: service.ports,
             service_socket_path: "",
             service_enable_tag_override: service.enable_tag_override,
             service_proxy: service.proxy,

@@ -7,7 +7,7 @@ use tidings::services::{Check, Health, Weights};
 use tidings::{Error, Service};
 
 use super::document::{Fields, short};
-use super::{address, mesh, probe, unsupported};
+use super::{address, mesh, ports, probe, unsupported};
 use crate::outbound::{Trust, Verification};
 
 /// A service with the checks that its agent runs.
@@ -108,6 +108,11 @@ impl Probe {
         !matches!(self, Probe::Ttl(_) | Probe::Alias { .. } | Probe::Impossible { .. })
     }
 
+    /// As in Consul. Monitoring plugins often take 10 s to report their own timeout.
+    fn default_timeout(&self) -> Duration {
+        Duration::from_secs(if matches!(self, Probe::Script(_)) { 30 } else { 10 })
+    }
+
     /// Whether the check begins with TLS.
     pub(super) fn needs_tls(&self) -> bool {
         match self {
@@ -143,13 +148,13 @@ impl Definition {
             return Err(fields.refuse("Name", "the name of the service"));
         };
         unsupported::check_namespace(fields, source)?;
-        let port = unsupported::service_port(fields, source)?;
-        unsupported::warn_of_other_ports(fields, port);
+        let port = ports::service_port(fields, source)?;
         let id = match fields.id("ID")? {
             Some(id) => id,
             None => fields.id("Name")?.unwrap_or_default(),
         };
         let mut service = Service::new(name, port).id(&id);
+        service.ports = ports::named_ports(fields);
         service.tags = fields.words("Tags")?;
         service.address = address::of_service(fields)?;
         service.meta = fields.map("Meta")?;
@@ -225,13 +230,14 @@ impl CheckDefinition {
             let found = format!("ID, Name and Notes of a check have {bytes} bytes");
             return Err(format!("{found}: expected at most {TEXT_BYTES_MAX}"));
         }
+        let timeout = fields.duration("Timeout")?.unwrap_or_else(|| probe.default_timeout());
         let check = CheckDefinition {
             id,
             name,
             notes,
             probe,
             interval: interval.unwrap_or_default().max(INTERVAL_MIN),
-            timeout: fields.duration("Timeout")?.unwrap_or(TIMEOUT_DEFAULT),
+            timeout,
             initial,
             passing_after: count("SuccessBeforePassing")?,
             warning_after: fields.number("FailuresBeforeWarning")?.unwrap_or(critical_after),
@@ -331,7 +337,6 @@ fn tagged_addresses(fields: &Fields) -> Result<BTreeMap<String, (String, u16)>, 
 
 /// The texts of one check. Longer ones are refused, because other nodes could not read them.
 const TEXT_BYTES_MAX: usize = 16 * 1024 - 16;
-const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// As in Consul. Many programs ask for a few seconds, and rely on getting this.
 const REMOVAL_WAIT_MIN: Duration = Duration::from_secs(60);
 /// A shorter interval is raised to this.
@@ -354,6 +359,23 @@ mod tests {
         let source = Source::File { scripts: false, strict: false };
         let error = Definition::read(&Fields::parse(text).unwrap(), source).err().unwrap();
         assert!(error.contains("65535"), "{error}");
+    }
+
+    #[test]
+    fn only_a_script_gets_thirty_seconds_by_default() {
+        let source = Source::File { scripts: true, strict: true };
+        for (mut check, seconds) in [
+            (json!({ "Args": ["true"] }), 30),
+            (json!({ "Args": ["true"], "Timeout": "5s" }), 5),
+            (json!({ "HTTP": "http://x/" }), 10),
+            (json!({ "TCP": "x:1" }), 10),
+            (json!({ "GRPC": "x:1" }), 10),
+        ] {
+            check["Interval"] = "1m".into();
+            let fields = Fields::of("", check.clone()).unwrap();
+            let read = CheckDefinition::read(&fields, source, "id", "name").unwrap();
+            assert_eq!(read.timeout, Duration::from_secs(seconds), "{check}");
+        }
     }
 
     #[test]
@@ -406,12 +428,14 @@ mod tests {
         let text = format!(
             r#"{{"Name": "web", "Tags": ["a"], "Meta": {{"k": "v"}}, "Weights": {{"Passing": 5}},
                 "Kind": "connect-proxy", "Proxy": {{"local_service_port": 1}},
+                "Ports": [{{"Name": "a", "Port": 1}}, {{"Name": "b", "Port": 2, "Default": true}}],
                 "Connect": {{"Native": true}}, "EnableTagOverride": true,
                 "TaggedAddresses": {{"wan": {{"Address": "1.1.1.1", "Port": 1}}}}, "Checks": [{}]}}"#,
             checks.join(",")
         );
         let definition = read(&text).unwrap();
         assert_eq!(definition.service.proxy, r#"{"LocalServicePort":1}"#);
+        assert_eq!((definition.service.port, definition.service.ports.len()), (2, 2));
         let stored = StoredService::new(&definition.service, definition.checks.iter());
         let fields = Fields::parse(&serde_json::to_vec(&stored).unwrap()).unwrap();
         assert_eq!(Definition::read(&fields, Source::Saved).unwrap(), definition);
@@ -427,6 +451,8 @@ mod tests {
             (json!({ "Meta": { "consul-a": "c" } }), "Meta.consul-a has a reserved key"),
             (json!({ "Meta": { "a": 1 } }), "Meta.a has a value"),
             (json!({ "Check": { "TTL": "1s", "Interval": "1s" } }), "Check.Interval"),
+            (json!({ "Port": 1, "Ports": [{ "Port": 2 }] }), "Ports = "),
+            (json!({ "Port": 1, "Ports": [{ "Name": "a" }] }), "Ports[0].Port is missing"),
             (json!({ "Proxy": 1 }), "Proxy = 1: expected an object"),
             (json!({ "Proxy": { "Config": "c".repeat(20_000) } }), "Kind, Proxy, Connect"),
         ] {

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::addresses::AddressIndex;
 use super::change_log::{ChangeLog, Cursor, Followed, Missed};
+use super::creation::{self, Creations};
 use super::external::{self, Externals, QueryChanges, StoredQueries};
 use super::instance::{Host, Instance, Listing, Names};
 use super::last_known::{BehindCut, Cuts};
@@ -55,6 +56,7 @@ struct State {
     change_log: Option<ChangeLog>,
     registration_log: Option<ChangeLog>,
     outputs: Outputs,
+    creations: Creations,
     queries: watch::Sender<Arc<StoredQueries>>,
 }
 
@@ -100,6 +102,7 @@ impl Default for Catalog {
             change_log: None,
             registration_log: None,
             outputs: Outputs::default(),
+            creations: Creations::default(),
             queries: watch::Sender::default(),
         };
         Catalog {
@@ -299,6 +302,11 @@ impl Catalog {
         is_loaded.wait_for(|is_loaded| *is_loaded).await.expect("the catalog has the sender");
     }
 
+    /// The creation index for an instance that this node registers now.
+    pub(super) fn next_created(&self, now_ms: u64, me: NodeId) -> u64 {
+        locked(&self.state).creations.choose(now_ms, me)
+    }
+
     /// Makes changes and shows them to readers. Their index is `earliest`, or the next one.
     pub(super) fn update(&self, earliest: u64, change: impl FnOnce(&mut Update<'_>)) {
         let mut state = locked(&self.state);
@@ -397,8 +405,10 @@ impl Record {
             return old.map(|old| Change { old: Some(old), new: None });
         };
         let definition = |service: &PackedService| service.unpack("").without_checks();
+        let created = service.created().expect("the catalog gives each record a creation index");
         let is_same = |old: &&Arc<PackedInstance>| {
-            old.host.is_registered_as(&host)
+            old.created == created
+                && old.host.is_registered_as(&host)
                 && (old.service == service || definition(&old.service) == definition(&service))
         };
         let is_in_doubt = !host.alive && host.behind_cut.is_some();
@@ -406,7 +416,7 @@ impl Record {
             key: key.clone(),
             is_superseded: is_in_doubt && old.as_ref().is_some_and(|old| old.is_superseded),
             health: service.health().max(host.health()),
-            created: old.as_ref().map_or(index, |old| old.created),
+            created,
             modified: index,
             registered: old.as_ref().filter(is_same).map_or(index, |old| old.registered),
             host,
@@ -458,10 +468,29 @@ impl Update<'_> {
             }
             return;
         };
-        let service = PackedService::sharing(&record, entry.and_then(|it| it.value.as_ref()));
+        let known = owner.records.get(&key).map(Record::service);
+        let created = match entry {
+            Some(entry) => Some(creation::of_entry(entry, known)),
+            None => known.and_then(PackedService::created),
+        };
+        let value = entry.and_then(|entry| entry.value.as_ref());
+        self.put_packed(owner_id, key, PackedService::sharing(&record, created, value));
+    }
+
+    /// A service of an external node, whose checks have entries of their own.
+    pub(super) fn put_external(&mut self, owner: NodeId, id: &str, service: PackedService) {
+        self.put_packed(owner, key(owner, id).into(), service);
+    }
+
+    fn put_packed(&mut self, owner_id: NodeId, key: Arc<[u8]>, service: PackedService) {
+        let owner = self.state.owners.entry(owner_id).or_default();
         if owner.records.get(&key).is_some_and(|known| *known.service() == service) {
             return;
         }
+        if let Some(created) = service.created() {
+            self.state.creations.note(created, self.index);
+        }
+
         let record = owner.records.entry(key.clone()).or_insert(Record::Hidden(service.clone()));
         self.changes.extend(record.renew(&key, service, owner.host.as_ref(), self.index));
     }

@@ -49,6 +49,7 @@ impl Corrections {
     pub(super) fn compare(&mut self, seq: u64, entry: &Service, offer: Option<&Service>) {
         let is_there = |offer: &&Service| {
             (&offer.name, &offer.address, offer.port) == (&entry.name, &entry.address, entry.port)
+                && entry.ports.iter().all(|named| offer.ports.contains(named))
         };
         let correction = match offer.filter(is_there).map(Service::health) {
             None if seq == NODE => return,

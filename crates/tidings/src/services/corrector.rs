@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::Instrument;
 
 use super::corrections::{Corrections, NODE};
-use super::packed::PackedService;
+use super::packed::{PackedService, created_in};
 use super::publisher::{Offers, Written};
 use super::record::Service;
 use crate::driver::WeakHandle;
@@ -177,7 +177,8 @@ impl Entries {
         let mut services = BTreeMap::from([(String::new(), (NODE, no_checks))]);
         for entry in view.entries(SERVICES, &me.0) {
             let Some((seq, service)) = Service::read(&entry) else { continue };
-            let packed = PackedService::sharing(&service, entry.value.as_ref());
+            let created = entry.value.as_deref().and_then(created_in);
+            let packed = PackedService::sharing(&service, created, entry.value.as_ref());
             services.insert(service.id, (seq, packed));
         }
         Entries { me, services, incarnations_left: view.incarnations_left() }

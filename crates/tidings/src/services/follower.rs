@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use tidings_proto::base::hash::content_address;
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::{Alarm, Event, Member, MemberChange, Status};
 use tidings_proto::lookup::HostState;
@@ -15,6 +14,7 @@ use tokio::time::Instant;
 
 use super::catalog::Catalog;
 use super::corrections::{Corrections, NODE};
+use super::creation::index_at;
 use super::dependencies::Dependencies;
 use super::external::{EXTERNAL_KEYSPACE, withdrawn};
 use super::instance::Host;
@@ -228,14 +228,6 @@ impl Drop for Follower {
     fn drop(&mut self) {
         self.catalog.close();
     }
-}
-
-/// The time in microseconds. Its last three digits depend on the node, so that two nodes rarely give
-/// the same index to different listings.
-fn index_at(now_ms: u64, me: Option<NodeId>) -> u64 {
-    let seed = me.map_or(0, |id| id.as_u128()) ^ u128::from(now_ms);
-    let digits = content_address(&seed.to_be_bytes()) % 1000;
-    now_ms.saturating_mul(1000).saturating_add(digits as u64)
 }
 
 /// The record that an owner has published, with its correction. [`Dependencies`] must have all that

@@ -83,7 +83,8 @@ pub struct Instance {
     pub host: Arc<Host>,
     /// What that node has registered.
     pub service: Arc<Service>,
-    /// The index of the service when this node first saw the instance.
+    /// Orders the instances by their first registration. It is the same on all nodes, and survives
+    /// changes and restarts. It is higher than that of every instance that the registering node knew.
     pub created: u64,
     /// The index of the service when the instance changed last.
     pub modified: u64,

@@ -29,6 +29,7 @@ mod catalog;
 pub mod change_log;
 mod corrections;
 mod corrector;
+mod creation;
 mod dependencies;
 mod external;
 mod follower;
@@ -68,7 +69,7 @@ pub use instance::{Host, Instance, Listing, Names, avoid_suspects};
 pub use instance_watch::InstanceWatch;
 #[doc(hidden)]
 pub use packed::{Endpoint, PackedInstance, PackedListing, PackedService};
-pub use record::{Check, Health, Service, Weights};
+pub use record::{Check, Health, NamedPort, Service, Weights};
 
 pub(crate) use corrector::tag_at_restart;
 pub(crate) use publisher::Publisher;
@@ -78,6 +79,12 @@ pub(crate) use restored::RestoredHealth;
 /// All services of the cluster, as this node knows them.
 pub(crate) fn catalog(node: &Shared) -> &Arc<Catalog> {
     &node.state::<Own>().catalog
+}
+
+/// The creation index for an instance that this node registers now.
+fn next_created(node: &Shared) -> u64 {
+    let me = *node.id.borrow();
+    catalog(node).next_created(node.host.wall_ms(), me)
 }
 
 /// The services that this node offers; see [`Node::services`].
@@ -119,7 +126,8 @@ impl Services {
 
         let fits = service.check_limits().and_then(|()| self.may_offer(&service));
         if fits.is_ok() {
-            self.offers().send_if_modified(|offers| offers.put(&service));
+            let created = || next_created(self.node.shared());
+            self.offers().send_if_modified(|offers| offers.put_or_create(&service, created));
         }
         let services = self.clone();
         async move {

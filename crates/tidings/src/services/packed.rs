@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use tidings_proto::wire::codec::{Decoded, Reader};
 
+use super::creation::INDEX_MAX;
 use super::instance::{Host, Instance};
 use super::record::{Health, Service, Weights, number};
 
-/// A service without its id. This exists for the agent, so any release may change it.
+/// A service without its id, and perhaps with its creation index. This exists for the agent, so any
+/// release may change it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PackedService(Arc<[u8]>);
 
@@ -62,12 +64,16 @@ struct List<'a> {
 impl PackedService {
     /// Packs all but the id.
     pub fn new(service: &Service) -> PackedService {
-        PackedService::sharing(service, None)
+        PackedService::sharing(service, None, None)
     }
 
     /// Takes no memory of its own if the value of its entry has the same bytes.
-    pub(super) fn sharing(service: &Service, value: Option<&Arc<[u8]>>) -> PackedService {
-        let bytes = service.encode();
+    pub(super) fn sharing(
+        service: &Service,
+        created: Option<u64>,
+        value: Option<&Arc<[u8]>>,
+    ) -> PackedService {
+        let bytes = service.encode(created);
         PackedService(value.filter(|it| it[..] == bytes).cloned().unwrap_or_else(|| bytes.into()))
     }
 
@@ -84,17 +90,23 @@ impl PackedService {
 
     /// See [`Service::tags`].
     pub fn tags(&self) -> impl Iterator<Item = &str> {
-        self.read_tags().expect(ENCODED_HERE).0.read(|r| r.text(ANY, "tag"))
+        read_tags(&self.0).expect(ENCODED_HERE).0.read(|r| r.text(ANY, "tag"))
     }
 
     /// Its addresses, port and weights.
     pub fn endpoint(&self) -> Endpoint<'_> {
-        self.read_endpoint().expect(ENCODED_HERE).0
+        read_endpoint(&self.0).expect(ENCODED_HERE).0
+    }
+
+    /// The name and the number of each of [`Service::ports`].
+    pub fn ports(&self) -> impl Iterator<Item = (&str, u16)> {
+        let tail = read_tail(&self.0).expect(ENCODED_HERE);
+        tail.into_iter().flat_map(|(_, ports)| ports.read(named_port))
     }
 
     /// The id and the result of each check.
     pub fn results(&self) -> impl Iterator<Item = (&str, Health)> {
-        let checks = self.read_endpoint().and_then(|(_, mut r)| List::skip(&mut r, skip_text));
+        let checks = read_endpoint(&self.0).and_then(|(_, mut r)| List::skip(&mut r, skip_text));
         checks.expect(ENCODED_HERE).read(|r| {
             let mut check = Reader::new(r.bytes(ANY, "check")?);
             let health = Health::decode(&mut check)?;
@@ -111,21 +123,8 @@ impl PackedService {
         &self.0
     }
 
-    /// Also returns the rest of the record.
-    fn read_tags(&self) -> Decoded<(List<'_>, Reader<'_>)> {
-        let mut r = Reader::new(&self.0);
-        skip_text(&mut r)?;
-        Ok((List::skip(&mut r, skip_text)?, r))
-    }
-
-    /// Also returns the rest of the record.
-    fn read_endpoint(&self) -> Decoded<(Endpoint<'_>, Reader<'_>)> {
-        let (_, mut r) = self.read_tags()?;
-        let (address, port) = (r.text(ANY, "address")?, number(&mut r, "port")?);
-        let _meta = List::skip(&mut r, |r| skip_text(r).and_then(|()| skip_text(r)))?;
-        let tagged_addresses = List::skip(&mut r, |r| tagged_address(r).map(drop))?;
-        let weights = Weights::decode(&mut r)?;
-        Ok((Endpoint { address, port, weights, tagged_addresses }, r))
+    pub(super) fn created(&self) -> Option<u64> {
+        created_in(&self.0)
     }
 }
 
@@ -173,6 +172,53 @@ impl<'a> List<'a> {
     }
 }
 
+/// The creation index in a record of any node.
+pub(super) fn created_in(record: &[u8]) -> Option<u64> {
+    let (created, _) = read_tail(record).ok()??;
+    (1..=INDEX_MAX).contains(&created).then_some(created)
+}
+
+/// Also returns the rest of the record.
+fn read_tags(record: &[u8]) -> Decoded<(List<'_>, Reader<'_>)> {
+    let mut r = Reader::new(record);
+    skip_text(&mut r)?;
+    Ok((List::skip(&mut r, skip_text)?, r))
+}
+
+/// Also returns the rest of the record.
+fn read_endpoint(record: &[u8]) -> Decoded<(Endpoint<'_>, Reader<'_>)> {
+    let (_, mut r) = read_tags(record)?;
+    let (address, port) = (r.text(ANY, "address")?, number(&mut r, "port")?);
+    let _meta = List::skip(&mut r, |r| skip_text(r).and_then(|()| skip_text(r)))?;
+    let tagged_addresses = List::skip(&mut r, |r| tagged_address(r).map(drop))?;
+    let weights = Weights::decode(&mut r)?;
+    Ok((Endpoint { address, port, weights, tagged_addresses }, r))
+}
+
+/// The creation index and the named ports, unless the record ends before them.
+fn read_tail(record: &[u8]) -> Decoded<Option<(u64, List<'_>)>> {
+    let (_, mut r) = read_endpoint(record)?;
+    let _checks = List::skip(&mut r, skip_text)?;
+    if !r.is_empty() {
+        r.u8("tag override")?;
+        for field in ["kind", "proxy", "connect"] {
+            r.bytes(ANY, field)?;
+        }
+    }
+    if r.is_empty() {
+        return Ok(None);
+    }
+
+    let created = r.varint("creation index")?;
+    let ports = List::skip(&mut r, |r| named_port(r).map(drop))?;
+    Ok(Some((created, ports)))
+}
+
+fn named_port<'a>(r: &mut Reader<'a>) -> Decoded<(&'a str, u16)> {
+    let found = (r.text(ANY, "port name")?, number(r, "port")?);
+    r.u8("port flags").map(|_| found)
+}
+
 fn skip_text(r: &mut Reader<'_>) -> Decoded<()> {
     r.bytes(ANY, "text").map(drop)
 }
@@ -192,7 +238,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::services::Check;
+    use crate::services::{Check, NamedPort};
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(tidings_sweep::sized(16, 256, 256)))]
@@ -204,6 +250,8 @@ mod tests {
             meta in any::<BTreeMap<String, String>>(),
             tagged_addresses in any::<BTreeMap<String, (String, u16)>>(),
             checks in any::<Vec<(String, bool)>>(),
+            ports in any::<Vec<(String, u16)>>(),
+            created in proptest::option::of(1..=INDEX_MAX),
         ) {
             let check = |(id, passes): (String, bool)| Check {
                 health: if passes { Health::Passing } else { Health::Warning },
@@ -211,9 +259,12 @@ mod tests {
             };
             let checks = checks.into_iter().map(check).collect();
             let (weights, base) = (Weights { passing, warning }, Service::new(name, port));
+            let ports = ports.into_iter().map(|(name, port)| NamedPort::new(name, port)).collect();
             let service =
-                Service { tags, address, meta, tagged_addresses, weights, checks, ..base };
-            let packed = PackedService::new(&service);
+                Service { tags, address, meta, tagged_addresses, weights, checks, ports, ..base };
+            let packed = PackedService::sharing(&service, created, None);
+            prop_assert_eq!(packed.created(), created);
+            prop_assert!(packed.ports().eq(service.ports.iter().map(|own| (&*own.name, own.port))));
             prop_assert_eq!(&packed.unpack(&service.id), &service);
             prop_assert_eq!((packed.name(), packed.health()), (&*service.name, service.health()));
             prop_assert!(packed.tags().eq(&service.tags));
@@ -238,8 +289,8 @@ mod tests {
     #[test]
     fn only_a_value_with_the_same_bytes_is_shared() {
         let (web, db) = (Service::new("web", 1), Service::new("db", 1));
-        let value = web.encode().into();
-        assert!(Arc::ptr_eq(&PackedService::sharing(&web, Some(&value)).0, &value));
-        assert_eq!(PackedService::sharing(&db, Some(&value)).unpack("db"), db);
+        let value = web.encode(None).into();
+        assert!(Arc::ptr_eq(&PackedService::sharing(&web, None, Some(&value)).0, &value));
+        assert_eq!(PackedService::sharing(&db, None, Some(&value)).unpack("db"), db);
     }
 }

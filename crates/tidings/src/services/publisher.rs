@@ -16,6 +16,7 @@ use tracing::Instrument;
 
 use super::catalog::Catalog;
 use super::corrector::{Corrector, Published};
+use super::creation;
 use super::follower::Follower;
 use super::packed::PackedService;
 use super::recent::Recent;
@@ -64,7 +65,7 @@ impl Offers {
             let is_kept = health == RestoredHealth::Kept || id.is_empty();
             let offer = if is_kept { Some(record) } else { restored::mark(record) };
             if let Some(offer) = offer {
-                offers.put(&offer);
+                offers.put_or_create(&offer, || creation::of_entry(&entry, None));
             }
         }
         offers
@@ -74,9 +75,28 @@ impl Offers {
         Some(self.services.get(id)?.unpack(id))
     }
 
-    /// Returns whether this changes anything.
+    /// Changes a known service, or the checks of the node. Returns whether this changes anything.
     pub(super) fn put(&mut self, service: &Service) -> bool {
-        let packed = PackedService::new(service);
+        self.put_with(service, self.created(&service.id))
+    }
+
+    /// The same for a service that may be new, and then needs a creation index.
+    pub(super) fn put_or_create(
+        &mut self,
+        service: &Service,
+        choose: impl FnOnce() -> u64,
+    ) -> bool {
+        let is_instance = !service.id.is_empty();
+        let created = self.created(&service.id).or_else(|| is_instance.then(choose));
+        self.put_with(service, created)
+    }
+
+    fn created(&self, id: &str) -> Option<u64> {
+        self.services.get(id)?.created()
+    }
+
+    fn put_with(&mut self, service: &Service, created: Option<u64>) -> bool {
+        let packed = PackedService::sharing(service, created, None);
         if self.services.get(&service.id) == Some(&packed) {
             return false;
         }

@@ -23,6 +23,8 @@ pub struct Service {
     pub address: String,
     /// The port on which it listens.
     pub port: u16,
+    /// Its ports by name, if it has several. A client that names none gets [`Service::port`].
+    pub ports: Vec<NamedPort>,
     /// Further facts, for any use.
     pub meta: BTreeMap<String, String>,
     /// Addresses for other networks, such as `wan`.
@@ -41,6 +43,25 @@ pub struct Service {
     pub proxy: String,
     /// Consul's `Connect` as JSON, or empty.
     pub connect: String,
+}
+
+/// One of several ports of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
+pub struct NamedPort {
+    /// The name by which clients ask for it, such as `grpc`.
+    pub name: String,
+    /// Its number.
+    pub port: u16,
+    /// Consul's `Default`. It is kept for clients of Consul, and has no effect.
+    pub is_default: bool,
+}
+
+impl NamedPort {
+    /// A port that is not marked as the default.
+    pub fn new(name: impl Into<String>, port: u16) -> NamedPort {
+        NamedPort { name: name.into(), port, is_default: false }
+    }
 }
 
 /// The share of requests that an instance should get, compared with others.
@@ -140,6 +161,7 @@ impl Service {
             tags: Vec::new(),
             address: String::new(),
             port,
+            ports: Vec::new(),
             meta: BTreeMap::new(),
             tagged_addresses: BTreeMap::new(),
             weights: Weights::default(),
@@ -190,7 +212,7 @@ impl Service {
             return refuse("at most 64 checks");
         }
 
-        let encoded = self.encode();
+        let encoded = self.encode(None);
         if encoded.len() > SERVICE_BYTES_MAX {
             return refuse("at most 64 KiB of tags, meta and checks");
         }
@@ -225,8 +247,9 @@ impl Service {
         Some((seq, Service::decode(id, entry.value.as_deref()?).ok()?))
     }
 
-    /// [`PackedService`](super::PackedService) reads these bytes too.
-    pub(super) fn encode(&self) -> Vec<u8> {
+    /// [`PackedService`](super::PackedService) reads these bytes too, and only it reads the
+    /// [creation index](super::creation).
+    pub(super) fn encode(&self, created: Option<u64>) -> Vec<u8> {
         let mut out = Vec::new();
         let text = |out: &mut Vec<u8>, text: &str| put_bytes(out, text.as_bytes());
         text(&mut out, &self.name);
@@ -253,9 +276,22 @@ impl Service {
         }
         // Without these, the record is the same as in releases that do not know them.
         let mesh = [&self.kind, &self.proxy, &self.connect];
-        if self.enable_tag_override || mesh.iter().any(|field| !field.is_empty()) {
+        let has_mesh = self.enable_tag_override || mesh.iter().any(|field| !field.is_empty());
+        let has_tail = created.is_some() || !self.ports.is_empty();
+        if has_mesh || has_tail {
             out.push(u8::from(self.enable_tag_override));
             mesh.iter().for_each(|field| text(&mut out, field));
+        }
+
+        // Releases before 0.8 ignore the rest.
+        if has_tail {
+            put_varint(&mut out, created.unwrap_or(0));
+            put_varint(&mut out, self.ports.len() as u64);
+            for named in &self.ports {
+                text(&mut out, &named.name);
+                put_varint(&mut out, u64::from(named.port));
+                out.push(u8::from(named.is_default));
+            }
         }
         out
     }
@@ -293,6 +329,15 @@ impl Service {
             service.enable_tag_override = r.u8("tag override")? & 1 == 1;
             service.kind = text(&mut r, "kind")?;
             (service.proxy, service.connect) = (text(&mut r, "proxy")?, text(&mut r, "connect")?);
+        }
+        if !r.is_empty() {
+            r.varint("creation index")?;
+            for _ in 0..count(&mut r, "ports")? {
+                let name = text(&mut r, "port name")?;
+                let port = number(&mut r, "port")?;
+                let is_default = r.u8("port flags")? & 1 == 1;
+                service.ports.push(NamedPort { name, port, is_default });
+            }
         }
         Ok(service)
     }
@@ -383,7 +428,8 @@ mod tests {
         let is_only_health = |change: fn(&mut Service)| {
             let mut changed = web();
             change(&mut changed);
-            tidings_proto::signed::health::is_same_service(&web().encode(), &changed.encode())
+            let [old, new] = [web(), changed].map(|service| service.encode(Some(7)));
+            tidings_proto::signed::health::is_same_service(&old, &new)
         };
 
         assert!(is_only_health(|web| web.checks[1].health = Health::Passing));
@@ -393,6 +439,7 @@ mod tests {
         assert!(!is_only_health(|web| web.checks[0].definition = "{}".into()));
         assert!(!is_only_health(|web| web.checks.push(Check::new("maintenance"))));
         assert!(!is_only_health(|web| web.kind.clear()));
+        assert!(!is_only_health(|web| web.ports[0].port = 9091));
     }
 
     fn web() -> Service {
@@ -406,12 +453,13 @@ mod tests {
         web.checks[1].output = "93 % used".into();
         (web.kind, web.enable_tag_override) = ("connect-proxy".into(), true);
         web.proxy = r#"{"DestinationServiceName":"db"}"#.into();
+        web.ports = vec![NamedPort { is_default: true, ..NamedPort::new("grpc", 9090) }];
         web
     }
 
     #[test]
     fn a_record_survives_its_encoding_and_later_fields_are_ignored() {
-        let mut bytes = web().encode();
+        let mut bytes = web().encode(Some(7));
         assert_eq!(Service::decode("web-1", &bytes).unwrap(), web());
         bytes.extend_from_slice(b"a field of a later version");
         assert_eq!(Service::decode("web-1", &bytes).unwrap(), web());
@@ -421,11 +469,19 @@ mod tests {
     fn the_fields_of_a_mesh_follow_a_record_of_the_first_format() {
         let mut service = Service::new("a", 1).check("c");
         let first = b"\x01a\0\0\x01\0\0\x01\x01\x01\x0a\x02\x01c\x01c\0\x03ttl";
-        assert_eq!(service.encode(), first);
+        assert_eq!(service.encode(None), first);
         assert_eq!(Service::decode("a", first).unwrap(), service);
         service.connect = "{}".into();
-        assert!(service.encode().starts_with(first));
-        assert_eq!(Service::decode("a", &service.encode()).unwrap(), service);
+        assert!(service.encode(None).starts_with(first));
+        assert_eq!(Service::decode("a", &service.encode(None)).unwrap(), service);
+    }
+
+    #[test]
+    fn the_creation_index_and_named_ports_follow_the_fields_of_a_mesh() {
+        let mut service = Service::new("a", 1);
+        service.ports.push(NamedPort::new("p", 9));
+        let earlier = b"\x01a\0\0\x01\0\0\x01\x01\0\0\0\0\0";
+        assert_eq!(service.encode(Some(7)), [&earlier[..], b"\x07\x01\x01p\x09\0"].concat());
     }
 
     #[test]
@@ -441,7 +497,8 @@ mod tests {
         #[test]
         fn random_bytes_cause_no_panic(bytes: Vec<u8>, cut in 0..200usize) {
             let _ = Service::decode("x", &bytes);
-            let whole = web().encode();
+            let whole = web().encode(Some(7));
+            let _ = crate::services::packed::created_in(&bytes);
             let _ = Service::decode("x", &whole[..cut.min(whole.len())]);
         }
     }

@@ -9,7 +9,7 @@ use tidings_proto::wire::codec::{DecodeError, Decoded, Reader, put_addr, put_byt
 use super::external::ExternalNode;
 use super::instance::Host;
 use super::last_known::BehindCut;
-use super::packed::{PackedInstance, PackedListing, PackedService};
+use super::packed::{PackedInstance, PackedListing, PackedService, created_in};
 use super::record::{Check, Service, count, text};
 use super::topics::order_in_any_case;
 
@@ -30,7 +30,8 @@ impl PackedInstance {
         }
     }
 
-    /// Its key and its record. They have no indexes, because those differ between gateways.
+    /// Its key and its record. Of the indexes they have only that of the creation, because the
+    /// others differ between gateways.
     pub(crate) fn ship(&self) -> (Arc<[u8]>, Arc<[u8]>) {
         let Host { alive, avoided, is_unsteady, .. } = *self.host;
         let flags = [(alive, ALIVE), (avoided, AVOIDED), (is_unsteady, UNSTEADY)];
@@ -104,17 +105,21 @@ impl PackedInstance {
         }
         let external = Some(r.bytes(record.len(), "external node")?).filter(|it| !it.is_empty());
         host.external = external.map(ExternalNode::decode).transpose()?.map(Arc::new);
-        let service = Service::decode(service_id, r.bytes(record.len(), "service")?)?;
+        let encoded = r.bytes(record.len(), "service")?;
+        let service = Service::decode(service_id, encoded)?;
+        // A gateway of a release before 0.8 passes on no creation index.
+        let created = created_in(encoded).or(old.map(|old| old.created)).unwrap_or(index);
         let pairs =
             host.external.as_ref().map_or(0, |it| it.meta.len() + it.tagged_addresses.len());
         let bytes = record.len() + (4 + host.tags.len() + host.checks.len() + pairs) * PART_BYTES;
         let (packed, health) = (PackedService::new(&service), service.health().max(host.health()));
         let is_registered_as = |old: &&PackedInstance| {
-            old.host.is_registered_as(&host)
+            old.created == created
+                && old.host.is_registered_as(&host)
                 && old.service.unpack(service_id).without_checks() == service.without_checks()
         };
         let instance = PackedInstance {
-            created: old.map_or(index, |old| old.created),
+            created,
             modified: index,
             registered: old.filter(is_registered_as).map_or(index, |it| it.registered),
             host: Arc::new(host),

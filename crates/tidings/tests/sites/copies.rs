@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tidings::Service;
+use tidings::services::NamedPort;
 use tidings::sites::{Fault, Gateway, Topic};
 use tidings_sweep::sized;
 use tokio::time::{Instant, sleep, timeout};
@@ -33,6 +35,20 @@ async fn a_repeated_lookup_sends_nothing_and_one_change_of_a_hundred_sends_littl
     let bytes = world.bytes_between().await - before;
     println!("one change: {bytes} bytes");
     assert!((1..1000).contains(&bytes), "{bytes} bytes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_has_the_named_ports_and_the_creation_index_of_an_instance() {
+    let world = World::of_two(1, |gateway| gateway).await;
+    let mut api = Service::new("api", 80);
+    api.ports.push(NamedPort::new("grpc", 9090));
+    world.node("w4").services().register(api.clone()).await.unwrap();
+    sleep(seconds(5)).await;
+
+    let mut watch = world.node("e3").discover("api").in_site("west").watch();
+    let copied = watch.next().await.unwrap().unwrap().remove(0);
+    let original = world.node("w4").discover("api").instances().remove(0);
+    assert_eq!((&*copied.service, copied.created), (&api, original.created));
 }
 
 #[tokio::test(start_paused = true)]

@@ -44,7 +44,8 @@ const SERVICE: &str = "ID Kind Tags:list Address Port:number SocketPath Meta:map
     TaggedAddresses:map TaggedAddresses.*:map TaggedAddresses.*.Address \
     TaggedAddresses.*.Port:number Weights.Passing:number Weights.Warning:number \
     EnableTagOverride:switch Connect:map Connect.Native:switch Connect.**:any Locality:map \
-    Locality.Region Locality.Zone Proxy:map";
+    Locality.Region Locality.Zone Proxy:map Ports:list Ports.Name Ports.Port:number \
+    Ports.Default:switch";
 const PROXY: &str = "DestinationServiceName DestinationServiceID LocalServiceAddress \
     LocalServicePort:number LocalServiceSocketPath Mode MeshGateway.Mode \
     TransparentProxy.OutboundListenerPort:number TransparentProxy.DialedDirectly:switch \

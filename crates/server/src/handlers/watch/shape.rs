@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use self::Field::{Nested, NodeMeta, NullIfEmpty, Optional, Or, Plain};
+use self::Field::{Nested, NestedIfAny, NodeMeta, NullIfEmpty, Optional, Or, Plain};
 use crate::config::watch::Kind;
 
 /// One line of JSON. `answer` is null if no key was found.
@@ -36,6 +36,8 @@ enum Field {
     /// This JSON stands for a missing value.
     Or(&'static str),
     Nested(Layout),
+    /// The same, but left out if it is missing.
+    NestedIfAny(Layout),
 }
 
 fn written(value: &Value, layout: Layout) -> String {
@@ -43,11 +45,11 @@ fn written(value: &Value, layout: Layout) -> String {
         let (lacks_id, value) = (value["ID"] == "", &value[name]);
         let is_empty = value.is_null() || value.as_object().is_some_and(|it| it.is_empty());
         let json = match how {
-            Optional if is_empty => return None,
+            Optional | NestedIfAny(_) if is_empty => return None,
             NullIfEmpty if is_empty => "null".to_owned(),
             NodeMeta if is_empty && lacks_id => "null".to_owned(),
             Or(missing) if value.is_null() => (*missing).to_owned(),
-            Nested(layout) => written(value, layout),
+            Nested(layout) | NestedIfAny(layout) => written(value, layout),
             _ => value.to_string(),
         };
         Some(format!("\"{name}\":{json}"))
@@ -81,7 +83,9 @@ const SERVICE: Layout = &[
     ("Kind", Optional),
     ("ID Service Tags", Plain),
     ("Meta", NullIfEmpty),
-    ("Port Address", Plain),
+    ("Port", Plain),
+    ("Ports", NestedIfAny(&[("Name Port Default", Plain)])),
+    ("Address", Plain),
     ("TaggedAddresses", Optional),
     ("Weights EnableTagOverride CreateIndex ModifyIndex", Plain),
     ("Proxy", Nested(PROXY)),

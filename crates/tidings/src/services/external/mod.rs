@@ -20,6 +20,7 @@ use self::format::{Part, encode_check, prefix};
 pub(super) use self::queries::QueryChanges;
 pub use self::queries::StoredQueries;
 pub(super) use self::reader::Externals;
+use super::creation;
 use super::record::{CHECKS_MAX, Check, ID_BYTES_MAX, NAME_BYTES_MAX, RECORD_BYTES_MAX, Service};
 use crate::driver::Handle;
 use crate::errors::Error;
@@ -122,8 +123,14 @@ impl Registration {
         self.service.iter().try_for_each(Service::check_limits)
     }
 
-    /// The deletes of leftovers, and the writes of the registration.
-    fn plan(&self, view: &View<'_>, externals: &Externals) -> Result<(Writes, Writes), Error> {
+    /// The deletes of leftovers, and the writes of the registration. A new service gets the creation
+    /// index `fresh`.
+    fn plan(
+        &self,
+        view: &View<'_>,
+        externals: &Externals,
+        fresh: u64,
+    ) -> Result<(Writes, Writes), Error> {
         let name = &self.node.name;
         let known = view.entry(EXTERNAL_KEYSPACE, &Part::Node.key(name));
         let exists = known.as_ref().is_some_and(|entry| entry.value.is_some());
@@ -141,7 +148,12 @@ impl Registration {
             older.map(|entry| (entry.key.to_vec(), None)).collect()
         });
         if let Some(service) = &self.service {
-            writes.insert(Part::Service(&service.id).key(name), Some(service.encode()));
+            let key = Part::Service(&service.id).key(name);
+            let old =
+                view.entry(EXTERNAL_KEYSPACE, &key).filter(|old| exists && old.value.is_some());
+            let shown = externals.service(name, &service.id);
+            let created = old.map_or(fresh, |old| creation::of_entry(&old, shown));
+            writes.insert(key, Some(service.encode(Some(created))));
         }
         for (service, check) in &self.checks {
             let key = Part::Service(service).key(name);
@@ -179,8 +191,9 @@ impl ExternalServices {
     pub async fn register(&self, registration: Registration) -> Result<(), Error> {
         registration.check_limits()?;
         self.refuse_member(&registration.node.name)?;
+        let fresh = super::next_created(self.node.shared());
         let (leftovers, writes) =
-            self.read(move |view, externals| registration.plan(view, externals)).await??;
+            self.read(move |view, externals| registration.plan(view, externals, fresh)).await??;
         self.write(leftovers).await?;
         self.write(writes).await
     }

@@ -4,11 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tidings_proto::node::EntryView;
 use tidings_proto::{NodeId, View};
 
 use super::format::{ExternalNode, Part, identity, split_check};
 use super::{EXTERNAL_KEYSPACE, queries};
 use crate::services::catalog::{Catalog, Update};
+use crate::services::creation;
 use crate::services::packed::PackedService;
 use crate::services::record::{Check, Service};
 
@@ -62,6 +64,11 @@ impl Externals {
         self.nodes.get(&node.to_lowercase())?.service_of.get(check).map(String::as_str)
     }
 
+    /// Without its checks.
+    pub(super) fn service(&self, node: &str, id: &str) -> Option<&PackedService> {
+        self.nodes.get(&node.to_lowercase())?.services.get(id)
+    }
+
     /// The keys of the checks of a service or, with an empty id, of the node.
     pub(super) fn check_keys(&self, view: &View<'_>, node: &str, service: &str) -> Vec<Vec<u8>> {
         let stored = self.nodes.get(&node.to_lowercase());
@@ -86,15 +93,15 @@ impl Externals {
         let keys = std::mem::take(&mut self.changed);
         let mut changed: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
         for key in &keys {
-            let value = view.entry(EXTERNAL_KEYSPACE, key).and_then(|entry| entry.value);
+            let entry = view.entry(EXTERNAL_KEYSPACE, key);
             if let Some(id) = queries::id_in(key) {
-                update.put_query(id, value);
+                update.put_query(id, entry.and_then(|entry| entry.value));
                 continue;
             }
             let Some((name, part)) = Part::parse(key) else { continue };
             let stored = self.nodes.entry(name.to_owned()).or_default();
             let services = changed.entry(name).or_default();
-            stored.put(name, part, value.as_deref(), services);
+            stored.put(name, part, entry.as_ref(), services);
         }
         for (name, services) in changed {
             let stored = &self.nodes[name];
@@ -112,9 +119,10 @@ impl Stored {
         &mut self,
         name: &str,
         part: Part<'_>,
-        value: Option<&[u8]>,
+        entry: Option<&EntryView>,
         services: &mut BTreeSet<String>,
     ) {
+        let value = entry.and_then(|entry| entry.value.as_deref());
         match part {
             Part::Node => {
                 let node = value.and_then(|value| ExternalNode::decode(value).ok());
@@ -127,7 +135,10 @@ impl Stored {
             Part::Service(id) => {
                 match value.and_then(|value| Service::decode(id, value).ok()) {
                     Some(service) => {
-                        self.services.insert(id.to_owned(), PackedService::new(&service))
+                        let known = self.services.get(id);
+                        let created = entry.map(|entry| creation::of_entry(entry, known));
+                        let packed = PackedService::sharing(&service, created, None);
+                        self.services.insert(id.to_owned(), packed)
                     }
                     None => self.services.remove(id),
                 };
@@ -153,9 +164,16 @@ impl Stored {
         update.put_record(owner, "", is_there.then(|| Service::of_node(self.checks_of(""))), None);
         update.put_host(owner, self.node.as_ref().map(ExternalNode::host));
         for id in services.iter().filter(|id| !id.is_empty()) {
-            let service = self.services.get(id).filter(|_| is_there);
-            let record = service.map(|it| Service { checks: self.checks_of(id), ..it.unpack(id) });
-            update.put_record(owner, id, record, None);
+            let Some(stored) = self.services.get(id).filter(|_| is_there) else {
+                update.put_record(owner, id, None, None);
+                continue;
+            };
+            let service = Service { checks: self.checks_of(id), ..stored.unpack(id) };
+            update.put_external(
+                owner,
+                id,
+                PackedService::sharing(&service, stored.created(), None),
+            );
         }
     }
 
