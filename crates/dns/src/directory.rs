@@ -1,8 +1,7 @@
 //! Looks up services, nodes and addresses in the catalog and the member table.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
 use ipnet::IpNet;
 use tidings::services::lookup::{Chosen, CutOff, Freshness, choose, fitness};
@@ -22,7 +21,6 @@ pub(super) struct Directory {
     pub(super) catalog: Arc<Catalog>,
     /// The worst health of an instance that is found.
     health_max: Health,
-    distances: Mutex<Distances>,
 }
 
 /// A member or an external node.
@@ -34,12 +32,6 @@ pub(super) struct Machine {
 /// Whose an address is: a name, and `node` or `service`.
 pub(super) type Owner = (String, &'static str);
 
-/// Round trips from this node, kept for a while so that most queries need not wait for its task.
-struct Distances {
-    since: Instant,
-    known: HashMap<NodeId, Duration>,
-}
-
 impl Directory {
     pub(super) fn new(node: Node, only_passing: bool) -> Directory {
         Directory {
@@ -49,7 +41,6 @@ impl Directory {
             node,
             acl: None,
             health_max: if only_passing { Health::Passing } else { Health::Warning },
-            distances: Mutex::new(Distances { since: Instant::now(), known: HashMap::new() }),
         }
     }
 
@@ -63,37 +54,19 @@ impl Directory {
         self.acl.as_ref().map_or_else(|| self.rights(), |acl| acl.dns_in(site))
     }
 
-    /// The nodes of these instances that are not among the nearest. They all count as equally far.
-    pub(super) async fn far_hosts(
-        &self,
-        instances: &[Arc<PackedInstance>],
-    ) -> HashMap<NodeId, Duration> {
-        if instances.windows(2).all(|pair| pair[0].host.id == pair[1].host.id) {
-            return HashMap::new();
-        }
-
-        self.measure(instances).await;
-        let known = &locked(&self.distances).known;
-        let measured =
-            instances.iter().filter_map(|instance| known.get_key_value(&instance.host.id));
-        let nearest = measured.clone().map(|(_, distance)| *distance).min().unwrap_or_default();
-
-        let far =
-            measured.filter(|(_, distance)| **distance > nearest.saturating_add(EQUALLY_NEAR));
-        far.map(|(id, _)| (*id, Duration::MAX)).collect()
-    }
-
     /// Decides among the instances of a listing.
     pub(super) fn choose(
         &self,
         listing: &PackedListing,
         tag: Option<&str>,
+        port: Option<&str>,
         rights: &Rights,
     ) -> Result<Chosen, CutOff> {
         let has_tag =
             |i: &PackedInstance| tag.is_none_or(|tag| i.service.tags().any(|t| same(t, tag)));
         let mut instances = listing.instances.clone();
         instances.retain(|i| has_tag(i) && sees(rights, i.service.name(), &i.host.name));
+        instances.retain(|instance| port_of(instance, port).is_some());
 
         let freshness = if tag.is_some() { Freshness::Required } else { Freshness::Preferred };
         choose(instances, freshness, |instance| fitness(instance.health, self.health_max))
@@ -206,33 +179,7 @@ impl Directory {
         let host = self.catalog.external_host_at(network.network()..=network.broadcast(), fits)?;
         Some(host.name.clone())
     }
-
-    /// Learns the distances of the members among these hosts. External nodes have none.
-    async fn measure(&self, instances: &[Arc<PackedInstance>]) {
-        let missing: HashSet<NodeId> = {
-            let mut distances = locked(&self.distances);
-            if distances.since.elapsed() > DISTANCES_KEPT {
-                *distances = Distances { since: Instant::now(), known: HashMap::new() };
-            }
-            let members = instances.iter().filter(|i| i.host.external.is_none()).map(|i| i.host.id);
-            members.filter(|id| !distances.known.contains_key(id)).collect()
-        };
-        if missing.is_empty() {
-            return;
-        }
-        let me = self.node.id();
-        let found = self.node.query(move |view, _| {
-            let far = |id| view.rtt(me, id).map_or(Duration::MAX, |rtt| rtt.estimate);
-            missing.into_iter().map(|id| (id, far(id))).collect::<Vec<_>>()
-        });
-        let found = found.await.unwrap_or_default(); // the node has stopped
-        locked(&self.distances).known.extend(found);
-    }
 }
-
-/// Instances whose round trip is at most this much longer than the shortest are equally near.
-const EQUALLY_NEAR: Duration = Duration::from_millis(2);
-const DISTANCES_KEPT: Duration = Duration::from_secs(1);
 
 /// The nodes of another site that may have namesakes, which only that site knows.
 pub(super) fn doubtful_hosts(instances: &[Arc<PackedInstance>]) -> HashSet<NodeId> {
@@ -242,6 +189,12 @@ pub(super) fn doubtful_hosts(instances: &[Arc<PackedInstance>]) -> HashSet<NodeI
 /// Whether its name can lead to another node. That of a member in lower case never does.
 fn is_doubtful(host: &&Host) -> bool {
     host.external.is_some() || host.name.contains(char::is_uppercase)
+}
+
+/// The port with this name, or without a name the usual one.
+pub(super) fn port_of(instance: &PackedInstance, name: Option<&str>) -> Option<u16> {
+    let Some(name) = name else { return Some(instance.service.endpoint().port) };
+    instance.service.ports().find(|(own, _)| same(own, name)).map(|(_, port)| port)
 }
 
 pub(super) fn sees(rights: &Rights, service: &str, node: &str) -> bool {
@@ -260,10 +213,6 @@ fn same(name: &str, asked: &str) -> bool {
 fn uuid(text: &str) -> Option<u128> {
     let has_form = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
     has_form.then(|| u128::from_str_radix(&text.replace('-', ""), 16).ok())?
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

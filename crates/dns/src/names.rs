@@ -45,15 +45,24 @@ impl Domain {
         if labels.is_empty() {
             return Some(Subject::Domain);
         }
-        let datacenter = self.datacenter.as_str();
-        let endings: [&[&str]; 3] = [&[], &[datacenter], &[datacenter, "dc"]];
-        let local = endings.iter().find_map(|end| without_datacenter(labels.strip_suffix(*end)?));
+        let local = self.before_datacenter(&labels).find_map(without_datacenter);
         local.or_else(|| match labels[..] {
             ["dc"] => Some(Subject::Branch),
             // An address is the same in every datacenter.
             [label, "addr", _] | [label, "addr", _, "dc"] => {
                 address_of(label).map(Subject::Address)
             }
+            _ => None,
+        })
+    }
+
+    /// The port that the name of a service asks for: `grpc` in `web.service.grpc.port.consul.`
+    pub(super) fn port(&self, name: &Name) -> Option<String> {
+        let texts = self.labels(name)?;
+        let labels: Vec<&str> = texts.iter().map(String::as_str).collect();
+
+        self.before_datacenter(&labels).find_map(|own| match own {
+            [.., "service", port, "port"] => Some((*port).to_owned()),
             _ => None,
         })
     }
@@ -88,6 +97,22 @@ impl Domain {
 
     pub(super) fn site(&self) -> &str {
         &self.datacenter
+    }
+
+    /// The labels as they are, and without each spelling of the datacenter that they end with.
+    fn before_datacenter<'a>(
+        &self,
+        labels: &'a [&'a str],
+    ) -> impl Iterator<Item = &'a [&'a str]> + use<'a> {
+        let own = match labels {
+            [before @ .., site] if *site == self.datacenter => Some(before),
+            _ => None,
+        };
+        let marked = match labels {
+            [before @ .., site, "dc"] if *site == self.datacenter => Some(before),
+            _ => None,
+        };
+        [Some(labels), own, marked].into_iter().flatten()
     }
 
     /// Those before the domain, in lower case.
@@ -132,7 +157,11 @@ pub fn host_name(text: &str) -> Option<Name> {
 
 fn without_datacenter(labels: &[&str]) -> Option<Subject> {
     match *labels {
-        [] | ["service" | "node" | "addr" | "query"] => Some(Subject::Branch),
+        [] | ["service" | "node" | "addr" | "query" | "port"] | [_, "port"] => {
+            Some(Subject::Branch)
+        }
+        // See `Domain::port`.
+        [.., "service", _, "port"] => without_datacenter(&labels[..labels.len() - 2]),
         [name, "_tcp", "query"] if let Some(name) = underscored(name) => Some(Subject::Query(name)),
         [service, tag] | [service, tag, "service"]
             if let (Some(service), Some(tag)) = (underscored(service), underscored(tag)) =>
@@ -202,6 +231,12 @@ mod tests {
             ("node.dc1.dc.consul", Some(Subject::Branch)),
             ("dc1.consul", Some(Subject::Branch)),
             ("dc.consul", Some(Subject::Branch)),
+            ("v1.web.service.grpc.port.dc1.dc.consul", service("v1.web")),
+            ("_web._tcp.service.grpc.port.consul", protocol(None)),
+            ("service.grpc.port.consul", Some(Subject::Branch)),
+            ("grpc.port.dc1.consul", Some(Subject::Branch)),
+            ("port.consul", Some(Subject::Branch)),
+            ("n1.node.grpc.port.consul", None),
             ("web.service.dc2.consul", None),
             ("web.consul", None),
             ("+a000001.addr.consul", None),

@@ -12,6 +12,7 @@ use tidings::NodeId;
 use tidings::services::{Endpoint, Health, Host, PackedInstance};
 
 use super::addresses::{Address, Addresses};
+use super::directory::port_of;
 use super::key::Key;
 use super::names::Domain;
 use super::offer::{Item, Offer};
@@ -36,10 +37,12 @@ pub(super) struct Found {
 /// The instances for which a name stands.
 pub(super) struct Instances {
     pub(super) all: Vec<Arc<PackedInstance>>,
-    /// Nodes that are missing here come first.
+    /// Only a prepared query with `Near` has these. Nodes that are missing here come first.
     pub(super) distances: HashMap<NodeId, Duration>,
     /// The names of these nodes are not used as targets.
     pub(super) ambiguous: HashSet<NodeId>,
+    /// The name of the port that SRV records give, unless they give the usual one.
+    pub(super) port: Option<String>,
 }
 
 impl Instances {
@@ -142,7 +145,8 @@ impl Question<'_> {
     fn locations(&self, instances: &Instances) -> Vec<Item> {
         let mut known = HashSet::new();
         let locate = |instance: &Arc<PackedInstance>| {
-            let service @ Endpoint { port, weights, .. } = instance.service.endpoint();
+            let service @ Endpoint { weights, .. } = instance.service.endpoint();
+            let port = port_of(instance, instances.port.as_deref())?;
             let (target, addresses) =
                 self.target(&instance.host, &service, &instances.ambiguous)?;
             let is_passing = instance.health == Health::Passing;

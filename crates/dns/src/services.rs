@@ -41,7 +41,7 @@ impl Services {
     }
 
     /// The records of the healthy instances, if there are any.
-    pub(super) async fn offer(
+    pub(super) fn offer(
         &self,
         asked: Question<'_>,
         service: &str,
@@ -55,7 +55,8 @@ impl Services {
             return Ok(Some(offer));
         }
 
-        let chosen = self.directory.choose(listing, tag, rights)?;
+        let port = asked.domain.port(asked.name);
+        let chosen = self.directory.choose(listing, tag, port.as_deref(), rights)?;
         let mut all = chosen.offered();
         if all.is_empty() {
             return Ok(None);
@@ -65,12 +66,11 @@ impl Services {
             all = held_back;
         }
 
-        let instances = if self.is_own(asked.domain.site()) {
-            let distances = Box::pin(self.directory.far_hosts(&all)).await;
-            Instances { distances, ambiguous: self.directory.ambiguous_hosts(&all), all }
-        } else {
-            Instances { distances: HashMap::new(), ambiguous: doubtful_hosts(&all), all }
+        let ambiguous = match self.is_own(asked.domain.site()) {
+            true => self.directory.ambiguous_hosts(&all),
+            false => doubtful_hosts(&all),
         };
+        let instances = Instances { all, distances: HashMap::new(), ambiguous, port };
         let offer = asked.offer(instances, self.ttl_of(service), self.seed);
         Ok(Some(self.offers.keep(topic, basis, Arc::new(offer))))
     }
@@ -136,7 +136,7 @@ impl Services {
         };
 
         let there = Question { domain: &question.domain.in_site(&site), ..question };
-        let instances = Instances { all: all.to_vec(), distances, ambiguous };
+        let instances = Instances { all: all.to_vec(), distances, ambiguous, port: None };
         let offer = Arc::new(there.offer(instances, ttl, self.seed));
         if !all.iter().any(|instance| may_name_a_query(instance)) {
             self.offers.keep(shared, basis.clone(), Arc::clone(&offer));

@@ -96,7 +96,7 @@ impl Abroad {
         }
     }
 
-    pub(super) async fn find(&self, services: &Services, question: Question<'_>) -> Finding {
+    pub(super) fn find(&self, services: &Services, question: Question<'_>) -> Finding {
         for (reading, copy) in &self.readings {
             let held = copy.as_ref().map(CopyReader::now).map_err(SiteError::clone);
             let listing = match held.and_then(|it| Ok(Arc::clone(it.usable(true)?.listing()))) {
@@ -117,7 +117,7 @@ impl Abroad {
                 Reading::Service { name, tag } => {
                     let offer =
                         services.offer(question, name, tag.as_deref(), &listing, &self.rights);
-                    match offer.await {
+                    match offer {
                         Ok(Some(offer)) => return Finding::Instances(offer),
                         Ok(None) => {}
                         Err(_) => return Finding::Outage,

@@ -113,19 +113,19 @@ impl Zone {
     pub(super) async fn answer_abroad(&self, asked: &Query, abroad: &Abroad) -> Answer {
         let question =
             Question { name: &asked.name, domain: &abroad.domain, kind: asked.query_type };
-        match self.find_abroad(question, abroad).await {
+        match self.find_abroad(question, abroad) {
             Ok(found) => self.conclude(found, question, Some(&abroad.domain)).await,
             Err(code) => Answer::error(code),
         }
     }
 
     #[cfg(feature = "sites")]
-    async fn find_abroad(
+    fn find_abroad(
         &self,
         question: Question<'_>,
         abroad: &Abroad,
     ) -> Result<Option<Found>, ResponseCode> {
-        Ok(match abroad.find(&self.services, question).await {
+        Ok(match abroad.find(&self.services, question) {
             Finding::Outage => return Err(ResponseCode::ServFail),
             Finding::Nothing => None,
             Finding::Branch => Some(Found::default()),
@@ -240,7 +240,7 @@ impl Zone {
             }
 
             let question = Question { domain: &abroad.domain, ..question };
-            return Box::pin(self.find_abroad(question, &abroad)).await.map_err(|_| End::Failure);
+            return self.find_abroad(question, &abroad).map_err(|_| End::Failure);
         }
         self.find(question).await.map_err(|CutOff| End::Failure)
     }
@@ -276,11 +276,11 @@ impl Zone {
                 return Ok(Some(question.found([address(ip)], self.settings.node_ttl)));
             }
             Subject::Protocol { service, tag } => {
-                return self.service(question, &service, tag.as_deref()).await;
+                return self.service(question, &service, tag.as_deref());
             }
             Subject::Service(labels) => {
                 for (tag, service) in readings(&labels) {
-                    if let Some(found) = self.service(question, service, tag).await? {
+                    if let Some(found) = self.service(question, service, tag)? {
                         return Ok(Some(found));
                     }
                 }
@@ -329,7 +329,7 @@ impl Zone {
         Some(RData::SOA(SOA::new(name("ns")?, name("hostmaster")?, 1, 3600, 600, 86_400, ttl)))
     }
 
-    async fn service(
+    fn service(
         &self,
         asked: Question<'_>,
         name: &str,
@@ -337,9 +337,12 @@ impl Zone {
     ) -> Result<Option<Found>, CutOff> {
         let listing = self.services.directory.catalog.packed(name);
         let rights = self.services.directory.rights();
-        Ok(match self.services.offer(asked, name, tag, &listing, &rights).await? {
+        Ok(match self.services.offer(asked, name, tag, &listing, &rights)? {
             Some(offer) => Some(asked.offered(offer)),
-            None if name == "consul" && tag.is_none() => {
+            None if name == "consul"
+                && tag.is_none()
+                && asked.domain.port(asked.name).is_none() =>
+            {
                 self.this_agent(asked, self.services.ttl_of(name))
             }
             None => None,

@@ -1,10 +1,13 @@
-//! Which instances DNS gives while hosts are silent, and under the names of a template.
+//! Which instances DNS gives, and in which order: while hosts are silent or far away, and under the
+//! names of a template or a port.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_proto::op::{Message, Query, ResponseCode};
+use hickory_proto::rr::RData;
 use hickory_proto::rr::RecordType::{self, A, AAAA};
+use tidings::services::NamedPort;
 use tidings::services::last_known::CutPolicy;
 use tidings::testing::Network;
 use tidings::{Node, Service};
@@ -99,6 +102,48 @@ async fn the_names_of_a_template_share_their_records_unless_one_of_them_is_an_ad
     assert_eq!(offer("own".to_owned()).await.aliases.len(), 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn far_instances_come_first_as_often_as_a_near_one_unless_a_query_asks_for_the_nearest() {
+    let (network, nodes, dns) = cluster().await;
+    network.set_delay(Duration::from_millis(10)..=Duration::from_millis(10));
+    for (node, port) in nodes.iter().zip(1..=3) {
+        node.services().register(Service::new("api", port)).await.unwrap();
+    }
+    sleep(STEP * 600).await;
+
+    let mut firsts = [0; 3];
+    for _ in 0..300 {
+        firsts[usize::from(ports(&dns, "api.service").await.unwrap()[0]) - 1] += 1;
+        assert_eq!(ports(&dns, "near.query").await.unwrap()[0], 1);
+    }
+    // The mean is 100, and the standard deviation 8.
+    assert!(firsts.iter().all(|count| *count > 40), "{firsts:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_name_of_a_port_finds_the_instances_that_have_it() {
+    let (_network, nodes, dns) = cluster().await;
+    let named = vec![NamedPort::new("http", 8080), NamedPort::new("gRPC", 9090)];
+    let with_ports = Service { ports: named, ..Service::new("api", 8080).tag("v1") };
+    nodes[1].services().register(with_ports).await.unwrap();
+    nodes[2].services().register(Service::new("api", 8080)).await.unwrap();
+    sleep(STEP * 10).await;
+
+    for (name, expected) in [
+        ("api.service", Ok(vec![8080, 8080])),
+        ("api.service.grpc.port", Ok(vec![9090])),
+        ("api.service.HTTP.port.dc1", Ok(vec![8080])),
+        ("v1.api.service.grpc.port.dc1.dc", Ok(vec![9090])),
+        ("_api._tcp.service.grpc.port", Ok(vec![9090])),
+        ("service.grpc.port", Ok(vec![])),
+        ("api.service.other.port", Err(ResponseCode::NXDomain)),
+        ("consul.service.grpc.port", Err(ResponseCode::NXDomain)),
+    ] {
+        assert_eq!(ports(&dns, name).await, expected, "{name}");
+    }
+    assert_eq!(count(&dns, "api.service.grpc.port", A).await, Ok(1));
+}
+
 /// `a` answers. `b` has the primary of `db`, and `c` a replica with IPv6.
 async fn cluster() -> (Network, Vec<Node>, Responder) {
     let network = Network::seeded(1);
@@ -121,6 +166,7 @@ async fn cluster() -> (Network, Vec<Node>, Responder) {
     let zone = Zone::new(nodes[0].clone(), "dc1", DnsAnswers::default()).unwrap();
     for query in [
         r#"{"Name": "any", "Service": {"Service": "db"}}"#,
+        r#"{"Name": "near", "Service": {"Service": "api", "Near": "_agent"}}"#,
         r#"{"Name": "leader", "Service": {"Service": "db", "Tags": ["primary"]}}"#,
     ] {
         let query = Definition::parse(query.as_bytes()).unwrap();
@@ -132,6 +178,23 @@ async fn cluster() -> (Network, Vec<Node>, Responder) {
 
 /// The number of records in the answer.
 async fn count(dns: &Responder, name: &str, kind: RecordType) -> Result<usize, ResponseCode> {
+    answers(dns, name, kind).await.map(|records| records.len())
+}
+
+/// Those of the SRV records, in their order.
+async fn ports(dns: &Responder, name: &str) -> Result<Vec<u16>, ResponseCode> {
+    let port = |data| match data {
+        RData::SRV(srv) => srv.port,
+        other => panic!("{name} has the record {other:?}"),
+    };
+    Ok(answers(dns, name, RecordType::SRV).await?.into_iter().map(port).collect())
+}
+
+async fn answers(
+    dns: &Responder,
+    name: &str,
+    kind: RecordType,
+) -> Result<Vec<RData>, ResponseCode> {
     let mut query = Message::query();
     query.add_query(Query::query(format!("{name}.consul.").parse().unwrap(), kind));
     let outcome =
@@ -140,7 +203,7 @@ async fn count(dns: &Responder, name: &str, kind: RecordType) -> Result<usize, R
 
     let reply = Message::from_vec(&reply).unwrap();
     match reply.metadata.response_code {
-        ResponseCode::NoError => Ok(reply.answers.len()),
+        ResponseCode::NoError => Ok(reply.answers.into_iter().map(|record| record.data).collect()),
         code => Err(code),
     }
 }
