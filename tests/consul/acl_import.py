@@ -3,7 +3,9 @@
 import json
 import os
 import subprocess
+import threading
 import uuid
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -86,6 +88,33 @@ def links(*names: str) -> list[dict[str, str]]:
     return [{"Name": name} for name in names]
 
 
+def import_templated_policies(agent: Agent) -> None:
+    """Consul 1.7.3 has none, so a stand-in gives the answers of a current one."""
+    template = {"TemplateName": "builtin/service", "TemplateVariables": {"name": "web"}}
+    accessor, secret = str(uuid.uuid4()), str(uuid.uuid4())
+    token = {"AccessorID": accessor, "SecretID": secret, "Description": "", "Local": False}
+    token["TemplatedPolicies"] = [{"TemplateID": ANONYMOUS[:-1] + "3", **template}]
+    known = {"catalog/datacenters": ["dc1"], "acl/tokens": [token], f"acl/token/{accessor}": token}
+
+    class StandIn(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(json.dumps(known.get(self.path.removeprefix("/v1/"), [])).encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), StandIn) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        for counts in ["1 created, 0 updated, 0 unchanged", "0 created, 0 updated, 1 unchanged"]:
+            printed = agent.run(f"acl import --from http://127.0.0.1:{server.server_port}")
+            require(f"tokens: {counts}" in printed, f"expected {counts}: {printed}")
+        server.shutdown()
+
+    found = answers(agent.http, secret)
+    require(found == [403, 403, 403, 200, 403], f"the token with a template gets {found}")
+    printed = agent.run(f"acl token read {accessor}")
+    require("template builtin/service web" in printed, printed)
+
+
 def main() -> None:
     move = Move()
     ids = {it: move.change("PUT", "policy", Name=it, Rules=POLICIES[it])["ID"] for it in POLICIES}
@@ -132,6 +161,7 @@ def main() -> None:
     move.run(1, f"not imported: token {web['AccessorID']}")
     move.target = move.source
     move.run(1, "expected an agent of Tidings")
+    import_templated_policies(move.agent)
     move.agent.kill()
     move.process.stop()
     print("Imported tokens have the rights that they have in Consul")

@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 use tidings_server::acl::{ANONYMOUS, MANAGEMENT_POLICY};
 use tidings_server::failure::{Failure, print_error};
 
-use super::records::{GRANTS, Kind, datacenters, items, read_list, read_record, text, warning_of};
+use super::records::{
+    GRANTS, Kind, datacenters, items, read_list, read_record, text, variable, warning_of,
+};
 use crate::client::{Answer, Client};
 use crate::progress::Progress;
 use crate::{counted, plain, print_line, warn};
@@ -187,6 +189,13 @@ fn meaning(record: &Value) -> BTreeMap<&str, Value> {
             ("CreateIndex" | "ModifyIndex" | "CreateTime" | "Hash" | "SecretID", _) => continue,
             ("ExpirationTime", Value::String(time)) => {
                 json!(time.parse().map(jiff::Timestamp::as_millisecond).ok())
+            }
+            // Consul may add the ID of each template.
+            ("TemplatedPolicies", Value::Array(list)) => {
+                let parts = |policy: &Value| {
+                    json!([text(policy, "TemplateName"), variable(policy), datacenters(policy)])
+                };
+                list.iter().map(parts).collect()
             }
             (_, Value::Array(list)) => {
                 let mut list: Vec<_> =

@@ -20,11 +20,12 @@ pub(super) enum Kind {
 }
 
 /// The lists in tokens and roles, each with the field that names its items.
-pub(super) const GRANTS: [(&str, &str); 4] = [
+pub(super) const GRANTS: [(&str, &str); 5] = [
     ("Policies", "Name"),
     ("Roles", "Name"),
     ("ServiceIdentities", "ServiceName"),
     ("NodeIdentities", "NodeName"),
+    ("TemplatedPolicies", "TemplateName"),
 ];
 
 impl Kind {
@@ -137,6 +138,12 @@ pub(super) fn text<'a>(record: &'a Value, field: &str) -> &'a str {
 
 pub(super) fn items<'a>(record: &'a Value, field: &str) -> &'a [Value] {
     record[field].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The only variable of a templated policy, or else nothing.
+pub(super) fn variable(item: &Value) -> &str {
+    let variables = &item["TemplateVariables"];
+    variables["name"].as_str().unwrap_or_else(|| text(variables, "Name"))
 }
 
 /// The datacenters to which a policy or an identity is limited.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::records::{GRANTS, Kind, datacenters, items, text};
+use super::records::{GRANTS, Kind, datacenters, items, text, variable};
 use crate::{plain, table};
 
 pub(super) fn list(kind: Kind, all: &[Value]) -> String {
@@ -49,11 +49,13 @@ fn fields(record: &Value) -> Vec<(&'static str, String)> {
 
 fn grants(record: &Value) -> String {
     let mut shown = Vec::new();
-    for ((list, field), noun) in GRANTS.into_iter().zip(["policy", "role", "service", "node"]) {
+    let nouns = ["policy", "role", "service", "node", "template"];
+    for ((list, field), noun) in GRANTS.into_iter().zip(nouns) {
         for item in items(record, list) {
             let datacenters = datacenters(item).join(",");
             let colon = if datacenters.is_empty() { "" } else { ":" };
-            shown.push(format!("{noun} {}{colon}{datacenters}", text(item, field)));
+            let name = format!("{} {}", text(item, field), variable(item));
+            shown.push(format!("{noun} {}{colon}{datacenters}", name.trim_end()));
         }
     }
     shown.join(", ")

@@ -73,7 +73,9 @@ impl Token {
 
         let mut token = json!({"SecretID": secret, "Description": self.description});
         if let Some(present) = find(agent, &folder.secret(&self.file)?).await? {
-            for field in ["Policies", "Roles", "ServiceIdentities", "NodeIdentities"] {
+            let grants =
+                ["Policies", "Roles", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"];
+            for field in grants {
                 token[field] = present[field].clone();
             }
         } else {

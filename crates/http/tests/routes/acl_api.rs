@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tidings_server::acl::KEYSPACE;
+use tidings_server::acl::Resource::{self, Acl, Key, Node, Query, Service};
+use tidings_server::config::tokens::Token;
 
-use crate::support::{Agent, MANAGEMENT, private_file, sleep};
+use crate::support::{Agent, MANAGEMENT, block_on, private_file, sleep};
 
 const SECRET: &str = "bbbbbbbb-1111-2222-3333-444444444444";
 
@@ -55,7 +58,9 @@ fn a_body_that_could_mean_something_else_changes_nothing_and_no_secret_is_quoted
         ("token", r#"{"SecretID": "<hidden>"}"#, "a random secret"),
         ("token", r#"{"SecretID": 444444444444}"#, "expected a string"),
         ("token", r#""444444444444""#, "expected a JSON object"),
-        ("token", r#"{"TemplatedPolicies": [{"TemplateName": "builtin/dns"}]}"#, "not supported"),
+        ("token", r#"{"TemplatedPolicies": [{"TemplateName": "builtin/api-gateway"}]}"#, "mesh"),
+        ("token", r#"{"TemplatedPolicies": [{"TemplateName": "builtin/node"}]}"#, "`name`"),
+        ("token", r#"{"TemplatedPolicies": [{"TemplateVariables": {"Nam": "a"}}]}"#, "variable"),
         ("token", r#"{"AuthMethod": "kubernetes"}"#, "no login"),
         ("token", r#"{"Namespace": "team"}"#, "default"),
         ("token?ns=team", "{}", "default"),
@@ -93,6 +98,93 @@ fn the_fields_and_parameters_of_later_versions_work() {
         ["policy=", "servicename=web", "servicename=db", "authmethod=a"].map(count),
         [2, 1, 0, 0]
     );
+}
+
+#[test]
+fn each_template_grants_its_rules_and_is_returned_as_sent() {
+    let agent = start();
+    let asked = [
+        (Service, "web"),
+        (Service, "web-sidecar-proxy"),
+        (Service, "db"),
+        (Node, "web"),
+        (Node, "db"),
+        (Resource::Agent, "a"),
+        (Key, "k"),
+        (Query, "q"),
+        (Acl, ""),
+    ];
+    let named =
+        |template| json!({ "TemplateName": template, "TemplateVariables": { "name": "web" } });
+
+    for (policy, expected) in [
+        (named("builtin/service"), "wwrrr----"),
+        (named("builtin/node"), "rrrw-----"),
+        (json!({ "TemplateName": "builtin/dns", "Datacenters": ["dc1"] }), "rrrrr--r-"),
+        (json!({ "TemplateName": "builtin/dns", "Datacenters": ["dc2"] }), "---------"),
+        (json!({ "TemplateName": "builtin/nomad-client", "TemplateVariables": {} }), "wwwrrrr--"),
+        (json!({ "TemplateName": "builtin/nomad-server" }), "wwwrrr--w"),
+    ] {
+        let templates = json!([policy]);
+        let role =
+            put(&agent, "role", &json!({ "Name": expected, "TemplatedPolicies": templates }));
+        assert_eq!(role["TemplatedPolicies"], templates);
+
+        for body in [json!({ "TemplatedPolicies": templates }), json!({ "Roles": [role] })] {
+            let token = put(&agent, "token", &body);
+            let read = agent.get(&format!("/v1/acl/{}", path_of(&token))).json();
+            assert_eq!(read["TemplatedPolicies"], body["TemplatedPolicies"]);
+
+            let secret = Token::of(token["SecretID"].as_str().unwrap().as_bytes());
+            let rights = agent.app().acl.as_ref().unwrap().resolve(Some(secret)).unwrap().rights;
+            let level = |(resource, name): (Resource, &str)| match rights.may_read(resource, name) {
+                true if rights.may_write(resource, name) => 'w',
+                true => 'r',
+                false => '-',
+            };
+            assert_eq!(String::from_iter(asked.map(level)), expected, "{body}");
+        }
+    }
+    let of_web = agent.get("/v1/acl/tokens?servicename=web").json();
+    assert_eq!(of_web.as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn templated_policies_wait_for_the_last_older_agent_and_have_a_version_that_it_refuses() {
+    let agent = start();
+    let older = agent.network().node("older").release_tag("0.7.3".to_owned());
+    let older = block_on(older.join([agent.gossip.clone()]).start()).unwrap();
+    sleep(Duration::from_secs(2));
+    let body = json!({ "TemplatedPolicies": [{ "TemplateName": "builtin/dns" }] });
+
+    let refusal = agent.put("/v1/acl/token", body.to_string().as_bytes());
+    assert!(refusal.status == 400 && refusal.text().contains("older"), "{}", refusal.text());
+
+    block_on(older.leave()).unwrap();
+    sleep(Duration::from_secs(2));
+    for (body, version) in [(body, "v2"), (json!({}), "v1")] {
+        let key = path_of(&put(&agent, "token", &body));
+        let node = agent.app().node.clone();
+        let entry = block_on(node.query(move |view, _| view.entry(KEYSPACE, key.as_bytes())));
+        let stored: Value =
+            serde_json::from_slice(&entry.unwrap().unwrap().value.unwrap()).unwrap();
+        assert!(stored[version].is_object(), "{stored}");
+    }
+}
+
+#[test]
+fn a_missing_record_is_not_found_and_only_an_unknown_secret_is_forbidden() {
+    let agent = start();
+    for path in
+        ["policy/name/absent".to_owned(), format!("policy/{SECRET}"), format!("token/{SECRET}")]
+    {
+        let path = format!("/v1/acl/{path}");
+        for (secret, status) in [(MANAGEMENT, 404), (SECRET, 403)] {
+            let answer = agent.request_as(secret, "GET", &path, b"");
+            assert_eq!((answer.status, &*answer.text()), (status, "ACL not found"), "{path}");
+        }
+    }
+    assert_eq!(agent.put(&format!("/v1/acl/token/{SECRET}/clone"), b"").status, 404);
 }
 
 #[test]

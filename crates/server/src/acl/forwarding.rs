@@ -14,7 +14,7 @@ use tidings_proto::trust::Trust;
 use tokio::time::{sleep, timeout};
 
 use super::changing::{Change, Changed};
-use super::records::{Stored, decode, encode};
+use super::records::{Stored, decode, encode, encode_with};
 use super::requests::Request;
 use super::{Acl, AclError, Caller, KEYSPACE};
 use crate::config::tokens::Token;
@@ -28,6 +28,19 @@ pub(super) enum Forwarded {
     Change { by: Option<Vec<u8>>, change: Change },
     /// A write to the catalog or to prepared queries.
     Request { by: Option<Vec<u8>>, request: Request },
+}
+
+impl Forwarded {
+    fn encode(&self) -> Vec<u8> {
+        let records = match self {
+            Forwarded::Change { change: Change::Put(_, record), .. } => {
+                std::slice::from_ref(&**record)
+            }
+            Forwarded::Change { change: Change::Restore(records), .. } => records,
+            _ => &[],
+        };
+        encode_with(self, records)
+    }
 }
 
 impl Acl {
@@ -136,7 +149,7 @@ impl Acl {
         request: &Forwarded,
         limit: Duration,
     ) -> Option<Result<T, AclError>> {
-        decode(&self.replica.forward(to.id, &encode(request), limit).await.ok()?)
+        decode(&self.replica.forward(to.id, &request.encode(), limit).await.ok()?)
     }
 
     /// Syncs with an administrator until its change has arrived.

@@ -32,6 +32,7 @@ mod rules;
 mod sites;
 mod state;
 mod table;
+mod templates;
 pub mod trials; // for the fuzz target
 mod validating;
 mod writing;
@@ -50,7 +51,7 @@ pub use self::error::AclError;
 pub use self::reading::Health;
 pub use self::records::{
     ANONYMOUS, AclToken, Grants, Kind, Link, MANAGEMENT_POLICY, NodeIdentity, Policy, Role,
-    ServiceIdentity, Stamp, new_id,
+    ServiceIdentity, Stamp, TemplatedPolicy, new_id,
 };
 pub use self::resolving::Caller;
 pub use self::rights::Rights;

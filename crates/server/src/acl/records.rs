@@ -68,6 +68,8 @@ pub struct Grants {
     pub policies: Vec<Link>,
     pub services: Vec<ServiceIdentity>,
     pub nodes: Vec<NodeIdentity>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub templates: Vec<TemplatedPolicy>,
 }
 
 /// A write gives the id, or else the name. Only the id is stored, and a read has both.
@@ -89,6 +91,16 @@ pub struct ServiceIdentity {
 pub struct NodeIdentity {
     pub name: String,
     pub datacenter: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct TemplatedPolicy {
+    /// Such as `builtin/service`.
+    pub template: String,
+    /// Its only variable. `None` if the client has sent no variables.
+    pub name: Option<String>,
+    /// Empty for all.
+    pub datacenters: Vec<String>,
 }
 
 /// The value of one key.
@@ -120,6 +132,9 @@ pub(super) enum Stored {
 #[serde(rename_all = "snake_case")]
 enum Versioned<T> {
     V1(T),
+    /// It has templated policies. Their `read` rules also take `write` away under the default policy
+    /// `allow`, so an agent that skipped them could grant too much.
+    V2(T),
 }
 
 /// A random UUID.
@@ -132,17 +147,38 @@ pub fn new_id() -> Result<String, AclError> {
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(&Versioned::V1(value)).expect("these types have no maps, so JSON holds them")
+    encode_with(value, &[])
+}
+
+/// Encodes a value that contains these records, in the lowest version that holds them.
+pub(super) fn encode_with(value: &impl Serialize, records: &[Stored]) -> Vec<u8> {
+    let versioned = match records.iter().any(Stored::has_templates) {
+        true => Versioned::V2(value),
+        false => Versioned::V1(value),
+    };
+    serde_json::to_vec(&versioned).expect("these types have no maps, so JSON holds them")
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    serde_json::from_slice(bytes).ok().map(|Versioned::V1(value)| value)
+    serde_json::from_slice(bytes).ok().map(|(Versioned::V1(value) | Versioned::V2(value))| value)
 }
 
 impl Stored {
     /// `None` if the value is damaged, has a later version, or belongs to another key.
     pub(super) fn read(key: &[u8], value: &[u8]) -> Option<Stored> {
         decode(value).filter(|stored: &Stored| stored.key().as_bytes() == key)
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        encode_with(self, std::slice::from_ref(self))
+    }
+
+    pub(super) fn has_templates(&self) -> bool {
+        match self {
+            Stored::Role { role } => !role.grants.templates.is_empty(),
+            Stored::Token { token, .. } => !token.grants.templates.is_empty(),
+            Stored::Policy { .. } | Stored::Deleted { .. } => false,
+        }
     }
 
     pub(super) fn subject(&self) -> (Kind, &str) {

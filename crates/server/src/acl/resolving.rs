@@ -8,10 +8,10 @@ use tidings::threads;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::rules::{Level, Rule};
+use super::rules::Rule;
 use super::state::State;
 use super::table::{Merged, Tables};
-use super::{ANONYMOUS, Acl, AclToken, Grants, Kind, Resource, Rights};
+use super::{ANONYMOUS, Acl, AclToken, Grants, Kind, Rights, templates};
 use crate::config::tokens::{Access, Token};
 
 #[derive(Clone, Debug)]
@@ -170,8 +170,7 @@ impl State {
     /// `is_meant` knows the datacenter in which the rights apply.
     pub(super) fn rights_of(&self, token: &AclToken, is_meant: IsMeant<'_>) -> Option<Arc<Rights>> {
         let grants = self.grants_of(token)?;
-        let rules: Vec<Rule> =
-            grants.iter().flat_map(|it| self.rules_of_identities(it, is_meant)).collect();
+        let rules = fixed_rules(&grants, is_meant)?;
 
         let mut tables = self.merged.of(self.policies_in(&grants, is_meant)?);
         tables.extend((!rules.is_empty()).then(|| Arc::new(Tables::of(&rules))));
@@ -216,26 +215,23 @@ impl State {
         }
         Some(policies.into_values().collect())
     }
+}
 
-    fn rules_of_identities(&self, grants: &Grants, is_meant: IsMeant<'_>) -> Vec<Rule> {
-        use Resource::{Node, Service};
-        let mut rules = Vec::new();
-        for service in grants.services.iter().filter(|it| is_in(&it.datacenters, is_meant)) {
-            rules.extend([
-                Rule::exact(Service, &service.name, Level::Write),
-                Rule::exact(Service, &format!("{}-sidecar-proxy", service.name), Level::Write),
-                Rule::all(Service, Level::Read),
-                Rule::all(Node, Level::Read),
-            ]);
+/// Those of identities and templated policies. `None` if a template is unknown.
+fn fixed_rules(all: &[&Grants], is_meant: IsMeant<'_>) -> Option<Vec<Rule>> {
+    let mut rules = Vec::new();
+    for grants in all {
+        for service in grants.services.iter().filter(|own| is_in(&own.datacenters, is_meant)) {
+            rules.extend(templates::of_service(&service.name));
         }
-        for node in grants.nodes.iter().filter(|it| is_meant(&it.datacenter)) {
-            rules.extend([
-                Rule::exact(Node, &node.name, Level::Write),
-                Rule::all(Service, Level::Read),
-            ]);
+        for node in grants.nodes.iter().filter(|own| is_meant(&own.datacenter)) {
+            rules.extend(templates::of_node(&node.name));
         }
-        rules
+        for policy in grants.templates.iter().filter(|own| is_in(&own.datacenters, is_meant)) {
+            rules.extend(policy.rules()?);
+        }
     }
+    Some(rules)
 }
 
 type IsMeant<'a> = &'a dyn Fn(&str) -> bool;

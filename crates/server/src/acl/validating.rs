@@ -3,7 +3,7 @@
 use super::records::Stored;
 use super::rules::quoted;
 use super::state::{State, is_built_in};
-use super::{AclError, AclToken, Grants, Kind, Link, Put, Stamp, new_id};
+use super::{AclError, AclToken, Grants, Kind, Link, Put, Stamp, TemplatedPolicy, new_id};
 use crate::config::tokens::Token;
 
 impl State {
@@ -130,6 +130,7 @@ impl State {
             check_word("node identity", &node.name, "-_.")?;
             check_word("datacenter of a node identity", &node.datacenter, "-_.")?;
         }
+        grants.templates.iter().try_for_each(TemplatedPolicy::check)?;
         self.complete_links(Kind::Policy, &mut grants.policies)
     }
 
@@ -187,7 +188,7 @@ pub(super) fn invalid<T>(text: impl Into<String>) -> Result<T, AclError> {
     Err(AclError::Invalid(text.into()))
 }
 
-fn check_word(what: &str, word: &str, signs: &str) -> Result<(), AclError> {
+pub(super) fn check_word(what: &str, word: &str, signs: &str) -> Result<(), AclError> {
     let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c));
     if is_plain && (1..=WORD_BYTES_MAX).contains(&word.len()) {
         return Ok(());

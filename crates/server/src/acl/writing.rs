@@ -10,11 +10,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::changing::{Change, Changed};
-use super::records::{Stored, encode};
+use super::records::Stored;
 use super::room::limits;
 use super::state::is_built_in;
 use super::validating::{checked_id, invalid};
-use super::{Acl, AclError, KEYSPACE, Kind, Put, Rules};
+use super::{Acl, AclError, KEYSPACE, Kind, Put, Rules, templates};
 use crate::config::tokens::Token;
 
 type Writes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
@@ -52,7 +52,7 @@ impl Acl {
             let key = record.key().into_bytes();
             match self.state().values.get(&key[..]) {
                 Some(value) => values.push(&key, value),
-                None => values.push(&key, &encode(record)),
+                None => values.push(&key, &record.encode()),
             }
         }
         let peers = self.replica.peers().await?;
@@ -81,6 +81,9 @@ impl Acl {
     }
 
     pub(super) async fn put(&self, put: Put, mut new: Stored) -> Result<Stored, AclError> {
+        if new.has_templates() {
+            self.node.query(|view, _| templates::check_members(view)).await??;
+        }
         match &mut new {
             Stored::Policy { policy, parsed } => *parsed = parse(policy.rules.clone()).await?,
             Stored::Token { token, .. } if token.expires_ms.is_some() => self.collect().await?,
@@ -229,7 +232,7 @@ impl Acl {
 
 /// A delete also removes the record, so that either of its two keys is enough to refuse a token.
 fn writes_of(record: &Stored) -> Writes {
-    let mut writes = vec![(record.key().into_bytes(), Some(encode(record)))];
+    let mut writes = vec![(record.key().into_bytes(), Some(record.encode()))];
     if let Stored::Deleted { kind, id, .. } = record {
         writes.push((kind.key(id).into_bytes(), None));
     }

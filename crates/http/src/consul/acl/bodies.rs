@@ -8,7 +8,9 @@ use std::time::Duration;
 use axum::body::Body;
 use serde::de::{Error, IgnoredAny, MapAccess};
 use serde_json::{Value, json};
-use tidings_server::acl::{AclToken, Grants, Link, NodeIdentity, Policy, Role, ServiceIdentity};
+use tidings_server::acl::{
+    AclToken, Grants, Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy,
+};
 use tidings_settings::duration;
 
 use crate::consul::json::{AnyCase, Object, only_default, or_default, unmarked};
@@ -25,6 +27,12 @@ pub(super) struct AskedToken {
 #[derive(Default)]
 pub(super) struct Bootstrap {
     pub(super) secret: String,
+}
+
+/// Those of a templated policy.
+#[derive(Default)]
+struct Variables {
+    name: String,
 }
 
 /// An update replaces a record, so a forgotten body must not count as an empty record.
@@ -101,7 +109,7 @@ impl Object for Grants {
             "policies" => self.policies = objects(from)?,
             "serviceidentities" => self.services = objects(from)?,
             "nodeidentities" => self.nodes = objects(from)?,
-            "templatedpolicies" => only_empty(from, "not supported; use a policy or an identity")?,
+            "templatedpolicies" => self.templates = objects(from)?,
             _ => other(name, from)?,
         }
         Ok(())
@@ -137,6 +145,33 @@ impl Object for NodeIdentity {
             "nodename" => self.name = or_default(from)?,
             "datacenter" => self.datacenter = or_default(from)?,
             _ => other(name, from)?,
+        }
+        Ok(())
+    }
+}
+
+impl Object for TemplatedPolicy {
+    fn read<'de, A: MapAccess<'de>>(&mut self, name: &str, from: &mut A) -> Result<(), A::Error> {
+        match name {
+            "templatename" => self.template = or_default(from)?,
+            "templatevariables" => {
+                let variables: Option<AnyCase<Variables>> = from.next_value()?;
+                self.name = variables.map(|AnyCase(variables)| variables.name);
+            }
+            "datacenters" => self.datacenters = or_default(from)?,
+            // Consul derives it from the name, and may have it in its answers.
+            "templateid" => _ = from.next_value::<IgnoredAny>()?,
+            _ => other(name, from)?,
+        }
+        Ok(())
+    }
+}
+
+impl Object for Variables {
+    fn read<'de, A: MapAccess<'de>>(&mut self, name: &str, from: &mut A) -> Result<(), A::Error> {
+        match name {
+            "name" => self.name = or_default(from)?,
+            _ => only_empty(from, "unknown variable")?,
         }
         Ok(())
     }

@@ -158,9 +158,9 @@ impl Call {
     }
 }
 
-/// Consul has the same answer for a missing token or policy as for an unknown secret.
+/// For a missing record. Clients of Consul before 1.15 recognise it by its words.
 pub(super) fn not_found() -> ApiError {
-    ApiError::unknown_token()
+    AclError::NotFound.into()
 }
 
 impl From<AclError> for ApiError {

@@ -57,7 +57,8 @@ pub(super) fn between(old: Option<Outline>, new: Option<Outline>) -> Vec<Change>
     [record].into_iter().chain(added).chain(removed).collect()
 }
 
-fn granted(Grants { policies, services, nodes }: &Grants) -> BTreeSet<(&'static str, String)> {
+fn granted(grants: &Grants) -> BTreeSet<(&'static str, String)> {
+    let Grants { policies, services, nodes, templates } = grants;
     let policies = policies.iter().map(|policy| ("policy", policy.name.clone()));
     let nodes =
         nodes.iter().map(|node| ("node_identity", format!("{}:{}", node.name, node.datacenter)));
@@ -65,5 +66,10 @@ fn granted(Grants { policies, services, nodes }: &Grants) -> BTreeSet<(&'static 
         "" => ("service_identity", service.name.clone()),
         sites => ("service_identity", format!("{}:{sites}", service.name)),
     });
-    policies.chain(nodes).chain(services).collect()
+    let templates = templates.iter().map(|policy| {
+        let name = policy.name.as_deref().unwrap_or_default();
+        let parts = format!("{}:{name}:{}", policy.template, policy.datacenters.join(","));
+        ("templated_policy", parts.trim_end_matches(':').to_owned())
+    });
+    policies.chain(nodes).chain(services).chain(templates).collect()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use tidings_server::acl::{AclToken, Grants, Link, Policy, Role, Stamp};
+use tidings_server::acl::{AclToken, Grants, Link, Policy, Role, Stamp, TemplatedPolicy};
 
 /// Stands for a secret, of which agents keep only a hash.
 pub(super) const HIDDEN: &str = "<hidden>";
@@ -66,6 +66,18 @@ fn add_grants(record: &mut Value, grants: &Grants) {
         &grants.nodes,
         |node| json!({ "NodeName": node.name, "Datacenter": node.datacenter }),
     );
+    add_list(record, "TemplatedPolicies", &grants.templates, templated);
+}
+
+fn templated(policy: &TemplatedPolicy) -> Value {
+    let mut shown = json!({ "TemplateName": policy.template });
+    match policy.name.as_deref() {
+        None => {}
+        Some("") => shown["TemplateVariables"] = json!({}),
+        Some(name) => shown["TemplateVariables"] = json!({ "name": name }),
+    }
+    add_list(&mut shown, "Datacenters", &policy.datacenters, |name| json!(name));
+    shown
 }
 
 /// Consul leaves an empty list out.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::body::Body;
 use axum::response::Response;
 use serde_json::Value;
-use tidings_server::acl::{self, AclToken, Kind, Link, MANAGEMENT_POLICY, Put};
+use tidings_server::acl::{self, AclToken, Grants, Kind, Link, MANAGEMENT_POLICY, Put};
 use tidings_server::config::tokens::Access;
 
 use super::bodies::{self, AskedToken, Bootstrap};
@@ -18,7 +18,11 @@ use crate::server::audited::recording;
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     let (service, method) = (call.wanted("servicename"), call.wanted("authmethod"));
     let is_selected = |token: &AclToken| {
-        let has = |name: &String| token.grants.services.iter().any(|it| it.name == *name);
+        let Grants { services, templates, .. } = &token.grants;
+        let has = |name: &String| {
+            services.iter().any(|identity| identity.name == *name)
+                || templates.iter().any(|policy| policy.service() == Some(name.as_str()))
+        };
         call.selects("policy", &token.grants.policies)
             && call.selects("role", &token.roles)
             && service.as_ref().is_none_or(has)
@@ -46,11 +50,11 @@ pub(super) async fn own(call: Call) -> Result<Response, ApiError> {
     let has_secret = call.caller.secret().is_some();
     let known =
         call.caller.known().filter(|known| has_secret || &*known.accessor != acl::ANONYMOUS);
-    let known = known.ok_or_else(not_found)?;
+    let known = known.ok_or_else(ApiError::unknown_token)?;
     let secret = call.caller.secret().map_or(HIDDEN.into(), String::from_utf8_lossy);
     let token = || match known.file {
         Some(access) => Ok(of_file(&call, &known.accessor, access)),
-        None => call.acl.token(&known.accessor).ok_or_else(not_found),
+        None => call.acl.token(&known.accessor).ok_or_else(ApiError::unknown_token),
     };
     call.read(|| call.one(&shapes::token(&token()?, &secret))).await
 }

@@ -121,11 +121,12 @@ function Record({ of: record, noun, isOwn, now, remove }) {
   <//>`;
 }
 
-const grantsOf = ({ Roles = [], Policies = [], ServiceIdentities = [], NodeIdentities = [] }) => [
+const grantsOf = ({ Roles = [], Policies = [], ServiceIdentities = [], NodeIdentities = [], TemplatedPolicies = [] }) => [
   ...Roles.map((role) => `role ${role.Name}`),
   ...Policies.map((policy) => `policy ${policy.Name}`),
   ...ServiceIdentities.map((identity) => `service identity ${identity.ServiceName}`),
   ...NodeIdentities.map((identity) => `node identity ${identity.NodeName}`),
+  ...TemplatedPolicies.map((policy) => `templated policy ${policy.TemplateName} ${policy.TemplateVariables?.name ?? ""}`.trim()),
 ];
 
 // The list lacks the rules, so they are read when the user opens them.
