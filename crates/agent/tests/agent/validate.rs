@@ -282,6 +282,17 @@ fn translated(consul: &str) -> (i32, Value, String) {
 }
 
 #[test]
+fn the_settings_of_later_versions_get_advice_and_are_not_called_unknown() {
+    let (_, _, all) = translated(
+        r#"auto_config { enabled = true intro_token = "SECRET" } advertise_reconnect_timeout = "15m"
+        serf_lan_allowed_cidrs = ["10.0.0.0/8"] locality { zone = "a" } audit { enabled = true }
+        default_intention_policy = "deny" experiments = ["x"] disable_kv_key_validation = true"#,
+    );
+    assert!(all.contains("enrolment") && all.contains("`member-retention`"), "{all}");
+    assert!(!all.contains("spelling"), "{all}");
+}
+
+#[test]
 fn a_server_of_federated_datacenters_becomes_a_gateway() {
     let (code, settings, all) = translated(
         r#"datacenter = "east" serf_wan = "10.0.0.1" advertise_addr_wan = "192.0.2.1"

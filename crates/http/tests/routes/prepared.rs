@@ -117,6 +117,16 @@ fn what_would_not_work_is_refused_by_its_name() {
         ("Service", json!({}), "Service.Service"),
         ("Service", json!({ "Service": "a", "Connect": true }), "Connect"),
         ("Service", json!({ "Service": "a", "Failover": { "Targets": [{}] } }), "Targets"),
+        (
+            "Service",
+            json!({ "Service": "a", "Failover": { "Targets": [{ "Peer": "p" }] } }),
+            "Peer",
+        ),
+        (
+            "Service",
+            json!({ "Service": "a", "Failover": { "Targets": [{}], "NearestN": 1 } }),
+            "beside",
+        ),
         ("Service", json!({ "Service": "a", "OnlyPasing": true }), "did you mean OnlyPassing"),
         ("Service", json!({ "Service": "${name}" }), "${name.full}"),
         ("Service", json!({ "Service": "a".repeat(5000) }), "at most 4096"),

@@ -83,9 +83,26 @@ fn wanted(fields: &Fields) -> Result<Wanted, String> {
 }
 
 fn failover(fields: &Fields) -> Result<Failover, String> {
-    unsupported(fields, "Targets", "Datacenters or NearestN instead")?;
     let nearest_n = fields.number("NearestN")?.unwrap_or(0);
-    Ok(Failover { nearest_n, datacenters: fields.texts("Datacenters")? })
+    let datacenters = fields.texts("Datacenters")?;
+    let targets = fields.objects("Targets")?;
+    if targets.is_empty() {
+        return Ok(Failover { nearest_n, datacenters, as_targets: false });
+    }
+    if nearest_n > 0 || !datacenters.is_empty() {
+        return Err(fields.refuse("Targets", "none beside NearestN or Datacenters"));
+    }
+
+    let datacenters = targets.iter().map(target).collect::<Result<_, _>>()?;
+    Ok(Failover { nearest_n, datacenters, as_targets: true })
+}
+
+fn target(fields: &Fields) -> Result<String, String> {
+    check_namespace(fields, Source::Http)?;
+    unsupported(fields, "Peer", "a Datacenter instead, as there is no cluster peering")?;
+    let site = fields.text("Datacenter")?;
+    fields.refuse_unused()?;
+    site.ok_or_else(|| fields.refuse("Datacenter", "the name of a site"))
 }
 
 /// An inner object, of whose fields `read` has to know all.
@@ -104,4 +121,23 @@ fn text(fields: &Fields, name: &str) -> Result<String, String> {
 
 fn unsupported(fields: &Fields, name: &str, expected: &str) -> Result<(), String> {
     if fields.is_set(name) { Err(fields.refuse(name, expected)) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn targets_fail_over_like_datacenters_and_are_shown_as_sent() {
+        let targets = json!([{ "Datacenter": "west" }, { "Datacenter": "north" }]);
+        let service = json!({ "Service": "db", "Failover": { "Targets": targets } });
+        let body = json!({ "Name": "db", "Service": service }).to_string();
+        assert!(trial(body.as_bytes()));
+
+        let query = Definition::parse(body.as_bytes()).unwrap();
+        assert_eq!(query.service.failover.datacenters, ["west", "north"]);
+        assert_eq!(query.shown()["Service"]["Failover"]["Targets"], targets);
+    }
 }

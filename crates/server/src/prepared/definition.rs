@@ -55,6 +55,9 @@ pub struct Wanted {
 pub(super) struct Failover {
     pub(super) nearest_n: u16,
     pub(super) datacenters: Vec<String>,
+    /// The client has named them in `Targets`. Earlier releases ignore this, and fail over alike.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) as_targets: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -76,6 +79,14 @@ impl Definition {
         shown["Token"] = json!(if self.token.is_empty() { "" } else { HIDDEN });
         shown["Session"] = json!("");
         shown["Service"]["Connect"] = json!(false);
+
+        let Failover { datacenters, as_targets, .. } = &self.service.failover;
+        if *as_targets {
+            let targets =
+                Vec::from_iter(datacenters.iter().map(|site| json!({ "Datacenter": site })));
+            shown["Service"]["Failover"] =
+                json!({ "NearestN": 0, "Datacenters": [], "Targets": targets });
+        }
         shown
     }
 

@@ -161,6 +161,22 @@ const RULES: &[(&str, Rule)] = &[
          tls.https.verify_outgoing",
         Needless("the keyring encrypts all traffic between agents"),
     ),
+    (
+        "auto_config",
+        Unsupported(
+            "new hosts get their certificates by enrolment, and their settings from `tidings setup`",
+        ),
+    ),
+    (
+        "advertise_reconnect_timeout",
+        Unsupported("give this agent the tag `member-retention` with the same duration"),
+    ),
+    (
+        "serf_lan_allowed_cidrs serf_wan_allowed_cidrs",
+        Unsupported("only holders of the keyring can join; limit addresses with a firewall"),
+    ),
+    ("audit", Unsupported("set `audit_log`")),
+    ("locality", Unsupported("give the agent tags, and select by them with `NodeMeta` in a query")),
     ("addresses.https ports.https", Special(Kind::Https)),
     (
         "cert_file key_file ca_file tls.defaults.cert_file tls.defaults.key_file \
@@ -251,7 +267,8 @@ const RULES: &[(&str, Rule)] = &[
     ),
     (
         "connect config_entries enable_central_service_config ports.grpc* addresses.grpc* \
-         ports.sidecar_* ports.expose_* ports.proxy_* xds",
+         ports.sidecar_* ports.expose_* ports.proxy_* xds default_intention_policy \
+         enable_xds_load_balancing",
         Unsupported("there is no service mesh; keep Consul for it"),
     ),
     (
@@ -282,7 +299,8 @@ const RULES: &[(&str, Rule)] = &[
     ("auto_reload_config", Unsupported("run `tidings reload` after a change")),
     (
         "disable_update_check disable_anonymous_signature disable_remote_exec enable_debug \
-         disable_http_unprintable_char_filter license_path reporting",
+         disable_http_unprintable_char_filter license_path reporting cloud experiments \
+         disable_kv_key_validation",
         Needless("the agent has no such function"),
     ),
 ];
