@@ -16,6 +16,11 @@ MANAGEMENT = str(uuid.uuid4())
 ROLES = {"a": "--role administrator", "b": "--role administrator", "c": ""}
 # With these, an agent's services do not fit into a datagram.
 TAGS = [f"{number:x<200}" for number in range(10)]
+PORTS = [
+    {"Name": "http", "Port": 80, "Default": True},
+    {"Name": "grpc", "Port": 9090, "Default": False},
+]
+TEMPLATED = {"TemplatedPolicies": [{"TemplateName": "builtin/dns"}]}
 
 
 def ask(agent: Agent, method: str, path: str, body: object = None) -> Any:
@@ -32,11 +37,16 @@ class Records:
         self.tokens: dict[str, str] = {}  # the accessor of each author's latest one
         self.external: dict[str, int] = {}
         self.step = 0
+        self.created: dict[str, int] = {}  # the instances that this release has registered
 
     def register(self, author: Agent, instance: str, tags: list[str]) -> None:
         check = {"TTL": "1h", "Status": "passing"}
         definition = {"Name": "web", "ID": instance, "Tags": tags, "Check": check}
-        ask(author, "PUT", "/v1/agent/service/register", definition)
+        ports = {"Ports": PORTS} if author.binary == TIDINGS else {"Port": 80}
+        ask(author, "PUT", "/v1/agent/service/register", {**definition, **ports})
+        if author.binary == TIDINGS:
+            wait(f"{author.name} shows {instance}", lambda: instance in instances(author))
+            self.created[instance] = instances(author)[instance]["CreateIndex"]
         self.health[instance] = "passing"
 
     def change(self, author: Agent) -> None:
@@ -52,7 +62,7 @@ class Records:
         token = ask(author, "PUT", "/v1/acl/token", {"Description": "client"})
         self.tokens[author.name] = token["AccessorID"]
 
-        service = {"Service": "db", "Port": self.step}
+        service = {"Service": "db", "Port": self.step, "Ports": PORTS}
         node = {"Node": f"db-{author.name}", "Address": "127.0.0.1", "Service": service}
         ask(author, "PUT", "/v1/catalog/register", node)
         self.external[f"db-{author.name}"] = self.step
@@ -63,6 +73,12 @@ class Records:
             lambda: f"step {self.step}: {agent.name} has {shown(agent)}, not {expected}",
             lambda: shown(agent) == expected,
         )
+
+        for name, instance in instances(agent).items():
+            require(instance["ServicePort"] == 80, f"{agent.name} has {instance}")
+            if agent.binary == TIDINGS and name in self.created:
+                found = (instance["CreateIndex"], instance.get("ServicePorts"))
+                require(found == (self.created[name], PORTS), f"{agent.name} has {instance}")
 
     def expect_stored_at(self, agent: Agent) -> None:
         """An agent that is alone leaves the services of others out of its lookups."""
@@ -76,6 +92,14 @@ class Records:
             return len(keys) == len(found) == len(self.health)
 
         wait(f"{agent.name} has the services of all from its disk", has_all_instances)
+
+
+def instances(agent: Agent) -> Mapping[str, Any]:
+    return {entry["ServiceID"]: entry for entry in ask(agent, "GET", "/v1/catalog/service/web")}
+
+
+def status_of(agent: Agent, secret: str) -> int:
+    return int(request(agent.http, "GET", "/v1/acl/token/self", None, presenting(secret))[0])
 
 
 def shown(agent: Agent) -> tuple[Mapping[str, str], set[str], Mapping[str, int]]:
@@ -128,11 +152,25 @@ def check_documents(previous: Path | str, unreadable: set[str], damage: str) -> 
             alarm = re.search(damage, agent.process.log.read_text())
             require(not drops and not alarm, f"{agent.name} reports {drops or alarm}")
 
-    def replace(agent: Agent, binary: Path | str) -> None:
+    def restart(agent: Agent, binary: Path | str) -> None:
         agent.stop()
         agent.binary = binary
         agent.join = next(other for other in agents if other is not agent)
         agent.start()
+
+    def replace(agent: Agent, binary: Path | str) -> None:
+        restart(agent, binary)
+        change_everywhere()
+
+    def downgrade_with_a_template(agent: Agent) -> None:
+        """The older agent refuses that token, whose rules it does not know, and accepts others."""
+        token, plain = [ask(ordinary, "PUT", "/v1/acl/token", body) for body in [TEMPLATED, {}]]
+        secrets = [token["SecretID"], plain["SecretID"]]
+        wait("both tokens work", lambda: [status_of(agent, it) for it in secrets] == [200, 200])
+
+        restart(agent, previous)
+        wait("one token works", lambda: [status_of(agent, it) for it in secrets] == [403, 200])
+        ask(ordinary, "DELETE", f"/v1/acl/token/{token['AccessorID']}")
         change_everywhere()
 
     def open_alone(agent: Agent) -> None:
@@ -163,7 +201,9 @@ def check_documents(previous: Path | str, unreadable: set[str], damage: str) -> 
         change_everywhere()
 
         replace(ordinary, TIDINGS)
+        refusal = request(ordinary.http, "PUT", "/v1/acl/token", TEMPLATED, presenting(MANAGEMENT))
+        require(refusal[0] >= 400 and "upgrade" in refusal[1], f"beside an older agent: {refusal}")
         replace(second, TIDINGS)
-        replace(second, previous)
+        downgrade_with_a_template(second)
         open_alone(ordinary)
     print("ok documents: services and tokens change at both releases, and open", flush=True)
