@@ -8,7 +8,7 @@ use tidings_proto::wire::record::Appended;
 use tidings_sweep::sized;
 
 use super::earlier::Earlier;
-use super::sidecars::{Papers, Sidecar};
+use super::sidecars::{HeadFile, Papers, Sidecar};
 use super::*;
 
 /// A stopped store, and what was committed to it.
@@ -99,13 +99,21 @@ impl Original {
         (0..30).for_each(|number| writer.commit(&original.next(first + number, 12)).unwrap());
         writer.close();
         // The next start flushes, so the last journal then has exactly the following commits.
-        let (_, mut writer) = open(&path).unwrap();
-        (30..40).for_each(|number| writer.commit(&original.next(first + number, 3)).unwrap());
+        let (_, writer) = open(&path).unwrap();
+        faults::wait_for_flush(&path);
+        writer.close();
+
+        // On a slow disk, a worker would have time to reclaim space, and leave an empty journal.
+        let directory = Directory::lock(&path).unwrap();
+        let mark = Papers::load(&directory).unwrap().unwrap().mark;
+        let tree = Tree::open(&directory.records(), mark).unwrap();
+        let mut head = HeadFile::open(&directory, mark).unwrap();
+        for number in 30..40 {
+            head.write(tree.commit(&original.next(first + number, 3)).unwrap()).unwrap();
+        }
         if stop == Stop::PowerCut {
-            let head = fs::read(path.join("head")).unwrap();
-            writer.commit(&batch(first + 40, 100, 104)).unwrap();
-            writer.close();
-            fs::write(path.join("head"), head).unwrap();
+            tree.commit(&batch(first + 40, 100, 104)).unwrap();
+            drop(tree);
             let (_, journal) =
                 directory::numbered(&path.join("records"), ".jnl").unwrap().pop().unwrap();
             let mut bytes = fs::read(&journal).unwrap();
