@@ -11,7 +11,8 @@ use tidings_server::acl::{Acl, Resource, Rights};
 use tidings_server::config::tokens::Access;
 
 use super::addresses::Addresses;
-use super::names::below;
+use super::names::{below, same};
+use super::records::port_of;
 
 pub(super) struct Directory {
     pub(super) node: Node,
@@ -191,23 +192,12 @@ fn is_doubtful(host: &&Host) -> bool {
     host.external.is_some() || host.name.contains(char::is_uppercase)
 }
 
-/// The port with this name, or without a name the usual one.
-pub(super) fn port_of(instance: &PackedInstance, name: Option<&str>) -> Option<u16> {
-    let Some(name) = name else { return Some(instance.service.endpoint().port) };
-    instance.service.ports().find(|(own, _)| same(own, name)).map(|(_, port)| port)
-}
-
 pub(super) fn sees(rights: &Rights, service: &str, node: &str) -> bool {
     rights.may_read(Resource::Service, service) && rights.may_read(Resource::Node, node)
 }
 
 fn is_present(member: &&Member) -> bool {
     member.status != Status::Left
-}
-
-/// Whether a name is the one that was asked for, which is in lower case.
-fn same(name: &str, asked: &str) -> bool {
-    name.eq_ignore_ascii_case(asked) || (!name.is_ascii() && name.to_lowercase() == asked)
 }
 
 fn uuid(text: &str) -> Option<u128> {

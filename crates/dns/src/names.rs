@@ -150,6 +150,11 @@ pub fn below<'a>(name: &'a str, parent: &str) -> Option<&'a str> {
     labels.strip_suffix('.').filter(|_| end.eq_ignore_ascii_case(parent))
 }
 
+/// Whether a name is the one that was asked for, which is in lower case.
+pub(super) fn same(name: &str, asked: &str) -> bool {
+    name.eq_ignore_ascii_case(asked) || (!name.is_ascii() && name.to_lowercase() == asked)
+}
+
 /// A full name, with or without the dot at its end.
 pub fn host_name(text: &str) -> Option<Name> {
     from_labels(text.strip_suffix('.').unwrap_or(text).split('.').map(str::as_bytes))

@@ -12,9 +12,8 @@ use tidings::NodeId;
 use tidings::services::{Endpoint, Health, Host, PackedInstance};
 
 use super::addresses::{Address, Addresses};
-use super::directory::port_of;
 use super::key::Key;
-use super::names::Domain;
+use super::names::{Domain, same};
 use super::offer::{Item, Offer};
 
 /// A name, its domain, and the type of records that is wanted.
@@ -185,6 +184,12 @@ impl Question<'_> {
             Address::Alias(name) => Some((name, None)),
         }
     }
+}
+
+/// The port with this name, or without a name the usual one.
+pub(super) fn port_of(instance: &PackedInstance, name: Option<&str>) -> Option<u16> {
+    let Some(name) = name else { return Some(instance.service.endpoint().port) };
+    instance.service.ports().find(|(own, _)| same(own, name)).map(|(_, port)| port)
 }
 
 pub(super) fn address(ip: IpAddr) -> RData {
