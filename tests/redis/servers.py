@@ -6,7 +6,7 @@ import re
 import subprocess
 from collections import Counter
 
-from tests.harness import Agent, Cluster, Process, free_port, peers, wait
+from tests.harness import TIDINGS, Agent, Cluster, Process, free_port, peers, wait
 from tests.redis.comparison import Connection
 
 
@@ -30,12 +30,16 @@ def ask(port: int, *words: bytes) -> object:
         return None
 
 
-def start(cluster: Cluster, members: str, *more: str) -> list[int]:
-    """Returns the Redis ports of the agents a to d, of which `members` have a store."""
+def start(cluster: Cluster, members: str, *more: str, previous: str = "") -> list[int]:
+    """Returns the Redis ports of the agents a to d, of which `members` have a store.
+
+    Those in `previous` run PREVIOUS_BIN.
+    """
     ports = [free_port() for _ in range(4)]
     for name, port in zip("abcd", ports, strict=True):
         flags = ["--redis", f"127.0.0.1:{port}"] + (["--store"] if name in members else [])
-        cluster.add(name, *flags, *(["--voter"] if name != "d" else []), *more)
+        binary = os.environ["PREVIOUS_BIN"] if name in previous else TIDINGS
+        cluster.add(name, *flags, *(["--voter"] if name != "d" else []), *more, binary=binary)
 
     def succeeds(words: str) -> bool:
         return not cluster.agents["a"].attempt(words, seconds=60).returncode

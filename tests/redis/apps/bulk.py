@@ -1,18 +1,22 @@
-"""Sends 1,000 keys through three calls that use MULTI, each with the defaults of its library.
+"""Sends 1,000 keys through calls that use MULTI, each with the defaults of its library.
 
-Arguments: `default` or `plain`, and a port. With `plain`, the calls send the same commands without
-MULTI. Prints the seconds of each call as JSON.
+Arguments: `default` or `plain`, a port, and the file that counts flushes, which need not exist.
+With `plain`, the calls send the same commands without MULTI. Prints the seconds and the flushes of
+each call as JSON.
 """
 
 import functools
 import json
+import struct
 import sys
 import time
 from collections.abc import Callable
 from importlib import import_module as load  # mypy would not find these libraries
+from pathlib import Path
 
-MODE, PORT = sys.argv[1:]
+MODE, PORT, DISK = sys.argv[1:]
 NAMES = [f"{MODE}-{number}" for number in range(1000)]
+FEW_PAGES = {f"few-{name}": "page" for name in NAMES[:30]}
 TTL = 300
 BACKENDS = {
     "default": "django.core.cache.backends.redis.RedisCache",
@@ -31,13 +35,17 @@ load("django.conf").settings.configure(
 )
 caches = load("django.core.cache").caches
 cached = redis.Redis.from_url(location)
-seconds: dict[str, float] = {}
+costs: dict[str, tuple[float, int]] = {}
+
+
+def flushes() -> int:
+    return int(struct.unpack("3Q", Path(DISK).read_bytes())[2]) if Path(DISK).exists() else 0
 
 
 def timed(name: str, call: Callable[[], object]) -> object:
-    began = time.monotonic()
+    began, flushes_before = time.monotonic(), flushes()
     result = call()
-    seconds[name] = time.monotonic() - began
+    costs[name] = (time.monotonic() - began, flushes() - flushes_before)
     return result
 
 
@@ -52,8 +60,30 @@ def count() -> None:
     assert counters == [b"1"] * len(NAMES), set(counters)
 
 
+def write_with_ttl(title: str, write: str, expire: str, read: str) -> None:
+    """Sends a pair of commands for each key, which takes the place of `@`."""
+    keys = [f"{title}:{name}" for name in NAMES]
+
+    def words(command: str, key: str) -> list[str]:
+        return [key if word == "@" else word for word in command.split()]
+
+    pipeline = client.pipeline()
+    for key in keys:
+        pipeline.execute_command(*words(write, key)).execute_command(*words(expire, key))
+    replies = timed(f"redis-py: {title}", pipeline.execute)
+    assert replies == [1] * 2 * len(keys), replies
+
+    pipeline = client.pipeline(transaction=False)
+    for key in keys:
+        pipeline.execute_command(*words(read, key)).ttl(key)
+    found = pipeline.execute()
+    assert found[::2] == [b"1"] * len(keys), set(found[::2])
+    assert all(0 < left <= TTL for left in found[1::2]), set(found[1::2])
+
+
 def fill_cache() -> None:
     cache, pages = caches["default"], {name: f"page {name}" for name in NAMES}
+    timed("Django: set_many of 30, in sequence", lambda: cache.set_many(FEW_PAGES, TTL))
     timed("Django: set_many", lambda: cache.set_many(pages, TTL))
     assert cache.get_many(NAMES) == pages
 
@@ -74,6 +104,9 @@ def empty_cache() -> None:
 
 
 count()
+write_with_ttl("incr and expire", "INCR @", f"EXPIRE @ {TTL}", "GET @")
+write_with_ttl("incr and expire nx", "INCR @", f"EXPIRE @ {TTL} NX", "GET @")
+write_with_ttl("hset and pexpire", "HSET @ field 1", f"PEXPIRE @ {TTL}000", "HGET @ field")
 fill_cache()
 empty_cache()
-print(json.dumps(seconds))
+print(json.dumps(costs))
