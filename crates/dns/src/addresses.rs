@@ -6,7 +6,7 @@ use hickory_proto::rr::Name;
 use tidings::services::addresses::{TAG_V4, TAG_V6, parse_ip};
 use tidings::services::{Endpoint, Host, PackedInstance};
 
-use super::names::host_name;
+use super::names::{host_name, same};
 
 /// An address as it was registered.
 #[derive(Clone, Debug, PartialEq)]
@@ -76,4 +76,10 @@ impl Addresses {
         let v6 = tagged(TAG_V6).filter(IpAddr::is_ipv6).or(self.v6);
         Addresses { v4, v6, ..self }
     }
+}
+
+/// The port with this name, or without a name the usual one.
+pub(super) fn port_of(instance: &PackedInstance, name: Option<&str>) -> Option<u16> {
+    let Some(name) = name else { return Some(instance.service.endpoint().port) };
+    instance.service.ports().find(|(own, _)| same(own, name)).map(|(_, port)| port)
 }

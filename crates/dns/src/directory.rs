@@ -10,9 +10,8 @@ use tidings::{Member, Node, NodeId, Status};
 use tidings_server::acl::{Acl, Resource, Rights};
 use tidings_server::config::tokens::Access;
 
-use super::addresses::Addresses;
+use super::addresses::{Addresses, port_of};
 use super::names::{below, same};
-use super::records::port_of;
 
 pub(super) struct Directory {
     pub(super) node: Node,

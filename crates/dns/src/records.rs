@@ -11,9 +11,9 @@ use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tidings::NodeId;
 use tidings::services::{Endpoint, Health, Host, PackedInstance};
 
-use super::addresses::{Address, Addresses};
+use super::addresses::{Address, Addresses, port_of};
 use super::key::Key;
-use super::names::{Domain, same};
+use super::names::Domain;
 use super::offer::{Item, Offer};
 
 /// A name, its domain, and the type of records that is wanted.
@@ -184,12 +184,6 @@ impl Question<'_> {
             Address::Alias(name) => Some((name, None)),
         }
     }
-}
-
-/// The port with this name, or without a name the usual one.
-pub(super) fn port_of(instance: &PackedInstance, name: Option<&str>) -> Option<u16> {
-    let Some(name) = name else { return Some(instance.service.endpoint().port) };
-    instance.service.ports().find(|(own, _)| same(own, name)).map(|(_, port)| port)
 }
 
 pub(super) fn address(ip: IpAddr) -> RData {
