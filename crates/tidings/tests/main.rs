@@ -12,6 +12,7 @@ mod corrections;
 mod creation;
 mod data_dir;
 mod deployments;
+mod displaced;
 mod dropped_start;
 mod edges;
 mod events;

@@ -1,8 +1,9 @@
 //! Consul's health endpoints: services with their checks.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
-use tidings::services::lookup::{Fitness, choose, fitness};
+use tidings::services::lookup::{Chosen, Fitness, choose, fitness};
 use tidings::services::{Health, PackedInstance};
 
 use super::filter::Element;
@@ -45,19 +46,35 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 
 /// The instances of a service.
 fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    let (instances, datacenter) = (chosen(wanted)?, wanted.datacenter);
+    let chosen = chosen(wanted)?;
+    let instances = if wanted.passing()? { chosen.offered() } else { chosen.shown() };
+    let held_back = held_back_as_suspects(&chosen);
+
     wanted.list(instances.iter().map(|packed| {
         let instance = packed.unpack();
-        (shape::health_entry(&instance, datacenter), wanted.digest(|| digests::instance(&instance)))
+        if held_back.contains(&Arc::as_ptr(packed)) {
+            let digest = wanted.digest(|| digests::held_back(&instance));
+            (shape::held_back_entry(&instance, wanted.datacenter), digest)
+        } else {
+            let digest = wanted.digest(|| digests::instance(&instance));
+            (shape::health_entry(&instance, wanted.datacenter), digest)
+        }
     }))
+}
+
+/// The instances that `?passing` leaves out only because their hosts are suspects. The rules treat
+/// a passing instance alike with and without that parameter.
+fn held_back_as_suspects(chosen: &Chosen) -> HashSet<*const PackedInstance> {
+    let mut instances = chosen.held_back();
+    instances.retain(|instance| instance.health == Health::Passing && instance.host.is_suspect());
+    instances.iter().map(Arc::as_ptr).collect()
 }
 
 /// Last known instances also appear without `?passing`, because proxies such as Traefik read the
 /// checks themselves.
-fn chosen(wanted: &Selection<'_>) -> Result<Vec<Arc<PackedInstance>>, ApiError> {
+fn chosen(wanted: &Selection<'_>) -> Result<Chosen, ApiError> {
     let instances = wanted.instances();
-    let only_passing = wanted.passing()?;
-    let worst = if only_passing { Health::Passing } else { Health::Warning };
+    let worst = if wanted.passing()? { Health::Passing } else { Health::Warning };
 
     // The filter is costly, and runs again on the result. Here it matters only if one instance may
     // replace another.
@@ -70,7 +87,7 @@ fn chosen(wanted: &Selection<'_>) -> Result<Vec<Arc<PackedInstance>>, ApiError> 
 
     let chosen = choose(instances, wanted.freshness(), judge)?;
     wanted.last_known.set(chosen.last_known);
-    Ok(if only_passing { chosen.offered() } else { chosen.shown() })
+    Ok(chosen)
 }
 
 /// The checks of all instances of a service.

@@ -347,7 +347,7 @@ impl<'a> Selection<'a> {
             addr,
             tags,
             alive,
-            avoided: false,
+            avoided: self.app.catalog.is_suspect(id),
             is_unsteady: false,
             behind_cut: None,
             checks,

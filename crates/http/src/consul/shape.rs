@@ -11,6 +11,8 @@ use tidings_server::api::catalog as api;
 use tidings_server::checks::CheckView;
 use tidings_settings::duration;
 
+const SERF_HEALTH: &str = "serfHealth";
+
 pub(super) fn node(host: &Host, datacenter: &str) -> api::Node {
     let address = host.address();
     let tagged_addresses = match &host.external {
@@ -68,6 +70,16 @@ pub(super) fn health_entry(instance: &Instance, datacenter: &str) -> api::Health
     }
 }
 
+/// An instance on a suspect, for a lookup that has better ones.
+pub(super) fn held_back_entry(instance: &Instance, datacenter: &str) -> api::HealthEntry {
+    let mut entry = health_entry(instance, datacenter);
+    let of_node = entry.checks.iter_mut().filter(|check| check.service_id.is_empty());
+    for check in of_node.filter(|check| check.id == SERF_HEALTH) {
+        check.status = Health::Critical.as_str().to_owned();
+    }
+    entry
+}
+
 fn is_last_known(host: &Host) -> bool {
     host.behind_cut == Some(BehindCut::Restored)
 }
@@ -77,11 +89,13 @@ pub(super) fn node_checks(host: &Host) -> Vec<api::Check> {
     let alive = host.external.is_none().then(|| {
         let (health, output) = match host.alive {
             true if is_last_known(host) => (Health::Passing, "Last known state: agent unreachable"),
+            // A proxy that waits for a change of any check then looks up its services again.
+            true if host.is_suspect() => (Health::Passing, "Agent suspected to be unreachable"),
             true => (Health::Passing, "Agent alive and reachable"),
             false => (Health::Critical, "Agent not live or unreachable"),
         };
         let (name, output) = ("Serf Health Status".to_owned(), output.to_owned());
-        Check { name, health, output, kind: String::new(), ..Check::new("serfHealth") }
+        Check { name, health, output, kind: String::new(), ..Check::new(SERF_HEALTH) }
     });
     let all = host.checks.iter().chain(&alive).map(|own| check(&host.name, own, None));
     sorted(all.map(|check| api::Check { create_index: 1, modify_index: 1, ..check }).collect())

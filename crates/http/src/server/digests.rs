@@ -1,7 +1,6 @@
 //! The digests of nodes, instances and checks, from which hashed indexes are made.
 //!
-//! They leave out what only one agent knows: its indexes, its suspicions, and the outputs of its
-//! checks.
+//! They leave out what only one agent knows: its indexes, and the outputs of its checks.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -68,7 +67,13 @@ pub(crate) fn instance(instance: &Instance) -> u64 {
     let Instance { host, service, .. } = instance;
     let sum =
         |checks: &[Check]| checks.iter().map(|own| check(host, own)).fold(0, u64::wrapping_add);
-    of(&(registration(instance), host.alive, sum(&host.checks), sum(&service.checks)))
+    let digest = of(&(registration(instance), host.alive, sum(&host.checks), sum(&service.checks)));
+    with_suspicion(host, digest)
+}
+
+/// The same if the lookup shows its host as critical before the verdict.
+pub(crate) fn held_back(suspect: &Instance) -> u64 {
+    of(&(instance(suspect), "held back"))
 }
 
 /// It follows the whole instance, as its `ModifyIndex` does. Some proxies watch only the checks to
@@ -80,7 +85,13 @@ pub(crate) fn service_check(owner: &Instance, id: &str) -> u64 {
 /// The only check that a host does not list itself says whether it is alive.
 pub(crate) fn node_check(host: &Host, id: &str) -> u64 {
     let own = host.checks.iter().find(|own| own.id == id);
-    of(&(&host.name, own.map_or(host.alive.into(), |own| check(host, own))))
+    let liveness = || with_suspicion(host, host.alive.into());
+    of(&(&host.name, own.map_or_else(liveness, |own| check(host, own))))
+}
+
+/// Any other host keeps the digest that earlier releases give it.
+fn with_suspicion(host: &Host, digest: u64) -> u64 {
+    if host.is_suspect() { of(&(digest, "suspect")) } else { digest }
 }
 
 pub(crate) fn of(value: &impl Serialize) -> u64 {

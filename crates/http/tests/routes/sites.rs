@@ -1,5 +1,6 @@
 //! Requests with `?dc=` between two sites: `east` asks, and `west` answers.
 
+mod avoiding;
 mod failover;
 mod hashed;
 mod kept;

@@ -3,6 +3,7 @@
 mod acls;
 #[cfg(feature = "store")]
 mod cluster;
+mod names;
 #[cfg(feature = "store")]
 mod quorums;
 mod room;

@@ -52,6 +52,8 @@ struct State {
     registered: watch::Sender<u64>,
     /// The index of the last change of a node or of its own checks.
     nodes_index: u64,
+    /// Also those without services, which have no owner.
+    suspects: BTreeSet<NodeId>,
     /// Each log begins with its first reader, because most nodes never have one.
     change_log: Option<ChangeLog>,
     registration_log: Option<ChangeLog>,
@@ -99,6 +101,7 @@ impl Default for Catalog {
             latest: watch::Sender::new(1),
             registered: watch::Sender::new(1),
             nodes_index: 1,
+            suspects: BTreeSet::new(),
             change_log: None,
             registration_log: None,
             outputs: Outputs::default(),
@@ -171,6 +174,12 @@ impl Catalog {
     #[doc(hidden)]
     pub fn nodes_index(&self) -> u64 {
         locked(&self.state).nodes_index
+    }
+
+    /// Whether lookups take this member for gone, although it has not been declared failed.
+    #[doc(hidden)]
+    pub fn is_suspect(&self, id: NodeId) -> bool {
+        locked(&self.state).suspects.contains(&id)
     }
 
     /// What has happened to the instances since an earlier call, and the cursor for the next one.
@@ -511,6 +520,11 @@ impl Update<'_> {
             let service = record.service().clone();
             self.changes.extend(record.renew(key, service, owner.host.as_ref(), self.index));
         }
+    }
+
+    pub(super) fn put_suspects(&mut self, suspects: BTreeSet<NodeId>) {
+        self.nodes_changed |= self.state.suspects != suspects;
+        self.state.suspects = suspects;
     }
 
     /// Keeps the instances on these hosts out of lookups if a survivor of their service has changed.

@@ -16,6 +16,7 @@ use super::catalog::Catalog;
 use super::corrections::{Corrections, NODE};
 use super::creation::index_at;
 use super::dependencies::Dependencies;
+use super::displaced::Occupants;
 use super::external::{EXTERNAL_KEYSPACE, withdrawn};
 use super::instance::Host;
 use super::last_known::{BehindCut, MarkedHosts};
@@ -43,8 +44,9 @@ pub(super) struct Follower {
     names: BTreeSet<String>,
     /// The hosts that lookups may leave out. No event announces them.
     avoided: BTreeMap<NodeId, HostState>,
+    occupants: Occupants,
     cut: MarkedHosts,
-    /// Whether a change of a member concerns readers. Suspicions do not.
+    /// Whether a change of a member concerns readers. A suspicion does not until it is avoided.
     members_changed: bool,
     /// The entries of this node that another process may have changed, such as an earlier one whose
     /// disk was rolled back, or that a member of an older release may be unable to read. A signed
@@ -92,6 +94,7 @@ impl Follower {
     fn review_avoided(&mut self, view: &View<'_>) {
         let mut avoided = BTreeMap::from_iter(view.held_back().map(|id| (id, HostState::Unsteady)));
         avoided.extend(view.avoided().into_iter().map(|id| (id, HostState::Suspect)));
+        avoided.extend(self.occupants.review(view).into_iter().map(|id| (id, HostState::Failed)));
 
         let all = avoided.keys().chain(self.avoided.keys());
         self.members.extend(all.filter(|id| avoided.get(id) != self.avoided.get(id)));
@@ -116,6 +119,9 @@ impl Follower {
         let mut externals = locked(&self.catalog.externals);
         self.catalog.update(index_at(now_ms, self.me), |update| {
             update.nodes_changed = members_changed;
+            let suspects = self.avoided.iter().filter(|(_, state)| **state != HostState::Unsteady);
+            update.put_suspects(suspects.map(|(id, _)| *id).collect());
+
             let mut hosts = BTreeSet::new();
             for key in keys {
                 let Some((owner, id)) = key.split_first_chunk() else { continue };
@@ -155,8 +161,10 @@ impl Follower {
 }
 
 impl Attachment for Follower {
-    /// A member that only the disk names is listed as failed without an event.
     fn note_slot(&mut self, _: &View<'_>, old: Option<&Member>, new: Option<&Member>) {
+        old.into_iter().chain(new).for_each(|member| self.occupants.note(member));
+
+        // A member that only the disk names is listed as failed without an event.
         if let Some(member) = new.filter(|new| old.is_none() && new.status == Status::Failed) {
             self.members.insert(member.id);
         }
@@ -266,8 +274,8 @@ fn host(
         name,
         addr,
         tags,
-        alive: status != Status::Failed,
-        avoided: avoided.is_some(),
+        alive: status != Status::Failed && avoided != Some(HostState::Failed),
+        avoided: matches!(avoided, Some(HostState::Suspect | HostState::Unsteady)),
         is_unsteady: avoided == Some(HostState::Unsteady),
         behind_cut,
         checks: Vec::new(),

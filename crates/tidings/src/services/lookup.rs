@@ -105,6 +105,12 @@ impl PackedInstance {
 }
 
 impl Host {
+    /// Whether it is avoided because several members cannot reach it.
+    #[doc(hidden)]
+    pub fn is_suspect(&self) -> bool {
+        self.state() == HostState::Suspect
+    }
+
     pub(crate) fn state(&self) -> HostState {
         match self {
             Host { alive: false, .. } => HostState::Failed,

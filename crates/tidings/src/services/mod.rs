@@ -31,6 +31,7 @@ mod corrections;
 mod corrector;
 mod creation;
 mod dependencies;
+mod displaced;
 mod external;
 mod follower;
 mod instance;

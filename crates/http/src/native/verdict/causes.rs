@@ -6,10 +6,10 @@ use tidings::Status;
 use tidings::alarms::has_flaw;
 use tidings::errors::Stopped;
 use tidings::watch::Alarm;
-use tidings_proto::View;
 use tidings_proto::base::policy::DEFAULT_KEYSPACE;
 use tidings_proto::limits::VALUE_BYTES_MAX;
 use tidings_proto::trust::Flaw;
+use tidings_proto::{NodeId, View};
 use tidings_server::journal::{AlarmRecord, Cause};
 use tidings_server::verdict::facts::{Absent, Quorums};
 
@@ -62,6 +62,7 @@ fn in_gossip(alarm: &Alarm, view: &View<'_>) -> Cause {
         Alarm::NoSeed { .. } | Alarm::TooFewSeeds { .. } => Cause::lasts_if(!view.synced()),
         Alarm::Alone { .. } if view.alive() > 1 => Cause::Gone,
         Alarm::StartedAlone { seeds, .. } if 2 * view.alive() > *seeds => Cause::Gone,
+        Alarm::NameConflict { holder, .. } if has_lost_name(*holder, view) => Cause::Gone,
         Alarm::DiskFailed => Cause::lasts_if(view.writes_refused()),
         Alarm::CertificateExpires { .. } => {
             Cause::lasts_if(super::certificate_left(view).is_some())
@@ -96,6 +97,16 @@ fn in_gossip(alarm: &Alarm, view: &View<'_>) -> Cause {
         }
         _ => Cause::Repeats(Alarm::QUIET),
     }
+}
+
+/// A node that is refused knows no members, so an unknown holder may well be alive.
+fn has_lost_name(holder: NodeId, view: &View<'_>) -> bool {
+    if view.facts(holder).is_some() {
+        return !view.is_live(holder);
+    }
+
+    let own = view.facts(view.me().id);
+    view.synced() && own.is_some_and(|facts| facts.replaces == Some(holder))
 }
 
 fn in_quorums(app: &App, record: &AlarmRecord, quorums: &Quorums) -> Option<Cause> {

@@ -152,6 +152,18 @@ impl Network {
         state.named(machine).zip(new).for_each(|(machine, ip)| machine.ip = ip);
     }
 
+    /// Gives each of two machines the IP address of the other.
+    #[doc(hidden)]
+    #[track_caller]
+    pub fn swap_addresses(&self, first: &str, second: &str) {
+        let mut state = self.lock();
+        let [of_first, of_second] =
+            [first, second].map(|name| state.named(name).next().expect("it has a machine").ip);
+
+        state.named(first).for_each(|machine| machine.ip = of_second);
+        state.named(second).for_each(|machine| machine.ip = of_first);
+    }
+
     /// Loses this share of all datagrams, from 0 to 1. Connections repeat what is lost, so they
     /// become slower.
     #[track_caller]
