@@ -44,6 +44,7 @@ PARTS = [
     Part("consul/sites", "consul.sites", 25, LIGHT, "upstream-prometheus"),
     Part("consul/cut-off", "consul.cut_off", 55, LIGHT, "traefik-bin nft dig", "[CASE...]",
          root=True),
+    Part("consul/pause", "consul.pause", 20, LIGHT, "traefik-bin nginx"),
     Part("consul/import", "consul.acl_import", 10, LIGHT, "consul"),
     Part("consul/migration", "consul.migration", 65, ORDINARY, "consul dig nft", root=True),
     Part("consul/trial", "consul.trial", 80, ORDINARY, "consul traefik-bin", root=True),
