@@ -1,4 +1,4 @@
-"""Backends whose true state is known, and a client that compares lookups with it."""
+"""Backends whose true state is known, and clients that compare lookups with it."""
 
 import contextlib
 import enum
@@ -62,24 +62,40 @@ class Mistakes:
     healthy_hidden: float = 0
 
 
-def offered(observer: Member) -> set[str] | None:
-    """The addresses of the passing instances, or `None` after an error."""
-    path = f"/v1/health/service/{SERVICE['Name']}?passing"
+class Client(enum.Enum):
+    """How it finds the healthy instances."""
+
+    PASSING = "`?passing`"
+    CHECKS = "reading the checks"
+
+
+def offered(observer: Member, client: Client = Client.PASSING) -> set[str] | None:
+    """The addresses of the instances that this client would use, or `None` after an error."""
+    query = "?passing" if client == Client.PASSING else ""
+    path = f"/v1/health/service/{SERVICE['Name']}{query}"
     status, text = observer.send("GET", path, None, observer.operator_token)
-    return {entry["Node"]["Address"] for entry in json.loads(text)} if status == 200 else None
+    if status != 200:
+        return None
+
+    return {
+        entry["Node"]["Address"]
+        for entry in json.loads(text)
+        if all(check["Status"] != "critical" for check in entry["Checks"])
+    }
 
 
 @contextlib.contextmanager
-def counting(observer: Member, backends: Sequence[Backend]) -> Iterator[Mistakes]:
-    """Like a proxy, the client keeps its last list after an error."""
-    mistakes = Mistakes()
+def counting(observer: Member, backends: Sequence[Backend]) -> Iterator[dict[Client, Mistakes]]:
+    """Like a proxy, each client keeps its last list after an error."""
+    of_clients = {client: Mistakes() for client in Client}
     is_over = threading.Event()
 
-    def sample() -> None:
+    def sample(client: Client) -> None:
+        mistakes = of_clients[client]
         listed: set[str] = set()
         sampled_at = time.monotonic()
         while not is_over.wait(SAMPLE_SECONDS):
-            answer = offered(observer)
+            answer = offered(observer, client)
             listed = listed if answer is None else answer
             passed = time.monotonic() - sampled_at
             sampled_at += passed
@@ -91,10 +107,11 @@ def counting(observer: Member, backends: Sequence[Backend]) -> Iterator[Mistakes
                     not is_listed and backend.state == State.HEALTHY
                 )
 
-    with ThreadPoolExecutor(1) as pool:
-        sampling = pool.submit(sample)
+    with ThreadPoolExecutor(len(Client)) as pool:
+        samplings = [pool.submit(sample, client) for client in Client]
         try:
-            yield mistakes
+            yield of_clients
         finally:
             is_over.set()
-        sampling.result()
+        for sampling in samplings:
+            sampling.result()

@@ -1,23 +1,25 @@
 """The part `day`: how long lookups are wrong during the events of an ordinary day."""
 
+import contextlib
 import json
 import signal
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
 import fleets
 import router
 import secure_hosts
-from backends import SERVICE, Backend, Mistakes, State, counting, offered
+from backends import SERVICE, Backend, Client, Mistakes, State, counting, offered
 from figures import Figures
 from secure_hosts import ADMINISTRATORS, Member
 
 from tests.harness import wait_long
 
 HOSTS = 12
+FEW_HOSTS = 5
 NEWCOMER = "newcomer"
 # As in "Restarting without leaving" of the manual.
 RESTARTING = {"leave_on_terminate": False}
@@ -25,19 +27,24 @@ REFUSED_WAIT = {"gossip": {"refused_wait": "5s"}}
 
 
 class Day:
-    """The first zone has the servers and the observer. Each host of the other two offers `web`."""
+    """The last hosts offer `web`. The observer is the host before them, or else the first one."""
 
-    def __init__(self, members: list[Member], newcomer: Sequence[str]) -> None:
+    def __init__(self, members: list[Member], offering: int, newcomer: Sequence[str]) -> None:
         self.members = members
-        self.observer = members[ADMINISTRATORS]
-        self.backends = [Backend(member) for member in members[ADMINISTRATORS + 1 :]]
+        self.observer = members[max(len(members) - offering - 1, 0)]
+        self.backends = [Backend(member) for member in members[-offering:]]
         self.commands = {member: member.command for member in members}
         self.newcomer = newcomer
         for backend in self.backends:
             backend.member.ask("PUT", "/v1/agent/service/register", SERVICE)
 
-    def measure(self, event: Callable[["Day"], None]) -> Mistakes:
-        """Restores all hosts first, which is not measured."""
+    def measure(self, event: Callable[["Day"], None]) -> dict[Client, Mistakes]:
+        self.restore()
+        with counting(self.observer, self.backends) as mistakes:
+            event(self)
+        return mistakes
+
+    def restore(self) -> None:
         router.silence([])
         for backend in self.backends:
             backend.state = State.HEALTHY
@@ -47,9 +54,6 @@ class Day:
         addresses = {backend.member.address for backend in self.backends}
         wait_long("all instances pass", lambda: offered(self.observer) == addresses)
         time.sleep(5)
-        with counting(self.observer, self.backends) as mistakes:
-            event(self)
-        return mistakes
 
     def start(self, member: Member) -> None:
         def answers() -> bool:
@@ -101,6 +105,10 @@ class Day:
         self.vanish(self.backends[-HOSTS // router.ZONES :])
         time.sleep(40)
 
+    def lose_two(self) -> None:
+        self.vanish(self.backends[-2:])
+        time.sleep(40)
+
     def reuse_address(self) -> None:
         backend = self.backends[-1]
         self.vanish([backend])
@@ -135,26 +143,38 @@ ORDINARY = {
     "a host vanishes, and a new member gets its address 1 s later": Day.reuse_address,
     "a host is paused for 15 s": Day.pause,
 }
+AMONG_FEW = {"two hosts of a cluster of five vanish": Day.lose_two}
 TOTAL = "**all of these**"
-EXCEPTIONAL = "the first minute after all eight hosts have vanished"
+EXCEPTIONAL = {"the first minute after all eight hosts have vanished": Day.lose_most}
+Rows = dict[str, dict[Client, Mistakes]]
 
 
 def section(quick: bool) -> str:
     events = dict(list(ORDINARY.items())[-2:]) if quick else ORDINARY
-    systems = {"Tidings": day_of_tidings, "Consul": day_of_consul}
-    figures = Figures(*systems)
-    for system, begin in systems.items():
-        name = f"day-{system[0].lower()}"
-        with fleets.hosts(name, HOSTS) as members:
-            for row, mistakes in live(begin(name, members), events).items():
-                figures.add(f"{row}: dead offered", system, round(mistakes.dead_offered, 1))
-                figures.add(f"{row}: healthy hidden", system, round(mistakes.healthy_hidden, 1))
+    columns = {
+        (system, client): f"{system}, {client.value}" for client in Client for system in DAYS
+    }
+    figures = Figures(*columns.values())
+    for system in DAYS:
+        with day_of(system, "day", HOSTS, HOSTS - ADMINISTRATORS - 1) as day:
+            rows = live(day, events)
+            exceptional = live(day, EXCEPTIONAL)
+        with day_of(system, "few", FEW_HOSTS, FEW_HOSTS) as day:
+            rows |= live(day, AMONG_FEW)
+
+        for row, of_clients in {**rows, TOTAL: total(rows), **exceptional}.items():
+            for client, mistakes in of_clients.items():
+                column = columns[system, client]
+                figures.add(f"{row}: dead offered", column, round(mistakes.dead_offered, 1))
+                figures.add(f"{row}: healthy hidden", column, round(mistakes.healthy_hidden, 1))
 
     return f"""{figures}
 
 The rows count the instance-seconds in which a dead backend is offered, or a healthy one is hidden.
-Eight of {HOSTS} hosts offer a service, with an HTTP check every 10 s. A client at an ordinary agent
-asks for its passing instances ten times a second, and keeps its last list after an error. A backend
+Eight of {HOSTS} hosts offer a service, with an HTTP check every 10 s. In the cluster of five, all
+hosts do. Two clients ask one agent ten times a second, and keep their last list after an error. One
+asks for the passing instances. The other lists all, and drops those with a critical check, as
+Traefik does. A backend
 counts as dead while it hangs or its host is paused. Agents of both systems restart without leaving,
 and Tidings has `refused_wait = "5s"`. Each event runs once. The last event shows the price of
 [keeping the backends in a network partition]\
@@ -162,25 +182,36 @@ and Tidings has `refused_wait = "5s"`. Each event runs once. The last event show
 """
 
 
-def live(day: Day, events: Mapping[str, Callable[[Day], None]]) -> dict[str, Mistakes]:
+def live(day: Day, events: Mapping[str, Callable[[Day], None]]) -> Rows:
     rows = {}
     for row, event in events.items():
         rows[row] = day.measure(event)
-        print(f"{row}: {rows[row]}", file=sys.stderr)
-
-    dead_offered = sum(mistakes.dead_offered for mistakes in rows.values())
-    healthy_hidden = sum(mistakes.healthy_hidden for mistakes in rows.values())
-    rows[TOTAL] = Mistakes(dead_offered, healthy_hidden)
-    rows[EXCEPTIONAL] = day.measure(Day.lose_most)
-
-    router.silence([])  # the next system has the same addresses
+        print(f"{row}: {list(rows[row].values())}", file=sys.stderr)
     return rows
 
 
-def day_of_tidings(name: str, members: list[Member]) -> Day:
+def total(rows: Rows) -> dict[Client, Mistakes]:
+    return {
+        client: Mistakes(
+            sum(row[client].dead_offered for row in rows.values()),
+            sum(row[client].healthy_hidden for row in rows.values()),
+        )
+        for client in Client
+    }
+
+
+@contextlib.contextmanager
+def day_of(system: str, prefix: str, size: int, offering: int) -> Iterator[Day]:
+    name = f"{prefix}-{system[0].lower()}"
+    with fleets.hosts(name, size) as members:
+        yield DAYS[system](name, members, offering)
+        router.silence([])  # the next cluster has the same addresses
+
+
+def day_of_tidings(name: str, members: list[Member], offering: int) -> Day:
     folder = Path(name)
     for number, member in enumerate(members):
-        tags = {"zone": f"zone-{fleets.zone_of(number, HOSTS)}"}
+        tags = {"zone": f"zone-{fleets.zone_of(number, len(members))}"}
         member.settings = {"tags": tags, **RESTARTING, **REFUSED_WAIT}
     secure_hosts.start_cluster(members, folder)
 
@@ -191,10 +222,10 @@ def day_of_tidings(name: str, members: list[Member]) -> Day:
     file.write_text(file.read_text().replace("10.9.9.9", replaced.address))
     secure_hosts.adapt(file, replaced.settings)
     old_file = str(file.parent.parent / replaced.name / "agent.toml")
-    return Day(members, [word.replace(old_file, str(file)) for word in replaced.command])
+    return Day(members, offering, [word.replace(old_file, str(file)) for word in replaced.command])
 
 
-def day_of_consul(name: str, members: list[Member]) -> Day:
+def day_of_consul(name: str, members: list[Member], offering: int) -> Day:
     commands, token = fleets.prepare_consul(name, members, lambda _member, _token: {**RESTARTING})
     fleets.start_all_of_consul(members, commands, token)
 
@@ -202,7 +233,10 @@ def day_of_consul(name: str, members: list[Member]) -> Day:
     file = Path(name, f"{NEWCOMER}.json").resolve()
     own = {"node_name": NEWCOMER, "data_dir": str(file.with_suffix(""))}
     file.write_text(json.dumps(json.loads(Path(old_file).read_text()) | own))
-    return Day(members, [*words, str(file)])
+    return Day(members, offering, [*words, str(file)])
+
+
+DAYS = {"Tidings": day_of_tidings, "Consul": day_of_consul}
 
 
 def stop(member: Member, how: signal.Signals) -> None:
