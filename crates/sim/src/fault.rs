@@ -45,6 +45,9 @@ impl World {
         self.checker.crashed(host, self.now, disk.as_ref(), &self.seen);
         if let Some(node) = h.node.take() {
             h.spent += BytesSent::of(node.stats());
+            if let Some(recording) = &mut self.recording {
+                recording.on_process_ended(node.stats());
+            }
         }
         h.life += 1;
         h.paused = None;

@@ -23,6 +23,7 @@
 //! | [`shortage`] | overloads them while their services change |
 //! | [`observe`] | records events, acknowledged writes and traffic |
 //! | [`trace`] | hashes everything that happens, or writes it as text |
+//! | `recording` | writes that hash and the counters of each world to a file, on request |
 //! | [`check`] | the rules that every run must keep, one per file |
 //! | [`setup`] | helpers that create and measure worlds |
 //! | [`choice`] | enumerates all schedules of a small scenario |
@@ -48,6 +49,7 @@ pub mod observe;
 pub mod owners;
 mod queue;
 pub mod reconcile;
+mod recording;
 pub mod region;
 pub mod script;
 pub mod services;

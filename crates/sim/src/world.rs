@@ -29,6 +29,7 @@ use crate::lying::Lying;
 use crate::network::{Conditions, Network, Transport};
 use crate::observe::{Observed, RecordedEvent, Survivor};
 use crate::queue::{Queue, Scheduled};
+use crate::recording::Recording;
 use crate::signing::Seal;
 use crate::stream::Calls;
 use crate::tap::{Packet, Tap};
@@ -103,6 +104,7 @@ pub struct World {
     /// The facts of all nodes at the start of a converged world.
     known: Option<Arc<[Arc<Facts>]>>,
     pub(crate) trace: Trace,
+    pub(crate) recording: Option<Recording>,
     pub(crate) seen: Observed,
     pub(crate) checker: Checker,
     pub(crate) reach: Reachability,
@@ -164,6 +166,7 @@ impl World {
             facts: FactStore::default(),
             known: None,
             trace: Trace::new(config.text),
+            recording: Recording::if_asked_for(seed),
             seen: Observed::default(),
             checker: Checker::new(config.checks),
             reach: Reachability::new(config.conditions),

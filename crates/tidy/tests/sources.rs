@@ -82,8 +82,9 @@ const BANNED: [(&str, &str); 8] = [
     ("debug_assert", "it is off in the tests too"),
 ];
 
-/// An exception: this file controls how tests run, not how the simulated world behaves.
-const ALLOWED: [(&str, &str); 1] = [("crates/sim/src/script.rs", "std::env")];
+/// Exceptions: these files control how tests run, not how the simulated world behaves.
+const ALLOWED: [(&str, &str); 2] =
+    [("crates/sim/src/script.rs", "std::env"), ("crates/sim/src/recording.rs", "std::env")];
 
 const PROTO_DEPENDENCIES: [&str; 9] = [
     "rand",
