@@ -124,6 +124,17 @@ impl Vectors {
     }
 }
 
+/// A place in the order in which one process of a peer has applied its entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    pub boot: u64,
+    pub cursor: u64,
+}
+
+impl Position {
+    pub const START: Position = Position { boot: 0, cursor: 0 };
+}
+
 /// Asks for missing entries and events, from a position of the peer's apply order on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeltaRequest {
@@ -182,6 +193,10 @@ pub struct DeltaEnd {
 }
 
 impl DeltaEnd {
+    pub fn position(&self) -> Position {
+        Position { boot: self.boot, cursor: self.cursor }
+    }
+
     pub fn put(&self, out: &mut Vec<u8>) {
         put_frame(out, kind::DELTA_END, |out| {
             put_u64(out, self.boot);

@@ -12,7 +12,7 @@ use super::merkle::{HashRange, MerkleTree, head};
 use super::sketch::{Prefix, Symbol, symbols};
 use crate::base::hash::HashKey;
 use crate::limits::CODED_ELEMENTS_MAX;
-use crate::state::store::{EntrySlot, LiveChange};
+use crate::state::store::{EntrySlot, LiveChange, Store};
 
 /// Number of symbols that are kept up to date for large sets, for which computing them would take
 /// too long. They find 1,400 differences in a set of any size.
@@ -54,6 +54,14 @@ impl LiveSet {
             tree: MerkleTree::new(),
             prefix: Prefix::new(0),
             estimator: Estimator::default(),
+        }
+    }
+
+    /// Takes over what has changed in the store since the last call.
+    pub fn follow(&mut self, store: &mut Store) {
+        let changes = store.live_changes();
+        if !changes.is_empty() {
+            self.apply(changes);
         }
     }
 

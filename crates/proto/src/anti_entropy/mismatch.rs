@@ -48,9 +48,14 @@ impl Mismatch {
     pub fn agrees(&mut self, theirs: u64) -> bool {
         let equal = theirs == self.current;
         if equal {
-            self.since = None;
+            self.on_equal();
         }
         equal
+    }
+
+    /// Records that a peer has the same fingerprint.
+    pub fn on_equal(&mut self) {
+        self.since = None;
     }
 
     /// Compares a peer's fingerprint. `lasting` means that the peer has already seen the difference

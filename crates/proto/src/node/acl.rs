@@ -2,8 +2,9 @@
 
 use super::Node;
 use super::env::Phase;
-use super::replica::requests::SyncPurpose;
 use super::view::View;
+use crate::anti_entropy::peer::Peer;
+use crate::anti_entropy::scheduler::{Purpose, Reason};
 use crate::base::id::NodeId;
 use crate::base::policy::ACL;
 use crate::base::time::Now;
@@ -17,12 +18,11 @@ impl Node {
         self.between_inputs(now, out, |node| {
             let is_ready = node.env.phase == Phase::Running && node.swim.is_synced();
             let Some(slot) = node.swim.slot_of(peer).filter(|_| is_ready) else { return };
-            let (addr, has_room) =
-                (node.swim.table().addr(slot), node.env.syncs() < node.env.config.syncs_max);
+            let addr = node.swim.table().addr(slot);
             if node.env.is_signed(ACL) {
                 node.with_signed(|signed| signed.pull_on_demand(slot));
-            } else if has_room && !node.replica().is_syncing_from(peer) {
-                node.replica().start_delta_sync(peer, addr, SyncPurpose::Reader);
+            } else if node.replica().may_start_sync(Reason::Offered(peer)) {
+                node.replica().start_download(Peer { id: peer, addr }, Purpose::Reader);
             }
         });
         self.handle(now, Input::Tick, out);

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 use super::Node;
 use super::env::Phase;
-use super::replica::sync::PeerReport;
+use crate::anti_entropy::peer::Peer;
+use crate::anti_entropy::scheduler::PeerReport;
 use crate::base::id::NodeId;
 use crate::detection::message::{Ack, Ping, StateSummary};
 use crate::detection::probe::Purpose;
@@ -64,7 +65,7 @@ impl Node {
             return None;
         }
         self.swim().compare(peer, addr, theirs.members);
-        self.replica().compare(peer, addr, report)
+        self.replica().on_peer_report(Peer { id: peer, addr }, report)
     }
 
     pub(super) fn on_signed_sum(&mut self, body: &[u8], sender: NodeId) -> Decoded<()> {

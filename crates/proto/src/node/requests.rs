@@ -8,6 +8,7 @@ use super::env::requests::{PendingRequest, PullLane, RequestKind};
 use super::long_responses::EarlierPieces;
 use super::packets::Dropped;
 use super::replica::requests::SyncRequest;
+use crate::anti_entropy::peer::Peer;
 use crate::base::id::NodeId;
 use crate::io::{JoinFailure, RequestError, RequestId};
 use crate::limits::STREAM_BYTES_MAX;
@@ -164,7 +165,7 @@ impl Node {
             RequestKind::Push => self.swim().on_push_response(body),
             RequestKind::Sync { .. } => {
                 let request = sync.expect("the replica keeps each request of a sync");
-                self.replica().on_response(request, peer, asked.addr, body)
+                self.replica().on_response(request, Peer { id: peer, addr: asked.addr }, body)
             }
             RequestKind::Handover => self.lifecycle().on_handover_response(Some(body)),
             RequestKind::LastKeys { reader } => self.on_reader_response(reader, Some(body)),

@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::anti_entropy::digest::{InSync, MemberDigest};
+use crate::anti_entropy::peer::Peer;
+use crate::anti_entropy::scheduler::Purpose;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow;
@@ -17,7 +19,6 @@ use crate::node::env::requests::PendingRequest;
 use crate::node::env::requests::RequestKind;
 use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::searching::SeedSearch;
-use crate::node::replica::requests::SyncPurpose;
 use crate::node::swim::joiners::Refusal;
 use crate::node::swim::strangers::Belongs;
 use crate::state::disk;
@@ -290,7 +291,7 @@ impl LifecycleCx<'_> {
         } else if let Some(attempt) = self.lifecycle.joins.end(id) {
             self.reply_join(attempt.command, Ok(1));
             self.start_arrival(peer, addr, upto);
-            self.replica().start_delta_sync(peer, addr, SyncPurpose::Joining);
+            self.replica().start_download(Peer { id: peer, addr }, Purpose::Joining);
         }
     }
 

@@ -11,6 +11,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::anti_entropy::digest::InSync;
+use crate::anti_entropy::peer::Peer;
+use crate::anti_entropy::scheduler::{Purpose, Reason};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, JoinFailure, Reply};
@@ -18,7 +20,6 @@ use crate::membership::table::Slot;
 use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::joining::{PARALLEL_MAX, SEARCH};
 use crate::node::lifecycle::member_lists::MemberLists;
-use crate::node::replica::requests::SyncPurpose;
 
 /// The first rounds are fast so that nodes that start together find each other soon. Later rounds
 /// are slower to spare the network.
@@ -390,16 +391,16 @@ impl LifecycleCx<'_> {
 
     /// Requests the state from one member at a time, so that it is not transferred twice.
     pub(crate) fn ask_for_state(&mut self) {
-        let syncing = self.replica.is_asking_for_state();
+        let may_ask = self.replica().may_start_sync(Reason::Search);
         let lowest = self.lowest_peer().filter(|&(id, _)| id < self.env.id);
-        let Some(search) = self.lifecycle.joins.search.as_mut().filter(|_| !syncing) else {
+        let Some(search) = self.lifecycle.joins.search.as_mut().filter(|_| may_ask) else {
             return;
         };
         let next = search
             .next_member()
             .or_else(|| lowest.filter(|_| !std::mem::replace(&mut search.asked_lowest, true)));
         if let Some((peer, addr)) = next {
-            self.replica().start_delta_sync(peer, addr, SyncPurpose::Joining);
+            self.replica().start_download(Peer { id: peer, addr }, Purpose::Joining);
         }
     }
 

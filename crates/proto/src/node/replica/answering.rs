@@ -6,20 +6,22 @@ use std::collections::BTreeSet;
 use crate::anti_entropy::compare::{
     Compare, Compared, Exchanged, Filtered, Hint, SymbolRequest, Symbols,
 };
+use crate::anti_entropy::comparison::EntryOutcome;
 use crate::anti_entropy::difference::{FIRST_SYMBOLS_MAX, first_symbols};
 use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, InSync, Pairs, Vectors};
 use crate::anti_entropy::estimate::Estimate;
 use crate::anti_entropy::live::Shard;
 use crate::anti_entropy::merkle::{self, Page};
+use crate::anti_entropy::peer::Peer;
 use crate::anti_entropy::ranges::RangesPage;
 use crate::anti_entropy::ranges::message::{RangesRequest, RangesResponse};
+use crate::anti_entropy::scheduler::{Purpose, Reason};
 use crate::anti_entropy::sketch::SYMBOL_BYTES;
 use crate::base::id::NodeId;
 use crate::config::Reconciliation;
 use crate::limits::{CODED_ELEMENTS_MAX, PAGE_BYTES};
+use crate::membership::record::Record;
 use crate::node::env::Phase;
-use crate::node::replica::reconciling::EntryOutcome;
-use crate::node::replica::requests::SyncPurpose;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::Replicated;
 use crate::state::entry::{Advert, Entry};
@@ -109,11 +111,46 @@ impl ReplicaCx<'_> {
         let slot = self.swim.table().find(peer).filter(|_| self.env.phase == Phase::Running);
         let Some(slot) = slot else { return Ok(()) };
         self.replica.vectors().put(response);
-        if !self.covers(&theirs) && !self.is_syncing_from(peer) {
+        if !self.covers(&theirs) && self.may_start_sync(Reason::Awaited(peer)) {
             let addr = self.swim.table().addr(slot);
-            self.start_delta_sync(peer, addr, SyncPurpose::Reader);
+            self.start_download(Peer { id: peer, addr }, Purpose::Reader);
         }
         Ok(())
+    }
+
+    /// A peer that downloads from this node shows its vectors, which may have writes that this node
+    /// lacks.
+    fn note_gap(&mut self, peer: NodeId, theirs: Vectors) {
+        if !self.env.config.anti_entropy || self.replica.scheduler.is_waiting() {
+            return;
+        }
+
+        // A node that refuses entries lacks some for good, and would answer each download with one.
+        self.review_refusals();
+        if self.replica.cursors.has_refusals() || self.covers(&theirs) {
+            return;
+        }
+
+        if let Some(peer) = self.live_peer(peer) {
+            let terms = self.sync_terms();
+            self.replica.scheduler.on_reader_ahead(peer, theirs, terms);
+        }
+    }
+
+    /// Fetches the writes of a node that was refused its name. It accepts no more writes, but may
+    /// hold acknowledged ones that no other node has. This happens once per process.
+    pub(crate) fn take_over_writes(&mut self, record: &Record<'_>) {
+        let Ok(facts) = self.swim.decode_facts(record.facts) else { return };
+
+        let is_fetched = self.replica.cursors.has_finished(facts.id, facts.boot);
+        if !is_fetched && self.may_start_sync(Reason::Offered(facts.id)) {
+            self.start_download(Peer { id: facts.id, addr: facts.addr }, Purpose::Reader);
+        }
+    }
+
+    fn served(&mut self, peer: NodeId) {
+        let terms = self.sync_terms();
+        self.replica.scheduler.on_served(peer, terms);
     }
 
     /// Answers a comparison by sums, hash tree or filter.
@@ -140,13 +177,20 @@ impl ReplicaCx<'_> {
 
     /// Answers that all is equal, or with the one entry that the peer lacks, the first symbols, or a sketch.
     fn put_compared(&mut self, compare: &Compare, sender: NodeId, response: &mut Vec<u8>) {
-        let (ours, theirs) = (self.sums(), compare.sums);
+        let (ours, theirs) = (self.replica.sums(), compare.sums);
         if ours == theirs {
             return Compared::Equal.put(response);
         }
         // Entries travel in both directions, so one comparison is enough.
-        let both = self.comparing() == Some(sender) && ours.entries != theirs.entries;
-        if self.env.phase != Phase::Running || both && self.env.id < sender || self.has_refusals() {
+        let paused = self.replica.scheduler.paused_comparison();
+        let comparing = paused.or(self.replica.awaited_comparison());
+        let both = comparing == Some(sender) && ours.entries != theirs.entries;
+        if self.env.phase != Phase::Running || both && self.env.id < sender {
+            return Compared::Busy.put(response);
+        }
+        // The peer would send the refused entries again.
+        self.review_refusals();
+        if self.replica.cursors.has_refusals() {
             return Compared::Busy.put(response);
         }
         // The peer would send the entries that this node is downloading.
@@ -208,7 +252,7 @@ impl ReplicaCx<'_> {
                 self.env.stats.sync_entries_sent += 1;
             }
         }
-        Exchanged { sums: self.sums(), served: 0 }.put(response);
+        Exchanged { sums: self.replica.sums(), served: 0 }.put(response);
         examined
     }
 
@@ -243,7 +287,6 @@ impl ReplicaCx<'_> {
         let now = self.env.now;
         self.served(sender);
         let mut winners = BTreeSet::new();
-        let mut groups = BTreeSet::new();
         self.env.stats.sync_entries_received += given.len() as u64;
         for entry in given {
             // The peer sends entries before it can know that it has missed a garbage collection.
@@ -252,9 +295,7 @@ impl ReplicaCx<'_> {
                 self.env.stats.entries_ignored += 1;
                 continue;
             }
-            let fingerprint = entry.fingerprint(&self.env.key) as u64;
-            if let EntryOutcome::Replaced(slot) = self.take_entry(entry, fingerprint, &mut groups).1
-            {
+            if let EntryOutcome::Replaced(slot) = self.take_entry(entry).outcome {
                 winners.insert(slot);
             }
         }
@@ -292,7 +333,7 @@ impl ReplicaCx<'_> {
             }
         }
         self.env.stats.sync_entries_sent += sent.len() as u64;
-        Exchanged { sums: self.sums(), served }.put(response);
+        Exchanged { sums: self.replica.sums(), served }.put(response);
         CODED_ELEMENTS_MAX - budget
     }
 

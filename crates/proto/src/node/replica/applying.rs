@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::anti_entropy::cursors::Refusal;
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::context::Context;
 use crate::base::id::NodeId;
@@ -13,6 +14,8 @@ use crate::dissemination::queue::Topic;
 use crate::io::{Alarm, Conflict, Event};
 use crate::node::env::Handled;
 use crate::node::env::Source;
+use crate::node::gossip::admission::STRANGER;
+use crate::node::gossip::rates::Limit;
 use crate::node::replica::ReplicaCx;
 use crate::signed::SHADOWED;
 use crate::state::delta::EntryDelta;
@@ -89,7 +92,7 @@ impl ReplicaCx<'_> {
         }
         if !self.follow_clock(entry.timestamp, entry.dot.origin) {
             if !by_gossip {
-                self.refused_by_sync();
+                self.replica.cursors.on_refused(Refusal::FromTheFuture, self.env.now.mono);
             }
             return Applied::Future;
         }
@@ -297,5 +300,51 @@ impl ReplicaCx<'_> {
                 }
             }
         }
+    }
+}
+
+/// The limits on what is applied.
+impl ReplicaCx<'_> {
+    /// Records that an entry was rejected because of a limit. Only rejections during a sync affect
+    /// later syncs.
+    pub(crate) fn on_entry_refused(&mut self, by_gossip: bool) {
+        self.env.stats.entry_limit += 1;
+        if let Some((what, max)) = self.replica.store.shortage() {
+            self.env.alarm(Alarm::Full { what, max });
+            if !by_gossip {
+                self.replica.cursors.on_refused(Refusal::NoRoom, self.env.now.mono);
+            }
+        }
+    }
+
+    /// Whether the rate limit allows another entry or event of this member by gossip.
+    pub(crate) fn is_within_write_limit(&self, writer: NodeId, topic: Topic) -> bool {
+        self.gossip.allows(Limit::of_writes(topic), self.writer_key(writer), self.env)
+    }
+
+    /// Counts a new entry or event of this member.
+    pub(crate) fn count_write(&mut self, writer: NodeId, topic: Topic) {
+        let (key, config, now) = (self.writer_key(writer), &self.env.config, self.env.now.mono);
+        self.replica.scheduler.on_update(now);
+        self.gossip.limits().take(Limit::of_writes(topic), key, 1.0, config, now);
+    }
+
+    /// Records that a member exceeded its rate limit. Syncs deliver the rest.
+    pub(crate) fn overrun(&mut self) {
+        self.env.stats.limited_writes += 1;
+        self.replica.scheduler.on_overrun();
+    }
+
+    /// Whether to broadcast an entry of this member that a sync has delivered.
+    pub(crate) fn may_broadcast_from_sync(&mut self, writer: NodeId, topic: Topic) -> bool {
+        let allowed = self.is_within_write_limit(writer, topic);
+        if allowed {
+            self.count_write(writer, topic);
+        }
+        allowed
+    }
+
+    fn writer_key(&self, writer: NodeId) -> u32 {
+        self.swim.member_of(writer).unwrap_or(STRANGER)
     }
 }

@@ -98,10 +98,10 @@ impl ReplicaCx<'_> {
         match ask {
             // This node holds no entries that could have been deleted. It takes over the epochs
             // when the sync is complete.
-            Some(SyncRequest::Delta(pages))
-                if pages.epochs.as_ref().map_or(holds_nothing, |known| *known == theirs) =>
+            Some(SyncRequest::Download(download))
+                if download.epochs.as_ref().map_or(holds_nothing, |known| *known == theirs) =>
             {
-                pages.epochs = Some(theirs);
+                download.epochs = Some(theirs);
                 Ok(Some(r.rest()))
             }
             _ if holds_nothing => Ok(Some(r.rest())),

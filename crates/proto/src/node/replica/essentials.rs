@@ -3,16 +3,16 @@
 //! Its ordinary syncs crawl through the keys that it has to refuse, and may never get to a service
 //! that it has missed.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::ReplicaCx;
 use super::answering::lacks;
 use super::requests::SyncRequest;
-use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, InSync};
+use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, InSync, Position};
+use crate::anti_entropy::peer::Peer;
+use crate::anti_entropy::scheduler::Reason;
 use crate::base::id::NodeId;
 use crate::base::policy::WITH_OWN_ROOM;
-use crate::flow::budget::Traffic;
 use crate::limits::PAGE_BYTES;
 use crate::node::env::Source;
 use crate::wire::codec::DecodeError;
@@ -30,30 +30,30 @@ const PAGES_MAX: u32 = 4096;
 
 impl ReplicaCx<'_> {
     /// Called when the state of a peer differs.
-    pub(super) fn repair_essentials(&mut self, peer: NodeId, addr: SocketAddr, fingerprint: u64) {
+    pub(super) fn repair_essentials(&mut self, peer: Peer, fingerprint: u64) {
         let now = self.env.now.mono;
         let table = self.swim.table();
-        let protocol = table.find(peer).map_or(0, |slot| table.facts(slot).protocol);
-        let refusals = &self.replica.sync.refusals;
-        if !refusals.full
-            || now < refusals.next_essentials
-            || protocol.min(self.swim.me().protocol) < ESSENTIALS_SINCE
-            || self.was_examined(fingerprint)
-            || self.env.syncs() >= self.env.config.syncs_max
-            || !self.gossip.budget_allows(Traffic::Syncs)
+        let protocol = table.find(peer.id).map_or(0, |slot| table.facts(slot).protocol);
+        let is_supported = protocol.min(self.swim.me().protocol) >= ESSENTIALS_SINCE;
+        if !self.replica.cursors.are_essentials_due(now) || !is_supported {
+            return;
+        }
+
+        self.review_refusals();
+        if self.replica.cursors.was_examined(fingerprint)
+            || !self.may_start_sync(Reason::Essentials)
         {
             return;
         }
 
-        self.replica.sync.refusals.next_essentials = now + INTERVAL;
-        self.request_essentials(peer, addr, (0, 0), 0);
+        self.replica.cursors.delay_essentials(INTERVAL, now);
+        self.request_essentials(peer, Position::START, 0);
     }
 
     /// The version vector of the peer is not taken over, because most entries were left out.
     pub(super) fn on_essentials(
         &mut self,
-        peer: NodeId,
-        addr: SocketAddr,
+        peer: Peer,
         pages: u32,
         body: &[u8],
     ) -> Result<(), DecodeError> {
@@ -62,10 +62,10 @@ impl ReplicaCx<'_> {
             None => replica.env.stats.entry_checksum += 1,
         })?;
 
-        let next = &mut self.replica.sync.refusals.next_essentials;
-        *next = self.env.now.mono.max(*next) + WAIT_PER_BYTE * body.len() as u32;
+        let delay = WAIT_PER_BYTE * body.len() as u32;
+        self.replica.cursors.delay_essentials(delay, self.env.now.mono);
         if page.end.cursor != DONE && pages < PAGES_MAX {
-            self.request_essentials(peer, addr, (page.end.boot, page.end.cursor), pages + 1);
+            self.request_essentials(peer, page.end.position(), pages + 1);
         }
         Ok(())
     }
@@ -98,17 +98,12 @@ impl ReplicaCx<'_> {
         examined
     }
 
-    fn request_essentials(
-        &mut self,
-        peer: NodeId,
-        addr: SocketAddr,
-        (boot, cursor): (u64, u64),
-        pages: u32,
-    ) {
+    fn request_essentials(&mut self, peer: Peer, from: Position, pages: u32) {
+        let Position { boot, cursor } = from;
         let start = self.env.begin();
         put_frame(&mut self.env.out.bytes, kind::ESSENTIALS, |_| {});
         DeltaRequest { boot, cursor, full: false, have: self.replica.vectors() }
             .put(&mut self.env.out.bytes);
-        self.send_request(start, SyncRequest::Essentials { pages }, peer, addr);
+        self.send_request(start, SyncRequest::Essentials { pages }, peer);
     }
 }

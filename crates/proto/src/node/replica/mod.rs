@@ -8,14 +8,13 @@
 //! | `durability`, `scrub` | writes to disk; finds corrupted values in memory |
 //! | `skipped` | gets the records again that were unreadable at the start |
 //! | `pulling`, `interest` | keyspaces that are pulled; hot keys |
-//! | `sync`, `sync_state` | decides when to sync; what a sync is waiting for |
-//! | `requests`, `downloads` | sends the requests of a sync and dispatches their responses; runs one long sync at a time |
-//! | `reconciling`, `answering` | finds the differences; answers the syncs of peers |
+//! | `sync`, `answering` | carries out the steps of anti-entropy; answers the syncs of peers |
+//! | `requests`, `pages`, `readings` | sends the requests of a sync; applies what they bring; gathers the facts that decide it |
+//! | `fetching` | fetches the entries that gossip only announces |
 //! | `collecting`, `epoch_checks`, `resync` | garbage collection; finds out that a member has missed one; lets it catch up |
 //! | `retention`, `departed` | how long tombstones are kept; what becomes of departed writers |
 //! | `readers` | reads that wait until this node has caught up with a client session |
-//! | `conflicts`, `divergence` | lists the writes that have lost; notices a difference that lasts |
-//! | `refusals`, `oversized` | handles entries that a limit rejects; values that have merged beyond their limit |
+//! | `conflicts`, `oversized` | lists the writes that have lost; values that have merged beyond their limit |
 //! | `ttl_checks` | asks peers for the TTLs that a restart has left to the wall clock |
 //! | `essentials` | repairs the services of a node that has no room for keys |
 //! | `updates`, `report` | encodes updates for gossip; answers what operators ask |
@@ -25,37 +24,38 @@ pub(crate) mod applying;
 mod collecting;
 mod conflicts;
 mod departed;
-mod divergence;
-mod downloads;
 mod durability;
 mod emitting;
 pub(crate) mod epoch_checks;
 mod essentials;
 mod events;
+mod fetching;
 mod flags;
 mod interest;
 mod merging;
 mod oversized;
+mod pages;
 mod policies;
 mod pulling;
 mod readers;
-mod reconciling;
-mod refusals;
+mod readings;
 mod report;
 pub(crate) mod requests;
 pub(crate) mod resync;
 mod retention;
 mod scrub;
 mod skipped;
-pub(crate) mod sync;
-mod sync_state;
+mod sync;
 mod ttl_checks;
 mod updates;
 mod writes;
 
+use std::collections::BTreeMap;
+
+use crate::anti_entropy::cursors::SyncCursors;
 use crate::anti_entropy::digest::{InSync, Vectors};
 use crate::anti_entropy::live::LiveSet;
-use crate::anti_entropy::mismatch::Mismatch;
+use crate::anti_entropy::scheduler::SyncScheduler;
 use crate::base::clocks::HybridClock;
 use crate::base::hash::HashKey;
 use crate::base::id::NodeId;
@@ -65,22 +65,21 @@ use crate::dissemination::event_parts::IncompleteEvents;
 use crate::dissemination::events::EventLog;
 use crate::dissemination::queue::Topic;
 use crate::flow;
-use crate::io::CommandError;
+use crate::io::{CommandError, RequestId};
 use crate::limits::LIVE_CHANGES_MAX;
 use crate::node::env::Env;
 use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::majority::Majorities;
 use crate::node::replica::collecting::GarbageCollection;
 use crate::node::replica::conflicts::Conflicts;
-use crate::node::replica::divergence::Divergence;
 use crate::node::replica::emitting::Emitter;
 use crate::node::replica::flags::Flags;
 use crate::node::replica::interest::Interests;
 use crate::node::replica::pulling::Pulling;
 use crate::node::replica::readers::Readers;
+use crate::node::replica::requests::SyncRequest;
 use crate::node::replica::scrub::Scrub;
 use crate::node::replica::skipped::SkippedRecords;
-use crate::node::replica::sync::Syncs;
 use crate::node::replica::ttl_checks::TtlChecks;
 use crate::node::replica::writes::Writes;
 use crate::node::swim::{Replicated, Swim};
@@ -108,12 +107,15 @@ pub(crate) struct Replica {
     readers: Readers,
     pulling: Pulling,
     interests: Interests,
-    sync: Syncs,
+    scheduler: SyncScheduler,
+    cursors: SyncCursors,
+    /// The requests of syncs that wait for a response, each with its peer.
+    sync_requests: BTreeMap<RequestId, (NodeId, SyncRequest)>,
+    /// When to continue building the hash tree, if a peer needs it.
+    next_tree_step: Option<Time>,
     scrub: Scrub,
     skipped: Option<SkippedRecords>,
     ttl_checks: TtlChecks,
-    state_mismatch: Mismatch,
-    divergence: Divergence,
     /// Notices for the router.
     taken: Vec<(NodeId, InSync)>,
     /// User events.
@@ -149,12 +151,13 @@ impl Replica {
             readers: Readers::default(),
             pulling: Pulling::new(),
             interests: Interests::default(),
-            sync: Syncs::default(),
+            scheduler: SyncScheduler::default(),
+            cursors: SyncCursors::default(),
+            sync_requests: BTreeMap::new(),
+            next_tree_step: None,
             scrub: Scrub::default(),
             skipped: None,
             ttl_checks: TtlChecks::new(now.mono),
-            state_mismatch: Mismatch::default(),
-            divergence: Divergence::default(),
             taken: Vec::new(),
             events: EventLog::new(
                 HashKey::for_cluster(&config.cluster),
@@ -178,8 +181,9 @@ impl Replica {
     /// The earliest timer of those that do not follow changes of the state.
     #[inline]
     fn next_timer(&self) -> Time {
-        self.sync
-            .next_deadline()
+        self.scheduler
+            .deadline()
+            .min(self.next_tree_step.unwrap_or(Time::NEVER))
             .min(self.flags.next_deadline())
             .min(self.store.next_expiry())
             .min(self.ttl_checks.next_deadline(&self.store))
@@ -221,7 +225,7 @@ impl Replica {
 
     /// Remembers the present fingerprint, to recognise peers that are only a little behind.
     pub(crate) fn note_fingerprint(&mut self, now: Time) {
-        self.state_mismatch.update(self.fingerprint(), now);
+        self.scheduler.on_own_fingerprint(self.fingerprint(), now);
     }
 
     /// This node starts a cluster, so no write that it lacks can be a cause.
@@ -231,7 +235,7 @@ impl Replica {
 
     pub(crate) fn on_member_removed(&mut self, id: NodeId) {
         self.events.abandon(id);
-        self.sync.cursors.remove(&id);
+        self.cursors.on_member_removed(id);
     }
 
     pub(crate) fn take_shadowed_change(&mut self) -> bool {
@@ -300,6 +304,12 @@ impl Replicated for Replica {
     }
 }
 
+/// Whether this node has applied all writes and events in the vectors of a peer.
+fn covers(store: &Store, events: &EventLog, theirs: &Vectors) -> bool {
+    theirs.entries.iter().all(|&(writer, seq)| store.vector().upto(writer) >= seq)
+        && theirs.events.iter().all(|&(sender, number)| events.head(sender) >= number)
+}
+
 fn quota(config: &Config) -> Quota {
     Quota { state: config.state_bytes_max, keyspace: config.keyspace_bytes_max }
 }
@@ -322,7 +332,10 @@ impl ReplicaCx<'_> {
     pub(crate) fn run_timers(&mut self) {
         let due = self.replica.next_timer() <= self.env.now.mono;
         if due {
-            self.run_sync_timers();
+            if self.replica.next_tree_step.is_some_and(|at| at <= self.env.now.mono) {
+                self.build_tree();
+            }
+            self.run_scheduler();
             self.run_flags();
             self.expire_entries();
             self.run_ttl_checks();

@@ -7,6 +7,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use crate::anti_entropy::peer::Peer;
+use crate::anti_entropy::scheduler::{Purpose, Reason};
 use crate::base::id::NodeId;
 use crate::base::session::Session;
 use crate::base::time::Time;
@@ -14,7 +16,6 @@ use crate::io::{CommandError, CommandId, Reply};
 use crate::limits::READERS_WAITING_MAX;
 use crate::membership::table::ME;
 use crate::node::replica::ReplicaCx;
-use crate::node::replica::requests::SyncPurpose;
 use crate::node::swim::Replicated;
 
 /// How long to wait for gossip before requesting the missing writes.
@@ -163,10 +164,10 @@ impl ReplicaCx<'_> {
             peers.push(self.gossip.choose(live));
         }
         for slot in peers {
-            let (peer, addr) = (self.swim.table().id(slot), self.swim.table().addr(slot));
-            if !self.is_syncing_from(peer) {
+            let peer = Peer { id: self.swim.table().id(slot), addr: self.swim.table().addr(slot) };
+            if self.may_start_sync(Reason::Awaited(peer.id)) {
                 self.env.stats.session_asked += 1;
-                self.start_delta_sync(peer, addr, SyncPurpose::Reader);
+                self.start_download(peer, Purpose::Reader);
             }
         }
     }

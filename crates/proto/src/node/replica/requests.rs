@@ -2,126 +2,149 @@
 //! progress of its sync, so a request that fails leaves nothing to clean up.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 
+use crate::anti_entropy::comparison::Comparison;
+use crate::anti_entropy::peer::Peer;
+use crate::anti_entropy::scheduler::Purpose;
 use crate::base::id::NodeId;
 use crate::flow::SYNC_TIMEOUT;
 use crate::io::RequestId;
 use crate::node::env::requests::PendingRequest;
 use crate::node::env::requests::RequestKind;
-use crate::node::replica::reconciling::Comparison;
 use crate::node::replica::resync::Resync;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::state::epochs::Epochs;
-use crate::wire::codec::DecodeError;
+use crate::wire::codec::Decoded;
 
 /// What this node has requested from a peer.
 #[derive(Debug)]
 pub(crate) enum SyncRequest {
     /// The peer's version vectors.
     Vectors,
+    /// The next sums, symbols, hashes or entries of a comparison.
+    Comparison(Box<Comparison>),
     /// A page of the entries that this node's version vectors do not cover.
-    Delta(SyncProgress),
+    Download(Download),
     /// The same for the keyspaces with room of their own, after so many pages.
     Essentials { pages: u32 },
-    /// How much the live entries differ.
-    Compare {
-        /// The request carries data to estimate the difference by.
-        hinted: bool,
-        /// How often this sync has requested symbols.
-        turn: u32,
-    },
-    /// The next symbols, hashes or entries of a comparison.
-    Exchange(Box<Comparison>),
     /// The next step after this node has missed a garbage collection.
     Resync(Box<Resync>),
 }
 
-/// The progress of a sync that takes several pages.
 #[derive(Debug)]
-pub(crate) struct SyncProgress {
-    pub purpose: SyncPurpose,
+pub(crate) struct Download {
+    pub(super) purpose: Purpose,
     /// The GC epochs of the peer, if this node held nothing when it asked.
-    pub epochs: Option<Epochs>,
-    pub count: u32,
-    /// An entry could not be stored.
-    pub holes: bool,
+    pub(super) epochs: Option<Epochs>,
+    /// The pages before the one that is awaited.
+    pub(super) pages: u32,
+    pub(super) coverage: Coverage,
     /// Groups of entries of which only a part has arrived. The limit on staged entries bounds this
     /// set.
-    pub groups: BTreeSet<(NodeId, u64)>,
+    pub(super) groups: BTreeSet<(NodeId, u64)>,
 }
 
-/// Why entries are requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SyncPurpose {
-    Repair,
-    Joining,
-    /// The version vector may cover entries that this node lacks, so all entries are compared.
-    Full,
-    /// Perhaps only this peer has a write: a client session has seen it, or the peer is about to go.
-    Reader,
+pub(super) enum Coverage {
+    Complete,
+    /// An entry could not be stored.
+    Holes,
 }
 
-impl SyncProgress {
+impl Download {
+    pub(super) fn new(purpose: Purpose) -> Download {
+        let coverage = Coverage::Complete;
+        Download { purpose, epochs: None, pages: 0, coverage, groups: BTreeSet::new() }
+    }
+
     /// Whether a later sync needs none of the pages so far.
     pub(super) fn has_stored_all(&self) -> bool {
-        !self.holes && self.groups.is_empty()
+        self.coverage == Coverage::Complete && self.groups.is_empty()
     }
 }
 
 impl SyncRequest {
-    pub(crate) fn is_comparison(&self) -> bool {
-        matches!(self, SyncRequest::Compare { .. } | SyncRequest::Exchange(_))
+    fn is_comparison(&self) -> bool {
+        matches!(self, SyncRequest::Comparison(_))
+    }
+
+    fn is_long_download(&self) -> bool {
+        match self {
+            SyncRequest::Download(download) => download.pages > 0,
+            request => matches!(request, SyncRequest::Resync(_)),
+        }
+    }
+
+    fn is_joining(&self) -> bool {
+        matches!(self, SyncRequest::Download(download) if download.purpose == Purpose::Joining)
     }
 }
 
 impl Replica {
     /// Ends a request that was answered or has failed. Returns `None` if it belongs to no sync.
     pub(crate) fn end_request(&mut self, id: RequestId) -> Option<SyncRequest> {
-        self.sync.requests.remove(&id).map(|(_, request)| request)
+        self.sync_requests.remove(&id).map(|(_, request)| request)
     }
 
     /// Lets a sync wait for the next piece of its response.
     pub(crate) fn continue_request(&mut self, id: RequestId, peer: NodeId, request: SyncRequest) {
-        self.sync.requests.insert(id, (peer, request));
+        self.sync_requests.insert(id, (peer, request));
+    }
+
+    pub(crate) fn on_sync_failed(&mut self) {
+        self.scheduler.on_request_failed();
+    }
+
+    /// Whether a join or a long download runs, which brings all that a repair would.
+    pub(crate) fn is_asking_for_state(&self) -> bool {
+        let mut requests = self.sync_requests.values();
+        requests.any(|(_, request)| request.is_joining() || request.is_long_download())
+    }
+
+    pub(super) fn has_long_download(&self) -> bool {
+        self.sync_requests.values().any(|(_, request)| request.is_long_download())
+    }
+
+    /// The peer whose response a comparison waits for.
+    pub(super) fn awaited_comparison(&self) -> Option<NodeId> {
+        let mut requests = self.sync_requests.values();
+        requests.find(|(_, request)| request.is_comparison()).map(|&(peer, _)| peer)
     }
 }
 
 impl ReplicaCx<'_> {
     /// Sends the packet that begins at `start`. Returns false if too many requests are pending.
-    pub(super) fn send_request(
-        &mut self,
-        start: usize,
-        request: SyncRequest,
-        peer: NodeId,
-        addr: SocketAddr,
-    ) -> bool {
+    pub(super) fn send_request(&mut self, start: usize, request: SyncRequest, peer: Peer) -> bool {
         // Entries are only accepted from a peer in the same GC epoch, except in a resync.
         if !matches!(request, SyncRequest::Resync(_)) {
             self.replica.put_epoch(&mut self.env.out.bytes);
         }
         let ask = RequestKind::Sync { compares: request.is_comparison() };
-        let asked = PendingRequest { ask, peer: Some(peer), addr };
+        let asked = PendingRequest { ask, peer: Some(peer.id), addr: peer.addr };
         let Some(id) = self.gossip().ask(start, asked, SYNC_TIMEOUT) else { return false };
-        self.replica.sync.requests.insert(id, (peer, request));
+        self.replica.sync_requests.insert(id, (peer.id, request));
         true
-    }
-
-    pub(super) fn pending_requests(&self) -> impl Iterator<Item = (NodeId, &SyncRequest)> {
-        self.replica.sync.requests.values().map(|(peer, request)| (*peer, request))
     }
 
     pub(crate) fn on_response(
         &mut self,
         request: SyncRequest,
-        peer: NodeId,
-        addr: SocketAddr,
+        peer: Peer,
         body: &[u8],
-    ) -> Result<(), DecodeError> {
+    ) -> Decoded<()> {
         // A join can turn into a resync.
         let is_resync = matches!(request, SyncRequest::Resync(_));
         let is_joining = request.is_joining() || is_resync && !self.swim.is_synced();
-        let result = self.dispatch_response(request, peer, addr, body);
+
+        let result = match request {
+            SyncRequest::Vectors => self.on_vectors(peer, body),
+            SyncRequest::Comparison(comparison) => {
+                self.on_comparison_response(peer, comparison, body)
+            }
+            SyncRequest::Download(download) => self.on_page(peer, download, body),
+            SyncRequest::Essentials { pages } => self.on_essentials(peer, pages, body),
+            SyncRequest::Resync(resync) => self.on_resync_response(peer, resync, body),
+        };
 
         if is_joining {
             self.replica.events.take_gaps(); // they are from before its time
@@ -129,32 +152,12 @@ impl ReplicaCx<'_> {
         self.report_missed_events();
         result
     }
-
-    fn dispatch_response(
-        &mut self,
-        request: SyncRequest,
-        peer: NodeId,
-        addr: SocketAddr,
-        body: &[u8],
-    ) -> Result<(), DecodeError> {
-        match request {
-            SyncRequest::Vectors => self.on_vectors_response(peer, addr, body),
-            SyncRequest::Delta(pages) => self.on_delta_response(peer, addr, pages, body),
-            SyncRequest::Essentials { pages } => self.on_essentials(peer, addr, pages, body),
-            SyncRequest::Compare { hinted, turn } => {
-                self.on_compare_response(peer, addr, (hinted, turn), body)
-            }
-            SyncRequest::Exchange(comparison) => {
-                self.on_exchange_response(peer, addr, comparison, body)
-            }
-            SyncRequest::Resync(resync) => self.on_resync_response(peer, addr, resync, body),
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use crate::anti_entropy::digest::InSync;
+    use crate::anti_entropy::peer::Peer;
     use crate::config::{Config, Reconciliation};
     use crate::io::{Output, Stats};
     use crate::node::alone::{Alone, addr, identity};
@@ -174,7 +177,8 @@ mod tests {
 
     /// Carries the requests of one sync from `a` to `b`, and the responses back.
     fn sync(a: &mut Alone, b: &mut Alone) {
-        a.replica().start_repair(b.env.id, addr(2), None);
+        let peer = Peer { id: b.env.id, addr: addr(2) };
+        a.replica().start_repair(peer, None);
         for _ in 0..20 {
             let out = std::mem::take(&mut a.env.out);
             for item in out.items {
@@ -183,7 +187,7 @@ mod tests {
                 b.replica().serve(a.env.id, body, InSync::Yes, &mut response, &mut 0).unwrap();
                 a.env.asked.remove(&id).unwrap();
                 let request = a.replica.end_request(id).unwrap();
-                a.replica().on_response(request, b.env.id, addr(2), &response).unwrap();
+                a.replica().on_response(request, peer, &response).unwrap();
             }
         }
         assert_eq!(a.env.syncs(), 0, "the sync has ended");

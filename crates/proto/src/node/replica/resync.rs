@@ -5,9 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use crate::anti_entropy::digest::{DeltaRequest, InSync, Vectors};
+use crate::anti_entropy::digest::{DeltaRequest, InSync, Position, Vectors};
+use crate::anti_entropy::peer::Peer;
 use crate::anti_entropy::ranges::RangeWalk;
 use crate::anti_entropy::ranges::message::{KeyBound, RangesResponse};
+use crate::anti_entropy::scheduler::Reason;
 use crate::base::clocks::Run;
 use crate::base::id::NodeId;
 use crate::io::Event;
@@ -31,8 +33,7 @@ use crate::wire::frame::{Frames, kind, put_frame};
 #[derive(Debug, Default)]
 pub(crate) struct Resync {
     step: ResyncStep,
-    /// The peer's boot number, and a position in its apply order.
-    at: (u64, u64),
+    at: Position,
     requests: u32,
     walk: RangeWalk,
     held: PeerEntries,
@@ -67,7 +68,7 @@ enum ResyncStep {
 
 impl Resync {
     pub(super) fn on_epochs(&mut self, epochs: Epochs, knows_us: bool) {
-        self.is_outdated |= self.at != (0, 0) && self.epochs != epochs;
+        self.is_outdated |= self.at != Position::START && self.epochs != epochs;
         self.epochs = epochs;
         self.knows_us = knows_us;
     }
@@ -82,7 +83,7 @@ impl Resync {
 
     /// A peer that has restarted may hold less than it has said.
     fn has_lost_peer(&self, boot: u64) -> bool {
-        self.step != ResyncStep::CatchingUp && self.at != (0, 0) && self.at.0 != boot
+        self.step != ResyncStep::CatchingUp && self.at != Position::START && self.at.boot != boot
     }
 
     /// Without this, an entry that its causes have released since would count as deleted.
@@ -99,34 +100,34 @@ impl ReplicaCx<'_> {
     /// Starts a resync with a peer that has completed garbage collections without this node.
     pub(crate) fn resync(&mut self, peer: NodeId, addr: SocketAddr) {
         // A download becomes a resync by itself, if it needs to.
-        if self.replica.is_asking_for_state() || self.env.now.mono < self.replica.gc.next_resync {
+        if !self.may_start_sync(Reason::Resync) || self.env.now.mono < self.replica.gc.next_resync {
             return;
         }
 
-        let peer = self.interrupted_peer().map_or(peer, |(interrupted, _)| interrupted);
+        let peer = self.retry_interrupted_peer().map_or(peer, |interrupted| interrupted.id);
         let peer = self.source_of_resync(peer);
         // The request came over a stream, whose source port accepts no connections.
         let addr = self.swim.address_of(peer).unwrap_or(addr);
 
         let resync = self.begin_resync(peer);
-        self.continue_resync(peer, addr, resync);
+        self.continue_resync(Peer { id: peer, addr }, resync);
     }
 
     pub(super) fn can_become_resync(&self, request: &SyncRequest, peer: NodeId) -> bool {
-        matches!(request, SyncRequest::Delta(pages) if pages.has_stored_all())
+        matches!(request, SyncRequest::Download(download) if download.has_stored_all())
             && self.compares_ranges_with(peer)
             && !self.replica.has_long_download()
             && self.replica.gc.next_resync <= self.env.now.mono
     }
 
     pub(super) fn begin_resync(&mut self, peer: NodeId) -> Box<Resync> {
-        let spread = self.state_spread();
-        self.replica.gc.next_resync = self.env.now.mono + self.replica.sync.pace.wait(spread);
+        let terms = self.sync_terms();
+        self.replica.gc.next_resync = self.replica.scheduler.on_resync(terms);
         self.env.stats.resyncs += 1;
 
         let mut resync = Box::<Resync>::default();
         if self.compares_ranges_with(peer) {
-            resync.at = self.replica.bookmark_at(peer).unwrap_or_default();
+            resync.at = self.replica.cursors.bookmark_of(peer).unwrap_or(Position::START);
         } else {
             resync.step = ResyncStep::ReadingAll;
         }
@@ -135,8 +136,7 @@ impl ReplicaCx<'_> {
 
     pub(crate) fn on_resync_response(
         &mut self,
-        peer: NodeId,
-        addr: SocketAddr,
+        peer: Peer,
         resync: Box<Resync>,
         body: &[u8],
     ) -> Result<(), DecodeError> {
@@ -144,12 +144,12 @@ impl ReplicaCx<'_> {
             _ if resync.requests > PAGES_MAX => return Err(DecodeError::TooLong("resync")),
             ResyncStep::Comparing => self.take_ranges(resync, body)?,
             ResyncStep::ReadingAll if resync.is_outdated => None,
-            _ => self.take_resync_page(peer, resync, body)?,
+            _ => self.take_resync_page(peer.id, resync, body)?,
         };
 
         if let Some(resync) = unfinished {
-            self.replica.divergence.on_progress();
-            self.continue_resync(peer, addr, resync);
+            self.replica.scheduler.on_progress();
+            self.continue_resync(peer, resync);
         }
         Ok(())
     }
@@ -159,10 +159,10 @@ impl ReplicaCx<'_> {
         self.protocol_of(peer).is_some_and(|theirs| theirs.min(own) >= RANGES_SINCE)
     }
 
-    fn continue_resync(&mut self, peer: NodeId, addr: SocketAddr, mut resync: Box<Resync>) {
+    fn continue_resync(&mut self, peer: Peer, mut resync: Box<Resync>) {
         let start = self.env.begin();
         let out = &mut self.env.out.bytes;
-        let (boot, cursor) = resync.at;
+        let Position { boot, cursor } = resync.at;
 
         if resync.step == ResyncStep::Comparing {
             resync.walk.next_request(&self.replica.store, cursor).put(out);
@@ -174,7 +174,7 @@ impl ReplicaCx<'_> {
         put_frame(out, kind::RESYNC, |out| put_u64(out, self.replica.gc.epochs.head()));
 
         resync.requests += 1;
-        self.send_request(start, SyncRequest::Resync(resync), peer, addr);
+        self.send_request(start, SyncRequest::Resync(resync), peer);
     }
 
     /// Returns the resync if it goes on.
@@ -225,12 +225,13 @@ impl ReplicaCx<'_> {
             return Ok(None);
         }
 
-        let at = (page.end.boot, page.end.cursor);
+        let at = page.end.position();
         let is_catching_up = resync.step == ResyncStep::CatchingUp;
         let has_refused = !resync.refused.is_empty();
         resync.at = at;
         if is_catching_up && !resync.holes && !has_refused {
-            self.replica.set_bookmark(peer, at);
+            let room = self.replica.room();
+            self.replica.cursors.on_page_stored(peer, at, room);
         }
 
         // The version vector does not show the entries of a download that has broken off. Only a
@@ -243,7 +244,7 @@ impl ReplicaCx<'_> {
 
         let Some((vectors, fingerprint)) = page.end.closed else { return Ok(Some(resync)) };
         if resync.holes {
-            self.replica.sync.pace.overrun();
+            self.replica.scheduler.on_overrun();
             return Ok(None);
         }
         if is_catching_up || resync.step == ResyncStep::Skipping || resync.is_outdated {
@@ -255,8 +256,9 @@ impl ReplicaCx<'_> {
         resync.applied = page.beyond;
         self.apply_peer_state(*resync, vectors, peer, page.end.in_sync);
         if has_refused {
-            self.skip_refused(peer, at);
-            self.on_all_examined(fingerprint);
+            self.replica.cursors.on_skipped(peer, at);
+            self.review_refusals();
+            self.replica.cursors.on_examined(fingerprint);
         }
         Ok(None)
     }
@@ -339,7 +341,7 @@ impl ReplicaCx<'_> {
         let applied: WriteSet = seen.runs().flat_map(|run| resync.refused.beside(run)).collect();
         theirs.entries.iter_mut().for_each(|(origin, to)| *to = applied.upto(*origin).min(*to));
         let no_groups = BTreeSet::new();
-        self.finish_delta_sync(peer, resync.at, &theirs, &applied, &no_groups, in_sync);
+        self.take_over_vectors(peer, resync.at, &theirs, &applied, &no_groups, in_sync);
     }
 }
 

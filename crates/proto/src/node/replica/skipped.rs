@@ -7,15 +7,15 @@
 use std::collections::BTreeSet;
 
 use crate::anti_entropy::digest::Pairs;
+use crate::anti_entropy::peer::Peer;
+use crate::anti_entropy::scheduler::{Purpose, Reason};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
-use crate::flow::budget::Traffic;
 use crate::membership::facts::Facts;
 use crate::membership::table::Slot;
 use crate::node::env::Phase;
 use crate::node::replica::answering::upto;
-use crate::node::replica::requests::SyncPurpose;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::Swim;
 
@@ -105,10 +105,10 @@ impl ReplicaCx<'_> {
     /// Starts a full sync with a live peer that has not answered yet.
     pub(super) fn fetch_skipped_records(&mut self) {
         let now = self.env.now.mono;
-        let may_sync = self.env.phase == Phase::Running
+        let may_sync = self.replica.lacks_records()
+            && self.env.phase == Phase::Running
             && self.swim.is_synced()
-            && self.env.syncs() < self.env.config.syncs_max
-            && !self.replica.is_asking_for_state();
+            && self.may_start_sync(Reason::SkippedRecords);
         let Some(skipped) = self.replica.skipped.as_mut().filter(|skipped| skipped.next_try <= now)
         else {
             return;
@@ -120,15 +120,15 @@ impl ReplicaCx<'_> {
         }
 
         let sources = Vec::from_iter(skipped.live_sources(self.swim));
-        if sources.is_empty() || !may_sync || !self.gossip.budget_allows(Traffic::Syncs) {
+        if sources.is_empty() || !may_sync {
             skipped.next_try = now + self.env.config.probe_period;
             return;
         }
 
         skipped.next_try = now + SYNC_TIMEOUT;
-        let peer = self.gossip.choose(&sources);
+        let slot = self.gossip.choose(&sources);
         let table = self.swim.table();
-        self.start_delta_sync(table.id(peer), table.addr(peer), SyncPurpose::Full);
+        self.start_download(Peer { id: table.id(slot), addr: table.addr(slot) }, Purpose::Full);
     }
 }
 

@@ -565,7 +565,7 @@ impl ReplicaCx<'_> {
         entries: Vec<Entry>,
         mut change: Option<Delta>,
     ) {
-        self.replica.sync.updated = self.env.now.mono;
+        self.replica.scheduler.on_update(self.env.now.mono);
         let dots = entries.iter().map(|e| e.dot).collect();
         let timestamp = entries.first().map_or(Hlc(0), |e| e.timestamp);
         for entry in entries {

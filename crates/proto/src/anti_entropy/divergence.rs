@@ -5,15 +5,19 @@
 
 use std::time::Duration;
 
-use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::io::Alarm;
-use crate::node::replica::{Replica, ReplicaCx};
 
 /// The time since a peer last had the same state.
 #[derive(Debug, Default)]
-pub(crate) struct Divergence {
+pub(super) struct Divergence {
     difference: Option<Difference>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Persistence {
+    Passing,
+    /// It has lasted so long that an operator should know.
+    Lasting,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -41,40 +45,30 @@ impl Divergence {
         }
     }
 
-    fn on_sync_failed(&mut self) {
+    pub(super) fn on_sync_failed(&mut self) {
         if let Some(difference) = &mut self.difference {
             difference.failed_syncs += 1;
         }
     }
 
-    /// Returns whether the difference has lasted too long. The state last changed at `changed`.
-    fn on_difference(&mut self, changed: Time, now: Time, period: Duration) -> bool {
+    /// The state of this node last changed at `changed`.
+    pub(super) fn on_difference(
+        &mut self,
+        changed: Time,
+        now: Time,
+        period: Duration,
+    ) -> Persistence {
         self.difference.take_if(|old| now.since(old.last_seen) > period * UNSEEN_PERIODS);
         let new = Difference { since: now, last_seen: now, failed_syncs: 0 };
         let difference = self.difference.get_or_insert(new);
         difference.last_seen = now;
 
         let is_long = |since: Time| now.since(since) >= period * LASTING_PERIODS;
-        is_long(difference.since)
-            && (is_long(changed) || difference.failed_syncs >= FAILED_SYNCS_MIN)
-    }
-}
-
-impl Replica {
-    pub(crate) fn on_sync_failed(&mut self) {
-        self.divergence.on_sync_failed();
-    }
-}
-
-impl ReplicaCx<'_> {
-    pub(super) fn note_difference(&mut self, peer: NodeId) {
-        let changed = self.replica.state_mismatch.changed();
-        let period = self.env.config.probe_period;
-        let is_lasting = self.replica.divergence.on_difference(changed, self.env.now.mono, period);
-
-        // A node that refuses entries has an alarm that says why.
-        if is_lasting && self.env.config.anti_entropy && !self.has_refusals() {
-            self.env.alarm(Alarm::Diverged { peer: self.swim.name_of(peer) });
+        let is_stuck = is_long(changed) || difference.failed_syncs >= FAILED_SYNCS_MIN;
+        if is_long(difference.since) && is_stuck {
+            Persistence::Lasting
+        } else {
+            Persistence::Passing
         }
     }
 }
