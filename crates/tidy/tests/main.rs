@@ -1,5 +1,6 @@
 //! Checks the sources and the manual as text, so nothing else has to be compiled first.
 
+mod algorithms;
 mod failures;
 mod hosting;
 mod manual;
