@@ -35,7 +35,7 @@ impl Recording {
 
     fn append(&self, trace_hash: u128) -> std::io::Result<()> {
         let thread = std::thread::current();
-        let test = thread.name().unwrap_or("sweep");
+        let test = thread.name().unwrap_or("unnamed");
 
         let mut line = format!("{test} seed={} trace={trace_hash:032x}", self.seed);
         for (name, sum) in &self.counters {

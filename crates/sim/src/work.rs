@@ -53,9 +53,14 @@ impl Work<'_> {
                 (self.progress)(1 + done.fetch_add(1, Ordering::Relaxed), items.len(), what);
             }
         };
+        // A recording names the test by its thread, whichever worker has run a world.
+        let name = std::thread::current().name().unwrap_or("worker").to_owned();
         std::thread::scope(|scope| {
             for _ in 1..self.jobs.min(items.len()) {
-                scope.spawn(worker);
+                let thread = std::thread::Builder::new().name(name.clone());
+                thread
+                    .spawn_scoped(scope, worker)
+                    .expect("the system allows a thread for each job");
             }
             worker();
         });
