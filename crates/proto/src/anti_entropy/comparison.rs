@@ -1,6 +1,6 @@
 //! Finds the live entries in which this node and a peer differ, and exchanges them in both directions.
 //!
-//! 1. The node sends its *sums*: one of the fingerprints of its live entries, and one of its vectors.
+//! 1. The node sends two *sums*: over the fingerprints of its live entries, and over its vectors.
 //! 2. If one entry differs, the difference of the sums is its fingerprint. Whoever has it sends it.
 //! 3. Otherwise the two estimate how many differ. Coded symbols find a few of them (`difference.rs`).
 //!    If this node lacks very many, it first sends Bloom filters, or downloads instead.
@@ -288,7 +288,7 @@ impl Comparison {
     /// The response has ended, and no frame has completed it.
     pub(crate) fn on_early_end(&self) -> Decoded<ComparisonStep> {
         match self.stage {
-            // A peer that does not know comparisons sends nothing.
+            // The peer does not know comparisons, is starting, or is over its byte budget.
             Stage::Sums { .. } => Ok(ComparisonStep::Download),
             _ => Err(DecodeError::Truncated("exchange")),
         }

@@ -21,7 +21,7 @@ use crate::limits::CURSORS_MAX;
 #[derive(Debug, Default)]
 pub(crate) struct SyncCursors {
     cursors: BTreeMap<NodeId, Position>,
-    /// One is enough, because only one download of several pages runs at a time.
+    /// That of the long download, of which a node runs one at a time.
     bookmark: Option<Bookmark>,
     refusals: Refusals,
 }
@@ -114,7 +114,7 @@ impl SyncCursors {
         self.cursors.remove(&peer);
     }
 
-    /// Whether a download from this process of the peer has come to its end.
+    /// Whether a download from this process of the peer has left a cursor.
     pub(crate) fn has_finished(&self, peer: NodeId, boot: u64) -> bool {
         self.cursors.get(&peer).is_some_and(|cursor| cursor.boot == boot)
     }
@@ -185,7 +185,7 @@ impl SyncCursors {
         examined.insert(fingerprint);
     }
 
-    /// Ends the refusals if their time is over and there is room. Call it before a question about them.
+    /// Ends the refusals if their time is over and there is room. No timer does that.
     pub(crate) fn review_refusals(&mut self, room: Room, now: Time) {
         let refusals = &mut self.refusals;
         let Some(retry_at) = &mut refusals.retry_at else { return };

@@ -1,12 +1,14 @@
 //! Decides when a node syncs with a peer, and how (push-pull anti-entropy, Demers et al. 1987).
 //!
-//! 1. Every ping and every ack carries a fingerprint of the sender's state. Usually it equals ours.
+//! 1. Each ping and its ack show a fingerprint of the peer's state. Usually it equals ours.
 //! 2. If it differs, gossip gets the time that it needs to reach all members, the *spread time*.
 //! 3. If it still differs, the node takes its turn, about once in a spread time, unless it is busy.
 //! 4. While writes keep arriving, it only asks for the peer's version vector. It goes on if it still
 //!    lacks some of those writes a spread time later.
 //! 5. Then it repairs the difference. A `Comparison` finds the entries that differ, and exchanges
 //!    them in both directions. A *download* reads all entries that our version vector lacks.
+//!    A node that has seen the difference in a ping *delegates* the comparison: it puts a summary
+//!    of its entries on its ack, and the peer compares.
 //!
 //! `node/replica/sync.rs` carries out the steps.
 
@@ -90,6 +92,7 @@ pub(crate) enum Reason {
     Difference,
     /// Gossip has not delivered the writes in a peer's version vector.
     Gap,
+    /// A sync goes on to compare or to download.
     Repair,
     Download(Purpose),
     /// The node is looking for its cluster.
@@ -188,7 +191,7 @@ struct Backoff {
     paused_until: Time,
 }
 
-/// Whether a sync may start. Whoever is refused asks again, at the latest after the next probe.
+/// Whether a sync may start. A refusal loses nothing, because later probes show what still differs.
 pub(crate) fn may_start(reason: Reason, load: &Load) -> bool {
     let Load { has_free_slot, has_budget, is_downloading, is_receiving_slowly, .. } = *load;
 
@@ -197,7 +200,7 @@ pub(crate) fn may_start(reason: Reason, load: &Load) -> bool {
             has_free_slot && has_budget && !is_downloading && !is_receiving_slowly
         }
 
-        // These go on with a sync that has been admitted, so they check only what may have begun since.
+        // These go on with a sync of either node, so they check only what may have begun since.
         Reason::Gap => !is_receiving_slowly,
         Reason::Repair => !is_downloading,
         Reason::Download(Purpose::Repair | Purpose::Full) => has_free_slot && !is_downloading,
@@ -291,7 +294,7 @@ impl SyncScheduler {
             return FirstStep::AskVectors;
         }
 
-        // Only a comparison that the peer starts repairs this node too.
+        // Delegate only if the peer will compare. Its download would bring this node nothing.
         let can_compare =
             holdings == Holdings::Ordinary && self.method_with(peer, terms) != Method::Digest;
         match report {
@@ -322,7 +325,7 @@ impl SyncScheduler {
                 match starter {
                     _ if !may_start(Reason::Gap, load) => NextStep::Nothing,
                     Starter::ThisNode => NextStep::Repair(peer),
-                    // It has compared the live entries already.
+                    // The peer has chosen to download, so a comparison is of no use between the two.
                     Starter::Peer => NextStep::Download(peer),
                 }
             }
@@ -334,7 +337,7 @@ impl SyncScheduler {
     }
 
     /// Step 5.
-    pub(crate) fn start_repair(
+    pub(crate) fn choose_repair(
         &mut self,
         peer: NodeId,
         holdings: Holdings,
@@ -440,7 +443,7 @@ impl SyncScheduler {
         self.enter(Wait::Tree { peer, comparison, until });
     }
 
-    /// The peer has declined a comparison. It cannot decline a download.
+    /// The peer has declined a comparison. It serves a download also while it is busy.
     pub(crate) fn on_peer_busy(&mut self, peer: NodeId, now: Time) {
         self.back_off(peer).fallback = Some((Method::Digest, now + BUSY_BACKOFF));
     }

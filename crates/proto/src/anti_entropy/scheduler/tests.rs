@@ -75,7 +75,7 @@ impl Rig {
     }
 
     fn repair(&mut self, with: NodeId) -> RepairStep {
-        self.scheduler.start_repair(with, self.holdings, &self.load, self.terms)
+        self.scheduler.choose_repair(with, self.holdings, &self.load, self.terms)
     }
 }
 

@@ -1,4 +1,5 @@
-//! Reads from the node what the types of anti-entropy decide by, and what it shows to peers.
+//! Gathers the facts by which the types of anti-entropy decide, and brings up to date those that are
+//! only computed when a sync needs them.
 
 use super::requests::SyncRequest;
 use super::{Replica, ReplicaCx, covers};

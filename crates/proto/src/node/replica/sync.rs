@@ -79,12 +79,13 @@ impl ReplicaCx<'_> {
             return turn;
         }
 
+        // A full node has already read all that this peer has.
         self.review_refusals();
         if self.replica.cursors.was_examined(report.fingerprint()) {
             return Turn::NotYet;
         }
 
-        // A peer in another zone is used only now and then.
+        // For a peer in another zone, chance decides.
         if self.gossip().crosses(peer) { Turn::Ours } else { Turn::NotYet }
     }
 
@@ -103,7 +104,7 @@ impl ReplicaCx<'_> {
         let terms = self.sync_terms();
 
         let (comparison, step) =
-            match self.replica.scheduler.start_repair(peer.id, holdings, &load, terms) {
+            match self.replica.scheduler.choose_repair(peer.id, holdings, &load, terms) {
                 RepairStep::CompareSums => Comparison::by_sums(theirs, &mut self.own_state()),
                 RepairStep::CompareTrees => {
                     self.env.stats.state_syncs += 1;
@@ -463,6 +464,7 @@ impl ReplicaCx<'_> {
                 self.replica.cursors.on_skipped(peer.id, end);
                 self.replica.cursors.on_examined(fingerprint);
             }
+            // The router learns that the download has ended all the same.
             return self.replica.taken.push((peer.id, last.end.in_sync));
         }
 
