@@ -156,8 +156,12 @@ impl ReplicaCx<'_> {
 
 #[cfg(test)]
 mod tests {
-    use crate::anti_entropy::digest::InSync;
+    use std::time::Duration;
+
+    use crate::anti_entropy::cursors::Refusal;
+    use crate::anti_entropy::digest::{InSync, Position};
     use crate::anti_entropy::peer::Peer;
+    use crate::anti_entropy::scheduler::Purpose;
     use crate::config::{Config, Reconciliation};
     use crate::io::{Output, Stats};
     use crate::node::alone::{Alone, addr, identity};
@@ -179,6 +183,11 @@ mod tests {
     fn sync(a: &mut Alone, b: &mut Alone) {
         let peer = Peer { id: b.env.id, addr: addr(2) };
         a.replica().start_repair(peer, None);
+        finish(a, b);
+    }
+
+    fn finish(a: &mut Alone, b: &mut Alone) {
+        let peer = Peer { id: b.env.id, addr: addr(2) };
         for _ in 0..20 {
             let out = std::mem::take(&mut a.env.out);
             for item in out.items {
@@ -209,6 +218,24 @@ mod tests {
             assert_eq!(a.replica.fingerprint(), b.replica.fingerprint(), "{method}, {missing}");
             assert_eq!(a.env.stats.sync_entries_received, missing as u64, "{method}");
             assert_eq!(used(&a.env.stats), 1, "{method}, {missing}");
+        }
+    }
+
+    #[test]
+    fn a_refused_write_does_not_count_as_applied_when_room_returns_during_a_download() {
+        let [mut a, mut b] = replicas(Reconciliation::Auto, 1);
+        let peer = Peer { id: b.env.id, addr: addr(2) };
+        let end = Position { boot: b.env.boot, cursor: b.replica.store.head() };
+        a.replica.cursors.on_refused(Refusal::NoRoom, a.env.now.mono);
+        a.replica.cursors.on_skipped(peer.id, end);
+        a.wait(Duration::from_secs(61));
+
+        for (keys, is_covered) in [(50, false), (51, true)] {
+            a.replica().start_download(peer, Purpose::Reader);
+            finish(&mut a, &mut b);
+
+            assert_eq!(a.replica.store.counts().0, keys);
+            assert_eq!(a.replica().covers(&b.replica.vectors()), is_covered);
         }
     }
 

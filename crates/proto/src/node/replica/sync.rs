@@ -327,9 +327,15 @@ impl ReplicaCx<'_> {
             _ => self.replica.cursors.start_of(peer.id),
         };
 
+        // The refusals may end before the last page. The skipped entries would then count as applied.
+        let mut download = Download::new(purpose);
+        if from != Position::START && !self.replica.cursors.may_take_over(peer.id) {
+            download.coverage = Coverage::Holes;
+        }
+
         self.env.stats.state_syncs += 1;
         self.env.stats.syncs_digest += 1;
-        self.ask_for_page(peer, from, Download::new(purpose));
+        self.ask_for_page(peer, from, download);
     }
 
     fn ask_for_page(&mut self, peer: Peer, from: Position, download: Download) {
