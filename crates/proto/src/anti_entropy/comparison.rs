@@ -243,6 +243,10 @@ impl Comparison {
         if let Stage::Sums { turn, estimate } = self.stage {
             let step = match frame {
                 kind::COMPARED => self.on_compared(Compared::decode(body)?, turn, estimate, own),
+                // Nobody has asked for these. If they show nothing, this turn would follow again.
+                kind::SYMBOLS if turn > TURNS_MAX && estimate == Estimate::Impossible => {
+                    ComparisonStep::Download
+                }
                 kind::SYMBOLS => self.on_first_symbols(Symbols::decode(body)?, own),
                 _ => ComparisonStep::Download,
             };
@@ -364,7 +368,7 @@ impl Comparison {
                 let situation = Situation {
                     differing: differing.min(u64::from(u32::MAX)) as f64,
                     ours: own.live.len(),
-                    theirs: count as usize,
+                    theirs: count.min(ENTRIES_BELIEVED_MAX) as usize,
                     writers: own.store.vector().len(),
                     holes: own.store.vector().has_holes(),
                 };
@@ -669,6 +673,8 @@ const EAGER_PUSH_BYTES: usize = 64 * 1024;
 const FEW: f64 = 30.0;
 /// After so many turns with sums, a comparison uses symbols or a download, which always finish.
 const TURNS_MAX: u32 = 4;
+/// A peer that claims more entries would get a filter for each few thousand of them.
+const ENTRIES_BELIEVED_MAX: u64 = 1 << 25;
 /// Stands for the fingerprint of an entry that is sent because it has won. That may be a delete,
 /// which is not in the live set.
 const WINNER: u64 = 0;

@@ -342,6 +342,29 @@ fn an_invalid_tree_or_one_that_is_never_ready_leads_to_a_download() {
     assert!(matches!(step, Ok(ComparisonStep::FallBack(Method::Digest))), "{step:?}");
 }
 
+#[test]
+fn symbols_cannot_prolong_the_last_turn() {
+    let mut own = Side::with(1..=20);
+    let (mut comparison, _) = Comparison::of_remainder(&mut own.state());
+
+    let step = own.read(&mut comparison, &own.first_symbols(5));
+    assert!(matches!(step, Ok(ComparisonStep::Download)), "{step:?}");
+}
+
+#[test]
+fn a_peer_that_claims_countless_entries_gets_a_limited_number_of_filters() {
+    let mut own = Side { config: Config::lan(), ..Side::with(1..=20) };
+    let gap = Entry { dot: Dot { origin: NodeId::from_u128(2), seq: 5 }, ..entry(21) };
+    own.store.receive(Entry { group: (5, 1), ..gap }, false, &mut |_| {});
+    let differs = Compared::Differs { sums: Sums::default(), count: u64::MAX, differing: 9 };
+
+    let (mut comparison, _) = Comparison::by_sums(None, &mut own.state());
+    own.read(&mut comparison, &compared(differs)).unwrap();
+
+    let Stage::Filters(parts) = &comparison.stage else { panic!("{:?}", comparison.stage) };
+    assert!(parts.len() < SYNC_REQUESTS_MAX as usize, "{} filters", parts.len());
+}
+
 /// Any answer that a peer could give, whether or not it fits the request.
 fn random_response(rng: &mut Rng, peer: &Side) -> Vec<u8> {
     let PeerSummary { sums, sketch } = peer.summary();
