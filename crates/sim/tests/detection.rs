@@ -371,3 +371,27 @@ fn members_that_pause_repeatedly_cause_no_packet_storm() {
     let subjects = failed_subjects(&world);
     assert!(subjects.iter().all(|&s| s < sick), "{subjects:?}");
 }
+
+#[test]
+fn half_of_a_small_cluster_is_detected_about_as_fast_as_one_member() {
+    let median_seconds = |nodes: usize, dead: usize| {
+        let seconds = |seed| {
+            let mut world = World::converged(seed, WorldConfig::default(), nodes, &Config::lan());
+            world.run_for(secs(4) + ms(97 * seed));
+            world.split_off(0..dead);
+            (0..dead).for_each(|host| world.destroy(host));
+
+            let took =
+                world.run_while(secs(60), ms(50), |world| !world.all_see_alive(nodes - dead));
+            took.expect("they are detected").as_secs_f64()
+        };
+        percentile(&Vec::from_iter((0..11).map(seconds)), 0.5)
+    };
+
+    let one = median_seconds(5, 1);
+    for (nodes, dead) in [(3, 1), (4, 2), (5, 2), (6, 3), (7, 3)] {
+        let several = median_seconds(nodes, dead);
+        println!("{dead} of {nodes}: {several:.1} s, against {one:.1} s for 1 of 5");
+        assert!(several <= one + 2.5, "{dead} of {nodes}: {several} s against {one} s");
+    }
+}

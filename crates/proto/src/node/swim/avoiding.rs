@@ -40,8 +40,8 @@ impl Swim {
 
     /// A small cluster has fewer witnesses, but one accuser is never enough.
     pub(super) fn accusers_to_avoid(&self, config: &Config) -> usize {
-        let terms = self.timeouts(config);
-        (terms.confirmations + 1).clamp(2, ACCUSERS).max(terms.required)
+        let confirmations = config.suspicion_confirmations.min(self.table.size().saturating_sub(2));
+        (confirmations + 1).clamp(2, ACCUSERS).max(self.timeouts(config).required)
     }
 }
 

@@ -31,11 +31,18 @@ impl Swim {
         let min = flow::suspicion_min(config, self.table.size());
         // Members that could confirm a suspicion: all except this node and the suspect.
         let eligible = self.table.size().saturating_sub(2);
+        let required = required_accusers(config.accusers_required, eligible);
+
+        // Members that have died with the suspect confirm nothing. Without this limit, two dead
+        // members of five would get twice the time of one.
+        let accusers_max = self.table.size().div_ceil(2).max(required);
+        let confirmations = config.suspicion_confirmations.min(eligible).min(accusers_max - 1);
+
         Timeouts {
             min,
             max: min.mul_f64(config.suspicion_beta),
-            confirmations: config.suspicion_confirmations.min(eligible),
-            required: required_accusers(config.accusers_required, eligible),
+            confirmations,
+            required,
             refused_wait: config.refused_wait,
         }
     }
