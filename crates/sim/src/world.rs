@@ -53,7 +53,7 @@ pub struct WorldConfig {
     pub wall_start_ms: u64,
     /// How many of the last packets are kept for [`World::sent_last`].
     pub packets_kept: usize,
-    /// Whether the monotonic clock of each host starts at a random value.
+    /// Whether the monotonic clock of each host starts a random time after [`Time::START`].
     pub mono_offsets: bool,
 }
 
@@ -258,7 +258,8 @@ impl World {
         let boot = self.identity_rng.u64();
         let offset_ms =
             if self.config.mono_offsets { self.identity_rng.below(100_000_000) } else { 0 };
-        let clock = Clock::new(self.config.wall_start_ms, Duration::from_millis(offset_ms));
+        let mono_base = Time::START.since(Time::ZERO) + Duration::from_millis(offset_ms);
+        let clock = Clock::new(self.config.wall_start_ms, mono_base);
         self.hosts.push(Host {
             name: name.to_owned(),
             addr: address(self.places.len()),

@@ -14,6 +14,7 @@ use tidings_proto::limits::{
     EVENT_PAYLOAD_BYTES_MAX as LARGE, EVENTS_KEPT_MAX, SMALL_EVENT_BYTES_MAX,
 };
 use tidings_proto::{Config, NodeId};
+use tidings_sim::clock::Clock;
 use tidings_sim::setup::{gossiping, joined, noise, settle};
 use tidings_sim::{Conditions, Latency, World, WorldConfig};
 use tidings_sweep::{seeds, sized};
@@ -405,4 +406,26 @@ fn an_older_member_joins_beside_large_events_and_stops_further_ones() {
     world.force_leave_failed(0);
     emit(&mut world, 1, 1, LARGE);
     await_events(&mut world, [new], 6);
+}
+
+#[test]
+fn newcomers_do_not_keep_an_event_beyond_its_window() {
+    let config = Config { event_window: 8 * SECOND, ..Config::lan() };
+    let mut world = joined(1, WorldConfig::default(), 2, &config);
+    world.emit(0, "deploy", b"");
+
+    let has_event = [(); 4].map(|()| {
+        world.run_for(4 * SECOND);
+        let newcomer = world.place(&format!("late{}", world.len()), config.clone());
+
+        // A real process starts its clock anew, whatever the age of its machine.
+        let wall_ms = world.clock(newcomer).now(Time::ZERO).wall_ms;
+        *world.clock_mut(newcomer) = Clock::new(wall_ms, Time::START.since(world.now()));
+        world.start(newcomer);
+
+        world.join(newcomer, &[newcomer - 1]);
+        world.run_for(SECOND);
+        !world.view(newcomer).events().is_empty()
+    });
+    assert_eq!(has_event, [true, false, false, false]);
 }

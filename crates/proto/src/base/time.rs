@@ -9,6 +9,9 @@ pub struct Time(pub u64);
 
 impl Time {
     pub const ZERO: Time = Time(0);
+    /// Where a driver starts its clock: at one year. Subtraction stops at zero, so with an earlier
+    /// start a node would take an old event for one from its own lifetime.
+    pub const START: Time = Time::from_secs(365 * 86_400);
     /// Later than any deadline; stands for "no timer".
     pub const NEVER: Time = Time(u64::MAX);
 

@@ -1,4 +1,4 @@
-//! The core's time: nanoseconds since the start of the node, never 0. It includes the time for which
+//! The core's time: nanoseconds that begin at an origin when the node starts. It includes the time for which
 //! the machine was suspended, because keys expire meanwhile on the other nodes.
 
 use std::time::Duration;
@@ -19,7 +19,11 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub(crate) fn new(host: Host) -> Clock {
-        let (origin, suspended) = (Time::from_secs(1), host.time_suspended());
+        Clock::starting_at(Time::START, host)
+    }
+
+    pub(crate) fn starting_at(origin: Time, host: Host) -> Clock {
+        let suspended = host.time_suspended();
         Clock { host, started: Instant::now(), origin, suspended }
     }
 
@@ -59,6 +63,13 @@ mod tests {
         }
         assert_eq!(clock.instant(before + hour / 2), Some(Instant::now()));
         assert_eq!(clock.instant(before + hour * 3), Some(Instant::now() + hour * 2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_clock_can_tell_the_age_of_what_is_older_than_its_node() {
+        let now = Clock::new(Host::Real { bind: [127, 0, 0, 1].into() }).mono();
+        let day = Duration::from_secs(86_400);
+        assert_eq!(now.since(now - day), day);
     }
 
     #[tokio::test(start_paused = true)]

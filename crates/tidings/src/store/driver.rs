@@ -86,7 +86,8 @@ impl Driver {
     pub(super) fn open(parts: Parts) -> io::Result<Driver> {
         let Parts { name, offer, attached, consensus, link, network, gate } = parts;
         let (host, (dir, weight)) = (network.streams.host.clone(), offer.unzip());
-        let clock = Clock::new(host.clone());
+        // The store receives no ages, and its simulations begin near zero.
+        let clock = Clock::starting_at(Time::from_secs(1), host.clone());
         let mut is_first_try = true;
         let (thread, store, jobs, no_files) = loop {
             let (thread, opened) =
