@@ -30,7 +30,7 @@ pub(crate) enum Keyspace {
         /// The default TTL of plain values, such as 60s. With 0s, they do not expire.
         #[arg(long = "ttl", alias = "lifetime", value_name = "TIME", value_parser = word)]
         lifetime: Option<String>,
-        /// How updates travel: push, pull (for updates that can wait) or push-pull.
+        /// How updates travel with broadcast = "gossip": push, pull (for updates that can wait) or push-pull.
         #[arg(long, value_name = "MODE", value_parser = word)]
         mode: Option<String>,
         /// on: members that read a key often receive its updates first.

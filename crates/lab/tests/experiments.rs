@@ -112,7 +112,8 @@ fn readers_of_a_hot_key_get_stale_values_unless_they_are_served_first() {
 
 #[test]
 fn no_read_of_the_hot_key_is_stale_in_the_default_mode() {
-    let text = built_in::find("hot-key").unwrap().text.replace("keyspaces.kv.mode = \"pull\"", "");
+    let text = built_in::find("hot-key").unwrap().text;
+    let text = text.replace("settings.broadcast = \"gossip\"\nkeyspaces.kv.mode = \"pull\"", "");
     let reads = play(&parse(&text).1, 1).summary.reads.unwrap();
     assert_eq!((reads.made, reads.stale), (3000, 0));
 }

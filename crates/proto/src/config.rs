@@ -815,7 +815,7 @@ impl Config {
         }
     }
 
-    /// Whether the node chooses its gossip interval, fanout and number of sends by itself.
+    /// Whether the node has a target time or a byte budget, and so needs a tuner.
     #[doc(hidden)]
     pub fn adapts(&self) -> bool {
         !self.spread_target.is_zero() || self.bytes_per_second > 0

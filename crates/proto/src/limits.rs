@@ -125,6 +125,8 @@ pub const EMITS_WAITING_BYTES_MAX: usize = 16 << 20;
 /// Bytes of an entry's frame that gossip carries. A larger entry is advertised, and peers fetch it
 /// over a stream.
 pub const GOSSIP_BYTES_MAX: usize = 1000;
+/// Announced keys that wait to be fetched, and as many services. A sync brings any further ones.
+pub const ANNOUNCEMENTS_MAX: usize = 512;
 /// Bytes of one stream message. A longer one closes the connection and is counted.
 pub const STREAM_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Bytes of the responses that a node sends in pieces at one time, and of those that it receives.

@@ -1,4 +1,5 @@
-//! Adapts the pace of gossip to `spread_target` and `bytes_per_second`, from outside the node.
+//! Adapts the pace of gossip to `spread_target`, and says whether `bytes_per_second` suffices, from
+//! outside the node.
 
 use crate::base::time::Time;
 use crate::flow::pace::{Counted, Governor};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::base::policy::{Mode, Policy};
-use tidings_proto::config::Damping;
-use tidings_proto::io::{Command, Stats};
+use tidings_proto::config::{Broadcast, Damping};
+use tidings_proto::io::{Awaited, Command, Receipt, Stats};
 use tidings_sim::setup::gossiping;
 use tidings_sim::setup::{settle, spread};
 use tidings_sim::{BytesSent, Topic, World, WorldConfig};
@@ -90,7 +90,7 @@ fn each_mode_trades_time_for_copies_and_the_bytes_add_up() {
 #[test]
 fn a_mode_is_switched_live_and_nothing_is_missed() {
     let n = 40;
-    let mut world = World::converged(2, WorldConfig::default(), n, &Config::lan());
+    let mut world = World::converged(2, WorldConfig::default(), n, &gossiping());
     world.net.conditions.loss = 0.05;
     world.run_for(secs(2));
     let orders = [Mode::Pull, Mode::PushPull, Mode::Push, Mode::Pull, Mode::Push];
@@ -112,7 +112,7 @@ fn a_mode_is_switched_live_and_nothing_is_missed() {
 /// after a partition.
 #[test]
 fn pulled_updates_reach_members_that_were_away() {
-    let mut world = World::converged(3, WorldConfig::default(), 20, &Config::lan());
+    let mut world = World::converged(3, WorldConfig::default(), 20, &gossiping());
     world.run_for(secs(1));
     declare(&mut world, "kv", Mode::Pull);
     world.split_off([3, 4]);
@@ -131,7 +131,7 @@ fn pulled_updates_reach_members_that_were_away() {
 /// pulled.
 #[test]
 fn pulling_costs_almost_nothing_when_idle() {
-    let mut world = World::converged(4, WorldConfig::default(), 30, &Config::lan());
+    let mut world = World::converged(4, WorldConfig::default(), 30, &gossiping());
     world.run_for(secs(10));
     assert_eq!(total(&world, |s| s.pulls_sent + s.bytes_pull), 0.0);
     declare(&mut world, "kv", Mode::Pull);
@@ -198,4 +198,50 @@ fn after_one_pass(config: &Config, damping: Damping) -> usize {
         missed += (0..n).filter(|&h| world.get(h, &key).is_none()).count();
     }
     missed
+}
+
+#[test]
+fn an_unused_keyspace_that_is_pulled_delays_no_repair() {
+    for broadcast in [Broadcast::Tree, Broadcast::Gossip] {
+        let seconds_of_repair = |mode| {
+            let config = Config { broadcast, ..Config::wan() };
+            let mut world = World::converged(1, WorldConfig::default(), 12, &config);
+            declare(&mut world, "logs", mode);
+            world.run_for(secs(30));
+
+            world.split_off([3]);
+            set(&mut world, 0, "kv", "k");
+            world.run_for(secs(12));
+            world.net.heal();
+
+            let took = world.run_while(secs(60), secs(1), |world| world.get(3, "k").is_none());
+            took.expect("it is repaired").as_secs()
+        };
+
+        let [pushed, pulled] = [Mode::Push, Mode::Pull].map(seconds_of_repair);
+        assert!(pulled <= pushed + 5, "{broadcast:?}: {pulled} s against {pushed} s");
+    }
+}
+
+#[test]
+fn a_receipt_of_a_pulled_write_arrives_within_its_default_timeout() {
+    for broadcast in [Broadcast::Tree, Broadcast::Gossip] {
+        let config = Config { broadcast, ..Config::wan() };
+        let mut world = World::converged(1, WorldConfig::default(), 5, &config);
+        declare(&mut world, "kv", Mode::Pull);
+        world.run_for(secs(10));
+
+        for number in 0..20 {
+            let key = format!("k{number}");
+            set(&mut world, 0, "kv", &key);
+
+            let what = Awaited::Writes(world.entry(0, &key).expect("it is written").dot.into());
+            let receipt =
+                Command::Await { what, need: Receipt::All, durable: false, timeout: None };
+            let command = world.command(0, receipt);
+            world.run_while(secs(300), secs(1), |world| world.reply_to(command).is_none());
+
+            assert!((0..5).all(|host| world.get(host, &key).is_some()), "{broadcast:?}: {key}");
+        }
+    }
 }

@@ -250,3 +250,24 @@ fn receivers_commit_twice_a_second() {
     world.restart(1);
     assert_eq!(world.view(1).entry_counts().0, 500);
 }
+
+#[test]
+fn a_budget_that_is_reached_delays_updates_and_finally_refuses_writes() {
+    let mut world = cluster(9, &Config { bytes_per_second: 9001, queue_max: 400, ..Config::lan() });
+    let began = world.now();
+
+    let mut refused = 0;
+    for n in 0..1000 {
+        let write = world.set(0, format!("k{n}"), noise(n, 203));
+        refused += usize::from(world.reply_to(write).is_some_and(|reply| reply.is_err()));
+        world.run_for(ms(23));
+    }
+    settle(&mut world, ms(600_000));
+
+    assert!(refused > 0);
+    assert!(world.up().all(|host| world.view(host).entry_counts().0 == 1000 - refused));
+
+    // Only the pages of syncs may run into debt.
+    let allowed = 9001.0 * (world.now().since(began).as_secs_f64() + 2.0);
+    assert!(world.up().all(|host| world.traffic(host).bytes_sent as f64 <= allowed));
+}

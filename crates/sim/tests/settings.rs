@@ -732,7 +732,7 @@ fn readers_served_first(config: &Config) -> f64 {
 }
 
 fn questions_about_a_pulled_keyspace(config: &Config) -> f64 {
-    let mut world = converged(4, config);
+    let mut world = converged(4, &Config { broadcast: Broadcast::Gossip, ..config.clone() });
     let policy = Policy { mode: Mode::Pull, ..Policy::default() };
     world.command(0, Command::Declare { keyspace: "kv".to_owned(), policy });
     world.run_for(secs(30));

@@ -53,6 +53,10 @@ fn memory(status: &Status) -> impl Iterator<Item = String> {
 /// How keys, services, events and tags travel, and why.
 fn broadcast(Broadcast { path, why, branches }: &Broadcast) -> String {
     match (path.as_str(), why.as_str()) {
+        ("tree", "byte_budget") => {
+            "along the tree, but updates may wait, because bytes_per_second is running short"
+                .to_owned()
+        }
         ("tree", _) => format!(
             "along the tree, as configured: one branch per zone, and up to {branches} at each step within a zone"
         ),

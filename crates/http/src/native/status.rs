@@ -133,7 +133,7 @@ fn broadcast(view: &View<'_>) -> api::Broadcast {
         _ if !settings.gossip => (Path::Sync, "gossip_off"),
         Broadcast::Gossip => (Path::Gossip, "setting"),
         _ if !view.uses_tree() => (Path::Gossip, "older_member"),
-        _ if view.is_budget_short() => (Path::Gossip, "byte_budget"),
+        _ if view.is_budget_short() => (Path::Tree, "byte_budget"),
         _ => (Path::Tree, "setting"),
     };
     let branches = settings.eager_fanout.max(2);

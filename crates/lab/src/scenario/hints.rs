@@ -32,8 +32,8 @@ const PREREQUISITES: [Prerequisite; 9] = [
         advice: ONLY_GOSSIP,
     },
     Prerequisite {
-        settings: &["peer_choice"],
-        is_met: |scenario| gossips_keys(scenario) || any_keyspace(scenario, pulls),
+        settings: &["peer_choice", "pull_interval"],
+        is_met: gossips_keys,
         advice: ONLY_GOSSIP,
     },
     Prerequisite {
@@ -185,12 +185,11 @@ fn remove(item: &mut Item, setting: &Entry) {
     }
 }
 
-/// A node also leaves the tree when its byte budget runs low, or beside an older member.
+/// A node also leaves the tree beside an older member.
 fn gossips_keys(scenario: &Scenario) -> bool {
     let mut members = scenario.node_specs.members.iter();
     members.any(|member| {
         member.config.broadcast == Broadcast::Gossip
-            || member.config.bytes_per_second > 0
             || member.wire_version == Some(WireVersion::Older)
     })
 }

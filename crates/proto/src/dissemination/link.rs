@@ -215,13 +215,8 @@ impl Link {
         budget: &mut RetryBudget,
         left: &mut Undelivered,
     ) -> Option<&Flight> {
-        // Peers that did not get such an entry within a tick will pull it.
-        let is_pulled = |parcel: &Parcel| {
-            parcel.mode == Some(Mode::PushPull) && now.since(parcel.since) > terms.tick
-        };
-        let is_needed = |parcel: &Parcel| {
-            now.since(parcel.since) <= WAIT_MAX && !is_pulled(parcel) && !is_outdated(parcel)
-        };
+        let is_needed =
+            |parcel: &Parcel| now.since(parcel.since) <= WAIT_MAX && !is_outdated(parcel);
         while let Some(step) = self.congestion.poll(now, terms, budget) {
             if let Some(at) = self.take_step(step, is_needed, left) {
                 return Some(self.pack_flight(at, now, terms));

@@ -5,6 +5,7 @@ pub mod audience;
 mod congestion;
 pub mod event_parts;
 pub mod events;
+pub(crate) mod fetches;
 pub mod forwarded;
 pub mod interest;
 pub mod link;

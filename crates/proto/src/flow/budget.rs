@@ -98,6 +98,11 @@ impl Budget {
         !self.is_limited() || self.level >= self.of(BURST) / 2.0
     }
 
+    /// How long it takes until so many bytes can be sent without debt.
+    pub fn time_until(&self, bytes: usize) -> Duration {
+        self.time_for(bytes as f64 - self.level)
+    }
+
     /// Whether requests of peers about state are answered.
     pub fn allows_answers(&self) -> bool {
         !self.is_limited() || self.level > -self.of(ANSWERS_DEBT)

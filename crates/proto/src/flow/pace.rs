@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::forecast::RoundForecast;
-use super::{spread_time, suspicion_min};
+use super::{spread_time, suspicion_min, transmit_limit};
 use crate::config::Config;
 
 /// The rounds of gossip while there are updates to send.
@@ -280,14 +280,27 @@ impl Governor {
         self.measure(nodes, rtt, counted, span.max(Duration::from_millis(1)));
         self.table.renew(self.load.nodes);
         let target = PaceTarget::of(config, self.load.nodes);
+
+        self.pace = match target.is_target {
+            true => self.next_pace(target),
+            // The node obeys its budget at any pace, and a slower one saves no copy.
+            false => GossipPace {
+                interval: config.tick,
+                fanout: config.fanout as u32,
+                sends: transmit_limit(config.transmit_factor, nodes),
+            },
+        };
+        self.outlook = self.look_ahead(target);
+    }
+
+    fn next_pace(&mut self, target: PaceTarget) -> GossipPace {
         let (load, held) = (&self.load, self.pace.fanout);
         let cheapest = cheapest(target, &self.table, load, held);
         let updates = cheapest.map_or(f64::INFINITY, |pace| update_bytes(pace, load));
         self.tight = updates > target.left(load) * if self.tight { RECOVERED_SHARE } else { 1.0 };
         let fits = cheapest.filter(|_| !self.tight);
         let wanted = fits.unwrap_or_else(|| within_budget(target, &self.table, load, held));
-        self.pace = approach(self.pace, wanted);
-        self.outlook = self.look_ahead(target);
+        approach(self.pace, wanted)
     }
 
     fn measure(&mut self, nodes: usize, rtt: Duration, counted: Counted, span: Duration) {

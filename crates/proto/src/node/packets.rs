@@ -411,7 +411,8 @@ impl Node {
                 self.replica().apply_event_part(&EventPart::decode(body)?, via)?.map(Handled::from)
             }
             kind::ADVERT => {
-                self.replica().advertised(&Advert::decode(body)?, via, from);
+                let (advert, bytes) = Advert::decode_with_size(body)?;
+                self.replica().advertised(&advert, bytes, via, from);
                 Some(Handled::Fresh)
             }
             _ => {

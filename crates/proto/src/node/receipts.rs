@@ -160,8 +160,7 @@ impl ReceiptsCx<'_> {
             Awaited::Agreement => Some(survey(None, durable, need)),
             Awaited::Version { .. } => None,
         };
-        let wait =
-            timeout.unwrap_or_else(|| default_wait(&self.env.config, self.swim.table().size()));
+        let wait = timeout.unwrap_or_else(|| self.default_wait());
         self.wait(PendingReceipt {
             command,
             what,
@@ -191,8 +190,7 @@ impl ReceiptsCx<'_> {
             Ok(dot) => Run::from(dot),
             Err(error) => return self.env.reply(command, Err(error)),
         };
-        let wait =
-            timeout.unwrap_or_else(|| default_wait(&self.env.config, self.swim.table().size()));
+        let wait = timeout.unwrap_or_else(|| self.default_wait());
         self.wait(PendingReceipt {
             command,
             what: Awaited::Writes(run),
@@ -205,6 +203,12 @@ impl ReceiptsCx<'_> {
             own: true,
             ask_at: now,
         });
+    }
+
+    fn default_wait(&self) -> Duration {
+        let members = self.swim.table().size();
+        let pull_delay = self.replica.pull_delay(&self.env.config, members);
+        default_wait(&self.env.config, members) + pull_delay * 3
     }
 
     fn may_wait(&self, need: Receipt) -> Result<(), CommandError> {

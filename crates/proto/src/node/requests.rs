@@ -177,8 +177,10 @@ impl Node {
             RequestKind::Signed { lane } => self.on_pull_response(lane, Some(body)),
             RequestKind::Ttls { writes } => self.replica().on_ttl_answers(&writes, body),
             RequestKind::Repair { slot } => self.replica().on_repair_answer(slot, body),
-            RequestKind::Fetch { trail, .. } => {
-                self.on_stream_frame(body, Source::Gossip(peer, trail), asked.addr)
+            RequestKind::Fetch { dot, trail, asked_at, .. } => {
+                let result = self.on_stream_frame(body, Source::Gossip(peer, trail), asked.addr);
+                self.replica().on_fetch_answered(dot, asked_at);
+                result
             }
         }
     }
@@ -235,6 +237,7 @@ impl Node {
                 self.on_reader_response(reader, None).expect("nothing to read");
             }
             RequestKind::Ttls { .. } => self.replica().on_ttl_request_failed(),
+            RequestKind::Fetch { .. } => self.replica().run_fetches(),
             RequestKind::Farewell => self.lifecycle().say_farewell(),
             RequestKind::Signed { lane } => {
                 self.on_pull_response(lane, None).expect("nothing to read");
@@ -245,7 +248,6 @@ impl Node {
             | RequestKind::Push
             | RequestKind::EventCheck
             | RequestKind::Occupant
-            | RequestKind::Fetch { .. }
             | RequestKind::Repair { .. } => {}
         }
     }

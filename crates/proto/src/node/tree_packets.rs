@@ -34,7 +34,7 @@ impl Node {
             return Ok(Usefulness::Nothing);
         };
         // A node that is still joining does not know all members.
-        let can_forward = self.swim.is_synced() && self.gossip().can_forward();
+        let can_forward = self.swim.is_synced() && self.gossip().can_forward(body.len());
         let (now, transit) = (self.env.now.mono, self.swim.one_way_delay(sender));
         let (mut handover, mut trail) = (None::<Handover>, Provenance::NONE);
         let (mut usefulness, mut declined) = (Usefulness::Nothing, false);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Node;
-use super::env::requests::FETCHES_MAX;
 use super::env::{Phase, Usage};
 use super::gossip::pace::PaceStatus;
 use super::gossip::relay::uses_tree;
@@ -28,6 +27,7 @@ use crate::convergence::held::Groups;
 use crate::convergence::quiet::{Comparing, LOSS_ASSUMED, Quiet, quiet};
 use crate::detection::connectivity::{Connectedness, Connectivity, unsettled_period};
 use crate::detection::coordinates::{Coordinate, RoundTrip};
+use crate::dissemination::fetches::FETCHES_MAX;
 use crate::dissemination::queue::TOPICS;
 use crate::flow::forecast::RoundForecast;
 use crate::flow::pace::Counted;
@@ -720,7 +720,7 @@ impl<'a> View<'a> {
         uses_tree(&self.node.env, self.node.swim.table())
     }
 
-    /// Whether the byte budget is so low that this node gossips its updates and relays none.
+    /// Whether less than half of the byte budget is left, so that updates may have to wait.
     pub fn is_budget_short(&self) -> bool {
         self.node.gossip.is_budget_short()
     }

@@ -77,7 +77,10 @@ impl EntryDelta {
     pub fn can_replace(&self, entry: &Entry) -> bool {
         let value = entry.value.as_ref().map_or(0, |value| value.len());
         let same = self.key == entry.key && self.keyspace == entry.keyspace;
-        same && self.size * SHARE <= value && self.size <= GOSSIP_BYTES_MAX
+
+        // A longer entry is only announced, and each member would fetch all of it.
+        let is_worthwhile = self.size * SHARE <= value || value > DELTA_BYTES_MAX;
+        same && is_worthwhile && self.size <= GOSSIP_BYTES_MAX
     }
 
     pub fn put(&self, out: &mut Vec<u8>, key: &HashKey) {

@@ -368,15 +368,36 @@ pub struct Advert<'a> {
 impl<'a> Advert<'a> {
     /// Appends the frame. `ADVERT` and `FETCH` have the same body.
     pub fn put(&self, out: &mut Vec<u8>, frame: u8) {
-        put_frame(out, frame, |out| {
-            put_bytes(out, self.keyspace.as_bytes());
-            put_bytes(out, self.key);
-            put_dot(out, self.dot);
+        put_frame(out, frame, |out| self.put_body(out));
+    }
+
+    /// Appends an `ADVERT` that also states the bytes of the entry's key and value.
+    pub fn put_with_size(&self, out: &mut Vec<u8>, bytes: usize) {
+        put_frame(out, kind::ADVERT, |out| {
+            self.put_body(out);
+            put_varint(out, bytes as u64);
         });
     }
 
     pub fn decode(body: &'a [u8]) -> Decoded<Advert<'a>> {
+        Advert::read(&mut Reader::new(body))
+    }
+
+    /// Members before 0.8 state no size.
+    pub fn decode_with_size(body: &'a [u8]) -> Decoded<(Advert<'a>, Option<u64>)> {
         let mut r = Reader::new(body);
+        let advert = Advert::read(&mut r)?;
+        let bytes = if r.is_empty() { None } else { Some(r.varint("entry size")?) };
+        Ok((advert, bytes))
+    }
+
+    fn put_body(&self, out: &mut Vec<u8>) {
+        put_bytes(out, self.keyspace.as_bytes());
+        put_bytes(out, self.key);
+        put_dot(out, self.dot);
+    }
+
+    fn read(r: &mut Reader<'a>) -> Decoded<Advert<'a>> {
         Ok(Advert {
             keyspace: r.text(KEYSPACE_BYTES_MAX, "keyspace")?,
             key: r.bytes(KEY_BYTES_MAX, "key")?,

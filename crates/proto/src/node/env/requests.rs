@@ -6,15 +6,12 @@ use std::net::SocketAddr;
 use super::{BytesFor, Env};
 use crate::base::clocks::Dot;
 use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::dissemination::fetches::Attempt;
 use crate::dissemination::trail::Provenance;
 use crate::membership::record::Precedence;
 use crate::signed::collection::Collection;
 use crate::state::store::EntrySlot;
-
-/// Large entries fetched at the same time. A sync brings the others.
-pub(crate) const FETCHES_MAX: usize = 24;
-/// Those among them that are kept free for services.
-pub(crate) const SERVICE_FETCHES: usize = 8;
 
 /// A request of ours that waits for a response.
 #[derive(Debug)]
@@ -70,6 +67,8 @@ pub(crate) enum RequestKind {
         dot: Dot,
         /// How the announcement of the entry arrived.
         trail: Provenance,
+        asked_at: Time,
+        attempt: Attempt,
     },
     /// Fetches an entry again whose copy in memory was corrupted.
     Repair {

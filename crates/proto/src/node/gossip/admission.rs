@@ -73,7 +73,7 @@ impl Admission {
 
 /// The bucket that pays for a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RateLimitKey(u32);
+pub(crate) struct RateLimitKey(pub u32);
 
 impl RateLimitKey {
     /// Each member has its own bucket. Other senders share buckets by the hash of their address.

@@ -69,7 +69,7 @@ impl GossipCx<'_> {
         !is_changing
             && is_repaired
             && uses_tree(self.env, self.table)
-            && self.can_forward()
+            && self.can_forward(0)
             && self.env.config.limits.protocol >= CHANGES_IN_TREE_SINCE
             && self.table.live().iter().all(understands)
     }

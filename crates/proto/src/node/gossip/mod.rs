@@ -306,6 +306,9 @@ impl Gossip {
     pub(crate) fn keep_house(&mut self, now: Time) {
         self.relay.forwarded.expire(now);
         self.links.forget_idle(now);
+        if !self.is_budget_short() {
+            self.relay.left_to_syncs = 0;
+        }
     }
 
     /// The updates that wait to be sent.
@@ -335,6 +338,10 @@ impl Gossip {
 
     pub(crate) fn is_queued(&self, topic: Topic, key: u64) -> bool {
         self.queue.has(topic, key) || self.relay.is_queued(topic, key)
+    }
+
+    pub(crate) fn waits_for_tree(&self, topic: Topic, key: u64) -> bool {
+        self.relay.is_queued(topic, key)
     }
 
     /// Stops sending an update.

@@ -8,6 +8,8 @@ use crate::flow::budget::{Budget, Traffic};
 use crate::flow::pace::{Counted, GossipPace, Load, Outlook};
 use crate::node::gossip::{Gossip, GossipCx};
 
+const USUAL_UPDATE_BYTES: f64 = 100.0;
+
 pub(super) struct PaceControl {
     pub budget: Budget,
     tuned: Option<PaceStatus>,
@@ -65,7 +67,9 @@ impl Gossip {
 
     /// How long the byte budget needs to send this many updates, at most ten seconds.
     pub(crate) fn budget_time(&self, updates: usize) -> Duration {
-        let bytes = updates as f64 * self.pace.tuned.map_or(0.0, |tuned| tuned.load.change_bytes);
+        // The tuner measures only what is gossiped.
+        let measured = self.pace.tuned.map_or(0.0, |tuned| tuned.load.change_bytes);
+        let bytes = updates as f64 * measured.max(USUAL_UPDATE_BYTES);
         self.pace.budget.time_for(bytes).min(Duration::from_secs(10))
     }
 
@@ -83,6 +87,12 @@ impl GossipCx<'_> {
     pub(crate) fn set_pace(&mut self, status: PaceStatus) {
         let before = self.gossip.pace.tuned.replace(status);
         self.env.stats.pace_changes += u64::from(before.is_none_or(|it| it.pace != status.pace));
+
+        // With only a budget, the tuner just reports whether that suffices.
+        if self.env.requested.spread_target.is_zero() {
+            return;
+        }
+
         let GossipPace { interval, fanout, sends } = status.pace;
         let config = &mut self.env.config;
         (config.tick, config.batch) = (interval, interval);

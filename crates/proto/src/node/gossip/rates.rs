@@ -12,6 +12,8 @@ pub(crate) enum Limit {
     Requests,
     /// Beyond those, its fetches of services that are too large for a packet.
     ServiceFetches,
+    /// The fetches of keys that this node sends to one address. They stay below what a member serves.
+    OwnFetches,
     /// New entries and events of a member that gossip delivers.
     Writes,
     /// The same for its services, which its keys must not hold up.
@@ -37,6 +39,7 @@ impl Limit {
         let (capacity, per_second) = match self {
             // A sync of 13 GB stays within this.
             Limit::Requests | Limit::ServiceFetches => (1000.0, 200.0),
+            Limit::OwnFetches => (800.0, 160.0),
             Limit::Writes | Limit::ServiceWrites => {
                 (4.0 * config.peer_writes as f32, config.peer_writes as f32)
             }
@@ -52,7 +55,7 @@ impl Limit {
 
 /// What members have used of their limits. A member is its slot in the table.
 #[derive(Debug, Default)]
-pub(crate) struct RateLimits([Buckets; 7]);
+pub(crate) struct RateLimits([Buckets; 8]);
 
 impl RateLimits {
     pub(crate) fn allows(&self, limit: Limit, member: u32, config: &Config, now: Time) -> bool {

@@ -45,6 +45,10 @@ pub(super) struct Relay {
     roots: Vec<Slot>,
     /// Until then, the byte budget keeps all links from sending.
     blocked_until: Time,
+    /// The end of the last wait of the ordinary lane for that budget. Zero once the lane is empty.
+    paced_until: Time,
+    /// The keys that have left that lane for syncs while that budget has been short.
+    pub left_to_syncs: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,18 +102,42 @@ impl Relay {
         self.own_details.len()
     }
 
-    /// Those that wait in the same lane as this topic.
+    /// Those that wait in the same lane as this topic, or for syncs.
     pub(super) fn unsent_with(&self, topic: Topic) -> usize {
-        self.own[Urgency::of(topic) as usize].updates.len()
+        let left_to_syncs = if topic == Topic::State { self.left_to_syncs } else { 0 };
+        self.own[Urgency::of(topic) as usize].updates.len() + left_to_syncs
     }
 
     pub(super) fn drop_unsent(&mut self, topic: Topic) {
         self.own[Urgency::of(topic) as usize].updates.retain(|update| update.0 != topic);
         self.own_details.retain(|it, _| it.0 != topic);
+        if self.own[Urgency::Ordinary as usize].updates.is_empty() {
+            self.paced_until = Time::ZERO;
+        }
     }
 }
 
 impl Gossip {
+    /// Whether the byte budget holds back updates of this node that no other member has yet.
+    pub(crate) fn holds_own_updates(&self) -> bool {
+        self.relay.paced_until != Time::ZERO && self.relay.unsent() > 0
+    }
+
+    /// Drops the keys that the byte budget holds back. They still count as never sent, because writes
+    /// would otherwise be accepted faster than syncs can spread them, without end.
+    pub(crate) fn leave_held_keys_to_syncs(&mut self) {
+        if self.holds_own_updates() {
+            let before = self.relay.unsent();
+            self.relay.drop_unsent(Topic::State);
+            self.relay.left_to_syncs += before - self.relay.unsent();
+        }
+    }
+
+    /// How long the byte budget needs for all that waits in the links, and for so many further bytes.
+    fn budget_delay(&self, bytes: usize) -> Duration {
+        self.pace.budget.time_until(self.links.waiting_bytes() + bytes)
+    }
+
     /// The members that get a direct copy of an update, if it waits for the tree.
     pub(crate) fn readers_of(&mut self, topic: Topic, key: u64) -> Option<&mut Vec<Slot>> {
         self.relay.own_details.get_mut(&(topic, key)).map(|own| &mut own.readers)
@@ -128,9 +156,7 @@ impl GossipCx<'_> {
     /// Sends an update of this node to all members, along the tree if possible.
     pub(crate) fn publish(&mut self, topic: Topic, key: u64) {
         let (now, relay) = (self.env.now.mono, &mut self.gossip.relay);
-        // Gossip spreads the load evenly, so it gets more out of a budget that is running short.
-        let is_short = !self.gossip.pace.budget.has_reserve();
-        if is_short || self.table.live().is_empty() || !uses_tree(self.env, self.table) {
+        if self.table.live().is_empty() || !uses_tree(self.env, self.table) {
             return self.broadcast(topic, key, Provenance::here(now));
         }
         let own = OwnUpdate { written: now, readers: Vec::new() };
@@ -146,11 +172,31 @@ impl GossipCx<'_> {
         }
     }
 
+    /// Sends an update of this node that waits for the tree now, before the end of its batch.
+    pub(crate) fn send_early(&mut self, topic: Topic, key: u64) {
+        let relay = &mut self.gossip.relay;
+        let Some(own) = relay.own_details.remove(&(topic, key)) else { return };
+
+        relay.own[Urgency::of(topic) as usize].updates.retain(|&update| update != (topic, key));
+        self.send_own(Update { topic, key, trail: Provenance::here(own.written) }, own.readers);
+    }
+
     /// Whether to gossip an update that is new here. If a repair has brought a recent one, the tree may
     /// only be late, and still deliver it to the others.
     pub(crate) fn may_pass_on(&mut self, via: Source, written: Hlc) -> bool {
+        if !uses_tree(self.env, self.table) {
+            return true;
+        }
+
+        // Gossip costs ten copies for each member, and a sync one.
+        let is_limited =
+            self.gossip.is_budget_short() || !self.gossip.budget_allows(Traffic::Syncs);
+        if via == Source::Sync && is_limited {
+            return false;
+        }
+
         let age = Duration::from_millis(self.env.now.wall_ms.abs_diff(written.wall_ms()));
-        if age > WAIT_MAX || !uses_tree(self.env, self.table) {
+        if age > WAIT_MAX {
             return true;
         }
 
@@ -171,10 +217,17 @@ impl GossipCx<'_> {
         self.gossip.links.retries.try_spend(push, self.env.now.mono)
     }
 
-    /// Whether this node has the means to forward updates now.
-    pub(crate) fn can_forward(&self) -> bool {
+    /// Whether a request may be repeated, which costs as much as a retransmission in the tree.
+    pub(crate) fn may_repeat_request(&mut self) -> bool {
+        self.gossip.links.retries.try_spend(Retry::Retransmission, self.env.now.mono)
+    }
+
+    /// Whether this node has the means to forward updates of so many bytes now. If it had to wait
+    /// for its byte budget, its whole range would wait too.
+    pub(crate) fn can_forward(&self, bytes: usize) -> bool {
+        let copies = bytes * self.env.requested.eager_fanout;
         let has_room = self.gossip.links.waiting_bytes() < RELAY_BYTES_MAX;
-        self.env.config.gossip && has_room && self.gossip.pace.budget.has_reserve()
+        self.env.config.gossip && has_room && self.gossip.budget_delay(copies).is_zero()
     }
 
     /// Forwards an update that came along the tree, unless it was forwarded before. `is_new` says
@@ -231,11 +284,27 @@ impl GossipCx<'_> {
     fn send_lane(&mut self, urgency: Urgency) {
         let now = self.env.now.mono;
         let lane = urgency as usize;
+        let before = self.gossip.links.waiting_bytes();
         while let Some(&(topic, key)) = self.gossip.relay.own[lane].updates.front() {
+            // An update waits here, and not in the links. There it would be half spread, and syncs
+            // would bring it to the other members a second time.
+            let budget_delay = self.gossip.budget_delay(0);
+            if urgency == Urgency::Ordinary
+                && !budget_delay.is_zero()
+                && !self.has_small_packets(before)
+            {
+                let relay = &mut self.gossip.relay;
+                relay.paced_until = now + budget_delay + self.env.requested.tick;
+                relay.own[lane].held_until = relay.paced_until;
+                self.env.stats.budget_waits += 1;
+                return;
+            }
+
+            // If the wait for the budget counted, the queue would never fill up and refuse writes.
             let (Gossip { relay, links, limits, .. }, config) =
                 (&mut *self.gossip, &self.env.config);
-            let is_old = config.anti_entropy
-                && now.since(relay.own_details[&(topic, key)].written) > WAIT_MAX;
+            let waits_since = relay.own_details[&(topic, key)].written.max(relay.paced_until);
+            let is_old = config.anti_entropy && now.since(waits_since) > WAIT_MAX;
             if !is_old && links.is_backed_up(&relay.roots, urgency) {
                 relay.own[lane].held_until = Time::NEVER;
                 return;
@@ -257,6 +326,17 @@ impl GossipCx<'_> {
             }
         }
         self.gossip.relay.own[lane].updates.shrink_to(BATCH_UPDATES);
+        if urgency == Urgency::Ordinary {
+            self.gossip.relay.paced_until = Time::ZERO;
+        }
+    }
+
+    /// Whether the updates since the links held so many bytes have begun packets, but not filled
+    /// them. Sent one by one, updates cost up to half more.
+    fn has_small_packets(&self, before: usize) -> bool {
+        let added = self.gossip.links.waiting_bytes().saturating_sub(before);
+        let nearly_full = self.gossip.relay.roots.len() * self.env.config.datagram_bytes * 3 / 4;
+        0 < added && added < nearly_full
     }
 
     pub(super) fn send_own(&mut self, update: Update, readers: Vec<Slot>) {

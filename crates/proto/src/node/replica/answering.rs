@@ -68,6 +68,7 @@ impl ReplicaCx<'_> {
                     let request = DeltaRequest::decode(body)?;
                     *examined += self.put_delta_page(&request, sender, in_sync, response);
                     self.note_gap(sender, request.have);
+                    self.leave_held_keys_to_syncs();
                 }
                 kind::COMPARE | kind::TREE | kind::FILTER => {
                     *examined += self.serve_comparison(kind, body, sender, response)?;
@@ -104,7 +105,12 @@ impl ReplicaCx<'_> {
         response: &mut Vec<u8>,
     ) -> Result<(), DecodeError> {
         if body.is_empty() {
-            self.replica.vectors().put(response);
+            // The peer would fetch the writes that wait for the byte budget, and get them again later.
+            let mut vectors = self.replica.vectors();
+            if self.gossip.holds_own_updates() {
+                vectors.entries.retain(|&(writer, _)| writer != self.env.writer);
+            }
+            vectors.put(response);
             return Ok(());
         }
         let theirs = Vectors::decode(body)?;
@@ -151,6 +157,7 @@ impl ReplicaCx<'_> {
     fn served(&mut self, peer: NodeId) {
         let terms = self.sync_terms();
         self.replica.scheduler.on_served(peer, terms);
+        self.leave_held_keys_to_syncs();
     }
 
     /// Answers a comparison by sums, hash tree or filter.

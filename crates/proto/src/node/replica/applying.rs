@@ -219,7 +219,7 @@ impl ReplicaCx<'_> {
         if *self.replica.store.kept(slot).entry.keyspace == *POLICIES {
             self.read_modes();
         }
-        self.keep_delta(slot, delta);
+        self.keep_delta(slot, delta, via);
         let entry = &self.replica.store.kept(slot).entry;
         if entry.is_tombstone() {
             let member = self.swim.member_of(entry.dot.origin);

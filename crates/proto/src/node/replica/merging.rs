@@ -180,14 +180,35 @@ impl ReplicaCx<'_> {
 
     /// Stores the change that gossip sends for this entry. Without one, gossip sends the complete
     /// value.
-    pub(crate) fn keep_delta(&mut self, slot: EntrySlot, delta: Option<EntryDelta>) {
+    pub(crate) fn keep_delta(&mut self, slot: EntrySlot, delta: Option<EntryDelta>, via: Source) {
         let now = self.env.now.mono;
+        let topic = self.replica.topic_of(slot);
+        let key = u64::from(slot);
+
+        // The tree delivers the changes of others itself. Here they would crowd out our own.
+        let waits_for_tree = self.gossip.waits_for_tree(topic, key);
+        if waits_for_tree && matches!(via, Source::Tree(..)) {
+            return;
+        }
+
         let Some(delta) = delta else {
             self.replica.writes.deltas.kept.remove(&slot);
             return;
         };
-        let queued = self.gossip.is_queued(self.replica.topic_of(slot), u64::from(slot));
-        let since = if queued { now - self.swim.spread_time(&self.env.config) } else { now };
+
+        // The tree sends each change once. After a dropped one, all would fetch the whole value.
+        let unsent = self.replica.writes.deltas.of(slot).filter(|_| waits_for_tree);
+        if unsent.is_some_and(|unsent| !delta.clone().merge(unsent)) {
+            self.gossip().send_early(topic, key);
+        }
+
+        let since = if self.gossip.waits_for_tree(topic, key) {
+            Time::ZERO
+        } else if self.gossip.is_queued(topic, key) {
+            now - self.swim.spread_time(&self.env.config)
+        } else {
+            now
+        };
         self.replica.writes.deltas.keep(slot, delta, since, now);
     }
 
@@ -287,7 +308,7 @@ impl ReplicaCx<'_> {
             .is_none_or(|slot| self.replica.writes.deltas.is_lacking(slot, tick, self.env.now.mono))
         {
             let EntryDelta { keyspace, key, dot, .. } = delta;
-            self.advertised(&Advert { keyspace, key, dot: *dot }, via, from);
+            self.advertised(&Advert { keyspace, key, dot: *dot }, None, via, from);
         }
     }
 }

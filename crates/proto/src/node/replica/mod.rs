@@ -63,6 +63,7 @@ use crate::base::time::{Now, Time};
 use crate::config::Config;
 use crate::dissemination::event_parts::IncompleteEvents;
 use crate::dissemination::events::EventLog;
+use crate::dissemination::fetches::FetchQueue;
 use crate::dissemination::queue::Topic;
 use crate::flow;
 use crate::io::{CommandError, RequestId};
@@ -113,6 +114,7 @@ pub(crate) struct Replica {
     sync_requests: BTreeMap<RequestId, (NodeId, SyncRequest)>,
     /// When to continue building the hash tree, if a peer needs it.
     next_tree_step: Option<Time>,
+    fetches: FetchQueue,
     scrub: Scrub,
     skipped: Option<SkippedRecords>,
     ttl_checks: TtlChecks,
@@ -155,6 +157,7 @@ impl Replica {
             cursors: SyncCursors::default(),
             sync_requests: BTreeMap::new(),
             next_tree_step: None,
+            fetches: FetchQueue::new(config.tick),
             scrub: Scrub::default(),
             skipped: None,
             ttl_checks: TtlChecks::new(now.mono),
@@ -184,6 +187,7 @@ impl Replica {
         self.scheduler
             .deadline()
             .min(self.next_tree_step.unwrap_or(Time::NEVER))
+            .min(self.fetches.next_deadline())
             .min(self.flags.next_deadline())
             .min(self.store.next_expiry())
             .min(self.ttl_checks.next_deadline(&self.store))
@@ -336,6 +340,7 @@ impl ReplicaCx<'_> {
                 self.build_tree();
             }
             self.run_scheduler();
+            self.run_fetches();
             self.run_flags();
             self.expire_entries();
             self.run_ttl_checks();
@@ -383,6 +388,7 @@ impl ReplicaCx<'_> {
         if config.pull_interval < older.pull_interval {
             self.env.shorten(&mut replica.pulling.next, self.env.config.pull_interval);
         }
+        self.read_modes();
     }
 
     /// Refuses new writes or events of our own users when half of the queue holds updates that were

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::base::clocks::Dot;
 use crate::base::policy::{Mode, POLICIES, Policy};
 use crate::base::time::Time;
+use crate::config::{Broadcast, Config};
 use crate::dissemination::pull::{Pull, RecentUpdate, RecentUpdates};
 use crate::flow;
 use crate::flow::budget::Traffic;
@@ -77,6 +78,14 @@ impl Replica {
         keyspace.map(|keyspace| self.pulling.mode(keyspace))
     }
 
+    /// How much longer an update may take because its keyspace is only pulled.
+    pub(crate) fn pull_delay(&self, config: &Config, members: usize) -> Duration {
+        match self.pulling.is_only_source() && config.gossip {
+            true => flow::pull_time(config, members),
+            false => Duration::ZERO,
+        }
+    }
+
     fn mode_of_slot(&self, key: u64) -> Mode {
         let kept = self.store.get(key as EntrySlot);
         kept.map_or(Mode::Push, |kept| self.pulling.mode(&kept.entry.keyspace))
@@ -111,6 +120,8 @@ impl ReplicaCx<'_> {
         for kept in self.replica.store.with_prefix(POLICIES, b"") {
             let text = kept.entry.value.as_deref().and_then(|v| std::str::from_utf8(v).ok());
             let Policy { mode, hot, .. } = text.and_then(Policy::read).unwrap_or_default();
+            // The tree sends one copy to each member, so pulling would save nothing.
+            let mode = if self.env.config.broadcast == Broadcast::Tree { Mode::Push } else { mode };
             let matters = mode.pulls() || hot;
             if let (Ok(name), true) = (std::str::from_utf8(&kept.entry.key), matters) {
                 modes.insert(Arc::from(name), (mode, hot));
@@ -226,10 +237,12 @@ impl ReplicaCx<'_> {
     /// How long an update of the state may take to spread. Only a difference that lasts longer
     /// needs a sync.
     pub(crate) fn state_spread(&self) -> Duration {
-        let asked_for = match self.replica.pulling.is_only_source() && self.env.config.gossip {
-            true => flow::pull_time(&self.env.config, self.swim.table().size()),
-            false => Duration::ZERO,
-        };
-        self.swim.spread_time(&self.env.config) + asked_for
+        let spread = self.swim.spread_time(&self.env.config);
+
+        // Without this, a keyspace that nobody writes to would delay the repair of all others.
+        if self.replica.pulling.recent.get(0).is_none() {
+            return spread;
+        }
+        spread + self.replica.pull_delay(&self.env.config, self.swim.table().size())
     }
 }

@@ -49,6 +49,7 @@ impl Replica {
             Usage::of("hot keys", self.interests.hot.counts().0, limits::HOT_KEYS_MAX),
             Usage::of("waiting readers", self.readers.waiting(), limits::READERS_WAITING_MAX),
             Usage::of("entries held back", store.held_back(), limits::HELD_MAX),
+            Usage::of("announcements", self.fetches.waiting(), 2 * limits::ANNOUNCEMENTS_MAX),
             Usage::of("cursors", self.cursors.count(), limits::CURSORS_MAX),
             Usage::of("entries", store.counts().1, 2 * most.entries * rooms),
             Usage::of("keyspaces", store.live_keyspaces(), most.keyspaces),

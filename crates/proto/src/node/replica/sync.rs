@@ -49,7 +49,12 @@ impl ReplicaCx<'_> {
             return None;
         }
 
+        // A comparison would hand out the writes that the tree is still going to send.
         let terms = self.sync_terms();
+        if self.gossip.holds_own_updates() {
+            self.replica.scheduler.on_update(terms.now);
+        }
+
         match self.replica.scheduler.on_difference(report, terms) {
             Difference::Recent => return None,
             Difference::Overdue(Persistence::Passing) => {}
@@ -165,6 +170,14 @@ impl ReplicaCx<'_> {
         }
     }
 
+    /// A sync gives a peer the keys that wait for the byte budget. Further syncs spread them from
+    /// there, so the tree would bring each member a second copy.
+    pub(super) fn leave_held_keys_to_syncs(&mut self) {
+        if self.env.config.anti_entropy {
+            self.gossip.leave_held_keys_to_syncs();
+        }
+    }
+
     /// The writes have stopped, and a peer has them all. Members that still lack some get them sooner
     /// by a sync than from the end of a long queue.
     fn drop_long_backlog(&mut self) {
@@ -242,6 +255,10 @@ impl ReplicaCx<'_> {
     }
 
     fn send_for_comparison(&mut self, peer: Peer, comparison: Box<Comparison>, request: Request) {
+        if matches!(request, Request::OnlyEntry(_) | Request::Exchange(_)) {
+            self.leave_held_keys_to_syncs();
+        }
+
         let start = self.env.begin();
         let out = &mut self.env.out.bytes;
 

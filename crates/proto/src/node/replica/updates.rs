@@ -80,6 +80,6 @@ pub(super) fn put_entry(
     if size > GOSSIP_BYTES_MAX || out.len() - start > GOSSIP_BYTES_MAX {
         out.truncate(start);
         let advert = Advert { keyspace: &entry.keyspace, key: &entry.key, dot: entry.dot };
-        advert.put(out, kind::ADVERT);
+        advert.put_with_size(out, size);
     }
 }

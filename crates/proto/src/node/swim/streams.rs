@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use crate::dissemination::fetches::Attempt;
 use crate::io::{Alarm, Event, RequestError, RequestId};
 use crate::limits::CURSORS_MAX;
 use crate::membership::table::Slot;
@@ -30,7 +31,10 @@ impl SwimCx<'_> {
                 | RequestKind::Farewell
                 | RequestKind::EventCheck
         );
-        if error.is_some() && (!silent || is_probe) {
+        // Otherwise one lost fetch would look like three in a row.
+        let is_repeated =
+            matches!(asked.ask, RequestKind::Fetch { attempt: Attempt::Repeated, .. });
+        if error.is_some() && (!silent || is_probe || is_repeated) {
             return;
         }
         // Neither of these is a closed port.
