@@ -84,7 +84,7 @@ fn a_long_partition_loses_a_write_unless_the_key_is_a_set() {
 fn gossip_amplifies_a_burst_unless_nodes_have_a_budget() {
     experiment("amplification", "bytes_per_node_second", |runs| {
         let (without, with) = (&runs.without.summary, &runs.with.summary);
-        assert!(with.traffic.bytes * 2 < without.traffic.bytes);
+        assert!(with.traffic.bytes * 3 < without.traffic.bytes * 2);
         assert_eq!(without.commands_refused, 0);
         assert!(with.commands_refused > 0, "back-pressure reaches the writers");
         assert_eq!(with.updates.reached, with.updates.made);

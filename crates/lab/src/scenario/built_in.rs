@@ -21,7 +21,7 @@ macro_rules! built_in {
 /// The classic failures of gossip. Each runs without and with its remedy.
 pub const FAILURES: &[BuiltIn] = built_in! {
     "long-partition": "conflicting writes during a network partition, and a CRDT that keeps both",
-    "amplification": "gossip multiplies a burst of writes, and back-pressure limits the traffic",
+    "amplification": "a cluster multiplies a burst of writes, and back-pressure limits the traffic",
     "gc-pauses": "paused nodes are declared failed, and a longer timeout prevents it",
     "hot-key": "with pull, frequent readers get stale values, and biased gossip serves them first",
     "clock-skew": "a fast clock lets an older write win, and version vectors keep both",
