@@ -55,7 +55,9 @@ fn a_hundred_files_reach_five_distant_members_within_two_seconds() {
         println!("seed {seed}: {slowest:.2} s");
         // The writes themselves take 0.2 s.
         assert!(slowest + 0.2 < 2.0, "seed {seed}: {slowest} s");
-        assert_eq!(fetches(&world), 4 * 100, "seed {seed}: each member fetches each file once");
+
+        // A sync may bring some of them first.
+        assert!(fetches(&world) <= 4 * 100, "seed {seed}: a member fetches a file twice");
     }
 }
 
