@@ -12,7 +12,7 @@
 //! | `keys`, `reading`, `several`, `sets`, `moves`, `scan`, `flush` | The commands for keys. |
 //! | `scripts`, `texts`, `workers` | Run scripts, keep their texts, and give them threads. |
 //! | `sorted`, `ranking`, `combining` | The commands for sorted sets, and their replies. |
-//! | `slots`, `stages`, `jobs`, `queues` | Run transactions and scripts atomically in each slot. |
+//! | `slots`, `stages`, `backlog`, `jobs`, `queues` | Run transactions and scripts atomically in each slot. |
 //! | `committing`, `drafts`, `excerpts` | Read what a script needs, run it on that, and commit it. |
 //! | `pubsub`, `hub` | Channels and their subscribers. |
 //! | `cluster` | The commands for the cluster and its `ports`. |
@@ -27,6 +27,7 @@
 
 mod acl;
 mod arguments;
+mod backlog;
 mod budget;
 mod cluster;
 mod combining;

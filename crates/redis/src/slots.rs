@@ -12,6 +12,7 @@ use tidings_store::transaction::Revision;
 use tokio::time::Instant;
 
 use super::arguments::only_slot;
+use super::backlog::record;
 use super::drafts::Reach;
 use super::errors::{self, Code, Failure, Outcome};
 use super::identity::{AuditedWrite, Identity};
@@ -23,7 +24,7 @@ use super::replies::Replies;
 use super::session::Session;
 use super::several::{self, Answer};
 use super::shape::check_values;
-use super::stages::{self, SEQUENTIAL_MAX, Stage, record};
+use super::stages::{self, SEQUENTIAL_MAX, Stage};
 use super::table::{Run, Spec};
 
 /// Clients begin to time out at about twice this time.
@@ -165,7 +166,7 @@ impl Slots {
 
         // A short transaction is slow only in an outage, for which the setting is no remedy.
         let mut alarm_due = (parts > SEQUENTIAL_MAX).then(|| Instant::now() + SLOW);
-        let count: usize = stages.iter().map(|stage| stage.jobs.len()).sum();
+        let count: usize = stages.iter().map(|stage| stage.all_jobs().count()).sum();
         let keyless = if count == 1 { Reach::FirstSlot } else { Reach::Nothing };
         let budget = session.server.budget.clone();
         let mut share = budget.share();
@@ -185,16 +186,22 @@ impl Slots {
 
                 let width = if budget.is_spent() { 1 } else { full_width };
                 let mut started = Vec::new();
-                for (slot, (job, audited)) in (0..width).map_while(|_| stage.jobs.pop_first()) {
-                    started.push((
-                        slot,
-                        audited,
-                        Starter::new(session, queues).start(slot.map_or(keyless, Reach::Slot), job),
-                    ));
+                for (slot, mut backlog) in (0..width).map_while(|_| stage.jobs.pop_first()) {
+                    let reach = slot.map_or(keyless, Reach::Slot);
+                    let ended = Starter::new(session, queues).start(reach, backlog.begin());
+                    started.push((slot, backlog, ended));
                 }
 
-                for (slot, audited, ended) in started {
-                    if let Some(mut ran) = progress.note(session, ended.await, audited).await {
+                for (slot, mut backlog, ended) in started {
+                    let ended = ended.await;
+                    let audited = backlog.end(&ended);
+                    if !backlog.is_empty() {
+                        stage.jobs.insert(slot, backlog);
+                    }
+
+                    if let Some(audited) = audited
+                        && let Some(mut ran) = progress.note(session, ended, audited).await
+                    {
                         let all = self.ran.entry(slot).or_default();
                         all.results.append(&mut ran.results);
                         all.replies.append(&mut ran.replies);
@@ -221,7 +228,8 @@ impl Slots {
             return None;
         }
 
-        let (slot, (job, audited)) = self.stages.pop()?.jobs.pop_first()?;
+        let (slot, mut backlog) = self.stages.pop()?.jobs.pop_first()?;
+        let (job, audited) = backlog.pop()?;
         assert!(self.stages.is_empty(), "the commands of one slot are one stage");
         Some((slot?, job, audited))
     }
@@ -235,7 +243,8 @@ impl Slots {
         audited: Vec<AuditedWrite>,
     ) -> Outcome {
         let mut progress = Progress::default();
-        self.ran.extend(progress.note(session, ended, audited).await.map(|ran| (Some(slot), ran)));
+        let ran = progress.note(session, ended, vec![audited]).await;
+        self.ran.extend(ran.map(|ran| (Some(slot), ran)));
         progress.failure.map_or(Ok(()), Err)
     }
 
@@ -265,13 +274,16 @@ impl Slots {
 }
 
 impl Progress {
-    /// Counts a job that has ended, publishes its messages, and returns its results.
+    /// Counts the jobs of one commit, publishes their messages, and returns their results.
     async fn note(
         &mut self,
         session: &mut Session,
         ended: Ended,
-        audited: Vec<AuditedWrite>,
+        writes_by_job: Vec<Vec<AuditedWrite>>,
     ) -> Option<Ran> {
+        let jobs = writes_by_job.len();
+        let audited = Vec::from_iter(writes_by_job.into_iter().flatten());
+
         let ran = match ended {
             Ok(Some(ran)) => ran,
             Ok(None) => {
@@ -297,7 +309,7 @@ impl Progress {
         }
         ran.copies.iter().for_each(|copies| session.note_owners(copies.owners));
         self.may_have_written |= ran.copies.is_some() || !ran.notes.messages.is_empty();
-        self.succeeded += 1;
+        self.succeeded += jobs;
         self.bytes += ran.bytes;
 
         for (kind, channel, payload) in &ran.notes.messages {

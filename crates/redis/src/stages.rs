@@ -6,7 +6,8 @@ use tidings_server::config::redis::SplitTransactions;
 use tidings_store::limits::TRANSACTION_BYTES_MAX;
 use tidings_store::transaction::{Action, If, IfDeadline};
 
-use super::errors::{Code, Outcome, over_limit};
+use super::backlog::Backlog;
+use super::errors::{Outcome, over_limit};
 use super::identity::AuditedWrite;
 use super::jobs::{Job, Part};
 use super::window::WIDTH;
@@ -16,12 +17,13 @@ pub(super) const SEQUENTIAL_MAX: usize = 32;
 /// The width of a stage whose results can be large.
 const READS_AT_ONCE: usize = 16;
 
-/// Jobs that may run at once. A stage has one command, consecutive commands on one slot, or the
-/// stages that [`join`] has put together.
+/// Jobs whose slots may run at once. A stage has one command, consecutive commands on one slot, or
+/// the stages that [`join`] has put together.
 #[derive(Default)]
 pub(super) struct Stage {
-    pub(super) jobs: BTreeMap<Option<u16>, (Job, Vec<AuditedWrite>)>,
-    /// The names of its commands, in their order. A name that repeats directly is listed once.
+    pub(super) jobs: BTreeMap<Option<u16>, Backlog>,
+    /// The names of its commands, in their order. Each is listed once, or a key that comes twice in
+    /// a row would end a run.
     commands: Vec<&'static str>,
     uses: usize,
 }
@@ -71,17 +73,8 @@ fn join_run(mut run: Vec<Stage>) -> Vec<Stage> {
 
     // The last may release a lock that covers the others.
     let last = run.pop();
-
-    // A slot that comes again begins a new stage. One job for both could exceed the store's limits.
-    let mut joined: Vec<Stage> = Vec::new();
-    for stage in run {
-        match joined.last_mut() {
-            Some(open) if !open.shares_slot_with(&stage) => open.append(stage),
-            _ => joined.push(stage),
-        }
-    }
-    joined.extend(last);
-    joined
+    let others = run.into_iter().reduce(Stage::beside);
+    others.into_iter().chain(last).collect()
 }
 
 impl Stage {
@@ -90,26 +83,34 @@ impl Stage {
     }
 
     pub(super) fn job(&mut self, slot: Option<u16>) -> &mut (Job, Vec<AuditedWrite>) {
-        self.jobs.entry(slot).or_default()
+        self.jobs.entry(slot).or_default().last()
     }
 
-    pub(super) fn append(&mut self, mut later: Stage) {
-        let repeats = self.commands.last() == later.commands.first();
-        self.commands.extend(later.commands.iter().skip(usize::from(repeats)));
+    /// The commands of both become atomic in each slot.
+    pub(super) fn append(&mut self, later: Stage) {
+        for command in later.commands {
+            if !self.commands.contains(&command) {
+                self.commands.push(command);
+            }
+        }
         self.uses += later.uses;
 
-        for (slot, (Job { guards, parts, step_bytes }, writes)) in std::mem::take(&mut later.jobs) {
+        for (slot, mut backlog) in later.jobs {
             let (job, audited) = self.job(slot);
-            job.guards.extend(guards);
-            job.parts.extend(parts);
-            job.step_bytes += step_bytes;
-            audited.extend(writes);
+            while let Some((added, writes)) = backlog.pop() {
+                job.append(added);
+                audited.extend(writes);
+            }
         }
+    }
+
+    pub(super) fn all_jobs(&self) -> impl Iterator<Item = &Job> {
+        self.jobs.values().flat_map(Backlog::jobs)
     }
 
     /// The store would refuse such a job only after earlier stages have written.
     pub(super) fn check_size(&self) -> Outcome {
-        match self.jobs.values().map(|(job, _)| job.step_bytes).max() {
+        match self.all_jobs().map(|job| job.step_bytes).max() {
             Some(bytes) if bytes > TRANSACTION_BYTES_MAX => Err(over_limit(format!(
                 "a transaction of {bytes} bytes: expected at most {TRANSACTION_BYTES_MAX}"
             ))),
@@ -117,9 +118,19 @@ impl Stage {
         }
     }
 
-    /// How many of its jobs run at once.
+    /// How many of its slots run at once.
     pub(super) fn width(&self) -> usize {
         if self.has_only(has_short_result) { WIDTH } else { READS_AT_ONCE }
+    }
+
+    /// The jobs stay apart, because one job for all could exceed the store's limits.
+    fn beside(mut self, later: Stage) -> Stage {
+        for (slot, mut backlog) in later.jobs {
+            while let Some(job) = backlog.pop() {
+                self.jobs.entry(slot).or_default().push(job);
+            }
+        }
+        self
     }
 
     fn may_run_beside(&self, other: &Stage) -> bool {
@@ -134,32 +145,16 @@ impl Stage {
 
     /// False if it has a script or a move.
     fn has_only(&self, fits: impl Fn(&Action) -> bool) -> bool {
-        let mut parts = self.jobs.values().flat_map(|(job, _)| &job.parts);
+        let mut parts = self.all_jobs().flat_map(|job| &job.parts);
         parts.all(|part| matches!(part, Part::Step(_, action) if fits(action)))
     }
 
     fn has_room_for(&self, other: &Stage) -> bool {
-        other.jobs.iter().all(|(slot, (added, _))| {
-            let own_bytes = self.jobs.get(slot).map_or(0, |(job, _)| job.step_bytes);
-            own_bytes + added.step_bytes <= TRANSACTION_BYTES_MAX
+        other.jobs.iter().all(|(slot, added)| {
+            let jobs = self.jobs.get(slot).into_iter().chain([added]).flat_map(Backlog::jobs);
+            jobs.map(|job| job.step_bytes).sum::<usize>() <= TRANSACTION_BYTES_MAX
         })
     }
-
-    fn shares_slot_with(&self, other: &Stage) -> bool {
-        other.jobs.keys().any(|slot| self.jobs.contains_key(slot))
-    }
-}
-
-impl Drop for Stage {
-    fn drop(&mut self) {
-        for (_, audited) in std::mem::take(&mut self.jobs).into_values() {
-            record(audited, Code::ExecAbort.word());
-        }
-    }
-}
-
-pub(super) fn record(writes: Vec<AuditedWrite>, reply: &'static str) {
-    writes.into_iter().for_each(|mut write| write.reply = Some(reply));
 }
 
 /// A conditional write may take a lock, so it keeps its place. `EXPIRE … NX` only adds a missing TTL.

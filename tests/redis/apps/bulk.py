@@ -60,6 +60,18 @@ def count() -> None:
     assert counters == [b"1"] * len(NAMES), set(counters)
 
 
+def count_with_total() -> None:
+    keys = [key for name in NAMES[:500] for key in (f"hits:{name}", f"total:{MODE}")]
+    pipeline = client.pipeline()
+    for key in keys:
+        pipeline.incr(key).expire(key, TTL)
+
+    replies = timed("redis-py: pairs with a hot key", pipeline.execute)
+    assert replies == [reply for total in range(1, 501) for reply in (1, 1, total, 1)], replies
+    counters = client.mget(keys)
+    assert counters == [b"1", b"500"] * 500, set(counters)
+
+
 def write_with_ttl(title: str, write: str, expire: str, read: str) -> None:
     """Sends a pair of commands for each key, which takes the place of `@`."""
     keys = [f"{title}:{name}" for name in NAMES]
@@ -104,6 +116,7 @@ def empty_cache() -> None:
 
 
 count()
+count_with_total()
 write_with_ttl("incr and expire", "INCR @", f"EXPIRE @ {TTL}", "GET @")
 write_with_ttl("incr and expire nx", "INCR @", f"EXPIRE @ {TTL} NX", "GET @")
 write_with_ttl("hset and pexpire", "HSET @ field 1", f"PEXPIRE @ {TTL}000", "HGET @ field")

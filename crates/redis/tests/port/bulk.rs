@@ -1,5 +1,6 @@
 //! Transactions with many commands on many slots, and sorted sets at their limit.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidings::store::Change;
@@ -10,6 +11,9 @@ use crate::support::{
 
 /// The one-way delay. An ordered write takes six.
 const HOP: Duration = Duration::from_millis(5);
+
+/// The number of the key that a group of commands uses.
+type KeyOf = fn(usize) -> usize;
 
 fn distant_cluster(value: &str) -> [Agent; 4] {
     let file = private_file(&format!("redis_split_transactions = {value}"));
@@ -26,6 +30,21 @@ fn each(count: usize, command: impl Fn(usize) -> String) -> Vec<String> {
 fn for_keys(count: usize, prefix: &str, group: &str) -> Vec<String> {
     let groups = each(count, |number| group.replace('@', &format!("{prefix}{number}")));
     groups.iter().flat_map(|group| group.split("; ")).map(String::from).collect()
+}
+
+/// 200 pairs of `INCR` and `EXPIRE`, and the replies of Redis.
+fn counting(prefix: &str, key_of: KeyOf) -> (Vec<String>, Vec<String>) {
+    let mut counts = BTreeMap::new();
+    let mut commands = Vec::new();
+    let mut replies = Vec::new();
+
+    for key in (0..200).map(key_of) {
+        let count = counts.entry(key).or_insert(0);
+        *count += 1;
+        commands.extend([format!("INCR {prefix}{key}"), format!("EXPIRE {prefix}{key} 600")]);
+        replies.extend([format!(":{count}"), ":1".into()]);
+    }
+    (commands, replies)
 }
 
 fn begin(client: &mut Client, commands: &[String]) {
@@ -83,6 +102,48 @@ fn repeated_groups_of_commands_cost_about_as_much_as_a_pipeline() {
         assert_eq!(reply, array(&each(commands.len(), |_| ":1".into())));
         assert!(time < 2 * pipeline, "{group}: {time:?} against {pipeline:?}");
     }
+}
+
+#[test]
+fn groups_whose_keys_repeat_cost_about_as_much_as_a_pipeline() {
+    let [.., agent] = &distant_cluster("'parallel'");
+    let client = &mut agent.connect();
+
+    // In the last two, a key also comes several times in a row.
+    let patterns: [(&str, KeyOf); 4] = [
+        ("hot", |number| if number % 2 == 1 { 1 } else { number }),
+        ("cycle", |number| number % 3),
+        ("skewed", |number| 200 / (1 + number * number % 199)),
+        ("bursts", |number| number * 2 / 3 % 10),
+    ];
+    for (name, key_of) in patterns {
+        let (plain, replies) = counting(&format!("plain{name}"), key_of);
+        let steps = plain.iter().map(String::as_str).zip(replies.iter().map(String::as_str));
+        let began = Instant::now();
+        client.expect(&Vec::from_iter(steps));
+        let pipeline = began.elapsed();
+
+        let (commands, replies) = counting(name, key_of);
+        let (reply, time) = exec(client, &commands);
+        assert_eq!(reply, array(&replies), "{name}");
+        assert!(time < 2 * pipeline, "{name}: {time:?} against {pipeline:?}");
+    }
+}
+
+#[test]
+fn parts_of_one_slot_that_are_too_large_together_still_run_once_each() {
+    let [.., agent] = &distant_cluster("'parallel'");
+    let client = &mut agent.connect();
+    let page = "x".repeat(300_000);
+    assert_eq!(client.ask(&format!("SET {{0}}page {page}")), "+OK");
+
+    // Ten of these pages exceed the limit for the results of one transaction.
+    let groups = each(20, |number| format!("INCR {{{0}}}count; GET {{{0}}}page", number % 2));
+    let commands = for_keys(1, "", &groups.join("; "));
+    let replies = each(10, |number| format!(":{0} PAGE :{0} $-1", number + 1));
+
+    let (reply, _) = exec(client, &commands);
+    assert_eq!(reply.replace(&page, "PAGE"), array(&replies));
 }
 
 #[test]
