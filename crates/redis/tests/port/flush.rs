@@ -142,3 +142,36 @@ fn a_flush_whose_deletes_fail_is_uncertain_and_can_be_repeated() {
     client.wait_for("FLUSHDB", "+OK");
     client.check("KEYS * -> *[]");
 }
+
+#[test]
+fn after_an_error_a_flush_answers_only_when_its_other_deletes_have_ended() {
+    let [a, _b, _c, agent] = &cluster();
+    a.commit(Change::new().copies(1));
+    eventually("one copy", || a.node.ring().current()?.step().is_none().then_some(()));
+    let key_of = |owner: &str, partitions| {
+        let mut keys = keys_in(partitions, 100).into_iter();
+        keys.find(|key| a.node.ring().owners(key).unwrap() == [owner]).unwrap()
+    };
+    let failing = key_of("c", 0..32);
+    let tag = key_of("a", 32..64);
+    let (first, second) = (format!("{{{tag}}}1"), format!("{{{tag}}}2"));
+
+    let (client, writer) = (&mut agent.connect(), &mut a.connect());
+    write(client, &[failing, first.clone(), second.clone()]);
+    sleep(Duration::from_secs(5));
+    let before = ordered_commands(agent);
+
+    // The later delete outgrows one transaction, so it is still unfinished when the earlier fails.
+    agent.network().fill_disk("c");
+    agent.network().set_delay(HOP..=HOP);
+    client.send("FLUSHDB\r\n");
+    sleep(4 * HOP);
+    for key in [&first, &second] {
+        writer.check(&format!("SETRANGE {key} 1200000 x -> :1200001"));
+    }
+
+    let reply = client.reply();
+    assert!(reply.starts_with("-UNCERTAIN some keys may be left"), "{reply}");
+    writer.check(&format!("EXISTS {first} {second} -> :0"));
+    assert!(ordered_commands(agent) - before > 2, "the transaction was not divided");
+}
