@@ -46,7 +46,7 @@ const LAYERS: &[(&str, &str)] = &[
          < identity rechecking texts < hub \
          < session < group pubsub < acl cluster info table window < sets traffic < scan several \
          < excerpts flush < drafts < combining < moves < scripts < jobs < committing < queues \
-         < stages < slots < pipeline < connection < service",
+         < backlog < stages < slots < pipeline < connection < service",
     ),
     (
         "crates/cli/src",
