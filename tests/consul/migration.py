@@ -15,6 +15,7 @@ from tests.harness import TIDINGS, Host, Process, add_switches, call, peers, req
 # The last host is Consul's server, which the guide stops last.
 HOSTS = {"10.0.0.1": "one", "10.0.0.2": "two", "10.0.0.3": "three"}
 MIGRATION = [
+    "compare-the-catalogs",
     "run-tidings-alongside-consul",
     "move-the-clients",
     "remove-consul",

@@ -7,7 +7,7 @@ import json
 import subprocess
 import time
 
-from tests.consul.migration import HOSTS, SYSTEMCTL, Machine, follow_guide
+from tests.consul.migration import HOSTS, SESSION, SYSTEMCTL, Machine, follow_guide
 from tests.harness import TIDINGS, add_switches, call, peers, require, steps, wait, wait_long
 
 PROXY, BACKEND, SERVER = HOSTS
@@ -44,6 +44,21 @@ def start_with_consul() -> dict[str, Machine]:
 
 def follow(hosts: dict[str, Machine], section: str) -> None:
     follow_guide(hosts, list(steps(f"guides/from-consul#{section}")))
+
+
+def notice_missing_token(host: Machine) -> None:
+    """Without a token, the mirror copies nothing. The status and the comparison must show that."""
+    host.type("tidings status | grep -c 'the mirror has no token'", "1")
+
+    *functions, comparison = (step[1] for step in steps("guides/from-consul#compare-the-catalogs"))
+    for function in functions:
+        host.type(function)
+
+    for token, words in [("", "8500 has failed"), ("unknown", "403"), (TOKEN, "8510 has failed")]:
+        # A reader's shell lacks the option that the harness sets.
+        command = f"(set +o pipefail; CONSUL_HTTP_TOKEN={token}; {comparison})"
+        succeeded, printed = host.attempt(SESSION + command)
+        require(not succeeded and words in printed, f"with the token {token!r}: {printed}")
 
 
 def demos(host: Machine) -> dict[str, bool]:
@@ -89,6 +104,7 @@ def main() -> None:
     hosts = start_with_consul()
 
     follow(hosts, "mirror-the-services")
+    notice_missing_token(hosts[PROXY])
     follow(hosts, "if-consul-has-acls-or-tls")
     follow(hosts, "compare-the-catalogs")
     hosts[PROXY].finds_all_instances(8510)

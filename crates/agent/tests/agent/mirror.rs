@@ -155,7 +155,16 @@ fn a_request_replaces_a_mirrored_instance_and_keeps_nothing_of_it() {
     expect_warning(&agent, r#"\"bad\" of Consul is not mirrored"#);
     assert_eq!(get(&agent, "agent/services")["web"]["Port"], 80);
     assert_eq!(get(&agent, "agent/checks")["disk:web"]["Output"], "nearly full");
-    assert_eq!(agent.put("/v1/agent/service/deregister/web", b"").status, 404);
+    for (path, words) in [
+        ("service/deregister/web", "only mirrors it"),
+        ("check/pass/service:web", "only mirrors it"),
+        ("check/deregister/disk:web", "only mirrors it"),
+        ("check/pass/other", "has none"),
+    ] {
+        let answer = agent.put(&format!("/v1/agent/{path}"), b"");
+        assert_eq!(answer.status, 404);
+        assert!(String::from_utf8_lossy(&answer.body).contains(words), "{path}");
+    }
 
     let own = json!({ "Name": "web", "Tags": ["own"], "Check": { "TTL": "1h" } });
     put(&agent, "agent/service/register", &own);

@@ -176,7 +176,7 @@ pub(super) async fn deregister_check(
     may_change_check(&app, &caller, &id)?;
     let service = app.registrar.service_of(&id);
     if !app.registrar.remove_check(&id) {
-        return Err(unknown("check", &id));
+        return Err(unknown_check(&app, &id));
     }
     changed(&app, true, service.as_deref()).await
 }
@@ -232,7 +232,7 @@ async fn report(
 ) -> Result<Response, ApiError> {
     may_change_check(app, caller, id)?;
     app.registrar.report(id, health, output).map_err(|refusal| match refusal {
-        Unreported::Unknown => unknown("check", id),
+        Unreported::Unknown => unknown_check(app, id),
         // Clients of Consul recognise this status and the start of the text.
         Unreported::NoTtl(kind) => ApiError::internal(format!(
             "CheckID {id:?} does not have associated TTL: this agent runs it as a check of the \
@@ -308,6 +308,17 @@ async fn changed(app: &App, found: bool, service: Option<&str>) -> Result<Respon
     saved
         .map_err(|why| unfinished("the change is in effect, but a restart would undo it", &why))?;
     Ok(StatusCode::OK.into_response())
+}
+
+fn unknown_check(app: &App, id: &str) -> ApiError {
+    if !app.registrar.is_mirrored_check(id) {
+        return unknown("check", id);
+    }
+    let text = format!(
+        "Unknown check ID {id:?}: this agent only mirrors it; change it in Consul, or register its \
+         service here"
+    );
+    ApiError::new(StatusCode::NOT_FOUND, text)
 }
 
 fn unknown(what: &str, id: &str) -> ApiError {

@@ -70,9 +70,7 @@ fn entry(id: &str, value: Value) -> Result<Entry, String> {
     if object.get("Kind").and_then(Value::as_str).is_some_and(|kind| !kind.is_empty()) {
         return Ok(Entry::Proxy);
     }
-    if !can_be_looked_up(id) {
-        return Err("expected an ID without an empty part, . or .. between slashes".to_owned());
-    }
+    check_id(id)?;
 
     // Apart from this name, the answer has the shape of a registration.
     let name = object.remove("Service").unwrap_or_default();
@@ -82,8 +80,18 @@ fn entry(id: &str, value: Value) -> Result<Entry, String> {
     Ok(Entry::Service(Box::new(service.id(id))))
 }
 
-/// Consul redirects a request for any other id, so the mirror could never remove its instance.
-fn can_be_looked_up(id: &str) -> bool {
+/// Refuses an id for which `/v1/agent/service/ID` never answers 404, because the mirror could never
+/// remove its instance. Consul redirects such a request, or takes it for another route.
+fn check_id(id: &str) -> Result<(), &'static str> {
     let path = id.strip_suffix('/').unwrap_or(id);
-    path.split('/').all(|part| !["", ".", ".."].contains(&part))
+    if path.split('/').any(|part| ["", ".", ".."].contains(&part)) {
+        return Err("expected an ID without an empty part, . or .. between slashes");
+    }
+
+    let first_part = id.split('/').next();
+    if id == "register" || matches!(first_part, Some("deregister" | "maintenance")) {
+        return Err("expected an ID that is not register, and whose first part is not deregister \
+                    or maintenance, because Consul's API uses these paths");
+    }
+    Ok(())
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidings::Service;
 use tidings::services::{Check, Health};
+use tidings::{Error, Service};
 use tokio::time::Instant;
 
 use super::answers::{Checks, Entry, Services};
@@ -19,12 +19,19 @@ pub(super) const KEPT_MAX: Duration = Duration::from_secs(60);
 pub(super) const REPEATED_LOOKUPS_MAX: usize = 5;
 /// The type of the check that makes an outdated instance critical.
 const MARK: &str = "mirror";
+/// Consul writes an output for each failure of a check of these types. Others can fail silently.
+const EXPLAINING_TYPES: [&str; 6] = ["alias", "grpc", "h2ping", "http", "tcp", "udp"];
+/// A warning has only the beginning of a longer id.
+const SHOWN_ID_BYTES_MAX: usize = 128;
 
 #[derive(Debug, Default)]
 pub(in crate::checks) struct Mirror {
     instances: BTreeMap<String, Instance>,
     /// The reason for each service of Consul that cannot be offered.
     refused: BTreeMap<String, String>,
+    token: TokenFile,
+    /// Consul has given its lists since the polls last began.
+    has_listed: bool,
     /// The time of the last readable answer, or else that of the beginning.
     read_at: Option<Instant>,
     /// Why there has been no readable answer since then.
@@ -33,6 +40,14 @@ pub(in crate::checks) struct Mirror {
     /// The last lists were not taken, because they lacked something.
     has_postponed: bool,
     changes: BTreeMap<String, Change>,
+}
+
+/// Whether the settings name a token for Consul.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum TokenFile {
+    #[default]
+    Missing,
+    Given,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +103,7 @@ enum Gap {
     None,
     /// The mirror did not run.
     Own,
-    /// Consul did not answer, or left the instance out.
+    /// Consul may have restarted: it did not answer, left the instance out, or has reset a check.
     Consul,
 }
 
@@ -111,7 +126,8 @@ impl Mirror {
     }
 
     /// Polls begin, or begin again with other settings.
-    pub(super) fn begin(&mut self, now: Instant) {
+    pub(super) fn begin(&mut self, now: Instant, token: TokenFile) {
+        (self.token, self.has_listed) = (token, false);
         self.read_at.get_or_insert(now);
         self.note_gap(Gap::Own);
     }
@@ -144,8 +160,12 @@ impl Mirror {
         services: &Services,
         checks: Around<'_>,
     ) -> Vec<String> {
-        (self.read_at, self.fault) = (Some(now), None);
+        (self.read_at, self.fault, self.has_listed) = (Some(now), None, true);
         let refused_before = std::mem::take(&mut self.refused);
+
+        if self.instances.values().any(|instance| instance.shows_missed_restart(checks)) {
+            self.note_gap(Gap::Consul);
+        }
 
         for (id, instance) in &mut self.instances {
             if instance.standing == Standing::Listed && !services.contains_key(id) {
@@ -230,11 +250,20 @@ impl Mirror {
         self.alarm.as_deref()
     }
 
-    /// The services that are refused, and a fault that has not yet raised the alarm.
+    /// A fault that has not yet raised the alarm, a lack of services, and those that are refused.
     pub(in crate::checks) fn warnings(&self) -> impl Iterator<Item = String> {
         let fault = self.fault.iter().filter(|_| self.alarm.is_none());
         let fault = fault.map(|why| format!("the mirror cannot read Consul: {why}"));
-        fault.chain(self.refused.iter().map(|(id, why)| refusal(id, why)))
+
+        let works = self.has_listed && self.fault.is_none();
+        let is_empty = self.instances.is_empty() && self.refused.is_empty();
+        let lack = (works && is_empty).then(|| no_services(self.token));
+        fault.chain(lack).chain(self.refused.iter().map(|(id, why)| refusal(id, why)))
+    }
+
+    pub(super) fn has_check(&self, id: &str, check: &str) -> bool {
+        let instance = self.instances.get(id);
+        instance.is_some_and(|instance| instance.checks.iter().any(|known| known.id == check))
     }
 
     /// By id, without checks.
@@ -265,7 +294,7 @@ impl Mirror {
             let published = checks.iter().map(without_output).chain([mark(id, "")]);
             let outdated = Service { checks: published.collect(), ..service.clone() };
             if let Err(error) = outdated.check_limits() {
-                return self.refuse(id, error.to_string());
+                return self.refuse(id, without_id(error));
             }
             let change = if old.is_some() { Change::Content } else { Change::Presence };
             self.changes.entry(id.clone()).or_insert(change);
@@ -333,6 +362,19 @@ impl Instance {
         }
     }
 
+    /// Whether one of its checks shows that Consul has restarted while the mirror did not run.
+    ///
+    /// A check that has a result does not show the opposite, because it may have run again already.
+    fn shows_missed_restart(&self, checks: Around<'_>) -> bool {
+        let was_reset = |check: &Check| {
+            let previous = self.checks.iter().find(|previous| previous.id == check.id);
+            let previous = previous.filter(|previous| previous.health != Health::Critical);
+            EXPLAINING_TYPES.contains(&check.kind.as_str())
+                && previous.is_some_and(|previous| seems_restarted(check, previous))
+        };
+        self.gap == Gap::Own && checks.of(&self.service.id).iter().any(was_reset)
+    }
+
     /// Gives each check that Consul has restarted, and not yet run, its previous result.
     fn keep_previous(&self, now: Instant, checks: &mut [Check]) -> BTreeMap<String, Instant> {
         let mut kept = BTreeMap::new();
@@ -347,7 +389,8 @@ impl Instance {
                 continue;
             };
 
-            let begins = previous.health != Health::Critical && self.gap.may_hide_restart(check);
+            // A failure without output looks the same, and must count if Consul has not restarted.
+            let begins = previous.health != Health::Critical && self.gap == Gap::Consul;
             let until = self.kept.get(&check.id).copied().or(begins.then(|| now + KEPT_MAX));
             let Some(until) = until else { continue };
 
@@ -385,18 +428,6 @@ impl Instance {
     fn alarm(&self) -> Option<String> {
         let Standing::Doubtful(..) = self.standing else { return None };
         self.outdated.clone()
-    }
-}
-
-impl Gap {
-    /// A check that fails without output looks like one that has restarted, and must count at once.
-    fn may_hide_restart(self, check: &Check) -> bool {
-        match self {
-            Gap::None => false,
-            // Consul keeps reports over its restart, so this is more likely a report of a failure.
-            Gap::Own => check.kind != "ttl",
-            Gap::Consul => true,
-        }
     }
 }
 
@@ -441,6 +472,29 @@ fn unlisted(id: &str, answer: &str) -> String {
     )
 }
 
+fn no_services(token: TokenFile) -> String {
+    let remedy = match token {
+        TokenFile::Missing => "the mirror has no token, and needs one",
+        TokenFile::Given => "the mirror needs a token",
+    };
+    format!(
+        "the mirror finds no services in the Consul agent; if that has some, its ACLs hide them: \
+         {remedy} in `mirror_consul_token_file` that can read all services and nodes"
+    )
+}
+
 fn refusal(id: &str, why: &str) -> String {
-    format!("service {id:?} of Consul is not mirrored: {why}; change its registration in Consul")
+    let beginning = &id[..id.floor_char_boundary(SHOWN_ID_BYTES_MAX)];
+    let rest = if beginning == id { "" } else { "..." };
+    format!(
+        "service {beginning:?}{rest} of Consul is not mirrored: {why}; change its registration in \
+         Consul"
+    )
+}
+
+fn without_id(error: Error) -> String {
+    match error {
+        Error::Service { expected, .. } => format!("expected {expected}"),
+        other => other.to_string(),
+    }
 }

@@ -17,8 +17,8 @@ use tidings::Service;
 use tokio::time::Instant;
 
 pub use self::connection::check_files;
-use self::decisions::Change;
 pub(super) use self::decisions::Mirror;
+use self::decisions::{Change, TokenFile};
 pub use self::trial::trial;
 use super::Registrar;
 use super::state::{State, Task};
@@ -35,7 +35,9 @@ impl Registrar {
             self.publish_mirrored(&mut state);
             return;
         };
-        state.mirror.begin(Instant::now());
+        let token =
+            if settings.token_file.is_some() { TokenFile::Given } else { TokenFile::Missing };
+        state.mirror.begin(Instant::now(), token);
         let polling = polling::run(Arc::downgrade(self), url, settings.clone());
         state.polling = Some(Task(self.runners.spawn(polling).abort_handle()));
     }
@@ -48,6 +50,12 @@ impl Registrar {
     /// Whether the service with this id comes from Consul, and from no file or request.
     pub fn is_mirrored(&self, id: &str) -> bool {
         self.state().is_mirrored(id)
+    }
+
+    /// Whether the check with this id belongs to such a service.
+    pub fn is_mirrored_check(&self, id: &str) -> bool {
+        let state = self.state();
+        state.mirrored().any(|service| state.mirror.has_check(&service.id, id))
     }
 
     /// Tells the mirror something, and publishes what follows from that.

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::answers::{self, Checks};
 use super::decisions::{
-    Around, Change, KEPT_MAX, Lookup, Mirror, REPEATED_LOOKUPS_MAX, SILENCE_MAX,
+    Around, Change, KEPT_MAX, Lookup, Mirror, REPEATED_LOOKUPS_MAX, SILENCE_MAX, TokenFile,
 };
 use crate::last_run::{Absence, LastRun, RunState};
 
@@ -24,7 +24,7 @@ struct Rig {
 impl Rig {
     fn new() -> Rig {
         let mut rig = Rig { mirror: Mirror::default(), now: Instant::now() };
-        rig.mirror.begin(rig.now);
+        rig.mirror.begin(rig.now, TokenFile::Given);
         rig
     }
 
@@ -84,9 +84,11 @@ impl Rig {
 
     fn restarted(&self, absence: Absence, state: RunState) -> Rig {
         let mut mirror = Mirror::default();
-        let offer = self.mirror.offer("web").unwrap();
-        mirror.resume(self.now, offer, Some(LastRun { absence, state }));
-        mirror.begin(self.now);
+        for service in self.mirror.services() {
+            let offer = self.mirror.offer(&service.id).unwrap();
+            mirror.resume(self.now, offer, Some(LastRun { absence, state }));
+        }
+        mirror.begin(self.now, TokenFile::Given);
         Rig { mirror, now: self.now }
     }
 }
@@ -313,12 +315,46 @@ fn a_status_is_kept_although_consul_first_hides_the_instance() {
 
 #[test]
 fn a_failure_without_output_counts_at_once_if_consul_has_not_restarted() {
-    let mut rig = Rig::with_web("ttl");
-    let mut later = rig.restarted(Absence::AtLeast(SECOND), RunState::Stopped);
+    for kind in ["ttl", "script", "docker", ""] {
+        let rig = Rig::with_web(kind);
+        let restarted = rig.restarted(Absence::AtLeast(SECOND), RunState::Stopped);
+        let mut reloaded = Rig::with_web(kind);
+        reloaded.mirror.begin(reloaded.now, TokenFile::Given);
 
-    for rig in [&mut rig, &mut later] {
-        rig.list_web("ttl", "critical", "");
-        assert_eq!(rig.health("web"), Some(Critical));
+        for mut rig in [rig, restarted, reloaded] {
+            rig.list_web(kind, "critical", "");
+            assert_eq!(rig.health("web"), Some(Critical), "{kind}");
+        }
+    }
+}
+
+#[test]
+fn a_script_keeps_its_status_over_a_restart_of_consul() {
+    let mut rig = Rig::with_web("script");
+    rig.fail();
+    rig.list_web("script", "critical", "");
+    assert_eq!(rig.health("web"), Some(Passing));
+}
+
+#[test]
+fn after_a_restart_of_this_agent_a_script_keeps_its_status_only_if_another_check_was_reset() {
+    let services = [service("db"), service("web")];
+    for (before, after, output, health) in [
+        ("passing", "critical", "", Passing),
+        ("passing", "critical", "connection refused", Critical),
+        ("passing", "passing", "connected", Critical),
+        ("critical", "critical", "", Critical),
+    ] {
+        let mut rig = Rig::new();
+        rig.list(
+            &services,
+            &[check("db", "tcp", before, ""), check("web", "script", "passing", "")],
+        );
+
+        let mut rig = rig.restarted(Absence::AtLeast(SECOND), RunState::Stopped);
+        let silent = check("web", "script", "critical", "");
+        rig.list(&services, &[check("db", "tcp", after, output), silent]);
+        assert_eq!(rig.health("web"), Some(health), "{before}, then {after} {output:?}");
     }
 }
 
@@ -374,6 +410,44 @@ fn a_refused_service_is_named_once_and_holds_up_no_other() {
     assert_eq!(Vec::from_iter(rig.mirror.warnings()), warnings);
     rig.list(&[service("web")], &[]);
     assert_eq!(rig.mirror.warnings().count(), 0);
+}
+
+#[test]
+fn an_id_that_is_another_route_of_consul_is_refused() {
+    let refused = ["register", "deregister", "deregister/a", "maintenance", "maintenance/"];
+    let mirrored = ["Register", "a/deregister", "maintenance-page", "register/", "register/a"];
+    let mut rig = Rig::new();
+    let services = Vec::from_iter(refused.into_iter().chain(mirrored).map(service));
+
+    assert_eq!(rig.list(&services, &[]).len(), refused.len());
+    assert_eq!(Vec::from_iter(rig.mirror.services().map(|offered| &*offered.id)), mirrored);
+}
+
+#[test]
+fn a_warning_has_the_beginning_of_an_overlong_id_once() {
+    let warnings = Rig::new().list(&[service(&format!("first{}", "é".repeat(500)))], &[]);
+    assert_eq!(warnings[0].matches("first").count(), 1);
+    assert!(warnings[0].len() < 300 && warnings[0].contains("256 bytes"), "{warnings:?}");
+}
+
+#[test]
+fn a_mirror_that_works_and_finds_nothing_warns() {
+    let warnings = |rig: &Rig| String::from_iter(rig.mirror.warnings());
+    let mut rig = Rig::new();
+
+    for (token, words) in
+        [(TokenFile::Missing, "has no token"), (TokenFile::Given, "needs a token")]
+    {
+        rig.mirror.begin(rig.now, token);
+        assert_eq!(warnings(&rig), "");
+        rig.list(&[], &[]);
+        assert!(warnings(&rig).contains("finds no services") && warnings(&rig).contains(words));
+    }
+
+    rig.fail();
+    assert!(!warnings(&rig).contains("finds no services"));
+    rig.list(&[service("web")], &[]);
+    assert_eq!(warnings(&rig), "");
 }
 
 #[test]
