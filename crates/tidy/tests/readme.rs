@@ -45,6 +45,13 @@ const MEMBERSHIP: &[Figure] = &[
         shown: Shown::AlsoInReadme,
     },
     Figure {
+        says: "5 agents know that a host is unresponsive, s",
+        page: "cluster",
+        peer: "Serf",
+        cells: Cells::Columns("5 | silent host declared failed by all, s", [1, 0]),
+        shown: Shown::AlsoInReadme,
+    },
+    Figure {
         says: "an event reaches 100 agents, ms",
         page: "cluster",
         peer: "Serf",
@@ -97,10 +104,38 @@ const DISCOVERY: &[Figure] = &[
         shown: Shown::InManual,
     },
     Figure {
+        says: "Traefik drops one dead host of seven, s",
+        page: "fleet",
+        peer: "Consul",
+        cells: Cells::Columns("one dead host of seven: gone from Traefik, s", [0, 1]),
+        shown: Shown::InManual,
+    },
+    Figure {
+        says: "Traefik drops two dead hosts of five, s",
+        page: "fleet",
+        peer: "Consul",
+        cells: Cells::Columns("two dead hosts of five: gone from Traefik, s", [0, 1]),
+        shown: Shown::InManual,
+    },
+    Figure {
+        says: "`?passing` drops two dead hosts of five, s",
+        page: "fleet",
+        peer: "Consul",
+        cells: Cells::Columns("two dead hosts of five: gone from `?passing`, s", [0, 1]),
+        shown: Shown::InManual,
+    },
+    Figure {
         says: "a day of restarts and failures: instance-seconds with a dead backend offered",
         page: "fleet",
         peer: "Consul",
         cells: Cells::Columns("**all of these**: dead offered", [0, 1]),
+        shown: Shown::InManual,
+    },
+    Figure {
+        says: "the same for a client that reads the checks itself",
+        page: "fleet",
+        peer: "Consul",
+        cells: Cells::Columns("**all of these**: dead offered", [2, 3]),
         shown: Shown::InManual,
     },
     Figure {
