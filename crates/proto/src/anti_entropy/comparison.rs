@@ -33,7 +33,7 @@ use crate::wire::frame::kind;
 
 #[derive(Debug)]
 pub(crate) struct Comparison {
-    stage: Stage,
+    stage: ComparisonStage,
     difference: DifferenceSearch,
     /// Atomic groups of writes that have arrived only in part.
     groups: BTreeSet<(NodeId, u64)>,
@@ -66,8 +66,8 @@ pub(crate) struct PeerSummary {
 
 #[derive(Debug)]
 pub(crate) enum ComparisonStep {
-    Send(Request),
-    Done(Outcome),
+    Send(ComparisonRequest),
+    Done(ComparisonOutcome),
     /// Call [`Comparison::resume`] after this pause, in which a hash tree is built.
     Wait(Duration),
     /// A download is cheaper, or the only way.
@@ -81,7 +81,7 @@ pub(crate) enum ComparisonStep {
 }
 
 #[derive(Debug)]
-pub(crate) enum Request {
+pub(crate) enum ComparisonRequest {
     Sums(Compare),
     /// The sums have shown that the peer lacks just this entry.
     OnlyEntry(Exchange),
@@ -100,7 +100,7 @@ pub(crate) struct Exchange {
 }
 
 #[derive(Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct ComparisonOutcome {
     pub found_by: FoundBy,
     pub symbols: u64,
     pub remainder: Remainder,
@@ -139,12 +139,12 @@ pub(crate) enum Reading {
 #[derive(Debug)]
 pub(crate) struct ReceivedEntry {
     pub fingerprint: u64,
-    pub admission: Admission,
+    pub admission: EntryAdmission,
     pub outcome: EntryOutcome,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Admission {
+pub(crate) enum EntryAdmission {
     Accepted,
     WaitsForCauses,
     /// The store is full, or the timestamp is too far ahead.
@@ -164,11 +164,11 @@ pub(crate) enum EntryOutcome {
 }
 
 #[derive(Debug)]
-enum Stage {
+enum ComparisonStage {
     /// This node has sent its sums so many times.
     Sums {
         turn: u32,
-        estimate: Estimate,
+        estimate: Estimation,
     },
     /// The sums have identified the only difference.
     OnlyEntry,
@@ -180,7 +180,7 @@ enum Stage {
 
 /// Whether the peer has got data by which to estimate the number of differences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Estimate {
+enum Estimation {
     Possible,
     Impossible,
 }
@@ -203,7 +203,7 @@ impl Comparison {
 
     pub(crate) fn by_trees(own: &mut OwnState<'_>) -> (Box<Comparison>, ComparisonStep) {
         let mut comparison = Box::new(Comparison::new(own.key));
-        comparison.stage = Stage::Trees(TreeWalk::new(own.live.tree(), HashRange::ALL));
+        comparison.stage = ComparisonStage::Trees(TreeWalk::new(own.live.tree(), HashRange::ALL));
 
         let step = comparison.resume(own);
         (comparison, step)
@@ -219,7 +219,7 @@ impl Comparison {
 
     fn new(key: HashKey) -> Comparison {
         Comparison {
-            stage: Stage::Sums { turn: 0, estimate: Estimate::Impossible },
+            stage: ComparisonStage::Sums { turn: 0, estimate: Estimation::Impossible },
             difference: DifferenceSearch::new(key),
             groups: BTreeSet::new(),
             winners: BTreeSet::new(),
@@ -240,11 +240,11 @@ impl Comparison {
     ) -> Decoded<Reading> {
         assert_ne!(frame, kind::ENTRY, "entries go to `on_entry`");
 
-        if let Stage::Sums { turn, estimate } = self.stage {
+        if let ComparisonStage::Sums { turn, estimate } = self.stage {
             let step = match frame {
                 kind::COMPARED => self.on_compared(Compared::decode(body)?, turn, estimate, own),
                 // Nobody has asked for these. If they show nothing, this turn would follow again.
-                kind::SYMBOLS if turn > TURNS_MAX && estimate == Estimate::Impossible => {
+                kind::SYMBOLS if turn > TURNS_MAX && estimate == Estimation::Impossible => {
                     ComparisonStep::Download
                 }
                 kind::SYMBOLS => self.on_first_symbols(Symbols::decode(body)?, own),
@@ -276,16 +276,16 @@ impl Comparison {
         received: Option<ReceivedEntry>,
         own: &mut OwnState<'_>,
     ) -> Reading {
-        let admission = received.as_ref().map_or(Admission::Accepted, |entry| entry.admission);
+        let admission = received.as_ref().map_or(EntryAdmission::Accepted, |entry| entry.admission);
         if let Some(received) = received {
             self.remember(received);
         }
 
-        if let Stage::Sums { .. } = self.stage {
+        if let ComparisonStage::Sums { .. } = self.stage {
             return Reading::Complete(self.on_only_entry(admission, own));
         }
 
-        self.has_refused |= admission == Admission::Refused;
+        self.has_refused |= admission == EntryAdmission::Refused;
         Reading::Continue
     }
 
@@ -293,7 +293,7 @@ impl Comparison {
     pub(crate) fn on_early_end(&self) -> Decoded<ComparisonStep> {
         match self.stage {
             // The peer does not know comparisons, is starting, or is over its byte budget.
-            Stage::Sums { .. } => Ok(ComparisonStep::Download),
+            ComparisonStage::Sums { .. } => Ok(ComparisonStep::Download),
             _ => Err(DecodeError::Truncated("exchange")),
         }
     }
@@ -320,23 +320,28 @@ impl Comparison {
     fn send_sums(&mut self, hint: Hint, turn: u32, own: &OwnState<'_>) -> ComparisonStep {
         assert!(turn <= TURNS_MAX, "after so many turns, only symbols or a download follow");
 
-        let estimate = if hint == Hint::None { Estimate::Impossible } else { Estimate::Possible };
+        let estimate =
+            if hint == Hint::None { Estimation::Impossible } else { Estimation::Possible };
         *self = Comparison::new(own.key);
-        self.stage = Stage::Sums { turn: turn + 1, estimate };
+        self.stage = ComparisonStage::Sums { turn: turn + 1, estimate };
 
-        ComparisonStep::Send(Request::Sums(Compare { sums: own.sums, hint }))
+        ComparisonStep::Send(ComparisonRequest::Sums(Compare { sums: own.sums, hint }))
     }
 
     /// Step 2: the peer has sent the only entry that this node lacks.
-    fn on_only_entry(&mut self, admission: Admission, own: &mut OwnState<'_>) -> ComparisonStep {
-        self.stage = Stage::OnlyEntry;
+    fn on_only_entry(
+        &mut self,
+        admission: EntryAdmission,
+        own: &mut OwnState<'_>,
+    ) -> ComparisonStep {
+        self.stage = ComparisonStage::OnlyEntry;
 
-        if admission == Admission::Refused {
+        if admission == EntryAdmission::Refused {
             return ComparisonStep::Abandon;
         }
 
         // What the entry waits for was deleted or replaced. Only the vectors show that.
-        if admission == Admission::WaitsForCauses || self.has_incomplete_group(own) {
+        if admission == EntryAdmission::WaitsForCauses || self.has_incomplete_group(own) {
             return ComparisonStep::Download;
         }
 
@@ -344,12 +349,12 @@ impl Comparison {
         if let Some(entry) = self.lost.pop() {
             let fingerprint = entry.fingerprint(&own.key) as u64;
             self.difference.add_found(&[fingerprint], std::iter::empty());
-            return ComparisonStep::Send(Request::Exchange(self.next_exchange(own)));
+            return ComparisonStep::Send(ComparisonRequest::Exchange(self.next_exchange(own)));
         }
 
         // A delete has won over it. The peer may leave every sync to this node, and never get that.
         if !self.winners.is_empty() {
-            return ComparisonStep::Send(Request::Exchange(self.next_exchange(own)));
+            return ComparisonStep::Send(ComparisonRequest::Exchange(self.next_exchange(own)));
         }
 
         self.done(FoundBy::Sums, Remainder::Nothing)
@@ -359,7 +364,7 @@ impl Comparison {
         &mut self,
         answer: Compared,
         turn: u32,
-        estimate: Estimate,
+        estimate: Estimation,
         own: &mut OwnState<'_>,
     ) -> ComparisonStep {
         match answer {
@@ -376,7 +381,7 @@ impl Comparison {
             }
             Compared::Unclear { .. } if turn >= TURNS_MAX => ComparisonStep::Download,
             // The sketch was too small for so many differences.
-            Compared::Unclear { .. } if estimate == Estimate::Possible => {
+            Compared::Unclear { .. } if estimate == Estimation::Possible => {
                 self.send_sums(own.samples(), turn, own)
             }
             Compared::Unclear { sums, sketch } => {
@@ -406,9 +411,9 @@ impl Comparison {
                 return self.send_sums(Hint::None, turn, own);
             }
 
-            self.stage = Stage::OnlyEntry;
+            self.stage = ComparisonStage::OnlyEntry;
             self.difference.add_found(&[], [(surplus, slot)].into_iter());
-            return ComparisonStep::Send(Request::OnlyEntry(self.next_exchange(own)));
+            return ComparisonStep::Send(ComparisonRequest::OnlyEntry(self.next_exchange(own)));
         }
 
         // Step 3: the more entries differ, the more data the estimate needs.
@@ -423,7 +428,7 @@ impl Comparison {
 
     /// Step 3 for few differences: the peer has sent symbols at once.
     fn on_first_symbols(&mut self, first: Symbols, own: &mut OwnState<'_>) -> ComparisonStep {
-        self.stage = Stage::Symbols;
+        self.stage = ComparisonStage::Symbols;
 
         let validity = self.difference.begin_small(first.symbols);
         self.advance(validity, None, own)
@@ -447,22 +452,22 @@ impl Comparison {
         // Filters end with the last turn. A second round of them might find nothing, forever.
         if let Some(bits) = filter_bits(situation).filter(|_| has_choice && turn < TURNS_MAX) {
             let parts = (0..1u32 << bits).map(|index| Shard { bits, index });
-            self.stage = Stage::Filters(parts.collect());
+            self.stage = ComparisonStage::Filters(parts.collect());
             return self.next_filter(own);
         }
 
-        self.stage = Stage::Symbols;
+        self.stage = ComparisonStage::Symbols;
         self.difference.begin(situation.differing, own.live, situation.theirs);
         self.advance(Ok(()), None, own)
     }
 
     fn next_filter(&mut self, own: &OwnState<'_>) -> ComparisonStep {
-        let Stage::Filters(parts) = &mut self.stage else {
+        let ComparisonStage::Filters(parts) = &mut self.stage else {
             unreachable!("only a comparison by filters sends one");
         };
 
         match parts.pop_front() {
-            Some(part) => ComparisonStep::Send(Request::Filter(part)),
+            Some(part) => ComparisonStep::Send(ComparisonRequest::Filter(part)),
             // Filters miss some entries, and all that the peer lacks. Symbols find those.
             None => self.send_sums(own.samples(), TURNS_MAX, own),
         }
@@ -477,7 +482,7 @@ impl Comparison {
             return Ok(ComparisonStep::Download);
         }
 
-        if let Stage::Filters(_) = self.stage {
+        if let ComparisonStage::Filters(_) = self.stage {
             return Ok(self.next_filter(own));
         }
 
@@ -497,7 +502,7 @@ impl Comparison {
 
         let decoded = validity.and_then(|()| self.difference.decode(own.live));
         if decoded.is_err() || self.difference.requests >= SYNC_REQUESTS_MAX {
-            let was_tree = matches!(self.stage, Stage::Trees(_));
+            let was_tree = matches!(self.stage, ComparisonStage::Trees(_));
             return ComparisonStep::FallBack(if was_tree {
                 Method::Digest
             } else {
@@ -506,14 +511,16 @@ impl Comparison {
         }
 
         if !self.difference.is_done() {
-            return ComparisonStep::Send(Request::Exchange(self.next_exchange(own)));
+            return ComparisonStep::Send(ComparisonRequest::Exchange(self.next_exchange(own)));
         }
 
         let found_by = match self.stage {
-            Stage::OnlyEntry => FoundBy::Sums,
-            Stage::Symbols => FoundBy::Symbols,
-            Stage::Trees(_) => FoundBy::Trees,
-            Stage::Sums { .. } | Stage::Filters(_) => unreachable!("these exchange no entries"),
+            ComparisonStage::OnlyEntry => FoundBy::Sums,
+            ComparisonStage::Symbols => FoundBy::Symbols,
+            ComparisonStage::Trees(_) => FoundBy::Trees,
+            ComparisonStage::Sums { .. } | ComparisonStage::Filters(_) => {
+                unreachable!("these exchange no entries")
+            }
         };
         let remainder = self.take_remainder(theirs, own);
         self.done(found_by, remainder)
@@ -585,7 +592,7 @@ impl Comparison {
 
     fn done(&self, found_by: FoundBy, remainder: Remainder) -> ComparisonStep {
         assert!(self.difference.is_done(), "every difference that was found has been exchanged");
-        ComparisonStep::Done(Outcome {
+        ComparisonStep::Done(ComparisonOutcome {
             found_by,
             symbols: self.difference.symbols_taken,
             remainder,
@@ -606,7 +613,7 @@ impl Comparison {
 impl Comparison {
     /// Asks for the next hashes, as soon as our own tree is built.
     pub(crate) fn resume(&mut self, own: &mut OwnState<'_>) -> ComparisonStep {
-        let Stage::Trees(walk) = &mut self.stage else {
+        let ComparisonStage::Trees(walk) = &mut self.stage else {
             unreachable!("only a comparison of trees waits");
         };
 
@@ -617,11 +624,11 @@ impl Comparison {
 
         let page = walk.request(tree, PAGE_BYTES);
         self.count_request();
-        ComparisonStep::Send(Request::Tree(page))
+        ComparisonStep::Send(ComparisonRequest::Tree(page))
     }
 
     fn on_tree_page(&mut self, page: &Page, own: &mut OwnState<'_>) -> ComparisonStep {
-        let Stage::Trees(walk) = &mut self.stage else { return ComparisonStep::Abandon };
+        let ComparisonStage::Trees(walk) = &mut self.stage else { return ComparisonStep::Abandon };
 
         let is_peer_building = page.handled == 0 && page.items.is_empty();
         let is_valid = is_peer_building || walk.answered(own.live.tree(), page).is_ok();

@@ -13,14 +13,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::digest::Position;
+use super::digest::SyncPosition;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::limits::CURSORS_MAX;
 
 #[derive(Debug, Default)]
 pub(crate) struct SyncCursors {
-    cursors: BTreeMap<NodeId, Position>,
+    cursors: BTreeMap<NodeId, SyncPosition>,
     /// That of the long download, of which a node runs one at a time.
     bookmark: Option<Bookmark>,
     refusals: Refusals,
@@ -28,7 +28,7 @@ pub(crate) struct SyncCursors {
 
 /// Whether the store has reached a limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Room {
+pub(crate) enum StoreRoom {
     #[default]
     Available,
     Exhausted,
@@ -36,7 +36,7 @@ pub(crate) enum Room {
 
 /// Why a sync could not store an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum EntryRefusal {
     NoRoom,
     /// Its timestamp is too far ahead.
     FromTheFuture,
@@ -47,12 +47,12 @@ pub(crate) enum Refusal {
 #[derive(Clone, Copy, Debug)]
 struct Bookmark {
     peer: NodeId,
-    position: Position,
-    retry: Retry,
+    position: SyncPosition,
+    retry: BookmarkRetry,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Retry {
+enum BookmarkRetry {
     Unused,
     Used,
 }
@@ -63,7 +63,7 @@ struct Refusals {
     retry_at: Option<Time>,
     retried_at: Time,
     /// `Exhausted` from a refusal for lack of room until a review finds room.
-    room: Room,
+    room: StoreRoom,
     /// The peers whose cursors are beyond a refused entry.
     skipped: BTreeSet<NodeId>,
     /// Fingerprints of peers whose entries were all examined. A peer with the same fingerprint has
@@ -76,16 +76,16 @@ struct Refusals {
 /// The usual course of a download, in its order.
 impl SyncCursors {
     /// Step 1.
-    pub(crate) fn start_of(&self, peer: NodeId) -> Position {
+    pub(crate) fn start_of(&self, peer: NodeId) -> SyncPosition {
         let cursor = self.cursors.get(&peer).copied();
-        self.bookmark_of(peer).or(cursor).unwrap_or(Position::START)
+        self.bookmark_of(peer).or(cursor).unwrap_or(SyncPosition::START)
     }
 
     /// Step 2. All entries before `position` are stored.
-    pub(crate) fn on_page_stored(&mut self, peer: NodeId, position: Position, room: Room) {
+    pub(crate) fn on_page_stored(&mut self, peer: NodeId, position: SyncPosition, room: StoreRoom) {
         // A full store may have dropped an entry that waited for its causes.
-        if room == Room::Available && self.may_take_over(peer) {
-            self.bookmark = Some(Bookmark { peer, position, retry: Retry::Unused });
+        if room == StoreRoom::Available && self.may_take_over(peer) {
+            self.bookmark = Some(Bookmark { peer, position, retry: BookmarkRetry::Unused });
         }
     }
 
@@ -100,7 +100,7 @@ impl SyncCursors {
     }
 
     /// Step 4.
-    pub(crate) fn on_finished(&mut self, peer: NodeId, end: Position) {
+    pub(crate) fn on_finished(&mut self, peer: NodeId, end: SyncPosition) {
         // The next download from the peer that makes way begins at the start, which is only slower.
         if self.cursors.len() >= CURSORS_MAX && !self.cursors.contains_key(&peer) {
             self.cursors.pop_first();
@@ -128,7 +128,7 @@ impl SyncCursors {
 impl SyncCursors {
     /// The peer to go back to. Any other would send the same pages again.
     pub(crate) fn interrupted_peer(&self) -> Option<NodeId> {
-        let bookmark = self.bookmark.filter(|bookmark| bookmark.retry == Retry::Unused)?;
+        let bookmark = self.bookmark.filter(|bookmark| bookmark.retry == BookmarkRetry::Unused)?;
         Some(bookmark.peer)
     }
 
@@ -136,11 +136,11 @@ impl SyncCursors {
     /// stay broken, and then no other peer would ever be asked.
     pub(crate) fn on_retry(&mut self) {
         let bookmark = self.bookmark.as_mut().expect("only an interrupted download is retried");
-        assert_eq!(bookmark.retry, Retry::Unused, "one retry for each page");
-        bookmark.retry = Retry::Used;
+        assert_eq!(bookmark.retry, BookmarkRetry::Unused, "one retry for each page");
+        bookmark.retry = BookmarkRetry::Used;
     }
 
-    pub(crate) fn bookmark_of(&self, peer: NodeId) -> Option<Position> {
+    pub(crate) fn bookmark_of(&self, peer: NodeId) -> Option<SyncPosition> {
         // After a refusal, the cursor is further.
         let bookmark = self.bookmark.filter(|_| self.may_take_over(peer))?;
         (bookmark.peer == peer).then_some(bookmark.position)
@@ -149,15 +149,15 @@ impl SyncCursors {
 
 /// A node that has to refuse entries.
 impl SyncCursors {
-    pub(crate) fn on_refused(&mut self, refusal: Refusal, now: Time) {
+    pub(crate) fn on_refused(&mut self, refusal: EntryRefusal, now: Time) {
         self.refusals.retry_at = Some(now + RETRY_AFTER);
-        if refusal == Refusal::NoRoom {
-            self.refusals.room = Room::Exhausted;
+        if refusal == EntryRefusal::NoRoom {
+            self.refusals.room = StoreRoom::Exhausted;
         }
     }
 
     /// A download has come to `position`, but could not store all entries before it.
-    pub(crate) fn on_skipped(&mut self, peer: NodeId, position: Position) {
+    pub(crate) fn on_skipped(&mut self, peer: NodeId, position: SyncPosition) {
         let skipped = &mut self.refusals.skipped;
 
         // A cursor without its mark would let this node take over a vector with refused writes.
@@ -186,21 +186,21 @@ impl SyncCursors {
     }
 
     /// Ends the refusals if their time is over and there is room. No timer does that.
-    pub(crate) fn review_refusals(&mut self, room: Room, now: Time) {
+    pub(crate) fn review_refusals(&mut self, room: StoreRoom, now: Time) {
         let refusals = &mut self.refusals;
         let Some(retry_at) = &mut refusals.retry_at else { return };
 
         // New room brings the retry forward. Without a floor, a node at its limit would read
         // everything again after each delete.
-        if refusals.room == Room::Exhausted && room == Room::Available {
-            refusals.room = Room::Available;
+        if refusals.room == StoreRoom::Exhausted && room == StoreRoom::Available {
+            refusals.room = StoreRoom::Available;
             *retry_at = (*retry_at).min(refusals.retried_at + RETRY_INTERVAL_MIN);
         }
 
         match room {
             _ if now < *retry_at => {}
-            Room::Exhausted => *retry_at = now + RETRY_AFTER,
-            Room::Available => {
+            StoreRoom::Exhausted => *retry_at = now + RETRY_AFTER,
+            StoreRoom::Available => {
                 *refusals = Refusals { retried_at: now, ..Refusals::default() };
                 self.cursors.clear();
             }
@@ -220,7 +220,7 @@ impl SyncCursors {
 
     /// Whether this node is full, and may ask for the keyspaces with room of their own.
     pub(crate) fn are_essentials_due(&self, now: Time) -> bool {
-        self.refusals.room == Room::Exhausted && self.refusals.essentials_at <= now
+        self.refusals.room == StoreRoom::Exhausted && self.refusals.essentials_at <= now
     }
 
     pub(crate) fn delay_essentials(&mut self, delay: Duration, now: Time) {

@@ -126,13 +126,13 @@ impl Vectors {
 
 /// A place in the order in which one process of a peer has applied its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Position {
+pub struct SyncPosition {
     pub boot: u64,
     pub cursor: u64,
 }
 
-impl Position {
-    pub const START: Position = Position { boot: 0, cursor: 0 };
+impl SyncPosition {
+    pub const START: SyncPosition = SyncPosition { boot: 0, cursor: 0 };
 }
 
 /// Asks for missing entries and events, from a position of the peer's apply order on.
@@ -193,8 +193,8 @@ pub struct DeltaEnd {
 }
 
 impl DeltaEnd {
-    pub fn position(&self) -> Position {
-        Position { boot: self.boot, cursor: self.cursor }
+    pub fn position(&self) -> SyncPosition {
+        SyncPosition { boot: self.boot, cursor: self.cursor }
     }
 
     pub fn put(&self, out: &mut Vec<u8>) {

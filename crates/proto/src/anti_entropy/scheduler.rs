@@ -61,7 +61,7 @@ pub(crate) struct SyncTerms {
 
 /// What the node is busy with.
 #[derive(Clone, Debug)]
-pub(crate) struct Load {
+pub(crate) struct SyncLoad {
     /// Fewer than `syncs_max` syncs are running.
     pub has_free_slot: bool,
     /// The byte budget allows syncs.
@@ -78,7 +78,7 @@ pub(crate) struct Load {
 
 /// What this node could offer in a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Holdings {
+pub(crate) enum OwnEntries {
     Ordinary,
     Empty,
     /// It has had to refuse entries. Each comparison would find those again.
@@ -94,7 +94,7 @@ pub(crate) enum Reason {
     Gap,
     /// A sync goes on to compare or to download.
     Repair,
-    Download(Purpose),
+    Download(SyncPurpose),
     /// The node is looking for its cluster.
     Search,
     /// It has missed a garbage collection.
@@ -111,7 +111,7 @@ pub(crate) enum Reason {
 
 /// What a download is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum SyncPurpose {
     Repair,
     Joining,
     /// The version vector may cover entries that this node lacks, so all entries are read.
@@ -121,7 +121,7 @@ pub(crate) enum Purpose {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Difference {
+pub(crate) enum DifferenceAge {
     /// Gossip may still remove it.
     Recent,
     Overdue(Persistence),
@@ -192,8 +192,8 @@ struct Backoff {
 }
 
 /// Whether a sync may start. A refusal loses nothing, because later probes show what still differs.
-pub(crate) fn may_start(reason: Reason, load: &Load) -> bool {
-    let Load { has_free_slot, has_budget, is_downloading, is_receiving_slowly, .. } = *load;
+pub(crate) fn may_start(reason: Reason, load: &SyncLoad) -> bool {
+    let SyncLoad { has_free_slot, has_budget, is_downloading, is_receiving_slowly, .. } = *load;
 
     match reason {
         Reason::Difference => {
@@ -203,10 +203,12 @@ pub(crate) fn may_start(reason: Reason, load: &Load) -> bool {
         // These go on with a sync of either node, so they check only what may have begun since.
         Reason::Gap => !is_receiving_slowly,
         Reason::Repair => !is_downloading,
-        Reason::Download(Purpose::Repair | Purpose::Full) => has_free_slot && !is_downloading,
+        Reason::Download(SyncPurpose::Repair | SyncPurpose::Full) => {
+            has_free_slot && !is_downloading
+        }
 
         // Somebody waits for these, so repairs that fill all slots must not hold them up.
-        Reason::Download(Purpose::Joining | Purpose::Reader) => true,
+        Reason::Download(SyncPurpose::Joining | SyncPurpose::Reader) => true,
         Reason::Search | Reason::Resync => !is_downloading,
         Reason::Awaited(peer) => !load.sources.contains(&peer),
 
@@ -234,16 +236,16 @@ impl SyncScheduler {
     }
 
     /// Step 2.
-    pub(crate) fn on_difference(&mut self, report: PeerReport, terms: SyncTerms) -> Difference {
+    pub(crate) fn on_difference(&mut self, report: PeerReport, terms: SyncTerms) -> DifferenceAge {
         let SyncTerms { now, spread, probe_period, .. } = terms;
 
         // A peer that delegates has waited for gossip already.
         match self.mismatch.compare(report.fingerprint(), report.delegates(), now, spread) {
             FingerprintState::Equal => unreachable!("equal fingerprints go to `on_equal`"),
-            FingerprintState::Late => Difference::Recent,
+            FingerprintState::Late => DifferenceAge::Recent,
             FingerprintState::Differs => {
                 let changed = self.mismatch.changed();
-                Difference::Overdue(self.divergence.on_difference(changed, now, probe_period))
+                DifferenceAge::Overdue(self.divergence.on_difference(changed, now, probe_period))
             }
         }
     }
@@ -275,8 +277,8 @@ impl SyncScheduler {
         &mut self,
         peer: NodeId,
         report: PeerReport,
-        holdings: Holdings,
-        load: &Load,
+        holdings: OwnEntries,
+        load: &SyncLoad,
         terms: SyncTerms,
     ) -> FirstStep {
         assert!(!self.is_waiting(), "a node starts a sync only in its turn");
@@ -285,7 +287,8 @@ impl SyncScheduler {
         }
 
         let pause = self.pace.wait(terms.spread);
-        let least = if holdings == Holdings::Incomplete { REFUSING_PAUSE } else { Duration::ZERO };
+        let least =
+            if holdings == OwnEntries::Incomplete { REFUSING_PAUSE } else { Duration::ZERO };
         self.pace.next = terms.now + pause.max(least);
         self.mismatch.sync_started(terms.now);
 
@@ -296,7 +299,7 @@ impl SyncScheduler {
 
         // Delegate only if the peer will compare. Its download would bring this node nothing.
         let can_compare =
-            holdings == Holdings::Ordinary && self.method_with(peer, terms) != Method::Digest;
+            holdings == OwnEntries::Ordinary && self.method_with(peer, terms) != Method::Digest;
         match report {
             PeerReport::Ping(_) if can_compare => self.delegate(peer, pause, load, terms),
             PeerReport::Ping(_) | PeerReport::Ack(..) => FirstStep::Repair,
@@ -312,7 +315,7 @@ impl SyncScheduler {
     /// Ends the wait at its deadline. `covers` says whether this node has all writes in the vectors.
     pub(crate) fn on_deadline(
         &mut self,
-        load: &Load,
+        load: &SyncLoad,
         covers: impl FnOnce(&Vectors) -> bool,
     ) -> NextStep {
         match std::mem::take(&mut self.wait) {
@@ -340,15 +343,15 @@ impl SyncScheduler {
     pub(crate) fn choose_repair(
         &mut self,
         peer: NodeId,
-        holdings: Holdings,
-        load: &Load,
+        holdings: OwnEntries,
+        load: &SyncLoad,
         terms: SyncTerms,
     ) -> RepairStep {
         assert!(may_start(Reason::Repair, load), "a repair would repeat a running download");
 
         // Comparisons may keep failing for a cause that they cannot see. A download always works.
         let attempt = self.pace.started();
-        if holdings != Holdings::Ordinary || attempt.is_multiple_of(DOWNLOAD_EVERY) {
+        if holdings != OwnEntries::Ordinary || attempt.is_multiple_of(DOWNLOAD_EVERY) {
             return RepairStep::Download;
         }
 
@@ -364,7 +367,7 @@ impl SyncScheduler {
         &mut self,
         peer: NodeId,
         pause: Duration,
-        load: &Load,
+        load: &SyncLoad,
         terms: SyncTerms,
     ) -> FirstStep {
         // The peer ignores the summary if it has just synced with another node. With slow gossip,
@@ -525,7 +528,7 @@ impl SyncScheduler {
     }
 
     /// Entries travel in both directions, so a second comparison would send them twice.
-    fn has_comparison(&self, peer: NodeId, load: &Load, now: Time) -> bool {
+    fn has_comparison(&self, peer: NodeId, load: &SyncLoad, now: Time) -> bool {
         load.is_comparing || self.paused_comparison().is_some() || self.wait.is_serving(peer, now)
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct FetchQueue {
     services: VecDeque<Announcement>,
     keys: VecDeque<Announcement>,
     /// The running fetches of small entries.
-    watched: Vec<Watched>,
+    watched: Vec<WatchedFetch>,
     /// How long those take.
     duration: RoundTripEstimate,
 }
@@ -49,17 +49,17 @@ pub(crate) struct Announcement {
 pub(crate) struct Fetch {
     pub announcement: Announcement,
     pub holder: SocketAddr,
-    pub attempt: Attempt,
+    pub attempt: FetchAttempt,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Attempt {
+pub(crate) enum FetchAttempt {
     First,
     Repeated,
 }
 
 #[derive(Debug)]
-struct Watched {
+struct WatchedFetch {
     announcement: Announcement,
     repeats: u32,
     overdue_at: Time,
@@ -125,13 +125,13 @@ impl FetchQueue {
         let holder = announcement.take_holder();
         if announcement.bytes.is_some_and(|bytes| bytes <= SMALL_BYTES_MAX) {
             let overdue_at = now + self.patience(tick);
-            self.watched.push(Watched {
+            self.watched.push(WatchedFetch {
                 announcement: announcement.clone(),
                 repeats: 0,
                 overdue_at,
             });
         }
-        Some(Fetch { announcement, holder, attempt: Attempt::First })
+        Some(Fetch { announcement, holder, attempt: FetchAttempt::First })
     }
 
     /// Step 3. The caller leaves the fetch out if the entry has arrived, or if it cannot afford it.
@@ -148,7 +148,7 @@ impl FetchQueue {
         if watched.repeats == REPEATS_MAX {
             self.watched.remove(position);
         }
-        Some(Fetch { announcement, holder, attempt: Attempt::Repeated })
+        Some(Fetch { announcement, holder, attempt: FetchAttempt::Repeated })
     }
 
     /// A holder has answered after this time.

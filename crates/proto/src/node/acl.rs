@@ -4,7 +4,7 @@ use super::Node;
 use super::env::Phase;
 use super::view::View;
 use crate::anti_entropy::peer::Peer;
-use crate::anti_entropy::scheduler::{Purpose, Reason};
+use crate::anti_entropy::scheduler::{Reason, SyncPurpose};
 use crate::base::id::NodeId;
 use crate::base::policy::ACL;
 use crate::base::time::Now;
@@ -22,7 +22,7 @@ impl Node {
             if node.env.is_signed(ACL) {
                 node.with_signed(|signed| signed.pull_on_demand(slot));
             } else if node.replica().may_start_sync(Reason::Offered(peer)) {
-                node.replica().start_download(Peer { id: peer, addr }, Purpose::Reader);
+                node.replica().start_download(Peer { id: peer, addr }, SyncPurpose::Reader);
             }
         });
         self.handle(now, Input::Tick, out);

@@ -133,16 +133,7 @@ impl Node {
                 self.on_stream_frame(body, Source::stream(peer), asked.addr)
             }
             RequestKind::Join { attempt, cursor } => {
-                let has_keys = self.expect_member_keys(body);
-                let result = self.majority().on_roll_response(body, peer).and_then(|()| {
-                    self.lifecycle().on_join_response(attempt, cursor, peer, asked.addr, body)
-                });
-                if result.is_err() {
-                    self.lifecycle().on_join_failed(attempt, asked.addr, JoinFailure::Broken);
-                } else if has_keys && let Some(mut keys) = self.documents(Collection::MemberKeys) {
-                    keys.compare_with_seed(peer);
-                }
-                result
+                self.on_join_response(attempt, cursor, Peer { id: peer, addr: asked.addr }, body)
             }
             RequestKind::Newcomers { from } => {
                 let result = self.lifecycle().on_newcomers(peer, asked.addr, from, body);
@@ -183,6 +174,25 @@ impl Node {
                 result
             }
         }
+    }
+
+    fn on_join_response(
+        &mut self,
+        attempt: u64,
+        cursor: u64,
+        peer: Peer,
+        body: &[u8],
+    ) -> Result<(), DecodeError> {
+        let has_keys = self.expect_member_keys(body);
+        let result = self.majority().on_roll_response(body, peer.id).and_then(|()| {
+            self.lifecycle().on_join_response(attempt, cursor, peer.id, peer.addr, body)
+        });
+        if result.is_err() {
+            self.lifecycle().on_join_failed(attempt, peer.addr, JoinFailure::Broken);
+        } else if has_keys && let Some(mut keys) = self.documents(Collection::MemberKeys) {
+            keys.compare_with_seed(peer.id);
+        }
+        result
     }
 
     fn on_pull_response(&mut self, lane: PullLane, body: Option<&[u8]>) -> Result<(), DecodeError> {

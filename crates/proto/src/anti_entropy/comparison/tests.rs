@@ -34,7 +34,7 @@ fn entry(seq: u64) -> Entry {
     }
 }
 
-fn received(seq: u64, admission: Admission, outcome: EntryOutcome) -> Option<ReceivedEntry> {
+fn received(seq: u64, admission: EntryAdmission, outcome: EntryOutcome) -> Option<ReceivedEntry> {
     Some(ReceivedEntry { fingerprint: entry(seq).fingerprint(&key()) as u64, admission, outcome })
 }
 
@@ -100,7 +100,7 @@ impl Side {
 
         for &seq in &writes {
             self.store.restore_entry(entry(seq));
-            let stands = received(seq, Admission::Accepted, EntryOutcome::Stands);
+            let stands = received(seq, EntryAdmission::Accepted, EntryOutcome::Stands);
             assert!(matches!(comparison.on_entry(stands, &mut self.state()), Reading::Continue));
         }
         writes
@@ -124,7 +124,7 @@ fn tree_page(page: &Page) -> Vec<u8> {
 #[track_caller]
 fn exchange_of(step: ComparisonStep) -> Exchange {
     match step {
-        ComparisonStep::Send(Request::Exchange(exchange)) => exchange,
+        ComparisonStep::Send(ComparisonRequest::Exchange(exchange)) => exchange,
         other => panic!("{other:?}"),
     }
 }
@@ -168,7 +168,7 @@ fn trees_find_the_same_differences() {
 
     let (mut comparison, mut step) = Comparison::by_trees(&mut own.state());
     for _ in 0..10 {
-        let ComparisonStep::Send(Request::Tree(request)) = &step else { break };
+        let ComparisonStep::Send(ComparisonRequest::Tree(request)) = &step else { break };
         let page = merkle::answer(peer.live.tree(), request, PAGE_BYTES);
         step = own.read(&mut comparison, &tree_page(&page)).unwrap();
     }
@@ -188,7 +188,9 @@ fn a_summary_shows_the_only_entry_that_the_peer_lacks() {
 
     let (_, step) = Comparison::by_sums(Some(peer.summary()), &mut own.state());
 
-    let ComparisonStep::Send(Request::OnlyEntry(exchange)) = step else { panic!("{step:?}") };
+    let ComparisonStep::Send(ComparisonRequest::OnlyEntry(exchange)) = step else {
+        panic!("{step:?}")
+    };
     assert_eq!(exchange.encoded_entries, frames(|out| entry(21).put(out, &key(), Time::ZERO)));
 }
 
@@ -212,19 +214,19 @@ fn what_became_of_the_only_entry_decides_the_next_step() {
         }
     };
 
-    let stands = step_after(Admission::Accepted, EntryOutcome::Stands);
+    let stands = step_after(EntryAdmission::Accepted, EntryOutcome::Stands);
     assert_eq!(outcome_of(stands), (FoundBy::Sums, Remainder::Nothing));
 
-    let held = step_after(Admission::WaitsForCauses, EntryOutcome::Stands);
+    let held = step_after(EntryAdmission::WaitsForCauses, EntryOutcome::Stands);
     assert!(matches!(held, ComparisonStep::Download), "{held:?}");
 
-    let refused = step_after(Admission::Refused, EntryOutcome::Stands);
+    let refused = step_after(EntryAdmission::Refused, EntryOutcome::Stands);
     assert!(matches!(refused, ComparisonStep::Abandon), "{refused:?}");
 
-    let replaced = step_after(Admission::Accepted, EntryOutcome::Replaced(0));
+    let replaced = step_after(EntryAdmission::Accepted, EntryOutcome::Replaced(0));
     assert_eq!(exchange_of(replaced).entry_count, 1, "the winner goes back");
 
-    let lost = step_after(Admission::Accepted, EntryOutcome::Lost(entry(21)));
+    let lost = step_after(EntryAdmission::Accepted, EntryOutcome::Lost(entry(21)));
     assert_eq!(exchange_of(lost).asked.wants.len(), 1);
 }
 
@@ -237,7 +239,7 @@ fn a_lost_entry_is_a_fault_only_if_the_vectors_are_equal() {
         peer.rest = rest;
 
         for seq in 21..=23 {
-            let lost = received(seq, Admission::Accepted, EntryOutcome::Lost(entry(seq)));
+            let lost = received(seq, EntryAdmission::Accepted, EntryOutcome::Lost(entry(seq)));
             comparison.on_entry(lost, &mut own.state());
         }
 
@@ -249,7 +251,8 @@ fn a_lost_entry_is_a_fault_only_if_the_vectors_are_equal() {
 #[test]
 fn a_refused_entry_turns_the_exchange_into_a_download() {
     let (mut own, peer, mut comparison, _) = exchanging();
-    comparison.on_entry(received(21, Admission::Refused, EntryOutcome::Stands), &mut own.state());
+    comparison
+        .on_entry(received(21, EntryAdmission::Refused, EntryOutcome::Stands), &mut own.state());
 
     let step = own.read(&mut comparison, &peer.exchanged(3));
     assert!(matches!(step, Ok(ComparisonStep::Download)), "{step:?}");
@@ -265,10 +268,13 @@ fn a_node_that_lacks_very_much_sends_filters_once_and_then_its_sums() {
 
     let (mut comparison, _) = Comparison::by_sums(None, &mut own.state());
     let step = own.read(&mut comparison, &differs);
-    assert!(matches!(step, Ok(ComparisonStep::Send(Request::Filter(Shard::ALL)))), "{step:?}");
+    assert!(
+        matches!(step, Ok(ComparisonStep::Send(ComparisonRequest::Filter(Shard::ALL)))),
+        "{step:?}"
+    );
 
     let step = own.read(&mut comparison, &own.exchanged(0));
-    assert!(matches!(step, Ok(ComparisonStep::Send(Request::Sums(_)))), "{step:?}");
+    assert!(matches!(step, Ok(ComparisonStep::Send(ComparisonRequest::Sums(_)))), "{step:?}");
 
     assert!(!exchange_of(own.read(&mut comparison, &differs).unwrap()).asked.symbols.is_empty());
 }
@@ -361,7 +367,9 @@ fn a_peer_that_claims_countless_entries_gets_a_limited_number_of_filters() {
     let (mut comparison, _) = Comparison::by_sums(None, &mut own.state());
     own.read(&mut comparison, &compared(differs)).unwrap();
 
-    let Stage::Filters(parts) = &comparison.stage else { panic!("{:?}", comparison.stage) };
+    let ComparisonStage::Filters(parts) = &comparison.stage else {
+        panic!("{:?}", comparison.stage)
+    };
     assert!(parts.len() < SYNC_REQUESTS_MAX as usize, "{} filters", parts.len());
 }
 

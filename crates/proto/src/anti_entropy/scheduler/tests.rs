@@ -16,8 +16,8 @@ const ACK: PeerReport = PeerReport::Ack(THEIRS, None);
 const DELEGATION: PeerReport =
     PeerReport::Ack(THEIRS, Some(StateSummary { entries: 0, sketch: [0; 2] }));
 
-fn idle() -> Load {
-    Load {
+fn idle() -> SyncLoad {
+    SyncLoad {
         has_free_slot: true,
         has_budget: true,
         is_downloading: false,
@@ -35,8 +35,8 @@ fn peer(id: NodeId) -> Peer {
 struct Rig {
     scheduler: SyncScheduler,
     terms: SyncTerms,
-    load: Load,
-    holdings: Holdings,
+    load: SyncLoad,
+    holdings: OwnEntries,
     own_fingerprint: u64,
 }
 
@@ -49,11 +49,11 @@ impl Rig {
             reconciliation: Reconciliation::Auto,
         };
         let scheduler = SyncScheduler::default();
-        Rig { scheduler, terms, load: idle(), holdings: Holdings::Ordinary, own_fingerprint: 0 }
+        Rig { scheduler, terms, load: idle(), holdings: OwnEntries::Ordinary, own_fingerprint: 0 }
     }
 
     fn pass(&mut self, span: Duration) {
-        self.terms.now = self.terms.now + span;
+        self.terms.now += span;
     }
 
     fn write(&mut self) {
@@ -64,7 +64,7 @@ impl Rig {
 
     /// Steps 2 to 4.
     fn probe(&mut self, from: NodeId, report: PeerReport) -> FirstStep {
-        if self.scheduler.on_difference(report, self.terms) == Difference::Recent {
+        if self.scheduler.on_difference(report, self.terms) == DifferenceAge::Recent {
             return FirstStep::Nothing;
         }
 
@@ -116,7 +116,7 @@ fn under_constant_writes_only_a_write_that_stays_missing_is_repaired() {
 fn a_ping_is_answered_with_a_delegation_unless_the_peer_could_not_repair_this_node() {
     assert_eq!(Rig::new().probe(LOWER, PING), FirstStep::Delegate);
 
-    for holdings in [Holdings::Empty, Holdings::Incomplete] {
+    for holdings in [OwnEntries::Empty, OwnEntries::Incomplete] {
         let mut rig = Rig { holdings, ..Rig::new() };
         assert_eq!(rig.probe(LOWER, PING), FirstStep::Repair);
         assert_eq!(rig.repair(LOWER), RepairStep::Download);
@@ -186,7 +186,10 @@ fn a_difference_is_lasting_after_45_periods() {
 
     for period in 0..=45 {
         let persistence = if period < 45 { Persistence::Passing } else { Persistence::Lasting };
-        assert_eq!(rig.scheduler.on_difference(ACK, rig.terms), Difference::Overdue(persistence));
+        assert_eq!(
+            rig.scheduler.on_difference(ACK, rig.terms),
+            DifferenceAge::Overdue(persistence)
+        );
         rig.pass(PERIOD);
     }
 }
@@ -194,11 +197,11 @@ fn a_difference_is_lasting_after_45_periods() {
 #[test]
 fn each_kind_of_load_holds_up_only_the_syncs_that_can_wait_for_it() {
     let loads = [
-        Load { has_free_slot: false, ..idle() },
-        Load { has_budget: false, ..idle() },
-        Load { is_downloading: true, ..idle() },
-        Load { is_receiving_slowly: true, ..idle() },
-        Load { sources: vec![LOWER], ..idle() },
+        SyncLoad { has_free_slot: false, ..idle() },
+        SyncLoad { has_budget: false, ..idle() },
+        SyncLoad { is_downloading: true, ..idle() },
+        SyncLoad { is_receiving_slowly: true, ..idle() },
+        SyncLoad { sources: vec![LOWER], ..idle() },
     ];
 
     // An `x` stands for the load at that place, if it holds the sync up.
@@ -206,10 +209,10 @@ fn each_kind_of_load_holds_up_only_the_syncs_that_can_wait_for_it() {
         (Reason::Difference, "xxxx."),
         (Reason::Gap, "...x."),
         (Reason::Repair, "..x.."),
-        (Reason::Download(Purpose::Repair), "x.x.."),
-        (Reason::Download(Purpose::Full), "x.x.."),
-        (Reason::Download(Purpose::Joining), "....."),
-        (Reason::Download(Purpose::Reader), "....."),
+        (Reason::Download(SyncPurpose::Repair), "x.x.."),
+        (Reason::Download(SyncPurpose::Full), "x.x.."),
+        (Reason::Download(SyncPurpose::Joining), "....."),
+        (Reason::Download(SyncPurpose::Reader), "....."),
         (Reason::Search, "..x.."),
         (Reason::Resync, "..x.."),
         (Reason::Awaited(LOWER), "....x"),
@@ -227,7 +230,7 @@ fn each_kind_of_load_holds_up_only_the_syncs_that_can_wait_for_it() {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Input {
+enum SchedulerInput {
     Probe(NodeId, PeerReport),
     Agree,
     Write,
@@ -242,23 +245,23 @@ enum Input {
     Pass(Duration),
 }
 
-const INPUTS: [Input; 16] = [
-    Input::Probe(HIGHER, PING),
-    Input::Probe(HIGHER, ACK),
-    Input::Probe(HIGHER, DELEGATION),
-    Input::Probe(LOWER, DELEGATION),
-    Input::Agree,
-    Input::Write,
-    Input::Overrun,
-    Input::PeerAhead,
-    Input::ReaderAhead,
-    Input::Served,
-    Input::PauseComparison,
-    Input::PeerBehind,
-    Input::ToggleDownload,
-    Input::ToggleRefusals,
-    Input::Pass(Duration::from_millis(10)),
-    Input::Pass(SPREAD),
+const INPUTS: [SchedulerInput; 16] = [
+    SchedulerInput::Probe(HIGHER, PING),
+    SchedulerInput::Probe(HIGHER, ACK),
+    SchedulerInput::Probe(HIGHER, DELEGATION),
+    SchedulerInput::Probe(LOWER, DELEGATION),
+    SchedulerInput::Agree,
+    SchedulerInput::Write,
+    SchedulerInput::Overrun,
+    SchedulerInput::PeerAhead,
+    SchedulerInput::ReaderAhead,
+    SchedulerInput::Served,
+    SchedulerInput::PauseComparison,
+    SchedulerInput::PeerBehind,
+    SchedulerInput::ToggleDownload,
+    SchedulerInput::ToggleRefusals,
+    SchedulerInput::Pass(Duration::from_millis(10)),
+    SchedulerInput::Pass(SPREAD),
 ];
 
 /// Feeds a scheduler as the node does, and checks its steps against what it was told.
@@ -270,22 +273,24 @@ struct Observer {
 }
 
 impl Observer {
-    fn take(&mut self, input: Input) -> Result<(), &'static str> {
+    fn take(&mut self, input: SchedulerInput) -> Result<(), &'static str> {
         let Rig { scheduler, terms, load, holdings, .. } = &mut self.rig;
 
         match input {
-            Input::Probe(from, report) => return self.probe(from, report),
-            Input::Pass(span) => return self.pass(span),
-            Input::Agree => scheduler.on_equal(HIGHER),
-            Input::Write => self.rig.write(),
-            Input::Overrun => scheduler.on_overrun(),
-            Input::PeerAhead => scheduler.on_peer_ahead(peer(HIGHER), Vectors::default(), *terms),
-            Input::ReaderAhead => {
-                scheduler.on_reader_ahead(peer(LOWER), Vectors::default(), *terms)
+            SchedulerInput::Probe(from, report) => return self.probe(from, report),
+            SchedulerInput::Pass(span) => return self.pass(span),
+            SchedulerInput::Agree => scheduler.on_equal(HIGHER),
+            SchedulerInput::Write => self.rig.write(),
+            SchedulerInput::Overrun => scheduler.on_overrun(),
+            SchedulerInput::PeerAhead => {
+                scheduler.on_peer_ahead(peer(HIGHER), Vectors::default(), *terms);
             }
-            Input::Served => scheduler.on_served(HIGHER, *terms),
-            Input::PauseComparison if self.has_paused_comparison => {}
-            Input::PauseComparison => {
+            SchedulerInput::ReaderAhead => {
+                scheduler.on_reader_ahead(peer(LOWER), Vectors::default(), *terms);
+            }
+            SchedulerInput::Served => scheduler.on_served(HIGHER, *terms),
+            SchedulerInput::PauseComparison if self.has_paused_comparison => {}
+            SchedulerInput::PauseComparison => {
                 self.has_paused_comparison = true;
                 scheduler.on_comparison_paused(
                     peer(LOWER),
@@ -293,12 +298,12 @@ impl Observer {
                     terms.now + PERIOD,
                 );
             }
-            Input::PeerBehind => scheduler.on_peer_behind(HIGHER, *terms),
-            Input::ToggleDownload => load.is_downloading = !load.is_downloading,
-            Input::ToggleRefusals if *holdings == Holdings::Ordinary => {
-                *holdings = Holdings::Incomplete;
+            SchedulerInput::PeerBehind => scheduler.on_peer_behind(HIGHER, *terms),
+            SchedulerInput::ToggleDownload => load.is_downloading = !load.is_downloading,
+            SchedulerInput::ToggleRefusals if *holdings == OwnEntries::Ordinary => {
+                *holdings = OwnEntries::Incomplete;
             }
-            Input::ToggleRefusals => *holdings = Holdings::Ordinary,
+            SchedulerInput::ToggleRefusals => *holdings = OwnEntries::Ordinary,
         }
         Ok(())
     }
@@ -328,7 +333,7 @@ impl Observer {
         match self.rig.repair(with) {
             RepairStep::Download => self.downloads += 1,
             RepairStep::Nothing => {}
-            _ if self.rig.holdings == Holdings::Ordinary => {}
+            _ if self.rig.holdings == OwnEntries::Ordinary => {}
             _ => return Err("a node that refuses entries compares"),
         }
         Ok(())

@@ -7,7 +7,7 @@ use super::{BytesFor, Env};
 use crate::base::clocks::Dot;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::dissemination::fetches::Attempt;
+use crate::dissemination::fetches::FetchAttempt;
 use crate::dissemination::trail::Provenance;
 use crate::membership::record::Precedence;
 use crate::signed::collection::Collection;
@@ -68,7 +68,7 @@ pub(crate) enum RequestKind {
         /// How the announcement of the entry arrived.
         trail: Provenance,
         asked_at: Time,
-        attempt: Attempt,
+        attempt: FetchAttempt,
     },
     /// Fetches an entry again whose copy in memory was corrupted.
     Repair {

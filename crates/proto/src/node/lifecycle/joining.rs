@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::anti_entropy::digest::{InSync, MemberDigest};
 use crate::anti_entropy::peer::Peer;
-use crate::anti_entropy::scheduler::Purpose;
+use crate::anti_entropy::scheduler::SyncPurpose;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow;
@@ -291,7 +291,7 @@ impl LifecycleCx<'_> {
         } else if let Some(attempt) = self.lifecycle.joins.end(id) {
             self.reply_join(attempt.command, Ok(1));
             self.start_arrival(peer, addr, upto);
-            self.replica().start_download(Peer { id: peer, addr }, Purpose::Joining);
+            self.replica().start_download(Peer { id: peer, addr }, SyncPurpose::Joining);
         }
     }
 

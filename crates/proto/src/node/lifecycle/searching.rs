@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::anti_entropy::digest::InSync;
 use crate::anti_entropy::peer::Peer;
-use crate::anti_entropy::scheduler::{Purpose, Reason};
+use crate::anti_entropy::scheduler::{Reason, SyncPurpose};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, JoinFailure, Reply};
@@ -400,7 +400,7 @@ impl LifecycleCx<'_> {
             .next_member()
             .or_else(|| lowest.filter(|_| !std::mem::replace(&mut search.asked_lowest, true)));
         if let Some((peer, addr)) = next {
-            self.replica().start_download(Peer { id: peer, addr }, Purpose::Joining);
+            self.replica().start_download(Peer { id: peer, addr }, SyncPurpose::Joining);
         }
     }
 

@@ -15,7 +15,7 @@ use crate::anti_entropy::merkle::{self, Page};
 use crate::anti_entropy::peer::Peer;
 use crate::anti_entropy::ranges::RangesPage;
 use crate::anti_entropy::ranges::message::{RangesRequest, RangesResponse};
-use crate::anti_entropy::scheduler::{Purpose, Reason};
+use crate::anti_entropy::scheduler::{Reason, SyncPurpose};
 use crate::anti_entropy::sketch::SYMBOL_BYTES;
 use crate::base::id::NodeId;
 use crate::config::Reconciliation;
@@ -119,7 +119,7 @@ impl ReplicaCx<'_> {
         self.replica.vectors().put(response);
         if !self.covers(&theirs) && self.may_start_sync(Reason::Awaited(peer)) {
             let addr = self.swim.table().addr(slot);
-            self.start_download(Peer { id: peer, addr }, Purpose::Reader);
+            self.start_download(Peer { id: peer, addr }, SyncPurpose::Reader);
         }
         Ok(())
     }
@@ -150,7 +150,7 @@ impl ReplicaCx<'_> {
 
         let is_fetched = self.replica.cursors.has_finished(facts.id, facts.boot);
         if !is_fetched && self.may_start_sync(Reason::Offered(facts.id)) {
-            self.start_download(Peer { id: facts.id, addr: facts.addr }, Purpose::Reader);
+            self.start_download(Peer { id: facts.id, addr: facts.addr }, SyncPurpose::Reader);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::anti_entropy::cursors::Refusal;
+use crate::anti_entropy::cursors::EntryRefusal;
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::context::Context;
 use crate::base::id::NodeId;
@@ -92,7 +92,7 @@ impl ReplicaCx<'_> {
         }
         if !self.follow_clock(entry.timestamp, entry.dot.origin) {
             if !by_gossip {
-                self.replica.cursors.on_refused(Refusal::FromTheFuture, self.env.now.mono);
+                self.replica.cursors.on_refused(EntryRefusal::FromTheFuture, self.env.now.mono);
             }
             return Applied::Future;
         }
@@ -312,7 +312,7 @@ impl ReplicaCx<'_> {
         if let Some((what, max)) = self.replica.store.shortage() {
             self.env.alarm(Alarm::Full { what, max });
             if !by_gossip {
-                self.replica.cursors.on_refused(Refusal::NoRoom, self.env.now.mono);
+                self.replica.cursors.on_refused(EntryRefusal::NoRoom, self.env.now.mono);
             }
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::ReplicaCx;
 use super::answering::lacks;
 use super::requests::SyncRequest;
-use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, InSync, Position};
+use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, InSync, SyncPosition};
 use crate::anti_entropy::peer::Peer;
 use crate::anti_entropy::scheduler::Reason;
 use crate::base::id::NodeId;
@@ -47,7 +47,7 @@ impl ReplicaCx<'_> {
         }
 
         self.replica.cursors.delay_essentials(INTERVAL, now);
-        self.request_essentials(peer, Position::START, 0);
+        self.request_essentials(peer, SyncPosition::START, 0);
     }
 
     /// The version vector of the peer is not taken over, because most entries were left out.
@@ -98,8 +98,8 @@ impl ReplicaCx<'_> {
         examined
     }
 
-    fn request_essentials(&mut self, peer: Peer, from: Position, pages: u32) {
-        let Position { boot, cursor } = from;
+    fn request_essentials(&mut self, peer: Peer, from: SyncPosition, pages: u32) {
+        let SyncPosition { boot, cursor } = from;
         let start = self.env.begin();
         put_frame(&mut self.env.out.bytes, kind::ESSENTIALS, |_| {});
         DeltaRequest { boot, cursor, full: false, have: self.replica.vectors() }

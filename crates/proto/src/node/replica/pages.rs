@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::ReplicaCx;
 use super::applying::Applied;
-use crate::anti_entropy::comparison::{Admission, EntryOutcome, ReceivedEntry};
-use crate::anti_entropy::digest::{DeltaEnd, InSync, Position, Vectors};
+use crate::anti_entropy::comparison::{EntryAdmission, EntryOutcome, ReceivedEntry};
+use crate::anti_entropy::digest::{DeltaEnd, InSync, SyncPosition, Vectors};
 use crate::base::clocks::Dot;
 use crate::base::id::NodeId;
 use crate::dissemination::events::StoredEvent;
@@ -49,13 +49,13 @@ impl ReplicaCx<'_> {
         let is_covered = self.replica.store.vector().covers(entry.dot);
         if is_covered && self.replica.store.slot(&keyspace, &key).is_none() {
             let outcome = EntryOutcome::Lost(entry);
-            return ReceivedEntry { fingerprint, admission: Admission::Accepted, outcome };
+            return ReceivedEntry { fingerprint, admission: EntryAdmission::Accepted, outcome };
         }
 
         let admission = match self.apply_entry(entry, Source::Sync, false) {
-            Applied::Held => Admission::WaitsForCauses,
-            applied if applied.is_refused() => Admission::Refused,
-            _ => Admission::Accepted,
+            Applied::Held => EntryAdmission::WaitsForCauses,
+            applied if applied.is_refused() => EntryAdmission::Refused,
+            _ => EntryAdmission::Accepted,
         };
 
         let store = &self.replica.store;
@@ -111,7 +111,7 @@ impl ReplicaCx<'_> {
     pub(crate) fn take_over_vectors(
         &mut self,
         peer: NodeId,
-        at: Position,
+        at: SyncPosition,
         vectors: &Vectors,
         beyond: &WriteSet,
         groups: &BTreeSet<(NodeId, u64)>,

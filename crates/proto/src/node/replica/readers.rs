@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::anti_entropy::peer::Peer;
-use crate::anti_entropy::scheduler::{Purpose, Reason};
+use crate::anti_entropy::scheduler::{Reason, SyncPurpose};
 use crate::base::id::NodeId;
 use crate::base::session::Session;
 use crate::base::time::Time;
@@ -167,7 +167,7 @@ impl ReplicaCx<'_> {
             let peer = Peer { id: self.swim.table().id(slot), addr: self.swim.table().addr(slot) };
             if self.may_start_sync(Reason::Awaited(peer.id)) {
                 self.env.stats.session_asked += 1;
-                self.start_download(peer, Purpose::Reader);
+                self.start_download(peer, SyncPurpose::Reader);
             }
         }
     }

@@ -5,25 +5,25 @@ use super::requests::SyncRequest;
 use super::{Replica, ReplicaCx, covers};
 use crate::anti_entropy::compare::Sums;
 use crate::anti_entropy::comparison::{OwnState, TREE_PAUSE, TREE_STEP};
-use crate::anti_entropy::cursors::Room;
+use crate::anti_entropy::cursors::StoreRoom;
 use crate::anti_entropy::difference::Method;
 use crate::anti_entropy::digest::Vectors;
 use crate::anti_entropy::peer::Peer;
-use crate::anti_entropy::scheduler::{Holdings, Load, Reason, SyncTerms, may_start};
+use crate::anti_entropy::scheduler::{OwnEntries, Reason, SyncLoad, SyncTerms, may_start};
 use crate::base::id::NodeId;
 use crate::detection::message::StateSummary;
 use crate::flow::budget::Traffic;
 
 impl Replica {
-    pub(super) fn room(&self) -> Room {
-        if self.store.shortage().is_some() { Room::Exhausted } else { Room::Available }
+    pub(super) fn room(&self) -> StoreRoom {
+        if self.store.shortage().is_some() { StoreRoom::Exhausted } else { StoreRoom::Available }
     }
 
-    pub(super) fn holdings(&self, live_entries: usize) -> Holdings {
+    pub(super) fn holdings(&self, live_entries: usize) -> OwnEntries {
         match live_entries {
-            _ if self.cursors.has_refusals() => Holdings::Incomplete,
-            0 => Holdings::Empty,
-            _ => Holdings::Ordinary,
+            _ if self.cursors.has_refusals() => OwnEntries::Incomplete,
+            0 => OwnEntries::Empty,
+            _ => OwnEntries::Ordinary,
         }
     }
 
@@ -39,11 +39,11 @@ impl ReplicaCx<'_> {
         may_start(reason, &self.load())
     }
 
-    pub(super) fn load(&self) -> Load {
+    pub(super) fn load(&self) -> SyncLoad {
         let requests = self.replica.sync_requests.values();
         let downloads = requests.filter(|(_, request)| matches!(request, SyncRequest::Download(_)));
 
-        Load {
+        SyncLoad {
             has_free_slot: self.env.syncs() < self.env.config.syncs_max,
             has_budget: self.gossip.budget_allows(Traffic::Syncs),
             is_downloading: self.replica.is_asking_for_state(),

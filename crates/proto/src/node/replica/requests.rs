@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::anti_entropy::comparison::Comparison;
 use crate::anti_entropy::peer::Peer;
-use crate::anti_entropy::scheduler::Purpose;
+use crate::anti_entropy::scheduler::SyncPurpose;
 use crate::base::id::NodeId;
 use crate::flow::SYNC_TIMEOUT;
 use crate::io::RequestId;
@@ -33,7 +33,7 @@ pub(crate) enum SyncRequest {
 
 #[derive(Debug)]
 pub(crate) struct Download {
-    pub(super) purpose: Purpose,
+    pub(super) purpose: SyncPurpose,
     /// The GC epochs of the peer, if this node held nothing when it asked.
     pub(super) epochs: Option<Epochs>,
     /// The pages before the one that is awaited.
@@ -52,7 +52,7 @@ pub(super) enum Coverage {
 }
 
 impl Download {
-    pub(super) fn new(purpose: Purpose) -> Download {
+    pub(super) fn new(purpose: SyncPurpose) -> Download {
         let coverage = Coverage::Complete;
         Download { purpose, epochs: None, pages: 0, coverage, groups: BTreeSet::new() }
     }
@@ -76,7 +76,7 @@ impl SyncRequest {
     }
 
     fn is_joining(&self) -> bool {
-        matches!(self, SyncRequest::Download(download) if download.purpose == Purpose::Joining)
+        matches!(self, SyncRequest::Download(download) if download.purpose == SyncPurpose::Joining)
     }
 }
 
@@ -158,10 +158,10 @@ impl ReplicaCx<'_> {
 mod tests {
     use std::time::Duration;
 
-    use crate::anti_entropy::cursors::Refusal;
-    use crate::anti_entropy::digest::{InSync, Position};
+    use crate::anti_entropy::cursors::EntryRefusal;
+    use crate::anti_entropy::digest::{InSync, SyncPosition};
     use crate::anti_entropy::peer::Peer;
-    use crate::anti_entropy::scheduler::Purpose;
+    use crate::anti_entropy::scheduler::SyncPurpose;
     use crate::config::{Config, Reconciliation};
     use crate::io::{Output, Stats};
     use crate::node::alone::{Alone, addr, identity};
@@ -225,13 +225,13 @@ mod tests {
     fn a_refused_write_does_not_count_as_applied_when_room_returns_during_a_download() {
         let [mut a, mut b] = replicas(Reconciliation::Auto, 1);
         let peer = Peer { id: b.env.id, addr: addr(2) };
-        let end = Position { boot: b.env.boot, cursor: b.replica.store.head() };
-        a.replica.cursors.on_refused(Refusal::NoRoom, a.env.now.mono);
+        let end = SyncPosition { boot: b.env.boot, cursor: b.replica.store.head() };
+        a.replica.cursors.on_refused(EntryRefusal::NoRoom, a.env.now.mono);
         a.replica.cursors.on_skipped(peer.id, end);
         a.wait(Duration::from_secs(61));
 
         for (keys, is_covered) in [(50, false), (51, true)] {
-            a.replica().start_download(peer, Purpose::Reader);
+            a.replica().start_download(peer, SyncPurpose::Reader);
             finish(&mut a, &mut b);
 
             assert_eq!(a.replica.store.counts().0, keys);

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use crate::anti_entropy::digest::{DeltaRequest, InSync, Position, Vectors};
+use crate::anti_entropy::digest::{DeltaRequest, InSync, SyncPosition, Vectors};
 use crate::anti_entropy::peer::Peer;
 use crate::anti_entropy::ranges::RangeWalk;
 use crate::anti_entropy::ranges::message::{KeyBound, RangesResponse};
@@ -33,7 +33,7 @@ use crate::wire::frame::{Frames, kind, put_frame};
 #[derive(Debug, Default)]
 pub(crate) struct Resync {
     step: ResyncStep,
-    at: Position,
+    at: SyncPosition,
     requests: u32,
     walk: RangeWalk,
     held: PeerEntries,
@@ -68,7 +68,7 @@ enum ResyncStep {
 
 impl Resync {
     pub(super) fn on_epochs(&mut self, epochs: Epochs, knows_us: bool) {
-        self.is_outdated |= self.at != Position::START && self.epochs != epochs;
+        self.is_outdated |= self.at != SyncPosition::START && self.epochs != epochs;
         self.epochs = epochs;
         self.knows_us = knows_us;
     }
@@ -83,7 +83,9 @@ impl Resync {
 
     /// A peer that has restarted may hold less than it has said.
     fn has_lost_peer(&self, boot: u64) -> bool {
-        self.step != ResyncStep::CatchingUp && self.at != Position::START && self.at.boot != boot
+        self.step != ResyncStep::CatchingUp
+            && self.at != SyncPosition::START
+            && self.at.boot != boot
     }
 
     /// Without this, an entry that its causes have released since would count as deleted.
@@ -127,7 +129,7 @@ impl ReplicaCx<'_> {
 
         let mut resync = Box::<Resync>::default();
         if self.compares_ranges_with(peer) {
-            resync.at = self.replica.cursors.bookmark_of(peer).unwrap_or(Position::START);
+            resync.at = self.replica.cursors.bookmark_of(peer).unwrap_or(SyncPosition::START);
         } else {
             resync.step = ResyncStep::ReadingAll;
         }
@@ -162,7 +164,7 @@ impl ReplicaCx<'_> {
     fn continue_resync(&mut self, peer: Peer, mut resync: Box<Resync>) {
         let start = self.env.begin();
         let out = &mut self.env.out.bytes;
-        let Position { boot, cursor } = resync.at;
+        let SyncPosition { boot, cursor } = resync.at;
 
         if resync.step == ResyncStep::Comparing {
             resync.walk.next_request(&self.replica.store, cursor).put(out);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use crate::anti_entropy::digest::Pairs;
 use crate::anti_entropy::peer::Peer;
-use crate::anti_entropy::scheduler::{Purpose, Reason};
+use crate::anti_entropy::scheduler::{Reason, SyncPurpose};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
@@ -128,7 +128,7 @@ impl ReplicaCx<'_> {
         skipped.next_try = now + SYNC_TIMEOUT;
         let slot = self.gossip.choose(&sources);
         let table = self.swim.table();
-        self.start_download(Peer { id: table.id(slot), addr: table.addr(slot) }, Purpose::Full);
+        self.start_download(Peer { id: table.id(slot), addr: table.addr(slot) }, SyncPurpose::Full);
     }
 }
 

@@ -14,15 +14,15 @@ use super::requests::{Coverage, Download, SyncRequest};
 use super::{Replica, ReplicaCx, covers};
 use crate::anti_entropy::compare::Filtered;
 use crate::anti_entropy::comparison::{
-    Comparison, ComparisonStep, Exchange, FoundBy, Outcome, PeerSummary, Reading, Remainder,
-    Request,
+    Comparison, ComparisonOutcome, ComparisonRequest, ComparisonStep, Exchange, FoundBy,
+    PeerSummary, Reading, Remainder,
 };
 use crate::anti_entropy::difference::Method;
-use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, Position, Vectors};
+use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, SyncPosition, Vectors};
 use crate::anti_entropy::divergence::Persistence;
 use crate::anti_entropy::peer::Peer;
 use crate::anti_entropy::scheduler::{
-    Difference, FirstStep, NextStep, PeerReport, Purpose, Reason, RepairStep, Turn,
+    DifferenceAge, FirstStep, NextStep, PeerReport, Reason, RepairStep, SyncPurpose, Turn,
 };
 use crate::base::id::NodeId;
 use crate::detection::message::StateSummary;
@@ -56,9 +56,9 @@ impl ReplicaCx<'_> {
         }
 
         match self.replica.scheduler.on_difference(report, terms) {
-            Difference::Recent => return None,
-            Difference::Overdue(Persistence::Passing) => {}
-            Difference::Overdue(Persistence::Lasting) => self.report_divergence(peer.id),
+            DifferenceAge::Recent => return None,
+            DifferenceAge::Overdue(Persistence::Passing) => {}
+            DifferenceAge::Overdue(Persistence::Lasting) => self.report_divergence(peer.id),
         }
         self.env.stats.state_mismatches += 1;
 
@@ -99,7 +99,7 @@ impl ReplicaCx<'_> {
             return;
         }
         if let Some(interrupted) = self.retry_interrupted_peer() {
-            return self.start_download(interrupted, Purpose::Repair);
+            return self.start_download(interrupted, SyncPurpose::Repair);
         }
 
         self.update_live_set();
@@ -115,7 +115,7 @@ impl ReplicaCx<'_> {
                     self.env.stats.state_syncs += 1;
                     Comparison::by_trees(&mut self.own_state())
                 }
-                RepairStep::Download => return self.start_download(peer, Purpose::Repair),
+                RepairStep::Download => return self.start_download(peer, SyncPurpose::Repair),
                 RepairStep::Nothing => return,
             };
         self.continue_comparison(peer, comparison, step);
@@ -152,7 +152,7 @@ impl ReplicaCx<'_> {
         let Replica { scheduler, store, events, .. } = &mut *self.replica;
         match scheduler.on_deadline(&load, |theirs| covers(store, events, theirs)) {
             NextStep::Repair(peer) => self.start_repair(peer, None),
-            NextStep::Download(peer) => self.start_download(peer, Purpose::Repair),
+            NextStep::Download(peer) => self.start_download(peer, SyncPurpose::Repair),
             NextStep::Resume(peer, mut comparison) => {
                 self.update_live_set();
                 let step = comparison.resume(&mut self.own_state());
@@ -240,7 +240,7 @@ impl ReplicaCx<'_> {
             ComparisonStep::Wait(pause) => {
                 self.replica.scheduler.on_comparison_paused(peer, comparison, now + pause);
             }
-            ComparisonStep::Download => self.start_download(peer, Purpose::Repair),
+            ComparisonStep::Download => self.start_download(peer, SyncPurpose::Repair),
             ComparisonStep::FallBack(method) => {
                 match method {
                     Method::Digest => self.env.stats.merkle_failures += 1,
@@ -254,8 +254,13 @@ impl ReplicaCx<'_> {
         }
     }
 
-    fn send_for_comparison(&mut self, peer: Peer, comparison: Box<Comparison>, request: Request) {
-        if matches!(request, Request::OnlyEntry(_) | Request::Exchange(_)) {
+    fn send_for_comparison(
+        &mut self,
+        peer: Peer,
+        comparison: Box<Comparison>,
+        request: ComparisonRequest,
+    ) {
+        if matches!(request, ComparisonRequest::OnlyEntry(_) | ComparisonRequest::Exchange(_)) {
             self.leave_held_keys_to_syncs();
         }
 
@@ -263,29 +268,31 @@ impl ReplicaCx<'_> {
         let out = &mut self.env.out.bytes;
 
         match &request {
-            Request::Sums(compare) => compare.put(out),
-            Request::OnlyEntry(exchange) | Request::Exchange(exchange) => {
+            ComparisonRequest::Sums(compare) => compare.put(out),
+            ComparisonRequest::OnlyEntry(exchange) | ComparisonRequest::Exchange(exchange) => {
                 let Exchange { asked, encoded_entries, entry_count } = exchange;
                 asked.put(out);
                 out.extend_from_slice(encoded_entries);
                 self.env.stats.sync_entries_sent += *entry_count as u64;
             }
-            &Request::Filter(part) => {
+            &ComparisonRequest::Filter(part) => {
                 let filter = self.replica.live.filter(part, self.gossip.peer_rng().u64());
                 Filtered { part, filter }.put(out);
             }
-            Request::Tree(page) => put_frame(out, kind::TREE, |out| page.put(out)),
+            ComparisonRequest::Tree(page) => put_frame(out, kind::TREE, |out| page.put(out)),
         }
 
         let is_sent = self.send_request(start, SyncRequest::Comparison(comparison), peer);
         match request {
-            Request::Sums(_) => self.env.stats.state_syncs += u64::from(is_sent),
-            Request::OnlyEntry(_) => self.env.stats.state_syncs += 1,
-            Request::Exchange(_) | Request::Filter(_) | Request::Tree(_) => {}
+            ComparisonRequest::Sums(_) => self.env.stats.state_syncs += u64::from(is_sent),
+            ComparisonRequest::OnlyEntry(_) => self.env.stats.state_syncs += 1,
+            ComparisonRequest::Exchange(_)
+            | ComparisonRequest::Filter(_)
+            | ComparisonRequest::Tree(_) => {}
         }
     }
 
-    fn end_comparison(&mut self, peer: Peer, outcome: Outcome) {
+    fn end_comparison(&mut self, peer: Peer, outcome: ComparisonOutcome) {
         let stats = &mut self.env.stats;
         stats.sketch_symbols += outcome.symbols;
         match outcome.found_by {
@@ -297,7 +304,7 @@ impl ReplicaCx<'_> {
 
         match outcome.remainder {
             Remainder::Nothing => {}
-            Remainder::Download => self.start_download(peer, Purpose::Repair),
+            Remainder::Download => self.start_download(peer, SyncPurpose::Repair),
             Remainder::Unknown => {
                 let (comparison, step) = Comparison::of_remainder(&mut self.own_state());
                 self.continue_comparison(peer, comparison, step);
@@ -328,25 +335,25 @@ enum Gain {
 
 /// The steps of a download, by the `SyncCursors`.
 impl ReplicaCx<'_> {
-    pub(crate) fn start_download(&mut self, peer: Peer, purpose: Purpose) {
+    pub(crate) fn start_download(&mut self, peer: Peer, purpose: SyncPurpose) {
         if !self.may_start_sync(Reason::Download(purpose)) {
             return;
         }
 
         // A download that still runs is not interrupted, although it has a bookmark.
-        let may_change_peer = matches!(purpose, Purpose::Joining | Purpose::Repair)
-            && self.may_start_sync(Reason::Download(Purpose::Repair));
+        let may_change_peer = matches!(purpose, SyncPurpose::Joining | SyncPurpose::Repair)
+            && self.may_start_sync(Reason::Download(SyncPurpose::Repair));
         let interrupted = if may_change_peer { self.retry_interrupted_peer() } else { None };
         let peer = interrupted.unwrap_or(peer);
 
         let from = match purpose {
-            Purpose::Full => Position::START,
+            SyncPurpose::Full => SyncPosition::START,
             _ => self.replica.cursors.start_of(peer.id),
         };
 
         // The refusals may end before the last page. The skipped entries would then count as applied.
         let mut download = Download::new(purpose);
-        if from != Position::START && !self.replica.cursors.may_take_over(peer.id) {
+        if from != SyncPosition::START && !self.replica.cursors.may_take_over(peer.id) {
             download.coverage = Coverage::Holes;
         }
 
@@ -355,8 +362,8 @@ impl ReplicaCx<'_> {
         self.ask_for_page(peer, from, download);
     }
 
-    fn ask_for_page(&mut self, peer: Peer, from: Position, download: Download) {
-        let full = download.purpose == Purpose::Full;
+    fn ask_for_page(&mut self, peer: Peer, from: SyncPosition, download: Download) {
+        let full = download.purpose == SyncPurpose::Full;
         let have = self.replica.vectors();
 
         let start = self.env.begin();
@@ -371,7 +378,7 @@ impl ReplicaCx<'_> {
         mut download: Download,
         response: &[u8],
     ) -> Decoded<()> {
-        let is_first_of_repair = download.purpose == Purpose::Repair && download.pages == 0;
+        let is_first_of_repair = download.purpose == SyncPurpose::Repair && download.pages == 0;
         let is_peer_behind = is_first_of_repair && self.covers_sender_of(response);
 
         let (page, mut gain) = self.apply_page(&mut download, response)?;
@@ -382,7 +389,7 @@ impl ReplicaCx<'_> {
             self.replica.scheduler.on_peer_behind(peer.id, terms);
         }
 
-        let needs_all_pages = matches!(download.purpose, Purpose::Joining | Purpose::Full);
+        let needs_all_pages = matches!(download.purpose, SyncPurpose::Joining | SyncPurpose::Full);
         if gain == Gain::Nothing && !needs_all_pages {
             self.review_refusals();
             if self.replica.cursors.has_refusals() {
@@ -405,7 +412,8 @@ impl ReplicaCx<'_> {
     }
 
     fn apply_page(&mut self, download: &mut Download, body: &[u8]) -> Decoded<(EntryPage, Gain)> {
-        let via = if download.purpose == Purpose::Joining { Source::Joining } else { Source::Sync };
+        let via =
+            if download.purpose == SyncPurpose::Joining { Source::Joining } else { Source::Sync };
         let mut gain = Gain::Nothing;
 
         let page = self.take_entry_page(body, via, |node, entry| {
@@ -418,7 +426,7 @@ impl ReplicaCx<'_> {
 
             // A write that is new here still has to wait for its group and its causes.
             let is_covered = node.replica.store.vector().covers(entry.dot);
-            let force = download.purpose == Purpose::Full && is_covered;
+            let force = download.purpose == SyncPurpose::Full && is_covered;
             let group = (entry.dot.origin, entry.group.0);
 
             match node.apply_entry(entry, via, force) {
@@ -442,9 +450,9 @@ impl ReplicaCx<'_> {
         Ok((page, gain))
     }
 
-    fn continue_download(&mut self, peer: Peer, mut download: Download, reached: Position) {
+    fn continue_download(&mut self, peer: Peer, mut download: Download, reached: SyncPosition) {
         // Another long download brings the same entries, except the writes that only this peer has.
-        let needs_this_peer = download.purpose == Purpose::Reader && self.swim.is_synced();
+        let needs_this_peer = download.purpose == SyncPurpose::Reader && self.swim.is_synced();
         if self.replica.has_long_download() && !needs_this_peer {
             return;
         }
@@ -473,10 +481,10 @@ impl ReplicaCx<'_> {
         let end = last.end.position();
 
         match (download.purpose, download.coverage) {
-            (Purpose::Full, Coverage::Complete) => {
+            (SyncPurpose::Full, Coverage::Complete) => {
                 self.replica.on_full_sync_ended(peer.id, &theirs.entries, now);
             }
-            (Purpose::Full, Coverage::Holes) => self.replica.on_incomplete_peer(peer.id, now),
+            (SyncPurpose::Full, Coverage::Holes) => self.replica.on_incomplete_peer(peer.id, now),
             _ => {}
         }
 
@@ -504,9 +512,9 @@ impl ReplicaCx<'_> {
         let has_same_writes =
             *theirs == self.replica.vectors() && !self.replica.store.vector().has_holes();
         let is_damaged = has_same_writes && fingerprint != self.replica.fingerprint();
-        if is_damaged && download.purpose == Purpose::Repair {
+        if is_damaged && download.purpose == SyncPurpose::Repair {
             self.report_state_fault(peer.id);
-            self.start_download(peer, Purpose::Full);
+            self.start_download(peer, SyncPurpose::Full);
         }
     }
 

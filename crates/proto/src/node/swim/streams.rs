@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::dissemination::fetches::Attempt;
+use crate::dissemination::fetches::FetchAttempt;
 use crate::io::{Alarm, Event, RequestError, RequestId};
 use crate::limits::CURSORS_MAX;
 use crate::membership::table::Slot;
@@ -33,7 +33,7 @@ impl SwimCx<'_> {
         );
         // Otherwise one lost fetch would look like three in a row.
         let is_repeated =
-            matches!(asked.ask, RequestKind::Fetch { attempt: Attempt::Repeated, .. });
+            matches!(asked.ask, RequestKind::Fetch { attempt: FetchAttempt::Repeated, .. });
         if error.is_some() && (!silent || is_probe || is_repeated) {
             return;
         }
