@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidings_proto::Config;
 use tidings_proto::base::policy::{EXTERNALS, SERVICES};
 use tidings_proto::trust::revocation::Revocation;
 use tidings_sim::World;
@@ -14,6 +15,37 @@ use super::cluster::{
 use super::scheme;
 
 const MOMENT: Duration = Duration::from_millis(50);
+
+#[test]
+fn changes_of_signed_services_stay_on_the_tree_when_a_budget_is_reached() {
+    let bytes_with = |bytes_per_second| {
+        let mut world = start(12, &Config { bytes_per_second, ..durable() });
+        let sent = |world: &World| -> u64 {
+            world.up().map(|host| world.bytes_by_cause(host).total()).sum()
+        };
+
+        let before = sent(&world);
+        let mut keys = Vec::new();
+        for number in 0..100 {
+            let name = number.to_string();
+            keys.push(write(&mut world, 0, (SERVICES, &name), Some(noise(number, 150))));
+            world.run_for(MOMENT);
+        }
+        world.run_for(30 * SECOND);
+
+        assert!(keys.iter().all(|key| all_have(&world, SERVICES, key)));
+        (sent(&world) - before) as f64
+    };
+
+    let unlimited = bytes_with(0);
+    for budget in [9_001, 30_011, 50_021] {
+        let ratio = bytes_with(budget) / unlimited;
+        println!("{budget} bytes per second: {ratio:.2} times the bytes");
+
+        // Members fetch some of the versions that wait in the links.
+        assert!(ratio <= 1.6, "{budget} bytes per second: {ratio} times the bytes");
+    }
+}
 
 #[test]
 fn a_change_of_a_large_document_needs_no_connection() {

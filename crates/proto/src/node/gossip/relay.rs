@@ -226,8 +226,11 @@ impl GossipCx<'_> {
     /// for its byte budget, its whole range would wait too.
     pub(crate) fn can_forward(&self, bytes: usize) -> bool {
         let copies = bytes * self.env.requested.eager_fanout;
-        let has_room = self.gossip.links.waiting_bytes() < RELAY_BYTES_MAX;
-        self.env.config.gossip && has_room && self.gossip.budget_delay(copies).is_zero()
+        self.has_room_in_links() && self.gossip.budget_delay(copies).is_zero()
+    }
+
+    pub(crate) fn has_room_in_links(&self) -> bool {
+        self.env.config.gossip && self.gossip.links.waiting_bytes() < RELAY_BYTES_MAX
     }
 
     /// Forwards an update that came along the tree, unless it was forwarded before. `is_new` says

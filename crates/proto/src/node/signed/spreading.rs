@@ -153,7 +153,7 @@ impl SignedCx<'_> {
     /// An older relay would acknowledge the change, and drop it.
     fn may_use_tree(&mut self) -> bool {
         uses_tree(self.env, self.swim.table())
-            && self.gossip().can_forward(0)
+            && self.gossip().has_room_in_links()
             && self.live_facts().all(|facts| {
                 let signs = facts.proof.is_some();
                 reads_changes(facts) && (signs || self.signed.collection == Collection::MemberKeys)
