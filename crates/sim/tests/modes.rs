@@ -207,11 +207,11 @@ fn an_unused_keyspace_that_is_pulled_delays_no_repair() {
             let config = Config { broadcast, ..Config::wan() };
             let mut world = World::converged(1, WorldConfig::default(), 12, &config);
             declare(&mut world, "logs", mode);
-            world.run_for(secs(30));
+            world.run_for(secs(2));
 
             world.split_off([3]);
             set(&mut world, 0, "kv", "k");
-            world.run_for(secs(12));
+            world.run_for(secs(6));
             world.net.heal();
 
             let took = world.run_while(secs(60), secs(1), |world| world.get(3, "k").is_none());

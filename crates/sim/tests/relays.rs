@@ -253,7 +253,8 @@ fn receivers_commit_twice_a_second() {
 
 #[test]
 fn a_budget_that_is_reached_delays_updates_and_finally_refuses_writes() {
-    let mut world = cluster(9, &Config { bytes_per_second: 9001, queue_max: 400, ..Config::lan() });
+    let mut world =
+        cluster(9, &Config { bytes_per_second: 9001, queue_max: 1200, ..Config::lan() });
     let began = world.now();
 
     let mut refused = 0;
