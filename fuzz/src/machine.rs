@@ -19,7 +19,7 @@ use tidings_proto::base::flag::{FlagChange, Share, ValueType};
 use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::policy::{Consistency, Mode, Policy};
 use tidings_proto::base::session::Session;
-use tidings_proto::config::{Detector, PhiForm};
+use tidings_proto::config::{Broadcast, Detector, PhiForm};
 use tidings_proto::convergence::message::{Answer, ReceiptAnswer, ReceiptRequest};
 use tidings_proto::convergence::signed::SignedReport;
 use tidings_proto::detection::message::{
@@ -143,6 +143,7 @@ impl Scene {
         let config = Config {
             cluster: CLUSTER.to_owned(),
             detector,
+            broadcast: if start & 32 == 0 { Broadcast::Tree } else { Broadcast::Gossip },
             phi_window: 16,
             durable,
             member_retention: Duration::from_secs(10),

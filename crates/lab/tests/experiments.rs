@@ -404,7 +404,9 @@ fn a_declared_mode_takes_effect_however_the_cluster_starts() {
     for head in ["", "durable = true", "start = \"join\"", "signatures = \"require\""] {
         let delay = |mode: &str| {
             let write = r#"at = [{ t = "20s", write = "k" }]"#;
-            let summary = six(&format!("{head}\nkeyspaces.kv.mode = \"{mode}\"\n{write}")).summary;
+            let spreading =
+                format!("settings.broadcast = \"gossip\"\nkeyspaces.kv.mode = \"{mode}\"");
+            let summary = six(&format!("{head}\n{spreading}\n{write}")).summary;
             summary.convergence.max.unwrap()
         };
         assert!(delay("pull") > 10.0 * delay("push"), "{head}");

@@ -7,6 +7,7 @@ use tidings_lab::epidemic::eager::Cluster;
 use tidings_lab::plan::{Plan, Timers, plan};
 use tidings_lab::tree::{TreeModel, USUAL_MESSAGE_BYTES};
 use tidings_proto::Config;
+use tidings_proto::config::Broadcast;
 use tidings_proto::convergence::quiet::LOSS_ASSUMED;
 use tidings_sim::observe::Topic;
 use tidings_sim::statistics::{Summary, mean};
@@ -143,8 +144,11 @@ fn a_single_writer_sends_as_much_as_in_the_packet_simulator() {
 
 #[test]
 fn convergence_is_not_likely_while_the_budget_holds_updates_back() {
-    let config = Config { bytes_per_second: 2000, ..Config::lan() };
-    for nodes in [1, 15] {
+    // The tree soon leaves its backlog to syncs.
+    for (nodes, broadcast, least_seconds) in
+        [(1, Broadcast::Tree, 0), (15, Broadcast::Tree, 1), (15, Broadcast::Gossip, 11)]
+    {
+        let config = Config { bytes_per_second: 2000, broadcast, ..Config::lan() };
         let mut world = World::converged(1, WorldConfig::default(), nodes, &config);
         world.run_for(MS * 5000);
         for key in 0..150 {
@@ -159,7 +163,7 @@ fn convergence_is_not_likely_while_the_budget_holds_updates_back() {
                 seconds_held += 1;
             }
         }
-        assert!(nodes == 1 || seconds_held > 10, "{seconds_held}");
+        assert!(seconds_held >= least_seconds, "{broadcast:?}: {seconds_held}");
         assert!(world.view(0).quiet().likely, "{nodes} nodes, in the end");
     }
 }

@@ -452,11 +452,6 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_peers_pull_is_not_repeated_after_a_tick() {
-        assert_eq!(unanswered(&mut link_with(1, Mode::PushPull)).0.last(), Some(&60));
-    }
-
-    #[test]
     fn a_change_of_the_acls_overtakes_services_and_keys() {
         let mut link = link_with(1, Mode::Push);
         for keyspace in [SERVICES, ACL] {
