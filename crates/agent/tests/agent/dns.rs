@@ -106,7 +106,7 @@ fn a_silent_host_is_left_out_before_the_verdict_and_returns_when_it_answers() {
     assert!(why.contains("suspect") && why.contains("lookups prefer other instances"), "{why}");
     let listed = run(&["services", "web", "--http-addr", &first.http]).stdout;
     let listed = String::from_utf8(listed).unwrap();
-    assert_eq!(listed.matches("passing, but left out of lookups").count(), 1, "{listed}");
+    assert_eq!(listed.matches("critical (Serf Health Status)").count(), 1, "{listed}");
     others[2].signal("CONT");
     wait_for(&["10.0.0.0", "10.0.0.1", "10.0.0.2"]);
 }

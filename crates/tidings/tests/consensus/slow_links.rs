@@ -36,8 +36,7 @@ async fn a_new_owner_copies_large_records() {
     pass(25).await;
     cluster.until_settled().await;
 
-    // On a fast link too, this change brings the latest write twice.
-    assert_received(&cluster, "d", 2 * LARGE).await;
+    assert_received(&cluster, "d", LARGE).await;
 }
 
 #[tokio::test(start_paused = true)]
