@@ -126,8 +126,8 @@ fn read_url(mirror: &mut MirrorSettings, text: &str) -> Option<()> {
 
 fn read_server_name(mirror: &mut MirrorSettings, text: &str) -> Option<()> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte);
-    let is_name = !text.is_empty() && text.bytes().all(is_allowed);
-    mirror.server_name = Some(is_name.then(|| text.to_owned())?);
+    let name = text.bytes().all(is_allowed).then(|| text.to_owned())?;
+    mirror.server_name = Some(name).filter(|name| !name.is_empty());
     Some(())
 }
 
