@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::operation::{Kind, Operation};
-use tidings_proto::base::policy::Policy;
+use tidings_proto::base::policy::{Policy, SERVICES};
 use tidings_proto::dissemination::tree::{Handover, MemberRange, PacketName};
 use tidings_proto::io::{Command, CommandError, Stats};
 use tidings_proto::limits::Limits;
@@ -271,4 +271,19 @@ fn a_budget_that_is_reached_delays_updates_and_finally_refuses_writes() {
     // Only the pages of syncs may run into debt.
     let allowed = 9001.0 * (world.now().since(began).as_secs_f64() + 2.0);
     assert!(world.up().all(|host| world.traffic(host).bytes_sent as f64 <= allowed));
+}
+
+#[test]
+fn a_service_does_not_wait_for_a_budget_that_large_keys_have_used_up() {
+    let mut world = cluster(4, &Config { bytes_per_second: 20_000, ..Config::lan() });
+    for n in 0..300 {
+        world.set(0, format!("k{n}"), noise(n, 2017));
+    }
+    world.run_for(ms(1000));
+    assert!(!world.view(0).pace_status().expect("it has a budget").outlook.meets);
+
+    let key = [&world.id(0).0[..], b"web"].concat();
+    world.command(0, Command::Offer { writes: vec![(key.clone(), Some(b"critical".to_vec()))] });
+    world.run_for(ms(100));
+    assert!(world.up().all(|host| world.view(host).entry(SERVICES, &key).is_some()));
 }

@@ -41,9 +41,7 @@ fn changes_of_signed_services_stay_on_the_tree_when_a_budget_is_reached() {
     for budget in [9_001, 30_011, 50_021] {
         let ratio = bytes_with(budget) / unlimited;
         println!("{budget} bytes per second: {ratio:.2} times the bytes");
-
-        // Members fetch some of the versions that wait in the links.
-        assert!(ratio <= 1.6, "{budget} bytes per second: {ratio} times the bytes");
+        assert!(ratio <= 1.1, "{budget} bytes per second: {ratio} times the bytes");
     }
 }
 

@@ -74,7 +74,11 @@ impl Gossip {
     }
 
     pub(crate) fn pace_status(&self) -> Option<PaceStatus> {
-        self.pace.tuned
+        // The forecast knows only what is gossiped.
+        let is_waiting = self.holds_own_updates() || !self.budget_allows(Traffic::Syncs);
+        let mut status = self.pace.tuned?;
+        status.outlook.meets &= !is_waiting;
+        Some(status)
     }
 
     pub(crate) fn traffic(&self) -> Counted {

@@ -43,9 +43,7 @@ pub(super) struct Relay {
     own_at: Time,
     /// The members to which the last of them went.
     roots: Vec<Slot>,
-    /// Until then, the byte budget keeps all links from sending.
-    blocked_until: Time,
-    /// The end of the last wait of the ordinary lane for that budget. Zero once the lane is empty.
+    /// The end of the last wait of the ordinary lane for the byte budget. Zero once the lane is empty.
     paced_until: Time,
     /// The keys that have left that lane for syncs while that budget has been short.
     pub left_to_syncs: usize,
@@ -90,7 +88,7 @@ impl Relay {
         };
         let waiting = self.own.iter().filter(|lane| !lane.updates.is_empty());
         let held_until = waiting.map(|lane| lane.held_until).fold(Time::NEVER, Time::min);
-        links.min(own.max(held_until)).max(self.blocked_until)
+        links.min(own.max(held_until))
     }
 
     pub(super) fn is_queued(&self, topic: Topic, key: u64) -> bool {
@@ -255,15 +253,11 @@ impl GossipCx<'_> {
         self.send_bare(start, to);
     }
 
-    /// Sends what is due.
+    /// Sends what is due. The links never wait for the byte budget, because keys and events enter
+    /// them only within it. Otherwise the debt of a few large values would hold up a failed check.
     pub(crate) fn run_tree(&mut self) {
         let now = self.env.now.mono;
         while self.gossip.relay.next_deadline(self.gossip.links.next_deadline()) <= now {
-            if !self.gossip.budget_allows(Traffic::State) {
-                self.env.stats.budget_waits += 1;
-                self.gossip.relay.blocked_until = self.gossip.pace.budget.wait(Traffic::State);
-                return;
-            }
             match self.gossip.links.next_deadline() <= now {
                 true => self.run_link(),
                 false => self.send_own_updates(),
