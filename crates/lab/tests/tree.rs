@@ -144,9 +144,9 @@ fn a_single_writer_sends_as_much_as_in_the_packet_simulator() {
 
 #[test]
 fn convergence_is_not_likely_while_the_budget_holds_updates_back() {
-    // The tree soon leaves its backlog to syncs.
+    // Along the tree, the writer sends each key only once, so the wait for its budget is shorter.
     for (nodes, broadcast, least_seconds) in
-        [(1, Broadcast::Tree, 0), (15, Broadcast::Tree, 1), (15, Broadcast::Gossip, 11)]
+        [(1, Broadcast::Tree, 0), (15, Broadcast::Tree, 3), (15, Broadcast::Gossip, 11)]
     {
         let config = Config { bytes_per_second: 2000, broadcast, ..Config::lan() };
         let mut world = World::converged(1, WorldConfig::default(), nodes, &config);
@@ -158,7 +158,15 @@ fn convergence_is_not_likely_while_the_budget_holds_updates_back() {
         for _ in 0..600 {
             world.run_for(MS * 1000);
             let view = world.view(0);
-            if nodes > 1 && view.is_budget_short() && view.queued_updates() > 0 {
+
+            // The tree leaves its backlog to syncs, so an empty queue does not show that keys are out.
+            let lacks_a_key =
+                |host| (0..150).any(|key| world.get(host, format!("k{key}")).is_none());
+            let is_spreading = world.up().any(lacks_a_key);
+            assert!(!(is_spreading && view.quiet().likely), "{broadcast:?}: a member lacks a key");
+
+            let is_pending = is_spreading || view.queued_updates() > 0;
+            if nodes > 1 && view.is_budget_short() && is_pending {
                 assert_eq!((view.quiet().lasted, view.quiet().likely), (Duration::ZERO, false));
                 seconds_held += 1;
             }
