@@ -274,7 +274,9 @@ class Trials:
 
     def shift_clock(self, offset: str) -> None:
         """The clock jumps while the agent runs, and is then corrected."""
-        (host,), file = self.others(1), Path("clock").resolve()
+        (host,) = self.others(1)
+        # An agent of an earlier trial may still read its file, and would then jump along.
+        file = Path(f"clock-{time.monotonic_ns()}").resolve()
         file.write_text("+0")
         faked = ["env", f"LD_PRELOAD={faketime()}", f"FAKETIME_TIMESTAMP_FILE={file}"]
         faked += ["FAKETIME_CACHE_DURATION=1", "DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"]
