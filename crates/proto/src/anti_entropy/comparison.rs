@@ -1,7 +1,7 @@
 //! Finds the live entries in which this node and a peer differ, and exchanges them in both directions.
 //!
 //! 1. The node sends two *sums*: over the fingerprints of its live entries, and over its vectors.
-//! 2. If one entry differs, the difference of the sums is its fingerprint. Whoever has it sends it.
+//! 2. If one entry differs, the difference of the sums is its fingerprint. Its holder sends it.
 //! 3. Otherwise the two estimate how many differ. Coded symbols find a few of them (`difference.rs`).
 //!    If this node lacks very many, it first sends Bloom filters, or downloads instead.
 //! 4. The node asks for the entries that it lacks, and sends those that the peer lacks.

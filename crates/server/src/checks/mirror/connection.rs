@@ -98,7 +98,7 @@ impl Connection {
     }
 
     /// The migration redirects Consul's port to this agent, which would then confirm its own copies
-    /// for ever. Every release of Tidings serves this path without a token, and Consul lacks it.
+    /// forever. Every release of Tidings serves this path without a token, and Consul lacks it.
     async fn refuse_tidings(&mut self) -> Result<(), String> {
         let answer = self.get("/healthz").await?;
         match answer.status {
