@@ -14,8 +14,9 @@ impl Registrar {
     /// Offers or withdraws each service, after the certificate or the mode has changed.
     pub fn publish_again(&self) {
         let state = self.state();
-        state.services().keys().for_each(|id| self.publish(&state, id));
-        state.mirrored().for_each(|service| self.publish(&state, &service.id));
+        let mirrored = state.mirrored().map(|service| service.id.clone());
+        let ids = state.services().keys().cloned().chain(mirrored).collect();
+        self.publish_together(&state, &ids);
     }
 
     /// A warning for each service that is registered but not offered.

@@ -77,7 +77,7 @@ impl Registrar {
         }
         // A service can be offered still whose file was removed while the agent was down.
         owners.extend(offered.0.into_keys());
-        owners.iter().for_each(|owner| self.publish(&state, owner));
+        self.publish_together(&state, &owners);
     }
 
     /// Gives the mirror its instances back, so that they stay until Consul has answered.
@@ -119,14 +119,14 @@ impl Registrar {
     /// It blocks, and lets the reports of checks pass between its steps.
     pub fn replace_files(self: &Arc<Registrar>, files: Defined) -> bool {
         let offered = Offered::default();
-        let mut has_changed = false;
+        let mut changed = BTreeSet::new();
         let mut state = self.state();
         Registrar::begin_files(&mut state, &files);
 
         for (definition, count) in files.services.into_values().zip(1_usize..) {
             self.put_service(&mut state, definition, &offered);
             if count.is_multiple_of(SERVICES_AT_ONCE) {
-                has_changed |= self.commit(&mut state);
+                changed.extend(self.save_changed(&mut state));
                 drop(state);
                 // Without a pause, this thread would get the lock again before any that waits.
                 std::thread::sleep(Duration::from_millis(1));
@@ -135,7 +135,10 @@ impl Registrar {
         }
 
         self.put_node_checks(&mut state, files.checks, &offered);
-        self.commit(&mut state) || has_changed
+        changed.extend(self.save_changed(&mut state));
+
+        self.publish_together(&state, &changed);
+        !changed.is_empty()
     }
 
     fn put_files(self: &Arc<Registrar>, state: &mut State, files: Defined, offered: &Offered) {

@@ -1,5 +1,6 @@
 //! Changes the registrations of this agent, and publishes and saves each change.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -173,12 +174,26 @@ impl Registrar {
 
     /// Publishes what has changed, and begins to save it. Returns whether anything has.
     pub(super) fn commit(&self, state: &mut State) -> bool {
+        let changed = self.save_changed(state);
+        self.publish_together(state, &changed);
+        !changed.is_empty()
+    }
+
+    /// Begins to save what has changed. Returns its owners, which the caller has to publish.
+    pub(super) fn save_changed(&self, state: &mut State) -> BTreeSet<String> {
         let changed = state.take_changed();
         if let Some(saver) = self.saver.as_ref().filter(|_| !changed.is_empty()) {
             saver.save(changed.iter().map(|owner| (owner.clone(), state.record(owner))));
         }
-        changed.iter().for_each(|owner| self.publish(state, owner));
-        !changed.is_empty()
+        changed
+    }
+
+    /// With signatures, they spread as one version.
+    pub(super) fn publish_together(&self, state: &State, owners: &BTreeSet<String>) {
+        let services = self.node.services();
+        // The end of a batch wakes the publisher, which a repeated registration must not do.
+        let _batch = (owners.len() > 1).then(|| services.batch());
+        owners.iter().for_each(|owner| self.publish(state, owner));
     }
 
     /// Hands a service, or the checks of the node, to the library, which repeats the announcement

@@ -24,6 +24,7 @@
 
 #[doc(hidden)]
 pub mod addresses;
+mod batch;
 mod catalog;
 #[doc(hidden)]
 pub mod change_log;
@@ -62,6 +63,8 @@ use crate::driver::Shared;
 use crate::errors::Error;
 use crate::mutex::locked;
 
+#[doc(hidden)]
+pub use batch::Batch;
 pub use catalog::Catalog;
 #[doc(hidden)]
 pub use external::StoredQueries;
@@ -135,6 +138,13 @@ impl Services {
             fits?;
             services.stored().await
         }
+    }
+
+    /// Makes the following changes spread together. This exists for the agent, so any release may
+    /// change it.
+    #[doc(hidden)]
+    pub fn batch(&self) -> Batch<'_> {
+        Batch::open(self.offers())
     }
 
     /// Fails if this node requires signatures and its certificate does not list the service.

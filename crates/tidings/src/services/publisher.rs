@@ -31,6 +31,8 @@ use crate::errors::{Error, Stopped};
 pub(crate) struct Offers {
     pub(super) services: BTreeMap<String, PackedService>,
     pub(super) recent: Recent,
+    /// The publisher waits until there are none.
+    pub(super) open_batches: usize,
 }
 
 /// How far one turn of the publisher has looked.
@@ -46,6 +48,12 @@ struct Scope {
     offers: BTreeMap<String, PackedService>,
     /// The ids whose entries it reads. Without them, it reads all entries of this node.
     ids: Option<BTreeSet<String>>,
+}
+
+struct Turn {
+    identity: NodeId,
+    revisions: Revisions,
+    scope: Scope,
 }
 
 impl Offers {
@@ -200,15 +208,11 @@ impl Publisher {
         // The revisions that the entries match, unless the identity is new.
         let mut matched = None;
         loop {
-            let identity = *self.id.borrow();
-            let since = matched.filter(|(_, then)| *then == identity).map(|(since, _)| since);
-            let (revisions, scope) = {
-                let offers = offered.borrow_and_update();
-                let disturbed = self.disturbed.borrow_and_update();
-                let revisions =
-                    Revisions { offers: offers.recent.revision, disturbed: disturbed.revision };
-                (revisions, offers.since(since, &disturbed))
+            let turn = match offered.wait_for(|offers| offers.open_batches == 0).await {
+                Ok(offers) => self.plan_turn(&offers, matched),
+                Err(_) => return,
             };
+            let Turn { identity, revisions, scope } = turn;
             let is_joining = !*self.synced.borrow_and_update();
             let written = self.write(scope).await;
             if written.is_ok() {
@@ -257,6 +261,16 @@ impl Publisher {
             // The other members see that this node has left, even if this fails.
             let _ = self.write(Scope::default()).await;
         }
+    }
+
+    /// `matched` are the revisions that the entries of that identity have.
+    fn plan_turn(&mut self, offers: &Offers, matched: Option<(Revisions, NodeId)>) -> Turn {
+        let identity = *self.id.borrow();
+        let since = matched.filter(|(_, then)| *then == identity).map(|(since, _)| since);
+
+        let disturbed = self.disturbed.borrow_and_update();
+        let revisions = Revisions { offers: offers.recent.revision, disturbed: disturbed.revision };
+        Turn { identity, revisions, scope: offers.since(since, &disturbed) }
     }
 
     /// Writes and deletes entries until they match the offers.
@@ -350,8 +364,21 @@ impl Publisher {
         }
     }
 
-    /// Tries all writes, because one that is refused must not hold up the others.
+    /// With signatures, one command makes one version, and every member pays for each version.
+    /// Without them it would make an atomic group, which is limited in size and saves nothing.
     async fn offer(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<(), Error> {
+        if writes.len() > 1 && self.link.query(|view| view.is_signed(SERVICES)).await? {
+            match self.link.submit(Command::Offer { writes: writes.clone() }).await?.await {
+                Err(Error::Refused(refused)) if !is_transient(&refused) => {} // some may fit alone
+                outcome => return outcome,
+            }
+        }
+
+        self.offer_singly(&writes).await
+    }
+
+    /// Tries all writes, because one that is refused must not hold up the others.
+    async fn offer_singly(&self, writes: &[(Vec<u8>, Option<Vec<u8>>)]) -> Result<(), Error> {
         let mut outcome = Ok(());
         for batch in writes.chunks(WRITES_IN_FLIGHT_MAX) {
             let mut replies = Vec::new();
