@@ -82,8 +82,9 @@ pub fn start(
 
 /// All routes, behind the guard and the limits. Their tasks run on the runtime that awaits this.
 pub fn router(app: Arc<App>) -> impl Future<Output = Result<Pipeline, Stopped>> {
-    // Before the first client, so that no client starts from an earlier point.
-    let changes = app.node.watch();
+    // Before the first client, so that no client starts from an earlier point. No watcher sees
+    // the keys of services, and each change of health in the cluster would wake this thread.
+    let changes = app.node.watch_without_services();
     async move {
         app.keys.start().await?;
         let shared = Arc::clone(&app);

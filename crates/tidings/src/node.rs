@@ -254,6 +254,14 @@ impl Node {
         self.shared().registry.watch(Selection::All, self.shared().state::<Options>().watch_buffer)
     }
 
+    /// The same without the keys that store services, which change with each health check in the
+    /// cluster. This exists for the agent, so any release may change it.
+    #[doc(hidden)]
+    pub fn watch_without_services(&self) -> Watch {
+        let capacity = self.shared().state::<Options>().watch_buffer;
+        self.shared().registry.watch(Selection::WithoutServices, capacity)
+    }
+
     /// The first alarms of this node. This exists for the agent, so any release may change it.
     #[doc(hidden)]
     pub fn first_alarms(&self) -> Vec<crate::watch::Change> {

@@ -13,6 +13,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
+use tidings_proto::base::policy::SERVICES;
 pub use tidings_proto::io::{Alarm, Event, UserEvent};
 use tokio::sync::mpsc;
 
@@ -134,14 +135,22 @@ impl Drop for Watch {
 #[derive(Debug)]
 pub(crate) enum Selection {
     All,
+    /// All but the changes of the keys that store services.
+    WithoutServices,
     Members,
-    UserEvents { name: String },
+    UserEvents {
+        name: String,
+    },
 }
 
 impl Selection {
     fn includes(&self, what: &What) -> bool {
         match (self, what) {
-            (Selection::All, _) | (Selection::Members, What::Event(Event::Member { .. })) => true,
+            (Selection::WithoutServices, What::Event(Event::Key { keyspace, .. })) => {
+                **keyspace != *SERVICES
+            }
+            (Selection::All | Selection::WithoutServices, _)
+            | (Selection::Members, What::Event(Event::Member { .. })) => true,
             (Selection::UserEvents { name }, What::Event(Event::User(event))) => {
                 event.name == *name
             }

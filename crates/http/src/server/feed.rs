@@ -26,8 +26,8 @@ pub(crate) struct Feed(Mutex<Buffer>);
 struct Buffer {
     lines: VecDeque<Line>,
     bytes: usize,
-    /// Number of the event after the last one in `lines`.
-    next: u64,
+    /// No line is missing from the event with this number on.
+    first: u64,
     /// How often the node made its readers start again with a snapshot.
     restarts: u64,
     /// Without watchers, nothing is rendered.
@@ -45,6 +45,8 @@ struct Buffer {
 
 #[derive(Debug)]
 struct Line {
+    /// The number of its event. The numbers have gaps, because the feed does not get all events.
+    seq: u64,
     kind: &'static str,
     /// It tells of missed user events, so those who watch only these get it too.
     is_gap: bool,
@@ -81,21 +83,24 @@ impl Feed {
         match &change.what {
             What::Event(event) if kept.readers > 0 => {
                 let text = render(event, change, writers);
+                let seq = change.seq;
                 let change = kept.keeps_changes.then(|| Arc::new(change.clone()));
                 let is_gap = matches!(event, Event::Alarm(Alarm::EventsMissed { .. }));
-                let line = Line { kind: kind(event), is_gap, text, change };
+                let line = Line { seq, kind: kind(event), is_gap, text, change };
                 kept.bytes += line.bytes();
                 kept.lines.push_back(line);
                 while kept.bytes > KEPT_BYTES_MAX {
                     let Some(line) = kept.lines.pop_front() else { break };
                     kept.bytes -= line.bytes();
+                    kept.first = line.seq + 1;
                 }
             }
-            What::Event(_) => {}
             What::Lagged { .. } => kept.restarts += 1,
-            What::Snapshot(_) => kept.forget(),
+            What::Event(_) | What::Snapshot(_) => {
+                kept.forget();
+                kept.first = change.seq + 1;
+            }
         }
-        kept.next = change.seq + 1;
         kept.wake();
     }
 
@@ -143,15 +148,13 @@ impl Feed {
         waker: &Waker,
     ) -> Read {
         let mut kept = self.kept();
-        if cursor.restarts != kept.restarts {
+        if cursor.restarts != kept.restarts || cursor.next < kept.first {
             return Read::Behind;
         }
-        let first = kept.next - kept.lines.len() as u64;
-        if cursor.next < first {
-            return Read::Behind;
-        }
-        while let Some(line) = kept.lines.get((cursor.next - first) as usize) {
-            cursor.next += 1;
+
+        let unread = kept.lines.partition_point(|line| line.seq < cursor.next);
+        for line in kept.lines.range(unread..) {
+            cursor.next = line.seq + 1;
             if types.contains(&line.kind) || line.is_gap && types.contains(&"event") {
                 return Read::Line(line.text.clone(), line.change.clone());
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidings::{Node, Status};
 
-/// The shortest time between two searches, however often the catalog changes.
+/// The shortest time between two searches, however often nodes change.
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) fn warnings(node: &Node) -> BTreeSet<String> {
@@ -24,7 +24,8 @@ pub(super) fn warnings(node: &Node) -> BTreeSet<String> {
 
 /// Logs each warning when it begins to apply, until the node stops.
 pub(super) async fn log(node: Node) {
-    let (mut changes, mut logged) = (node.catalog().latest(), BTreeSet::new());
+    let mut changes = node.catalog().follow_nodes_index();
+    let mut logged = BTreeSet::new();
     loop {
         let current = warnings(&node);
         current.difference(&logged).for_each(|warning| tracing::warn!("{warning}"));

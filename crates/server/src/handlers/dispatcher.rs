@@ -178,7 +178,7 @@ impl Dispatcher {
         }
         if events != self.events.is_some() {
             self.events = events.then(|| SeenEvents::since(os::unix_ms()));
-            self.watch = events.then(|| self.node.watch());
+            self.watch = events.then(|| self.node.watch_without_services());
         }
         if !events && !members {
             (self.watch, self.roster) = (None, Roster::default());

@@ -51,7 +51,7 @@ struct State {
     /// The index of the last change of any instance, apart from its health.
     registered: watch::Sender<u64>,
     /// The index of the last change of a node or of its own checks.
-    nodes_index: u64,
+    nodes_index: watch::Sender<u64>,
     /// Also those without services, which have no owner.
     suspects: BTreeSet<NodeId>,
     /// Each log begins with its first reader, because most nodes never have one.
@@ -100,7 +100,7 @@ impl Default for Catalog {
             tags: Some(Tags::default()),
             latest: watch::Sender::new(1),
             registered: watch::Sender::new(1),
-            nodes_index: 1,
+            nodes_index: watch::Sender::new(1),
             suspects: BTreeSet::new(),
             change_log: None,
             registration_log: None,
@@ -173,7 +173,13 @@ impl Catalog {
     /// The index of the last change of a node or of its own checks.
     #[doc(hidden)]
     pub fn nodes_index(&self) -> u64 {
-        locked(&self.state).nodes_index
+        *locked(&self.state).nodes_index.borrow()
+    }
+
+    /// The same, now and after each such change.
+    #[doc(hidden)]
+    pub fn follow_nodes_index(&self) -> watch::Receiver<u64> {
+        locked(&self.state).nodes_index.subscribe()
     }
 
     /// Whether lookups take this member for gone, although it has not been declared failed.
@@ -361,6 +367,8 @@ impl Catalog {
         state.tags = None;
         state.latest = watch::Sender::new(0);
         state.registered = watch::Sender::new(0);
+        let nodes_index = *state.nodes_index.borrow();
+        state.nodes_index = watch::Sender::new(nodes_index);
         state.queries = watch::Sender::default();
         self.is_behind.send_replace(false);
         self.is_loaded.send_replace(true);
@@ -579,7 +587,7 @@ impl Update<'_> {
             registrations.for_each(|change| log.push(change));
         }
         if nodes_changed {
-            state.nodes_index = index;
+            state.nodes_index.send_replace(index);
         }
         if changes.iter().any(Change::concerns_registration) {
             state.registered.send_replace(index);
