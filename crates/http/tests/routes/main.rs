@@ -40,6 +40,7 @@ mod registration;
 mod releases;
 #[cfg(feature = "store")]
 mod rights;
+mod service_costs;
 mod services;
 mod sessions;
 #[cfg(all(feature = "sites", feature = "store"))]
