@@ -1,4 +1,4 @@
-"""The part `start`: a whole fleet starts at once on one core, as after a power cut."""
+"""The part `start`: a whole fleet starts for the first time, at once and on one core."""
 
 import itertools
 import json

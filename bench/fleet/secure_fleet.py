@@ -5,9 +5,11 @@ import sys
 
 import cold_start
 import dead_hosts
+import deleted_tokens
 import failing_checks
 import many_records
 import ordinary_day
+import power_cut
 import router
 import sections
 import signed_costs
@@ -21,11 +23,13 @@ PARTS = {
     "proxy": ("Dead hosts in Traefik, beside Consul", dead_hosts.section),
     "day": ("An ordinary day, beside Consul", ordinary_day.section),
     "start": ("A cold start, beside Consul", cold_start.section),
+    "power": ("A power cut", power_cut.section),
     "answers": ("Small answers in a large catalog", small_answers.section),
     "zones": ("The traffic of a change", signed_costs.zones),
     "memory": ("The memory of an instance", signed_costs.memory),
     "external": ("One more external service", many_records.external),
     "tokens": ("One more token", many_records.tokens),
+    "deleted": ("The memory of a deleted token", deleted_tokens.section),
 }
 HEAD = """\
 # A secure fleet with real agents
