@@ -33,7 +33,7 @@ PROGRAMS = "valkey python python-programs nodejs node-programs php ruby"
 LIBRARIES = "valkey nodejs node-libraries php"
 PICTURES = "[--pictures FOLDER]"
 # Its clients take all the CPU that they get. Beside other parts it takes three times as long.
-UPGRADE = Part("upgrade/rolling", "upgrade.rolling", 190, MACHINE, on_disk=True)
+UPGRADE = Part("upgrade/rolling", "upgrade.rolling", 200, MACHINE, on_disk=True)
 # fmt: off
 PARTS = [
     Part("consul/clients", "consul.clients", 20, ORDINARY, CLIENTS),

@@ -24,6 +24,7 @@ from tests.upgrade.documents import check_documents
 from tests.upgrade.elections import check_elections
 from tests.upgrade.issuers import check_issuers
 from tests.upgrade.ordering import Ordering
+from tests.upgrade.power import check_power_cuts
 from tests.upgrade.sites import check_sites
 from tests.store.history import Outcome, violations
 from tests.store.workload import Entrance, Workload
@@ -250,6 +251,7 @@ def main():
     check_documents(previous, UNREADABLE, DAMAGE)
     check_elections(previous)
     check_issuers(previous)
+    check_power_cuts(previous)
     check_sites(previous, UNREADABLE, DAMAGE)
     with tempfile.TemporaryDirectory() as directory:
         roles = "--service web --role voter --role store"
