@@ -176,6 +176,7 @@ async fn each_failure_names_its_cause() {
 #[tokio::test(start_paused = true)]
 async fn expired_questions_do_not_pile_up_before_new_ones() {
     let (_network, a, b, mut questions) = pair().await;
+    teach_single_takes(&a, &b, &mut questions).await;
     for asked in Vec::from_iter((0..100).map(|_| ask(&a, &b, "old", SECOND / 2))) {
         assert!(matches!(asked.await.unwrap(), Err(AskError::Timeout { .. })));
     }
@@ -268,7 +269,7 @@ async fn the_questions_of_older_members_hold_only_some_connections() {
         asked.extend((0..16).map(|_| ask(&older, &b, "", LIMIT)));
     }
     sleep(SECOND).await;
-    assert_eq!(asked.iter().filter(|answer| !answer.is_finished()).count(), 49);
+    assert_eq!(asked.iter().filter(|answer| !answer.is_finished()).count(), 48);
 }
 
 #[tokio::test(start_paused = true)]
@@ -326,8 +327,8 @@ fn keep_working(mut questions: Receiver<Question>, work: Duration) {
 
 #[tokio::test(start_paused = true)]
 async fn an_overloaded_program_spends_its_time_on_questions_that_are_still_wanted() {
-    for (asker_count, work, percent) in [(1, 20, 120), (12, 20, 120), (12, 200, 120), (3, 20, 200)]
-    {
+    let cases = [(1, 20, 120), (12, 20, 120), (12, 200, 120), (1, 300, 120), (3, 20, 200)];
+    for (asker_count, work, percent) in cases {
         let (network, a, b, questions) = pair().await;
         let work = Duration::from_millis(work);
         keep_working(questions, work);
@@ -354,6 +355,107 @@ async fn an_overloaded_program_spends_its_time_on_questions_that_are_still_wante
     }
 }
 
+/// How a program collects the questions of one commit.
+#[derive(Clone, Copy, Debug)]
+enum Batching {
+    AtOnce,
+    /// It takes the first question, and lets others gather for a millisecond.
+    Lingering,
+}
+
+/// A commit takes 10 ms, however many questions it has.
+fn keep_committing(mut questions: Receiver<Question>, batching: Batching) {
+    tokio::spawn(async move {
+        let mut batch = Vec::new();
+        let first_take = match batching {
+            Batching::AtOnce => usize::MAX,
+            Batching::Lingering => 1,
+        };
+
+        while questions.recv_many(&mut batch, first_take).await > 0 {
+            if matches!(batching, Batching::Lingering) {
+                sleep(SECOND / 1000).await;
+                batch.extend(std::iter::from_fn(|| questions.try_recv().ok()));
+            }
+            sleep(SECOND / 100).await;
+            batch.drain(..).for_each(echo);
+        }
+    });
+}
+
+/// Each of 64 callers keeps one question open for a second.
+async fn answers_in_a_second(a: &Node, b: &Node) -> usize {
+    let end = Instant::now() + SECOND;
+    let callers = (0..64).map(async |_| {
+        let mut answers = 0;
+        while Instant::now() < end {
+            a.ask_member(b.id(), "", LIMIT).await.unwrap();
+            answers += usize::from(Instant::now() <= end);
+        }
+        answers
+    });
+    futures_util::future::join_all(callers).await.into_iter().sum()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_that_commits_in_batches_gets_full_ones_even_if_some_askers_give_up() {
+    for batching in [Batching::AtOnce, Batching::Lingering] {
+        let (_network, a, b, questions) = pair().await;
+        keep_committing(questions, batching);
+        let undisturbed = answers_in_a_second(&a, &b).await;
+
+        let giving_up = async {
+            for _ in 0..100 {
+                a.ask_member(b.id(), "", SECOND / 100).await.unwrap_err();
+            }
+        };
+        let (disturbed, ()) = tokio::join!(biased; answers_in_a_second(&a, &b), giving_up);
+
+        println!("{batching:?}: {undisturbed} answers, and {disturbed} beside withdrawals");
+        assert!(undisturbed.min(disturbed) >= 1000);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_that_has_taken_single_questions_gets_batches_again() {
+    let (_network, a, b, mut questions) = pair().await;
+    teach_single_takes(&a, &b, &mut questions).await;
+    keep_committing(questions, Batching::AtOnce);
+
+    let answers = answers_in_a_second(&a, &b).await;
+    assert!(answers >= 1000, "{answers}");
+}
+
+/// Works off a backlog one question at a time, after which the channel holds only one.
+async fn teach_single_takes(a: &Node, b: &Node, questions: &mut Receiver<Question>) {
+    let asked = Vec::from_iter((0..8).map(|_| ask(a, b, "", LIMIT)));
+    for _ in &asked {
+        sleep(SECOND / 10).await;
+        echo(questions.recv().await.unwrap());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overloaded_program_that_commits_in_batches_gives_useful_answers() {
+    let (_network, a, b, questions) = pair().await;
+    keep_committing(questions, Batching::AtOnce);
+
+    // It can answer 1,600 questions a second, and gets 1,920 for three seconds.
+    let limit = SECOND / 5;
+    let began = Instant::now();
+    let mut asked = Vec::new();
+    for number in 0..3 * 1920 {
+        tokio::time::sleep_until(began + SECOND * number / 1920).await;
+        asked.push(ask(&a, &b, "", limit));
+    }
+
+    let answers = futures_util::future::join_all(asked).await;
+    let useful = answers.iter().filter(|answer| matches!(answer, Ok(Ok(_)))).count();
+    let capacity = 3 * 1600 + 1600 / 5;
+    println!("{useful} of {capacity}");
+    assert!(10 * useful >= 9 * capacity, "{useful} of {capacity}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_asker_that_overloads_a_program_does_not_starve_another() {
     let (network, a, b, questions) = pair().await;
@@ -375,6 +477,7 @@ async fn an_asker_that_overloads_a_program_does_not_starve_another() {
 #[tokio::test(start_paused = true)]
 async fn a_backlog_of_patient_askers_is_served_in_order_and_in_turns() {
     let (network, a, b, mut questions) = pair().await;
+    teach_single_takes(&a, &b, &mut questions).await;
     let other = network.node("c").start().await.unwrap();
     let _many = Vec::from_iter((0..100).map(|number| ask(&a, &b, [number], LIMIT)));
     sleep(5 * SECOND).await;
@@ -418,8 +521,9 @@ async fn a_question_ends_with_the_verdict_on_a_frozen_member() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_handler_replaces_one_that_has_ended() {
-    let (_network, a, b, questions) = pair().await;
+    let (_network, a, b, mut questions) = pair().await;
     assert!(b.questions().is_none());
+    teach_single_takes(&a, &b, &mut questions).await;
 
     let waiting = [(); 3].map(|()| ask(&a, &b, "", LIMIT));
     sleep(SECOND).await;

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Question;
 use super::outgoing::OutgoingNotes;
+use super::window::Window;
 use crate::mutex::locked;
 
 #[derive(Default)]
@@ -124,8 +125,7 @@ impl Backlog {
             return None;
         }
 
-        // Nothing in a channel can be withdrawn or overtaken, so it has room for only one.
-        let (program, questions) = mpsc::channel(1);
+        let (program, questions) = mpsc::channel(Window::SIZE_MAX);
         if state.intake != Intake::Ended {
             state.program = Some(program.clone());
         }
@@ -184,6 +184,9 @@ impl Backlog {
     }
 
     async fn fill(&self, program: &mpsc::Sender<Question>) {
+        let queued = || program.max_capacity() - program.capacity();
+        let mut window = Window::new();
+
         loop {
             let changed = self.changed.notified();
             let (is_empty, intake) = {
@@ -193,30 +196,29 @@ impl Backlog {
             if intake == Intake::Ended {
                 return;
             }
-            if is_empty {
-                changed.await;
-                continue;
-            }
 
-            let place = tokio::select! {
-                biased;
-                place = program.reserve() => place,
-                () = changed => continue,
-            };
-            let Ok(place) = place else { return };
-
-            let next = locked(&self.state).take_next();
-            match next {
-                Some(WaitingQuestion { question, taken, .. }) => {
+            let before = queued();
+            let is_wanted = !is_empty && before < window.size();
+            if is_wanted {
+                let Ok(place) = program.reserve().await else { return };
+                let next = locked(&self.state).take_next();
+                if let Some(WaitingQuestion { question, taken, .. }) = next {
                     let _ = taken.send(()); // its asker is just withdrawing it
                     place.send(question);
+                    continue;
                 }
-                None => tokio::select! {
-                    biased;
-                    () = self.changed.notified() => {}
-                    () = sleep(CONGESTION_PAUSE) => {}
-                },
             }
+
+            // This asks for one place more than are free, so it completes at the next take. The
+            // window has to see each take, or several single ones would look like a batch.
+            let next_take = program.reserve_many(Window::SIZE_MAX - before + 1);
+            tokio::select! {
+                biased;
+                places = next_take, if before > 0 => if places.is_err() { return },
+                () = changed => {}
+                () = sleep(CONGESTION_PAUSE), if is_wanted => {}
+            }
+            window.observe(before, queued());
         }
     }
 }

@@ -5,6 +5,10 @@
 //! twice, and questions that are open at the same time arrive in any order. An overloaded program
 //! gets the newest first.
 //!
+//! The program's channel holds up to 16 questions, so a handler can take a batch with `recv_many`.
+//! For a handler that takes one at a time it holds fewer, because a question in the channel can no
+//! longer be withdrawn. Larger batches need a queue of the program's own.
+//!
 //! ```
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -33,6 +37,7 @@ pub(crate) mod single;
 #[cfg(all(feature = "encryption", feature = "_trials"))]
 pub(crate) mod trials;
 mod verdicts;
+mod window;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

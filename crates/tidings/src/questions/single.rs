@@ -109,7 +109,7 @@ fn seal(text: &[u8], cluster: &str, me: NodeId) -> Vec<u8> {
 const MARK: u8 = b'?';
 /// Questions that wait for the program's channel. Each holds one of the connections that joins and
 /// syncs need too, so that of a further one is closed.
-const WAITING_MAX: usize = CONNECTIONS_MAX * 3 / 8;
+const WAITING_MAX: usize = CONNECTIONS_MAX / 4;
 
 #[cfg(test)]
 mod tests {
