@@ -1,5 +1,7 @@
 //! The loop's work for those who follow the node: it publishes events, snapshots and indexes.
 
+mod majority_log;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -9,6 +11,7 @@ use tidings_proto::{NodeId, Now};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use self::majority_log::MajorityLog;
 use super::Driver;
 use super::alarms::AlarmLog;
 use super::mirror::MirrorWriter;
@@ -18,6 +21,7 @@ use crate::watch::{Indexes, Registry, Subscribers};
 /// The loop's side of all that handles read without asking it.
 pub(super) struct Readers {
     pub(super) alarms: AlarmLog,
+    majority_log: MajorityLog,
     pub(super) subscribers: Subscribers,
     wakeup: mpsc::Receiver<()>,
     pub(super) mirror: MirrorWriter,
@@ -34,6 +38,7 @@ impl Readers {
         let (registry, wakeup) = Registry::new();
         let readers = Readers {
             alarms: AlarmLog::default(),
+            majority_log: MajorityLog::default(),
             subscribers: Subscribers::new(registry.clone()),
             wakeup,
             mirror: MirrorWriter::default(),
@@ -139,8 +144,11 @@ impl Driver {
         }
     }
 
-    pub(super) fn publish_indexes(&self) {
+    /// Runs whenever the loop is about to sleep.
+    pub(super) fn publish_indexes(&mut self) {
         let view = self.core.view();
+        self.readers.majority_log.look(&view);
+
         let indexes = Indexes {
             members: view.member_index(),
             entries: view.apply_index(),
