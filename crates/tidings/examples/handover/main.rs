@@ -1,5 +1,7 @@
 //! One of three workers that share sixteen shards, each with one owner at a time. Run `handover 1`,
 //! `handover 2` and `handover 3`, and then stop and start any of them.
+//!
+//! The workers keep their data directories in `tidings-handover`, in the folder for temporary files.
 
 mod rules;
 mod worker;
@@ -39,8 +41,10 @@ impl Shards for Printer {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let number: u16 = env::args().nth(1).ok_or("expected the number of this worker")?.parse()?;
-    let node = worker::configure(Node::builder(format!("worker-{number}")), Config::local())
+    let name = format!("worker-{number}");
+    let node = worker::configure(Node::builder(&name), Config::local())
         .own_thread()
+        .data_dir(env::temp_dir().join("tidings-handover").join(&name))
         .bind(format!("127.0.0.1:{}", 7030 + number))
         .join(["127.0.0.1:7031", "127.0.0.1:7032", "127.0.0.1:7033"])
         .start()

@@ -55,6 +55,8 @@ pub(crate) fn next(own: Record, run: u64, standing: Standing, peers: &[Peer]) ->
         // This also voids a request. A release for it may be old by the time that a cut has healed.
         Role::Asking | Role::Serving if standing == Standing::MayNotHold => own.with(Role::Idle),
         _ if standing == Standing::MayNotHold => own,
+        // Each of two clusters that merge brings an owner. Without this, both would stay.
+        Role::Serving if latest(peers, Role::Serving) > Some(own.request) => own.with(Role::Idle),
         Role::Serving => match latest(peers, Role::Asking).filter(|&asked| asked > own.request) {
             Some(request) => Record { role: Role::Released, request },
             None => own,

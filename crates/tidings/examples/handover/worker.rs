@@ -11,8 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::future::{join_all, try_join_all};
 use tidings::config::SplitPolicy;
-use tidings::member_keys::MemberKeySnapshot;
-use tidings::{Builder, Config, Error, Member, Node, Owners};
+use tidings::member_keys::{MemberKeyChange, MemberKeySnapshot};
+use tidings::watch::What;
+use tidings::{Builder, Config, Error, Event, Member, Node, Owners};
 use tokio::sync::Notify;
 
 use super::rules::{self, Peer, Record, Role, Standing};
@@ -59,6 +60,8 @@ enum Intent {
     Drain,
 }
 
+/// Also give the node a data directory and a fixed address, or a crash costs it its vote.
+///
 /// A tag marks the workers, because the keys of a member that has failed are hidden.
 pub(crate) fn configure(node: Builder, mut config: Config) -> Builder {
     config.split_policy = SplitPolicy::KeepMajority;
@@ -113,25 +116,47 @@ impl<S: Shards> Worker<'_, S> {
         self.refresh(intent).await?;
 
         loop {
-            let changes = tokio::select! {
+            tokio::select! {
                 biased;
                 () = &mut shutdown, if intent == Intent::Work => {
                     intent = Intent::Drain;
-                    None
+                    self.refresh(intent).await?;
                 }
-                event = events.next() => event.map(|_| None).ok_or(Error::Stopped)?,
-                changes = keys.next() => Some(changes.ok_or(Error::Stopped)?),
-            };
-
-            let shards: Option<Vec<usize>> = changes
-                .and_then(|changes| changes.iter().map(|change| shard_of(&change.key)).collect());
-            match shards {
-                Some(shards) => shards.into_iter().for_each(|shard| self.wake(shard)),
-                None => self.refresh(intent).await?,
+                change = events.next() => {
+                    self.on_event(change.ok_or(Error::Stopped)?.what, intent).await?;
+                }
+                changes = keys.next() => {
+                    self.on_keys(&changes.ok_or(Error::Stopped)?, intent).await?;
+                }
             }
         }
     }
 
+    /// Most events, such as a new value of a tag, change nothing that a shard depends on.
+    async fn on_event(&self, what: What, intent: Intent) -> Result<(), Error> {
+        if matches!(what, What::Event(Event::Key { .. } | Event::User(_))) {
+            return Ok(());
+        }
+
+        let known = self.cluster();
+        let present = Cluster::read(self.node, intent).await?;
+        if present.may_hold == known.may_hold && present.checksum == known.checksum {
+            return Ok(());
+        }
+        self.refresh(intent).await
+    }
+
+    async fn on_keys(&self, changes: &[MemberKeyChange], intent: Intent) -> Result<(), Error> {
+        if changes.iter().any(|change| matches!(&*change.key, b"ready" | b"workers")) {
+            return self.refresh(intent).await;
+        }
+
+        let shards = changes.iter().filter_map(|change| shard_of(&change.key));
+        shards.filter_map(|shard| self.wakeups.get(shard)).for_each(Notify::notify_one);
+        Ok(())
+    }
+
+    /// Makes every shard decide again.
     async fn refresh(&self, intent: Intent) -> Result<(), Error> {
         let cluster = Arc::new(Cluster::read(self.node, intent).await?);
         *locked(&self.cluster) = Arc::clone(&cluster);
@@ -140,10 +165,6 @@ impl<S: Shards> Worker<'_, S> {
         let weight = (cluster.may_hold && intent == Intent::Work).then_some(WEIGHT);
         let checksum = cluster.may_hold.then_some(&*cluster.checksum);
         self.node.member_keys().write([("ready", weight), ("workers", checksum)]).await
-    }
-
-    fn wake(&self, shard: usize) {
-        self.wakeups.get(shard).into_iter().for_each(Notify::notify_one);
     }
 
     async fn hold(&self, shard: usize) -> Result<(), Error> {
@@ -248,8 +269,9 @@ impl Cluster {
 
     fn peers_of(&self, key: &str, keys: &MemberKeySnapshot) -> Vec<Peer> {
         // The keys under a peer's name may be those of another run.
+        let runs = BTreeSet::from_iter(keys.members().map(|member| member.run));
         let value_of = |peer: &Member, key: &str| {
-            keys.having(key).find(|(member, _)| member.run == peer.run).map(|(_, value)| value)
+            keys.get(&peer.name, key).filter(|_| runs.contains(&peer.run))
         };
         let describe = |peer: &Member| Peer {
             record: value_of(peer, key).and_then(Record::parse).unwrap_or_default(),

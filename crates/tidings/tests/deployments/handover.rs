@@ -1,6 +1,8 @@
 //! The example `handover` gives no shard two owners, and a deployment fails no request.
 
+use std::cell::RefCell;
 use std::convert::Infallible;
+use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,18 +11,20 @@ use tidings_sweep::{seeds, sized};
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
-use super::fleet::Fleet;
+use super::fleet::{Fleet, PATIENCE, SIZES, Truth, seeds_of};
 use super::rules::{self, Peer, Record, Request, Role, Standing};
 use super::worker;
+use crate::meter::allocations;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 #[tokio::test(start_paused = true)]
 async fn a_rolling_deployment_has_no_second_owner_no_long_gap_and_no_failed_request() {
     let mut longest_gap = Duration::ZERO;
-    for seed in seeds(sized(1, 4, 1000)) {
+    for seed in seeds(sized(3, 12, 1000)) {
+        println!("seed {seed}");
         let gap = LocalSet::new().run_until(deploy_under_requests(seed)).await;
-        assert!(gap <= SECOND / 10, "seed {seed}: a shard had no owner for {gap:?}");
+        assert!(gap <= SECOND / 10, "a shard had no owner for {gap:?}");
         longest_gap = longest_gap.max(gap);
     }
     println!("the longest time without an owner: {longest_gap:?}");
@@ -28,61 +32,71 @@ async fn a_rolling_deployment_has_no_second_owner_no_long_gap_and_no_failed_requ
 
 async fn deploy_under_requests(seed: u64) -> Duration {
     let shards = if seed % 4 == 3 { 64 } else { 16 };
-    let mut fleet = Fleet::start(seed, shards).await;
+    let mut fleet = Fleet::start(seed, SIZES[seed as usize % SIZES.len()], shards).await;
     fleet.truth.borrow_mut().stop_time = [0, 0, 500][fleet.draw(3) as usize] * SECOND / 1000;
 
-    let client = fleet.client.clone();
+    let truth = Rc::clone(&fleet.truth);
     tokio::select! {
         biased;
         () = replace_all(&mut fleet) => {}
-        never = keep_asking(&client, shards, seed) => match never {},
+        never = keep_asking(&truth, shards) => match never {},
     }
-    fleet.until_all_are_served().await;
 
-    let truth = fleet.truth.borrow();
-    assert_eq!(truth.violations, [""; 0], "seed {seed}");
-    truth.longest_gap
+    fleet.assert_no_second_owner();
+    truth.borrow().longest_gap
 }
 
-/// One or two at a time, either by new members or by restarts.
+/// A minority at a time, or one of two, either by new members or by restarts.
 async fn replace_all(fleet: &mut Fleet) {
-    let at_once = 1 + fleet.draw(2) as usize;
+    let names = fleet.names();
+    let at_once = if names.len() < 5 { 1 } else { 1 + fleet.draw(2) as usize };
     let is_restart = fleet.draw(3) == 0;
 
-    for batch in fleet.names().chunks(at_once) {
+    for batch in names.chunks(at_once) {
         if !is_restart {
+            fleet.seeds = seeds_of(&fleet.names());
             for name in batch {
                 fleet.start_worker(&format!("{name}-new")).await;
             }
         }
+        until_one_stays_ready(fleet, batch).await;
         sleep(Duration::from_millis(fleet.draw(5000))).await;
         join_all(batch.iter().map(|name| fleet.shut_down(name))).await;
 
         if is_restart {
             for name in batch {
                 fleet.start_worker(name).await;
-                until_ready(&fleet.client, name).await;
+                until(|| is_ready(fleet.node(name), name)).await;
             }
         }
     }
-    sleep(6 * SECOND).await;
+    fleet.until_settled(PATIENCE).await;
 }
 
-async fn until_ready(client: &Node, name: &str) {
+async fn until_one_stays_ready(fleet: &Fleet, leaving: &[String]) {
+    let staying = Vec::from_iter(fleet.names().into_iter().filter(|name| !leaving.contains(name)));
+    until(|| staying.iter().any(|name| is_ready(fleet.node(&leaving[0]), name))).await;
+}
+
+fn is_ready(reader: &Node, name: &str) -> bool {
+    reader.member_keys().snapshot().get(name, "ready").is_some()
+}
+
+async fn until(condition: impl Fn() -> bool) {
     let end = Instant::now() + 60 * SECOND;
-    while client.member_keys().snapshot().get(name, "ready").is_none() {
-        assert!(Instant::now() < end, "{name} does not become ready");
+    while !condition() {
+        assert!(Instant::now() < end, "a worker does not become ready");
         sleep(SECOND / 10).await;
     }
 }
 
 /// Each request has a deadline of one second, and is retried every 20 ms.
-async fn keep_asking(client: &Node, shards: usize, seed: u64) -> Infallible {
+async fn keep_asking(truth: &RefCell<Truth>, shards: usize) -> Infallible {
     loop {
         for shard in 0..shards {
             let deadline = Instant::now() + SECOND;
-            while !is_answered(client, shard, deadline).await {
-                assert!(Instant::now() < deadline, "seed {seed}: shard {shard} does not answer");
+            while !is_answered(truth, shard, deadline).await {
+                assert!(Instant::now() < deadline, "shard {shard} does not answer");
                 sleep(SECOND / 50).await;
             }
             sleep(SECOND / 50).await;
@@ -90,89 +104,51 @@ async fn keep_asking(client: &Node, shards: usize, seed: u64) -> Infallible {
     }
 }
 
-async fn is_answered(client: &Node, shard: usize, deadline: Instant) -> bool {
-    let keys = client.member_keys().snapshot();
+/// The request arrives at any worker, as behind a load balancer, and goes on to the owner.
+async fn is_answered(truth: &RefCell<Truth>, shard: usize, deadline: Instant) -> bool {
+    let entry = {
+        let truth = &mut *truth.borrow_mut();
+        let place = truth.rng.below(truth.nodes.len() as u64) as usize;
+        truth.nodes.values().nth(place).unwrap().clone()
+    };
+
+    let keys = entry.member_keys().snapshot();
     let Some(owner) = worker::owner(&keys, shard) else { return false };
-    client.ask_member(owner.id, [shard as u8], deadline - Instant::now()).await.is_ok()
+    entry.ask_member(owner.id, [shard as u8], deadline - Instant::now()).await.is_ok()
 }
 
 #[tokio::test(start_paused = true)]
-async fn crashes_and_partitions_give_no_shard_two_owners() {
-    for seed in seeds(sized(1, 6, 1000)) {
-        println!("seed {seed}");
-        LocalSet::new().run_until(run_with_faults(seed)).await;
+async fn unrelated_writes_cost_a_worker_nothing_for_each_shard() {
+    let few = LocalSet::new().run_until(allocations_of_unrelated_writes(1)).await;
+    let many = LocalSet::new().run_until(allocations_of_unrelated_writes(128)).await;
+
+    println!("allocations for each write: {few:?} with one shard, and {many:?} with 128");
+    for (few, many) in few.into_iter().zip(many) {
+        assert!(many < few + 128, "{many} against {few}");
     }
 }
 
-async fn run_with_faults(seed: u64) {
-    let mut fleet = Fleet::start(seed, 16).await;
-    fleet.network.set_loss([0.0, 0.02][fleet.draw(2) as usize]);
-    sleep(10 * SECOND).await;
+/// Of all workers together, for a member key, a tag, a gossip key and an event.
+async fn allocations_of_unrelated_writes(shards: usize) -> [u64; 4] {
+    let fleet = Fleet::start(1, 3, shards).await;
+    let node = fleet.node("w0");
+    let keyspace = node.keyspace("kv");
 
-    let mut crashed = Vec::new();
-    for step in 0..8 {
-        let names = fleet.names();
-        let victim = &names[fleet.draw(names.len() as u64) as usize];
-        let other = &names[fleet.draw(names.len() as u64) as usize];
-        match fleet.draw(6) {
-            0 if names.len() > 3 => {
-                fleet.crash(victim).await;
-                if crashed.is_empty() && fleet.draw(2) == 0 {
-                    fleet.network.erase_disk(victim);
-                }
-                crashed.push(victim.clone());
-            }
-            1 => fleet.network.partition([&**victim, other]),
-            2 => fleet.network.cut_link(victim, other),
-            3 => fleet.network.heal(),
-            _ => fleet.start_worker(&crashed.pop().unwrap_or(format!("x{step}"))).await,
-        }
-
-        // Short pauses let the next fault hit a handover.
-        let longest = [100, 5000, 40_000][fleet.draw(3) as usize];
-        sleep(Duration::from_millis(fleet.draw(longest))).await;
-    }
-
-    // One worker stays down, so that its shards need a take-over.
-    fleet.network.heal();
-    for name in crashed.iter().skip(1) {
-        fleet.start_worker(name).await;
-    }
-    sleep(30 * SECOND).await;
-    fleet.until_all_are_served().await;
-    assert_eq!(fleet.truth.borrow().violations, [""; 0], "seed {seed}");
+    [
+        allocations_of(async |load| node.member_keys().set("load", load).await.unwrap()).await,
+        allocations_of(async |load| node.set_tag("load", load).await.unwrap()).await,
+        allocations_of(async |load| drop(keyspace.set("load", load).await.unwrap())).await,
+        allocations_of(async |load| _ = node.emit("load", load).await.unwrap()).await,
+    ]
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_worker_whose_node_stops_gives_up_its_shards() {
-    let steps = async {
-        let fleet = Fleet::start(1, 16).await;
-        let name = fleet.truth.borrow().owners[0].clone().unwrap();
-        fleet.network.crash(&name);
-        sleep(SECOND).await;
-        assert!(!fleet.truth.borrow().owners.contains(&Some(name)));
-    };
-    LocalSet::new().run_until(steps).await;
-}
-
-/// Its predecessor could still be serving behind a cut.
-#[tokio::test(start_paused = true)]
-async fn the_others_wait_for_a_replacement_that_has_left_before_it_could_hold() {
-    let steps = async {
-        let mut fleet = Fleet::start(1, 16).await;
-        let name = fleet.truth.borrow().owners[0].clone().unwrap();
-        fleet.crash(&name).await;
-        fleet.network.erase_disk(&name);
-        fleet.start_worker(&name).await;
-        fleet.shut_down(&name).await;
-
-        let left = Instant::now();
-        fleet.until_all_are_served().await;
-        let take_over = fleet.client.take_over().await.unwrap();
-        assert!(take_over.free.iter().any(|free| free.name == name));
-        assert!(left.elapsed() > 5 * SECOND, "{:?}", left.elapsed());
-    };
-    LocalSet::new().run_until(steps).await;
+async fn allocations_of(write: impl AsyncFn(String)) -> u64 {
+    let before = allocations();
+    for load in 0..10 {
+        write(load.to_string()).await;
+        sleep(SECOND / 5).await;
+    }
+    (allocations() - before) / 10
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod fleet;
 mod handover;
 mod leaving;
+mod recovery;
 #[path = "../../examples/handover/rules.rs"]
 mod rules;
 mod starting;
