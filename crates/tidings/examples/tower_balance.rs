@@ -67,6 +67,9 @@ pub(crate) async fn run() -> Result<(), BoxError> {
         println!("100 requests went to {hosts:?}");
         assert_eq!(hosts.len(), servers.len() + 1);
 
+        // The balancer must drop the server before that refuses requests.
+        server.services().deregister("greeter").await?;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         server.leave().await?;
     }
     Ok(())

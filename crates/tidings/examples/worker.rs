@@ -1,6 +1,7 @@
 //! One of three workers that share sixteen shards, as `worker 1`, `worker 2` or `worker 3`.
 
 use std::error::Error;
+use std::time::Duration;
 use std::{env, io};
 
 use tidings::{Config, Node, Owners};
@@ -24,6 +25,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
         () = work(&node) => return Err("the node has stopped".into()),
         signal = stop_signal() => signal?,
     }
+
+    // `leave` refuses new requests, so the others must first learn to send them elsewhere.
+    node.member_keys().delete("ready").await?;
+    tokio::time::sleep(Duration::from_secs(1)).await;
 
     node.leave().await?;
     node.stop().await;
@@ -65,7 +70,7 @@ async fn stop_signal() -> io::Result<()> {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_shards_of_a_crashed_worker_move() {
-    use tokio::time::{Duration, sleep};
+    use tokio::time::sleep;
 
     let network = tidings::testing::Network::seeded(1);
     let start = async |name| network.node(name).start().await.unwrap();

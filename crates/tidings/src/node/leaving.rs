@@ -31,8 +31,27 @@ impl Node {
     ///
     /// The node refuses new questions, and gives the program up to 5 s to answer the others. It
     /// releases its leases, and then takes up to 3 s to deliver [its own keys](crate::member_keys).
-    /// If no member confirms them, it leaves all the same, and fails with
-    /// [`Error::KeysNotDelivered`]. For entries and events, that is [`CommandError::NotHandedOver`].
+    /// Only then do the peers learn that it leaves. So first withdraw whatever makes them choose
+    /// this member, and keep serving while that spreads:
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = tidings::testing::Network::seeded(1).node("a").start().await?;
+    /// node.member_keys().delete("ready").await?;
+    /// node.services().deregister("web").await?;
+    /// tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    ///
+    /// node.leave().await?;
+    /// node.stop().await;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::KeysNotDelivered`] if no member confirms the node's own keys, and with
+    /// [`CommandError::NotHandedOver`] if none receives all its entries and events. The node has
+    /// left all the same. Fails with [`Error::Stopped`] if the node has ended.
     pub async fn leave(&self) -> Result<(), Error> {
         self.handle.hosted(self.depart()).await
     }
@@ -163,6 +182,14 @@ impl Node {
 
     /// Does [`Node::force_leave`] for all failed members, and returns their names. The live members
     /// are then a majority, so make sure first that the others are not merely cut off.
+    ///
+    /// This is the way out when most members are gone for good, or have returned without their data
+    /// directories, so that no node may [hold anything](Node::take_over). Call it on one node only.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`CommandError::NotSynced`] while the node takes a new identity, and with
+    /// [`Error::Stopped`] if it has ended.
     pub async fn force_leave_failed(&self, prune: bool) -> Result<Vec<String>, Error> {
         let (reply, answer) = oneshot::channel();
         self.handle.send_request(DriverRequest::StopCountingAbsent(reply)).await?;

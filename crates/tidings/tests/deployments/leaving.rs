@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tidings::questions::AskError;
 use tidings::testing::Network;
-use tidings::{Error, Node, Status};
+use tidings::{Error, Node, Service, Status};
 use tidings_sweep::{seeds, sized};
 use tokio::time::{Instant, sleep};
 
@@ -127,17 +127,21 @@ async fn the_keys_of_a_failed_member_are_departed_until_it_returns_or_ten_minute
     assert_eq!(last_position(&nodes[0], "n2"), None);
 }
 
-/// Asks 300 times, of a program that needs `work` for each long answer and leaves halfway.
-async fn assert_no_question_breaks(a: &Node, b: &Node, work: Duration) {
-    let mut questions = b.questions().unwrap();
+fn answer_after(node: &Node, work: Duration, bytes: usize) {
+    let mut questions = node.questions().unwrap();
     tokio::spawn(async move {
         while let Some(question) = questions.recv().await {
             tokio::spawn(async move {
                 sleep(work).await;
-                question.answer(vec![7; 300_000]);
+                question.answer(vec![7; bytes]);
             });
         }
     });
+}
+
+/// Asks 300 times, of a program that needs `work` for each long answer and leaves halfway.
+async fn assert_no_question_breaks(a: &Node, b: &Node, work: Duration) {
+    answer_after(b, work, 300_000);
     a.ask_member(b.id(), "", LIMIT).await.unwrap();
 
     let asking = join_all((0..300).map(async |number| {
@@ -162,6 +166,41 @@ async fn assert_no_question_breaks(a: &Node, b: &Node, work: Duration) {
 async fn a_leave_completes_the_accepted_questions_and_refuses_new_ones() {
     let nodes = cluster(&Network::seeded(1), 2).await;
     assert_no_question_breaks(&nodes[0], &nodes[1], 2 * SECOND).await;
+}
+
+/// The member leaves as the rustdoc of `leave` shows it.
+#[tokio::test(start_paused = true)]
+async fn a_member_that_withdraws_before_it_leaves_refuses_no_question() {
+    let nodes = cluster(&Network::seeded(1), 2).await;
+    let [peer, member] = &nodes[..] else { unreachable!("the cluster has two members") };
+    answer_after(member, 2 * SECOND, 1);
+    member.member_keys().set("ready", "yes").await.unwrap();
+    member.services().register(Service::new("web", 80)).await.unwrap();
+    sleep(SECOND).await;
+
+    let asking = join_all((0..300).map(async |number| {
+        sleep(SECOND * number / 100).await;
+        let is_ready = peer.member_keys().snapshot().get(member.name(), "ready").is_some();
+        let is_offered = !peer.discover("web").healthy().instances().is_empty();
+        if !is_ready && !is_offered {
+            return None;
+        }
+        Some(peer.ask_member(member.id(), "", LIMIT).await)
+    }));
+    let leaving = async {
+        sleep(SECOND).await;
+        member.member_keys().delete("ready").await.unwrap();
+        member.services().deregister("web").await.unwrap();
+        sleep(SECOND).await;
+
+        member.leave().await.unwrap();
+        member.stop().await;
+    };
+    let (answers, ()) = tokio::join!(biased; asking, leaving);
+
+    let answers = Vec::from_iter(answers.into_iter().flatten());
+    let refused = answers.iter().filter(|answer| answer.is_err()).count();
+    assert!(answers.len() > 100 && refused == 0, "{refused} of {}", answers.len());
 }
 
 #[tokio::test(start_paused = true)]
