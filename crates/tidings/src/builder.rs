@@ -202,6 +202,9 @@ impl Builder {
 
     /// Keeps the identity and the state in this directory. Without it, nothing is written to disk.
     /// This needs the feature `disk`, except on a test network.
+    ///
+    /// A node that crashes without one returns as a new member, and its old vote counts as missing.
+    /// So give one to each node that needs [a majority](crate::owners#one-owner-for-each-shard).
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Builder {
         self.data_dir = Some(dir.into());
         self

@@ -28,6 +28,7 @@
 //! | data that any instance may change | keys: [`Node::keyspace`], [`Keyspace::watch`] |
 //! | a shared key that disappears with its holder | [`Keyspace::lease`] |
 //! | the work on many keys or shards | [`Owners`] |
+//! | shards that must never have two owners | [the example `handover`](owners#one-owner-for-each-shard) |
 //! | a setting of the whole cluster | [`Node::flags`] |
 //! | a number over all instances, such as a sum or a quantile | [`Node::aggregate`] |
 //! | something that happened | events: [`Node::emit`], [`Node::watch_events`] |

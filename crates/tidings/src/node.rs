@@ -136,6 +136,10 @@ impl Node {
 
     /// Sets one tag of this node. Names with a leading dot are reserved. A node has at most 64
     /// tags; together with its name, they have to fit into about 700 bytes.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Node::set_tags`] does.
     pub async fn set_tag(
         &self,
         name: impl Into<String>,
@@ -150,6 +154,12 @@ impl Node {
     }
 
     /// Sets and removes several tags. Other members see them change together.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Refused`] if a name is invalid, the tags would exceed
+    /// [their limits](Node::set_tag), or the node has left. No tag has changed then. Fails with
+    /// [`Error::Stopped`] if the node has ended.
     pub async fn set_tags(
         &self,
         set: Vec<(String, String)>,
@@ -200,6 +210,9 @@ impl Node {
     /// Whether this node may hold such things, and under `keep-majority` the members whose things
     /// are free. Each lost member has its own wait, so use this where [`Node::may_own`] would wait
     /// for one loss after the other. [`Node::watch`] reports each change.
+    ///
+    /// This covers partitions and crashes. To move a shard between live members as well, use
+    /// [the example `handover`](crate::owners#one-owner-for-each-shard).
     pub async fn take_over(&self) -> Result<TakeOver, Stopped> {
         self.query(|view, _| view.take_over().clone()).await
     }
@@ -233,8 +246,12 @@ impl Node {
         self.handle.joined_within(limit).await
     }
 
-    /// Syncs the member list with these addresses. Returns how many answered, or an error after
-    /// four seconds.
+    /// Syncs the member list with these addresses. Returns how many answered.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`CommandError::JoinFailed`] if none has accepted this node within four seconds, and
+    /// with [`Error::Stopped`] if the node has ended.
     pub async fn join(&self, addrs: impl IntoIterator<Item = SocketAddr>) -> Result<usize, Error> {
         let addrs = addrs.into_iter().collect();
         match self.handle.command(Command::Join { addrs, retry: false }).await? {

@@ -13,12 +13,6 @@
 //! let owners = Owners::among(node.members().healthy()).copies(2).zones("zone");
 //! let shard = owners.of("shard-17");
 //! assert_ne!(shard[0].tag("zone"), shard[1].tag("zone"));
-//!
-//! // For a job that must not run on both sides of a partition; see below.
-//! let split = node.take_over().await?;
-//! let members = node.members();
-//! let holders = members.iter().filter(|member| split.free.iter().all(|free| free.id != member.id));
-//! let is_mine = split.may_hold && Owners::among(holders).of("job")[0].name == node.name();
 //! # Ok(()) }
 //! ```
 //!
@@ -32,13 +26,60 @@
 //! leave or a tag spreads, while only some suspect a member, and for as long as a partition lasts.
 //! Among the [healthy](crate::Members::healthy) members, each side of a partition owns every key.
 //!
-//! To prevent that, give all nodes [`KeepMajority`](crate::config::SplitPolicy::KeepMajority), and
-//! decide as the example does for its job, again after each change. A lost member then keeps its keys
-//! until it has certainly let go, so they have no working owner for some seconds.
+//! That suits caches, and work that may run twice.
 //!
-//! A key can still have two owners while it moves between live members, as after a join, a new
-//! weight or a change of readiness. A paused program can also act on an old answer. Where that
-//! would do harm, let the owner take a lock of the module `strong`, which has a fencing token.
+//! # One owner for each shard
+//!
+//! If a shard must not have two owners, copy the example `handover`. It comes with this crate, in
+//! the folder `examples/handover`. Its old owner releases a shard before the new one serves it, and
+//! only the majority of a partition serves at all. Take its files `rules.rs` and `worker.rs`, add the
+//! crate `futures-util`, implement the trait `Shards`, and start each worker like this:
+//!
+//! ```text
+//! let node = worker::configure(Node::builder(name), Config::lan())
+//!     .own_thread()
+//!     .bind("0.0.0.0:7946")
+//!     .keyring("tidings.key")
+//!     .data_dir("/var/lib/my-service/tidings")
+//!     .join(seeds)
+//!     .start()
+//!     .await?;
+//! node.joined().await?;
+//!
+//! worker::hold_shards(&node, &my_shards, shutdown_signal).await?;
+//! node.leave().await?;
+//! node.stop().await;
+//! ```
+//!
+//! - **Run at least three workers, each with a data directory.** If one can return with its
+//!   directory at a new address, set [`unique_data_dir`](crate::Config::unique_data_dir).
+//! - **If most workers are lost, or lose their directories, none serves.** They log a warning after
+//!   a minute, and [`Node::force_leave_failed`](crate::Node::force_leave_failed) recovers.
+//! - **Restart a crashed worker only after 20 s,** or later if there are more than ten. One that
+//!   keeps crashing and returning sooner can leave its shards without an owner for good.
+//! - **Give all workers the same list of at least three seeds.** Behind a single DNS name, several
+//!   clusters can begin, and each has owners until they merge.
+//! - **A paused program can act on an old answer.** Where that would do harm, let the owner also
+//!   take a lock of the module `strong`, which has a fencing token.
+//!
+//! # A rule for partitions only
+//!
+//! The example builds on [`KeepMajority`](crate::config::SplitPolicy::KeepMajority) and
+//! [`Node::take_over`](crate::Node::take_over). With that policy on all nodes, the rule below keeps a
+//! job from running on both sides of a partition, if you decide again after each change. **It still
+//! gives two owners in a deployment,** and whenever else the job moves between live members.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let node = tidings::testing::Network::seeded(1).node("a").start().await?;
+//! # use tidings::Owners;
+//! let split = node.take_over().await?;
+//! let members = node.members();
+//! let holders = members.iter().filter(|member| split.free.iter().all(|free| free.id != member.id));
+//! let is_mine = split.may_hold && Owners::among(holders).of("job")[0].name == node.name();
+//! # Ok(()) }
+//! ```
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;

@@ -33,6 +33,13 @@ impl Builder {
     ///
     /// Outside tokio, and with [`Builder::own_thread`], the node gets a thread of its own. Otherwise
     /// it runs on the current runtime, which needs time and I/O enabled.
+    ///
+    /// # Errors
+    ///
+    /// The usual causes are an address that is in use ([`StartError::Bind`]), one that other hosts can
+    /// reach while the node has no keys ([`StartError::Exposed`]), and a data directory that is locked
+    /// or damaged ([`StartError::DataDir`]). [`StartError::misuse`] tells wrong settings from a fault of
+    /// the environment. A seed that does not answer or resolve is no error: the node keeps trying.
     pub async fn start(self) -> Result<Node, StartError> {
         let span = node_span(&self.name);
         let hold = self.choose_runtime(&span)?;

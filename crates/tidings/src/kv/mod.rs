@@ -162,6 +162,10 @@ impl Keyspace {
     }
 
     /// Sets a key. Await the result, with or without [`Set::ttl`].
+    ///
+    /// # Errors
+    ///
+    /// The result fails as [`Keyspace::write`] does.
     pub fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Set {
         self.set_encoded(key.as_ref(), Ok(value.as_ref().to_vec()))
     }
@@ -171,6 +175,10 @@ impl Keyspace {
     }
 
     /// Deletes a key. This succeeds even if the key does not exist.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Keyspace::write`] does.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<Token, Error> {
         if self.hook().is_some() {
             return self.update(key, Kind::Register, Operation::Clear).await;
@@ -179,6 +187,21 @@ impl Keyspace {
     }
 
     /// Writes several keys as one atomic group; `None` deletes.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Stopped`] if the node has ended. [`Error::Refused`] has the other causes, of
+    /// which these are the usual ones:
+    ///
+    /// | cause | what to do |
+    /// |---|---|
+    /// | [`CommandError::NotSynced`], [`CommandError::NoSeed`] | Wait for [`Node::joined`]. |
+    /// | [`CommandError::Overloaded`], [`CommandError::Busy`] | Try again later; see [`Keyspace::patient`]. |
+    /// | [`CommandError::KeyLength`], [`CommandError::ValueLength`], [`CommandError::Full`] | Stay within the limit that it names. |
+    /// | [`CommandError::DiskFailed`] | Repair the disk. Nothing was written. |
+    /// | [`CommandError::OutcomeUnknown`] | Repair the disk. The write may still take effect. |
+    ///
+    /// A network partition is no error. To learn that others have the write, use [`Token::receipt`].
     pub async fn write(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<Token, Error> {
         // The core takes this command for the records of logs, rings, access control and sites.
         if matches!(&*self.name, LOGS | RINGS | ACL | SITE) {
@@ -238,6 +261,12 @@ impl Keyspace {
     }
 
     /// The value as this node knows it now, or `None` if the key does not exist.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Refused`] if the node has not joined and does not know the keyspace, or if
+    /// the key is strong. Fails with [`Error::Merge`] if the program's merge function does, and with
+    /// [`Error::Stopped`] if the node has ended. A node that is cut off returns the last value it knows.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
         let Some(entry) = self.entry(key).await? else { return Ok(None) };
         self.value_of(&entry)
@@ -273,6 +302,10 @@ impl Keyspace {
     }
 
     /// All live entries whose key starts with `prefix`, sorted by key.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Refused`] or [`Error::Stopped`], as [`Keyspace::get`] does.
     pub async fn list(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<EntryView>, Error> {
         let prefix = prefix.as_ref().to_vec();
         self.read_at(prefix, |view, name, prefix| Ok(view.entries(name, prefix).collect())).await

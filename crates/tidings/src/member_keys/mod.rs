@@ -38,6 +38,9 @@
 //! within that run. It may skip the values in between. There is no order between these keys and tags,
 //! events or shared keys.
 //!
+//! These keys and [`Owners`](crate::Owners) alone give a shard two owners for a moment in each
+//! deployment. If that would do harm, [hand it over](crate::owners#one-owner-for-each-shard).
+//!
 //! Once [`Node::joined`](crate::Node::joined) returns, a node has the keys that one of its peers had.
 //! If its seed runs release 0.5, which sees no such keys, they may follow a few seconds later.
 
@@ -78,17 +81,31 @@ impl MemberKeys {
     }
 
     /// Sets a key of this node. If it has that value already, nothing is sent.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`MemberKeys::write`] does.
     pub async fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
         self.write([(key, Some(value))]).await
     }
 
     /// Deletes a key of this node. This succeeds even if the key does not exist.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`MemberKeys::write`] does.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<(), Error> {
         self.write([(key, None::<&[u8]>)]).await
     }
 
     /// Writes any number of keys, which readers see together; `None` deletes. If one of them exceeds a
     /// limit, none is written. Only those that change are sent.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Refused`] if a key, a value or all keys together would exceed
+    /// [their limit](MemberKeys), or once [`Node::leave`](crate::Node::leave) has begun to deliver the
+    /// keys. Fails with [`Error::Stopped`] if the node has ended. A network partition is no error.
     pub async fn write(
         &self,
         writes: impl IntoIterator<Item = (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>)>,

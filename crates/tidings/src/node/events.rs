@@ -32,6 +32,11 @@ impl Node {
     /// [`Alarm::EventsMissed`](crate::watch::Alarm::EventsMissed), which its watchers see.
     ///
     /// Events are only in memory. [`Node::leave`] hands them over, and [`Node::stop`] does not.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Refused`] if the name or the payload is too long or the node has left, and
+    /// with [`Error::Stopped`] if it has ended. Success does not mean that a member has the event yet.
     pub async fn emit(
         &self,
         name: impl Into<String>,

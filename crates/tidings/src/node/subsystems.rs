@@ -106,6 +106,12 @@ impl Node {
     /// can also ask itself.
     ///
     /// With a member before release 0.6, 16 questions are open at a time, each for at most 10 s.
+    ///
+    /// # Errors
+    ///
+    /// [`AskError`] names the cause: for example, the limit has passed, the member cannot be reached,
+    /// or it is leaving. Before you repeat a question whose work must not be done twice, check
+    /// [`AskError::may_have_arrived`].
     pub async fn ask_member(
         &self,
         member: NodeId,
@@ -116,7 +122,7 @@ impl Node {
     }
 
     /// As [`Node::ask_member`], but waits at most for 10 s, whatever `limit` is. A running node
-    /// reports every cause as [`Error::NoAnswer`].
+    /// reports every cause as [`Error::NoAnswer`], so prefer that method.
     pub async fn ask(
         &self,
         member: NodeId,
@@ -130,7 +136,7 @@ impl Node {
     /// The questions that other nodes ask this program. `None` while an earlier receiver exists.
     /// Questions wait until the program reads them. If it drops the receiver, as a panic does, they
     /// fail at once, until it calls this again.
-    /// The channel is that of tokio, but works on any executor.
+    /// The channel is that of tokio, but works on any executor. It holds [up to 16](crate::questions).
     pub fn questions(&self) -> Option<mpsc::Receiver<Question>> {
         questions::take(&self.handle)
     }

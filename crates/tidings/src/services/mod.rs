@@ -103,11 +103,16 @@ impl Services {
     }
 
     /// Offers a service, or replaces the one with the same id. Checks that the old one had too keep
-    /// their result. Completes when the entry is safe on this node. After an error, the node keeps
-    /// trying, unless the service itself is invalid.
+    /// their result. Completes when the entry is safe on this node.
     ///
     /// After a restart with a data directory, the services of the previous run are critical until
     /// they are registered again or deregistered. No check keeps a result from that run.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Service`] if the service is invalid, or the node's certificate does not
+    /// list it. Fails with [`Error::Refused`] if the entry cannot be written now, as with a failed
+    /// disk; the node then keeps trying. Fails with [`Error::Stopped`] if the node has ended.
     pub async fn register(&self, mut service: Service) -> Result<(), Error> {
         let old = self.offers().borrow().get(&service.id);
         if let Some(old) = old.filter(|old| !restored::is_marked(old)) {
@@ -162,6 +167,11 @@ impl Services {
     }
 
     /// Withdraws a service. Returns false if this node does not offer it.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Refused`] if the change cannot be written now; the node then keeps trying.
+    /// Fails with [`Error::Stopped`] if the node has ended.
     pub async fn deregister(&self, id: &str) -> Result<bool, Error> {
         let known = self.withdraw(id);
         self.stored().await.map(|()| known)
