@@ -6,7 +6,7 @@ use tidings_proto::Config;
 use tidings_proto::io::{Command, CommandError, CommandId, MemberChange, Reply, Status};
 use tidings_sim::firewall::{FirewallRule, Hosts};
 use tidings_sim::network::Transport;
-use tidings_sim::setup::joined;
+use tidings_sim::setup::{joined, noise};
 use tidings_sim::{World, WorldConfig};
 use tidings_sweep::sized;
 
@@ -161,5 +161,31 @@ fn a_rolling_restart_under_new_identities_reports_no_failure() {
         }
         world.run_for(secs(5));
         assert_eq!(world.seen().counts.of(MemberChange::Failed), 0, "seed {seed}");
+    }
+}
+
+/// Without a data directory, the keys that a byte budget holds back exist nowhere else.
+#[test]
+fn a_byte_budget_does_not_hold_up_the_handover() {
+    for (members, writers) in [(2, 1), (3, 3), (7, 7)] {
+        let config = Config { bytes_per_second: 3_117, ..Config::lan() };
+        let mut world = joined(15, WorldConfig::default(), members, &config);
+        world.run_for(secs(5));
+
+        let mut acknowledged = Vec::new();
+        for number in 0..4_000 {
+            let key = format!("k{number}");
+            let write = world.set(number % writers, &key, noise(number as u64, 203));
+            acknowledged.extend(world.reply_to(write).is_some_and(Result::is_ok).then_some(key));
+            world.run_for(Duration::from_millis(1));
+        }
+
+        // Each successor is deep in debt, and has to hand over again what it has just taken.
+        let last = members - 1;
+        for host in 0..last {
+            assert_eq!(leave(&mut world, host), Ok(Reply::Done), "n{host} of {members}");
+        }
+        let lost = acknowledged.iter().filter(|key| world.get(last, key).is_none()).count();
+        assert_eq!(lost, 0, "of {} keys among {members} members", acknowledged.len());
     }
 }

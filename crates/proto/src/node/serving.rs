@@ -8,7 +8,7 @@ use super::env::Phase;
 use super::env::{BytesFor, Source};
 use super::gossip::admission::RateLimitKey;
 use super::packets::Dropped;
-use super::replica::epoch_checks::{asks_for_state, is_about_state};
+use super::replica::epoch_checks::{asks_for_state, is_about_state, offers_state};
 use super::signed::is_for_signed;
 use super::swim::joiners::{JoinerDisk, Refusal};
 use crate::anti_entropy::digest::MemberDigest;
@@ -75,7 +75,7 @@ impl Node {
         if !joins {
             self.swim().on_sign_of_life(sender);
         }
-        if !self.gossip.budget_allows_answers() && asks_for_state(body) {
+        if !self.gossip.budget_allows_answers() && asks_for_state(body) && !offers_state(body) {
             // An empty response means "ask again later". Silence would look like a firewall.
             self.env.stats.budget_unanswered += 1;
             return self.gossip().send_response(BytesFor::Digest, id, start);

@@ -47,6 +47,10 @@ impl Gossip {
         self.pace.budget.refill(now);
     }
 
+    pub(crate) fn lift_budget(&mut self, now: Time) {
+        self.pace.budget.set(0, now);
+    }
+
     pub(crate) fn is_budget_short(&self) -> bool {
         !self.pace.budget.has_reserve()
     }

@@ -78,6 +78,8 @@ impl Leaving {
 impl LifecycleCx<'_> {
     pub(crate) fn leave(&mut self, command: CommandId) {
         let now = self.env.now.mono;
+        // What the budget holds back may exist nowhere else, and cannot wait any longer.
+        self.gossip.lift_budget(now);
         self.swim().announce(Standing::Leaving);
         self.env.phase = Phase::Leaving;
         self.replica().cancel_emits();

@@ -15,6 +15,12 @@ pub(crate) fn asks_for_state(body: &[u8]) -> bool {
     Frames::new(body).flatten().any(|(kind, _)| is_about_state(kind))
 }
 
+/// Whether the sender shows its version vectors so that this node fetches from it. It may be about to
+/// leave with the last copy.
+pub(crate) fn offers_state(body: &[u8]) -> bool {
+    Frames::new(body).flatten().any(|(kind, body)| kind == kind::VECTOR_REQUEST && !body.is_empty())
+}
+
 /// Requests whose responses contain entries.
 pub(crate) fn is_about_state(frame: u8) -> bool {
     use kind::{COMPARE, DELTA_REQUEST, EXCHANGE, FILTER, RANGES_REQUEST, TREE, VECTOR_REQUEST};
