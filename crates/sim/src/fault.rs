@@ -9,7 +9,8 @@ use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::policy::PLANNED_TAG;
 use tidings_proto::base::time::Now;
 use tidings_proto::io::Input;
-use tidings_proto::state::disk::recover;
+use tidings_proto::membership::roll::{Register, Roll};
+use tidings_proto::state::disk::{member_change, recover, roll_change};
 use tidings_proto::state::store::Store;
 use tidings_proto::{Config, NodeId, Snapshot, Time};
 
@@ -68,6 +69,22 @@ impl World {
     pub fn destroy(&mut self, host: usize) {
         self.crash(host);
         self.lose_disk(host);
+    }
+
+    /// Puts the members of a converged world and their roll on each disk, as their joins would have.
+    pub fn store_members(&mut self) {
+        let known = self.known.clone().expect("the world started converged");
+        let roll = Roll::first(known.iter().map(|facts| facts.id.short()));
+        let roll = roll_change(&Register { roll, ..Register::default() });
+
+        for host in self.hosts.iter_mut().filter(|it| it.node.is_some() && it.config.durable) {
+            let others = known.iter().filter(|facts| facts.id != host.id);
+            let changes = others.map(|facts| member_change(facts, true)).chain([roll.clone()]);
+
+            let mut pairs = host.disk.snapshot();
+            pairs.extend(changes.map(|(key, value)| (key, value.expect("none is a delete"))));
+            host.disk.roll_back(pairs);
+        }
     }
 
     /// Erases the disk of a host without a process.

@@ -25,6 +25,9 @@ pub struct Traffic {
     pub stream_bytes_sent: u64,
     pub stream_bytes_received: u64,
     pub requests_sent: u64,
+    /// The requests that it has answered, and the bytes of those responses.
+    pub requests_served: u64,
+    pub bytes_served: u64,
     /// The bytes sent to hosts in other places.
     pub bytes_far: u64,
     pub datagrams_far: u64,
@@ -41,6 +44,8 @@ impl Sub for Traffic {
             stream_bytes_sent: self.stream_bytes_sent - earlier.stream_bytes_sent,
             stream_bytes_received: self.stream_bytes_received - earlier.stream_bytes_received,
             requests_sent: self.requests_sent - earlier.requests_sent,
+            requests_served: self.requests_served - earlier.requests_served,
+            bytes_served: self.bytes_served - earlier.bytes_served,
             bytes_far: self.bytes_far - earlier.bytes_far,
             datagrams_far: self.datagrams_far - earlier.datagrams_far,
         }

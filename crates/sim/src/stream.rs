@@ -204,7 +204,11 @@ impl World {
     }
 
     pub(crate) fn send_response(&mut self, by: usize, call: u64, bytes: Arc<[u8]>) {
-        self.hosts[by].traffic.stream_bytes_sent += bytes.len() as u64;
+        let traffic = &mut self.hosts[by].traffic;
+        traffic.stream_bytes_sent += bytes.len() as u64;
+        traffic.requests_served += 1;
+        traffic.bytes_served += bytes.len() as u64;
+
         let Some(open) = self.calls.open.get(&call) else { return };
         assert_eq!(open.served_by.map(|s| s.0), Some(by), "only the requested node responds");
         let to = open.from;

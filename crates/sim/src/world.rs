@@ -102,7 +102,7 @@ pub struct World {
     pub(crate) calls: Calls,
     facts: FactStore,
     /// The facts of all nodes at the start of a converged world.
-    known: Option<Arc<[Arc<Facts>]>>,
+    pub(crate) known: Option<Arc<[Arc<Facts>]>>,
     pub(crate) trace: Trace,
     pub(crate) recording: Option<Recording>,
     pub(crate) seen: Observed,
@@ -915,7 +915,7 @@ impl World {
 
     /// Another address that leads to this host, like that of a service or of a second network
     /// interface.
-    pub(crate) fn second_addr(&self, host: usize) -> SocketAddr {
+    pub fn second_addr(&self, host: usize) -> SocketAddr {
         let IpAddr::V4(ip) = self.hosts[host].addr.ip() else {
             unreachable!("a world's addresses are IPv4")
         };

@@ -29,6 +29,7 @@ pub(super) fn sentences(scenario: &Scenario, outcome: &Outcome) -> Vec<String> {
     sentences.extend(deaths(outcome));
     sentences.extend(joins(outcome));
     sentences.extend(traffic(scenario, outcome));
+    sentences.extend(busiest(scenario, outcome));
     sentences.extend(floods(outcome));
     sentences.extend(writes(outcome));
     sentences.extend(reads(outcome));
@@ -268,6 +269,16 @@ fn traffic(scenario: &Scenario, outcome: &Outcome) -> Option<String> {
         text.push_str(&format!(" It received {duplicates:.1} duplicates for each update."));
     }
     Some(text)
+}
+
+fn busiest(scenario: &Scenario, outcome: &Outcome) -> Option<String> {
+    let traffic = &outcome.summary.traffic;
+    let requests = plural(traffic.requests_served_max, "request");
+    let bytes = brief(traffic.bytes_served_max as f64);
+
+    let is_expected =
+        expects(scenario, "requests_served_max") || expects(scenario, "bytes_served_max");
+    is_expected.then(|| format!("No node served more than {requests}, or more than {bytes} bytes."))
 }
 
 fn floods(outcome: &Outcome) -> Option<String> {

@@ -194,6 +194,13 @@ fn traffic(s: &Summary) -> Vec<(&'static str, String)> {
     let duplicates = format!("{} B of updates were known to their receivers", t.duplicate_bytes);
 
     let mut rows = vec![("traffic", per), ("duplicates", duplicates)];
+    if t.requests_served_max > 0 {
+        let requests = story::plural(t.requests_served_max, "request");
+        rows.push((
+            "served",
+            format!("at most {requests} and {} B by one node", t.bytes_served_max),
+        ));
+    }
     if t.bytes_between_regions > 0 {
         rows.push((
             "regions",

@@ -35,6 +35,7 @@ pub const EXAMPLES: &[BuiltIn] = built_in! {
     "phi-accrual": "gossiped heartbeats and the phi accrual detector find a silent host",
     "flapping": "three nodes keep crashing and restarting",
     "rolling-restart": "nodes with disks restart in turn, and no write is lost",
+    "power-cut": "200 nodes with disks start at once, and none of them is overloaded",
     "lossy-wifi": "updates spread despite packet loss, duplicates and reordering",
     "three-regions": "updates spread over three continents, one of which is cut off for a while",
     "mixed-versions": "two versions of the protocol form one cluster",

@@ -33,7 +33,7 @@ pub struct ExpectationResult {
 }
 
 pub(super) const LOOKUPS: &str = "out_of_lookups_within";
-pub(super) const KEYS: [&str; 21] = [
+pub(super) const KEYS: [&str; 23] = [
     "equal_within",
     "detected_by_one_within",
     "detected_by_all_within",
@@ -51,6 +51,8 @@ pub(super) const KEYS: [&str; 21] = [
     "members_at_end",
     "bytes_per_node_second",
     "inbound_max_over_mean",
+    "requests_served_max",
+    "bytes_served_max",
     "bytes_per_change_and_node",
     "bytes_per_change_between_regions",
     "services_outdated",
@@ -120,6 +122,8 @@ impl Expectation {
             "violations" => (Some(s.violations.len() as f64), ""),
             "bytes_per_node_second" => (Some(s.traffic.bytes_per_node_second), ""),
             "inbound_max_over_mean" => (s.traffic.inbound_max_over_mean, "nothing was received"),
+            "requests_served_max" => (Some(s.traffic.requests_served_max as f64), ""),
+            "bytes_served_max" => (Some(s.traffic.bytes_served_max as f64), ""),
             "bytes_per_change_and_node" => {
                 (services.and_then(|found| found.bytes_per_change_and_node), NO_CHANGE)
             }

@@ -303,6 +303,9 @@ pub struct Traffic {
     pub bytes_between_regions: u64,
     /// Requests over streams.
     pub requests: u64,
+    /// The most requests that one node has answered, and the most bytes of one node's responses.
+    pub requests_served_max: u64,
+    pub bytes_served_max: u64,
     pub datagrams_per_node_second: f64,
     pub bytes_per_node_second: f64,
     /// Bytes per node and second, by cause.

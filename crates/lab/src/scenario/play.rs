@@ -205,7 +205,10 @@ impl<'a> Runner<'a> {
         let now: Vec<usize> =
             (0..self.world.len()).filter(|&h| !scenario.node_specs.members[h].later).collect();
         match scenario.start {
-            Start::Converged => self.world.start_converged(&now),
+            Start::Converged => {
+                self.world.start_converged(&now);
+                self.world.store_members();
+            }
             Start::Join { every } => {
                 for (n, host) in now.into_iter().enumerate() {
                     self.at(Time::ZERO + every * n as u32, Step::Start(host));

@@ -192,11 +192,14 @@ impl Sampler {
         let mean = tidings_sim::statistics::mean(&inbound);
         let most = inbound.into_iter().fold(0.0, f64::max);
         let burst = self.bursts as f64 / self.polls.max(1) as f64;
+        let of_hosts = || (0..world.len()).map(|host| world.traffic(host));
         Traffic {
             datagrams,
             bytes,
             bytes_between_regions: between_regions,
-            requests: (0..world.len()).map(|host| world.traffic(host).requests_sent).sum(),
+            requests: of_hosts().map(|host| host.requests_sent).sum(),
+            requests_served_max: of_hosts().map(|host| host.requests_served).max().unwrap_or(0),
+            bytes_served_max: of_hosts().map(|host| host.bytes_served).max().unwrap_or(0),
             datagrams_per_node_second: per(datagrams),
             bytes_per_node_second: per(bytes),
             by_cause,

@@ -53,6 +53,7 @@ const CONTROLS: &[(&str, Control)] = &[
     ("one-way-cut", WithoutRemedy("partitioned_declared_failed")),
     ("peer-selection", WithoutRemedy("inbound_max_over_mean")),
     ("phi-accrual", WithoutMechanism(&[(&["settings.phi_threshold = 100"], DETECTED)])),
+    ("power-cut", CreditsNothing),
     ("quickstart", WithoutMechanism(&[(&["settings.stream_probe = false"], DETECTED)])),
     ("rate-limits", WithoutRemedy(BYTES)),
     ("rolling-restart", CreditsNothing),
