@@ -7,7 +7,7 @@ use crate::base::id::NodeId;
 use crate::base::time::{Now, Time};
 use crate::io::{Alarm, CommandError};
 use crate::membership::facts::FactStore;
-use crate::node::swim::tags::is_status_tag;
+use crate::node::env::status_tags::is_status_tag;
 use crate::node::{Identity, Inheritance, Node};
 use crate::state::disk::DiskPair;
 

@@ -3,9 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Env;
+use super::status_tags::is_status_tag;
+use crate::base::hash::content_address;
+use crate::base::id::NodeId;
 use crate::io::{Output, Persist};
+use crate::membership::facts::Facts;
 use crate::state::disk::{self, Reserved};
 use crate::state::unsaved::Unsaved;
+use crate::wire::codec::{put_addr, put_bytes, put_id};
 
 /// Numbers are reserved on disk in blocks of this size, so that a refutation or an event need not
 /// wait for the disk.
@@ -27,6 +32,8 @@ pub(crate) struct Journal {
     pub reservations: VecDeque<(u64, Reserved)>,
     /// Changes of member records and of signed state for the next transaction.
     pub member_changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// For each member on disk, the hash of what a later start needs of its record.
+    stored_members: BTreeMap<NodeId, u64>,
     pub unsaved: Unsaved,
     /// Whether the disk is marked as one that older releases must not open.
     pub is_extended: bool,
@@ -37,6 +44,7 @@ pub(crate) struct Journal {
 impl Journal {
     pub(super) fn new(recovered: &disk::Recovered) -> Journal {
         let reserved = recovered.reserved.unwrap_or_default();
+        let members = recovered.members.iter();
         Journal {
             persist_seq: 0,
             durable_upto: 0,
@@ -44,10 +52,25 @@ impl Journal {
             asked: reserved,
             reservations: VecDeque::new(),
             member_changes: BTreeMap::new(),
+            stored_members: members.map(|facts| (facts.id, lasting_hash(facts))).collect(),
             unsaved: Unsaved::default(),
             is_extended: recovered.is_extended,
             unreadable: recovered.unreadable,
         }
+    }
+
+    /// Stores a member, unless the disk has it from another run. Otherwise each restart would make
+    /// all other members flush.
+    pub(crate) fn store_member(&mut self, facts: &Facts) {
+        let hash = lasting_hash(facts);
+        if self.stored_members.insert(facts.id, hash) != Some(hash) {
+            self.member_changes.extend([disk::member_change(facts, true)]);
+        }
+    }
+
+    pub(crate) fn delete_member(&mut self, id: NodeId) {
+        self.stored_members.remove(&id);
+        self.member_changes.extend([disk::member_removed(id)]);
     }
 }
 
@@ -89,6 +112,24 @@ impl Env {
         let seq = self.persist(vec![disk::reserved_change(wanted)]);
         self.journal.reservations.push_back((seq, wanted));
     }
+}
+
+/// Covers all facts but the run, its signature and the status tags.
+fn lasting_hash(facts: &Facts) -> u64 {
+    let mut bytes = vec![facts.protocol];
+    put_bytes(&mut bytes, facts.name.as_bytes());
+    put_addr(&mut bytes, facts.addr);
+    put_id(&mut bytes, facts.replaces.unwrap_or_default());
+
+    let proof = facts.proof.as_ref();
+    put_bytes(&mut bytes, proof.map_or(&[], |proof| proof.certificate.bytes()));
+    bytes.extend(proof.map(|proof| u8::from(proof.requires)));
+
+    for (name, value) in facts.tags.iter().filter(|(name, _)| !is_status_tag(name)) {
+        put_bytes(&mut bytes, name.as_bytes());
+        put_bytes(&mut bytes, value.as_bytes());
+    }
+    content_address(&bytes) as u64
 }
 
 /// Returns the new end of the reserved block: extended once less than a quarter of a block is left.

@@ -6,6 +6,7 @@ pub(crate) mod journal;
 pub(crate) mod requests;
 mod slow_responses;
 mod source;
+pub(crate) mod status_tags;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

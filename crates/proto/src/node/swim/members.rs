@@ -36,7 +36,6 @@ use crate::node::swim::flapping::{Flap, is_planned_start, is_restart};
 use crate::node::swim::verdicts::INCARNATION_JUMP;
 use crate::node::swim::vetting::signed_facts;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
-use crate::state::disk;
 use crate::trust::Trust;
 use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{Frames, kind};
@@ -679,9 +678,13 @@ impl SwimCx<'_> {
 
     /// Stores a member on disk, to rejoin it after a restart, or deletes it there.
     pub(super) fn persist_member(&mut self, slot: Slot, known: bool) {
-        if self.env.config.durable && slot != ME {
-            let change = disk::member_change(self.swim.table.facts(slot), known);
-            self.env.journal.member_changes.insert(change.0, change.1);
+        if !self.env.config.durable || slot == ME {
+            return;
+        }
+
+        match known {
+            true => self.env.journal.store_member(self.swim.table.facts(slot)),
+            false => self.env.journal.delete_member(self.swim.table.id(slot)),
         }
     }
 

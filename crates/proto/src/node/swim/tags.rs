@@ -9,23 +9,17 @@ use super::members::{check_tags, own_facts};
 use super::vetting::signed_facts;
 use super::{Swim, SwimCx};
 use crate::base::id::NodeId;
-use crate::base::policy::{
-    CORRECTIONS_TAG, PLANNED_TAG, PROBLEMS_TAG, RELEASE_TAG, RETIRES_TAG, SETTINGS_TAG, is_reserved,
-};
-use crate::detection::loss::LOSSY_TAG;
+use crate::base::policy::{CORRECTIONS_TAG, is_reserved};
 use crate::dissemination::queue::Topic;
 use crate::io::{CommandError, MemberChange};
 use crate::limits::TAGS_MAX;
 use crate::membership::facts::{Facts, RecordRoom};
 use crate::membership::record::{SPARE_INCARNATIONS, Standing};
 use crate::membership::table::{ME, Slot};
+use crate::node::env::status_tags::{STATUS_TAGS, is_status_tag};
 use crate::node::env::{Env, Phase};
 
 type TagValues = BTreeMap<Box<str>, Box<str>>;
-
-/// In the order in which they get room.
-const STATUS_TAGS: [&str; 7] =
-    [CORRECTIONS_TAG, RETIRES_TAG, LOSSY_TAG, PROBLEMS_TAG, SETTINGS_TAG, RELEASE_TAG, PLANNED_TAG];
 
 /// The shortest value of [`CORRECTIONS_TAG`].
 const ALL_SERVICES_CRITICAL: &str = "0c";
@@ -36,10 +30,6 @@ pub(super) struct OwnTags {
     pub status: TagValues,
     /// The other reserved tags whose last change did not fit.
     refused: BTreeSet<String>,
-}
-
-pub(crate) fn is_status_tag(name: &str) -> bool {
-    STATUS_TAGS.contains(&name)
 }
 
 /// Takes the status tags out of those with which a node starts.
