@@ -141,6 +141,9 @@ fn with_state(seed: u64, config: &Config) -> World {
 }
 
 const KEYS: usize = 500;
+/// A request that has begun just before a cut heals takes ten seconds to time out, and the next round
+/// comes within two.
+const SILENT_SEED_RETRY: Duration = Duration::from_millis(12_100);
 
 /// Whether a node reports ready while it lacks data of its cluster.
 fn is_early(world: &World, hosts: &[usize]) -> bool {
@@ -284,11 +287,11 @@ fn a_node_that_starts_cut_off_has_the_state_when_it_is_ready() {
     world.run_for(secs(25));
     assert!(!world.view(0).synced(), "ready without the state");
     world.net.heal();
-    let took = world.run_while(secs(10), ms(1), |w| {
+    let took = world.run_while(SILENT_SEED_RETRY, ms(1), |w| {
         assert!(!is_early(w, &[0]), "ready without the state");
         !w.view(0).synced()
     });
-    assert!(took.is_some_and(|took| took <= secs(5)), "{took:?}");
+    assert!(took.is_some(), "it has not found its cluster");
 }
 
 /// A machine that is switched off does not answer at all.
@@ -349,7 +352,7 @@ fn a_new_node_that_reaches_no_seed_waits_and_says_so() {
         assert!(expected, "silent {silent}: {refused:?}");
         world.net.heal();
         world.start(0);
-        world.run_for(secs(5));
+        world.run_for(if silent { SILENT_SEED_RETRY } else { secs(5) });
         assert!(world.all_see_alive(2) && world.up().all(|host| world.view(host).synced()));
     }
 }

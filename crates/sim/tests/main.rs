@@ -49,6 +49,7 @@ mod overload;
 mod oversized;
 mod pairing;
 mod picture;
+mod power_cut;
 mod reach;
 mod receipts;
 mod reconcile;

@@ -95,8 +95,6 @@ pub(crate) enum Reason {
     /// A sync goes on to compare or to download.
     Repair,
     Download(SyncPurpose),
-    /// The node is looking for its cluster.
-    Search,
     /// It has missed a garbage collection.
     Resync,
     /// A client session, or this peer as it leaves, waits for writes of the peer.
@@ -209,7 +207,7 @@ pub(crate) fn may_start(reason: Reason, load: &SyncLoad) -> bool {
 
         // Somebody waits for these, so repairs that fill all slots must not hold them up.
         Reason::Download(SyncPurpose::Joining | SyncPurpose::Reader) => true,
-        Reason::Search | Reason::Resync => !is_downloading,
+        Reason::Resync => !is_downloading,
         Reason::Awaited(peer) => !load.sources.contains(&peer),
 
         // A long download comes from another peer, or crawls through keys that are refused.

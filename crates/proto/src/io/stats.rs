@@ -138,6 +138,7 @@ counters! {
     name_conflicts: "Conflicts between two members with the same name.",
     recontacts: "Attempts to contact failed members.",
     seed_contacts: "Attempts to contact seeds.",
+    bootstraps: "Searches that found no synced member, so that this node began the cluster.",
 
     // Gossip.
     member_updates_sent: "Member records sent by gossip or along the tree.",

@@ -29,7 +29,8 @@ impl Node {
         self.env.slow_responses.note(id, asked.addr, bytes, now);
 
         if let RequestKind::Join { attempt, .. } = asked.ask {
-            self.lifecycle().on_join_progress(attempt, now);
+            let from = asked.addr;
+            self.lifecycle().on_join_progress(attempt, from, now);
         } else if self.gives_way(id, now) {
             self.env.slow_responses.on_given_up(id, now);
             self.env.response_bytes += bytes as u64;

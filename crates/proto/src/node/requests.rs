@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::Node;
 use super::env::Source;
-use super::env::requests::{PendingRequest, PullLane, RequestKind};
+use super::env::requests::{JoinPage, PendingRequest, PullLane, RequestKind};
 use super::long_responses::EarlierPieces;
 use super::packets::Dropped;
 use super::replica::requests::SyncRequest;
@@ -132,9 +132,10 @@ impl Node {
                 self.on_stream_probe_response(id, Ok((peer, body)));
                 self.on_stream_frame(body, Source::stream(peer), asked.addr)
             }
-            RequestKind::Join { attempt, cursor } => {
-                self.on_join_response(attempt, cursor, Peer { id: peer, addr: asked.addr }, body)
+            RequestKind::Join { attempt, page } => {
+                self.on_join_response(attempt, page, Peer { id: peer, addr: asked.addr }, body)
             }
+            RequestKind::CallBack => Ok(()),
             RequestKind::Newcomers { from } => {
                 let result = self.lifecycle().on_newcomers(peer, asked.addr, from, body);
                 if result.is_err() {
@@ -179,14 +180,15 @@ impl Node {
     fn on_join_response(
         &mut self,
         attempt: u64,
-        cursor: u64,
+        page: JoinPage,
         peer: Peer,
         body: &[u8],
     ) -> Result<(), DecodeError> {
         let has_keys = self.expect_member_keys(body);
-        let result = self.majority().on_roll_response(body, peer.id).and_then(|()| {
-            self.lifecycle().on_join_response(attempt, cursor, peer.id, peer.addr, body)
-        });
+        let result = self
+            .majority()
+            .on_roll_response(body, peer.id)
+            .and_then(|()| self.lifecycle().on_join_response(attempt, page, peer, body));
         if result.is_err() {
             self.lifecycle().on_join_failed(attempt, peer.addr, JoinFailure::Broken);
         } else if has_keys && let Some(mut keys) = self.documents(Collection::MemberKeys) {
@@ -253,6 +255,7 @@ impl Node {
                 self.on_pull_response(lane, None).expect("nothing to read");
             }
             RequestKind::Members { .. }
+            | RequestKind::CallBack
             | RequestKind::RollCall
             | RequestKind::Roll
             | RequestKind::Push

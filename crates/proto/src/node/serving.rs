@@ -7,10 +7,11 @@ use super::Node;
 use super::env::Phase;
 use super::env::{BytesFor, Source};
 use super::gossip::admission::RateLimitKey;
+use super::lifecycle::admitting::JoinTerms;
 use super::packets::Dropped;
 use super::replica::epoch_checks::{asks_for_state, is_about_state, offers_state};
 use super::signed::is_for_signed;
-use super::swim::joiners::{JoinerDisk, Refusal};
+use super::swim::joiners::{JoinAnswer, JoinerDisk, Refusal};
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::detection::message::Ping;
@@ -157,8 +158,9 @@ impl Node {
         response: &mut Vec<u8>,
     ) -> Result<(), DecodeError> {
         let (mut joining, mut records) = (false, Vec::new());
-        let mut meant_for = None;
-        let mut data_dir = JoinerDisk::MayBeCopied;
+        let mut request =
+            JoinRequest { meant_for: None, data_dir: JoinerDisk::MayBeCopied, terms: None };
+        let mut joiner = None;
         let mut gone_for = None;
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
@@ -180,22 +182,13 @@ impl Node {
                 }
                 kind::JOIN if body.is_empty() => joining = true,
                 kind::JOIN => {
-                    (joining, meant_for) = (true, Some(Reader::new(body).id("meant for")?));
+                    (joining, request.meant_for) = (true, Some(Reader::new(body).id("meant for")?));
                 }
-                kind::UNIQUE_DATA_DIR => data_dir = JoinerDisk::Unique,
+                kind::UNIQUE_DATA_DIR => request.data_dir = JoinerDisk::Unique,
+                kind::JOIN_TERMS => request.terms = Some(JoinTerms::decode(body)?),
                 kind::MEMBER if joining => {
                     joining = false;
-                    let record = Record::decode(body)?;
-                    let before = response.len();
-                    let refusal =
-                        self.swim().serve_join(&record, sender, meant_for, data_dir, response)?;
-                    if refusal == Some(Refusal::NameTaken) {
-                        self.replica().take_over_writes(&record);
-                    } else if refusal.is_none() && response.len() > before {
-                        self.majority().put_roll(response);
-                        self.announce_member_keys(response);
-                        self.lifecycle().announce_own_search(response);
-                    }
+                    joiner = Some(Record::decode(body)?);
                 }
                 kind::GONE_FOR => gone_for = Some(read_age(&mut Reader::new(body))?),
                 kind::MEMBER => records.push((Record::decode(body)?, gone_for.take())),
@@ -206,6 +199,10 @@ impl Node {
                 _ => self.env.stats.frame_unknown += 1,
             }
         }
+        if let Some(record) = joiner {
+            self.serve_join(sender, &record, request, response)?;
+        }
+
         self.env.stats.sync_records_received += records.len() as u64;
         for (record, gone_for) in &records {
             self.swim().take_pushed(record, *gone_for);
@@ -213,6 +210,41 @@ impl Node {
         }
         Ok(())
     }
+
+    fn serve_join(
+        &mut self,
+        joiner: NodeId,
+        record: &Record<'_>,
+        JoinRequest { meant_for, data_dir, terms }: JoinRequest,
+        response: &mut Vec<u8>,
+    ) -> Result<(), DecodeError> {
+        let answer = self.lifecycle().choose_answer(joiner, terms);
+        let before = response.len();
+        let refusal =
+            self.swim().serve_join(record, joiner, meant_for, data_dir, answer, response)?;
+
+        if refusal == Some(Refusal::NameTaken) {
+            self.replica().take_over_writes(record);
+        }
+        if refusal.is_some() || response.len() == before || answer == JoinAnswer::Status {
+            return Ok(());
+        }
+
+        if answer == JoinAnswer::List {
+            self.majority().put_roll(response);
+            self.announce_member_keys(response);
+        }
+        self.lifecycle().on_admission(joiner, terms, response);
+        Ok(())
+    }
+}
+
+/// The frames beside the record of a joiner.
+#[derive(Clone, Copy)]
+struct JoinRequest {
+    meant_for: Option<NodeId>,
+    data_dir: JoinerDisk,
+    terms: Option<JoinTerms>,
 }
 
 /// The kind of the frame that asks for a page. A request may contain only one such frame, which

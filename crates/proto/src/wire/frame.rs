@@ -125,6 +125,10 @@ pub mod kind {
     pub const TTL_RESPONSE: u8 = 88;
     /// In the response to a join, if the sender has not joined yet. Releases before 0.7 skip it.
     pub const STILL_JOINING: u8 = 89;
+    /// Ends a request to join that a search has sent. Releases before 0.8 skip it, and send all members.
+    pub const JOIN_TERMS: u8 = 90;
+    /// The whole response of a synced member to a join that has asked only for that.
+    pub const HAS_JOINED: u8 = 91;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

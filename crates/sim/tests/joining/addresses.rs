@@ -179,3 +179,15 @@ fn only_a_member_that_is_heard_is_reported_as_unreachable() {
         assert_eq!(raised(&world, 0, "unreachable_address"), heard);
     }
 }
+
+/// The request has a further frame then, which must not hide from the node that it is its own.
+#[test]
+fn a_node_with_a_unique_data_directory_recognises_itself_as_its_seed() {
+    let mut world = World::new(1, WorldConfig::default());
+    let host =
+        world.add_node("n0", Config { durable: true, unique_data_dir: true, ..Config::lan() });
+    world.command(host, Command::Join { addrs: vec![world.second_addr(host)], retry: true });
+
+    world.run_for(secs(2));
+    assert!(world.view(host).synced());
+}

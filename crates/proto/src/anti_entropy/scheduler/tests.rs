@@ -213,7 +213,6 @@ fn each_kind_of_load_holds_up_only_the_syncs_that_can_wait_for_it() {
         (Reason::Download(SyncPurpose::Full), "x.x.."),
         (Reason::Download(SyncPurpose::Joining), "....."),
         (Reason::Download(SyncPurpose::Reader), "....."),
-        (Reason::Search, "..x.."),
         (Reason::Resync, "..x.."),
         (Reason::Awaited(LOWER), "....x"),
         (Reason::Awaited(HIGHER), "....."),

@@ -31,8 +31,10 @@ pub(crate) enum RequestKind {
     Roll,
     Join {
         attempt: u64,
-        cursor: u64,
+        page: JoinPage,
     },
+    /// This node is synced now, and tells a member that may be waiting for that.
+    CallBack,
     /// Requests members after this position of the peer's table.
     Newcomers {
         from: u64,
@@ -84,6 +86,15 @@ pub(crate) enum RequestKind {
     },
 }
 
+/// Which page of members a join awaits. Later ones have their cursor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinPage {
+    First,
+    /// Its sender is not synced, so the list may lack members.
+    OfSearcher(u64),
+    OfMember(u64),
+}
+
 /// A lane has one pull of signed state at a time. Each peer has two, so that a stream of pushes
 /// cannot keep a node from comparing, nor a long comparison delay what is pushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,9 +116,10 @@ impl RequestKind {
     pub(crate) fn byte_category(&self) -> BytesFor {
         match self {
             RequestKind::StreamProbe | RequestKind::RollCall => BytesFor::Probe,
-            RequestKind::Join { .. } | RequestKind::Newcomers { .. } | RequestKind::Occupant => {
-                BytesFor::Join
-            }
+            RequestKind::Join { .. }
+            | RequestKind::CallBack
+            | RequestKind::Newcomers { .. }
+            | RequestKind::Occupant => BytesFor::Join,
             RequestKind::Push | RequestKind::Farewell => BytesFor::Delta,
             RequestKind::Sync { compares: true } => BytesFor::Sketch,
             RequestKind::Members { .. }

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::anti_entropy::digest::{InSync, MemberDigest};
+use crate::anti_entropy::digest::MemberDigest;
 use crate::anti_entropy::peer::Peer;
 use crate::anti_entropy::scheduler::SyncPurpose;
 use crate::base::id::NodeId;
@@ -15,26 +15,25 @@ use crate::io::{Alarm, CommandError, CommandId, Event, JoinFailure, Output, Repl
 use crate::membership::table::ME;
 use crate::node::env::Phase;
 use crate::node::env::Source;
-use crate::node::env::requests::PendingRequest;
 use crate::node::env::requests::RequestKind;
+use crate::node::env::requests::{JoinPage, PendingRequest};
 use crate::node::lifecycle::LifecycleCx;
+use crate::node::lifecycle::admitting::JoinTerms;
+use crate::node::lifecycle::search::{
+    JOIN_REQUEST_TIMEOUT, Origin, PARALLEL_MAX, PeerState, Search, Wanted,
+};
 use crate::node::lifecycle::searching::SeedSearch;
 use crate::node::swim::joiners::Refusal;
 use crate::node::swim::strangers::Belongs;
-use crate::state::disk;
 use crate::wire::codec::{DecodeError, Reader, put_id};
 use crate::wire::frame::{Frames, kind, put_frame};
 
 /// A join command without `retry` is answered within this time, unless members are arriving.
 const JOIN_DEADLINE: Duration = Duration::from_millis(3800);
-/// A longer probe period replaces this timeout, because it means that the network is slow.
-const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
 /// A node is refused while another live member has its name. It retries until a dead holder
 /// must have been declared failed, and then ends: for this many probe periods, and at least for a
 /// third of them after the longest suspicion.
 const NAME_PERIODS: u32 = 60;
-/// Addresses contacted at the same time.
-pub(crate) const PARALLEL_MAX: usize = 8;
 /// The limit on pending join commands.
 pub(crate) const ATTEMPTS_MAX: usize = 32;
 /// The attempt id that stands for the search at startup.
@@ -114,7 +113,7 @@ impl LifecycleCx<'_> {
     pub(crate) fn join(&mut self, command: Option<CommandId>, addrs: Vec<SocketAddr>, retry: bool) {
         if retry {
             self.swim.add_seeds(&addrs);
-            self.search(&addrs, false);
+            self.search(&addrs);
             return self.reply_join(command, Ok(0));
         }
         let own = self.swim.me().addr;
@@ -178,8 +177,7 @@ impl LifecycleCx<'_> {
         for id in std::mem::take(&mut self.lifecycle.joins.remembered.1) {
             if self.swim.table().find(id).is_none() {
                 self.swim.forget_unmet(id);
-                let (at, gone) = disk::member_removed(id);
-                self.env.journal.member_changes.insert(at, gone);
+                self.env.journal.delete_member(id);
             }
         }
     }
@@ -187,25 +185,36 @@ impl LifecycleCx<'_> {
     pub(crate) fn send_join(&mut self, id: u64, addr: SocketAddr) {
         // A seed may lead to any cluster, but an address from the disk only to this node's own.
         let search = self.lifecycle.joins.search.as_ref().filter(|_| id == SEARCH);
-        let remembered = search.is_some_and(|search| search.is_remembered(addr));
+        let is_member = search.is_some_and(|search| search.plan.origin_of(addr) == Origin::Member);
+        let meant_for = is_member.then(|| self.swim.recognised_at(addr).unwrap_or_default());
+        let wanted = search.map(|search| search.plan.wanted_of(addr));
+
         let start = self.env.begin();
-        put_frame(&mut self.env.out.bytes, kind::JOIN, |out| {
-            if remembered {
-                put_id(out, self.swim.recognised_at(addr).unwrap_or_default());
-            }
-        });
-        if self.env.config.unique_data_dir && self.env.config.durable {
-            put_frame(&mut self.env.out.bytes, kind::UNIQUE_DATA_DIR, |_| {});
-        }
-        self.swim.put_member(ME, &mut self.env.out.bytes);
-        let asked =
-            PendingRequest { ask: RequestKind::Join { attempt: id, cursor: 0 }, peer: None, addr };
+        self.put_join(meant_for, wanted);
+        let ask = RequestKind::Join { attempt: id, page: JoinPage::First };
         let timeout = self.join_timeout(id, addr);
-        let sent = self.gossip().ask(start, asked, timeout).is_some();
+        let sent = self.gossip().ask(start, PendingRequest { ask, peer: None, addr }, timeout);
+
         if let Some(attempt) = self.lifecycle.joins.get(id) {
-            attempt.pending += usize::from(sent);
-        } else if let (Some(search), false) = (&mut self.lifecycle.joins.search, sent) {
-            search.failed(addr, JoinFailure::Timeout);
+            attempt.pending += usize::from(sent.is_some());
+        } else if sent.is_none() {
+            self.tell_search(|plan| plan.on_failed(addr, JoinFailure::Timeout));
+        }
+    }
+
+    /// With `meant_for`, only that member and those that know this node admit it.
+    pub(super) fn put_join(&mut self, meant_for: Option<NodeId>, wanted: Option<Wanted>) {
+        let out = &mut self.env.out.bytes;
+        put_frame(out, kind::JOIN, |out| meant_for.into_iter().for_each(|id| put_id(out, id)));
+        if self.env.config.unique_data_dir && self.env.config.durable {
+            put_frame(out, kind::UNIQUE_DATA_DIR, |_| {});
+        }
+        self.swim.put_member(ME, out);
+
+        if let Some(wanted) = wanted {
+            let joiner =
+                if self.swim.is_synced() { PeerState::Synced } else { PeerState::Searching };
+            JoinTerms { wanted, joiner }.put(out);
         }
     }
 
@@ -214,16 +223,18 @@ impl LifecycleCx<'_> {
     fn join_timeout(&self, id: u64, addr: SocketAddr) -> Duration {
         let timeout = match &self.lifecycle.joins.search {
             _ if id != SEARCH => JOIN_DEADLINE,
-            Some(search) if search.has_seed_timed_out(addr) => flow::SYNC_TIMEOUT,
+            Some(search) if search.plan.has_seed_timed_out(addr) => flow::SYNC_TIMEOUT,
             _ => JOIN_REQUEST_TIMEOUT,
         };
         timeout.max(self.env.config.probe_period)
     }
 
     /// A page of members is arriving slowly.
-    pub(crate) fn on_join_progress(&mut self, id: u64, now: Time) {
+    pub(crate) fn on_join_progress(&mut self, id: u64, from: SocketAddr, now: Time) {
         if let Some(attempt) = self.lifecycle.joins.get(id) {
             attempt.deadline = now + flow::transfer::STALL_MAX;
+        } else if let (SEARCH, Some(search)) = (id, &mut self.lifecycle.joins.search) {
+            search.plan.on_list_progress(from, now);
         }
     }
 
@@ -231,10 +242,8 @@ impl LifecycleCx<'_> {
     /// its last failure.
     pub(crate) fn on_join_failed(&mut self, id: u64, addr: SocketAddr, reason: JoinFailure) {
         if id == SEARCH {
-            if let Some(search) = &mut self.lifecycle.joins.search {
-                search.failed(addr, reason);
-            }
-            return self.start_cluster_if_alone();
+            self.tell_search(|plan| plan.on_failed(addr, reason));
+            return;
         }
         let Some(attempt) = self.lifecycle.joins.get(id) else { return };
         attempt.pending = attempt.pending.saturating_sub(1);
@@ -275,62 +284,102 @@ impl LifecycleCx<'_> {
 
     /// All members were received. Requests the state next, and schedules another comparison for
     /// when this join has spread, to catch updates that were on their way meanwhile.
-    pub(crate) fn on_joined(&mut self, id: u64, peer: NodeId, addr: SocketAddr, upto: u64) {
+    fn on_joined(&mut self, id: u64, peer: Peer, state: PeerState, upto: u64) {
         self.lifecycle.name_conflict = None;
-        self.swim().on_seed_answered(addr, peer);
+        self.swim().on_seed_answered(peer.addr, peer.id);
         self.swim.schedule_comparison(&self.env.config, self.env.now.mono);
+
         if id == SEARCH {
-            let Some(search) = &mut self.lifecycle.joins.search else { return };
-            let first = search.on_admitted(addr, peer);
-            if first {
-                self.start_arrival(peer, addr, upto);
+            let Some(search) = &self.lifecycle.joins.search else { return };
+            // A member that is searching too sends its list only to a new node.
+            let has_list = search.plan.wanted_of(peer.addr) == Wanted::List
+                && (state == PeerState::Synced || !self.lifecycle.joins.remembers_members());
+            if has_list {
+                self.start_arrival(peer.id, peer.addr, upto);
             }
-            if first || !self.swim.is_synced() {
-                self.ask_for_state();
-            }
-        } else if let Some(attempt) = self.lifecycle.joins.end(id) {
+            self.tell_search(|plan| plan.on_admitted(peer, state));
+            return;
+        }
+
+        if state == PeerState::Synced {
+            self.tell_search(Search::on_other_list);
+        }
+        if let Some(attempt) = self.lifecycle.joins.end(id) {
             self.reply_join(attempt.command, Ok(1));
-            self.start_arrival(peer, addr, upto);
-            self.replica().start_download(Peer { id: peer, addr }, SyncPurpose::Joining);
+            self.start_arrival(peer.id, peer.addr, upto);
+            self.replica().start_download(peer, SyncPurpose::Joining);
         }
     }
 
-    /// Tells a joiner that the members in this response may not be all.
-    pub(crate) fn announce_own_search(&self, response: &mut Vec<u8>) {
-        if self.in_sync() != InSync::Yes {
-            put_frame(response, kind::STILL_JOINING, |_| {});
-        }
-    }
-
-    /// Handles the answer to a join request: a refusal, or a page of members.
+    /// Handles the answer to a join request: a refusal, a status, or a page of members.
     pub(crate) fn on_join_response(
         &mut self,
         attempt: u64,
-        cursor: u64,
-        peer: NodeId,
-        addr: SocketAddr,
+        page: JoinPage,
+        peer: Peer,
         body: &[u8],
     ) -> Result<(), DecodeError> {
-        if let Some(Ok((kind::JOIN_REFUSED, refusal))) = Frames::new(body).next() {
-            return self.on_join_refused(attempt, addr, refusal);
+        match Frames::new(body).next() {
+            Some(Ok((kind::JOIN_REFUSED, refusal))) => {
+                return self.on_join_refused(attempt, peer.addr, refusal);
+            }
+            Some(Ok((kind::HAS_JOINED, _))) if attempt == SEARCH => return self.on_status(peer),
+            _ => {}
         }
-        let end = self.swim().take_member_page(body, Source::Joining, cursor, |_| {})?;
-        if let Some(search) = &mut self.lifecycle.joins.search {
-            search.lists.on_page(addr, cursor, body, &end);
-        }
-        let Some(next) = end.next else {
-            self.on_joined(attempt, peer, addr, end.upto);
-            return Ok(());
+
+        // Only the first page says whether its sender has joined.
+        let is_joining = || Frames::new(body).flatten().any(|it| it.0 == kind::STILL_JOINING);
+        let (cursor, state) = match page {
+            JoinPage::First if is_joining() => (0, PeerState::Searching),
+            JoinPage::First => (0, PeerState::Synced),
+            JoinPage::OfSearcher(cursor) => (cursor, PeerState::Searching),
+            JoinPage::OfMember(cursor) => (cursor, PeerState::Synced),
         };
-        let start = self.env.begin();
-        MemberDigest { cursor: next, fingerprints: vec![0] }.put(&mut self.env.out.bytes);
-        let ask = RequestKind::Join { attempt, cursor: next };
-        let asked = PendingRequest { ask, peer: Some(peer), addr };
-        let timeout = flow::SYNC_TIMEOUT.max(self.env.config.probe_period);
-        if self.gossip().ask(start, asked, timeout).is_none() {
-            self.on_join_failed(attempt, addr, JoinFailure::Timeout);
+
+        let end = self.swim().take_member_page(body, Source::Joining, cursor, |_| {})?;
+        match end.next {
+            Some(next) => self.request_next_page(attempt, peer, state, next),
+            None => self.on_joined(attempt, peer, state, end.upto),
         }
         Ok(())
+    }
+
+    fn on_status(&mut self, peer: Peer) -> Result<(), DecodeError> {
+        let search = self.lifecycle.joins.search.as_ref();
+        if search.is_some_and(|search| search.plan.wanted_of(peer.addr) == Wanted::List) {
+            return Err(DecodeError::Truncated("member page")); // or it would be asked without end
+        }
+
+        self.swim().on_seed_answered(peer.addr, peer.id);
+        self.tell_search(|plan| plan.on_status(peer));
+        Ok(())
+    }
+
+    fn request_next_page(&mut self, attempt: u64, peer: Peer, state: PeerState, cursor: u64) {
+        let now = self.env.now.mono;
+        if attempt == SEARCH
+            && self.tell_search(|plan| plan.on_list_progress(peer.addr, now)) != Some(true)
+        {
+            self.tell_search(|plan| match state {
+                PeerState::Searching => plan.on_admitted(peer, state),
+                PeerState::Synced => plan.on_status(peer),
+            });
+            return;
+        }
+
+        let page = match state {
+            PeerState::Searching => JoinPage::OfSearcher(cursor),
+            PeerState::Synced => JoinPage::OfMember(cursor),
+        };
+        let ask = RequestKind::Join { attempt, page };
+        let asked = PendingRequest { ask, peer: Some(peer.id), addr: peer.addr };
+        let timeout = flow::SYNC_TIMEOUT.max(self.env.config.probe_period);
+
+        let start = self.env.begin();
+        MemberDigest { cursor, fingerprints: vec![0] }.put(&mut self.env.out.bytes);
+        if self.gossip().ask(start, asked, timeout).is_none() {
+            self.on_join_failed(attempt, peer.addr, JoinFailure::Timeout);
+        }
     }
 
     fn on_join_refused(
@@ -343,15 +392,15 @@ impl LifecycleCx<'_> {
         let (reason, holder) = (r.u8("refusal")?, r.id("holder")?);
         let me = self.swim.me().clone();
         if reason == Refusal::OwnRequest as u8 {
-            self.lifecycle.joins.search.iter_mut().for_each(|search| search.remove(addr));
+            self.tell_search(|plan| plan.on_own_address(addr));
             self.on_join_failed(attempt, addr, JoinFailure::NoAddress);
             return Ok(());
         }
         if reason == Refusal::Unknown as u8 {
             if attempt != SEARCH || self.swim().recognise(holder, addr) == Belongs::Elsewhere {
                 self.on_join_failed(attempt, addr, JoinFailure::Foreign);
-            } else if let Some(search) = &mut self.lifecycle.joins.search {
-                search.ask_again(addr);
+            } else {
+                self.tell_search(|plan| plan.on_undecided(addr));
             }
             return Ok(());
         }

@@ -2,23 +2,27 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `searching` | contacts seeds until one answers, or starts a new cluster |
+//! | `search/` | decides whom to ask after a start, without I/O |
+//! | `searching` | carries out its steps, or starts a new cluster |
 //! | `joining` | sends join requests, and handles the responses |
-//! | `member_lists` | knows whether a response had all members |
+//! | `admitting` | decides how many members a joiner is sent |
+//! | `calling_back` | tells nodes that wait for a cluster that this one is synced |
 //! | `arriving` | learns of nodes that have joined at the same time |
 //! | `leaving` | hands data over before the node leaves |
 //! | `farewell` | announces the leave over streams, where gossip is not enough |
 
+pub(crate) mod admitting;
 mod arriving;
+mod calling_back;
 mod farewell;
 mod joining;
 mod leaving;
-mod member_lists;
+mod search;
 mod searching;
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::anti_entropy::peer::Peer;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::Alarm;
@@ -96,11 +100,10 @@ impl LifecycleCx<'_> {
     /// ours that it lacks, so this node syncs with them before it writes again.
     pub(crate) fn rejoin(&mut self, on_disk: &[Facts]) {
         let others = || on_disk.iter().filter(|facts| facts.id != self.env.id);
-        let addrs: Vec<SocketAddr> = others().map(|facts| facts.addr).collect();
-        if !addrs.is_empty() {
-            self.lifecycle.joins.remember(others().map(|facts| facts.id), self.env.now.mono);
-            self.search(&addrs, true);
-        }
+        self.lifecycle.joins.remember(others().map(|facts| facts.id), self.env.now.mono);
+        self.search_members(
+            others().map(|facts| Peer { id: facts.id, addr: facts.addr }).collect(),
+        );
     }
 
     /// Starts to run once the first incarnations are reserved on disk.
@@ -153,7 +156,8 @@ impl Drop for LifecycleCx<'_> {
         let search = self.lifecycle.joins.search.as_ref();
         self.swim.set_joining(Joining {
             is_searching: search.is_some(),
-            refused: search.and_then(SeedSearch::refused),
+            lacks_list: search.is_some_and(|search| !search.plan.has_list()),
+            refused: search.and_then(|search| search.plan.refused()),
             no_answer: search.and_then(SeedSearch::no_answer),
             admitted_by: self.lifecycle.arrival.as_ref().map(|arrival| arrival.through),
         });

@@ -152,6 +152,10 @@ impl SignedCx<'_> {
         self.signed.repair.unasked_at =
             now + if is_synced { period * UNPINGED_PERIODS } else { period / 4 };
 
+        if self.swim.awaits_list() {
+            return;
+        }
+
         // Pings have no sum once the last keys are gone, and this node would go on asking for good.
         let is_unused =
             self.signed.collection == Collection::MemberKeys && self.fingerprint().is_empty();

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::anti_entropy::digest::MemberDigest;
+use crate::anti_entropy::digest::{MemberDigest, MembersEnd};
 use crate::base::id::NodeId;
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
@@ -13,7 +13,7 @@ use crate::membership::record::{Record, Standing, put_record};
 use crate::membership::table::{ME, Slot};
 use crate::node::env::BytesFor;
 use crate::node::env::Source;
-use crate::node::swim::SwimCx;
+use crate::node::swim::{Swim, SwimCx};
 use crate::trust::is_bound;
 use crate::wire::codec::{DecodeError, put_id};
 use crate::wire::frame::{Frames, kind, put_frame};
@@ -45,6 +45,26 @@ pub(crate) enum JoinerDisk {
     Unique,
 }
 
+/// What a joiner gets if it is not refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinAnswer {
+    /// Its admission, and the first page of members.
+    List,
+    /// Its admission, this node's record, and that of the member that may bootstrap.
+    Lowest,
+    /// Only that this node is synced.
+    Status,
+}
+
+impl Swim {
+    /// The live member with the lowest id. One that is still listed at this node's address is gone.
+    pub(crate) fn lowest_peer(&self) -> Option<Slot> {
+        let is_elsewhere = |&slot: &Slot| self.table.addr(slot) != self.me().addr;
+        let peers = self.table.live().iter().copied().filter(is_elsewhere);
+        peers.min_by_key(|&slot| self.table.id(slot))
+    }
+}
+
 impl SwimCx<'_> {
     /// Handles a join request. If the node is admitted, its record is broadcast and the response
     /// contains the first page of members. A node that is itself refused is no member, so it admits
@@ -57,6 +77,7 @@ impl SwimCx<'_> {
         joiner: NodeId,
         meant_for: Option<NodeId>,
         data_dir: JoinerDisk,
+        answer: JoinAnswer,
         response: &mut Vec<u8>,
     ) -> Result<Option<Refusal>, DecodeError> {
         if record.id != joiner {
@@ -86,6 +107,30 @@ impl SwimCx<'_> {
             }
             return Ok(Some(refusal));
         }
+
+        match answer {
+            JoinAnswer::List => {
+                self.admit(record);
+                let all = MemberDigest { cursor: 0, fingerprints: vec![0] };
+                self.put_members_page(&all, joiner, response);
+            }
+            JoinAnswer::Lowest => {
+                // A member that has restarted too goes to the lowest one, whose list reaches all.
+                // Gossip would send its record to every member many times.
+                if self.swim.knows(joiner) && !self.swim.synced {
+                    self.apply_record(record, Source::Joining);
+                } else {
+                    self.admit(record);
+                }
+                self.put_lowest(joiner, response);
+            }
+            JoinAnswer::Status => put_frame(response, kind::HAS_JOINED, |_| {}),
+        }
+        Ok(None)
+    }
+
+    fn admit(&mut self, record: &Record<'_>) {
+        let joiner = record.id;
         let is_new = !self.swim.knows(joiner);
         let live_before = self.swim.table.size();
         self.apply_record(record, Source::stream(joiner));
@@ -100,8 +145,18 @@ impl SwimCx<'_> {
         if is_new && self.swim.synced {
             self.list_unmet(); // the joiner has no disk that names them
         }
-        self.put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, joiner, response);
-        Ok(None)
+    }
+
+    fn put_lowest(&mut self, joiner: NodeId, response: &mut Vec<u8>) {
+        let table = &self.swim.table;
+        let is_news = |&slot: &Slot| table.id(slot) < joiner.min(self.env.id);
+
+        for slot in self.swim.lowest_peer().filter(is_news).into_iter().chain([ME]) {
+            self.swim.put_member(slot, response);
+            self.env.stats.sync_records_sent += 1;
+        }
+        let upto = u64::from(table.slots_end());
+        MembersEnd { next: None, upto, differing: Vec::new() }.put(response);
     }
 
     /// Whether the joiner runs a release that would misread some entries of this cluster.
@@ -119,7 +174,7 @@ impl SwimCx<'_> {
     pub(crate) fn answer_own_request(&mut self, id: RequestId, body: &[u8], start: usize) {
         let mut frames = Frames::new(body).flatten();
         let joins = frames.next().is_some_and(|(kind, _)| kind == kind::JOIN);
-        let record = frames.next().filter(|&(kind, _)| joins && kind == kind::MEMBER);
+        let record = frames.find(|&(kind, _)| joins && kind == kind::MEMBER);
         let record = record.and_then(|(_, body)| Record::decode(body).ok());
         let facts = record.and_then(|record| self.swim.facts.decode(record.facts).ok());
         let Some(facts) = facts else { return self.env.out.bytes.truncate(start) };
@@ -241,7 +296,14 @@ mod tests {
         let before = seed.swim.table.fingerprint();
         let refusal = seed
             .swim()
-            .serve_join(&record, joiner.id, None, JoinerDisk::MayBeCopied, &mut response)
+            .serve_join(
+                &record,
+                joiner.id,
+                None,
+                JoinerDisk::MayBeCopied,
+                JoinAnswer::List,
+                &mut response,
+            )
             .unwrap();
         let expected = if refusal.is_some() { kind::JOIN_REFUSED } else { kind::MEMBER };
         assert_eq!(response[0], expected);

@@ -192,6 +192,8 @@ pub(crate) struct Swim {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Joining {
     pub is_searching: bool,
+    /// No synced member has sent its list to the search yet.
+    pub lacks_list: bool,
     /// Why a member refuses to admit this node. Until it is admitted, the node is no member and
     /// accepts no writes.
     pub refused: Option<JoinFailure>,
@@ -338,6 +340,12 @@ impl Swim {
     /// Whether some seeds may still answer.
     pub(crate) fn is_searching(&self) -> bool {
         self.joining.is_searching
+    }
+
+    /// Whether this node knows only the few members that its search has met. The whole fleet may
+    /// know the same few, so only the search asks them for anything.
+    pub(crate) fn awaits_list(&self) -> bool {
+        !self.synced && self.joining.lacks_list
     }
 
     pub(crate) fn set_synced(&mut self, synced: bool) {

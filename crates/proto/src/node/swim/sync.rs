@@ -106,6 +106,9 @@ impl SwimCx<'_> {
         if self.delays_own_return() {
             return; // the lists must differ until this node refutes its verdict
         }
+        if self.swim.awaits_list() && self.swim.unmet.len() > 0 {
+            return; // new nodes sync, because nothing else shows them who has the lowest id
+        }
         let rarer = if now < self.swim.disputed_until { DISPUTE_WAITS } else { 1 };
         if self.swim.members_pace.started() > DISPUTED_AFTER {
             self.swim.members_pace.overrun();

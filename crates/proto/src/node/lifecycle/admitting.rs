@@ -1,0 +1,67 @@
+//! Decides how much of its member list this node sends to one that asks to join.
+
+use crate::anti_entropy::digest::InSync;
+use crate::anti_entropy::peer::Peer;
+use crate::base::id::NodeId;
+use crate::node::lifecycle::LifecycleCx;
+use crate::node::lifecycle::search::{PeerState, Wanted};
+use crate::node::swim::joiners::JoinAnswer;
+use crate::wire::codec::{Decoded, Reader};
+use crate::wire::frame::{kind, put_frame};
+
+/// What a search adds to its requests. Join commands and earlier releases always get the list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct JoinTerms {
+    pub wanted: Wanted,
+    pub joiner: PeerState,
+}
+
+const WANTS_LIST: u8 = 1;
+const IS_SYNCED: u8 = 2;
+
+impl JoinTerms {
+    pub(super) fn put(self, out: &mut Vec<u8>) {
+        let wanted = if self.wanted == Wanted::List { WANTS_LIST } else { 0 };
+        let joiner = if self.joiner == PeerState::Synced { IS_SYNCED } else { 0 };
+        put_frame(out, kind::JOIN_TERMS, |out| out.push(wanted | joiner));
+    }
+
+    pub(crate) fn decode(body: &[u8]) -> Decoded<JoinTerms> {
+        let flags = Reader::new(body).u8("terms of a join")?;
+        Ok(JoinTerms {
+            wanted: if flags & WANTS_LIST != 0 { Wanted::List } else { Wanted::Status },
+            joiner: if flags & IS_SYNCED != 0 { PeerState::Synced } else { PeerState::Searching },
+        })
+    }
+}
+
+impl LifecycleCx<'_> {
+    pub(crate) fn choose_answer(&self, joiner: NodeId, terms: Option<JoinTerms>) -> JoinAnswer {
+        let Some(JoinTerms { wanted, .. }) = terms else { return JoinAnswer::List };
+
+        match (self.in_sync(), wanted) {
+            (InSync::Yes, Wanted::List) => JoinAnswer::List,
+            (InSync::Yes, Wanted::Status) => JoinAnswer::Status,
+            // New nodes have no disk that tells them who else there is.
+            (_, Wanted::List) if !self.swim.knows(joiner) => JoinAnswer::List,
+            (InSync::NotYet | InSync::NoMemberIs, _) => JoinAnswer::Lowest,
+        }
+    }
+
+    /// Ends a response that has admitted a node.
+    pub(crate) fn on_admission(
+        &mut self,
+        joiner: NodeId,
+        terms: Option<JoinTerms>,
+        response: &mut Vec<u8>,
+    ) {
+        if self.in_sync() != InSync::Yes {
+            put_frame(response, kind::STILL_JOINING, |_| {});
+        }
+
+        let state = terms.map_or(PeerState::Searching, |terms| terms.joiner);
+        if let Some(addr) = self.swim.address_of(joiner).filter(|_| !self.swim.is_synced()) {
+            self.tell_search(|plan| plan.on_peer(Peer { id: joiner, addr }, state));
+        }
+    }
+}

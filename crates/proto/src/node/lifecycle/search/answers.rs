@@ -1,0 +1,122 @@
+//! Notes what has come of the requests of the search, and what other nodes have told it.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::contact::{Admission, Answer, Request, Weight};
+use super::{Origin, PeerState, Search, Transfer};
+use crate::anti_entropy::digest::InSync;
+use crate::anti_entropy::peer::Peer;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::flow::transfer::STALL_MAX;
+use crate::io::JoinFailure;
+
+impl Search {
+    pub(crate) fn on_failed(&mut self, addr: SocketAddr, reason: JoinFailure) {
+        self.on_answer(addr, Answer::Failure(reason));
+    }
+
+    /// The answer from this address has decided nothing.
+    pub(crate) fn on_undecided(&mut self, addr: SocketAddr) {
+        self.on_answer(addr, Answer::Nothing);
+    }
+
+    /// The address has turned out to lead to this node.
+    pub(crate) fn on_own_address(&mut self, addr: SocketAddr) {
+        if self.origin_of(addr) == Origin::Seed {
+            self.is_seed = true;
+            self.contacts.retain(|contact| contact.addr != addr);
+        }
+    }
+
+    /// The member has said that it is synced, and has sent no list.
+    pub(crate) fn on_status(&mut self, peer: Peer) {
+        self.on_answer(peer.addr, Answer::Offer(peer.id));
+    }
+
+    /// Bytes of a list are arriving. Returns whether it is the one to fetch.
+    pub(crate) fn on_list_progress(&mut self, from: SocketAddr, now: Time) -> bool {
+        let is_free = !self.has_list && !self.is_receiving_list(now);
+        let began = match self.transfer {
+            Some(transfer) if transfer.from == from => transfer.began,
+            _ if is_free => now, // an earlier release sends its list unasked
+            _ => return false,
+        };
+
+        // Without a limit, a member could keep this node from all others with endless pages.
+        let stalls_at = (now + STALL_MAX).min(began + TRANSFER_MAX);
+        self.transfer = Some(Transfer { from, began, stalls_at });
+        true
+    }
+
+    /// The member has admitted this node, and has sent all members that it is going to send.
+    pub(crate) fn on_admitted(&mut self, peer: Peer, state: PeerState) {
+        self.has_list |= state == PeerState::Synced;
+        self.has_met_searcher |= state == PeerState::Searching;
+
+        let Some(contact) = self.contact(peer.addr) else { return };
+        let new = Admission::new(peer.id, state);
+        let admission = match contact.answer {
+            // A poll must not make the node that may bootstrap forget what this member has said.
+            Answer::Member(known) if (known.id, known.peer) == (peer.id, state) => known,
+            // It contradicts itself. Without the wait for a round, the two would do so without end.
+            Answer::Offer(_) if state == PeerState::Searching => {
+                Admission { state_asked: Some(contact.last_asked), ..new }
+            }
+            _ => new,
+        };
+        self.on_answer(peer.addr, Answer::Member(admission));
+    }
+
+    /// A synced member has sent its list in answer to a command.
+    pub(crate) fn on_other_list(&mut self) {
+        self.has_list = true;
+    }
+
+    /// A member has sent all of its state. Returns whether this node is synced by that.
+    pub(crate) fn on_state_received(&mut self, peer: NodeId, in_sync: InSync) -> bool {
+        for contact in &mut self.contacts {
+            if let Answer::Member(admission) = &mut contact.answer
+                && admission.id == peer
+            {
+                admission.in_sync = Some(in_sync);
+            }
+        }
+        in_sync == InSync::Yes && self.has_list
+    }
+
+    /// This node has learned in another way how far a member has come.
+    pub(crate) fn on_peer(&mut self, peer: Peer, state: PeerState) {
+        match state {
+            PeerState::Searching => {
+                self.has_met_searcher = true;
+                self.roster.on_searcher(peer.id);
+            }
+            PeerState::Synced => {
+                let contact = self.enlist(peer.addr, Weight::Poll);
+                contact.answer = Answer::Offer(peer.id);
+                if contact.request != Request::Pending {
+                    contact.request = Request::Ended;
+                }
+            }
+        }
+    }
+
+    fn on_answer(&mut self, addr: SocketAddr, answer: Answer) {
+        let was_transfer = self.transfer.take_if(|transfer| transfer.from == addr).is_some();
+        let Some(contact) = self.contact(addr) else { return };
+
+        // The member has called back while its earlier answer was on the way.
+        let is_outdated = matches!(contact.answer, Answer::Offer(_))
+            && matches!(answer, Answer::Member(Admission { peer: PeerState::Searching, .. }))
+            && !was_transfer;
+
+        contact.request = Request::Ended;
+        if !is_outdated {
+            contact.answer = answer;
+        }
+    }
+}
+
+const TRANSFER_MAX: Duration = Duration::from_secs(60);

@@ -1,0 +1,177 @@
+//! One address that the search has asked or is about to ask, and its last answer.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::ROUND;
+use crate::anti_entropy::digest::InSync;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::io::JoinFailure;
+
+#[derive(Debug)]
+pub(super) struct Contact {
+    pub addr: SocketAddr,
+    pub origin: Origin,
+    pub weight: Weight,
+    pub request: Request,
+    /// It stays while a further request is pending.
+    pub answer: Answer,
+    pub first_asked: Time,
+    pub last_asked: Time,
+    pub lists_asked: u32,
+}
+
+/// A seed may lead to any cluster, but another address only to this node's own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Seed,
+    Member,
+}
+
+/// How long the silence of an address holds up a bootstrap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Weight {
+    /// Not at all. Otherwise the polls of dead hosts would hold it up for good.
+    Poll,
+    /// For a moment.
+    Optional,
+    /// Until the request has timed out.
+    Required,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Request {
+    Unasked,
+    /// The present round repeats it.
+    Due,
+    Pending,
+    Ended,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    Nothing,
+    Failure(JoinFailure),
+    /// This member is synced, and sends its list if it is asked for it.
+    Offer(NodeId),
+    Member(Admission),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Admission {
+    pub id: NodeId,
+    pub peer: PeerState,
+    /// When its state was last requested.
+    pub state_asked: Option<Time>,
+    /// What it said of itself when it had sent its state.
+    pub in_sync: Option<InSync>,
+}
+
+/// How far a node has come with its own search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PeerState {
+    Searching,
+    Synced,
+}
+
+impl Admission {
+    pub(super) fn new(id: NodeId, peer: PeerState) -> Admission {
+        Admission { id, peer, state_asked: None, in_sync: None }
+    }
+}
+
+impl Contact {
+    pub(super) fn new(addr: SocketAddr, origin: Origin, weight: Weight) -> Contact {
+        Contact {
+            addr,
+            origin,
+            weight,
+            request: Request::Unasked,
+            answer: Answer::Nothing,
+            first_asked: Time::NEVER,
+            last_asked: Time::ZERO,
+            lists_asked: 0,
+        }
+    }
+
+    pub(super) fn admission(&self) -> Option<Admission> {
+        match self.answer {
+            Answer::Member(admission) => Some(admission),
+            Answer::Nothing | Answer::Failure(_) | Answer::Offer(_) => None,
+        }
+    }
+
+    /// Whether it was planned, and has not been asked yet.
+    pub(super) fn is_new(&self) -> bool {
+        self.first_asked == Time::NEVER && self.answer == Answer::Nothing
+    }
+
+    /// The member that has answered here.
+    pub(super) fn member(&self) -> Option<NodeId> {
+        match self.answer {
+            Answer::Offer(id) | Answer::Member(Admission { id, .. }) => Some(id),
+            Answer::Nothing | Answer::Failure(_) => None,
+        }
+    }
+
+    /// Why the cluster refuses to admit this node, if it does.
+    pub(super) fn refusal(&self) -> Option<JoinFailure> {
+        match self.answer {
+            Answer::Failure(reason @ (JoinFailure::NameTaken | JoinFailure::IdentityTaken)) => {
+                Some(reason)
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether its answer may still come in time. A silent address holds up others for one round.
+    pub(super) fn is_awaited(&self, now: Time) -> bool {
+        let is_open = match self.request {
+            Request::Unasked | Request::Due => false,
+            Request::Pending => true,
+            Request::Ended => self.answer == Answer::Nothing,
+        };
+        is_open && now < self.last_asked + ROUND
+    }
+
+    /// Whether a bootstrap has to wait for an answer of this address. `waited` is the age of the search.
+    pub(super) fn is_open(&self, now: Time, waited: Duration, own: OwnState) -> bool {
+        let has_waited = |time| own == OwnState::Present || waited >= time;
+
+        match (self.answer, self.weight) {
+            _ if self.refusal().is_some() => true,
+            (Answer::Offer(_), _) => true,
+            (Answer::Member(_), _) | (_, Weight::Poll) => false,
+            (Answer::Nothing, Weight::Optional) => self.is_new() || now < self.first_asked + GRACE,
+            (Answer::Failure(_), Weight::Optional) => false,
+            (Answer::Nothing, Weight::Required) => true,
+            (Answer::Failure(reason), Weight::Required) => match reason {
+                JoinFailure::Refused => !has_waited(STARTING),
+                JoinFailure::Timeout => !has_waited(SILENCE),
+                JoinFailure::Broken => waited < SILENCE,
+                JoinFailure::Foreign | JoinFailure::NoAddress | JoinFailure::Unresolved => false,
+                JoinFailure::NameTaken
+                | JoinFailure::IdentityTaken
+                | JoinFailure::NoSharedKey
+                | JoinFailure::Certificate => true,
+            },
+        }
+    }
+}
+
+/// Whether this node has keys or a vote from an earlier run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OwnState {
+    Present,
+    Absent,
+}
+
+/// A silent address may belong to a member behind a partition. A node without any state waits this
+/// long for an answer before it starts a new cluster.
+const SILENCE: Duration = Duration::from_secs(30);
+/// A process that refuses connections may be about to start, and its disk may hold the state of the
+/// cluster. A node without any state waits this long for it.
+const STARTING: Duration = Duration::from_secs(1);
+/// Enough for an answer from another continent.
+const GRACE: Duration = Duration::from_millis(500);

@@ -1,0 +1,287 @@
+//! Decides whom a node asks after its start, and when no running cluster is left to find.
+//!
+//! 1. It asks one random address for the member list. Usually that member is synced, and sends it.
+//! 2. Otherwise it asks up to eight addresses at once, but only whether they are synced: the rest
+//!    of a random sample, the seeds, and then all remembered members by their ids (`roster.rs`).
+//! 3. It fetches the list from one synced member at a time, and then the state.
+//! 4. If a member with a lower id is searching too, it waits. That member, or one that has synced
+//!    with it, calls back.
+//! 5. Requests are repeated only in *rounds*, whose pause grows with the age of the search.
+//!
+//! `searching.rs` carries out the steps.
+
+mod answers;
+mod contact;
+mod roster;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::anti_entropy::digest::InSync;
+use crate::anti_entropy::peer::Peer;
+use crate::base::id::NodeId;
+use crate::base::rng::Rng;
+use crate::base::time::Time;
+use crate::io::JoinFailure;
+use contact::{Admission, Answer, Contact, Request, Weight};
+pub(crate) use contact::{Origin, OwnState, PeerState};
+use roster::Roster;
+
+/// Addresses contacted at the same time.
+pub(crate) const PARALLEL_MAX: usize = 8;
+/// A longer probe period replaces this timeout, because it means that the network is slow.
+pub(crate) const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
+/// The shortest pause between rounds, so that nodes that start together find each other soon.
+pub(crate) const ROUND: Duration = Duration::from_millis(250);
+
+#[derive(Debug)]
+pub(crate) struct Search {
+    me: NodeId,
+    began: Time,
+    roster: Roster,
+    /// The seeds first.
+    contacts: Vec<Contact>,
+    /// Whether any request was sent. Only the first one asks for the list at once.
+    has_asked: bool,
+    /// Whether the first request was of no use.
+    is_widened: bool,
+    transfer: Option<Transfer>,
+    /// Whether a synced member has sent its whole list. Those of other nodes may lack members.
+    has_list: bool,
+    has_met_searcher: bool,
+    round_began: Time,
+    next_round: Time,
+    /// This node is one of its own seeds, so it may start a cluster alone.
+    is_seed: bool,
+}
+
+/// The one request that fetches a member list.
+#[derive(Clone, Copy, Debug)]
+struct Transfer {
+    from: SocketAddr,
+    began: Time,
+    /// After this time, another member is asked beside it.
+    stalls_at: Time,
+}
+
+/// What the search needs to know of its node.
+pub(crate) struct Situation<'a> {
+    pub now: Time,
+    pub own: PeerState,
+    pub state: OwnState,
+    /// Whether a download of state is running.
+    pub is_downloading: bool,
+    pub live_peers: usize,
+    /// Whether no live member has a lower id.
+    pub is_lowest: bool,
+    pub is_live: &'a dyn Fn(NodeId) -> bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Join(SocketAddr, Wanted),
+    Download(Peer),
+}
+
+/// What a request to join asks of a synced member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    List,
+    /// Only to say that it is synced.
+    Status,
+}
+
+/// Where to search.
+impl Search {
+    pub(crate) fn new(me: NodeId, now: Time) -> Search {
+        Search {
+            me,
+            began: now,
+            roster: Roster::default(),
+            contacts: Vec::new(),
+            has_asked: false,
+            is_widened: false,
+            transfer: None,
+            has_list: false,
+            has_met_searcher: false,
+            round_began: now,
+            next_round: now + ROUND,
+            is_seed: false,
+        }
+    }
+
+    pub(crate) fn remember(&mut self, members: Vec<Peer>, rng: &mut Rng) {
+        self.roster = Roster::new(members, rng);
+    }
+
+    pub(crate) fn add_seeds(&mut self, addrs: &[SocketAddr]) {
+        let seed = |&addr| Contact::new(addr, Origin::Seed, Weight::Required);
+        self.contacts.retain(|contact| !addrs.contains(&contact.addr));
+        self.contacts.splice(0..0, addrs.iter().map(seed));
+    }
+
+    pub(crate) fn add_self_as_seed(&mut self) {
+        self.is_seed = true;
+    }
+
+    /// Those that have answered stay as known members.
+    pub(crate) fn drop_seeds(&mut self) {
+        self.contacts
+            .retain(|contact| contact.origin != Origin::Seed || contact.member().is_some());
+        self.contacts.iter_mut().for_each(|contact| contact.origin = Origin::Member);
+        self.is_seed = false;
+    }
+}
+
+/// Questions, which change nothing.
+impl Search {
+    pub(crate) fn is_seed(&self) -> bool {
+        self.is_seed
+    }
+
+    pub(crate) fn has_list(&self) -> bool {
+        self.has_list
+    }
+
+    pub(crate) fn has_addresses(&self) -> bool {
+        !self.contacts.is_empty() || !self.roster.is_empty()
+    }
+
+    pub(crate) fn origin_of(&self, addr: SocketAddr) -> Origin {
+        let contact = self.contacts.iter().find(|contact| contact.addr == addr);
+        contact.map_or(Origin::Member, |contact| contact.origin)
+    }
+
+    pub(crate) fn wanted_of(&self, addr: SocketAddr) -> Wanted {
+        let is_transfer = self.transfer.is_some_and(|transfer| transfer.from == addr);
+        if is_transfer { Wanted::List } else { Wanted::Status }
+    }
+
+    pub(crate) fn has_seed_timed_out(&self, addr: SocketAddr) -> bool {
+        let timeout = Answer::Failure(JoinFailure::Timeout);
+        self.seeds().any(|seed| seed.addr == addr && seed.answer == timeout)
+    }
+
+    /// The number of seeds that have answered or are this node, and the number of the others. A node
+    /// that answers at several addresses counts once.
+    pub(crate) fn count_seeds(&self) -> (usize, usize) {
+        let met = BTreeSet::from_iter(self.seeds().filter_map(Contact::member));
+        let others = self.seeds().filter(|seed| seed.member().is_none()).count();
+        (met.len() + usize::from(self.is_seed), others)
+    }
+
+    /// Why the cluster refuses to admit this node, if it does.
+    pub(crate) fn refused(&self) -> Option<JoinFailure> {
+        self.contacts.iter().find_map(Contact::refusal)
+    }
+
+    /// Whether all addresses were asked, and none answers.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        let has_failed = |contact: &Contact| match contact.answer {
+            Answer::Failure(_) => true,
+            Answer::Nothing => contact.weight == Weight::Poll,
+            Answer::Offer(_) | Answer::Member(_) => false,
+        };
+        self.roster.upcoming().is_none() && self.contacts.iter().all(has_failed)
+    }
+
+    pub(crate) fn first_failure(&self) -> Option<(SocketAddr, JoinFailure)> {
+        self.contacts.iter().find_map(|contact| match contact.answer {
+            Answer::Failure(reason) => Some((contact.addr, reason)),
+            Answer::Nothing | Answer::Offer(_) | Answer::Member(_) => None,
+        })
+    }
+
+    /// Whether this node has asked all that it has to ask, and none of them is synced.
+    pub(crate) fn has_asked_all(&self, situation: &Situation<'_>) -> bool {
+        // Thousands of silent hosts would take minutes. Those among them that start later find this
+        // node by themselves, unless its cluster is a tiny part of what they remember.
+        let is_patient =
+            situation.live_peers == 0 || situation.now.since(self.began) < JOIN_REQUEST_TIMEOUT;
+        let skips_rest = |weight| weight == Weight::Optional && !is_patient;
+        let has_passed_all = self.roster.weight_of_upcoming(self.me).is_none_or(skips_rest);
+
+        let is_open = |contact: &Contact| {
+            let awaits_state = |admission: Admission| admission.in_sync.is_none();
+            self.is_open(contact, situation) && !skips_rest(contact.weight)
+                || matches!(contact.answer, Answer::Offer(_))
+                || contact.refusal().is_some()
+                || self.wanted_state(contact, situation).is_some_and(awaits_state)
+        };
+        (has_passed_all || self.defers(situation)) && !self.contacts.iter().any(is_open)
+    }
+
+    /// Whether no member that this node has asked can still find a synced one.
+    pub(crate) fn may_bootstrap(&self, situation: &Situation<'_>) -> bool {
+        let mut asked = self.contacts.iter().filter_map(|it| self.wanted_state(it, situation));
+        situation.is_lowest
+            && asked.all(|admission| admission.in_sync == Some(InSync::NoMemberIs))
+            && self.has_asked_all(situation)
+    }
+
+    /// Whether the node is in a cluster, and has asked each seed once.
+    pub(crate) fn is_over(&self, situation: &Situation<'_>) -> bool {
+        let is_busy = |contact: &Contact| {
+            let is_asking = matches!(contact.request, Request::Unasked | Request::Pending);
+            contact.origin == Origin::Seed && is_asking
+                || matches!(contact.answer, Answer::Offer(_))
+        };
+
+        is_found(situation)
+            && self.began + ROUND <= situation.now
+            && !self.contacts.iter().any(is_busy)
+    }
+
+    /// Whether some members were searching at the same time as this node.
+    pub(crate) fn has_met_searchers(&self) -> bool {
+        self.has_met_searcher
+    }
+
+    fn seeds(&self) -> impl Iterator<Item = &Contact> {
+        self.contacts.iter().filter(|contact| contact.origin == Origin::Seed)
+    }
+
+    fn unasked_seeds(&self) -> impl Iterator<Item = &Contact> {
+        self.seeds().filter(|seed| seed.request == Request::Unasked)
+    }
+
+    fn is_open(&self, contact: &Contact, situation: &Situation<'_>) -> bool {
+        contact.is_open(situation.now, situation.now.since(self.began), situation.state)
+    }
+
+    fn is_receiving_list(&self, now: Time) -> bool {
+        self.transfer.is_some_and(|transfer| now < transfer.stalls_at)
+    }
+
+    /// Whether a synced member is known that has not been slow to send its state.
+    fn has_source(&self, situation: &Situation<'_>) -> bool {
+        self.contacts.iter().any(|contact| match contact.answer {
+            Answer::Nothing | Answer::Failure(_) => false,
+            Answer::Offer(_) => true,
+            Answer::Member(Admission { peer, state_asked, in_sync, .. }) => {
+                let is_prompt =
+                    state_asked.is_none() || situation.now < contact.last_asked + PROMPT;
+                peer == PeerState::Synced && in_sync.is_none() && is_prompt
+            }
+        })
+    }
+
+    /// Whether the pass by ids has met a member with a lower id, which goes on for both.
+    fn defers(&self, situation: &Situation<'_>) -> bool {
+        let mut members = self.contacts.iter().filter_map(Contact::admission);
+        members.any(|Admission { id, .. }| {
+            id < self.me && self.roster.has_passed(id) && (situation.is_live)(id)
+        })
+    }
+}
+
+fn is_found(situation: &Situation<'_>) -> bool {
+    situation.own == PeerState::Synced && situation.live_peers > 0
+}
+
+/// If the state takes longer than this, further members are asked whether they could send it.
+const PROMPT: Duration = Duration::from_secs(1);

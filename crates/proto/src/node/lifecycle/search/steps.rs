@@ -1,0 +1,307 @@
+//! Chooses the next request of the search, and plans those that a round repeats.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::contact::{Admission, Answer, Contact, Request, Weight};
+use super::{
+    JOIN_REQUEST_TIMEOUT, Origin, PARALLEL_MAX, PeerState, ROUND, Search, Situation, Step,
+    Transfer, Wanted, is_found,
+};
+use crate::anti_entropy::digest::InSync;
+use crate::anti_entropy::peer::Peer;
+use crate::base::rng::Rng;
+use crate::base::time::Time;
+
+impl Search {
+    /// When a step may be due, if nothing happens until then.
+    pub(crate) fn deadline(&self, now: Time) -> Time {
+        self.next_round.min(now + ROUND)
+    }
+
+    /// Begins a round if one is due, and says whether it has. `peer` is a random live member.
+    pub(crate) fn run_round(
+        &mut self,
+        situation: &Situation<'_>,
+        rng: &mut Rng,
+        peer: Option<SocketAddr>,
+    ) -> bool {
+        let now = situation.now;
+        if now < self.next_round {
+            return false;
+        }
+
+        // All others wait for the lowest member, and its requests are too few to matter.
+        let leads = situation.is_lowest && situation.live_peers > 0;
+        let longest = if leads { 2 * ROUND } else { PAUSE_MAX };
+        let pause = (now.since(self.began) / 2).clamp(ROUND, longest);
+        self.round_began = now;
+        self.next_round = now + pause.mul_f64(1.0 - JITTER * rng.unit());
+
+        for contact in &mut self.contacts {
+            if contact.admission().is_some_and(|admission| !(situation.is_live)(admission.id)) {
+                contact.answer = Answer::Nothing;
+            }
+        }
+
+        if !is_found(situation) && !self.has_source(situation) {
+            self.plan_repeats(situation);
+            self.plan_polls(situation, rng, peer);
+        }
+        true
+    }
+
+    /// The next request to send. The caller asks again until there is none.
+    pub(crate) fn next_step(&mut self, situation: &Situation<'_>, rng: &mut Rng) -> Option<Step> {
+        self.accept_offers(situation);
+
+        if let Some(addr) = self.next_list(situation.now) {
+            return Some(self.ask(addr, Wanted::List, situation.now));
+        }
+        if let Some(peer) = self.next_download(situation) {
+            return Some(Step::Download(peer));
+        }
+
+        let wanted = if self.has_asked { Wanted::Status } else { Wanted::List };
+        let addr = self.next_address(situation, rng)?;
+        Some(self.ask(addr, wanted, situation.now))
+    }
+
+    fn ask(&mut self, addr: SocketAddr, wanted: Wanted, now: Time) -> Step {
+        let contact = self.contact(addr).expect("only contacts are asked");
+        assert!(contact.request != Request::Pending, "an address has one request at a time");
+        contact.request = Request::Pending;
+        contact.first_asked = contact.first_asked.min(now);
+        contact.last_asked = now;
+        contact.lists_asked += u32::from(wanted == Wanted::List);
+
+        if wanted == Wanted::List {
+            let patience = if self.has_asked { JOIN_REQUEST_TIMEOUT } else { ROUND };
+            self.transfer = Some(Transfer { from: addr, began: now, stalls_at: now + patience });
+        }
+        self.has_asked = true;
+        Step::Join(addr, wanted)
+    }
+
+    /// One list is enough, unless a seed is not on it: that may belong to another part of the cluster.
+    fn accept_offers(&mut self, situation: &Situation<'_>) {
+        for contact in self.contacts.iter_mut().filter(|_| self.has_list) {
+            let Answer::Offer(id) = contact.answer else { continue };
+            let is_ordinary = contact.origin == Origin::Member && situation.live_peers > 0;
+
+            if is_ordinary || (situation.is_live)(id) {
+                let has_state = situation.own == PeerState::Synced;
+                let in_sync = has_state.then_some(InSync::Yes);
+                let admission = Admission { in_sync, ..Admission::new(id, PeerState::Synced) };
+                contact.answer = Answer::Member(admission);
+            }
+        }
+    }
+
+    fn next_list(&self, now: Time) -> Option<SocketAddr> {
+        let offers = self.contacts.iter().filter(|contact| {
+            matches!(contact.answer, Answer::Offer(_)) && contact.request != Request::Pending
+        });
+
+        // A member that keeps offering and never sends must not come first. All nodes ask the seeds
+        // and the lowest ids, so those should send the fewest lists.
+        let best = offers.min_by_key(|contact| (contact.lists_asked, contact.weight))?;
+        (!self.is_receiving_list(now)).then_some(best.addr)
+    }
+
+    /// The state is requested from one member at a time, so that it is not transferred twice, and in
+    /// turn, so that a member that withholds it is not the only one that is ever asked.
+    fn next_download(&mut self, situation: &Situation<'_>) -> Option<Peer> {
+        if situation.is_downloading {
+            return None;
+        }
+
+        let is_due = |admission: &Admission| match situation.own {
+            PeerState::Searching => admission.state_asked < Some(self.round_began),
+            PeerState::Synced => admission.state_asked.is_none() && admission.in_sync.is_none(),
+        };
+        let wanted = self.contacts.iter().filter_map(|contact| {
+            Some((self.wanted_state(contact, situation).filter(is_due)?, contact.addr))
+        });
+        let (admission, addr) = wanted.min_by_key(|(admission, _)| {
+            (admission.state_asked, admission.peer == PeerState::Searching)
+        })?;
+
+        let state_asked = Some(situation.now);
+        let contact = self.contact(addr).expect("it was found above");
+        contact.answer = Answer::Member(Admission { state_asked, ..admission });
+        Some(Peer { id: admission.id, addr })
+    }
+
+    /// A member that is searching too is asked for its state only by the node that may bootstrap, and
+    /// by those that know it just as a seed. Each answer says whether it has found a cluster meanwhile.
+    pub(super) fn wanted_state(
+        &self,
+        contact: &Contact,
+        situation: &Situation<'_>,
+    ) -> Option<Admission> {
+        let gathers = situation.own == PeerState::Searching
+            && contact.weight == Weight::Required
+            && (situation.is_lowest || !self.roster.contains(contact.addr));
+        contact.admission().filter(|admission| gathers || admission.peer == PeerState::Synced)
+    }
+
+    fn next_address(&mut self, situation: &Situation<'_>, rng: &mut Rng) -> Option<SocketAddr> {
+        let now = situation.now;
+        let awaited = self.contacts.iter().filter(|contact| contact.is_awaited(now)).count();
+        let pending = self.contacts.iter().filter(|it| it.request == Request::Pending).count();
+
+        self.is_widened |= self.has_asked && awaited == 0;
+        let width = if self.is_widened { PARALLEL_MAX } else { 1 };
+        if awaited >= width || pending >= PENDING_MAX || self.is_receiving_list(now) {
+            return None;
+        }
+
+        if is_found(situation) {
+            return self.next_seed(rng);
+        }
+        if self.has_source(situation) {
+            return None;
+        }
+
+        let due = self.contacts.iter().find(|contact| contact.request == Request::Due);
+        due.map(|contact| contact.addr).or_else(|| self.next_unasked(situation, rng))
+    }
+
+    fn next_seed(&self, rng: &mut Rng) -> Option<SocketAddr> {
+        let unasked = Vec::from_iter(self.unasked_seeds().map(|contact| contact.addr));
+        (!unasked.is_empty()).then(|| unasked[rng.index(unasked.len())])
+    }
+
+    fn next_unasked(&mut self, situation: &Situation<'_>, rng: &mut Rng) -> Option<SocketAddr> {
+        // Every member would give the same refusal.
+        if self.refused().is_some() {
+            return self.next_seed(rng);
+        }
+
+        while let Some(addr) = self.roster.next_of_sample() {
+            if self.enlist(addr, Weight::Optional).is_new() {
+                return Some(addr);
+            }
+        }
+
+        // If the sample has a synced member, the seeds and the lowest ids need not send a list.
+        let is_sampling = self
+            .contacts
+            .iter()
+            .any(|contact| contact.weight == Weight::Optional && contact.is_awaited(situation.now));
+        if is_sampling && self.roster.is_at_start() {
+            return None;
+        }
+
+        self.next_seed(rng).or_else(|| self.next_by_id(situation))
+    }
+
+    fn next_by_id(&mut self, situation: &Situation<'_>) -> Option<SocketAddr> {
+        while let Some(upcoming) = self.roster.upcoming().filter(|_| !self.defers(situation)) {
+            if upcoming.id < self.me && !self.has_room_for_lower(situation.now) {
+                return None;
+            }
+
+            let Some((member, weight)) = self.roster.next_by_id(self.me) else { continue };
+            if self.enlist(member.addr, weight).is_new() {
+                return Some(member.addr);
+            }
+        }
+        None
+    }
+
+    /// The whole fleet asks the lowest ids, so it asks more than one at a time only where hosts are down.
+    fn has_room_for_lower(&self, now: Time) -> bool {
+        let members = self.contacts.iter().filter(|contact| contact.origin == Origin::Member);
+        let awaited = members.clone().filter(|contact| contact.is_awaited(now));
+        let down = members.filter(|it| it.member().is_none() && !it.is_awaited(now));
+        awaited.count() <= down.count()
+    }
+
+    fn plan_repeats(&mut self, situation: &Situation<'_>) {
+        let defers = self.defers(situation);
+        let is_repeated = |contact: &&Contact| {
+            let is_needed = contact.origin == Origin::Seed && !defers;
+            let is_open = contact.answer == Answer::Nothing || self.is_open(contact, situation);
+            contact.request == Request::Ended
+                && contact.member().is_none()
+                && (is_needed || is_open)
+        };
+
+        let repeated = self.contacts.iter().filter(is_repeated);
+        let mut repeated = Vec::from_iter(repeated.map(|it| (it.last_asked, it.addr)));
+        repeated.sort();
+
+        for (_, addr) in repeated.into_iter().take(PARALLEL_MAX) {
+            self.contact(addr).expect("it was found above").request = Request::Due;
+        }
+    }
+
+    /// Random members may have found a cluster by now. All are equally likely, so the fleet's polls
+    /// do not meet at one.
+    fn plan_polls(&mut self, situation: &Situation<'_>, rng: &mut Rng, peer: Option<SocketAddr>) {
+        let known = situation.live_peers + self.roster.len();
+        let polled = match situation.live_peers {
+            0 if self.roster.upcoming().is_some() => return, // the first requests come first
+            0 => self.roster.draw(PARALLEL_MAX, rng),
+            live if rng.index(known) < live => Vec::from_iter(peer),
+            _ => self.roster.draw(1, rng),
+        };
+
+        for addr in polled {
+            // The requests for its state show when it is synced.
+            let contact = self.contacts.iter().find(|contact| contact.addr == addr);
+            if contact.is_some_and(|contact| self.wanted_state(contact, situation).is_some()) {
+                continue;
+            }
+
+            let contact = self.enlist(addr, Weight::Poll);
+            if contact.request != Request::Pending {
+                contact.request = Request::Due;
+            }
+        }
+    }
+
+    /// The contact at this address, with at least this weight.
+    pub(super) fn enlist(&mut self, addr: SocketAddr, weight: Weight) -> &mut Contact {
+        if self.contact(addr).is_none() {
+            self.make_room();
+            self.contacts.push(Contact::new(addr, Origin::Member, weight));
+        }
+
+        let contact = self.contact(addr).expect("it was added above");
+        contact.weight = contact.weight.max(weight);
+        contact
+    }
+
+    /// Among thousands of members, forgets the latest answer that decides nothing.
+    fn make_room(&mut self) {
+        if self.contacts.len() < CONTACTS_MAX {
+            return;
+        }
+
+        let is_of_use = |contact: &Contact| match contact.answer {
+            _ if contact.origin == Origin::Seed || contact.request != Request::Ended => true,
+            Answer::Nothing | Answer::Failure(_) => contact.refusal().is_some(),
+            Answer::Offer(_) => true,
+            Answer::Member(admission) => {
+                admission.peer == PeerState::Synced || contact.weight == Weight::Required
+            }
+        };
+        if let Some(place) = self.contacts.iter().rposition(|contact| !is_of_use(contact)) {
+            self.contacts.remove(place);
+        }
+    }
+
+    pub(super) fn contact(&mut self, addr: SocketAddr) -> Option<&mut Contact> {
+        self.contacts.iter_mut().find(|contact| contact.addr == addr)
+    }
+}
+
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The share by which a pause may be shorter, so that nodes that start together drift apart.
+const JITTER: f64 = 0.25;
+/// Requests to silent hosts leave room for the node's other requests.
+const PENDING_MAX: usize = 40;
+pub(super) const CONTACTS_MAX: usize = 128;

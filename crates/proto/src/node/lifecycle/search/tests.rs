@@ -1,0 +1,219 @@
+//! The search alone. Member `n` has the id and the port `n`.
+
+use super::steps::{CONTACTS_MAX, PAUSE_MAX};
+use super::*;
+use crate::flow::transfer::STALL_MAX;
+
+fn member(number: u16) -> Peer {
+    let addr = SocketAddr::from(([10, 0, 0, 1], number));
+    Peer { id: NodeId::from_u128(number.into()), addr }
+}
+
+/// A search, and the little that it knows of its node.
+struct Searcher {
+    search: Search,
+    rng: Rng,
+    now: Time,
+    live: BTreeSet<NodeId>,
+}
+
+impl Searcher {
+    /// It remembers all others of the members 1 to `members`.
+    fn new(me: u16, members: u16, seed: u64) -> Searcher {
+        let mut rng = Rng::from_u64(seed);
+        let mut search = Search::new(member(me).id, Time::START);
+        search.remember((1..=members).filter(|&it| it != me).map(member).collect(), &mut rng);
+        Searcher { search, rng, now: Time::START, live: BTreeSet::new() }
+    }
+
+    fn with<T>(&mut self, run: impl FnOnce(&mut Search, &Situation<'_>, &mut Rng) -> T) -> T {
+        let situation = Situation {
+            now: self.now,
+            own: PeerState::Searching,
+            state: OwnState::Present,
+            is_downloading: false,
+            live_peers: self.live.len(),
+            is_lowest: self.live.first().is_none_or(|&lowest| self.search.me < lowest),
+            is_live: &|id| self.live.contains(&id),
+        };
+        run(&mut self.search, &situation, &mut self.rng)
+    }
+
+    fn steps(&mut self) -> Vec<Step> {
+        self.with(|search, situation, rng| search.run_round(situation, rng, None));
+        std::iter::from_fn(|| self.with(Search::next_step)).take(1000).collect()
+    }
+
+    fn joins(&mut self) -> Vec<(u16, Wanted)> {
+        let join = |step| match step {
+            Step::Join(addr, wanted) => (addr.port(), wanted),
+            Step::Download(_) => panic!("no state is due: {step:?}"),
+        };
+        self.steps().into_iter().map(join).collect()
+    }
+
+    fn admit(&mut self, number: u16, state: PeerState) {
+        self.live.insert(member(number).id);
+        self.search.on_admitted(member(number), state);
+    }
+
+    /// Lets these members answer as searchers and all others refuse, until no step is left. Returns
+    /// whom it has asked to join.
+    fn meet(&mut self, runs: impl Fn(u16) -> bool) -> Vec<u16> {
+        let mut asked = Vec::new();
+        for _ in 0..1000 {
+            for step in self.steps() {
+                match step {
+                    Step::Join(addr, _) if runs(addr.port()) => {
+                        self.admit(addr.port(), PeerState::Searching);
+                    }
+                    Step::Join(addr, _) => self.search.on_failed(addr, JoinFailure::Refused),
+                    Step::Download(peer) => {
+                        self.search.on_state_received(peer.id, InSync::NoMemberIs);
+                    }
+                }
+                if let Step::Join(addr, _) = step {
+                    asked.push(addr.port());
+                }
+            }
+        }
+        asked
+    }
+
+    fn may_bootstrap(&mut self) -> bool {
+        self.with(|search, situation, _| search.may_bootstrap(situation))
+    }
+}
+
+#[test]
+fn a_restart_asks_one_random_member_for_the_list_and_the_state() {
+    let mut chosen = BTreeSet::new();
+    for seed in 0..40 {
+        let mut node = Searcher::new(50, 100, seed);
+        let [(first, Wanted::List)] = node.joins()[..] else { panic!("not one request") };
+        chosen.insert(first);
+
+        node.admit(first, PeerState::Synced);
+        assert_eq!(node.steps(), [Step::Download(member(first))]);
+        assert!(node.search.on_state_received(member(first).id, InSync::Yes));
+    }
+    assert!(chosen.len() > 25, "{chosen:?}");
+}
+
+#[test]
+fn a_refusal_widens_the_search_at_once_and_silence_after_a_round() {
+    let mut refused = Searcher::new(50, 100, 1);
+    let (first, _) = refused.joins()[0];
+    refused.search.on_failed(member(first).addr, JoinFailure::Refused);
+
+    let mut silent = Searcher::new(50, 100, 1);
+    silent.joins();
+    silent.now += ROUND / 2;
+    assert_eq!(silent.joins(), []);
+    silent.now += ROUND / 2;
+
+    for mut node in [refused, silent] {
+        let asked = node.joins();
+        assert_eq!(asked.len(), PARALLEL_MAX - 1);
+        assert!(asked.iter().all(|&(other, wanted)| other != first && wanted == Wanted::Status));
+    }
+}
+
+#[test]
+fn a_list_is_fetched_from_one_member_at_a_time() {
+    let mut node = Searcher::new(50, 100, 2);
+    let (first, _) = node.joins()[0];
+    node.search.on_failed(member(first).addr, JoinFailure::Refused);
+    for (synced, _) in node.joins() {
+        node.search.on_status(member(synced));
+    }
+
+    let [(source, Wanted::List)] = node.joins()[..] else { panic!("not one request") };
+    for _ in 0..10 {
+        node.now += Duration::from_secs(2);
+        assert!(node.search.on_list_progress(member(source).addr, node.now));
+        assert_eq!(node.joins(), []);
+    }
+
+    node.now += STALL_MAX;
+    let [(next, Wanted::List)] = node.joins()[..] else { panic!("a stalled list is not replaced") };
+    assert_ne!(next, source);
+}
+
+#[test]
+fn a_member_that_withholds_its_state_is_not_the_only_one_asked() {
+    let mut node = Searcher::new(50, 100, 3);
+    let (withholding, _) = node.joins()[0];
+    node.admit(withholding, PeerState::Synced);
+    node.steps();
+
+    node.now += Duration::from_secs(10);
+    let other = |step| if let Step::Join(addr, _) = step { Some(addr.port()) } else { None };
+    let honest = node.steps().into_iter().find_map(other).expect("it asks further members");
+    node.search.on_status(member(honest));
+
+    node.now += Duration::from_secs(10);
+    assert_eq!(node.steps()[0], Step::Download(member(honest)));
+}
+
+#[test]
+fn a_node_stops_at_the_lowest_member_that_runs() {
+    let mut node = Searcher::new(500, 1000, 4);
+    let asked = node.meet(|_| true);
+
+    assert_eq!(asked[PARALLEL_MAX..], [1]);
+    assert!(node.with(|search, situation, _| search.has_asked_all(situation)));
+    assert!(!node.may_bootstrap());
+}
+
+#[test]
+fn the_lowest_member_asks_all_that_have_not_asked_it_before_it_bootstraps() {
+    let mut node = Searcher::new(3, 1000, 5);
+    for searcher in 100..=1000 {
+        node.search.on_peer(member(searcher), PeerState::Searching);
+    }
+    assert!(!node.may_bootstrap());
+
+    let asked = BTreeSet::from_iter(node.meet(|other| other > 3));
+    assert!((1..100).all(|other| other == 3 || asked.contains(&other)), "{asked:?}");
+    assert!(asked.len() <= 98 + PARALLEL_MAX, "{asked:?}");
+    assert!(node.may_bootstrap());
+
+    // One synced member among them all is enough to prevent that.
+    node.search.on_peer(member(777), PeerState::Synced);
+    assert!(!node.may_bootstrap());
+    assert_eq!(node.joins(), [(777, Wanted::List)]);
+}
+
+#[test]
+fn repeated_requests_back_off_with_jitter() {
+    let moments_of = |seed| {
+        let mut node = Searcher::new(1, 1, seed);
+        node.search.add_seeds(&[member(2).addr]);
+
+        let mut moments = Vec::new();
+        while node.now < Time::START + Duration::from_secs(60) {
+            if !node.joins().is_empty() {
+                node.search.on_failed(member(2).addr, JoinFailure::Refused);
+                moments.push(node.now);
+            }
+            node.now = node.search.deadline(node.now);
+        }
+        moments
+    };
+
+    let moments = moments_of(1);
+    let pauses = Vec::from_iter(moments.windows(2).map(|pair| pair[1].since(pair[0])));
+    assert!(pauses[..3].iter().all(|&pause| pause <= ROUND), "{pauses:?}");
+    assert!(pauses[12..].iter().all(|&pause| PAUSE_MAX / 2 < pause && pause <= PAUSE_MAX));
+    assert_ne!(moments, moments_of(2));
+}
+
+#[test]
+fn the_answers_of_thousands_of_dead_hosts_are_not_all_kept() {
+    let mut node = Searcher::new(3000, 3000, 6);
+    assert!(node.meet(|_| false).len() >= 2999);
+
+    assert!(node.search.contacts.len() <= CONTACTS_MAX + PARALLEL_MAX);
+    assert!(node.may_bootstrap());
+}
