@@ -162,13 +162,6 @@ otherwise all have their default timing. Only Tidings encrypts the traffic betwe
   sessions have the default check and no TTL. Another session tries to acquire every 50 ms. etcd
   has no sessions that follow a node.
 - **Silent** rows repeat those trials with SIGSTOP, so that no closed port reveals the failure.
-
-## Where strong writes spend their time
-
-Strong writes have no hot spot. In a separate run of Tidings 0.4.0, `perf record` watched three
-voters of a `release` build for 20 s, without encryption, ACLs or TLS. The kernel took 35 % of the
-CPU time, the allocator 13 %, redb 11 % and our consensus code 8 %. Digests and file checks took
-less than 1 %.
 """
 
 

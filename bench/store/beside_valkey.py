@@ -1,4 +1,4 @@
-"""Measures the store beside Valkey, Kvrocks and etcd. Each part makes one section of the page."""
+"""Measures the store beside Valkey, Kvrocks and etcd. Each part makes one section."""
 
 import argparse
 import os
@@ -84,16 +84,13 @@ def rates(plan: Plan, root: Path, stack: ExitStack) -> str:
 keys at random. The systems
 take turns, in {plan.rounds} rounds of {plan.round_seconds} s. That includes some compaction, \
 but not that of hours. After each round of writes,
-the written keys are read back. CPU time is per request, for all servers together. Each owner of a \
-key looks up the old record,
-merges it and keeps its files sorted, where Valkey appends to a log. So with few cores, the CPU \
-limits the writes of Tidings.
+the written keys are read back. CPU time is per request, for all servers together.
 
 - **Tidings** has three nodes unless the row says six, three copies and W = 2. The clients are \
 spread over all nodes and
   ignore who owns a key, so six nodes forward half of the requests. After the load, each of the \
 three nodes had an RSS of {loads.rss_megabytes(three.nodes):,.0f} MB.
-  A node's cache holds about 400,000 of these records; [Memory](#memory) has reads of far more keys.
+  A node's cache holds about 400,000 of these records.
 - **Valkey** has a primary, which the clients ask, and two replicas. All have `appendfsync always` \
 and never rewrite their log.
   `WAITAOF` goes in the same packet as its `SET`. Without it, an acknowledged write is on one disk \
@@ -226,6 +223,7 @@ PARTS = {
     "balance": ("Balance and joins", balance),
     "joins": ("The traffic of joins and removals", joins),
 }
+ONLY_PRINTED = {"rates", "balance"}
 
 
 def page(old: str, measured: dict[str, str]) -> str:
@@ -249,9 +247,6 @@ replies.
 **Plan with the uncached rates of [One member and three](#one-member-and-three).** Those of \
 [Commands](#commands-beside-kvrocks) come from
 keys that all fit into the cache, and only serve to compare commands and systems.
-Releases before 0.6.0 lack \
-[the index and the ledger](../../design/store.md#the-index-and-the-ledger), \
-which add some work to each write.
 """ + "".join(f"\n## {title}\n\n{text}" for title, text in sections.items())
 
 
@@ -268,18 +263,18 @@ def main() -> None:
     if options.page and not can_encrypt(TIDINGS):
         parser.error(f"{TIDINGS} cannot encrypt: the page expects the program of `make build`")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: terminated"))
-    measured = {}
-    for title, measure in map(PARTS.__getitem__, names):
+    for name in names:
+        title, measure = PARTS[name]
         progress(title)
         with ExitStack() as stack, redirect_stdout(sys.stderr):
             # /tmp may be in memory, where a flush costs nothing.
             root = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
-            measured[title] = measure(QUICK if options.quick else FULL, root, stack)
-        measured[title] += f"\nMeasured with {release()}.\n"
-        print(f"## {title}\n\n{measured[title]}", flush=True)
-        if options.page:
+            text = measure(QUICK if options.quick else FULL, root, stack)
+        text += f"\nMeasured with {release()}.\n"
+        print(f"## {title}\n\n{text}", flush=True)
+        if options.page and name not in ONLY_PRINTED:
             old = options.page.read_text() if options.page.exists() else ""
-            options.page.write_text(page(old, measured))
+            options.page.write_text(page(old, {title: text}))
     if FAULTY:
         sys.exit(f"FAILED: Tidings had faults in these runs: {'; '.join(FAULTY)}")
 

@@ -74,6 +74,11 @@ for all keys of both sizes.
 keeps the index of all keys in memory.
 - **Valkey** has `appendfsync always`, and each `SET` waits for the disk of one replica \
 (`WAITAOF 1 1`). Reads ask only the primary, which has all keys in memory.
+  `WAITAOF` goes in the same packet as its `SET`, and no node rewrites its log.
+
+Each replica of Tidings [reads the old record](../../design/store.md#cold-reads), merges it and \
+keeps its files sorted, where Valkey appends to a log. So with few cores, the CPU limits the \
+writes of Tidings.
 """
 
 
