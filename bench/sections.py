@@ -33,7 +33,12 @@ def parse(
     return options
 
 
-def run(options: argparse.Namespace, head: str, parts: Mapping[str, Part]) -> None:
+def run(
+    options: argparse.Namespace,
+    head: str,
+    parts: Mapping[str, Part],
+    only_printed: Collection[str] = (),
+) -> None:
     """Measures the chosen parts at a high priority, and prints and records each as it ends."""
     os.nice(-10)
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]  # requests pile up in an outage
@@ -45,7 +50,7 @@ def run(options: argparse.Namespace, head: str, parts: Mapping[str, Part]) -> No
         title, work = parts[part]
         section = measure(title, partial(work, options.quick))
         print(f"## {section}")
-        if options.page:
+        if options.page and part not in only_printed:
             titles = [title for title, _ in parts.values()]
             replace(CHECKOUT / options.page, head, titles, section)
 

@@ -115,8 +115,8 @@ def measure(page: Path | None) -> None:
 Written by `make bench-access`, with {release()}, on loopback and {os.cpu_count()} cores, \
 which the client shares.
 Figures are medians, with their range.
-{rates(files)}{deletes(files)}"""
-    print(text)
+{rates(files)}"""
+    print(text + deletes(files))
     if page:
         (CHECKOUT / page).write_text(text)
 

@@ -119,6 +119,7 @@ PARTS: dict[str, Callable[[], str]] = {
     "strong": lambda: strong_watchers.table(HARMFUL),
     "cores": scaling.cores,
 }
+ONLY_PRINTED = {"watchers"}
 
 INTRODUCTION = f"""# Costly requests and a bystander
 
@@ -141,10 +142,11 @@ the growth of the server's RSS at its peak.
 
 
 def run(parts: list[str], page: Path | None) -> None:
-    text = "\n".join([INTRODUCTION, *(PARTS[part]() for part in parts)])
-    print(text)
+    sections = {part: PARTS[part]() for part in parts}
+    print(INTRODUCTION, *sections.values(), sep="\n")
     if page:
-        page.write_text(text)
+        recorded = [text for part, text in sections.items() if part not in ONLY_PRINTED]
+        page.write_text("\n".join([INTRODUCTION, *recorded]))
     if HARMFUL:
         raise SystemExit(f"FAILED: a client has lost something under: {'; '.join(HARMFUL)}")
 

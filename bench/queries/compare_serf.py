@@ -57,7 +57,6 @@ def parse() -> argparse.Namespace:
     add = parser.add_argument
     add("--nodes", type=int, default=100, help="agents of each system")
     add("--queries", type=int, default=20, help="for each system and case")
-    add("--page", type=Path, help="writes the results to this file")
     add("--inside", type=Path, help=argparse.SUPPRESS)  # the folder of the run in the namespaces
     options = parser.parse_args()
     if options.nodes < 2 or options.queries < 1:
@@ -118,13 +117,13 @@ def rows(case: str, ours: Times, serf: Times) -> str:
     )
 
 
-def page(options: argparse.Namespace, measured: Measured, others: float) -> str:
+def report(options: argparse.Namespace, measured: Measured, others: float) -> str:
     version = subprocess.check_output([options.inside / "serf", "version"], text=True)
     version = version.splitlines()[0].split()[-1]
     return f"""\
 # Queries, beside Serf
 
-Written by `make bench-queries`. {conditions(others, options.inside / "tidings")}
+{conditions(others, options.inside / "tidings")}
 The table has the time until all {options.nodes} agents have answered, over {options.queries} \
 queries for each system and case.
 
@@ -158,10 +157,7 @@ def run_inside(options: argparse.Namespace) -> int:
     measured = asyncio.run(measure(options.inside, options.nodes, options.queries))
     total_now, idle_now = predict.cpu()
     own = sum(os.times()[:4]) * os.sysconf("SC_CLK_TCK")  # with the children, which have all ended
-    text = page(options, measured, max(0, 1 - (idle_now - idle + own) / (total_now - total)))
-    print(text)
-    if options.page:
-        options.page.write_text(text)
+    print(report(options, measured, max(0, 1 - (idle_now - idle + own) / (total_now - total))))
     return 1 if any(ours.incomplete for ours, _ in measured.values()) else 0
 
 

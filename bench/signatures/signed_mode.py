@@ -20,6 +20,7 @@ PARTS: dict[str, tuple[str, Callable[[bool, Faults], str]]] = {
     "idle": ("An idle cluster", idling.section),
     "join": ("Joining at once", joining.section),
 }
+ONLY_PRINTED = {"revoke", "migrate"}
 HEAD = """\
 # What signatures cost
 
@@ -43,7 +44,7 @@ def main() -> int:
             faults.found = True
             continue
         print(f"## {section}", flush=True)
-        if options.page:
+        if options.page and part not in ONLY_PRINTED:
             titles = [title for title, _ in PARTS.values()]
             sections.replace(options.page, HEAD, titles, section)
     return 1 if faults.found else 0

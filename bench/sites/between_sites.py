@@ -22,6 +22,7 @@ PARTS = {
     "flood": ("A flood from another site", flooded_gateway.section),
     "scale": ("A hundred sites", many_sites.section),
 }
+ONLY_PRINTED = PARTS.keys() - {"scale"}
 HEAD = f"""\
 # Sites with real agents
 
@@ -31,14 +32,12 @@ machine. The round trip between any two takes {ROUND_TRIP * 1000:.0f} ms, withou
 bandwidth. Bytes include the IP headers, and all traffic between all sites in both directions.
 A cell with a range shows the median (minimum–maximum).
 
-Unless a section says otherwise, there are three sites with three gateways and one ordinary member
-each. Consul has three servers and one client in each datacenter, with `raft_multiplier = 1`.
-Tidings encrypts all traffic between agents, and Consul its gossip. Instances are on external nodes,
-data directories are in memory, and all programs run at nice -10.
+Tidings encrypts all traffic between agents. Data directories are in memory, and all programs run
+at nice -10.
 """
 
 
 if __name__ == "__main__":
     chosen = sections.parse(__doc__, PARTS)
     peers.install(["consul", "wrk"])
-    sys.exit(isolated("bench-sites", lambda: sections.run(chosen, HEAD, PARTS)))
+    sys.exit(isolated("bench-sites", lambda: sections.run(chosen, HEAD, PARTS, ONLY_PRINTED)))
