@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::{Command, Stats};
+use tidings_sim::network::{Conditions, Latency};
 use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
 use tidings_sweep::{seeds, sized};
@@ -221,11 +222,18 @@ fn after_a_power_cut_of_a_large_fleet_no_member_sends_many_lists() {
 fn the_last_member_is_ready_at_most_a_second_later_than_with_the_previous_release() {
     use Absence::{Refuses, Silent};
 
-    let cases =
-        [(5, 0, Refuses), (5, 2, Silent), (60, 0, Refuses), (100, 90, Refuses), (100, 90, Silent)];
+    let cases = [
+        (5, 0, Refuses),
+        (5, 2, Silent),
+        (8, 3, Silent),
+        (60, 0, Refuses),
+        (100, 90, Refuses),
+        (100, 90, Silent),
+    ];
     for seed in seeds(sized(2, 20, 200)) {
         for (members, dead, absence) in cases {
-            let cut = PowerCut { seed, dead, absence, ..PowerCut::of(members) };
+            let signatures = BOTH[seed as usize % 2];
+            let cut = PowerCut { seed, dead, absence, signatures, ..PowerCut::of(members) };
             let cost = cut.run();
 
             let before = match absence {
@@ -297,4 +305,52 @@ fn a_member_that_has_left_and_returned_is_remembered_after_a_power_cut() {
     (0..3).for_each(|host| world.restart(host));
     world.run_for(ms(30_000));
     assert!(world.up().all(|host| world.view(host).counts() == (3, 1, 0)));
+}
+
+/// The new node knows only its seed, which was down during the last write.
+#[test]
+fn a_new_node_with_the_lowest_id_bootstraps_with_the_data_of_the_members() {
+    let mut bootstraps = 0;
+    for seed in seeds(60) {
+        let mut world = cluster(seed, 5, Signatures::Off);
+        world.crash(0);
+        world.set(1, "late", "value");
+        world.run_for(ms(1500));
+        (1..5).for_each(|host| world.crash(host));
+
+        let newcomer = world.place("new", Config { durable: true, ..Config::lan() });
+        world.set_join(newcomer, &[0]);
+        (0..=newcomer).for_each(|host| world.start(host));
+
+        let took = world.run_while(ms(5000), ms(1), |world| {
+            let mut ready = world.up().filter(|&host| is_ready(world, host));
+            assert!(ready.all(|host| world.get(host, "late").is_some()), "seed {seed}");
+            !world.up().all(|host| is_ready(world, host))
+        });
+        assert!(took.is_some(), "seed {seed}");
+        bootstraps += world.node(newcomer).stats().bootstraps;
+    }
+    assert!(bootstraps >= 3, "the new node has had the lowest id only {bootstraps} times");
+}
+
+/// The tree may choose the newcomer as a relay, before it knows the sender of the packet. In a cluster
+/// that spans regions, the retransmission then comes long after the join.
+#[test]
+fn all_members_soon_know_a_newcomer_that_only_one_has_admitted() {
+    for seed in seeds(40) {
+        let mut world = cluster(seed, 23, Signatures::Off);
+        world.net.conditions.latency = Latency::Constant(ms(31));
+        world.run_for(ms(20_000));
+
+        let newcomer = world.place("new", Config::lan());
+        for near in SEEDS {
+            world.net.set_link(near, newcomer, Conditions::lan());
+            world.net.set_link(newcomer, near, Conditions::lan());
+        }
+        world.set_join(newcomer, &SEEDS);
+        world.start(newcomer);
+
+        let took = world.run_while(ms(10_000), ms(10), |world| !world.all_see_alive(24));
+        assert!(took.is_some_and(|took| took <= ms(700)), "seed {seed}: {took:?}");
+    }
 }

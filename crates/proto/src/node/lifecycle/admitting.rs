@@ -18,6 +18,8 @@ pub(crate) struct JoinTerms {
 
 const WANTS_LIST: u8 = 1;
 const IS_SYNCED: u8 = 2;
+/// In `STILL_JOINING`, which earlier releases leave empty.
+const CALLS_BACK: u8 = 1;
 
 impl JoinTerms {
     pub(super) fn put(self, out: &mut Vec<u8>) {
@@ -56,7 +58,7 @@ impl LifecycleCx<'_> {
         response: &mut Vec<u8>,
     ) {
         if self.in_sync() != InSync::Yes {
-            put_frame(response, kind::STILL_JOINING, |_| {});
+            put_frame(response, kind::STILL_JOINING, |out| out.push(CALLS_BACK));
         }
 
         let state = terms.map_or(PeerState::Searching, |terms| terms.joiner);

@@ -20,7 +20,7 @@ use crate::node::env::requests::{JoinPage, PendingRequest};
 use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::admitting::JoinTerms;
 use crate::node::lifecycle::search::{
-    JOIN_REQUEST_TIMEOUT, Origin, PARALLEL_MAX, PeerState, Search, Wanted,
+    ContactOrigin, JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, PeerState, Search, Wanted,
 };
 use crate::node::lifecycle::searching::SeedSearch;
 use crate::node::swim::joiners::Refusal;
@@ -185,7 +185,8 @@ impl LifecycleCx<'_> {
     pub(crate) fn send_join(&mut self, id: u64, addr: SocketAddr) {
         // A seed may lead to any cluster, but an address from the disk only to this node's own.
         let search = self.lifecycle.joins.search.as_ref().filter(|_| id == SEARCH);
-        let is_member = search.is_some_and(|search| search.plan.origin_of(addr) == Origin::Member);
+        let is_member =
+            search.is_some_and(|search| search.plan.origin_of(addr) == ContactOrigin::Member);
         let meant_for = is_member.then(|| self.swim.recognised_at(addr).unwrap_or_default());
         let wanted = search.map(|search| search.plan.wanted_of(addr));
 
@@ -218,12 +219,10 @@ impl LifecycleCx<'_> {
         }
     }
 
-    /// The first request to a seed is brief, because a start may wait for its failure. Later ones
-    /// leave time for a transport that is slow to connect.
     fn join_timeout(&self, id: u64, addr: SocketAddr) -> Duration {
         let timeout = match &self.lifecycle.joins.search {
             _ if id != SEARCH => JOIN_DEADLINE,
-            Some(search) if search.plan.has_seed_timed_out(addr) => flow::SYNC_TIMEOUT,
+            Some(search) if search.plan.is_patient_with(addr) => flow::SYNC_TIMEOUT,
             _ => JOIN_REQUEST_TIMEOUT,
         };
         timeout.max(self.env.config.probe_period)
@@ -323,14 +322,20 @@ impl LifecycleCx<'_> {
             Some(Ok((kind::JOIN_REFUSED, refusal))) => {
                 return self.on_join_refused(attempt, peer.addr, refusal);
             }
-            Some(Ok((kind::HAS_JOINED, _))) if attempt == SEARCH => return self.on_status(peer),
+            Some(Ok((kind::HAS_JOINED, _))) if attempt == SEARCH => {
+                self.on_status(peer);
+                return Ok(());
+            }
             _ => {}
         }
 
         // Only the first page says whether its sender has joined.
-        let is_joining = || Frames::new(body).flatten().any(|it| it.0 == kind::STILL_JOINING);
+        let still_joining = Frames::new(body).flatten().find(|it| it.0 == kind::STILL_JOINING);
+        if still_joining.is_some_and(|(_, flags)| flags.is_empty()) {
+            self.tell_search(|plan| plan.on_earlier_release(peer.addr));
+        }
         let (cursor, state) = match page {
-            JoinPage::First if is_joining() => (0, PeerState::Searching),
+            JoinPage::First if still_joining.is_some() => (0, PeerState::Searching),
             JoinPage::First => (0, PeerState::Synced),
             JoinPage::OfSearcher(cursor) => (cursor, PeerState::Searching),
             JoinPage::OfMember(cursor) => (cursor, PeerState::Synced),
@@ -344,15 +349,13 @@ impl LifecycleCx<'_> {
         Ok(())
     }
 
-    fn on_status(&mut self, peer: Peer) -> Result<(), DecodeError> {
-        let search = self.lifecycle.joins.search.as_ref();
-        if search.is_some_and(|search| search.plan.wanted_of(peer.addr) == Wanted::List) {
-            return Err(DecodeError::Truncated("member page")); // or it would be asked without end
-        }
-
+    fn on_status(&mut self, peer: Peer) {
         self.swim().on_seed_answered(peer.addr, peer.id);
-        self.tell_search(|plan| plan.on_status(peer));
-        Ok(())
+        self.tell_search(|plan| match plan.wanted_of(peer.addr) {
+            Wanted::Status => plan.on_status(peer),
+            // It answers an earlier search, or would be asked for its list without a pause.
+            Wanted::List => plan.on_failed(peer.addr, JoinFailure::Broken),
+        });
     }
 
     fn request_next_page(&mut self, attempt: u64, peer: Peer, state: PeerState, cursor: u64) {

@@ -15,7 +15,6 @@ use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, JoinFailure, Reply};
-use crate::membership::table::Slot;
 use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::joining::SEARCH;
 use crate::node::lifecycle::search::{OwnState, PeerState, ROUND, Search, Situation, Step};
@@ -180,13 +179,14 @@ impl LifecycleCx<'_> {
     }
 
     fn situation<'a>(&self, is_live: &'a dyn Fn(NodeId) -> bool) -> Situation<'a> {
+        let lowest = self.swim.lowest_peer().map(|slot| self.swim.table().id(slot));
         Situation {
             now: self.env.now.mono,
             own: if self.swim.is_synced() { PeerState::Synced } else { PeerState::Searching },
             state: if self.has_state() { OwnState::Present } else { OwnState::Absent },
             is_downloading: self.replica.is_asking_for_state(),
             live_peers: self.swim.table().live().len(),
-            is_lowest: self.is_lowest(),
+            lowest: lowest.filter(|&lowest| lowest < self.env.id),
             is_live,
         }
     }
@@ -275,9 +275,5 @@ impl LifecycleCx<'_> {
 
     fn has_state(&self) -> bool {
         !self.replica.store().vector().is_empty() || self.majority.has_returned(self.swim)
-    }
-
-    fn is_lowest(&self) -> bool {
-        self.swim.lowest_peer().is_none_or(|slot: Slot| self.env.id < self.swim.table().id(slot))
     }
 }

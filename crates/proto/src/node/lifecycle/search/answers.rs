@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::contact::{Admission, Answer, Request, Weight};
-use super::{Origin, PeerState, Search, Transfer};
+use super::contact::{Admission, LastAnswer, RequestStage, Weight};
+use super::{ContactOrigin, PeerState, Search, Transfer, Wanted};
 use crate::anti_entropy::digest::InSync;
 use crate::anti_entropy::peer::Peer;
 use crate::base::id::NodeId;
@@ -14,17 +14,26 @@ use crate::io::JoinFailure;
 
 impl Search {
     pub(crate) fn on_failed(&mut self, addr: SocketAddr, reason: JoinFailure) {
-        self.on_answer(addr, Answer::Failure(reason));
+        self.on_answer(addr, LastAnswer::Failure(reason));
+        if let Some(contact) = self.contact(addr) {
+            contact.has_timed_out |= reason == JoinFailure::Timeout;
+        }
+    }
+
+    pub(crate) fn on_earlier_release(&mut self, addr: SocketAddr) {
+        if let Some(contact) = self.contact(addr) {
+            contact.is_earlier_release = true;
+        }
     }
 
     /// The answer from this address has decided nothing.
     pub(crate) fn on_undecided(&mut self, addr: SocketAddr) {
-        self.on_answer(addr, Answer::Nothing);
+        self.on_answer(addr, LastAnswer::Nothing);
     }
 
     /// The address has turned out to lead to this node.
     pub(crate) fn on_own_address(&mut self, addr: SocketAddr) {
-        if self.origin_of(addr) == Origin::Seed {
+        if self.origin_of(addr) == ContactOrigin::Seed {
             self.is_seed = true;
             self.contacts.retain(|contact| contact.addr != addr);
         }
@@ -32,21 +41,24 @@ impl Search {
 
     /// The member has said that it is synced, and has sent no list.
     pub(crate) fn on_status(&mut self, peer: Peer) {
-        self.on_answer(peer.addr, Answer::Offer(peer.id));
+        self.on_answer(peer.addr, LastAnswer::Offer(peer.id));
     }
 
-    /// Bytes of a list are arriving. Returns whether it is the one to fetch.
+    /// Bytes of a list are arriving. Returns whether to fetch the rest.
     pub(crate) fn on_list_progress(&mut self, from: SocketAddr, now: Time) -> bool {
         let is_free = !self.has_list && !self.is_receiving_list(now);
         let began = match self.transfer {
             Some(transfer) if transfer.from == from => transfer.began,
             _ if is_free => now, // an earlier release sends its list unasked
-            _ => return false,
+            // On a slow link, no list would ever be complete if a later one ended it.
+            _ => return !self.has_list && self.wanted_of(from) == Wanted::List,
         };
 
-        // Without a limit, a member could keep this node from all others with endless pages.
-        let stalls_at = (now + STALL_MAX).min(began + TRANSFER_MAX);
-        self.transfer = Some(Transfer { from, began, stalls_at });
+        // Without a limit, a member could keep this node from all others with endless pages. It
+        // grows, because each further list slows down those that are arriving.
+        let lists: u32 = self.contacts.iter().map(|contact| contact.lists_asked).sum();
+        let limit = began + TRANSFER_MAX * lists.clamp(1, 100).pow(2);
+        self.transfer = Some(Transfer { from, began, stalls_at: (now + STALL_MAX).min(limit) });
         true
     }
 
@@ -59,14 +71,14 @@ impl Search {
         let new = Admission::new(peer.id, state);
         let admission = match contact.answer {
             // A poll must not make the node that may bootstrap forget what this member has said.
-            Answer::Member(known) if (known.id, known.peer) == (peer.id, state) => known,
+            LastAnswer::Member(known) if (known.id, known.peer) == (peer.id, state) => known,
             // It contradicts itself. Without the wait for a round, the two would do so without end.
-            Answer::Offer(_) if state == PeerState::Searching => {
+            LastAnswer::Offer(_) if state == PeerState::Searching => {
                 Admission { state_asked: Some(contact.last_asked), ..new }
             }
             _ => new,
         };
-        self.on_answer(peer.addr, Answer::Member(admission));
+        self.on_answer(peer.addr, LastAnswer::Member(admission));
     }
 
     /// A synced member has sent its list in answer to a command.
@@ -77,7 +89,7 @@ impl Search {
     /// A member has sent all of its state. Returns whether this node is synced by that.
     pub(crate) fn on_state_received(&mut self, peer: NodeId, in_sync: InSync) -> bool {
         for contact in &mut self.contacts {
-            if let Answer::Member(admission) = &mut contact.answer
+            if let LastAnswer::Member(admission) = &mut contact.answer
                 && admission.id == peer
             {
                 admission.in_sync = Some(in_sync);
@@ -91,28 +103,29 @@ impl Search {
         match state {
             PeerState::Searching => {
                 self.has_met_searcher = true;
+                self.serves_newcomer |= peer.id < self.me && !self.roster.names(peer.id);
                 self.roster.on_searcher(peer.id);
             }
             PeerState::Synced => {
                 let contact = self.enlist(peer.addr, Weight::Poll);
-                contact.answer = Answer::Offer(peer.id);
-                if contact.request != Request::Pending {
-                    contact.request = Request::Ended;
+                contact.answer = LastAnswer::Offer(peer.id);
+                if contact.request != RequestStage::Pending {
+                    contact.request = RequestStage::Ended;
                 }
             }
         }
     }
 
-    fn on_answer(&mut self, addr: SocketAddr, answer: Answer) {
+    fn on_answer(&mut self, addr: SocketAddr, answer: LastAnswer) {
         let was_transfer = self.transfer.take_if(|transfer| transfer.from == addr).is_some();
         let Some(contact) = self.contact(addr) else { return };
 
         // The member has called back while its earlier answer was on the way.
-        let is_outdated = matches!(contact.answer, Answer::Offer(_))
-            && matches!(answer, Answer::Member(Admission { peer: PeerState::Searching, .. }))
+        let is_outdated = matches!(contact.answer, LastAnswer::Offer(_))
+            && matches!(answer, LastAnswer::Member(Admission { peer: PeerState::Searching, .. }))
             && !was_transfer;
 
-        contact.request = Request::Ended;
+        contact.request = RequestStage::Ended;
         if !is_outdated {
             contact.answer = answer;
         }

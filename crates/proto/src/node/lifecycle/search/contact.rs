@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::ROUND;
+use super::{ROUND, Wanted};
 use crate::anti_entropy::digest::InSync;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -12,19 +12,24 @@ use crate::io::JoinFailure;
 #[derive(Debug)]
 pub(super) struct Contact {
     pub addr: SocketAddr,
-    pub origin: Origin,
+    pub origin: ContactOrigin,
     pub weight: Weight,
-    pub request: Request,
+    pub request: RequestStage,
     /// It stays while a further request is pending.
-    pub answer: Answer,
+    pub answer: LastAnswer,
     pub first_asked: Time,
     pub last_asked: Time,
+    /// What the last request has asked for.
+    pub wanted: Wanted,
     pub lists_asked: u32,
+    pub has_timed_out: bool,
+    /// It has answered as a release does that calls nobody back.
+    pub is_earlier_release: bool,
 }
 
 /// A seed may lead to any cluster, but another address only to this node's own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum ContactOrigin {
     Seed,
     Member,
 }
@@ -41,7 +46,7 @@ pub(super) enum Weight {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Request {
+pub(super) enum RequestStage {
     Unasked,
     /// The present round repeats it.
     Due,
@@ -50,7 +55,7 @@ pub(super) enum Request {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum LastAnswer {
     Nothing,
     Failure(JoinFailure),
     /// This member is synced, and sends its list if it is asked for it.
@@ -82,43 +87,50 @@ impl Admission {
 }
 
 impl Contact {
-    pub(super) fn new(addr: SocketAddr, origin: Origin, weight: Weight) -> Contact {
+    pub(super) fn new(addr: SocketAddr, origin: ContactOrigin, weight: Weight) -> Contact {
         Contact {
             addr,
             origin,
             weight,
-            request: Request::Unasked,
-            answer: Answer::Nothing,
+            request: RequestStage::Unasked,
+            answer: LastAnswer::Nothing,
             first_asked: Time::NEVER,
             last_asked: Time::ZERO,
+            wanted: Wanted::Status,
             lists_asked: 0,
+            has_timed_out: false,
+            is_earlier_release: false,
         }
     }
 
     pub(super) fn admission(&self) -> Option<Admission> {
         match self.answer {
-            Answer::Member(admission) => Some(admission),
-            Answer::Nothing | Answer::Failure(_) | Answer::Offer(_) => None,
+            LastAnswer::Member(admission) => Some(admission),
+            LastAnswer::Nothing | LastAnswer::Failure(_) | LastAnswer::Offer(_) => None,
         }
     }
 
     /// Whether it was planned, and has not been asked yet.
     pub(super) fn is_new(&self) -> bool {
-        self.first_asked == Time::NEVER && self.answer == Answer::Nothing
+        self.first_asked == Time::NEVER && self.answer == LastAnswer::Nothing
+    }
+
+    pub(super) fn awaits_first_answer(&self) -> bool {
+        self.request == RequestStage::Pending && self.answer == LastAnswer::Nothing
     }
 
     /// The member that has answered here.
     pub(super) fn member(&self) -> Option<NodeId> {
         match self.answer {
-            Answer::Offer(id) | Answer::Member(Admission { id, .. }) => Some(id),
-            Answer::Nothing | Answer::Failure(_) => None,
+            LastAnswer::Offer(id) | LastAnswer::Member(Admission { id, .. }) => Some(id),
+            LastAnswer::Nothing | LastAnswer::Failure(_) => None,
         }
     }
 
     /// Why the cluster refuses to admit this node, if it does.
     pub(super) fn refusal(&self) -> Option<JoinFailure> {
         match self.answer {
-            Answer::Failure(reason @ (JoinFailure::NameTaken | JoinFailure::IdentityTaken)) => {
+            LastAnswer::Failure(reason @ (JoinFailure::NameTaken | JoinFailure::IdentityTaken)) => {
                 Some(reason)
             }
             _ => None,
@@ -128,9 +140,9 @@ impl Contact {
     /// Whether its answer may still come in time. A silent address holds up others for one round.
     pub(super) fn is_awaited(&self, now: Time) -> bool {
         let is_open = match self.request {
-            Request::Unasked | Request::Due => false,
-            Request::Pending => true,
-            Request::Ended => self.answer == Answer::Nothing,
+            RequestStage::Unasked | RequestStage::Due => false,
+            RequestStage::Pending => true,
+            RequestStage::Ended => self.answer == LastAnswer::Nothing,
         };
         is_open && now < self.last_asked + ROUND
     }
@@ -141,12 +153,14 @@ impl Contact {
 
         match (self.answer, self.weight) {
             _ if self.refusal().is_some() => true,
-            (Answer::Offer(_), _) => true,
-            (Answer::Member(_), _) | (_, Weight::Poll) => false,
-            (Answer::Nothing, Weight::Optional) => self.is_new() || now < self.first_asked + GRACE,
-            (Answer::Failure(_), Weight::Optional) => false,
-            (Answer::Nothing, Weight::Required) => true,
-            (Answer::Failure(reason), Weight::Required) => match reason {
+            (LastAnswer::Offer(_), _) => true,
+            (LastAnswer::Member(_), _) | (_, Weight::Poll) => false,
+            (LastAnswer::Nothing, Weight::Optional) => {
+                self.is_new() || now < self.first_asked + GRACE
+            }
+            (LastAnswer::Failure(_), Weight::Optional) => false,
+            (LastAnswer::Nothing, Weight::Required) => true,
+            (LastAnswer::Failure(reason), Weight::Required) => match reason {
                 JoinFailure::Refused => !has_waited(STARTING),
                 JoinFailure::Timeout => !has_waited(SILENCE),
                 JoinFailure::Broken => waited < SILENCE,

@@ -27,8 +27,8 @@ use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::io::JoinFailure;
-use contact::{Admission, Answer, Contact, Request, Weight};
-pub(crate) use contact::{Origin, OwnState, PeerState};
+use contact::{Admission, Contact, LastAnswer, RequestStage, Weight};
+pub(crate) use contact::{ContactOrigin, OwnState, PeerState};
 use roster::Roster;
 
 /// Addresses contacted at the same time.
@@ -53,6 +53,8 @@ pub(crate) struct Search {
     /// Whether a synced member has sent its whole list. Those of other nodes may lack members.
     has_list: bool,
     has_met_searcher: bool,
+    /// A new node with a lower id has asked. It may bootstrap, and knows no members but through this one.
+    serves_newcomer: bool,
     round_began: Time,
     next_round: Time,
     /// This node is one of its own seeds, so it may start a cluster alone.
@@ -76,8 +78,8 @@ pub(crate) struct Situation<'a> {
     /// Whether a download of state is running.
     pub is_downloading: bool,
     pub live_peers: usize,
-    /// Whether no live member has a lower id.
-    pub is_lowest: bool,
+    /// The live member with the lowest id, if that is below this node's.
+    pub lowest: Option<NodeId>,
     pub is_live: &'a dyn Fn(NodeId) -> bool,
 }
 
@@ -108,6 +110,7 @@ impl Search {
             transfer: None,
             has_list: false,
             has_met_searcher: false,
+            serves_newcomer: false,
             round_began: now,
             next_round: now + ROUND,
             is_seed: false,
@@ -119,7 +122,7 @@ impl Search {
     }
 
     pub(crate) fn add_seeds(&mut self, addrs: &[SocketAddr]) {
-        let seed = |&addr| Contact::new(addr, Origin::Seed, Weight::Required);
+        let seed = |&addr| Contact::new(addr, ContactOrigin::Seed, Weight::Required);
         self.contacts.retain(|contact| !addrs.contains(&contact.addr));
         self.contacts.splice(0..0, addrs.iter().map(seed));
     }
@@ -131,8 +134,8 @@ impl Search {
     /// Those that have answered stay as known members.
     pub(crate) fn drop_seeds(&mut self) {
         self.contacts
-            .retain(|contact| contact.origin != Origin::Seed || contact.member().is_some());
-        self.contacts.iter_mut().for_each(|contact| contact.origin = Origin::Member);
+            .retain(|contact| contact.origin != ContactOrigin::Seed || contact.member().is_some());
+        self.contacts.iter_mut().for_each(|contact| contact.origin = ContactOrigin::Member);
         self.is_seed = false;
     }
 }
@@ -151,19 +154,24 @@ impl Search {
         !self.contacts.is_empty() || !self.roster.is_empty()
     }
 
-    pub(crate) fn origin_of(&self, addr: SocketAddr) -> Origin {
+    pub(crate) fn origin_of(&self, addr: SocketAddr) -> ContactOrigin {
         let contact = self.contacts.iter().find(|contact| contact.addr == addr);
-        contact.map_or(Origin::Member, |contact| contact.origin)
+        contact.map_or(ContactOrigin::Member, |contact| contact.origin)
     }
 
     pub(crate) fn wanted_of(&self, addr: SocketAddr) -> Wanted {
-        let is_transfer = self.transfer.is_some_and(|transfer| transfer.from == addr);
-        if is_transfer { Wanted::List } else { Wanted::Status }
+        let contact = self.contacts.iter().find(|contact| contact.addr == addr);
+        contact.map_or(Wanted::Status, |contact| contact.wanted)
     }
 
-    pub(crate) fn has_seed_timed_out(&self, addr: SocketAddr) -> bool {
-        let timeout = Answer::Failure(JoinFailure::Timeout);
-        self.seeds().any(|seed| seed.addr == addr && seed.answer == timeout)
+    /// Whether a request to this address should leave time for a transport that is slow to connect.
+    /// The first one is brief, because a start may wait for its failure.
+    pub(crate) fn is_patient_with(&self, addr: SocketAddr) -> bool {
+        let is_slow = |contact: &Contact| {
+            let is_worth_it = contact.origin == ContactOrigin::Seed || contact.member().is_some();
+            contact.has_timed_out && is_worth_it
+        };
+        self.contacts.iter().any(|contact| contact.addr == addr && is_slow(contact))
     }
 
     /// The number of seeds that have answered or are this node, and the number of the others. A node
@@ -182,17 +190,17 @@ impl Search {
     /// Whether all addresses were asked, and none answers.
     pub(crate) fn is_unanswered(&self) -> bool {
         let has_failed = |contact: &Contact| match contact.answer {
-            Answer::Failure(_) => true,
-            Answer::Nothing => contact.weight == Weight::Poll,
-            Answer::Offer(_) | Answer::Member(_) => false,
+            LastAnswer::Failure(_) => true,
+            LastAnswer::Nothing => contact.weight == Weight::Poll,
+            LastAnswer::Offer(_) | LastAnswer::Member(_) => false,
         };
         self.roster.upcoming().is_none() && self.contacts.iter().all(has_failed)
     }
 
     pub(crate) fn first_failure(&self) -> Option<(SocketAddr, JoinFailure)> {
         self.contacts.iter().find_map(|contact| match contact.answer {
-            Answer::Failure(reason) => Some((contact.addr, reason)),
-            Answer::Nothing | Answer::Offer(_) | Answer::Member(_) => None,
+            LastAnswer::Failure(reason) => Some((contact.addr, reason)),
+            LastAnswer::Nothing | LastAnswer::Offer(_) | LastAnswer::Member(_) => None,
         })
     }
 
@@ -207,8 +215,14 @@ impl Search {
 
         let is_open = |contact: &Contact| {
             let awaits_state = |admission: Admission| admission.in_sync.is_none();
+            // One lost packet must not make a node begin alone beside its running cluster.
+            let is_last_hope = situation.live_peers == 0
+                && contact.weight != Weight::Poll
+                && contact.awaits_first_answer();
+
             self.is_open(contact, situation) && !skips_rest(contact.weight)
-                || matches!(contact.answer, Answer::Offer(_))
+                || is_last_hope
+                || matches!(contact.answer, LastAnswer::Offer(_))
                 || contact.refusal().is_some()
                 || self.wanted_state(contact, situation).is_some_and(awaits_state)
         };
@@ -218,7 +232,7 @@ impl Search {
     /// Whether no member that this node has asked can still find a synced one.
     pub(crate) fn may_bootstrap(&self, situation: &Situation<'_>) -> bool {
         let mut asked = self.contacts.iter().filter_map(|it| self.wanted_state(it, situation));
-        situation.is_lowest
+        situation.lowest.is_none()
             && asked.all(|admission| admission.in_sync == Some(InSync::NoMemberIs))
             && self.has_asked_all(situation)
     }
@@ -226,9 +240,10 @@ impl Search {
     /// Whether the node is in a cluster, and has asked each seed once.
     pub(crate) fn is_over(&self, situation: &Situation<'_>) -> bool {
         let is_busy = |contact: &Contact| {
-            let is_asking = matches!(contact.request, Request::Unasked | Request::Pending);
-            contact.origin == Origin::Seed && is_asking
-                || matches!(contact.answer, Answer::Offer(_))
+            let is_asking =
+                contact.request == RequestStage::Unasked || contact.awaits_first_answer();
+            contact.origin == ContactOrigin::Seed && is_asking
+                || matches!(contact.answer, LastAnswer::Offer(_))
         };
 
         is_found(situation)
@@ -242,11 +257,11 @@ impl Search {
     }
 
     fn seeds(&self) -> impl Iterator<Item = &Contact> {
-        self.contacts.iter().filter(|contact| contact.origin == Origin::Seed)
+        self.contacts.iter().filter(|contact| contact.origin == ContactOrigin::Seed)
     }
 
     fn unasked_seeds(&self) -> impl Iterator<Item = &Contact> {
-        self.seeds().filter(|seed| seed.request == Request::Unasked)
+        self.seeds().filter(|seed| seed.request == RequestStage::Unasked)
     }
 
     fn is_open(&self, contact: &Contact, situation: &Situation<'_>) -> bool {
@@ -260,9 +275,9 @@ impl Search {
     /// Whether a synced member is known that has not been slow to send its state.
     fn has_source(&self, situation: &Situation<'_>) -> bool {
         self.contacts.iter().any(|contact| match contact.answer {
-            Answer::Nothing | Answer::Failure(_) => false,
-            Answer::Offer(_) => true,
-            Answer::Member(Admission { peer, state_asked, in_sync, .. }) => {
+            LastAnswer::Nothing | LastAnswer::Failure(_) => false,
+            LastAnswer::Offer(_) => true,
+            LastAnswer::Member(Admission { peer, state_asked, in_sync, .. }) => {
                 let is_prompt =
                     state_asked.is_none() || situation.now < contact.last_asked + PROMPT;
                 peer == PeerState::Synced && in_sync.is_none() && is_prompt
@@ -272,6 +287,10 @@ impl Search {
 
     /// Whether the pass by ids has met a member with a lower id, which goes on for both.
     fn defers(&self, situation: &Situation<'_>) -> bool {
+        if self.serves_newcomer && !self.roster.has_passed_lowest() {
+            return false;
+        }
+
         let mut members = self.contacts.iter().filter_map(Contact::admission);
         members.any(|Admission { id, .. }| {
             id < self.me && self.roster.has_passed(id) && (situation.is_live)(id)

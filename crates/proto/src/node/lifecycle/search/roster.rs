@@ -41,10 +41,6 @@ impl Roster {
         Roster { members, addrs, sample, passed: 0, met: BTreeSet::new() }
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.members.len()
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
@@ -88,10 +84,17 @@ impl Roster {
         self.members[..self.passed].binary_search_by_key(&id, |member| member.id).is_ok()
     }
 
+    /// Whether the members whose state a new cluster begins with were all asked.
+    pub(super) fn has_passed_lowest(&self) -> bool {
+        self.passed >= PARALLEL_MAX.min(self.members.len())
+    }
+
+    pub(super) fn names(&self, id: NodeId) -> bool {
+        self.members.binary_search_by_key(&id, |member| member.id).is_ok()
+    }
+
     pub(super) fn on_searcher(&mut self, id: NodeId) {
-        if self.members.binary_search_by_key(&id, |member| member.id).is_ok() {
-            self.met.insert(id);
-        }
+        self.met.extend(self.names(id).then_some(id));
     }
 
     /// At most so many different addresses, from a random place on.

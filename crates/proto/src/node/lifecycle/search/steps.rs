@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::contact::{Admission, Answer, Contact, Request, Weight};
+use super::contact::{Admission, Contact, LastAnswer, RequestStage, Weight};
 use super::{
-    JOIN_REQUEST_TIMEOUT, Origin, PARALLEL_MAX, PeerState, ROUND, Search, Situation, Step,
+    ContactOrigin, JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, PeerState, ROUND, Search, Situation, Step,
     Transfer, Wanted, is_found,
 };
 use crate::anti_entropy::digest::InSync;
@@ -32,7 +32,7 @@ impl Search {
         }
 
         // All others wait for the lowest member, and its requests are too few to matter.
-        let leads = situation.is_lowest && situation.live_peers > 0;
+        let leads = situation.lowest.is_none() && situation.live_peers > 0;
         let longest = if leads { 2 * ROUND } else { PAUSE_MAX };
         let pause = (now.since(self.began) / 2).clamp(ROUND, longest);
         self.round_began = now;
@@ -40,7 +40,7 @@ impl Search {
 
         for contact in &mut self.contacts {
             if contact.admission().is_some_and(|admission| !(situation.is_live)(admission.id)) {
-                contact.answer = Answer::Nothing;
+                contact.answer = LastAnswer::Nothing;
             }
         }
 
@@ -62,21 +62,29 @@ impl Search {
             return Some(Step::Download(peer));
         }
 
-        let wanted = if self.has_asked { Wanted::Status } else { Wanted::List };
         let addr = self.next_address(situation, rng)?;
-        Some(self.ask(addr, wanted, situation.now))
+        Some(self.ask(addr, self.wanted_first(addr), situation.now))
+    }
+
+    /// A single request asks for the list at once, which matters where each connection is slow.
+    fn wanted_first(&self, addr: SocketAddr) -> Wanted {
+        let is_single = self.contacts.iter().all(|it| it.request != RequestStage::Pending);
+        let is_slow_seed = is_single && !self.has_list && self.is_patient_with(addr);
+        if !self.has_asked || is_slow_seed { Wanted::List } else { Wanted::Status }
     }
 
     fn ask(&mut self, addr: SocketAddr, wanted: Wanted, now: Time) -> Step {
         let contact = self.contact(addr).expect("only contacts are asked");
-        assert!(contact.request != Request::Pending, "an address has one request at a time");
-        contact.request = Request::Pending;
+        assert!(contact.request != RequestStage::Pending, "an address has one request at a time");
+        contact.request = RequestStage::Pending;
         contact.first_asked = contact.first_asked.min(now);
         contact.last_asked = now;
-        contact.lists_asked += u32::from(wanted == Wanted::List);
+        contact.wanted = wanted;
 
         if wanted == Wanted::List {
-            let patience = if self.has_asked { JOIN_REQUEST_TIMEOUT } else { ROUND };
+            contact.lists_asked += 1;
+            let has_offered = matches!(contact.answer, LastAnswer::Offer(_));
+            let patience = if has_offered { JOIN_REQUEST_TIMEOUT } else { ROUND };
             self.transfer = Some(Transfer { from: addr, began: now, stalls_at: now + patience });
         }
         self.has_asked = true;
@@ -86,21 +94,22 @@ impl Search {
     /// One list is enough, unless a seed is not on it: that may belong to another part of the cluster.
     fn accept_offers(&mut self, situation: &Situation<'_>) {
         for contact in self.contacts.iter_mut().filter(|_| self.has_list) {
-            let Answer::Offer(id) = contact.answer else { continue };
-            let is_ordinary = contact.origin == Origin::Member && situation.live_peers > 0;
+            let LastAnswer::Offer(id) = contact.answer else { continue };
+            let is_ordinary = contact.origin == ContactOrigin::Member && situation.live_peers > 0;
 
             if is_ordinary || (situation.is_live)(id) {
                 let has_state = situation.own == PeerState::Synced;
                 let in_sync = has_state.then_some(InSync::Yes);
                 let admission = Admission { in_sync, ..Admission::new(id, PeerState::Synced) };
-                contact.answer = Answer::Member(admission);
+                contact.answer = LastAnswer::Member(admission);
             }
         }
     }
 
     fn next_list(&self, now: Time) -> Option<SocketAddr> {
         let offers = self.contacts.iter().filter(|contact| {
-            matches!(contact.answer, Answer::Offer(_)) && contact.request != Request::Pending
+            matches!(contact.answer, LastAnswer::Offer(_))
+                && contact.request != RequestStage::Pending
         });
 
         // A member that keeps offering and never sends must not come first. All nodes ask the seeds
@@ -129,27 +138,32 @@ impl Search {
 
         let state_asked = Some(situation.now);
         let contact = self.contact(addr).expect("it was found above");
-        contact.answer = Answer::Member(Admission { state_asked, ..admission });
+        contact.answer = LastAnswer::Member(Admission { state_asked, ..admission });
         Some(Peer { id: admission.id, addr })
     }
 
-    /// A member that is searching too is asked for its state only by the node that may bootstrap, and
-    /// by those that know it just as a seed. Each answer says whether it has found a cluster meanwhile.
+    /// A member that is searching too is asked for its state only on behalf of a bootstrap, or if it is
+    /// known just as a seed. Each answer says whether it has found a cluster meanwhile.
     pub(super) fn wanted_state(
         &self,
         contact: &Contact,
         situation: &Situation<'_>,
     ) -> Option<Admission> {
-        let gathers = situation.own == PeerState::Searching
-            && contact.weight == Weight::Required
-            && (situation.is_lowest || !self.roster.contains(contact.addr));
-        contact.admission().filter(|admission| gathers || admission.peer == PeerState::Synced)
+        let admission = contact.admission()?;
+        let is_source = situation.lowest.is_none()
+            || self.serves_newcomer
+            || !self.roster.contains(contact.addr);
+        let never_calls = contact.is_earlier_release && situation.lowest == Some(admission.id);
+
+        let gathers = contact.weight == Weight::Required && is_source || never_calls;
+        let is_wanted = gathers && situation.own == PeerState::Searching;
+        (is_wanted || admission.peer == PeerState::Synced).then_some(admission)
     }
 
     fn next_address(&mut self, situation: &Situation<'_>, rng: &mut Rng) -> Option<SocketAddr> {
         let now = situation.now;
         let awaited = self.contacts.iter().filter(|contact| contact.is_awaited(now)).count();
-        let pending = self.contacts.iter().filter(|it| it.request == Request::Pending).count();
+        let pending = self.contacts.iter().filter(|it| it.request == RequestStage::Pending).count();
 
         self.is_widened |= self.has_asked && awaited == 0;
         let width = if self.is_widened { PARALLEL_MAX } else { 1 };
@@ -164,7 +178,7 @@ impl Search {
             return None;
         }
 
-        let due = self.contacts.iter().find(|contact| contact.request == Request::Due);
+        let due = self.contacts.iter().find(|contact| contact.request == RequestStage::Due);
         due.map(|contact| contact.addr).or_else(|| self.next_unasked(situation, rng))
     }
 
@@ -213,7 +227,8 @@ impl Search {
 
     /// The whole fleet asks the lowest ids, so it asks more than one at a time only where hosts are down.
     fn has_room_for_lower(&self, now: Time) -> bool {
-        let members = self.contacts.iter().filter(|contact| contact.origin == Origin::Member);
+        let members =
+            self.contacts.iter().filter(|contact| contact.origin == ContactOrigin::Member);
         let awaited = members.clone().filter(|contact| contact.is_awaited(now));
         let down = members.filter(|it| it.member().is_none() && !it.is_awaited(now));
         awaited.count() <= down.count()
@@ -222,9 +237,9 @@ impl Search {
     fn plan_repeats(&mut self, situation: &Situation<'_>) {
         let defers = self.defers(situation);
         let is_repeated = |contact: &&Contact| {
-            let is_needed = contact.origin == Origin::Seed && !defers;
-            let is_open = contact.answer == Answer::Nothing || self.is_open(contact, situation);
-            contact.request == Request::Ended
+            let is_needed = contact.origin == ContactOrigin::Seed && !defers;
+            let is_open = contact.answer == LastAnswer::Nothing || self.is_open(contact, situation);
+            contact.request == RequestStage::Ended
                 && contact.member().is_none()
                 && (is_needed || is_open)
         };
@@ -234,22 +249,21 @@ impl Search {
         repeated.sort();
 
         for (_, addr) in repeated.into_iter().take(PARALLEL_MAX) {
-            self.contact(addr).expect("it was found above").request = Request::Due;
+            self.contact(addr).expect("it was found above").request = RequestStage::Due;
         }
     }
 
-    /// Random members may have found a cluster by now. All are equally likely, so the fleet's polls
-    /// do not meet at one.
+    /// A random member may have found a cluster by now, and its call may have been lost. Only the node
+    /// that could bootstrap also goes on looking for those that are down.
     fn plan_polls(&mut self, situation: &Situation<'_>, rng: &mut Rng, peer: Option<SocketAddr>) {
-        let known = situation.live_peers + self.roster.len();
-        let polled = match situation.live_peers {
-            0 if self.roster.upcoming().is_some() => return, // the first requests come first
-            0 => self.roster.draw(PARALLEL_MAX, rng),
-            live if rng.index(known) < live => Vec::from_iter(peer),
-            _ => self.roster.draw(1, rng),
+        let missing = match (situation.lowest, situation.live_peers) {
+            (Some(_), _) => 0,
+            (None, _) if self.roster.upcoming().is_some() => 0, // the first requests come first
+            (None, 0) => PARALLEL_MAX,
+            (None, _) => 1,
         };
 
-        for addr in polled {
+        for addr in self.roster.draw(missing, rng).into_iter().chain(peer) {
             // The requests for its state show when it is synced.
             let contact = self.contacts.iter().find(|contact| contact.addr == addr);
             if contact.is_some_and(|contact| self.wanted_state(contact, situation).is_some()) {
@@ -257,8 +271,8 @@ impl Search {
             }
 
             let contact = self.enlist(addr, Weight::Poll);
-            if contact.request != Request::Pending {
-                contact.request = Request::Due;
+            if contact.request != RequestStage::Pending {
+                contact.request = RequestStage::Due;
             }
         }
     }
@@ -267,7 +281,7 @@ impl Search {
     pub(super) fn enlist(&mut self, addr: SocketAddr, weight: Weight) -> &mut Contact {
         if self.contact(addr).is_none() {
             self.make_room();
-            self.contacts.push(Contact::new(addr, Origin::Member, weight));
+            self.contacts.push(Contact::new(addr, ContactOrigin::Member, weight));
         }
 
         let contact = self.contact(addr).expect("it was added above");
@@ -282,10 +296,14 @@ impl Search {
         }
 
         let is_of_use = |contact: &Contact| match contact.answer {
-            _ if contact.origin == Origin::Seed || contact.request != Request::Ended => true,
-            Answer::Nothing | Answer::Failure(_) => contact.refusal().is_some(),
-            Answer::Offer(_) => true,
-            Answer::Member(admission) => {
+            _ if contact.origin == ContactOrigin::Seed
+                || contact.request != RequestStage::Ended =>
+            {
+                true
+            }
+            LastAnswer::Nothing | LastAnswer::Failure(_) => contact.refusal().is_some(),
+            LastAnswer::Offer(_) => true,
+            LastAnswer::Member(admission) => {
                 admission.peer == PeerState::Synced || contact.weight == Weight::Required
             }
         };

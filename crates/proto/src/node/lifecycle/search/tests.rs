@@ -33,7 +33,7 @@ impl Searcher {
             state: OwnState::Present,
             is_downloading: false,
             live_peers: self.live.len(),
-            is_lowest: self.live.first().is_none_or(|&lowest| self.search.me < lowest),
+            lowest: self.live.first().copied().filter(|&lowest| lowest < self.search.me),
             is_live: &|id| self.live.contains(&id),
         };
         run(&mut self.search, &situation, &mut self.rng)
@@ -216,4 +216,55 @@ fn the_answers_of_thousands_of_dead_hosts_are_not_all_kept() {
 
     assert!(node.search.contacts.len() <= CONTACTS_MAX + PARALLEL_MAX);
     assert!(node.may_bootstrap());
+}
+
+#[test]
+fn a_list_that_takes_minutes_goes_on_beside_a_second_one() {
+    let mut node = Searcher::new(50, 100, 7);
+    let (slow, _) = node.joins()[0];
+
+    let mut lists = 0;
+    for _ in 0..100 {
+        node.now += Duration::from_secs(2);
+        assert!(node.search.on_list_progress(member(slow).addr, node.now));
+
+        for (other, wanted) in node.joins() {
+            lists += usize::from(wanted == Wanted::List);
+            if wanted == Wanted::Status {
+                node.search.on_status(member(other));
+            }
+        }
+        let second = node.search.transfer.expect("a list is arriving").from;
+        node.search.on_list_progress(second, node.now);
+    }
+    assert_eq!(lists, 1);
+}
+
+#[test]
+fn a_node_that_has_met_nobody_waits_for_each_timeout() {
+    let mut node = Searcher::new(20, 21, 8);
+    for _ in 0..30 {
+        for (other, _) in node.joins().into_iter().filter(|&(other, _)| other != 21) {
+            node.search.on_failed(member(other).addr, JoinFailure::Refused);
+        }
+        node.now += ROUND / 3;
+    }
+    assert!(!node.may_bootstrap());
+
+    node.search.on_failed(member(21).addr, JoinFailure::Timeout);
+    assert!(node.may_bootstrap());
+}
+
+#[test]
+fn a_lowest_member_of_an_earlier_release_is_asked_in_each_round() {
+    let mut node = Searcher::new(50, 100, 9);
+    node.meet(|_| true);
+    node.now += ROUND;
+    assert_eq!(node.steps(), []);
+
+    node.search.on_earlier_release(member(1).addr);
+    for _ in 0..3 {
+        node.now += PAUSE_MAX;
+        assert_eq!(node.steps(), [Step::Download(member(1))]);
+    }
 }
