@@ -15,6 +15,7 @@ use crate::dissemination::link::Parcel;
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::{Handover, MemberRange, TreeAck};
+use crate::membership::record;
 use crate::membership::table::ME;
 use crate::signed::collection::Collection;
 use crate::state::entry::Entry;
@@ -56,9 +57,7 @@ impl Node {
                         continue; // the others would refuse it too
                     }
 
-                    // The record may be this node's own, and a member that lacks it would drop
-                    // the packet as a stranger's.
-                    let is_stranger = kind == kind::MEMBER && self.swim.is_newcomer();
+                    let is_stranger = kind == kind::MEMBER && self.may_be_unknown(body);
                     let can_forward = can_forward && !is_stranger;
                     let range = handover.and_then(|handover| handover.range);
                     let served = range.filter(|_| can_forward);
@@ -87,6 +86,13 @@ impl Node {
             self.gossip().acknowledge(TreeAck { packet, declined }, from);
         }
         Ok(usefulness)
+    }
+
+    /// Whether the receivers of this record may lack that of this node, and so would drop its packet as
+    /// a stranger's. Its own record can arrive long after the join, as a retransmission.
+    fn may_be_unknown(&self, record: &[u8]) -> bool {
+        let is_own = record::peek(record).is_some_and(|(member, _)| member == self.env.id.short());
+        is_own || self.swim.is_newcomer()
     }
 
     pub(super) fn on_tree_ack(
