@@ -4,7 +4,7 @@ use crate::anti_entropy::digest::InSync;
 use crate::anti_entropy::peer::Peer;
 use crate::base::id::NodeId;
 use crate::node::lifecycle::LifecycleCx;
-use crate::node::lifecycle::search::{PeerState, Wanted};
+use crate::node::lifecycle::search::{PeerState, WantedAnswer};
 use crate::node::swim::joiners::JoinAnswer;
 use crate::wire::codec::{Decoded, Reader};
 use crate::wire::frame::{kind, put_frame};
@@ -12,7 +12,7 @@ use crate::wire::frame::{kind, put_frame};
 /// What a search adds to its requests. Join commands and earlier releases always get the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JoinTerms {
-    pub wanted: Wanted,
+    pub wanted: WantedAnswer,
     pub joiner: PeerState,
 }
 
@@ -23,7 +23,7 @@ const CALLS_BACK: u8 = 1;
 
 impl JoinTerms {
     pub(super) fn put(self, out: &mut Vec<u8>) {
-        let wanted = if self.wanted == Wanted::List { WANTS_LIST } else { 0 };
+        let wanted = if self.wanted == WantedAnswer::List { WANTS_LIST } else { 0 };
         let joiner = if self.joiner == PeerState::Synced { IS_SYNCED } else { 0 };
         put_frame(out, kind::JOIN_TERMS, |out| out.push(wanted | joiner));
     }
@@ -31,7 +31,7 @@ impl JoinTerms {
     pub(crate) fn decode(body: &[u8]) -> Decoded<JoinTerms> {
         let flags = Reader::new(body).u8("terms of a join")?;
         Ok(JoinTerms {
-            wanted: if flags & WANTS_LIST != 0 { Wanted::List } else { Wanted::Status },
+            wanted: if flags & WANTS_LIST != 0 { WantedAnswer::List } else { WantedAnswer::Status },
             joiner: if flags & IS_SYNCED != 0 { PeerState::Synced } else { PeerState::Searching },
         })
     }
@@ -42,10 +42,10 @@ impl LifecycleCx<'_> {
         let Some(JoinTerms { wanted, .. }) = terms else { return JoinAnswer::List };
 
         match (self.in_sync(), wanted) {
-            (InSync::Yes, Wanted::List) => JoinAnswer::List,
-            (InSync::Yes, Wanted::Status) => JoinAnswer::Status,
+            (InSync::Yes, WantedAnswer::List) => JoinAnswer::List,
+            (InSync::Yes, WantedAnswer::Status) => JoinAnswer::Status,
             // New nodes have no disk that tells them who else there is.
-            (_, Wanted::List) if !self.swim.knows(joiner) => JoinAnswer::List,
+            (_, WantedAnswer::List) if !self.swim.knows(joiner) => JoinAnswer::List,
             (InSync::NotYet | InSync::NoMemberIs, _) => JoinAnswer::Lowest,
         }
     }

@@ -8,7 +8,7 @@
 use crate::membership::table::Slot;
 use crate::node::env::requests::{PendingRequest, RequestKind};
 use crate::node::lifecycle::LifecycleCx;
-use crate::node::lifecycle::search::{JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, Wanted};
+use crate::node::lifecycle::search::{JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, WantedAnswer};
 
 impl LifecycleCx<'_> {
     pub(super) fn call_back(&mut self) {
@@ -30,7 +30,7 @@ impl LifecycleCx<'_> {
         let addr = self.swim.table().addr(member);
 
         let start = self.env.begin();
-        self.put_join(Some(id), Some(Wanted::Status));
+        self.put_join(Some(id), Some(WantedAnswer::Status));
         let asked = PendingRequest { ask: RequestKind::CallBack, peer: Some(id), addr };
         self.gossip().ask(start, asked, JOIN_REQUEST_TIMEOUT);
     }

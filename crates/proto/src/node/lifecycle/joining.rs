@@ -20,7 +20,7 @@ use crate::node::env::requests::{JoinPage, PendingRequest};
 use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::admitting::JoinTerms;
 use crate::node::lifecycle::search::{
-    ContactOrigin, JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, PeerState, Search, Wanted,
+    ClusterSearch, ContactOrigin, JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, PeerState, WantedAnswer,
 };
 use crate::node::lifecycle::searching::SeedSearch;
 use crate::node::swim::joiners::Refusal;
@@ -204,7 +204,7 @@ impl LifecycleCx<'_> {
     }
 
     /// With `meant_for`, only that member and those that know this node admit it.
-    pub(super) fn put_join(&mut self, meant_for: Option<NodeId>, wanted: Option<Wanted>) {
+    pub(super) fn put_join(&mut self, meant_for: Option<NodeId>, wanted: Option<WantedAnswer>) {
         let out = &mut self.env.out.bytes;
         put_frame(out, kind::JOIN, |out| meant_for.into_iter().for_each(|id| put_id(out, id)));
         if self.env.config.unique_data_dir && self.env.config.durable {
@@ -291,7 +291,7 @@ impl LifecycleCx<'_> {
         if id == SEARCH {
             let Some(search) = &self.lifecycle.joins.search else { return };
             // A member that is searching too sends its list only to a new node.
-            let has_list = search.plan.wanted_of(peer.addr) == Wanted::List
+            let has_list = search.plan.wanted_of(peer.addr) == WantedAnswer::List
                 && (state == PeerState::Synced || !self.lifecycle.joins.remembers_members());
             if has_list {
                 self.start_arrival(peer.id, peer.addr, upto);
@@ -301,7 +301,7 @@ impl LifecycleCx<'_> {
         }
 
         if state == PeerState::Synced {
-            self.tell_search(Search::on_other_list);
+            self.tell_search(ClusterSearch::on_other_list);
         }
         if let Some(attempt) = self.lifecycle.joins.end(id) {
             self.reply_join(attempt.command, Ok(1));
@@ -352,9 +352,9 @@ impl LifecycleCx<'_> {
     fn on_status(&mut self, peer: Peer) {
         self.swim().on_seed_answered(peer.addr, peer.id);
         self.tell_search(|plan| match plan.wanted_of(peer.addr) {
-            Wanted::Status => plan.on_status(peer),
+            WantedAnswer::Status => plan.on_status(peer),
             // It answers an earlier search, or would be asked for its list without a pause.
-            Wanted::List => plan.on_failed(peer.addr, JoinFailure::Broken),
+            WantedAnswer::List => plan.on_failed(peer.addr, JoinFailure::Broken),
         });
     }
 

@@ -17,12 +17,14 @@ use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, JoinFailure, Reply};
 use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::joining::SEARCH;
-use crate::node::lifecycle::search::{OwnState, PeerState, ROUND, Search, Situation, Step};
+use crate::node::lifecycle::search::{
+    ClusterSearch, PeerState, ROUND, SearchSituation, SearchStep, StoredState,
+};
 
 /// A search that is under way.
 #[derive(Debug)]
 pub(crate) struct SeedSearch {
-    pub plan: Search,
+    pub plan: ClusterSearch,
     /// When to look for the next step.
     pub at: Time,
     /// Some seeds are names without an address.
@@ -33,7 +35,12 @@ pub(crate) struct SeedSearch {
 
 impl SeedSearch {
     fn new(me: NodeId, now: Time) -> SeedSearch {
-        SeedSearch { plan: Search::new(me, now), at: now, unresolved: false, replaced_old: false }
+        SeedSearch {
+            plan: ClusterSearch::new(me, now),
+            at: now,
+            unresolved: false,
+            replaced_old: false,
+        }
     }
 
     /// The first address and why it does not answer, if none does.
@@ -110,7 +117,10 @@ impl LifecycleCx<'_> {
     }
 
     /// Tells the search something. Its next steps follow with the timers.
-    pub(crate) fn tell_search<T>(&mut self, tell: impl FnOnce(&mut Search) -> T) -> Option<T> {
+    pub(crate) fn tell_search<T>(
+        &mut self,
+        tell: impl FnOnce(&mut ClusterSearch) -> T,
+    ) -> Option<T> {
         let search = self.lifecycle.joins.search.as_mut()?;
         search.at = self.env.now.mono;
         Some(tell(&mut search.plan))
@@ -125,14 +135,16 @@ impl LifecycleCx<'_> {
             !search.plan.has_addresses() && (search.plan.is_seed() || !search.unresolved);
 
         self.run_round();
-        while let Some(step) = self.decide(Search::next_step) {
+        while let Some(step) = self.decide(ClusterSearch::next_step) {
             match step {
-                Step::Join(addr, _) => self.send_join(SEARCH, addr),
-                Step::Download(peer) => self.replica().start_download(peer, SyncPurpose::Joining),
+                SearchStep::Join(addr, _) => self.send_join(SEARCH, addr),
+                SearchStep::Download(peer) => {
+                    self.replica().start_download(peer, SyncPurpose::Joining)
+                }
             }
         }
 
-        if nobody_to_ask || self.ask_search(Search::may_bootstrap) && self.may_begin() {
+        if nobody_to_ask || self.ask_search(ClusterSearch::may_bootstrap) && self.may_begin() {
             self.start_cluster();
         } else {
             self.report_silence();
@@ -140,7 +152,7 @@ impl LifecycleCx<'_> {
 
         // Addresses that do not answer need not delay this node: `contact_seed` keeps trying the
         // seeds, and members that list a lost node contact it.
-        if nobody_to_ask && self.swim.is_synced() || self.ask_search(Search::is_over) {
+        if nobody_to_ask && self.swim.is_synced() || self.ask_search(ClusterSearch::is_over) {
             self.lifecycle.joins.search = None;
             // Contact a seed soon: a node that has only just started may have found another part of
             // the cluster.
@@ -161,7 +173,10 @@ impl LifecycleCx<'_> {
         }
     }
 
-    fn decide<T>(&mut self, step: impl FnOnce(&mut Search, &Situation<'_>, &mut Rng) -> T) -> T {
+    fn decide<T>(
+        &mut self,
+        step: impl FnOnce(&mut ClusterSearch, &SearchSituation<'_>, &mut Rng) -> T,
+    ) -> T {
         let swim = &*self.swim;
         let is_live = |id| swim.slot_of(id).is_some_and(|slot| swim.table().is_live(slot));
         let situation = self.situation(&is_live);
@@ -171,19 +186,22 @@ impl LifecycleCx<'_> {
     }
 
     /// False without a search.
-    fn ask_search(&self, question: impl FnOnce(&Search, &Situation<'_>) -> bool) -> bool {
+    fn ask_search(
+        &self,
+        question: impl FnOnce(&ClusterSearch, &SearchSituation<'_>) -> bool,
+    ) -> bool {
         let swim = &*self.swim;
         let is_live = |id| swim.slot_of(id).is_some_and(|slot| swim.table().is_live(slot));
         let search = self.lifecycle.joins.search.as_ref();
         search.is_some_and(|search| question(&search.plan, &self.situation(&is_live)))
     }
 
-    fn situation<'a>(&self, is_live: &'a dyn Fn(NodeId) -> bool) -> Situation<'a> {
+    fn situation<'a>(&self, is_live: &'a dyn Fn(NodeId) -> bool) -> SearchSituation<'a> {
         let lowest = self.swim.lowest_peer().map(|slot| self.swim.table().id(slot));
-        Situation {
+        SearchSituation {
             now: self.env.now.mono,
             own: if self.swim.is_synced() { PeerState::Synced } else { PeerState::Searching },
-            state: if self.has_state() { OwnState::Present } else { OwnState::Absent },
+            state: if self.has_state() { StoredState::Present } else { StoredState::Absent },
             is_downloading: self.replica.is_asking_for_state(),
             live_peers: self.swim.table().live().len(),
             lowest: lowest.filter(|&lowest| lowest < self.env.id),
@@ -264,10 +282,12 @@ impl LifecycleCx<'_> {
     /// What this node reports about its own progress to a peer that syncs with it.
     pub(crate) fn in_sync(&self) -> InSync {
         match &self.lifecycle.joins.search {
-            Some(_) if !self.swim.is_synced() => match self.ask_search(Search::has_asked_all) {
-                true => InSync::NoMemberIs,
-                false => InSync::NotYet,
-            },
+            Some(_) if !self.swim.is_synced() => {
+                match self.ask_search(ClusterSearch::has_asked_all) {
+                    true => InSync::NoMemberIs,
+                    false => InSync::NotYet,
+                }
+            }
             _ if self.replica.is_fetching_records(self.swim) => InSync::NotYet,
             _ => InSync::Yes,
         }

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::contact::{Admission, LastAnswer, RequestStage, Weight};
-use super::{ContactOrigin, PeerState, Search, Transfer, Wanted};
+use super::contact::{LastAnswer, MemberAdmission, RequestStage, Weight};
+use super::{ClusterSearch, ContactOrigin, PeerState, Transfer, WantedAnswer};
 use crate::anti_entropy::digest::InSync;
 use crate::anti_entropy::peer::Peer;
 use crate::base::id::NodeId;
@@ -12,7 +12,7 @@ use crate::base::time::Time;
 use crate::flow::transfer::STALL_MAX;
 use crate::io::JoinFailure;
 
-impl Search {
+impl ClusterSearch {
     pub(crate) fn on_failed(&mut self, addr: SocketAddr, reason: JoinFailure) {
         self.on_answer(addr, LastAnswer::Failure(reason));
         if let Some(contact) = self.contact(addr) {
@@ -51,7 +51,7 @@ impl Search {
             Some(transfer) if transfer.from == from => transfer.began,
             _ if is_free => now, // an earlier release sends its list unasked
             // On a slow link, no list would ever be complete if a later one ended it.
-            _ => return !self.has_list && self.wanted_of(from) == Wanted::List,
+            _ => return !self.has_list && self.wanted_of(from) == WantedAnswer::List,
         };
 
         // Without a limit, a member could keep this node from all others with endless pages. It
@@ -68,13 +68,13 @@ impl Search {
         self.has_met_searcher |= state == PeerState::Searching;
 
         let Some(contact) = self.contact(peer.addr) else { return };
-        let new = Admission::new(peer.id, state);
+        let new = MemberAdmission::new(peer.id, state);
         let admission = match contact.answer {
             // A poll must not make the node that may bootstrap forget what this member has said.
             LastAnswer::Member(known) if (known.id, known.peer) == (peer.id, state) => known,
             // It contradicts itself. Without the wait for a round, the two would do so without end.
             LastAnswer::Offer(_) if state == PeerState::Searching => {
-                Admission { state_asked: Some(contact.last_asked), ..new }
+                MemberAdmission { state_asked: Some(contact.last_asked), ..new }
             }
             _ => new,
         };
@@ -122,7 +122,10 @@ impl Search {
 
         // The member has called back while its earlier answer was on the way.
         let is_outdated = matches!(contact.answer, LastAnswer::Offer(_))
-            && matches!(answer, LastAnswer::Member(Admission { peer: PeerState::Searching, .. }))
+            && matches!(
+                answer,
+                LastAnswer::Member(MemberAdmission { peer: PeerState::Searching, .. })
+            )
             && !was_transfer;
 
         contact.request = RequestStage::Ended;

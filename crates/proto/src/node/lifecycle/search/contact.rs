@@ -3,14 +3,14 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{ROUND, Wanted};
+use super::{ROUND, WantedAnswer};
 use crate::anti_entropy::digest::InSync;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::JoinFailure;
 
 #[derive(Debug)]
-pub(super) struct Contact {
+pub(super) struct SearchContact {
     pub addr: SocketAddr,
     pub origin: ContactOrigin,
     pub weight: Weight,
@@ -20,7 +20,7 @@ pub(super) struct Contact {
     pub first_asked: Time,
     pub last_asked: Time,
     /// What the last request has asked for.
-    pub wanted: Wanted,
+    pub wanted: WantedAnswer,
     pub lists_asked: u32,
     pub has_timed_out: bool,
     /// It has answered as a release does that calls nobody back.
@@ -60,11 +60,11 @@ pub(super) enum LastAnswer {
     Failure(JoinFailure),
     /// This member is synced, and sends its list if it is asked for it.
     Offer(NodeId),
-    Member(Admission),
+    Member(MemberAdmission),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Admission {
+pub(super) struct MemberAdmission {
     pub id: NodeId,
     pub peer: PeerState,
     /// When its state was last requested.
@@ -80,15 +80,15 @@ pub(crate) enum PeerState {
     Synced,
 }
 
-impl Admission {
-    pub(super) fn new(id: NodeId, peer: PeerState) -> Admission {
-        Admission { id, peer, state_asked: None, in_sync: None }
+impl MemberAdmission {
+    pub(super) fn new(id: NodeId, peer: PeerState) -> MemberAdmission {
+        MemberAdmission { id, peer, state_asked: None, in_sync: None }
     }
 }
 
-impl Contact {
-    pub(super) fn new(addr: SocketAddr, origin: ContactOrigin, weight: Weight) -> Contact {
-        Contact {
+impl SearchContact {
+    pub(super) fn new(addr: SocketAddr, origin: ContactOrigin, weight: Weight) -> SearchContact {
+        SearchContact {
             addr,
             origin,
             weight,
@@ -96,14 +96,14 @@ impl Contact {
             answer: LastAnswer::Nothing,
             first_asked: Time::NEVER,
             last_asked: Time::ZERO,
-            wanted: Wanted::Status,
+            wanted: WantedAnswer::Status,
             lists_asked: 0,
             has_timed_out: false,
             is_earlier_release: false,
         }
     }
 
-    pub(super) fn admission(&self) -> Option<Admission> {
+    pub(super) fn admission(&self) -> Option<MemberAdmission> {
         match self.answer {
             LastAnswer::Member(admission) => Some(admission),
             LastAnswer::Nothing | LastAnswer::Failure(_) | LastAnswer::Offer(_) => None,
@@ -122,7 +122,7 @@ impl Contact {
     /// The member that has answered here.
     pub(super) fn member(&self) -> Option<NodeId> {
         match self.answer {
-            LastAnswer::Offer(id) | LastAnswer::Member(Admission { id, .. }) => Some(id),
+            LastAnswer::Offer(id) | LastAnswer::Member(MemberAdmission { id, .. }) => Some(id),
             LastAnswer::Nothing | LastAnswer::Failure(_) => None,
         }
     }
@@ -148,8 +148,8 @@ impl Contact {
     }
 
     /// Whether a bootstrap has to wait for an answer of this address. `waited` is the age of the search.
-    pub(super) fn is_open(&self, now: Time, waited: Duration, own: OwnState) -> bool {
-        let has_waited = |time| own == OwnState::Present || waited >= time;
+    pub(super) fn is_open(&self, now: Time, waited: Duration, own: StoredState) -> bool {
+        let has_waited = |time| own == StoredState::Present || waited >= time;
 
         match (self.answer, self.weight) {
             _ if self.refusal().is_some() => true,
@@ -176,7 +176,7 @@ impl Contact {
 
 /// Whether this node has keys or a vote from an earlier run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OwnState {
+pub(crate) enum StoredState {
     Present,
     Absent,
 }

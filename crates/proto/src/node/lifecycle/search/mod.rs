@@ -27,8 +27,8 @@ use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::io::JoinFailure;
-use contact::{Admission, Contact, LastAnswer, RequestStage, Weight};
-pub(crate) use contact::{ContactOrigin, OwnState, PeerState};
+pub(crate) use contact::{ContactOrigin, PeerState, StoredState};
+use contact::{LastAnswer, MemberAdmission, RequestStage, SearchContact, Weight};
 use roster::Roster;
 
 /// Addresses contacted at the same time.
@@ -39,12 +39,12 @@ pub(crate) const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
 pub(crate) const ROUND: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
-pub(crate) struct Search {
+pub(crate) struct ClusterSearch {
     me: NodeId,
     began: Time,
     roster: Roster,
     /// The seeds first.
-    contacts: Vec<Contact>,
+    contacts: Vec<SearchContact>,
     /// Whether any request was sent. Only the first one asks for the list at once.
     has_asked: bool,
     /// Whether the first request was of no use.
@@ -71,10 +71,10 @@ struct Transfer {
 }
 
 /// What the search needs to know of its node.
-pub(crate) struct Situation<'a> {
+pub(crate) struct SearchSituation<'a> {
     pub now: Time,
     pub own: PeerState,
-    pub state: OwnState,
+    pub state: StoredState,
     /// Whether a download of state is running.
     pub is_downloading: bool,
     pub live_peers: usize,
@@ -84,23 +84,23 @@ pub(crate) struct Situation<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
-    Join(SocketAddr, Wanted),
+pub(crate) enum SearchStep {
+    Join(SocketAddr, WantedAnswer),
     Download(Peer),
 }
 
 /// What a request to join asks of a synced member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum WantedAnswer {
     List,
     /// Only to say that it is synced.
     Status,
 }
 
 /// Where to search.
-impl Search {
-    pub(crate) fn new(me: NodeId, now: Time) -> Search {
-        Search {
+impl ClusterSearch {
+    pub(crate) fn new(me: NodeId, now: Time) -> ClusterSearch {
+        ClusterSearch {
             me,
             began: now,
             roster: Roster::default(),
@@ -122,7 +122,7 @@ impl Search {
     }
 
     pub(crate) fn add_seeds(&mut self, addrs: &[SocketAddr]) {
-        let seed = |&addr| Contact::new(addr, ContactOrigin::Seed, Weight::Required);
+        let seed = |&addr| SearchContact::new(addr, ContactOrigin::Seed, Weight::Required);
         self.contacts.retain(|contact| !addrs.contains(&contact.addr));
         self.contacts.splice(0..0, addrs.iter().map(seed));
     }
@@ -141,7 +141,7 @@ impl Search {
 }
 
 /// Questions, which change nothing.
-impl Search {
+impl ClusterSearch {
     pub(crate) fn is_seed(&self) -> bool {
         self.is_seed
     }
@@ -159,15 +159,15 @@ impl Search {
         contact.map_or(ContactOrigin::Member, |contact| contact.origin)
     }
 
-    pub(crate) fn wanted_of(&self, addr: SocketAddr) -> Wanted {
+    pub(crate) fn wanted_of(&self, addr: SocketAddr) -> WantedAnswer {
         let contact = self.contacts.iter().find(|contact| contact.addr == addr);
-        contact.map_or(Wanted::Status, |contact| contact.wanted)
+        contact.map_or(WantedAnswer::Status, |contact| contact.wanted)
     }
 
     /// Whether a request to this address should leave time for a transport that is slow to connect.
     /// The first one is brief, because a start may wait for its failure.
     pub(crate) fn is_patient_with(&self, addr: SocketAddr) -> bool {
-        let is_slow = |contact: &Contact| {
+        let is_slow = |contact: &SearchContact| {
             let is_worth_it = contact.origin == ContactOrigin::Seed || contact.member().is_some();
             contact.has_timed_out && is_worth_it
         };
@@ -177,19 +177,19 @@ impl Search {
     /// The number of seeds that have answered or are this node, and the number of the others. A node
     /// that answers at several addresses counts once.
     pub(crate) fn count_seeds(&self) -> (usize, usize) {
-        let met = BTreeSet::from_iter(self.seeds().filter_map(Contact::member));
+        let met = BTreeSet::from_iter(self.seeds().filter_map(SearchContact::member));
         let others = self.seeds().filter(|seed| seed.member().is_none()).count();
         (met.len() + usize::from(self.is_seed), others)
     }
 
     /// Why the cluster refuses to admit this node, if it does.
     pub(crate) fn refused(&self) -> Option<JoinFailure> {
-        self.contacts.iter().find_map(Contact::refusal)
+        self.contacts.iter().find_map(SearchContact::refusal)
     }
 
     /// Whether all addresses were asked, and none answers.
     pub(crate) fn is_unanswered(&self) -> bool {
-        let has_failed = |contact: &Contact| match contact.answer {
+        let has_failed = |contact: &SearchContact| match contact.answer {
             LastAnswer::Failure(_) => true,
             LastAnswer::Nothing => contact.weight == Weight::Poll,
             LastAnswer::Offer(_) | LastAnswer::Member(_) => false,
@@ -205,7 +205,7 @@ impl Search {
     }
 
     /// Whether this node has asked all that it has to ask, and none of them is synced.
-    pub(crate) fn has_asked_all(&self, situation: &Situation<'_>) -> bool {
+    pub(crate) fn has_asked_all(&self, situation: &SearchSituation<'_>) -> bool {
         // Thousands of silent hosts would take minutes. Those among them that start later find this
         // node by themselves, unless its cluster is a tiny part of what they remember.
         let is_patient =
@@ -213,8 +213,8 @@ impl Search {
         let skips_rest = |weight| weight == Weight::Optional && !is_patient;
         let has_passed_all = self.roster.weight_of_upcoming(self.me).is_none_or(skips_rest);
 
-        let is_open = |contact: &Contact| {
-            let awaits_state = |admission: Admission| admission.in_sync.is_none();
+        let is_open = |contact: &SearchContact| {
+            let awaits_state = |admission: MemberAdmission| admission.in_sync.is_none();
             // One lost packet must not make a node begin alone beside its running cluster.
             let is_last_hope = situation.live_peers == 0
                 && contact.weight != Weight::Poll
@@ -230,7 +230,7 @@ impl Search {
     }
 
     /// Whether no member that this node has asked can still find a synced one.
-    pub(crate) fn may_bootstrap(&self, situation: &Situation<'_>) -> bool {
+    pub(crate) fn may_bootstrap(&self, situation: &SearchSituation<'_>) -> bool {
         let mut asked = self.contacts.iter().filter_map(|it| self.wanted_state(it, situation));
         situation.lowest.is_none()
             && asked.all(|admission| admission.in_sync == Some(InSync::NoMemberIs))
@@ -238,8 +238,8 @@ impl Search {
     }
 
     /// Whether the node is in a cluster, and has asked each seed once.
-    pub(crate) fn is_over(&self, situation: &Situation<'_>) -> bool {
-        let is_busy = |contact: &Contact| {
+    pub(crate) fn is_over(&self, situation: &SearchSituation<'_>) -> bool {
+        let is_busy = |contact: &SearchContact| {
             let is_asking =
                 contact.request == RequestStage::Unasked || contact.awaits_first_answer();
             contact.origin == ContactOrigin::Seed && is_asking
@@ -256,15 +256,15 @@ impl Search {
         self.has_met_searcher
     }
 
-    fn seeds(&self) -> impl Iterator<Item = &Contact> {
+    fn seeds(&self) -> impl Iterator<Item = &SearchContact> {
         self.contacts.iter().filter(|contact| contact.origin == ContactOrigin::Seed)
     }
 
-    fn unasked_seeds(&self) -> impl Iterator<Item = &Contact> {
+    fn unasked_seeds(&self) -> impl Iterator<Item = &SearchContact> {
         self.seeds().filter(|seed| seed.request == RequestStage::Unasked)
     }
 
-    fn is_open(&self, contact: &Contact, situation: &Situation<'_>) -> bool {
+    fn is_open(&self, contact: &SearchContact, situation: &SearchSituation<'_>) -> bool {
         contact.is_open(situation.now, situation.now.since(self.began), situation.state)
     }
 
@@ -273,11 +273,11 @@ impl Search {
     }
 
     /// Whether a synced member is known that has not been slow to send its state.
-    fn has_source(&self, situation: &Situation<'_>) -> bool {
+    fn has_source(&self, situation: &SearchSituation<'_>) -> bool {
         self.contacts.iter().any(|contact| match contact.answer {
             LastAnswer::Nothing | LastAnswer::Failure(_) => false,
             LastAnswer::Offer(_) => true,
-            LastAnswer::Member(Admission { peer, state_asked, in_sync, .. }) => {
+            LastAnswer::Member(MemberAdmission { peer, state_asked, in_sync, .. }) => {
                 let is_prompt =
                     state_asked.is_none() || situation.now < contact.last_asked + PROMPT;
                 peer == PeerState::Synced && in_sync.is_none() && is_prompt
@@ -286,19 +286,19 @@ impl Search {
     }
 
     /// Whether the pass by ids has met a member with a lower id, which goes on for both.
-    fn defers(&self, situation: &Situation<'_>) -> bool {
+    fn defers(&self, situation: &SearchSituation<'_>) -> bool {
         if self.serves_newcomer && !self.roster.has_passed_lowest() {
             return false;
         }
 
-        let mut members = self.contacts.iter().filter_map(Contact::admission);
-        members.any(|Admission { id, .. }| {
+        let mut members = self.contacts.iter().filter_map(SearchContact::admission);
+        members.any(|MemberAdmission { id, .. }| {
             id < self.me && self.roster.has_passed(id) && (situation.is_live)(id)
         })
     }
 }
 
-fn is_found(situation: &Situation<'_>) -> bool {
+fn is_found(situation: &SearchSituation<'_>) -> bool {
     situation.own == PeerState::Synced && situation.live_peers > 0
 }
 

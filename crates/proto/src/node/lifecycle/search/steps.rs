@@ -3,17 +3,17 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::contact::{Admission, Contact, LastAnswer, RequestStage, Weight};
+use super::contact::{LastAnswer, MemberAdmission, RequestStage, SearchContact, Weight};
 use super::{
-    ContactOrigin, JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, PeerState, ROUND, Search, Situation, Step,
-    Transfer, Wanted, is_found,
+    ClusterSearch, ContactOrigin, JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, PeerState, ROUND,
+    SearchSituation, SearchStep, Transfer, WantedAnswer, is_found,
 };
 use crate::anti_entropy::digest::InSync;
 use crate::anti_entropy::peer::Peer;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
 
-impl Search {
+impl ClusterSearch {
     /// When a step may be due, if nothing happens until then.
     pub(crate) fn deadline(&self, now: Time) -> Time {
         self.next_round.min(now + ROUND)
@@ -22,7 +22,7 @@ impl Search {
     /// Begins a round if one is due, and says whether it has. `peer` is a random live member.
     pub(crate) fn run_round(
         &mut self,
-        situation: &Situation<'_>,
+        situation: &SearchSituation<'_>,
         rng: &mut Rng,
         peer: Option<SocketAddr>,
     ) -> bool {
@@ -52,14 +52,18 @@ impl Search {
     }
 
     /// The next request to send. The caller asks again until there is none.
-    pub(crate) fn next_step(&mut self, situation: &Situation<'_>, rng: &mut Rng) -> Option<Step> {
+    pub(crate) fn next_step(
+        &mut self,
+        situation: &SearchSituation<'_>,
+        rng: &mut Rng,
+    ) -> Option<SearchStep> {
         self.accept_offers(situation);
 
         if let Some(addr) = self.next_list(situation.now) {
-            return Some(self.ask(addr, Wanted::List, situation.now));
+            return Some(self.ask(addr, WantedAnswer::List, situation.now));
         }
         if let Some(peer) = self.next_download(situation) {
-            return Some(Step::Download(peer));
+            return Some(SearchStep::Download(peer));
         }
 
         let addr = self.next_address(situation, rng)?;
@@ -67,13 +71,13 @@ impl Search {
     }
 
     /// A single request asks for the list at once, which matters where each connection is slow.
-    fn wanted_first(&self, addr: SocketAddr) -> Wanted {
+    fn wanted_first(&self, addr: SocketAddr) -> WantedAnswer {
         let is_single = self.contacts.iter().all(|it| it.request != RequestStage::Pending);
         let is_slow_seed = is_single && !self.has_list && self.is_patient_with(addr);
-        if !self.has_asked || is_slow_seed { Wanted::List } else { Wanted::Status }
+        if !self.has_asked || is_slow_seed { WantedAnswer::List } else { WantedAnswer::Status }
     }
 
-    fn ask(&mut self, addr: SocketAddr, wanted: Wanted, now: Time) -> Step {
+    fn ask(&mut self, addr: SocketAddr, wanted: WantedAnswer, now: Time) -> SearchStep {
         let contact = self.contact(addr).expect("only contacts are asked");
         assert!(contact.request != RequestStage::Pending, "an address has one request at a time");
         contact.request = RequestStage::Pending;
@@ -81,18 +85,18 @@ impl Search {
         contact.last_asked = now;
         contact.wanted = wanted;
 
-        if wanted == Wanted::List {
+        if wanted == WantedAnswer::List {
             contact.lists_asked += 1;
             let has_offered = matches!(contact.answer, LastAnswer::Offer(_));
             let patience = if has_offered { JOIN_REQUEST_TIMEOUT } else { ROUND };
             self.transfer = Some(Transfer { from: addr, began: now, stalls_at: now + patience });
         }
         self.has_asked = true;
-        Step::Join(addr, wanted)
+        SearchStep::Join(addr, wanted)
     }
 
     /// One list is enough, unless a seed is not on it: that may belong to another part of the cluster.
-    fn accept_offers(&mut self, situation: &Situation<'_>) {
+    fn accept_offers(&mut self, situation: &SearchSituation<'_>) {
         for contact in self.contacts.iter_mut().filter(|_| self.has_list) {
             let LastAnswer::Offer(id) = contact.answer else { continue };
             let is_ordinary = contact.origin == ContactOrigin::Member && situation.live_peers > 0;
@@ -100,7 +104,8 @@ impl Search {
             if is_ordinary || (situation.is_live)(id) {
                 let has_state = situation.own == PeerState::Synced;
                 let in_sync = has_state.then_some(InSync::Yes);
-                let admission = Admission { in_sync, ..Admission::new(id, PeerState::Synced) };
+                let admission =
+                    MemberAdmission { in_sync, ..MemberAdmission::new(id, PeerState::Synced) };
                 contact.answer = LastAnswer::Member(admission);
             }
         }
@@ -120,12 +125,12 @@ impl Search {
 
     /// The state is requested from one member at a time, so that it is not transferred twice, and in
     /// turn, so that a member that withholds it is not the only one that is ever asked.
-    fn next_download(&mut self, situation: &Situation<'_>) -> Option<Peer> {
+    fn next_download(&mut self, situation: &SearchSituation<'_>) -> Option<Peer> {
         if situation.is_downloading {
             return None;
         }
 
-        let is_due = |admission: &Admission| match situation.own {
+        let is_due = |admission: &MemberAdmission| match situation.own {
             PeerState::Searching => admission.state_asked < Some(self.round_began),
             PeerState::Synced => admission.state_asked.is_none() && admission.in_sync.is_none(),
         };
@@ -138,7 +143,7 @@ impl Search {
 
         let state_asked = Some(situation.now);
         let contact = self.contact(addr).expect("it was found above");
-        contact.answer = LastAnswer::Member(Admission { state_asked, ..admission });
+        contact.answer = LastAnswer::Member(MemberAdmission { state_asked, ..admission });
         Some(Peer { id: admission.id, addr })
     }
 
@@ -146,9 +151,9 @@ impl Search {
     /// known just as a seed. Each answer says whether it has found a cluster meanwhile.
     pub(super) fn wanted_state(
         &self,
-        contact: &Contact,
-        situation: &Situation<'_>,
-    ) -> Option<Admission> {
+        contact: &SearchContact,
+        situation: &SearchSituation<'_>,
+    ) -> Option<MemberAdmission> {
         let admission = contact.admission()?;
         let is_source = situation.lowest.is_none()
             || self.serves_newcomer
@@ -160,7 +165,11 @@ impl Search {
         (is_wanted || admission.peer == PeerState::Synced).then_some(admission)
     }
 
-    fn next_address(&mut self, situation: &Situation<'_>, rng: &mut Rng) -> Option<SocketAddr> {
+    fn next_address(
+        &mut self,
+        situation: &SearchSituation<'_>,
+        rng: &mut Rng,
+    ) -> Option<SocketAddr> {
         let now = situation.now;
         let awaited = self.contacts.iter().filter(|contact| contact.is_awaited(now)).count();
         let pending = self.contacts.iter().filter(|it| it.request == RequestStage::Pending).count();
@@ -187,7 +196,11 @@ impl Search {
         (!unasked.is_empty()).then(|| unasked[rng.index(unasked.len())])
     }
 
-    fn next_unasked(&mut self, situation: &Situation<'_>, rng: &mut Rng) -> Option<SocketAddr> {
+    fn next_unasked(
+        &mut self,
+        situation: &SearchSituation<'_>,
+        rng: &mut Rng,
+    ) -> Option<SocketAddr> {
         // Every member would give the same refusal.
         if self.refused().is_some() {
             return self.next_seed(rng);
@@ -211,7 +224,7 @@ impl Search {
         self.next_seed(rng).or_else(|| self.next_by_id(situation))
     }
 
-    fn next_by_id(&mut self, situation: &Situation<'_>) -> Option<SocketAddr> {
+    fn next_by_id(&mut self, situation: &SearchSituation<'_>) -> Option<SocketAddr> {
         while let Some(upcoming) = self.roster.upcoming().filter(|_| !self.defers(situation)) {
             if upcoming.id < self.me && !self.has_room_for_lower(situation.now) {
                 return None;
@@ -234,9 +247,9 @@ impl Search {
         awaited.count() <= down.count()
     }
 
-    fn plan_repeats(&mut self, situation: &Situation<'_>) {
+    fn plan_repeats(&mut self, situation: &SearchSituation<'_>) {
         let defers = self.defers(situation);
-        let is_repeated = |contact: &&Contact| {
+        let is_repeated = |contact: &&SearchContact| {
             let is_needed = contact.origin == ContactOrigin::Seed && !defers;
             let is_open = contact.answer == LastAnswer::Nothing || self.is_open(contact, situation);
             contact.request == RequestStage::Ended
@@ -255,7 +268,12 @@ impl Search {
 
     /// A random member may have found a cluster by now, and its call may have been lost. Only the node
     /// that could bootstrap also goes on looking for those that are down.
-    fn plan_polls(&mut self, situation: &Situation<'_>, rng: &mut Rng, peer: Option<SocketAddr>) {
+    fn plan_polls(
+        &mut self,
+        situation: &SearchSituation<'_>,
+        rng: &mut Rng,
+        peer: Option<SocketAddr>,
+    ) {
         let missing = match (situation.lowest, situation.live_peers) {
             (Some(_), _) => 0,
             (None, _) if self.roster.upcoming().is_some() => 0, // the first requests come first
@@ -278,10 +296,10 @@ impl Search {
     }
 
     /// The contact at this address, with at least this weight.
-    pub(super) fn enlist(&mut self, addr: SocketAddr, weight: Weight) -> &mut Contact {
+    pub(super) fn enlist(&mut self, addr: SocketAddr, weight: Weight) -> &mut SearchContact {
         if self.contact(addr).is_none() {
             self.make_room();
-            self.contacts.push(Contact::new(addr, ContactOrigin::Member, weight));
+            self.contacts.push(SearchContact::new(addr, ContactOrigin::Member, weight));
         }
 
         let contact = self.contact(addr).expect("it was added above");
@@ -295,7 +313,7 @@ impl Search {
             return;
         }
 
-        let is_of_use = |contact: &Contact| match contact.answer {
+        let is_of_use = |contact: &SearchContact| match contact.answer {
             _ if contact.origin == ContactOrigin::Seed
                 || contact.request != RequestStage::Ended =>
             {
@@ -312,7 +330,7 @@ impl Search {
         }
     }
 
-    pub(super) fn contact(&mut self, addr: SocketAddr) -> Option<&mut Contact> {
+    pub(super) fn contact(&mut self, addr: SocketAddr) -> Option<&mut SearchContact> {
         self.contacts.iter_mut().find(|contact| contact.addr == addr)
     }
 }

@@ -11,7 +11,7 @@ fn member(number: u16) -> Peer {
 
 /// A search, and the little that it knows of its node.
 struct Searcher {
-    search: Search,
+    search: ClusterSearch,
     rng: Rng,
     now: Time,
     live: BTreeSet<NodeId>,
@@ -21,16 +21,19 @@ impl Searcher {
     /// It remembers all others of the members 1 to `members`.
     fn new(me: u16, members: u16, seed: u64) -> Searcher {
         let mut rng = Rng::from_u64(seed);
-        let mut search = Search::new(member(me).id, Time::START);
+        let mut search = ClusterSearch::new(member(me).id, Time::START);
         search.remember((1..=members).filter(|&it| it != me).map(member).collect(), &mut rng);
         Searcher { search, rng, now: Time::START, live: BTreeSet::new() }
     }
 
-    fn with<T>(&mut self, run: impl FnOnce(&mut Search, &Situation<'_>, &mut Rng) -> T) -> T {
-        let situation = Situation {
+    fn with<T>(
+        &mut self,
+        run: impl FnOnce(&mut ClusterSearch, &SearchSituation<'_>, &mut Rng) -> T,
+    ) -> T {
+        let situation = SearchSituation {
             now: self.now,
             own: PeerState::Searching,
-            state: OwnState::Present,
+            state: StoredState::Present,
             is_downloading: false,
             live_peers: self.live.len(),
             lowest: self.live.first().copied().filter(|&lowest| lowest < self.search.me),
@@ -39,15 +42,15 @@ impl Searcher {
         run(&mut self.search, &situation, &mut self.rng)
     }
 
-    fn steps(&mut self) -> Vec<Step> {
+    fn steps(&mut self) -> Vec<SearchStep> {
         self.with(|search, situation, rng| search.run_round(situation, rng, None));
-        std::iter::from_fn(|| self.with(Search::next_step)).take(1000).collect()
+        std::iter::from_fn(|| self.with(ClusterSearch::next_step)).take(1000).collect()
     }
 
-    fn joins(&mut self) -> Vec<(u16, Wanted)> {
+    fn joins(&mut self) -> Vec<(u16, WantedAnswer)> {
         let join = |step| match step {
-            Step::Join(addr, wanted) => (addr.port(), wanted),
-            Step::Download(_) => panic!("no state is due: {step:?}"),
+            SearchStep::Join(addr, wanted) => (addr.port(), wanted),
+            SearchStep::Download(_) => panic!("no state is due: {step:?}"),
         };
         self.steps().into_iter().map(join).collect()
     }
@@ -64,15 +67,15 @@ impl Searcher {
         for _ in 0..1000 {
             for step in self.steps() {
                 match step {
-                    Step::Join(addr, _) if runs(addr.port()) => {
+                    SearchStep::Join(addr, _) if runs(addr.port()) => {
                         self.admit(addr.port(), PeerState::Searching);
                     }
-                    Step::Join(addr, _) => self.search.on_failed(addr, JoinFailure::Refused),
-                    Step::Download(peer) => {
+                    SearchStep::Join(addr, _) => self.search.on_failed(addr, JoinFailure::Refused),
+                    SearchStep::Download(peer) => {
                         self.search.on_state_received(peer.id, InSync::NoMemberIs);
                     }
                 }
-                if let Step::Join(addr, _) = step {
+                if let SearchStep::Join(addr, _) = step {
                     asked.push(addr.port());
                 }
             }
@@ -90,11 +93,11 @@ fn a_restart_asks_one_random_member_for_the_list_and_the_state() {
     let mut chosen = BTreeSet::new();
     for seed in 0..40 {
         let mut node = Searcher::new(50, 100, seed);
-        let [(first, Wanted::List)] = node.joins()[..] else { panic!("not one request") };
+        let [(first, WantedAnswer::List)] = node.joins()[..] else { panic!("not one request") };
         chosen.insert(first);
 
         node.admit(first, PeerState::Synced);
-        assert_eq!(node.steps(), [Step::Download(member(first))]);
+        assert_eq!(node.steps(), [SearchStep::Download(member(first))]);
         assert!(node.search.on_state_received(member(first).id, InSync::Yes));
     }
     assert!(chosen.len() > 25, "{chosen:?}");
@@ -115,7 +118,9 @@ fn a_refusal_widens_the_search_at_once_and_silence_after_a_round() {
     for mut node in [refused, silent] {
         let asked = node.joins();
         assert_eq!(asked.len(), PARALLEL_MAX - 1);
-        assert!(asked.iter().all(|&(other, wanted)| other != first && wanted == Wanted::Status));
+        assert!(
+            asked.iter().all(|&(other, wanted)| other != first && wanted == WantedAnswer::Status)
+        );
     }
 }
 
@@ -128,7 +133,7 @@ fn a_list_is_fetched_from_one_member_at_a_time() {
         node.search.on_status(member(synced));
     }
 
-    let [(source, Wanted::List)] = node.joins()[..] else { panic!("not one request") };
+    let [(source, WantedAnswer::List)] = node.joins()[..] else { panic!("not one request") };
     for _ in 0..10 {
         node.now += Duration::from_secs(2);
         assert!(node.search.on_list_progress(member(source).addr, node.now));
@@ -136,7 +141,9 @@ fn a_list_is_fetched_from_one_member_at_a_time() {
     }
 
     node.now += STALL_MAX;
-    let [(next, Wanted::List)] = node.joins()[..] else { panic!("a stalled list is not replaced") };
+    let [(next, WantedAnswer::List)] = node.joins()[..] else {
+        panic!("a stalled list is not replaced")
+    };
     assert_ne!(next, source);
 }
 
@@ -148,12 +155,12 @@ fn a_member_that_withholds_its_state_is_not_the_only_one_asked() {
     node.steps();
 
     node.now += Duration::from_secs(10);
-    let other = |step| if let Step::Join(addr, _) = step { Some(addr.port()) } else { None };
+    let other = |step| if let SearchStep::Join(addr, _) = step { Some(addr.port()) } else { None };
     let honest = node.steps().into_iter().find_map(other).expect("it asks further members");
     node.search.on_status(member(honest));
 
     node.now += Duration::from_secs(10);
-    assert_eq!(node.steps()[0], Step::Download(member(honest)));
+    assert_eq!(node.steps()[0], SearchStep::Download(member(honest)));
 }
 
 #[test]
@@ -182,7 +189,7 @@ fn the_lowest_member_asks_all_that_have_not_asked_it_before_it_bootstraps() {
     // One synced member among them all is enough to prevent that.
     node.search.on_peer(member(777), PeerState::Synced);
     assert!(!node.may_bootstrap());
-    assert_eq!(node.joins(), [(777, Wanted::List)]);
+    assert_eq!(node.joins(), [(777, WantedAnswer::List)]);
 }
 
 #[test]
@@ -229,8 +236,8 @@ fn a_list_that_takes_minutes_goes_on_beside_a_second_one() {
         assert!(node.search.on_list_progress(member(slow).addr, node.now));
 
         for (other, wanted) in node.joins() {
-            lists += usize::from(wanted == Wanted::List);
-            if wanted == Wanted::Status {
+            lists += usize::from(wanted == WantedAnswer::List);
+            if wanted == WantedAnswer::Status {
                 node.search.on_status(member(other));
             }
         }
@@ -265,6 +272,6 @@ fn a_lowest_member_of_an_earlier_release_is_asked_in_each_round() {
     node.search.on_earlier_release(member(1).addr);
     for _ in 0..3 {
         node.now += PAUSE_MAX;
-        assert_eq!(node.steps(), [Step::Download(member(1))]);
+        assert_eq!(node.steps(), [SearchStep::Download(member(1))]);
     }
 }
