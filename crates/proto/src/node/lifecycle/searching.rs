@@ -139,7 +139,7 @@ impl LifecycleCx<'_> {
             match step {
                 SearchStep::Join(addr, _) => self.send_join(SEARCH, addr),
                 SearchStep::Download(peer) => {
-                    self.replica().start_download(peer, SyncPurpose::Joining)
+                    self.replica().start_download(peer, SyncPurpose::Joining);
                 }
             }
         }
