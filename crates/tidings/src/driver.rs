@@ -173,6 +173,8 @@ impl Driver {
     }
 
     fn look(&mut self) {
+        self.readers.majority_log.look(&self.core.view());
+
         for at in (0..self.attachments.len()).rev() {
             if let Some(alarm) = self.attachments[at].look(&self.core.view(), &self.host) {
                 self.publish(Event::Alarm(alarm), self.clock.now());

@@ -21,7 +21,7 @@ use crate::watch::{Indexes, Registry, Subscribers};
 /// The loop's side of all that handles read without asking it.
 pub(super) struct Readers {
     pub(super) alarms: AlarmLog,
-    majority_log: MajorityLog,
+    pub(super) majority_log: MajorityLog,
     pub(super) subscribers: Subscribers,
     wakeup: mpsc::Receiver<()>,
     pub(super) mirror: MirrorWriter,
@@ -144,11 +144,8 @@ impl Driver {
         }
     }
 
-    /// Runs whenever the loop is about to sleep.
-    pub(super) fn publish_indexes(&mut self) {
+    pub(super) fn publish_indexes(&self) {
         let view = self.core.view();
-        self.readers.majority_log.look(&view);
-
         let indexes = Indexes {
             members: view.member_index(),
             entries: view.apply_index(),

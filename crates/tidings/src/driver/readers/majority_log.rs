@@ -7,14 +7,14 @@ use tidings_proto::io::Ownership;
 use tokio::time::Instant;
 
 #[derive(Default)]
-pub(super) struct MajorityLog {
+pub(in crate::driver) struct MajorityLog {
     /// `None` while the node may own things.
     due: Option<Instant>,
 }
 
 impl MajorityLog {
     /// It needs no timer, because the probes of the core wake the loop.
-    pub(super) fn look(&mut self, view: &View<'_>) {
+    pub(in crate::driver) fn look(&mut self, view: &View<'_>) {
         if view.owning() != Ownership::No || view.left() {
             self.due = None;
             return;
