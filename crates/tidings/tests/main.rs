@@ -24,6 +24,7 @@ mod memory;
 #[expect(dead_code)] // the tests of the core use the rest
 #[path = "../../proto/tests/meter/mod.rs"]
 mod meter;
+mod overload;
 mod owners;
 mod queries;
 mod questions;

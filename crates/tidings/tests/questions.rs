@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{self, LIMIT, noise};
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
 const LONGEST: usize = 2 << 20;
 
 async fn pair_of(network: &Network, protocols: [u8; 2]) -> (Node, Node) {
@@ -27,14 +27,14 @@ async fn pair_of(network: &Network, protocols: [u8; 2]) -> (Node, Node) {
     (a, b)
 }
 
-async fn pair() -> (Network, Node, Node, Receiver<Question>) {
+pub(crate) async fn pair() -> (Network, Node, Node, Receiver<Question>) {
     let network = Network::seeded(1);
     let (a, b) = pair_of(&network, [5, 5]).await;
     let questions = b.questions().unwrap();
     (network, a, b, questions)
 }
 
-fn ask(
+pub(crate) fn ask(
     from: &Node,
     to: &Node,
     text: impl Into<Vec<u8>>,
@@ -46,7 +46,7 @@ fn ask(
     tokio::spawn(async move { from.ask_member(to, text, limit).await })
 }
 
-fn echo(question: Question) {
+pub(crate) fn echo(question: Question) {
     let text = question.text.clone();
     question.answer(text);
 }
@@ -57,6 +57,15 @@ fn keep_echoing(mut questions: Receiver<Question>) {
             echo(question);
         }
     });
+}
+
+/// Works off a backlog one question at a time, after which the channel holds only one.
+pub(crate) async fn teach_single_takes(a: &Node, b: &Node, questions: &mut Receiver<Question>) {
+    let asked = Vec::from_iter((0..8).map(|_| ask(a, b, "", LIMIT)));
+    for _ in &asked {
+        sleep(SECOND / 10).await;
+        echo(questions.recv().await.unwrap());
+    }
 }
 
 /// Asks 500 questions at once, of a program that begins late. Returns from how many addresses they
@@ -313,185 +322,6 @@ async fn unsent_answers_are_limited() {
     for answer in ended {
         assert_eq!(answer.await.unwrap(), Err(AskError::Congested { name: "b".into() }));
     }
-}
-
-/// The program needs `work` for each question, whether or not its asker still waits.
-fn keep_working(mut questions: Receiver<Question>, work: Duration) {
-    tokio::spawn(async move {
-        while let Some(question) = questions.recv().await {
-            sleep(work).await;
-            echo(question);
-        }
-    });
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_overloaded_program_spends_its_time_on_questions_that_are_still_wanted() {
-    let cases = [(1, 20, 120), (12, 20, 120), (12, 200, 120), (1, 300, 120), (3, 20, 200)];
-    for (asker_count, work, percent) in cases {
-        let (network, a, b, questions) = pair().await;
-        let work = Duration::from_millis(work);
-        keep_working(questions, work);
-
-        let mut askers = vec![a];
-        for number in 1..asker_count {
-            askers.push(network.node(format!("asker-{number}")).start().await.unwrap());
-        }
-        sleep(SECOND).await;
-
-        let began = Instant::now();
-        let mut asked = Vec::new();
-        for (number, asker) in (0..10 * percent).zip(askers.iter().cycle()) {
-            tokio::time::sleep_until(began + work * number * 100 / percent).await;
-            asked.push(ask(asker, &b, "", SECOND));
-        }
-
-        let answers = futures_util::future::join_all(asked).await;
-        let useful = answers.iter().filter(|answer| matches!(answer, Ok(Ok(_)))).count();
-        // The last question can be answered a second after it was asked.
-        let capacity = 1000 + (SECOND.as_millis() / work.as_millis()) as usize;
-        println!("{asker_count} askers, {work:?}, {percent} %: {useful} of {capacity}");
-        assert!(10 * useful >= 9 * capacity, "{useful} of {capacity}");
-    }
-}
-
-/// How a program collects the questions of one commit.
-#[derive(Clone, Copy, Debug)]
-enum Batching {
-    AtOnce,
-    /// It takes the first question, and lets others gather for a millisecond.
-    Lingering,
-}
-
-/// A commit takes 10 ms, however many questions it has.
-fn keep_committing(mut questions: Receiver<Question>, batching: Batching) {
-    tokio::spawn(async move {
-        let mut batch = Vec::new();
-        let first_take = match batching {
-            Batching::AtOnce => usize::MAX,
-            Batching::Lingering => 1,
-        };
-
-        while questions.recv_many(&mut batch, first_take).await > 0 {
-            if matches!(batching, Batching::Lingering) {
-                sleep(SECOND / 1000).await;
-                batch.extend(std::iter::from_fn(|| questions.try_recv().ok()));
-            }
-            sleep(SECOND / 100).await;
-            batch.drain(..).for_each(echo);
-        }
-    });
-}
-
-/// Each of 64 callers keeps one question open for a second.
-async fn answers_in_a_second(a: &Node, b: &Node) -> usize {
-    let end = Instant::now() + SECOND;
-    let callers = (0..64).map(async |_| {
-        let mut answers = 0;
-        while Instant::now() < end {
-            a.ask_member(b.id(), "", LIMIT).await.unwrap();
-            answers += usize::from(Instant::now() <= end);
-        }
-        answers
-    });
-    futures_util::future::join_all(callers).await.into_iter().sum()
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_program_that_commits_in_batches_gets_full_ones_even_if_some_askers_give_up() {
-    for batching in [Batching::AtOnce, Batching::Lingering] {
-        let (_network, a, b, questions) = pair().await;
-        keep_committing(questions, batching);
-        let undisturbed = answers_in_a_second(&a, &b).await;
-
-        let giving_up = async {
-            for _ in 0..100 {
-                a.ask_member(b.id(), "", SECOND / 100).await.unwrap_err();
-            }
-        };
-        let (disturbed, ()) = tokio::join!(biased; answers_in_a_second(&a, &b), giving_up);
-
-        println!("{batching:?}: {undisturbed} answers, and {disturbed} beside withdrawals");
-        assert!(undisturbed.min(disturbed) >= 1000);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_program_that_has_taken_single_questions_gets_batches_again() {
-    let (_network, a, b, mut questions) = pair().await;
-    teach_single_takes(&a, &b, &mut questions).await;
-    keep_committing(questions, Batching::AtOnce);
-
-    let answers = answers_in_a_second(&a, &b).await;
-    assert!(answers >= 1000, "{answers}");
-}
-
-/// Works off a backlog one question at a time, after which the channel holds only one.
-async fn teach_single_takes(a: &Node, b: &Node, questions: &mut Receiver<Question>) {
-    let asked = Vec::from_iter((0..8).map(|_| ask(a, b, "", LIMIT)));
-    for _ in &asked {
-        sleep(SECOND / 10).await;
-        echo(questions.recv().await.unwrap());
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_overloaded_program_that_commits_in_batches_gives_useful_answers() {
-    let (_network, a, b, questions) = pair().await;
-    keep_committing(questions, Batching::AtOnce);
-
-    // It can answer 1,600 questions a second, and gets 1,920 for three seconds.
-    let limit = SECOND / 5;
-    let began = Instant::now();
-    let mut asked = Vec::new();
-    for number in 0..3 * 1920 {
-        tokio::time::sleep_until(began + SECOND * number / 1920).await;
-        asked.push(ask(&a, &b, "", limit));
-    }
-
-    let answers = futures_util::future::join_all(asked).await;
-    let useful = answers.iter().filter(|answer| matches!(answer, Ok(Ok(_)))).count();
-    let capacity = 3 * 1600 + 1600 / 5;
-    println!("{useful} of {capacity}");
-    assert!(10 * useful >= 9 * capacity, "{useful} of {capacity}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_asker_that_overloads_a_program_does_not_starve_another() {
-    let (network, a, b, questions) = pair().await;
-    keep_working(questions, SECOND / 50);
-    let modest = network.node("c").start().await.unwrap();
-    modest.joined().await.unwrap();
-
-    let mut asked = Vec::new();
-    for number in 0..1000 {
-        drop(ask(&a, &b, "", SECOND));
-        asked.extend((number % 40 == 0).then(|| ask(&modest, &b, "", SECOND)));
-        sleep(SECOND / 200).await;
-    }
-    for answer in asked {
-        answer.await.unwrap().unwrap();
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_backlog_of_patient_askers_is_served_in_order_and_in_turns() {
-    let (network, a, b, mut questions) = pair().await;
-    teach_single_takes(&a, &b, &mut questions).await;
-    let other = network.node("c").start().await.unwrap();
-    let _many = Vec::from_iter((0..100).map(|number| ask(&a, &b, [number], LIMIT)));
-    sleep(5 * SECOND).await;
-    let _single = ask(&other, &b, [200], LIMIT);
-    sleep(SECOND).await;
-
-    let mut order = Vec::new();
-    for _ in 0..=100 {
-        let question = questions.recv().await.unwrap();
-        order.push(question.text[0]);
-        echo(question);
-    }
-    assert_eq!(order.remove(1), 200);
-    assert!(order.is_sorted(), "{order:?}");
 }
 
 #[tokio::test(start_paused = true)]

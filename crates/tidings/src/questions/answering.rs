@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::backlog::{Backlog, Outcome};
 use super::message::{NoteKind, PIECE_BYTES, QuestionNote, malformed};
@@ -34,8 +35,11 @@ struct ServedQuestions {
     desk: Arc<Desk>,
     receiver: Receiver,
     arriving: BTreeMap<u64, ArrivingQuestion>,
-    open: BTreeMap<u64, AbortHandle>,
+    /// With the time of their arrival.
+    open: BTreeMap<u64, (AbortHandle, Instant)>,
     tasks: JoinSet<u64>,
+    /// The age of the open question that this asker has withdrawn last.
+    patience: Duration,
 }
 
 struct ArrivingQuestion {
@@ -62,6 +66,7 @@ async fn serve(reception: Reception, sender: Sender, receiver: Receiver) {
         arriving: BTreeMap::new(),
         open: BTreeMap::new(),
         tasks: JoinSet::new(),
+        patience: Duration::ZERO,
     };
 
     // The writer is last, because a long answer could use up each turn of this task.
@@ -153,14 +158,18 @@ impl ServedQuestions {
             desk.reply(number, ticket.outcome(answered).await);
             number
         });
-        self.open.insert(number, task);
+        self.open.insert(number, (task, Instant::now()));
         Ok(())
     }
 
     fn withdraw(&mut self, number: u64) {
         self.arriving.remove(&number);
-        if let Some(task) = self.open.remove(&number) {
-            task.abort();
+        match self.open.remove(&number) {
+            Some((task, arrival)) => {
+                self.patience = arrival.elapsed();
+                task.abort();
+            }
+            None => self.desk.reception.backlog.on_late_answer(self.patience),
         }
         self.desk.outgoing.take_back(number);
 

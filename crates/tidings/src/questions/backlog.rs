@@ -2,7 +2,8 @@
 //!
 //! Askers take turns, each with its oldest question. Once they give up on questions that wait, the
 //! program is overloaded, and the oldest would expire before their answers. It then gets the newest,
-//! still in turns as long as those are young enough.
+//! still in turns as long as those are young enough. A question that has waited much longer than the
+//! withdrawn ones has a more patient asker, and keeps its place.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -33,8 +34,8 @@ struct BacklogState {
     arrivals: u64,
     last_served: NodeId,
     /// How many more questions are served newest first.
-    newest_first: u32,
-    /// The age of the question that was withdrawn last.
+    newest_first: usize,
+    /// The age at which the askers withdraw their questions.
     patience: Duration,
     /// `None` until the program asks for its questions, and after the end of the node.
     program: Option<mpsc::Sender<Question>>,
@@ -107,6 +108,12 @@ impl Backlog {
             is_open: true,
             _counted: self.tickets.subscribe(),
         }
+    }
+
+    /// An asker has given up while its answer was under way. Over a long link, that can be the only
+    /// sign of overload.
+    pub(super) fn on_late_answer(&self, patience: Duration) {
+        locked(&self.state).on_withdrawal(patience);
     }
 
     /// A leave waits for the answers on this stream.
@@ -232,12 +239,25 @@ impl BacklogState {
     fn take_next(&mut self) -> Option<WaitingQuestion> {
         let (asker, arrival) = match self.newest_first {
             0 => self.oldest_in_turn()?,
-            _ => self.young_in_turn().or_else(|| self.newest())?,
+            _ => self.promising_in_turn().or_else(|| self.newest())?,
         };
 
         self.newest_first = self.newest_first.saturating_sub(1);
         self.last_served = asker;
         self.remove(asker, arrival)
+    }
+
+    fn on_withdrawal(&mut self, age: Duration) {
+        // Beside a much shorter timeout, questions that are about to expire would seem patient.
+        let is_less_patient = self.newest_first > 0 && age < self.patience / 2;
+        if self.askers.is_empty() || is_less_patient {
+            return;
+        }
+
+        // A fixed number would run out between two withdrawals if the program is fast.
+        let waiting: usize = self.askers.values().map(BTreeMap::len).sum();
+        self.newest_first = NEWEST_FIRST_MIN.max(2 * waiting);
+        self.patience = age;
     }
 
     fn in_turn(&self) -> impl Iterator<Item = (&NodeId, &BTreeMap<u64, WaitingQuestion>)> {
@@ -253,11 +273,16 @@ impl BacklogState {
     }
 
     /// Without turns, the busiest asker would always have the newest question.
-    fn young_in_turn(&self) -> Option<(NodeId, u64)> {
+    fn promising_in_turn(&self) -> Option<(NodeId, u64)> {
+        let is_patient = |waiting: &WaitingQuestion| waiting.since.elapsed() > 2 * self.patience;
+        let is_young = |waiting: &WaitingQuestion| waiting.since.elapsed() < self.patience / 2;
+
         self.in_turn().find_map(|(&asker, questions)| {
-            let (&arrival, waiting) = questions.last_key_value()?;
-            let is_young = waiting.since.elapsed() < self.patience / 2;
-            (is_young && waiting.can_be_answered()).then_some((asker, arrival))
+            let patient = questions.first_key_value().filter(|(_, oldest)| is_patient(oldest));
+            let young = questions.last_key_value().filter(|(_, newest)| is_young(newest));
+
+            let (&arrival, waiting) = patient.or(young)?;
+            waiting.can_be_answered().then_some((asker, arrival))
         })
     }
 
@@ -304,14 +329,11 @@ impl Drop for Ticket {
 
         let mut state = locked(&self.backlog.state);
         state.remove(self.asker, self.arrival);
-        if !state.askers.is_empty() {
-            state.newest_first = NEWEST_AFTER_WITHDRAWAL;
-            state.patience = self.since.elapsed();
-        }
+        state.on_withdrawal(self.since.elapsed());
     }
 }
 
 /// Overload keeps causing withdrawals. A single one must not starve the askers that are patient.
-const NEWEST_AFTER_WITHDRAWAL: u32 = 32;
+const NEWEST_FIRST_MIN: usize = 32;
 /// When to look again whether an asker has read its answers.
 const CONGESTION_PAUSE: Duration = Duration::from_millis(5);
