@@ -32,10 +32,19 @@
 //!
 //! If a shard must not have two owners, copy the example `handover`. It comes with this crate, in
 //! the folder `examples/handover`. Its old owner releases a shard before the new one serves it, and
-//! only the majority of a partition serves at all. Take its files `rules.rs` and `worker.rs`, add the
-//! crate `futures-util`, implement the trait `Shards`, and start each worker like this:
+//! only the majority of a partition serves at all. Take its files except `main.rs`, add the crates
+//! `futures-util` and `tracing`, implement the trait `Shards`, and start each worker like this:
 //!
-//! ```text
+//! ```no_run
+//! # use tidings::{Builder, Config, Error, Node};
+//! # mod worker {
+//! #     use super::*;
+//! #     pub fn configure(node: Builder, _: Config) -> Builder { node }
+//! #     pub async fn hold_shards(_: &Node, _: &(), _: ()) -> Result<(), Error> { Ok(()) }
+//! # }
+//! # fn main() {}
+//! # async fn run(name: &str, seeds: [&str; 3], my_shards: (), shutdown_signal: ())
+//! # -> Result<(), Box<dyn std::error::Error>> {
 //! let node = worker::configure(Node::builder(name), Config::lan())
 //!     .own_thread()
 //!     .bind("0.0.0.0:7946")
@@ -49,14 +58,15 @@
 //! worker::hold_shards(&node, &my_shards, shutdown_signal).await?;
 //! node.leave().await?;
 //! node.stop().await;
+//! # Ok(()) }
 //! ```
 //!
 //! - **Run at least three workers, each with a data directory.** If one can return with its
 //!   directory at a new address, set [`unique_data_dir`](crate::Config::unique_data_dir).
 //! - **If most workers are lost, or lose their directories, none serves.** They log a warning after
 //!   a minute, and [`Node::force_leave_failed`](crate::Node::force_leave_failed) recovers.
-//! - **Restart a crashed worker only after 20 s,** or later if there are more than ten. One that
-//!   keeps crashing and returning sooner can leave its shards without an owner for good.
+//! - **Restart a crashed worker only after 20 s,** or later if there are more than ten, or if several
+//!   keep crashing. One that keeps crashing and returning sooner holds up every failover.
 //! - **Give all workers the same list of at least three seeds.** Behind a single DNS name, several
 //!   clusters can begin, and each has owners until they merge.
 //! - **A paused program can act on an old answer.** Where that would do harm, let the owner also
@@ -89,6 +99,9 @@ use crate::members::Member;
 
 /// Assigns keys to a fixed set of members. Keep it for many keys, and make a new one when the
 /// members change. [The module](crate::owners) has an example, and says when nodes disagree.
+///
+/// Nodes that disagree give a key two owners. [A handover](crate::owners#one-owner-for-each-shard)
+/// prevents that.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Owners {

@@ -1,9 +1,10 @@
 //! One of three workers that share sixteen shards, each with one owner at a time. Run `handover 1`,
-//! `handover 2` and `handover 3`, and then stop and start any of them.
+//! `handover 2` and `handover 3`, and then stop and start any of them. Shards are served once two run.
 //!
 //! The workers keep their data directories in `tidings-handover`, in the folder for temporary files.
 
 mod rules;
+mod watchdog;
 mod worker;
 
 use std::env;

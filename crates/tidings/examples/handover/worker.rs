@@ -9,7 +9,9 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::TryStreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use tidings::config::SplitPolicy;
 use tidings::member_keys::{MemberKeyChange, MemberKeySnapshot};
 use tidings::watch::What;
@@ -17,14 +19,17 @@ use tidings::{Builder, Config, Error, Event, Member, Node, Owners};
 use tokio::sync::Notify;
 
 use super::rules::{self, Peer, Record, Role, Standing};
+use super::watchdog::{self, WorkerError};
 
 /// What your program does with its shards. All of it runs in one task, so nothing may block.
 pub(crate) trait Shards {
     type Loaded;
 
+    /// From 1 to 16,000, and the same in all workers.
     fn count(&self) -> usize;
 
     /// Prepares a shard while its owner still serves it. The future may be dropped.
+    /// If a load fails, try again or end the process, because the shard waits for this worker.
     async fn load(&self, shard: usize) -> Self::Loaded;
 
     /// Makes this worker the owner. Read here what the last owner has written since the load.
@@ -60,6 +65,7 @@ enum Intent {
     Drain,
 }
 
+/// Only for workers, which must call `hold_shards` soon after `joined`: each failover waits for them.
 /// Also give the node a data directory and a fixed address, or a crash costs it its vote.
 ///
 /// A tag marks the workers, because the keys of a member that has failed are hidden.
@@ -71,19 +77,26 @@ pub(crate) fn configure(node: Builder, mut config: Config) -> Builder {
 
 /// Holds a share of the shards until `shutdown` completes, and returns once they are handed over.
 /// Call it once in each run, after `joined`. If you drop it, stop serving before you call `leave`.
+/// After an error, end the process, so that the other workers take over.
 pub(crate) async fn hold_shards(
     node: &Node,
     shards: &impl Shards,
     shutdown: impl Future<Output = ()>,
-) -> Result<(), Error> {
+) -> Result<(), WorkerError> {
+    let count = shards.count();
+    assert!((1..=SHARDS_MAX).contains(&count), "{count} shards: expected 1 to {SHARDS_MAX}");
+
     let cluster = Mutex::new(Arc::new(Cluster::read(node, Intent::Work).await?));
-    let wakeups = (0..shards.count()).map(|_| Notify::new()).collect();
+    let wakeups = (0..count).map(|_| Notify::new()).collect();
     let worker = Worker { node, shards, cluster, wakeups, served: Mutex::default() };
 
+    // `try_join_all` would hold an error back until all earlier shards have ended.
+    let holding = FuturesUnordered::from_iter((0..count).map(|shard| worker.hold(shard)));
     let outcome = tokio::select! {
         biased;
-        failed = worker.follow_cluster(shutdown) => failed,
-        drained = try_join_all((0..shards.count()).map(|shard| worker.hold(shard))) => drained.map(drop),
+        failed = worker.follow_cluster(shutdown) => failed.map_err(WorkerError::Node),
+        drained = holding.try_collect() => drained.map_err(WorkerError::Node),
+        failed = watchdog::watch(node, count) => failed,
     };
 
     // Shards are left only after an error, as when the node has stopped. Others will take them over.
@@ -293,6 +306,8 @@ fn shard_of(key: &[u8]) -> Option<usize> {
     str::from_utf8(key).ok()?.strip_prefix("shard/")?.parse().ok()
 }
 
-const WORKER_TAG: &str = "worker";
+pub(crate) const WORKER_TAG: &str = "worker";
+/// Each shard takes one of the 16,384 keys that a member can have.
+const SHARDS_MAX: usize = 16_000;
 /// Give a larger host a higher weight.
 const WEIGHT: &str = "1";

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::watchdog::WorkerError;
 use super::worker::{self, Shards};
 
 pub(super) struct Fleet {
@@ -209,7 +210,7 @@ pub(super) fn seeds_of(names: &[String]) -> Vec<String> {
 }
 
 impl Program {
-    async fn run(&self, node: &Node, signal: oneshot::Receiver<()>) -> Result<(), tidings::Error> {
+    async fn run(&self, node: &Node, signal: oneshot::Receiver<()>) -> Result<(), WorkerError> {
         node.joined().await.unwrap();
         if signal.is_empty() {
             self.truth.borrow_mut().nodes.insert(self.name.clone(), node.clone());
@@ -219,7 +220,7 @@ impl Program {
         tokio::select! {
             biased;
             drained = worker::hold_shards(node, self, shutdown) => drained?,
-            () = self.answer(node) => return Err(tidings::Error::Stopped),
+            () = self.answer(node) => return Err(tidings::Error::Stopped.into()),
         }
 
         node.leave().await?;

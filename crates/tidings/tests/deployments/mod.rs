@@ -6,6 +6,10 @@ mod leaving;
 mod recovery;
 #[path = "../../examples/handover/rules.rs"]
 mod rules;
+mod stalls;
 mod starting;
+mod warnings;
+#[path = "../../examples/handover/watchdog.rs"]
+mod watchdog;
 #[path = "../../examples/handover/worker.rs"]
 mod worker;

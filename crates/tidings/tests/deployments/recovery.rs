@@ -1,21 +1,16 @@
 //! After crashes, partitions and merges, each shard of the example `handover` has one owner again.
 
-use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tidings::testing::Network;
 use tidings_sweep::{seeds, sized};
 use tokio::task::LocalSet;
-use tokio::time::{Instant, sleep};
-use tracing::subscriber::NoSubscriber;
-use tracing::{Dispatch, Level};
+use tokio::time::sleep;
 
 use super::fleet::{Fleet, PATIENCE, SIZES, names_of, seeds_of};
+use super::warnings::Warnings;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// What `docs/library/sharding.md` asks of a supervisor.
-const RESTART_DELAY: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
@@ -177,57 +172,6 @@ async fn run_with_newcomers(seed: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_loop_with_the_documented_delay_holds_up_no_shard_for_a_minute() {
-    // A worker crashes before it may hold, while it loads, or after it has begun to serve.
-    for (size, uptime) in
-        sized(&[(3, 3)][..], &[(5, 3), (3, 14)], &[(3, 3), (5, 14), (10, 3), (5, 25)])
-    {
-        for seed in seeds(sized(1, 1, 20)) {
-            let steps = longest_outage_in_crash_loop(seed, *size, *uptime * SECOND);
-            let outage = LocalSet::new().run_until(steps).await;
-
-            println!("{size} workers, up for {uptime} s, seed {seed}: {outage:?}");
-            assert!(outage < RESTART_DELAY);
-        }
-    }
-}
-
-async fn longest_outage_in_crash_loop(seed: u64, size: usize, uptime: Duration) -> Duration {
-    let mut fleet = Fleet::start(seed, size, 16).await;
-    let name = fleet.owner_of(0);
-    let truth = Rc::clone(&fleet.truth);
-
-    let mut longest = Duration::ZERO;
-    let watching = async {
-        let mut served_at = Instant::now();
-        loop {
-            sleep(SECOND / 10).await;
-            longest = longest.max(served_at.elapsed());
-            if truth.borrow().owners.iter().all(|owners| !owners.is_empty()) {
-                served_at = Instant::now();
-            }
-        }
-    };
-    let looping = async {
-        let end = Instant::now() + 70 * SECOND;
-        while Instant::now() < end {
-            fleet.crash(&name).await;
-            sleep(RESTART_DELAY).await;
-            fleet.start_worker(&name).await;
-            sleep(uptime).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = looping => {}
-        () = watching => {}
-    }
-
-    fleet.assert_no_second_owner();
-    longest
-}
-
-#[tokio::test(start_paused = true)]
 async fn most_workers_return_at_new_addresses_with_unique_data_dirs() {
     let steps = async {
         let names = names_of(3);
@@ -258,18 +202,8 @@ async fn restart_two(fleet: &mut Fleet, meanwhile: fn(&Network, &str)) {
 
 #[tokio::test(start_paused = true)]
 async fn workers_without_a_majority_log_the_call_that_recovers() {
-    // With only one subscriber, tracing turns off the lines that another test reaches first.
-    let _second = Dispatch::new(NoSubscriber::new());
-    let log = tempfile::NamedTempFile::new().unwrap();
-    let subscriber = tracing_subscriber::fmt().with_max_level(Level::WARN).with_ansi(false);
-    let subscriber = subscriber.with_writer(Arc::new(log.reopen().unwrap()));
-    let _logging = tracing::subscriber::set_default(subscriber.finish());
-
-    let warnings = || {
-        let text = std::fs::read_to_string(log.path()).unwrap();
-        let lines = text.lines().filter(|line| line.contains("`Node::force_leave_failed`"));
-        Vec::from_iter(lines.map(str::to_owned))
-    };
+    let log = Warnings::record();
+    let warnings = || log.containing("`Node::force_leave_failed`");
 
     // The survivor can make the call, and so can a worker that has lost its disk.
     for (earlier, caller) in [(0, "w0"), (3, "w1")] {

@@ -32,8 +32,8 @@ impl MajorityLog {
             tracing::warn!(
                 "this node may own nothing, because it has no majority: it reaches {} of the {} \
                  members that count. A member that has returned with a new identity, as without \
-                 its data directory, counts as missing. If all missing members are down for good, \
-                 call `Node::force_leave_failed` on one node, or run \
+                 its data directory, counts as missing. Start the missing members. If all of them \
+                 are down for good, call `Node::force_leave_failed` on one node, or run \
                  `tidings force-leave --failed`",
                 majority.present,
                 majority.counted,
