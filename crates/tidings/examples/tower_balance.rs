@@ -68,7 +68,7 @@ pub(crate) async fn run() -> Result<(), BoxError> {
         assert_eq!(hosts.len(), servers.len() + 1);
 
         // The balancer must drop the server before that refuses requests.
-        server.services().deregister("greeter").await?;
+        server.services().withdraw("greeter");
         tokio::time::sleep(Duration::from_secs(1)).await;
         server.leave().await?;
     }

@@ -16,6 +16,8 @@ pub(crate) const COPIES: usize = 2;
 const ANSWER_LIMIT: Duration = Duration::from_millis(500);
 const ROUNDS: u32 = 3;
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
+/// How long the others may take to see that a shard is withdrawn.
+const WITHDRAWAL_TIME: Duration = Duration::from_secs(1);
 
 type Loaded = Mutex<BTreeMap<u16, Shard>>;
 
@@ -87,6 +89,7 @@ async fn follow_members(node: &Node, loaded: &Loaded) -> Result<(), Error> {
 
         // Whoever sees this key also sees the shards that were published before it.
         own_keys.set("ready", "yes").await?;
+        unload_withdrawn(node, loaded).await;
     }
     Ok(())
 }
@@ -99,6 +102,7 @@ async fn drain(node: &Node, loaded: &Loaded) -> Result<(), Error> {
         for shard in 0..SHARDS {
             rebalance(node, shard, Intent::Drain, loaded).await?;
         }
+        unload_withdrawn(node, loaded).await;
     }
     Ok(())
 }
@@ -117,17 +121,28 @@ async fn rebalance(node: &Node, shard: u16, intent: Intent, loaded: &Loaded) -> 
     let owners = placement.of(&key);
     let holds = |name: &str| keys.get(name, &key).is_some();
     let is_owner = owners.iter().any(|owner| owner.name == node.name());
+    // Without a ready member there are no owners to wait for. Else the last node could never leave.
     let is_handed_over = !is_owner && owners.iter().all(|owner| holds(&owner.name));
 
     if is_owner && !holds(node.name()) {
         let data = Shard::load(shard).await;
         loaded.lock().await.insert(shard, data);
         node.member_keys().set(&key, "loaded").await?;
-    } else if is_handed_over && loaded.lock().await.contains_key(&shard) {
+    } else if is_handed_over && holds(node.name()) {
         node.member_keys().delete(&key).await?;
-        loaded.lock().await.remove(&shard);
     }
     Ok(())
+}
+
+async fn unload_withdrawn(node: &Node, loaded: &Loaded) {
+    let keys = node.member_keys().snapshot();
+    let is_published = |shard: &u16| keys.get(node.name(), key_of(*shard)).is_some();
+    if loaded.lock().await.keys().all(is_published) {
+        return;
+    }
+
+    tokio::time::sleep(WITHDRAWAL_TIME).await;
+    loaded.lock().await.retain(|shard, _| is_published(shard));
 }
 
 /// A question that is dropped fails at once, and its sender asks the next holder.

@@ -30,7 +30,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     node.joined().await?;
 
     println!("{} listens on {}", node.name(), listener.local_addr()?);
-    let routes = Router::new().route("/{number}", get(look_up)).with_state(node.clone());
+    let routes = Router::new()
+        .route("/ready", get(readiness))
+        .route("/{number}", get(look_up))
+        .with_state(node.clone());
+
+    // The example `worker` shows how to wait for SIGTERM too.
     let shutdown = async { tokio::signal::ctrl_c().await.expect("signals can be caught") };
     tokio::select! {
         held = cluster::hold_shards(&node, shutdown) => held?,
@@ -40,6 +45,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     node.leave().await?;
     node.stop().await;
     Ok(())
+}
+
+/// A deployment waits for this before it stops the next instance, and a load balancer polls it.
+async fn readiness(State(node): State<Node>) -> StatusCode {
+    match node.member_keys().snapshot().get(node.name(), "ready") {
+        Some(_) => StatusCode::OK,
+        None => StatusCode::SERVICE_UNAVAILABLE,
+    }
 }
 
 async fn look_up(State(node): State<Node>, Path(number): Path<u16>) -> (StatusCode, String) {

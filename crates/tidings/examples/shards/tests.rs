@@ -160,3 +160,23 @@ async fn no_request_fails_while_nodes_are_replaced_in_pairs() {
     }
     assert!(holders(&client).iter().all(|names| names.len() == COPIES));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_draining_node_answers_for_as_long_as_a_distant_client_sees_its_shard() {
+    let network = Network::seeded(5);
+    network.set_delay(Duration::from_millis(35)..=Duration::from_millis(35));
+    let _staying = start(&network, "e1").await;
+    let (shutdown, signal) = tokio::sync::oneshot::channel();
+    let draining = start_until(&network, "w1", async { signal.await.unwrap() }).await;
+    let client = network.node("client").start().await.unwrap();
+    sleep(Duration::from_secs(LOADING_SECONDS)).await;
+
+    shutdown.send(()).unwrap();
+    let mut answers = 0;
+    while client.member_keys().snapshot().get("w1", key_of(0)).is_some() {
+        let question = PRIMES[0].to_be_bytes();
+        client.ask_member(draining.id(), question, Duration::from_secs(1)).await.unwrap();
+        answers += 1;
+    }
+    assert!(answers > 0);
+}

@@ -39,8 +39,8 @@ impl Node {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let node = tidings::testing::Network::seeded(1).node("a").start().await?;
     /// node.member_keys().delete("ready").await?;
-    /// node.services().deregister("web").await?;
-    /// tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    /// node.services().withdraw("web"); // unlike `deregister`, this does not wait for the disk
+    /// tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     ///
     /// node.leave().await?;
     /// node.stop().await;
@@ -138,6 +138,10 @@ impl Node {
     /// this first waits until the spare has caught up and taken its place. All its sessions end.
     ///
     /// The node leaves even if that costs a quorum. A member of the store stays in the ring.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Node::leave`] does.
     pub async fn retire(&self) -> Result<(), Error> {
         #[cfg(feature = "consensus")]
         if let Err(error) = self.handle.hosted(self.consensus().retire()).await {
@@ -172,6 +176,12 @@ impl Node {
 
     /// Declares a failed member as left; `prune` retires its identity forever. If it is a voter, a
     /// spare takes its place, and this waits up to 10 s for that.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`CommandError::UnknownMember`] if no member has the name, with
+    /// [`CommandError::MemberAlive`] if it has not failed, and with [`Error::Stopped`] if the node
+    /// has ended.
     pub async fn force_leave(&self, name: impl Into<String>, prune: bool) -> Result<(), Error> {
         let name = name.into();
         self.handle.command(Command::ForceLeave { name: name.clone(), prune }).await?;

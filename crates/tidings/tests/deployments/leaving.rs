@@ -170,15 +170,24 @@ async fn a_leave_completes_the_accepted_questions_and_refuses_new_ones() {
 
 /// The member leaves as the rustdoc of `leave` shows it.
 #[tokio::test(start_paused = true)]
-async fn a_member_that_withdraws_before_it_leaves_refuses_no_question() {
-    let nodes = cluster(&Network::seeded(1), 2).await;
-    let [peer, member] = &nodes[..] else { unreachable!("the cluster has two members") };
+async fn a_member_that_withdraws_before_it_leaves_refuses_no_question_whatever_its_disk_does() {
+    withdraw_and_leave(|_| {}).await;
+    withdraw_and_leave(|network| network.fill_disk("member")).await;
+    withdraw_and_leave(|network| network.stall_disk("member")).await;
+}
+
+async fn withdraw_and_leave(disk_fault: fn(&Network)) {
+    let network = Network::seeded(1);
+    let peer = &network.node("peer").start().await.unwrap();
+    let member = &network.node("member").data_dir("data").start().await.unwrap();
+    member.joined().await.unwrap();
+
     answer_after(member, 2 * SECOND, 1);
     member.member_keys().set("ready", "yes").await.unwrap();
     member.services().register(Service::new("web", 80)).await.unwrap();
     sleep(SECOND).await;
 
-    let asking = join_all((0..300).map(async |number| {
+    let asking = join_all((0..400).map(async |number| {
         sleep(SECOND * number / 100).await;
         let is_ready = peer.member_keys().snapshot().get(member.name(), "ready").is_some();
         let is_offered = !peer.discover("web").healthy().instances().is_empty();
@@ -189,12 +198,12 @@ async fn a_member_that_withdraws_before_it_leaves_refuses_no_question() {
     }));
     let leaving = async {
         sleep(SECOND).await;
+        disk_fault(&network);
         member.member_keys().delete("ready").await.unwrap();
-        member.services().deregister("web").await.unwrap();
-        sleep(SECOND).await;
+        member.services().withdraw("web");
+        sleep(2 * SECOND).await;
 
         member.leave().await.unwrap();
-        member.stop().await;
     };
     let (answers, ()) = tokio::join!(biased; asking, leaving);
 
