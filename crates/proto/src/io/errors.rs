@@ -444,8 +444,9 @@ fn put_event_length(
 fn put_not_handed_over(f: &mut fmt::Formatter<'_>, entries: usize) -> fmt::Result {
     write!(
         f,
-        "this node has left, but {entries} of its entries and events are on no other member: they \
-         are lost, but the entries return if it has a data directory and you start it again"
+        "this node has left, but no member has confirmed {entries} of its entries and events: those \
+         that no other member has are lost, but the entries return if it has a data directory and \
+         you start it again"
     )
 }
 
