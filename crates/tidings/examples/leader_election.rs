@@ -1,7 +1,7 @@
 //! Three instances elect one to do a job, and another takes over when that one crashes. The nodes
 //! run on the test network; in production, only their start differs.
 //!
-//! `cargo run -p tidings --example leader_election`
+//! `cargo run -p tidings --features consensus,testing --example leader_election`
 
 use std::error::Error;
 use std::time::Duration;

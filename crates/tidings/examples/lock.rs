@@ -1,7 +1,7 @@
 //! A key on gossip is no lock: two nodes that look at once both take it. A lock on a strong key has
 //! one holder, and passes on when that is cut off. The nodes run on the test network.
 //!
-//! `cargo run -p tidings --example lock`
+//! `cargo run -p tidings --features consensus,testing --example lock`
 
 use std::error::Error;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //!
 //! Runs one scenario in many processes, one after the other, and compares their events.
 //!
-//! `cargo run -p tidings --example replay -- 1000`
+//! `cargo run -p tidings --features testing --example replay -- 1000`
 
 use std::env;
 use std::error::Error;

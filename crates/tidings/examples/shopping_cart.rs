@@ -1,7 +1,7 @@
 //! Ada fills her cart on both sides of a partition, and afterwards it has all her items. The nodes run
 //! on the test network; in production, only their start differs.
 //!
-//! `cargo run -p tidings --example shopping_cart`
+//! `cargo run -p tidings --features store,testing --example shopping_cart`
 
 use std::error::Error;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Three nodes each try to move 40 out of an account that has 100. Two succeed, and no money appears
 //! or disappears. The nodes run on the test network; in production, only their start differs.
 //!
-//! `cargo run -p tidings --example transfer`
+//! `cargo run -p tidings --features consensus,testing --example transfer`
 
 use std::error::Error;
 use std::time::Duration;

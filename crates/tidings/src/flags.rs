@@ -18,6 +18,8 @@ use crate::kv::Token;
 /// Reads never wait. Before [`Node::joined`], they return only what the data directory holds. After
 /// the node has stopped, they return the last values.
 ///
+/// A change fails as [a write](crate::Keyspace::write) does, and also if it does not fit the flag.
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {

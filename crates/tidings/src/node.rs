@@ -149,6 +149,10 @@ impl Node {
     }
 
     /// Removes one tag of this node.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Node::set_tags`] does.
     pub async fn remove_tag(&self, name: impl Into<String>) -> Result<(), Error> {
         self.set_tags(Vec::new(), vec![name.into()]).await
     }

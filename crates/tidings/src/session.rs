@@ -18,7 +18,7 @@ pub const SESSION_WAIT: Duration = Duration::from_secs(1);
 
 /// A keyspace with a session. It always reads its own writes, and never older data than before, on
 /// any node. A node that lacks writes of the session requests them from the writer, or returns them
-/// as missing ([`CommandError::Stale`]).
+/// as missing ([`CommandError::Stale`]). Otherwise, each call fails as that of [`Keyspace`] does.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]

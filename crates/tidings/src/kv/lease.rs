@@ -48,6 +48,10 @@ pub struct Lease {
 impl Keyspace {
     /// Sets a key and renews it until the lease is dropped. If the holder dies, the key expires
     /// after `ttl`.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Keyspace::write`] does, and if `ttl` is not between 1 ms and 366 days.
     pub async fn lease(
         &self,
         key: impl AsRef<[u8]>,
@@ -65,6 +69,10 @@ impl Keyspace {
 
 impl Lease {
     /// Deletes the key. Completes when that is safe on this node.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Keyspace::write`] does. The key then still expires after its TTL.
     pub async fn release(mut self) -> Result<(), Error> {
         self.held.take();
         (&mut self.renewing).await.unwrap_or(Err(Error::Stopped))

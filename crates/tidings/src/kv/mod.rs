@@ -198,6 +198,8 @@ impl Keyspace {
     /// | [`CommandError::NotSynced`], [`CommandError::NoSeed`] | Wait for [`Node::joined`]. |
     /// | [`CommandError::Overloaded`], [`CommandError::Busy`] | Try again later; see [`Keyspace::patient`]. |
     /// | [`CommandError::KeyLength`], [`CommandError::ValueLength`], [`CommandError::Full`] | Stay within the limit that it names. |
+    /// | [`CommandError::Keyspace`], [`CommandError::Reserved`] | Choose another name for the keyspace. |
+    /// | [`CommandError::Left`] | Write before you call [`Node::leave`]. |
     /// | [`CommandError::DiskFailed`] | Repair the disk. Nothing was written. |
     /// | [`CommandError::OutcomeUnknown`] | Repair the disk. The write may still take effect. |
     ///
@@ -212,6 +214,12 @@ impl Keyspace {
 
     /// Changes a value that merges, so concurrent changes are kept. The first write of a key
     /// determines its kind.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Keyspace::write`] does, with [`CommandError::Kind`] or [`CommandError::Policy`]
+    /// if the key or its keyspace has another kind, and with [`CommandError::Operation`] if the
+    /// operation does not fit the value.
     pub async fn update(
         &self,
         key: impl AsRef<[u8]>,
@@ -256,6 +264,10 @@ impl Keyspace {
     }
 
     /// The value that merges, as this node knows it now.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Keyspace::entry`] does.
     pub async fn merged(&self, key: impl AsRef<[u8]>) -> Result<Option<Arc<Merged>>, Error> {
         Ok(self.entry(key).await?.and_then(|e| e.merged))
     }
@@ -281,6 +293,10 @@ impl Keyspace {
     }
 
     /// The entry with its timestamp and positions; a deleted one has no value.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Keyspace::get`] does, but calls no merge function.
     pub async fn entry(&self, key: impl AsRef<[u8]>) -> Result<Option<EntryView>, Error> {
         let key = key.as_ref().to_vec();
         let read = self.read_at(key.clone(), |view, name, key| {

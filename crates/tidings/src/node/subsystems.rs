@@ -30,6 +30,8 @@ use crate::strong::Strong;
 
 impl Node {
     /// A named group of replicated keys. The first write creates it.
+    ///
+    /// The name has 1 to 64 bytes, and no leading dot. An invalid one fails at the first write.
     pub fn keyspace(&self, name: impl Into<String>) -> Keyspace {
         Keyspace::new(self.handle.clone(), name.into())
     }

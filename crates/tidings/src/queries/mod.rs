@@ -82,6 +82,11 @@ impl Queries {
 
     /// Starts a query. It runs until each chosen member has a [`Response`], or until the result is
     /// dropped.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the query is invalid, if it chooses no member, or if too many are open: see
+    /// [`QueryError`]. A member that does not answer is no error.
     pub fn ask(&self, query: Query) -> Result<Responses, QueryError> {
         let shared = self.node.shared();
         query.check()?;

@@ -112,7 +112,7 @@ impl Services {
     ///
     /// Fails with [`Error::Service`] if the service is invalid, or the node's certificate does not
     /// list it. Fails with [`Error::Refused`] if the entry cannot be written now, as with a failed
-    /// disk; the node then keeps trying. Fails with [`Error::Stopped`] if the node has ended.
+    /// disk; the node then keeps trying. Fails with [`Error::Stopped`] if the node has left or ended.
     pub async fn register(&self, mut service: Service) -> Result<(), Error> {
         let old = self.offers().borrow().get(&service.id);
         if let Some(old) = old.filter(|old| !restored::is_marked(old)) {
@@ -126,6 +126,10 @@ impl Services {
 
     /// Offers exactly this, with these results of its checks. It counts from the call on; the result
     /// is only for callers that want to know when it is safe on this node.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Services::register`] does.
     pub fn replace(
         &self,
         mut service: Service,
@@ -170,14 +174,15 @@ impl Services {
     ///
     /// # Errors
     ///
-    /// Fails with [`Error::Refused`] if the change cannot be written now; the node then keeps trying.
-    /// Fails with [`Error::Stopped`] if the node has ended.
+    /// Fails with [`Error::Refused`] if this or an earlier change cannot be written now; the node
+    /// then keeps trying. Fails with [`Error::Stopped`] if the node has left or ended.
     pub async fn deregister(&self, id: &str) -> Result<bool, Error> {
         let known = self.withdraw(id);
         self.stored().await.map(|()| known)
     }
 
-    /// The same without waiting until that is safe on this node.
+    /// The same without waiting until that is safe on this node, so a failed disk cannot hold up
+    /// [a shutdown](crate::Node::leave).
     pub fn withdraw(&self, id: &str) -> bool {
         self.own().catalog.forget_outputs(id);
         self.offers().send_if_modified(|offers| offers.remove(id))
@@ -185,6 +190,11 @@ impl Services {
 
     /// Reports the result of a check of one of this node's services. Other nodes hear of it only if
     /// it has changed.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Service`] if this node offers no such service with this check, and
+    /// otherwise as [`Services::register`] does.
     pub async fn set_health(&self, id: &str, check: &str, health: Health) -> Result<(), Error> {
         let mut found = false;
         self.offers().send_if_modified(|offers| {

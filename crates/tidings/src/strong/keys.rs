@@ -22,6 +22,11 @@ pub struct Entry {
 
 impl Strong {
     /// Reads a key. The answer includes every write that was complete before the call.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::NotStrong`] if the key is under no strong prefix, and with
+    /// [`Error::NoQuorum`] if no majority of the voters answers in time.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Entry>, Error> {
         Ok(self.read(Scope { key: key.as_ref().into(), is_prefix: false }).await?.pop())
     }
@@ -33,11 +38,19 @@ impl Strong {
 
     /// Sets a key of at most 512 bytes to a value of at most 512 KiB. Completes when a majority of
     /// the voters has it on disk. A lock on the key neither prevents this nor ends.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [a transaction](super::Transaction::commit) does.
     pub async fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
         self.transaction().set(key, value).commit().await.map(drop)
     }
 
     /// Deletes a key, if it exists. A lock on it is lost.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [a transaction](super::Transaction::commit) does.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<(), Error> {
         self.transaction().delete(key).commit().await.map(drop)
     }

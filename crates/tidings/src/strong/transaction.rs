@@ -95,6 +95,13 @@ impl Transaction {
     }
 
     /// Runs the transaction. One that only reads writes nothing to the log.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Unmet`] or [`Error::LockLost`] if a condition does not hold, with
+    /// [`Error::NotStrong`] if a key is under no strong prefix, and with [`Error::NoQuorum`]
+    /// without a majority of the voters. Nothing has happened then. After
+    /// [`Error::OutcomeUnknown`], the writes may still take effect. [`Error`] has the rarer causes.
     pub async fn commit(self) -> Result<Committed, Error> {
         let operations = [self.conditions, self.steps].concat();
         let transacted =
