@@ -26,7 +26,7 @@ struct Scale {
 }
 
 const FULL: Scale = Scale {
-    curve: &[1, 10, 100, 1000, 10_000, 100_000],
+    curve: &[1, 10, 100, 10_000, 100_000], // `differences` measures 1,000, beside the peer
     nodes: &[50, 500, 1000],
     taken: &[10_000, 100_000],
     elements: 1_000_000,
@@ -201,7 +201,6 @@ fn sketch_bar(d: usize) -> Bar {
     match d {
         1 => Bar::Limit(100.0),
         100 => Bar::Limit(2_500.0),
-        1000 => Bar::Limit(24_000.0),
         10_000 => Bar::Limit(240_000.0),
         100_000 => Bar::Limit(2_500_000.0),
         _ => Bar::Shown,
