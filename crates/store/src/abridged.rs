@@ -99,7 +99,13 @@ mod tests {
         let mut renewed = Record::clone(old);
         renewed.set_deadline(Stamp { time: 9, tie: 1 }, Some(200));
         let record = Encoded::new(renewed);
-        let change = Change { key: b"key"[..].into(), record, intent: None, is_fresh: true };
+        let change = Change {
+            key: b"key"[..].into(),
+            record,
+            intent: None,
+            is_fresh: true,
+            follows_shadows: Default::default(),
+        };
         let batch = Batch { changes: Arc::new(vec![change]), ..Batch::default() };
 
         let pending = Pending { rank: Rank::default(), batch: batch.encode().into() };

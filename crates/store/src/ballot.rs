@@ -68,6 +68,8 @@ pub(crate) struct Change {
     pub(crate) intent: Option<Intent>,
     /// `false` if it may be from a snapshot. See `node/fresh.rs`.
     pub(crate) is_fresh: bool,
+    /// Present if its leader has read from an owner with shadows, and so after their blind write.
+    pub(crate) follows_shadows: Appended<bool>,
 }
 
 #[derive(Clone, Debug)]
@@ -261,7 +263,7 @@ const VERSION: u8 = 1;
 record!(Ballot { epoch, counter, random, leader });
 record!(Rank { ballot, number });
 record!(Pledge { promised, rank });
-record!(Change { key, record, intent, is_fresh });
+record!(Change { key, record, intent, is_fresh, follows_shadows });
 record!(Pending { rank, batch });
 record!(Vote {
     trust,

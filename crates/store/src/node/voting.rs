@@ -307,7 +307,7 @@ impl Node {
     }
 
     fn write_change(&mut self, scope: Scope, change: &Change) -> Result<(), Refusal> {
-        let Change { key, record, intent, is_fresh } = change;
+        let Change { key, record, intent, is_fresh, .. } = change;
         if key.len() > NAME_BYTES_MAX {
             return Err(Refusal::Invalid);
         }

@@ -71,6 +71,14 @@ impl Leader<'_> {
             }
         }
 
+        // A batch that a rollback has hidden can outrank a later, blind one. As a client's write it
+        // would change that one's shadows, and then undo it without a conflict.
+        let knows_shadows =
+            |change: &Change| change.is_blind() || change.follows_shadows.0.is_some();
+        if promises.has_shadows() && !batch.changes.iter().any(knows_shadows) {
+            Arc::make_mut(&mut batch.changes).iter_mut().for_each(|change| change.intent = None);
+        }
+
         if batch.changes.iter().any(Change::is_blind) && !has(Fault::ShadowsReplaced) {
             self.spare_replaced(ballot, batch).await?;
         }

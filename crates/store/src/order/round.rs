@@ -296,6 +296,12 @@ impl<'a> Poll<'a> {
     }
 }
 
+impl Votes {
+    pub(super) fn has_shadows(&self) -> bool {
+        self.all.iter().any(|vote| vote.has_shadows.0 == Some(true))
+    }
+}
+
 impl Voter<'_> {
     fn vote(&self) -> Option<&Vote> {
         if let State::Voted(vote) = &self.state { Some(vote) } else { None }

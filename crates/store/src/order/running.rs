@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidings_proto::Time;
-use tidings_proto::wire::record::Bytes;
+use tidings_proto::wire::record::{Appended, Bytes};
 
 use super::choosing::Chosen;
 use super::reading::Reading;
@@ -130,6 +130,7 @@ impl<'a> Run<'a> {
         let time = scope.promised.time.max(self.reading.moment.vouched).saturating_add(1);
         let mut changes = Vec::new();
         let mut has_moved = false;
+        let follows_shadows = Appended(self.reading.votes.has_shadows().then_some(true));
 
         for ((key, draft), merged) in self.drafts.into_iter().zip(&self.reading.keys) {
             if let Some(fullness) = draft.sorted_fullness() {
@@ -145,6 +146,7 @@ impl<'a> Run<'a> {
                     // The shadow of the head follows the whole value.
                     intent: Some(Intent::default()),
                     is_fresh: true,
+                    follows_shadows,
                 }));
             }
 
@@ -153,7 +155,13 @@ impl<'a> Run<'a> {
             let unchanged = || merged.record.clone().filter(|_| writes_back);
             if let Some(record) = ending.record.or_else(unchanged) {
                 let intent = ending.intent;
-                changes.push(Change { key: key.clone(), record, intent, is_fresh: true });
+                changes.push(Change {
+                    key: key.clone(),
+                    record,
+                    intent,
+                    is_fresh: true,
+                    follows_shadows,
+                });
             }
         }
 

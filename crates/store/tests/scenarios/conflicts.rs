@@ -7,7 +7,7 @@ use tidings_store::record::{Edit, Value};
 
 use crate::clients::READ_ONE;
 use crate::scenario::config;
-use crate::world::{World, ms};
+use crate::world::{Mode, World, ms};
 use crate::{bytes, text};
 
 #[test]
@@ -98,6 +98,27 @@ fn an_edit_that_a_hidden_one_undoes_is_kept_although_the_clocks_are_right_and_ed
     bring_back(&mut world);
     assert_eq!(world.get(0, "new"), Ok(Some(fields(&[("f", "0"), ("h", "2")]))));
     assert!(world.shadowed().is_empty());
+}
+
+/// Its ballot and the blind one have the same counter, so chance decides which a new leader finishes.
+#[test]
+fn a_hidden_batch_that_a_new_leader_finishes_does_not_pass_for_a_later_write() {
+    let edit = |edit: fn(Vec<_>) -> Edit, name| Operation::Edit(edit(vec![bytes(name)]));
+    for (seed, mode) in (1..=8).zip([Mode::Ordered, Mode::Linearizable].into_iter().cycle()) {
+        let cluster = World::cluster_with(mode, seed, config(None), 3, 3);
+        let mut world = hide(cluster, "new", &[0, 1], 0, edit(Edit::Insert, "removed"));
+        world.strict(0, "new", edit(Edit::Remove, "removed")).unwrap();
+
+        world.start(KEEPER);
+        world.run(ms(150));
+        world.strict(KEEPER, "new", edit(Edit::Insert, "added")).unwrap();
+        world.run(ms(10_000));
+
+        let conflict = world.conflicts().unwrap().remove(&bytes("new"));
+        let kept = conflict.and_then(|conflict| conflict.acknowledged.entry);
+        let expected = Value::Set(vec![bytes("added")]);
+        assert_eq!(kept.map(|entry| entry.value), Some(expected), "seed {seed}");
+    }
 }
 
 #[test]
@@ -244,7 +265,16 @@ fn hiding_in(
     ahead_ms: i64,
     hidden: Operation,
 ) -> World {
-    let mut world = World::cluster(1, config(fault), 3, 3);
+    hide(World::cluster(1, config(fault), 3, 3), key, restored, ahead_ms, hidden)
+}
+
+fn hide(
+    mut world: World,
+    key: &str,
+    restored: &[usize],
+    ahead_ms: i64,
+    hidden: Operation,
+) -> World {
     world.set(0, "key", "1").unwrap();
     world.run(ms(100));
     let snapshots = Vec::from_iter(restored.iter().map(|&node| (node, world.snapshot(node))));
