@@ -163,12 +163,18 @@ fn a_large_key_takes_fewer_turns_in_a_second_but_a_single_client_is_not_slowed_d
 fn reads_lifetimes_and_values_of_a_large_key_share_their_rounds() {
     let large = || Value::Bytes(filler(VALUE_BYTES_MAX));
     let lifetime = Operation::Expire(Lifetime::For { ms: 60_000 });
+
+    // Ordered values share a batch only as far as they fit into its 1 MiB.
+    let written = match Mode::of_environment() {
+        Mode::Linearizable => Value::Bytes(filler(VALUE_BYTES_MAX / 32)),
+        Mode::Ordered | Mode::Unordered => large(),
+    };
     for (value, operation) in [
         (hash(10_000), Operation::Get),
         (hash(10_000), lifetime.clone()),
         (large(), Operation::Get),
         (large(), lifetime),
-        (large(), set(large())),
+        (written.clone(), set(written)),
     ] {
         for node in [0, GUEST] {
             let (mut world, size) = world_with(value.clone());

@@ -239,7 +239,11 @@ fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_
     };
     for errors_ms in [[SLIGHT_ERROR_MS, 0], [0, -86_400_000]] {
         assert_eq!(run(None, errors_ms), Ok(text("value")));
-        assert_eq!(run(Some(Fault::ForgetsFresh), errors_ms), Ok(None));
+
+        // In the order, a write is not stamped below the fence after so slight an error.
+        if Mode::of_environment() != Mode::Linearizable || errors_ms[0] == 0 {
+            assert_eq!(run(Some(Fault::ForgetsFresh), errors_ms), Ok(None));
+        }
     }
 }
 

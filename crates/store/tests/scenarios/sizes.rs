@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Overload, Page, Reply};
-use tidings_store::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX, REQUESTS_MAX, VALUE_BYTES_MAX};
+use tidings_store::limits::{
+    KEY_BYTES_MAX, LIFETIME_MS_MAX, REQUESTS_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX,
+};
 use tidings_store::record::{Edit, EditError, Value};
 use tidings_store::slot::{Partition, Position};
 use tidings_store::{Bytes, Config};
@@ -76,9 +78,10 @@ fn fifty_thousand_keys_of_one_slot_are_copied_scanned_repaired_and_collected() {
 fn what_is_at_a_limit_is_kept_and_what_is_beyond_it_is_refused() {
     let mut world = World::cluster(1, Config::default(), 3, 0);
     let (key, half) = ("k".repeat(KEY_BYTES_MAX), VALUE_BYTES_MAX / 2);
+    let longest = if world.mode == Mode::Linearizable { STRING_BYTES_MAX } else { VALUE_BYTES_MAX };
     let values = |more: usize| {
         [
-            Value::Bytes(filler(VALUE_BYTES_MAX + more)),
+            Value::Bytes(filler(longest + more)),
             Value::Set(vec![filler(0), filler(VALUE_BYTES_MAX - 12 + more)]),
             Value::Hash(vec![(filler(0), filler(0)), (filler(half), filler(half - 12 + more))]),
         ]
