@@ -161,6 +161,15 @@ async fn an_overloaded_program_gives_useful_answers_over_a_long_link() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn short_timeouts_on_the_same_long_link_do_not_hide_that_answers_come_late() {
+    let (network, a, b, questions) = pair().await;
+    network.set_delay(Duration::from_millis(35)..=Duration::from_millis(35));
+    keep_committing(questions, Batching::AtOnce);
+    keep_giving_up(&a, &b, Duration::from_millis(4));
+    assert_nine_tenths_are_useful(&a, &b, 1450, Duration::from_millis(150)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_overloaded_program_with_a_queue_of_its_own_gives_useful_answers() {
     let (_network, a, b, mut questions) = pair().await;
     let (queue, queued) = tokio::sync::mpsc::channel(128);

@@ -1,9 +1,8 @@
 //! Serves a member's stream of questions: hands them to the program, and returns its answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
@@ -38,8 +37,8 @@ struct ServedQuestions {
     /// With the time of their arrival.
     open: BTreeMap<u64, (AbortHandle, Instant)>,
     tasks: JoinSet<u64>,
-    /// The age of the open question that this asker has withdrawn last.
-    patience: Duration,
+    /// The numbers and arrival times of the latest questions whose answers may still be under way.
+    answered: VecDeque<(u64, Instant)>,
 }
 
 struct ArrivingQuestion {
@@ -66,7 +65,7 @@ async fn serve(reception: Reception, sender: Sender, receiver: Receiver) {
         arriving: BTreeMap::new(),
         open: BTreeMap::new(),
         tasks: JoinSet::new(),
-        patience: Duration::ZERO,
+        answered: VecDeque::new(),
     };
 
     // The writer is last, because a long answer could use up each turn of this task.
@@ -87,7 +86,7 @@ impl ServedQuestions {
             while let Some(ended) = self.tasks.try_join_next() {
                 // The others were withdrawn.
                 if let Ok(number) = ended {
-                    self.open.remove(&number);
+                    self.close(number);
                 }
             }
 
@@ -162,14 +161,20 @@ impl ServedQuestions {
         Ok(())
     }
 
+    fn close(&mut self, number: u64) {
+        if let Some((_, arrival)) = self.open.remove(&number) {
+            self.answered.push_front((number, arrival));
+            self.answered.truncate(ANSWERED_MAX);
+        }
+    }
+
     fn withdraw(&mut self, number: u64) {
         self.arriving.remove(&number);
-        match self.open.remove(&number) {
-            Some((task, arrival)) => {
-                self.patience = arrival.elapsed();
-                task.abort();
-            }
-            None => self.desk.reception.backlog.on_late_answer(self.patience),
+        if let Some((task, _)) = self.open.remove(&number) {
+            task.abort();
+        } else if let Some((_, arrival)) = self.answered.iter().find(|(known, _)| *known == number)
+        {
+            self.desk.reception.backlog.on_late_answer(arrival.elapsed());
         }
         self.desk.outgoing.take_back(number);
 
@@ -198,5 +203,7 @@ impl Desk {
 
 /// Of short questions, and again of long ones. The askers of further ones try again.
 const WAITING_BYTES_MAX: usize = 32 << 20;
+/// Beyond this many, an answer that comes too late is no sign of overload.
+const ANSWERED_MAX: usize = 1024;
 /// About what a waiting question costs besides its text.
 const OVERHEAD_BYTES: usize = 1024;

@@ -112,8 +112,8 @@ impl Backlog {
 
     /// An asker has given up while its answer was under way. Over a long link, that can be the only
     /// sign of overload.
-    pub(super) fn on_late_answer(&self, patience: Duration) {
-        locked(&self.state).on_withdrawal(patience);
+    pub(super) fn on_late_answer(&self, age: Duration) {
+        locked(&self.state).on_withdrawal(age);
     }
 
     /// A leave waits for the answers on this stream.
