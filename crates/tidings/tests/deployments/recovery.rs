@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use tidings::testing::Network;
 use tidings_sweep::{seeds, sized};
 use tokio::task::LocalSet;
@@ -16,6 +17,12 @@ const SECOND: Duration = Duration::from_secs(1);
 enum Origin {
     OneCluster,
     SeparateClusters,
+}
+
+#[derive(PartialEq, Eq)]
+enum Ending {
+    ByItself,
+    ForcedLeave,
 }
 
 #[tokio::test(start_paused = true)]
@@ -131,13 +138,18 @@ async fn a_worker_that_has_begun_alone_and_joins_the_others_leaves_one_owner_for
 
 #[tokio::test(start_paused = true)]
 async fn new_workers_and_a_lost_disk_give_no_shard_two_owners() {
+    let mut forced = 0;
     for seed in seeds(sized(1, 10, 1000)) {
         println!("seed {seed}");
-        LocalSet::new().run_until(run_with_newcomers(seed)).await;
+        let ending = LocalSet::new().run_until(run_with_newcomers(seed)).await;
+        forced += usize::from(ending == Ending::ForcedLeave);
     }
+
+    println!("{forced} runs have needed a forced leave");
+    assert!(forced <= sized(0, 1, 5));
 }
 
-async fn run_with_newcomers(seed: u64) {
+async fn run_with_newcomers(seed: u64) -> Ending {
     let mut fleet = Fleet::start(seed, 5, 16).await;
     fleet.network.set_loss([0.0, 0.02][fleet.draw(2) as usize]);
 
@@ -167,8 +179,26 @@ async fn run_with_newcomers(seed: u64) {
     for name in crashed.iter().skip(1) {
         fleet.start_worker(name).await;
     }
+
+    let ending = recover_if_no_majority(&fleet).await;
     fleet.until_settled(PATIENCE).await;
     fleet.assert_no_second_owner();
+    ending
+}
+
+/// Partitions in a row can leave two members that count, and one of them may be the one that stays down.
+async fn recover_if_no_majority(fleet: &Fleet) -> Ending {
+    let names = fleet.names();
+    for _ in 0..60 {
+        sleep(SECOND).await;
+        let answers = try_join_all(names.iter().map(|name| fleet.node(name).take_over())).await;
+        if answers.unwrap().iter().all(|take_over| take_over.may_hold) {
+            return Ending::ByItself;
+        }
+    }
+
+    fleet.node(&names[0]).force_leave_failed(false).await.unwrap();
+    Ending::ForcedLeave
 }
 
 #[tokio::test(start_paused = true)]
