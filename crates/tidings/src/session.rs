@@ -18,7 +18,8 @@ pub const SESSION_WAIT: Duration = Duration::from_secs(1);
 
 /// A keyspace with a session. It always reads its own writes, and never older data than before, on
 /// any node. A node that lacks writes of the session requests them from the writer, or returns them
-/// as missing ([`CommandError::Stale`]). Otherwise, each call fails as that of [`Keyspace`] does.
+/// as missing ([`CommandError::Stale`]). Each call also fails as that of [`Keyspace`] does, and even
+/// reads fail once the node has left.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]

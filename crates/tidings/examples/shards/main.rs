@@ -15,6 +15,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use tidings::Node;
 use tokio::net::TcpListener;
+use tokio::sync::oneshot;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -37,17 +38,22 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // The example `worker` shows how to wait for SIGTERM too.
     let shutdown = async { tokio::signal::ctrl_c().await.expect("signals can be caught") };
-    tokio::select! {
-        held = cluster::hold_shards(&node, shutdown) => held?,
-        served = axum::serve(listener, routes) => served?,
-    }
+    let (holding, drained) = oneshot::channel::<()>();
+    let closing = async { drained.await.unwrap_or_default() };
+    let server =
+        tokio::spawn(axum::serve(listener, routes).with_graceful_shutdown(closing).into_future());
+
+    cluster::hold_shards(&node, shutdown).await?;
+    drop(holding);
+    server.await??;
 
     node.leave().await?;
     node.stop().await;
     Ok(())
 }
 
-/// A deployment waits for this before it stops the next instance, and a load balancer polls it.
+/// A deployment waits for this before it stops the next instance. A drain can end after a second,
+/// so let a load balancer poll this several times a second.
 async fn readiness(State(node): State<Node>) -> StatusCode {
     match node.member_keys().snapshot().get(node.name(), "ready") {
         Some(_) => StatusCode::OK,

@@ -72,7 +72,7 @@ impl Lease {
     ///
     /// # Errors
     ///
-    /// Fails as [`Keyspace::write`] does. The key then still expires after its TTL.
+    /// Fails as [`Keyspace::write`] does. After an error, the key expires by its TTL.
     pub async fn release(mut self) -> Result<(), Error> {
         self.held.take();
         (&mut self.renewing).await.unwrap_or(Err(Error::Stopped))

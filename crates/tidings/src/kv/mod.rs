@@ -199,11 +199,13 @@ impl Keyspace {
     /// | [`CommandError::Overloaded`], [`CommandError::Busy`] | Try again later; see [`Keyspace::patient`]. |
     /// | [`CommandError::KeyLength`], [`CommandError::ValueLength`], [`CommandError::Full`] | Stay within the limit that it names. |
     /// | [`CommandError::Keyspace`], [`CommandError::Reserved`] | Choose another name for the keyspace. |
+    /// | [`CommandError::Kind`] | Use [`Keyspace::update`], because the key has a value that merges. |
     /// | [`CommandError::Left`] | Write before you call [`Node::leave`]. |
     /// | [`CommandError::DiskFailed`] | Repair the disk. Nothing was written. |
     /// | [`CommandError::OutcomeUnknown`] | Repair the disk. The write may still take effect. |
     ///
     /// A network partition is no error. To learn that others have the write, use [`Token::receipt`].
+    /// While the disk hangs, a write waits.
     pub async fn write(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<Token, Error> {
         // The core takes this command for the records of logs, rings, access control and sites.
         if matches!(&*self.name, LOGS | RINGS | ACL | SITE) {

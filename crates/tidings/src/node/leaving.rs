@@ -179,9 +179,8 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// Fails with [`CommandError::UnknownMember`] if no member has the name, with
-    /// [`CommandError::MemberAlive`] if it has not failed, and with [`Error::Stopped`] if the node
-    /// has ended.
+    /// Fails with [`CommandError::UnknownMember`] if no member has the name, and with
+    /// [`CommandError::MemberAlive`] if it is still running. Also fails if this node has left or ended.
     pub async fn force_leave(&self, name: impl Into<String>, prune: bool) -> Result<(), Error> {
         let name = name.into();
         self.handle.command(Command::ForceLeave { name: name.clone(), prune }).await?;
@@ -198,8 +197,8 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// Fails with [`CommandError::NotSynced`] while the node takes a new identity, and with
-    /// [`Error::Stopped`] if it has ended.
+    /// Fails with [`CommandError::NotSynced`] while the node takes a new identity, and also if it has
+    /// left or ended.
     pub async fn force_leave_failed(&self, prune: bool) -> Result<Vec<String>, Error> {
         let (reply, answer) = oneshot::channel();
         self.handle.send_request(DriverRequest::StopCountingAbsent(reply)).await?;

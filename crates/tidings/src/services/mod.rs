@@ -113,6 +113,7 @@ impl Services {
     /// Fails with [`Error::Service`] if the service is invalid, or the node's certificate does not
     /// list it. Fails with [`Error::Refused`] if the entry cannot be written now, as with a failed
     /// disk; the node then keeps trying. Fails with [`Error::Stopped`] if the node has left or ended.
+    /// While the disk hangs, this waits.
     pub async fn register(&self, mut service: Service) -> Result<(), Error> {
         let old = self.offers().borrow().get(&service.id);
         if let Some(old) = old.filter(|old| !restored::is_marked(old)) {
@@ -175,13 +176,14 @@ impl Services {
     /// # Errors
     ///
     /// Fails with [`Error::Refused`] if this or an earlier change cannot be written now; the node
-    /// then keeps trying. Fails with [`Error::Stopped`] if the node has left or ended.
+    /// then keeps trying. Fails with [`Error::Stopped`] if the node leaves or ends before that.
+    /// While the disk hangs, this waits.
     pub async fn deregister(&self, id: &str) -> Result<bool, Error> {
         let known = self.withdraw(id);
         self.stored().await.map(|()| known)
     }
 
-    /// The same without waiting until that is safe on this node, so a failed disk cannot hold up
+    /// As [`Services::deregister`], but does not wait for the disk. So a failed disk cannot hold up
     /// [a shutdown](crate::Node::leave).
     pub fn withdraw(&self, id: &str) -> bool {
         self.own().catalog.forget_outputs(id);

@@ -26,7 +26,7 @@ impl Strong {
     /// # Errors
     ///
     /// Fails with [`Error::NotStrong`] if the key is under no strong prefix, and with
-    /// [`Error::NoQuorum`] if no majority of the voters answers in time.
+    /// [`Error::NoQuorum`] if no majority of the voters answers in time. [`Error`] has the rarer causes.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Entry>, Error> {
         Ok(self.read(Scope { key: key.as_ref().into(), is_prefix: false }).await?.pop())
     }
