@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidings::member_keys::MemberKeySnapshot;
 use tidings::{Error, Member, Node};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::worker::{WORKER_TAG, owner};
 
@@ -19,8 +19,9 @@ pub(crate) enum WorkerError {
 
 /// Warns of shards without an owner, and returns if this worker has to end.
 pub(crate) async fn watch(node: &Node, shards: usize) -> Result<(), WorkerError> {
-    let mut excluded_since = Instant::now();
-    let mut unowned_since = Instant::now();
+    // These add up intervals. A clock would count a pause of the process too, and end it afterwards.
+    let mut excluded_for = Duration::ZERO;
+    let mut unowned_for = Duration::ZERO;
 
     loop {
         sleep(INTERVAL).await;
@@ -28,20 +29,19 @@ pub(crate) async fn watch(node: &Node, shards: usize) -> Result<(), WorkerError>
         let keys = node.member_keys().snapshot();
 
         // Without a majority, no worker is ready, and ending this one would help nobody.
-        let is_any_ready = keys.having("ready").next().is_some();
-        if take_over.may_hold || !is_any_ready {
-            excluded_since = Instant::now();
-        } else if excluded_since.elapsed() >= PATIENCE {
+        let is_excluded = !take_over.may_hold && keys.having("ready").next().is_some();
+        excluded_for = if is_excluded { excluded_for + INTERVAL } else { Duration::ZERO };
+        if excluded_for >= PATIENCE {
             // An error that `main` returns is printed without its message.
             tracing::error!("{}", WorkerError::Excluded);
             return Err(WorkerError::Excluded);
         }
 
         let unowned = (0..shards).filter(|&shard| owner(&keys, shard).is_none()).count();
-        if unowned == 0 || !take_over.may_hold {
-            unowned_since = Instant::now();
-        } else if unowned_since.elapsed() >= PATIENCE {
-            unowned_since = Instant::now();
+        let is_waiting = take_over.may_hold && unowned > 0;
+        unowned_for = if is_waiting { unowned_for + INTERVAL } else { Duration::ZERO };
+        if unowned_for >= PATIENCE {
+            unowned_for = Duration::ZERO;
             let is_free = |member: &Member| take_over.free.iter().any(|free| free.id == member.id);
             warn_of_unowned(node, &keys, unowned, is_free);
         }
@@ -57,12 +57,17 @@ fn warn_of_unowned(
     let members = node.members();
     let workers = members.iter().filter(|member| member.tag(WORKER_TAG).is_some());
     let absent = workers.filter(|worker| keys.get(&worker.name, "workers").is_none());
-    let awaited = absent.filter(|worker| !is_free(worker)).map(|worker| &worker.name);
+    let awaited =
+        Vec::from_iter(absent.filter(|worker| !is_free(worker)).map(|worker| &worker.name));
 
+    if awaited.is_empty() {
+        tracing::warn!("{unowned} shards have no owner yet. They may still be loading");
+        return;
+    }
     tracing::warn!(
-        "{unowned} shards have no owner. They wait for a load, or for the workers {:?}, which take \
-         no part now. Stop each worker that keeps crashing or does not call `hold_shards`",
-        Vec::from_iter(awaited),
+        "{unowned} shards have no owner, and wait for the workers {awaited:?}. Stop those that keep \
+         crashing or losing their link, or do not call `hold_shards`. If they are down already, \
+         look for another member whose disk refuses writes, and repair that disk"
     );
 }
 
@@ -79,7 +84,7 @@ impl fmt::Display for WorkerError {
             WorkerError::Excluded => write!(
                 f,
                 "this worker could not hold shards for {PATIENCE:?} although others can, so it \
-                 ends and lets them take over: check its data directory and its certificate"
+                 ends and lets them take over: check its links, and the disks of all members"
             ),
         }
     }

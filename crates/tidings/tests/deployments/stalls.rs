@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tidings_sweep::{seeds, sized};
 use tokio::task::LocalSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, advance, sleep};
 
-use super::fleet::{Fleet, Truth, names_of};
+use super::fleet::{Fleet, PATIENCE, Truth, names_of};
 use super::warnings::Warnings;
 use super::watchdog::WorkerError;
 use super::worker;
@@ -129,6 +129,19 @@ async fn a_worker_that_a_full_disk_keeps_from_holding_ends_and_its_shards_move()
         sleep(RESTART_DELAY).await;
         assert!(fleet.has_one_owner_each());
         assert_eq!(fleet.truth.borrow().second_owners, [""; 0]);
+    };
+    LocalSet::new().run_until(steps).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_pause_ends_no_worker() {
+    let steps = async {
+        let fleet = Fleet::start(1, 3, 16).await;
+
+        // One jump of the clock is what all processes see after their host was suspended.
+        advance(70 * SECOND).await;
+        fleet.until_settled(PATIENCE).await;
+        assert_eq!(fleet.truth.borrow().errors, [""; 0]);
     };
     LocalSet::new().run_until(steps).await;
 }
