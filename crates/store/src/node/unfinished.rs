@@ -11,6 +11,7 @@ use std::time::Duration;
 use tidings_proto::Time;
 use tidings_proto::wire::record::{Appended, Bytes, Wire};
 
+use super::voting::Delivery;
 use super::{ByPartition, Node, Scope};
 use crate::ballot::{Batch, Change, Pending, Pledge, Progress, Rank};
 use crate::config::Fault;
@@ -251,7 +252,7 @@ impl Node {
         changes: &[Change],
     ) -> Result<(), Refusal> {
         let due = self.shelf.journal.due.min(self.now.mono + COMMIT_DELAY);
-        self.write_changes(scope, changes)?;
+        self.write_changes(scope, changes, Delivery::FromPendingBatch)?;
         self.shelf.journal.due = self.shelf.journal.due.max(due);
 
         self.finish_batch(scope.partition, rank);

@@ -43,6 +43,13 @@ pub(super) fn load(shelf: &mut Shelf) -> io::Result<ByPartition<Pledge>> {
     Ok(pledges)
 }
 
+/// Where the changes that an owner writes come from.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Delivery {
+    FromLeader,
+    FromPendingBatch,
+}
+
 impl Node {
     pub(crate) fn pledge(&self, partition: Partition) -> Pledge {
         self.pledges.get(partition)
@@ -220,7 +227,7 @@ impl Node {
             // The others may have dropped their shadows. A new one would miss later writes.
             Arc::make_mut(&mut changes).iter_mut().for_each(Change::spare_shadow);
         }
-        self.write_changes(scope, &changes)?;
+        self.write_changes(scope, &changes, Delivery::FromLeader)?;
 
         match finishes {
             Some(rank) => self.finish_batch(scope.partition, rank),
@@ -301,12 +308,18 @@ impl Node {
         &mut self,
         scope: Scope,
         changes: &[Change],
+        delivery: Delivery,
     ) -> Result<(), Refusal> {
-        let outcomes = changes.iter().map(|change| self.write_change(scope, change));
+        let outcomes = changes.iter().map(|change| self.write_change(scope, change, delivery));
         outcomes.fold(Ok(()), Result::and)
     }
 
-    fn write_change(&mut self, scope: Scope, change: &Change) -> Result<(), Refusal> {
+    fn write_change(
+        &mut self,
+        scope: Scope,
+        change: &Change,
+        delivery: Delivery,
+    ) -> Result<(), Refusal> {
         let Change { key, record, intent, is_fresh, .. } = change;
         if key.len() > NAME_BYTES_MAX {
             return Err(Refusal::Invalid);
@@ -314,7 +327,10 @@ impl Node {
 
         let (old, has_changed) = self.hold(scope, key, record)?;
         let Some(intent) = intent else { return Ok(()) };
-        if has_changed && *is_fresh {
+
+        // An owner's own copy may be from a snapshot, and with a note it would revive a deleted key.
+        // It needs none, because a leader sends the records of a blind batch to a quorum itself.
+        if has_changed && *is_fresh && delivery == Delivery::FromLeader {
             self.note_fresh(key, record)?;
         }
         self.shadow_write(scope.partition, key, record, old.as_ref(), intent)

@@ -248,6 +248,36 @@ fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_
 }
 
 #[test]
+fn a_batch_that_a_snapshot_has_not_written_yet_revives_no_deleted_key() {
+    let key = "{a}deleted";
+    let mut world = World::cluster_with(Mode::Linearizable, 1, config(None), 3, 0);
+    world.set(3, "{a}first", "value").unwrap();
+    world.run(ms(100));
+
+    // The answer comes before the owners have committed the record.
+    world.set(3, key, "value").unwrap();
+    let has = |content: &Content| content.keys().any(|name| name.ends_with(key.as_bytes()));
+    let earlier = world.snapshot(0);
+    assert!(!has(&earlier));
+    assert!(earlier.values().any(|note| note.windows(key.len()).any(|it| it == key.as_bytes())));
+
+    // The next batch shows the first owner that its own was decided.
+    world.set(3, "{a}later", "value").unwrap();
+    world.run(ms(100));
+    let later = world.snapshot(1);
+    collect(&mut world, key);
+
+    (0..3).for_each(|node| world.crash(node));
+    world.roll_back(0, earlier);
+    world.roll_back(1, later);
+    world.run(ms(1500));
+    world.start(2);
+    world.run(ms(5000));
+    assert_eq!(world.get(3, key), Ok(None));
+    assert_eq!(world.get(3, "{a}later"), Ok(text("value")));
+}
+
+#[test]
 fn a_write_after_a_restore_wins_over_an_earlier_one_through_a_clock_that_was_ahead() {
     for (writer, has_just_started) in [(2, false), (3, false), (2, true), (3, true)] {
         let mut world = cluster(None, 3);
