@@ -29,6 +29,7 @@ def test(user: User) -> None:
     break_things(tab, cluster)
     tour.with_a_mouse(user, tab)
     tour.with_a_keyboard(tab)
+    tour.leave_while_typing(tab)
     on_the_island(user, cluster)
     cluster.elk.host.plug_into("mainland")
     tab.open("/#/nodes/elk")  # the earlier name of the view

@@ -226,3 +226,14 @@ def with_a_keyboard(tab: Tab) -> None:
         tab.press("/")
         tab.type(view.search[0])
         is_filtered(tab, view)
+
+
+def leave_while_typing(tab: Tab) -> None:
+    """The browser reports a change of the field as it removes it, before the search has begun."""
+    go_to(tab, "Services")
+    tab.click("#search")
+    tab.ask('document.execCommand("insertText", false, "shop"); location.hash = "#/flags"')
+
+    tab.sees("Flags", within=".top a[aria-current]")
+    thrown = tab.events("Runtime.exceptionThrown")
+    tab.require(not thrown, "the search of a view that is gone has failed")

@@ -1,6 +1,6 @@
 // The menu of sites in the header. The chosen site is the parameter `site` of the URL.
 
-import { useEffect, useRef } from "./vendor/hooks.js";
+import { useLayoutEffect, useRef } from "./vendor/hooks.js";
 import { SITE_PATIENCE_MS, SLOW_POLL_MS, path, usePoll } from "./agent.js";
 import { Text, html } from "./parts.js";
 import { link } from "./route.js";
@@ -20,7 +20,7 @@ export function useSites(cluster, named) {
 // `view` is one that exists in every site.
 export function SiteMenu({ sites: { names, own, other, again }, view }) {
   const menu = useRef();
-  useEffect(() => {
+  useLayoutEffect(() => {
     function close(event) {
       const isMeant = event.type === "click" ? !event.target.closest("#sites summary") : event.key === "Escape";
       if (isMeant) menu.current.open = false;
@@ -38,7 +38,7 @@ export function SiteMenu({ sites: { names, own, other, again }, view }) {
     </a>
   </li>`;
 
-  return html`<details id="sites" ref=${menu} onToggle=${() => menu.current.open && again()}>
+  return html`<details id="sites" ref=${menu} onToggle=${(event) => event.target.open && again()}>
     <summary class="clipped">Site <strong><${Text} of=${chosen ?? "…"} /></strong></summary>
     <ul>${names.map(choice)}<li><a href=${link("sites")}>All sites and gateways</a></li></ul>
   </details>`;

@@ -1,6 +1,6 @@
 // What all views are made of. Preact makes every string a text node, so markup in it has no effect.
 
-import { useContext, useEffect, useLayoutEffect, useRef } from "./vendor/hooks.js";
+import { useContext, useLayoutEffect, useRef } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
 import { createContext, h } from "./vendor/preact.js";
 import { hasToken } from "./agent.js";
@@ -128,10 +128,14 @@ export function Search({ label, value, keep = keepInUrl }) {
   useLayoutEffect(() => {
     if (!timer.current) field.current.value = value;
   }, [value]);
-  useEffect(() => () => clearTimeout(timer.current), []);
-  function apply() {
+  // The browser reports a change as it removes the field. A plain effect would end too late for that.
+  useLayoutEffect(() => cancel, []);
+  function cancel() {
     clearTimeout(timer.current);
     timer.current = null;
+  }
+  function apply() {
+    cancel();
     keep(field.current.value);
   }
   function typed() {
