@@ -3,6 +3,7 @@
 //! So no lock has two holders, no number repeats, and transactions are whole. The histories of the
 //! whole system use this file too.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use porcupine_rs::{Model, check_operations};
@@ -138,6 +139,15 @@ impl Ledger {
         is_ok
     }
 
+    /// Whether a write of this key has an unknown outcome.
+    #[allow(dead_code, reason = "the histories of the whole system do not explain conflicts")]
+    pub(crate) fn has_unknown_write(&self, key: &[u8]) -> bool {
+        self.events.iter().filter(|event| event.may_write_later()).any(|event| {
+            let keys = keys_of(event.group);
+            keys[event.call.written()].iter().any(|written| written.as_bytes() == key)
+        })
+    }
+
     /// How many answers a group had at that time, or its events if they were not linearizable.
     pub(crate) fn judge(&self, group: usize, until: i64) -> Result<u64, String> {
         let events = self.events.iter().filter(|it| it.group == group && it.began < until);
@@ -231,7 +241,18 @@ impl Ledger {
 
 impl Call {
     fn writes(self) -> bool {
-        !matches!(self, Call::Look | Call::Peek(_))
+        !self.written().is_empty()
+    }
+
+    /// The keys that it may change, by their places in [`keys_of`].
+    fn written(self) -> Range<usize> {
+        match self {
+            Call::Acquire(_) | Call::Release(_) | Call::Break => 0..1,
+            Call::Swap { .. } | Call::Put(_) => 0..1,
+            Call::Count => 1..2,
+            Call::CountBoth | Call::ResetBoth => 1..3,
+            Call::Look | Call::Peek(_) => 0..0,
+        }
     }
 }
 
