@@ -44,7 +44,8 @@ def counters(store: Store) -> list[float]:
     return [
         sum(usage.cpu_seconds(node.pid) for node in store.nodes) * 1e6,
         number_after("lo:", "/proc/net/dev"),
-        sum(number_after("write_bytes:", f"/proc/{node.pid}/io") for node in store.nodes),
+        # A process's `write_bytes` counts a whole large folio when only one block of it is written.
+        number_after("pgpgout", "/proc/vmstat") * 1024,
     ]
 
 
@@ -104,5 +105,7 @@ One client sends {groups * GROUP} commands of each kind, one at a time, and the 
 means. Names and values have 20 bytes. `HSET` changes a field, and
 `SADD` adds an element. Tidings has three nodes. Kvrocks {KVROCKS_VERSION} has one, and flushes \
 each write. The bytes are the kernel's counts:
-all packets on loopback with their headers, and whole pages for the disks.
+all packets on loopback with their headers, and all blocks that the machine writes, also for the \
+journal of the file system.
+The blocks that a read seems to write are the delayed last commit of the writes before it.
 """
