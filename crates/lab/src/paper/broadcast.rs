@@ -328,7 +328,7 @@ fn sent_by(world: &World, host: usize) -> Sent {
     }
 }
 
-const NOTES: [&str; 6] = [
+const NOTES: [&str; 7] = [
     "Gossip Glomers sets only the two time limits of 3e. All other limits are this project's own \
      targets, also those of 3d and the messages of 3e.",
     "The unmodified core in the packet simulator, with default settings. Unless a row says \
@@ -342,4 +342,8 @@ const NOTES: [&str; 6] = [
      are local reads. All datagrams count, also those of probes.",
     "The faulty relay is the first of the tree and serves a sixth of the members. Only syncs, and \
      the gossip that follows them, repair what it loses.",
+    "Congestion control, which protects overloaded members, makes three rows miss our target for \
+     the p99. At 30 % loss, a link backs off until its node has measured that loss. With a third \
+     of the members dead, a bypass can wait 100 ms for the retry budget. That budget also limits \
+     the gossip that repairs what a relay has dropped.",
 ];
