@@ -46,12 +46,9 @@ def commands(plan: Plan, root: Path, stack: ExitStack) -> str:
     results, ratios = reads | writes, []
     for name, theirs in results.items():
         kind, peer = name.split(": ")
-        if peer != tidings.name and name != "`SET`: Kvrocks":
+        if peer != tidings.name:
             ratios.append(ratio(f"{kind}, to {peer}", results[f"{kind}: Tidings"], theirs))
     table = "\n".join(ratios)
-
-    # The section "One member and three" has these rates.
-    del writes["`SET`: Tidings"], writes["`SET`: Kvrocks"]
     return f"""\
 | the rate of Tidings | ratio |
 |---|--:|
@@ -72,6 +69,5 @@ The reads are those of `valkey-benchmark -t get -c {CLIENTS} -r {plan.keys}`, wi
 `-P 16`, at one node. All keys exist. That program stops at
 an error, but looks at no value, so misses are the server's own count. The writes come from \
 {CLIENTS} verifying clients at all nodes, with one request at a time.
-`SET` and `INCR` choose among {plan.keys:,} keys, and each `SET NX` has a new key. [One member and \
-three](#one-member-and-three) compares `SET` with Kvrocks.
+`SET` and `INCR` choose among {plan.keys:,} keys, and each `SET NX` has a new key.
 """
