@@ -108,6 +108,8 @@ pub enum Fault {
     TrustsRestored,
     /// An owner keeps no shadow of a blind write.
     KeepsNoShadow,
+    /// A shadow misses the writes after its first.
+    ShadowsMissWrites,
     /// A blind delete that finds nothing writes no tombstone.
     TrustsAbsence,
     /// An owner votes for a lower ballot than it has promised.

@@ -105,6 +105,7 @@ impl Node {
     ) -> Result<(), Refusal> {
         let before = self.shadow(partition, key)?;
         let shadow = match before.clone() {
+            Some(shadow) if self.config.has(Fault::ShadowsMissWrites) => shadow,
             Some(mut shadow) => {
                 shadow.take(sent, intent);
                 shadow

@@ -10,6 +10,7 @@ use tidings_store::{Config, Fault};
 use crate::bytes;
 use crate::clients::SLOPPY;
 use crate::history::History;
+use crate::linear::keys_of;
 use crate::rules::{self, Findings, Rule};
 use crate::scenario::{Scenario, config};
 use crate::world::{Machine, Mode, World, ms};
@@ -35,6 +36,21 @@ fn random_scenarios_find_the_broad_faults_of_ordering() {
             |seed| breaks(&Scenario::new(seed, Some(fault), Mode::Ordered).run(), Rule::Linear);
         assert!((0..100).any(is_found), "{fault:?} is not found");
     }
+}
+
+#[test]
+fn a_false_conflict_is_found_in_a_key_of_transactions() {
+    let run = |seed, fault| Scenario::new(seed, fault, Mode::Ordered).run();
+    let keys = Vec::from_iter((0..100).flat_map(keys_of));
+    let is_false_conflict = |(rule, text): &(Rule, String)| {
+        *rule == Rule::Explained && keys.iter().any(|key| text.starts_with(key))
+    };
+
+    let is_found = |seed| run(seed, Some(Fault::ShadowsMissWrites)).iter().any(is_false_conflict);
+    let seed = (0..300).find(|&seed| is_found(seed)).expect("the rule finds the fault");
+
+    println!("found with seed {seed}");
+    assert_eq!(run(seed, None), []);
 }
 
 #[test]
