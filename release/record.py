@@ -23,11 +23,13 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent))
 from recording import (  # noqa: E402
+    catalog,
     cluster,
     expiry,
     group,
     history,
     linearizable,
+    mirror,
     oversized,
     roll,
     rotation,
@@ -42,10 +44,12 @@ from tests.harness.isolation import isolated  # noqa: E402
 CLUSTER_ANSWERS = ["consensus", "consensus/locks", "ring", "ring/plan", "signatures"]
 SITE_ANSWERS = ["can-stop", "sites", "verdict"]
 STATES = {
+    "catalog": catalog.record,
     "expiry": expiry.record,
     "group": group.record,
     "history": history.record,
     "linearizable": linearizable.record,
+    "mirror": mirror.record,
     "oversized": oversized.record,
     "roll": roll.record,
     "rotation": rotation.record,
