@@ -1,10 +1,12 @@
 //! What earlier releases stored and offered still works. `release/record.py` records a release.
 
+mod catalog;
 mod cluster;
 mod expiry;
 mod group;
 mod history;
 mod linearizable;
+mod mirror;
 mod oversized;
 mod roll;
 mod rotation;
@@ -28,6 +30,7 @@ const WITHOUT_SERVICES: &str = "e6569ec";
 const RELEASE_0_5: &str = "4ac129c";
 const RELEASE_0_6: &str = "2d87bd4";
 const RELEASE_0_7: &str = "9be3427";
+const RELEASE_0_8: &str = "9f18ab5";
 
 #[test]
 fn the_data_directory_of_each_release_opens_whole() {

@@ -68,7 +68,7 @@ fn finish_and_rotate(dir: &Path) {
     expect_no_damage(&hosts.each_ref());
 }
 
-fn expect_failure(dir: &Path, words: &str, reason: &str) {
+pub(super) fn expect_failure(dir: &Path, words: &str, reason: &str) {
     let output = tidings().arg("setup").args(words.split(' ')).current_dir(dir).output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(1) && error.contains(reason), "{words}: {error}");
