@@ -54,17 +54,15 @@ fn a_lease_neither_renews_nor_deletes_a_later_write() {
 #[test]
 fn discarded_writes_are_listed() {
     let a = Agent::start("a", &[]);
-    let b = Agent::start("b", &["--join", &a.gossip]);
-    eventually("two members", || (a.sees("b", "alive") && b.sees("a", "alive")).then_some(()));
-    let mut round = 0;
-    let (lister, listed) = eventually("a conflict", || {
-        round += 1;
-        let key = format!("/v1/kv/k{round}");
-        thread::scope(|scope| {
-            scope.spawn(|| a.put(&key, b"from a"));
-            scope.spawn(|| b.put(&key, b"from b"));
-        });
+    let b = Agent::start("b", &[]);
+    // They meet only afterwards, so neither write can have seen the other.
+    for (agent, value) in [(&a, b"from a"), (&b, b"from b")] {
+        agent.wait_until_ready();
+        assert_eq!(agent.put("/v1/kv/k", value).status, 200);
+    }
+    assert!(run(&["join", &a.gossip, "--http-addr", &b.http]).status.success());
 
+    let (lister, listed) = eventually("a conflict", || {
         // Either agent can be the one that merges the two writes.
         [&a, &b].into_iter().find_map(|agent| {
             let conflicts = agent.get("/v1/tidings/conflicts").json();
