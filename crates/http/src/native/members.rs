@@ -165,8 +165,16 @@ pub(super) async fn why(
     Path(node): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let wanted = node.clone();
-    let found = app.node.query(move |view, _| of_core(view, &wanted)).await?;
+    let (wanted, shared) = (node.clone(), Arc::clone(&app));
+    let found = app.node.query(move |view, _| {
+        let (id, mut why, probed) = of_core(view, &wanted)?;
+        // A moment later, the journal could list the join of a successor beside this identity.
+        let changes = shared.journal.changes_of(&why.member.name).into_iter();
+        why.details.changes =
+            changes.map(|(at_ms, it)| api::Change { at_ms, change: it.into() }).collect();
+        Some((id, why, probed))
+    });
+    let found = found.await?;
     let sees = |name: &str| caller.sees(Resource::Node, name);
     let found = found.filter(|(_, why, _)| sees(&why.member.name));
     let Some((id, mut why, probed)) = found else {
@@ -177,8 +185,6 @@ pub(super) async fn why(
     details.suspicions.iter_mut().for_each(|it| it.accusers.retain(|it| sees(&it.name)));
     details.duties = duties(&app, &caller, id, &why.member.name);
     details.round_trips = app.samples.round_trips(id, &probed);
-    let changes = app.journal.changes_of(&why.member.name).into_iter();
-    details.changes = changes.map(|(at_ms, it)| api::Change { at_ms, change: it.into() }).collect();
     if app.about.signs {
         let flaw =
             app.node.query(move |view, _| view.flaw_of(&*view.facts(id)?, view.now().wall_ms));
