@@ -57,7 +57,7 @@ class Agent:
     def __init__(self, binary, name, profile, broadcast, join, folder):
         self.name, self.log = name, os.path.join(folder, name + ".log")
         command = [binary, "agent", "--name", name, "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0",
-                   "--profile", profile, "--log-level", "info"]
+                   "--profile", profile, "--log-level", "info", "--data-dir", "off"]
         if join:
             command += ["--join", join]
         env = {k: v for k, v in os.environ.items() if not k.startswith("TIDINGS_")}

@@ -72,6 +72,7 @@ def main(program, notices, version, archive):
             "User": f"{USER}:{USER}",  # without a group, Docker would take that of root
             "Entrypoint": ["/tidings"],
             "Cmd": ["agent", "--data-dir", "/data"],
+            "Env": ["XDG_STATE_HOME=/data"],  # for other commands, which may lack that flag
             "ExposedPorts": {"7946/tcp": {}, "7946/udp": {}, "8500/tcp": {}},
             "Volumes": {"/data": {}},
             "StopSignal": "SIGTERM",

@@ -119,9 +119,10 @@ class Rig:
             stack.callback(os.close, log)
             for number in range(size):
                 flags = ["--keyring", str(self.keyring)]
-                flags += ["--data-dir", f"{data}/{number}"] if disk else []
                 flags += ["--join", group.members[0].gossip] if number else []
                 member = Member(self.binary, number, flags, log)
+                if disk:
+                    member.data_dir = f"{data}/{number}"
                 try:
                     await member.start()
                 except RuntimeError as error:

@@ -86,10 +86,12 @@ class Tidings(Agent):
     """Requests use HTTP/1.0, so that a watch arrives as plain lines and not in chunks."""
 
     log = asyncio.subprocess.DEVNULL
+    data_dir = "off"
 
     def arguments(self) -> list[str]:
         addresses = ["--bind", self.gossip, "--http", self.control, "--dns", "off"]
-        return ["agent", "--name", self.name, "--profile", "lan", "--log-level", "warn", *addresses]
+        settings = ["--profile", "lan", "--log-level", "warn", "--data-dir", self.data_dir]
+        return ["agent", "--name", self.name, *settings, *addresses]
 
     async def lines(self, request: str, body: str = "") -> AsyncIterator[bytes]:
         head = f"{request} HTTP/1.0\r\nHost: {self.control}\r\nContent-Length: {len(body)}"

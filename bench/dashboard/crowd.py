@@ -44,7 +44,7 @@ class Member(Agent):
         self.file = Path(f"{name}.toml")
         self.file.write_text(SETTINGS.format(profile="wan" if seed else "lan"))
         flags = ["--name", name, "--tag", f"zone={ZONES[number % len(ZONES)]}"]
-        flags += ["--voter", "--data-dir", name] if 1 <= number <= 3 else []
+        flags += ["--voter", "--data-dir", name] if 1 <= number <= 3 else ["--data-dir", "off"]
         bind, http = f"{host}:7946", f"{host}:8500"
         super().__init__(name, seed, flags, bare=True, config=self.file, bind=bind, http=http)
         self.launch()

@@ -207,6 +207,7 @@ impl Agent {
         let mut command = Command::new(tidings);
         command.args(["agent", "--name", name, "--http", &http.to_string()]);
         command.args(["--bind", &gossip.to_string(), "--dns", &dns.to_string()]);
+        command.args(["--data-dir", "off"]);
         if let Some(join) = join {
             command.args(["--join", &join.to_string()]);
         }

@@ -152,7 +152,7 @@ def tidings_beside(voter: Server, name: str) -> Server:
     flags = [f"--{port}=127.0.0.1:{server.port(port)}" for port in ["http", "dns", "bind"]]
     flags += [f"--name={name}", f"--join=127.0.0.1:{voter.port('bind')}", "--strong=locks/"]
     flags += ["--acl-default-policy=allow", f"--http-tokens={voter.folder / 'tokens'}"]
-    server.start([str(TIDINGS), "agent", *flags])
+    server.start([str(TIDINGS), "agent", "--data-dir=off", *flags])
     wait(f"{name} is ready", lambda: answers(server, "/readyz"))
     wait(f"{name} reaches the leader", lambda: answers(server, "/v1/session/list"))
     return server

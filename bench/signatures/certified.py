@@ -58,7 +58,7 @@ class Host(Tidings):
             "keyring": self.put("keyring", authority.read("keyring"))
         }
         if disk:
-            self.settings["data_dir"] = str(self.folder / "data")
+            self.data_dir = str(self.folder / "data")
         if service:
             definition = f'name = "{SERVICE}"\nport = 8080\n'
             self.settings["services"] = self.put("service.toml", definition.encode())

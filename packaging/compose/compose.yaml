@@ -6,7 +6,7 @@ x-agent: &agent
   image: tidings:0.9.0
   pull_policy: never
   command: >-
-    agent --data-dir /data --plaintext --join a --join b --join c --seed-majority
+    agent --data-dir /data --plaintext --join a --join b --join c
     --voter --strong locks/ --strong service/ --store --redis 127.0.0.1
 
 services:

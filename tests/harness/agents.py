@@ -24,8 +24,8 @@ class Agent:
     """Each further keyword is a flag, such as `data_dir`, and None leaves that flag out.
 
     On loopback, the defaults are free ports, a new data directory and the profile `local`. On a
-    host, or if it is `bare`, there are none. The `wrapper` is a command that runs the agent, and
-    `options` go to Popen.
+    host, or if it is `bare`, there are none. With neither a data directory nor a settings file, it
+    keeps nothing. The `wrapper` is a command that runs the agent, and `options` go to Popen.
     """
 
     process: Process
@@ -71,7 +71,12 @@ class Agent:
     def command(self) -> list[str]:
         settings = {**self.settings, "join": self.join and self.join.gossip}
         flags = [f"--{key.replace('_', '-')}={it}" for key, it in settings.items() if it]
-        return [*self.wrapper, str(self.binary), "agent", *flags, *self.flags]
+        flags += self.flags
+        may_choose = any(it.startswith(("--data-dir", "--config", "--dev")) for it in flags)
+        # Release 0.8 would take `off` for a path. It keeps nothing anyway.
+        if not may_choose and Path(self.binary).resolve() == TIDINGS:
+            flags.append("--data-dir=off")
+        return [*self.wrapper, str(self.binary), "agent", *flags]
 
     def launch(self) -> Self:
         """Returns at once. Each start has its own log."""

@@ -53,6 +53,7 @@ class Run:
         os.chmod(self.folder, 0o755)  # PostgreSQL does not run as root
         place = "shared" if refusal() else "disk" if on_disk else "memory"
         env = {"HARNESS_PLACE": place, "HARNESS_LOGS": str(self.logs), "PYTHONUNBUFFERED": "1"}
+        env["XDG_STATE_HOME"] = f"{self.folder}/state"  # for the default data directories of agents
         script = [sys.executable, str(Path(sys.argv[0]).resolve()), *arguments]
         self.output = self.logs / "output.txt"
         with self.output.open("wb") as output:

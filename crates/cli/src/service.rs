@@ -17,7 +17,7 @@ use super::{block_on, confirm, plain, services, to_json, warn};
 pub(crate) enum Service {
     /// Register a service at the agent, or replace the one with the same id.
     ///
-    /// It survives a restart if the agent has a data directory. Without a flag for a check, a
+    /// It survives a restart, unless the agent's data_dir is off. Without a flag for a check, a
     /// service that is registered again keeps its checks.
     Register(Box<Registration>),
     /// Remove a service of the agent. A service that is defined in a file returns at the next

@@ -239,9 +239,7 @@ impl Chaos {
         for seed in self.seats.iter().filter(|other| other.ip != seat.ip).take(2) {
             command.args(["--join", &format!("{}:7946", seed.ip)]);
         }
-        if let Some(data) = &seat.data {
-            command.arg("--data-dir").arg(data);
-        }
+        command.arg("--data-dir").arg(seat.data.as_deref().unwrap_or("off".as_ref()));
         command.env("TIDINGS_GOSSIP_GC_INTERVAL", GC_INTERVAL);
         let log = File::options().create(true).append(true).open(&seat.log).unwrap();
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);

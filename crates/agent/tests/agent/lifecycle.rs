@@ -189,20 +189,6 @@ fn an_agent_that_is_its_own_seed_begins_a_cluster() {
 }
 
 #[test]
-fn nothing_is_written_without_a_data_directory() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut command = crate::support::tidings();
-    command.args(["agent", "--name", "a", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
-    let mut child =
-        command.current_dir(dir.path()).stderr(std::process::Stdio::null()).spawn().unwrap();
-    std::thread::sleep(Duration::from_millis(300));
-    assert!(child.try_wait().unwrap().is_none());
-    child.kill().unwrap();
-    child.wait().unwrap();
-    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
-}
-
-#[test]
 fn the_demonstration_passes_and_leaves_nothing_behind() {
     let scratch = tempfile::tempdir().unwrap();
     let began = Instant::now();

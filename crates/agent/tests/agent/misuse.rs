@@ -171,7 +171,7 @@ fn invalid_settings_are_refused() {
     for (text, expected) in [
         (
             "data_dir = true\n",
-            ":1: data_dir = \"true\": expected the path of a directory, in quotes",
+            ":1: data_dir = \"true\": expected the path of a directory, or off, in quotes",
         ),
         ("\nname = 5\n", ":2: name = \"5\": expected 1 to 128 bytes"),
         ("[tags]\n\"\" = \"x\"\n", ":2: tags = \"\": expected a KEY"),

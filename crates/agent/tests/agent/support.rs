@@ -6,6 +6,7 @@ mod shared;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddrV4, TcpListener, TcpStream, UdpSocket};
+use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
@@ -13,6 +14,7 @@ use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use tempfile::TempDir;
 
 pub(crate) use self::shared::{Answer, Dice};
 
@@ -22,6 +24,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// An agent with this name gets no flag `--name`.
 pub(crate) const WITHOUT_NAME: &str = "(the default)";
 
+const STATE_HOME: &str = "XDG_STATE_HOME";
+
 /// The program, with nothing of the caller's environment that it would read.
 pub(crate) fn tidings() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidings"));
@@ -30,7 +34,25 @@ pub(crate) fn tidings() -> Command {
             command.env_remove(variable);
         }
     }
+    // A test that forgets to choose a data directory must neither use the caller's nor share one.
+    command.env(STATE_HOME, format!("{}/state/{}", env!("CARGO_TARGET_TMPDIR"), random_seed()));
     command
+}
+
+/// The program for a user with this home, in which an agent gets its default data directory.
+pub(crate) fn tidings_at_home(home: &Path) -> Command {
+    let mut command = tidings();
+    command.env("HOME", home).env_remove(STATE_HOME);
+    command
+}
+
+/// Sets `data_dir = "off"`, unless the agent has a settings file or `--dev`. Flags override it.
+fn keep_nothing(command: &mut Command, flags: &[&str]) {
+    let may_choose = |flag: &&str| flag.starts_with("--config") || flag.ends_with("-dev");
+    let is_set = |name| command.get_envs().any(|(it, value)| it == name && value.is_some());
+    if !(flags.iter().any(may_choose) || is_set("TIDINGS_CONFIG") || is_set("TIDINGS_DATA_DIR")) {
+        command.env("TIDINGS_DATA_DIR", "off");
+    }
 }
 
 /// Prints a line even if the test harness captures the output.
@@ -51,7 +73,11 @@ impl Dice {
 }
 
 pub(crate) fn run(args: &[&str]) -> Output {
-    tidings().args(args).stdin(Stdio::null()).output().expect("the program runs")
+    let mut command = tidings();
+    if let ["agent", flags @ ..] = args {
+        keep_nothing(&mut command, flags);
+    }
+    command.args(args).stdin(Stdio::null()).output().expect("the program runs")
 }
 
 /// Checks for exit code and exactly one line on standard error, and returns it.
@@ -122,16 +148,25 @@ pub(crate) struct Agent {
     pub(crate) gossip: String,
     log: Arc<Mutex<Vec<String>>>,
     log_reader: JoinHandle<()>,
+    /// Has the data directory of an agent whose settings file names none.
+    _state_home: TempDir,
 }
 
 impl Agent {
-    /// On ports that the system picks, with more flags.
+    /// On ports that the system picks, with more flags. It finds no data of an earlier start,
+    /// unless it has a data directory or [a home](tidings_at_home).
     pub(crate) fn start(name: &str, flags: &[&str]) -> Agent {
         Agent::start_by(tidings(), name, flags)
     }
 
     /// `command` runs the program, possibly behind another one.
     pub(crate) fn start_by(mut command: Command, name: &str, flags: &[&str]) -> Agent {
+        let state_home = TempDir::new().expect("a temporary folder");
+        if !command.get_envs().any(|(name, _)| name == "HOME") {
+            command.env(STATE_HOME, state_home.path());
+            keep_nothing(&mut command, flags);
+        }
+
         command.arg("agent");
         if name != WITHOUT_NAME {
             command.args(["--name", name]);
@@ -173,7 +208,8 @@ impl Agent {
             let rest = started.split(name).nth(1).unwrap_or_else(|| panic!("{name} in {started}"));
             rest.split_whitespace().next().unwrap().to_owned()
         };
-        Agent { http: field("http="), gossip: field("gossip="), process, log, log_reader }
+        let (http, gossip) = (field("http="), field("gossip="));
+        Agent { http, gossip, process, log, log_reader, _state_home: state_home }
     }
 
     pub(crate) fn log(&self) -> String {

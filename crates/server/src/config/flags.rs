@@ -84,7 +84,8 @@ pub struct Agent {
     /// Set of defaults: local, lan or wan [default: lan].
     #[arg(long, value_name = "PROFILE")]
     pub profile: Option<String>,
-    /// Directory for the node's identity and data; without one nothing is written to disk.
+    /// Directory for the node's identity and data, or off to keep nothing
+    /// [default: ~/.local/state/tidings/CLUSTER/NAME].
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
     /// Let this agent be a voter of the Raft log, or a spare voter; needs --data-dir.

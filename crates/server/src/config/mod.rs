@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod consul;
+pub mod data_dir;
 mod dev;
 pub mod dns;
 pub mod elsewhere;
@@ -111,6 +112,7 @@ pub struct Settings {
     pub(crate) join_command: Vec<String>,
     pub(crate) join_command_timeout: Duration,
     pub profile: String,
+    /// `None` is `off`, once [`load`] has chosen the default.
     pub data_dir: Option<PathBuf>,
     /// Whether SIGTERM makes the agent leave the cluster, or only stops it.
     pub leave_on_terminate: bool,
@@ -238,6 +240,9 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     loaded.slips.extend(sites::warning(&loaded));
     failures.extend(access::check(&loaded).err());
     loaded.slips.extend(access::warnings(&loaded));
+    // This comes last, because the checks above accept only a directory that a setting names.
+    // Others rely on such agents, whose data must not move with their user or their host name.
+    failures.extend(data_dir::use_default(&mut loaded).err());
     loaded
 }
 
@@ -250,9 +255,9 @@ fn or_first(read: impl FnOnce(&mut Vec<Failure>) -> Loaded) -> Result<Loaded, Fa
 
 /// The protocol settings of an agent that has only this file.
 pub fn gossip_of_file(path: &Path) -> Result<Config, Failure> {
-    let settings =
-        or_first(|failures| assemble(&from_file(path, failures).given, failures))?.settings;
-    Ok(Config { durable: settings.data_dir.is_some(), ..settings.gossip })
+    let loaded = or_first(|failures| assemble(&from_file(path, failures).given, failures))?;
+    let durable = loaded.is_default(data_dir::KEY) || loaded.settings.data_dir.is_some();
+    Ok(Config { durable, ..loaded.settings.gossip })
 }
 
 impl Loaded {

@@ -15,7 +15,7 @@ use super::redis::{
 };
 use super::store::{WEIGHT_EXPECTED, read_store, read_weight};
 use super::strong::{PREFIX_EXPECTED, read_strong, read_voter};
-use super::{Settings, bare_ip, contact, existing_path, is_key};
+use super::{Settings, bare_ip, contact, data_dir, existing_path, is_key};
 use crate::log::LogFormat;
 use crate::text;
 
@@ -180,9 +180,7 @@ fn own_settings() -> Vec<Setting> {
         setting("profile", Some("--profile"), "local, lan or wan", read_profile, |s| {
             s.profile.clone()
         }),
-        setting("data_dir", Some("--data-dir"), "the path of a directory", read_data_dir, |s| {
-            s.data_dir.as_ref().map_or_else(String::new, |d| d.display().to_string())
-        }),
+        setting("data_dir", Some("--data-dir"), data_dir::EXPECTED, data_dir::read, data_dir::show),
         setting("unique_data_dir", None, BOOLEAN_EXPECTED, read_unique_data_dir, |s| {
             s.gossip.unique_data_dir.to_string()
         }),
@@ -381,11 +379,6 @@ fn read_profile(settings: &mut Settings, text: &str) -> Option<()> {
     let cluster = settings.gossip.cluster.clone();
     settings.gossip = Config { cluster, ..profile(text)? };
     settings.profile = text.to_owned();
-    Some(())
-}
-
-fn read_data_dir(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.data_dir = Some((!text.is_empty()).then(|| text::path(text))?);
     Some(())
 }
 

@@ -95,6 +95,10 @@ pub(crate) fn load(name: &str, flags: &[&str]) -> Loaded {
     let seeds = std::mem::take(&mut flags.join);
     let mut loaded = config::load(&flags).unwrap();
     loaded.settings.join = seeds;
+    // The default lies in the home of whoever runs the tests.
+    if loaded.default_data_dir().is_some() {
+        loaded.settings.data_dir = None;
+    }
     loaded
 }
 
