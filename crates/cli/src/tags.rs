@@ -12,7 +12,7 @@ const PATH: &str = "/v1/tidings/tags";
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Tags {
-    /// Set tags.
+    /// Set tags. A change survives restarts, and holds until the settings change that tag.
     Set {
         /// The tags to add or change.
         #[arg(required = true, value_name = "KEY=VALUE")]

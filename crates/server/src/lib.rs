@@ -8,6 +8,7 @@
 //! | `prepared` | Stores and runs prepared queries. |
 //! | `enrolment` | Gets and renews the certificate of the node from issuers. |
 //! | `joining` | Gives the node its seeds, also from a program. |
+//! | `tags` | Combines the tags of settings and commands, and keeps the latter. |
 //! | `acl` | Keeps policies, roles and tokens, and says what a secret allows. |
 //! | `checks` | Keeps the registered services, and runs their health checks. |
 //! | `launcher` | Starts those programs with the original limit of open files. |
@@ -51,6 +52,7 @@ pub mod outbound;
 pub mod prepared;
 pub mod refused;
 pub mod reload_socket;
+pub mod tags;
 pub mod text;
 pub mod tls;
 pub mod traffic;

@@ -156,14 +156,14 @@ async fn reload_settings(
     check_mirror_files(&newer.settings.mirror)?;
     parts.handlers.prepare(&newer.settings.handlers)?;
     let (mut changed, restart) = running.differing(&newer);
-    apply_settings(&running.settings, &newer.settings, &app.node, &mut parts.joining)
-        .await
-        .map_err(|error| match error {
+    apply_settings(&running.settings, &newer.settings, app, &mut parts.joining).await.map_err(
+        |error| match error {
             tidings::Error::Refused(CommandError::Setting(_) | CommandError::Tag { .. }) => {
                 Failure::Misuse(error.to_string())
             }
             _ => Failure::Failed(error.to_string()),
-        })?;
+        },
+    )?;
     log.set_level(newer.settings.log_level);
     app.about.set_profile(&newer.settings.profile);
     if app.replace_guard(guard) && !changed.iter().any(|key| key == "http_tokens") {
@@ -192,19 +192,15 @@ async fn reload_settings(
 async fn apply_settings(
     old: &Settings,
     new: &Settings,
-    node: &Node,
+    app: &App,
     joining: &mut Joining,
 ) -> Result<(), tidings::Error> {
-    let differs = |(key, value): &(&String, &String)| old.tags.get(*key) != Some(*value);
-    let set: Vec<(String, String)> =
-        new.tags.iter().filter(differs).map(|(key, value)| (key.clone(), value.clone())).collect();
-    let unset: Vec<String> =
-        old.tags.keys().filter(|key| !new.tags.contains_key(*key)).cloned().collect();
-    if !set.is_empty() || !unset.is_empty() {
+    let App { node, tags, .. } = app;
+    if !tags.follows(&new.tags).await {
         // The tag `zone` and the list of zones may change together: any zone will do meanwhile.
         let any = Config { zones: Zones::default(), ..old.gossip.clone() };
         node.reconfigure(any).await?;
-        if let Err(error) = node.set_tags(set, unset).await {
+        if let Err(error) = tags.reload(node, &new.tags).await {
             node.reconfigure(old.gossip.clone()).await?;
             return Err(error);
         }

@@ -10,6 +10,7 @@ use tidings_server::checks::{self, Defined};
 use tidings_server::config::flags::Agent;
 use tidings_server::config::{self, Loaded, Settings};
 use tidings_server::failure::Failure;
+use tidings_server::tags::Tags;
 use tidings_server::tls::Tls;
 use tidings_server::{enrolment, os};
 use tokio::runtime::Handle;
@@ -19,6 +20,7 @@ pub(super) fn check(flags: &Agent, node: &Node, data_dir: Option<&Path>) -> Resu
     let loaded = config::load(flags)?;
     let settings = &loaded.settings;
     check_move(data_dir, settings.data_dir.as_deref())?;
+    Tags::read(settings)?;
     check_logins(&loaded)?;
     Tls::check(&loaded)?;
     checks::check_mirror_files(&settings.mirror)?;

@@ -22,6 +22,7 @@ mod consul_agent;
 mod consul_parameters;
 mod consul_programs;
 mod coordinates;
+mod data_dir;
 #[cfg(target_os = "linux")]
 mod disk;
 mod dns;

@@ -7,7 +7,10 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use tidings_server::tags::ChangeError;
+use tokio::time::timeout;
 
+use crate::server::publication::{CHANGE_WAIT, STALLED, unfinished};
 use crate::server::query::Query;
 use crate::server::{ApiError, App, body_within, json};
 
@@ -27,16 +30,30 @@ pub(super) async fn set_tags(
 ) -> Result<Response, ApiError> {
     let body = body_within(body, TAGS_BODY_MAX, "tags").await?;
     let (set, unset) = parse(&body)?;
-    app.node.set_tags(set, unset).await?;
-    Ok(StatusCode::OK.into_response())
+    change(&app, set, unset).await
 }
 
 pub(super) async fn unset_tag(
     State(app): State<Arc<App>>,
     Path(key): Path<String>,
 ) -> Result<Response, ApiError> {
-    app.node.set_tags(Vec::new(), vec![key]).await?;
-    Ok(StatusCode::OK.into_response())
+    change(&app, Vec::new(), vec![key]).await
+}
+
+/// Answers with success only if the change is on disk.
+async fn change(
+    app: &App,
+    set: Vec<(String, String)>,
+    unset: Vec<String>,
+) -> Result<Response, ApiError> {
+    match timeout(CHANGE_WAIT, app.tags.change(&app.node, set, unset)).await {
+        Ok(Ok(())) => Ok(StatusCode::OK.into_response()),
+        Ok(Err(ChangeError::Refused(error))) => Err(error.into()),
+        Ok(Err(ChangeError::Unsaved(why))) => {
+            Err(unfinished("the change is in effect, but a restart would undo it", &why))
+        }
+        Err(_) => Err(unfinished("the tags may have changed", STALLED)),
+    }
 }
 
 /// The tags to set, and those to remove.
