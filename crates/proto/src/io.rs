@@ -24,6 +24,7 @@ use crate::base::id::NodeId;
 use crate::base::operation::{Kind, Operation};
 use crate::base::policy::Policy;
 use crate::base::session::Session;
+use crate::base::time::Time;
 use crate::config::Config;
 
 pub use alarm::Alarm;
@@ -697,6 +698,10 @@ pub struct UserEvent {
     pub name: String,
     /// The content, at most 8 KiB.
     pub payload: Vec<u8>,
-    /// When it was sent.
+    /// When it was sent, by the clock of the sender.
     pub timestamp: Hlc,
+    /// When it was sent, on this node's monotonic clock. It follows from the age that travels with
+    /// the event.
+    #[doc(hidden)]
+    pub born: Time,
 }

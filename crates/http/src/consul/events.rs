@@ -11,6 +11,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use tidings::NodeId;
+use tidings_proto::Time;
 use tidings_server::acl::Resource;
 use tidings_server::journal::{EventFilter, Listed};
 
@@ -25,9 +26,9 @@ const PAYLOAD_READ_MAX: usize = 64 * 1024;
 /// For this long after an event has arrived, every client with another index gets it at once.
 const NEW_FOR: Duration = Duration::from_millis(500);
 
-/// Limits a list to the events that were sent from this Unix time on, in milliseconds.
+/// Limits a list to the events that were sent from this time on, by the node's monotonic clock.
 #[derive(Clone, Copy)]
-pub(super) struct SentSince(pub(super) u64);
+pub(super) struct SentSince(pub(super) Time);
 
 #[derive(Serialize)]
 struct EventRecord<'a> {
@@ -98,10 +99,10 @@ pub(super) async fn events(
     // As in Consul, these are the events of this agent, whichever site the client is set to.
     query.check_common(&query.text("dc").unwrap_or_default())?;
     let name = query.text("name").filter(|name| !name.is_empty());
-    let since_ms = since.map_or(0, |Extension(SentSince(ms))| ms);
+    let since = since.map_or(Time::ZERO, |Extension(SentSince(time))| time);
     let read = || async {
         let mut events = app.journal.events();
-        events.retain(|it| it.event.timestamp.wall_ms() >= since_ms);
+        events.retain(|it| it.event.born >= since);
         events.retain(|it| name.as_ref().is_none_or(|name| it.event.name == *name));
         events.retain(|it| caller.sees(Resource::Event, &it.event.name));
         let events =

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tidings::queries::{Inbox, Request};
 use tidings::watch::{UserEvent, Watch, What};
 use tidings::{Event, MemberChange, Members, Node, NodeId};
+use tidings_proto::Time;
 use tidings_proto::base::sorting::ColdSort;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -21,7 +22,6 @@ use super::{input, run};
 use crate::checks::Registrar;
 use crate::config::handlers::{Handler, Trigger};
 use crate::journal::EventFilter;
-use crate::os;
 use crate::tls::Endpoint;
 
 /// The handlers that apply from now on.
@@ -82,7 +82,8 @@ impl Dispatcher {
             tokio::select! {
                 update = updates.recv() => {
                     let Some(Update { handlers, applied }) = update else { break };
-                    self.replace(handlers);
+                    let Ok(now) = self.node.query(|view, _| view.now().mono).await else { break };
+                    self.replace(handlers, now);
                     let _ = applied.send(()); // the agent may be stopping
                 }
                 request = or_never(self.inbox.as_mut().map(Inbox::next)) => match request {
@@ -134,9 +135,9 @@ impl Dispatcher {
     }
 
     /// A handler keeps its queue if only its limits change. Runs that have begun continue.
-    fn replace(&mut self, handlers: Vec<Handler>) {
+    fn replace(&mut self, handlers: Vec<Handler>, now: Time) {
         let mut former = BTreeMap::from_iter(std::mem::take(&mut self.queues));
-        self.watches.replace(&handlers);
+        self.watches.replace(&handlers, now);
         for handler in handlers.into_iter().filter(|it| it.watch.is_none()) {
             let is_same = |old: &Handler| old.on == handler.on && old.run == handler.run;
             let same = former.iter().find(|(_, queue)| is_same(&queue.handler)).map(|it| *it.0);
@@ -152,7 +153,7 @@ impl Dispatcher {
         for queue in former.into_values() {
             queue.close("a reload has removed the handler", &mut self.losses);
         }
-        self.subscribe();
+        self.subscribe(now);
     }
 
     /// A new handler sees all live members join, as it would at a start.
@@ -168,7 +169,7 @@ impl Dispatcher {
     }
 
     /// Follows only what some handler needs.
-    fn subscribe(&mut self) {
+    fn subscribe(&mut self, now: Time) {
         let triggers = || self.queues.iter().flat_map(|(_, queue)| &queue.handler.on);
         let queries = triggers().any(|it| matches!(it, Trigger::Query(_)));
         let events = triggers().any(|it| matches!(it, Trigger::Event(_)));
@@ -177,7 +178,7 @@ impl Dispatcher {
             self.inbox = if queries { self.node.queries().listen() } else { None };
         }
         if events != self.events.is_some() {
-            self.events = events.then(|| SeenEvents::since(os::unix_ms()));
+            self.events = events.then(|| SeenEvents::since(now));
             self.watch = events.then(|| self.node.watch_without_services());
         }
         if !events && !members {

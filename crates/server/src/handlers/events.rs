@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use tidings::NodeId;
 use tidings::watch::UserEvent;
+use tidings_proto::Time;
 
 pub(super) struct SeenEvents {
-    /// Since when there are handlers for events, as Unix time.
-    since_ms: u64,
+    /// Since when there are handlers for events, on the monotonic clock of the node.
+    since: Time,
     /// The number of the last event of each sender.
     last: BTreeMap<NodeId, u64>,
     /// What the node's count of events should be if none was missed. Unknown at first.
@@ -27,8 +28,8 @@ pub(super) enum Novelty {
 }
 
 impl SeenEvents {
-    pub(super) fn since(since_ms: u64) -> SeenEvents {
-        SeenEvents { since_ms, last: BTreeMap::new(), counted: None }
+    pub(super) fn since(since: Time) -> SeenEvents {
+        SeenEvents { since, last: BTreeMap::new(), counted: None }
     }
 
     pub(super) fn note(&mut self, event: &UserEvent) -> Novelty {
@@ -37,7 +38,8 @@ impl SeenEvents {
         }
         self.last.insert(event.origin, event.seq);
         self.counted = self.counted.map(|counted| counted + 1);
-        if event.timestamp.wall_ms() < self.since_ms { Novelty::Old } else { Novelty::New }
+        // By its timestamp, a new event from a host with a slow clock would be old.
+        if event.born < self.since { Novelty::Old } else { Novelty::New }
     }
 
     /// How many events were never offered since the last call, given the node's own count.
@@ -67,15 +69,17 @@ mod tests {
 
     #[test]
     fn an_event_is_new_once_and_only_if_it_is_younger_than_the_handlers() {
-        let event = |sender, seq, at_ms| UserEvent {
+        let event = |sender, seq, at_secs| UserEvent {
             origin: NodeId::from_u128(sender),
             from: "a".to_owned(),
             seq,
             name: "deploy".to_owned(),
             payload: Vec::new(),
-            timestamp: Hlc::new(at_ms, 0),
+            // The clock of the sender says the opposite.
+            timestamp: Hlc::new(if at_secs < 100 { 200_000 } else { 1 }, 0),
+            born: Time::from_secs(at_secs),
         };
-        let mut seen = SeenEvents::since(100);
+        let mut seen = SeenEvents::since(Time::from_secs(100));
         assert_eq!(seen.note(&event(1, 1, 99)), Novelty::Old);
         assert_eq!(seen.missed(7), 0);
         assert_eq!(seen.note(&event(1, 2, 100)), Novelty::New);

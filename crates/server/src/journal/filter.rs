@@ -84,7 +84,8 @@ mod tests {
 
     fn event((name, payload): (String, Vec<u8>)) -> UserEvent {
         let (origin, from) = (NodeId::from_u128(1), "a".to_owned());
-        UserEvent { origin, from, seq: 1, name, payload, timestamp: Hlc(0) }
+        let born = tidings_proto::Time::ZERO;
+        UserEvent { origin, from, seq: 1, name, payload, timestamp: Hlc(0), born }
     }
 
     #[test]

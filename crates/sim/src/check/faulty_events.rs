@@ -42,5 +42,6 @@ pub(super) fn user(origin: u128, seq: u64) -> Event {
         name: "e".to_owned(),
         payload: Vec::new(),
         timestamp: Hlc(1),
+        born: tidings_proto::Time::ZERO,
     }))
 }

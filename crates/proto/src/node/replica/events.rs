@@ -186,5 +186,6 @@ pub(crate) fn user_event(event: &StoredEvent) -> UserEvent {
         name: event.name.to_string(),
         payload: event.payload.to_vec(),
         timestamp: event.timestamp,
+        born: event.born,
     }
 }

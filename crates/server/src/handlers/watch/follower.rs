@@ -5,19 +5,19 @@ use std::time::Duration;
 use serde_json::Value;
 use tidings::Node;
 use tidings::watch::Alarm;
+use tidings_proto::Time;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::{Answer, Read, shape};
 use crate::config::watch::{Kind, Watch};
 use crate::handlers::job::Job;
-use crate::os;
 
 pub(super) struct Follower {
     node: Node,
     routes: mpsc::Sender<Read>,
     watch: Watch,
-    since_ms: u64,
+    since: Time,
     index: u64,
     last_input: Option<blake3::Hash>,
     /// The ID of the last event that the script has got.
@@ -25,16 +25,13 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    pub(super) fn new(node: Node, routes: mpsc::Sender<Read>, watch: Watch) -> Follower {
-        Follower {
-            node,
-            routes,
-            watch,
-            since_ms: os::unix_ms(),
-            index: 0,
-            last_input: None,
-            last_event: Value::Null,
-        }
+    pub(super) fn new(
+        node: Node,
+        routes: mpsc::Sender<Read>,
+        watch: Watch,
+        since: Time,
+    ) -> Follower {
+        Follower { node, routes, watch, since, index: 0, last_input: None, last_event: Value::Null }
     }
 
     /// The first call gives the present state. `None` if the node leaves or has stopped.
@@ -69,7 +66,7 @@ impl Follower {
     async fn read(&mut self) -> Result<Option<String>, String> {
         let (answer, answered) = oneshot::channel();
         let target = format!("{}&index={}", self.watch.target, self.index);
-        let read = Read { target, events_since_ms: self.since_ms, answer };
+        let read = Read { target, events_since: self.since, answer };
         self.routes.send(read).await.map_err(|_| STOPPED)?;
         let Answer { index, json } = answered.await.map_err(|_| STOPPED)??;
         let mut found: Value = serde_json::from_slice(&json).map_err(|error| error.to_string())?;

@@ -8,6 +8,7 @@ mod shape;
 
 use hyper::body::Bytes;
 use tidings::Node;
+use tidings_proto::Time;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -20,7 +21,7 @@ use crate::tls::Endpoint;
 pub struct Read {
     pub target: String,
     /// Older events are left out, because a node that starts gets those of the last minutes again.
-    pub events_since_ms: u64,
+    pub events_since: Time,
     pub answer: oneshot::Sender<Result<Answer, String>>,
 }
 
@@ -45,7 +46,7 @@ impl Watches {
     }
 
     /// A handler does not run again if only its limits change. Runs that have begun continue.
-    pub(super) fn replace(&mut self, handlers: &[Handler]) {
+    pub(super) fn replace(&mut self, handlers: &[Handler], now: Time) {
         while self.tasks.try_join_next().is_some() {}
         let mut former = std::mem::take(&mut self.handlers);
         for handler in handlers {
@@ -57,7 +58,8 @@ impl Watches {
                 continue;
             }
             let (settings, current) = watch::channel(handler.clone());
-            let follower = Follower::new(self.node.clone(), self.routes.clone(), watched.clone());
+            let follower =
+                Follower::new(self.node.clone(), self.routes.clone(), watched.clone(), now);
             self.tasks.spawn(serve(follower, current, self.node.clone(), self.http));
             self.handlers.push(settings);
         }
