@@ -137,6 +137,36 @@ impl Outbox {
     }
 }
 
+/// An entry as a backup has saved it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SavedEntry {
+    pub keyspace: String,
+    pub key: Vec<u8>,
+    pub value: SavedValue,
+    /// The last write to the key before the backup.
+    pub dot: Dot,
+    pub timestamp: Hlc,
+}
+
+/// The value of a [`SavedEntry`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum SavedValue {
+    Plain {
+        value: Vec<u8>,
+        lifetime: Option<Duration>,
+        client_flags: u64,
+    },
+    /// The encoding of a value that merges, with the writes that made it.
+    Merging(Vec<u8>),
+}
+
+impl SavedEntry {
+    /// A copy is just older than the saved write, which replaces it wherever that has survived.
+    pub fn timestamp_of_copy(&self) -> Hlc {
+        Hlc(self.timestamp.0.saturating_sub(1))
+    }
+}
+
 /// A command of a user.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
@@ -176,6 +206,10 @@ pub enum Command {
     /// Wait until this node has applied all writes that a session has seen, so that reads and
     /// writes on this node are consistent with the session. `wait` is the longest wait.
     CatchUp { keyspace: String, session: Session, wait: Duration },
+    /// Write an entry of a backup so that it loses to all later writes and deletes of its key. The
+    /// reply is `Done`, and nothing is written, if this node has an entry for the key or has
+    /// applied the saved write.
+    Restore(Box<SavedEntry>),
     /// Declare the properties of a keyspace for the whole cluster.
     Declare { keyspace: String, policy: Policy },
     /// Declare the properties of a keyspace once this node is in sync, unless it is declared

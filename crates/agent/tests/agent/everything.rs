@@ -1,5 +1,6 @@
 //! Tests `tidings backup` and `tidings restore`.
 
+mod late_survivor;
 mod lost_voters;
 
 use std::fs;

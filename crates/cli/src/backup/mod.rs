@@ -100,6 +100,9 @@ pub(crate) struct Source {
     /// signed keys.
     #[arg(long)]
     gossip_only: bool,
+    /// Each record names its write.
+    #[arg(skip)]
+    with_writes: bool,
 }
 
 pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
@@ -115,23 +118,29 @@ pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
             if !dry_run {
                 crate::origin::check_file(agent, &file);
             }
-            restore::restore(agent, &file, &part.selection()?, dry_run)
+            restore::restore(agent, ROUTE, &file, &part.selection()?, dry_run)
         }
     }
 }
 
 /// Saves all keys of an agent. `expected` is about their number.
 pub(crate) fn save_all(agent: &Client, file: &Path, expected: u64) -> Result<Extent, Failure> {
-    save::save(agent, file, &Selection::new(None, None), &Source::default(), Some(expected))
+    save::save(agent, file, &Selection::new(None, None), &Source::of_backup(), Some(expected))
 }
 
 pub(crate) fn save_acl(agent: &Client, file: &Path) -> Result<(), Failure> {
     let selection = Selection::new(Some(ACL.to_owned()), None);
-    save::save(agent, file, &selection, &Source::default(), None).map(|_| ())
+    save::save(agent, file, &selection, &Source::of_backup(), None).map(|_| ())
 }
 
 pub(crate) fn restore_all(agent: &Client, file: &Path) -> Result<(), Failure> {
-    restore::restore(agent, file, &Selection::new(None, None), false)
+    restore::restore(agent, ROUTE, file, &Selection::new(None, None), false)
+}
+
+/// The same for a cluster that has none of this data. Members that join meanwhile keep their changes.
+pub(crate) fn fill(agent: &Client, file: &Path) -> Result<(), Failure> {
+    let route = format!("{ROUTE}?new-cluster");
+    restore::restore(agent, &route, file, &Selection::new(None, None), false)
 }
 
 /// Whether the agent has a key, a flag or a policy that a restore could replace.
@@ -165,6 +174,10 @@ pub(crate) enum Extent {
 }
 
 impl Source {
+    fn of_backup() -> Source {
+        Source { with_writes: true, ..Source::default() }
+    }
+
     fn records(&self, agent: &Client, selection: &Selection) -> Result<(Records, Extent), Failure> {
         let Some(dir) = &self.data_dir else {
             let (records, extent) = self.download(agent, selection)?;
@@ -218,9 +231,9 @@ impl Source {
         let part = selection.keyspace.as_ref().map(|name| {
             format!("keyspace={}&prefix={}", segment(name), segment_of_bytes(&selection.prefix))
         });
-        let query = Vec::from_iter(
-            part.as_deref().into_iter().chain(self.gossip_only.then_some("gossip-only")),
-        );
+        let options = [(self.gossip_only, "gossip-only"), (self.with_writes, "with-writes")];
+        let options = options.into_iter().filter_map(|(is_on, name)| is_on.then_some(name));
+        let query = Vec::from_iter(part.as_deref().into_iter().chain(options));
         let (body, agent) =
             (agent.download(&format!("{ROUTE}?{}", query.join("&")))?, agent.clone());
         let extent = match body.headers.contains_key(INCOMPLETE_HEADER) {

@@ -31,6 +31,7 @@ const IN_MEMORY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 pub(super) fn restore(
     agent: &Client,
+    route: &str,
     file: &Path,
     selection: &Selection,
     dry_run: bool,
@@ -51,7 +52,7 @@ pub(super) fn restore(
     if dry_run {
         return checked.records()?.try_for_each(|record| print_line(&record?.to_string()));
     }
-    print_line(&block_on(send(agent, ROUTE, checked, "restored"))?)
+    print_line(&block_on(send(agent, route, checked, "restored"))?)
 }
 
 pub(crate) fn import(agent: &Client, flags: Import) -> Result<(), Failure> {

@@ -44,7 +44,7 @@ pub(super) fn plan<'a>(
         warn(&format!("the ACLs stay as they are: `tidings kv restore {path:?}` restores them"));
         return Ok(Vec::new());
     }
-    Ok(vec![Step::new("write the ACLs", move || backup::restore_all(agent, &path))])
+    Ok(vec![Step::new("write the ACLs", move || backup::fill(agent, &path))])
 }
 
 /// Whether the caller can see that the agent has only the built-in token and policy.

@@ -14,6 +14,13 @@ use crate::{agree, backup, block_on, origin, print_line, timestamp, warn};
 /// The time that a person gets to stop the restore of a new cluster.
 const PAUSE: Duration = Duration::from_secs(10);
 
+/// What the cluster has when the restore begins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Start {
+    Empty,
+    InUse,
+}
+
 pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
     let untouched = |failure: Failure| failure.after("nothing was restored");
     let manifest = folder::check(&flags.folder).map_err(untouched)?;
@@ -26,16 +33,16 @@ pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
         let files = Vec::from_iter(manifest.files().map(|(name, _)| name)).join(", ");
         return print_line(&format!("The {backup} is complete: {files}."));
     }
-    let cluster = survey(agent, &manifest).map_err(untouched)?;
+    let (cluster, start) = survey(agent, &manifest).map_err(untouched)?;
     origin::compare(&manifest, &cluster.name);
     let Plan { steps, effect } =
-        plan(agent, &cluster, &manifest, flags, &backup).map_err(untouched)?;
+        plan(agent, &cluster, start, &manifest, flags, &backup).map_err(untouched)?;
     let is_new = manifest.consensus.is_some() && !cluster.has_log;
     if is_new {
         warn(
             "no member knows a Raft log, so this counts as a new cluster. If a host of the old \
-             one has survived, `tidings members` must list it as alive first, or its later gossip \
-             keys and ACLs are overwritten",
+             one has survived, `tidings members` should list it as alive first. Otherwise it can \
+             lose later changes, such as those of signed ACLs",
         );
     }
 
@@ -57,12 +64,20 @@ pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
 
 /// New voters that have just met surviving members may not know the old log and ring yet. They
 /// would pass for a new cluster, and the restore would write over the surviving gossip keys.
-fn survey(agent: &Client, manifest: &Manifest) -> Result<Cluster, Failure> {
+fn survey(agent: &Client, manifest: &Manifest) -> Result<(Cluster, Start), Failure> {
+    let has_log_or_ring = |cluster: &Cluster| cluster.has_log || cluster.has_ring;
     let cluster = Cluster::of(agent)?;
+    // Keys that arrive after this moment are those of surviving members, and must stay.
+    let was_in_use = has_log_or_ring(&cluster) || backup::has_data(agent)?;
+    let with_start = |cluster: Cluster| match was_in_use || has_log_or_ring(&cluster) {
+        true => (cluster, Start::InUse),
+        false => (cluster, Start::Empty),
+    };
+
     let lacks_log = manifest.consensus.is_some() && !cluster.has_log;
     let lacks_ring = manifest.store.is_some() && !cluster.has_ring;
     if !lacks_log && !lacks_ring {
-        return Ok(cluster);
+        return Ok(with_start(cluster));
     }
 
     let patient = agent.patient();
@@ -71,13 +86,14 @@ fn survey(agent: &Client, manifest: &Manifest) -> Result<Cluster, Failure> {
     if block_on(Progress::new().during("syncing with the members", agreement)).is_err() {
         warn("this agent is not in sync with all members: `tidings status --wait` names them");
     }
-    Cluster::of(agent)
+    Cluster::of(agent).map(with_start)
 }
 
 /// The ring needs a log, the store a ring, and the strong keys of the snapshot need their prefixes.
 fn plan<'a>(
     agent: &'a Client,
     cluster: &Cluster,
+    start: Start,
     manifest: &'a Manifest,
     flags: &'a Restore,
     backup: &str,
@@ -91,7 +107,9 @@ fn plan<'a>(
     if !flags.voters.is_empty() && (cluster.has_log || manifest.consensus.is_none()) {
         warn("--voter has no effect, because this restore founds no Raft log");
     }
-    let snapshot = || backup::restore_all(agent, &flags.folder.join(SNAPSHOT_FILE));
+    let is_in_use = start == Start::InUse;
+    let write = if is_in_use { backup::restore_all } else { backup::fill };
+    let snapshot = move || write(agent, &flags.folder.join(SNAPSHOT_FILE));
     let parts = [
         #[cfg(feature = "consensus")]
         super::log::plan(agent, cluster, manifest, flags)?,
@@ -101,7 +119,6 @@ fn plan<'a>(
         super::acl::plan(agent, manifest, &flags.folder)?,
     ];
 
-    let is_in_use = cluster.has_log || cluster.has_ring || !flags.yes && backup::has_data(agent)?;
     let effect = format!(
         "The cluster {:?} is in use. Each key in the {backup} gets its saved value, and other keys \
          stay.",

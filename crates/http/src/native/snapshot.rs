@@ -35,6 +35,7 @@ pub(super) async fn save(
         ApiError::unless(app.acl.is_some(), "acl write, on an agent with ACLs")?;
         caller.write(Resource::Acl, "")?;
     }
+    let with_writes = query.has("with-writes");
     let take = move |view: &View<'_>, in_use: &mut InUse| {
         // An agent that has not found its cluster would give an empty backup that looks complete.
         view.why_not_synced().map_or(Ok(()), Err).map_err(Error::Refused)?;
@@ -45,6 +46,7 @@ pub(super) async fn save(
             entries
         });
         let capture = capture.map_err(|why| ApiError::new(StatusCode::NOT_FOUND, why))?;
+        let capture = if with_writes { capture.with_writes(view) } else { capture };
         let incomplete = view.awaits_skipped_records().then_some([(INCOMPLETE_HEADER, "true")]);
         Ok::<_, ApiError>((capture, signatures, incomplete))
     };
@@ -83,12 +85,16 @@ pub(super) async fn restore(
     records.retain(|record| selection.has(record));
     let unsynced = app.node.query(|view, _| view.why_not_synced()).await?;
     unsynced.map_or(Ok(()), Err).map_err(Error::Refused)?;
-    let mode = if query.has("import") { Mode::Import } else { Mode::Restore };
+    let mode = match (query.has("import"), query.has("new-cluster")) {
+        (true, _) => Mode::Import,
+        (false, true) => Mode::NewCluster,
+        (false, false) => Mode::Restore,
+    };
     // These come first, because a caller without `acl` write must change nothing.
     let is_acl = |it: &mut Record| app.acl.is_some() && it.place().0 == acl::KEYSPACE;
     let of_acl = Vec::from_iter(records.extract_if(.., is_acl));
     let earlier = match app.acl.as_ref().filter(|_| !of_acl.is_empty()) {
-        Some(acl) => acl.restore(caller.secret(), of_acl).await?,
+        Some(acl) => acl.restore(caller.secret(), of_acl, mode).await?,
         None => Default::default(),
     };
     let mut outcome =

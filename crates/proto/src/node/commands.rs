@@ -55,6 +55,7 @@ impl Node {
                 return self.replica().catch_up(id, &keyspace, session, wait);
             }
             Command::Offer { writes } => return self.replica().offer(id, writes),
+            Command::Restore(saved) => return self.replica().restore(id, *saved),
             Command::Declare { keyspace, policy } => {
                 return self.replica().declare(id, keyspace, policy);
             }

@@ -102,6 +102,11 @@ impl Entry {
         self.merged.as_ref().map(|merged| merged.kind())
     }
 
+    /// The saved write, if a restore has copied this entry from a backup.
+    pub fn original(&self) -> Option<Dot> {
+        self.fields.original().filter(|it| it.copy == self.timestamp).map(|it| it.dot)
+    }
+
     /// Whether readers see a value.
     pub fn is_live(&self) -> bool {
         !self.is_tombstone() && !self.fields.lifetime().is_some_and(|lifetime| lifetime.is_hidden())
@@ -277,7 +282,7 @@ fn encode(merged: &Merged) -> Arc<[u8]> {
 }
 
 /// Decodes a mergeable value that takes all of `value`.
-fn read_merged(value: &[u8]) -> Decoded<Merged> {
+pub fn read_merged(value: &[u8]) -> Decoded<Merged> {
     let mut r = Reader::new(value);
     let merged = Merged::read(&mut r)?;
     if r.is_empty() { Ok(merged) } else { Err(DecodeError::Invalid("merged value")) }

@@ -1,4 +1,4 @@
-//! Optional fields of an entry: lifetime, causes, client flags and generation.
+//! Optional fields of an entry: lifetime, causes, client flags, generation and original.
 //!
 //! A node keeps and forwards fields that it does not know byte for byte, so old and new versions
 //! can run together.
@@ -6,9 +6,10 @@
 use super::causal::Causes;
 pub use super::lifetime::Lifetime;
 use super::memory::ALLOCATION_BYTES;
+use crate::base::clocks::{Dot, Hlc};
 use crate::base::time::{Now, Time};
 use crate::limits::ENTRY_EXTRA_BYTES_MAX;
-use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_varint};
+use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_dot, put_u64, put_varint};
 
 /// All tags. Fields are encoded in ascending order, and later versions add higher tags.
 mod tag {
@@ -16,6 +17,7 @@ mod tag {
     pub(super) const CAUSES: u8 = 2;
     pub(super) const CLIENT_FLAGS: u8 = 3;
     pub(super) const GENERATION: u8 = 4;
+    pub(super) const ORIGINAL: u8 = 5;
 }
 
 /// The fields of one entry. Without fields nothing is allocated.
@@ -28,15 +30,26 @@ struct Parts {
     causes: Option<Causes>,
     client_flags: u64,
     generation: u64,
+    original: Option<Box<Original>>,
     /// Encoded fields of later versions.
     unknown: Vec<u8>,
 }
 
+/// Marks an entry that a restore has copied from a backup.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Original {
+    /// The write that the backup has saved.
+    pub dot: Dot,
+    /// The timestamp of the copy. A value that merges keeps its fields, so this tells the copy from
+    /// its later states.
+    pub copy: Hlc,
+}
+
 impl Fields {
     pub(super) fn memory_bytes(&self) -> usize {
-        self.0
-            .as_ref()
-            .map_or(0, |parts| ALLOCATION_BYTES + size_of::<Parts>() + parts.unknown.len())
+        let Some(parts) = &self.0 else { return 0 };
+        let original = self.original().map_or(0, |_| ALLOCATION_BYTES + size_of::<Original>());
+        ALLOCATION_BYTES + size_of::<Parts>() + original + parts.unknown.len()
     }
 
     pub fn lifetime(&self) -> Option<Lifetime> {
@@ -80,6 +93,14 @@ impl Fields {
         }
     }
 
+    pub fn original(&self) -> Option<Original> {
+        self.0.as_ref()?.original.as_deref().copied()
+    }
+
+    pub fn set_original(&mut self, original: Original) {
+        self.0.get_or_insert_default().original = Some(Box::new(original));
+    }
+
     /// `wall_ms` is the present wall time, added for an entry that is read from disk later.
     pub(super) fn put(&self, out: &mut Vec<u8>, now: Time, wall_ms: Option<u64>) {
         let Some(parts) = &self.0 else { return };
@@ -101,6 +122,13 @@ impl Fields {
             let mut body = Vec::with_capacity(10);
             put_varint(&mut body, number);
             out.push(tag);
+            put_bytes(out, &body);
+        }
+        if let Some(original) = &parts.original {
+            let mut body = Vec::with_capacity(34);
+            put_dot(&mut body, original.dot);
+            put_u64(&mut body, original.copy.0);
+            out.push(tag::ORIGINAL);
             put_bytes(out, &body);
         }
         out.extend_from_slice(&parts.unknown);
@@ -127,11 +155,18 @@ impl Fields {
                 tag::CAUSES => parts.causes = Some(Causes::read(body)?),
                 tag::CLIENT_FLAGS => parts.client_flags = read_number(body, "client flags")?,
                 tag::GENERATION => parts.generation = read_number(body, "generation")?,
+                tag::ORIGINAL => parts.original = Some(Box::new(read_original(body)?)),
                 _ => parts.unknown.extend_from_slice(&field[..field.len() - r.rest().len()]),
             }
         }
         Ok(fields)
     }
+}
+
+fn read_original(body: &[u8]) -> Decoded<Original> {
+    let mut r = Reader::new(body);
+    let original = Original { dot: r.dot("original")?, copy: r.hlc("time of a copy")? };
+    if r.is_empty() { Ok(original) } else { Err(DecodeError::Invalid("original")) }
 }
 
 fn read_number(body: &[u8], what: &'static str) -> Decoded<u64> {
@@ -185,6 +220,20 @@ mod tests {
             assert_eq!(fields, lasting(30));
         }
         assert!(Fields::read(&[3, 1, 0], NOW).is_err(), "no flags are not written");
+    }
+
+    #[test]
+    fn the_original_of_a_copy_is_kept_and_every_cut_of_it_is_refused() {
+        let dot = Dot { origin: crate::base::id::NodeId::from_u128(7), seq: 300 };
+        let mut fields = Fields::default();
+        fields.set_original(Original { dot, copy: Hlc::new(5, 1) });
+
+        let bytes = written(&fields, NOW.mono, None);
+        assert_eq!(Fields::read(&bytes, NOW).unwrap(), fields);
+        for length in 0..bytes[1] {
+            let cut = [&[tag::ORIGINAL, length], &bytes[2..][..usize::from(length)]].concat();
+            assert!(Fields::read(&cut, NOW).is_err(), "{length} bytes");
+        }
     }
 
     #[test]

@@ -251,15 +251,13 @@ impl Store {
         if !entry.beats(standing) {
             let discarded = !standing.superseded.covers(entry.dot);
             if discarded {
-                let conflict = conflict(standing, &entry);
-                self.discard(conflict);
+                self.discard_loser(Loser::of(standing, &entry));
             }
             self.supersede(slot, &entry);
             return MergeResult::Lost { discarded };
         }
         if !entry.superseded.covers(standing.dot) {
-            let conflict = conflict(&entry, standing);
-            self.discard(conflict);
+            self.discard_loser(Loser::of(&entry, standing));
         }
         self.replace(slot, entry);
         MergeResult::Won(slot)
@@ -297,6 +295,13 @@ impl Store {
             self.touch(slot);
         }
         self.note_dropped(dropped);
+    }
+
+    fn discard_loser(&mut self, loser: Loser) {
+        match loser {
+            Loser::Write(conflict) => self.discard(conflict),
+            Loser::Copy(dot) => self.lost(dot),
+        }
     }
 
     fn discard(&mut self, conflict: Conflict) {
@@ -739,6 +744,22 @@ fn lost_by_kind(standing: &Entry, entry: &Entry) -> Option<Conflict> {
         Ordering::Less => (entry, standing),
     };
     (!kept.superseded.covers(lost.dot)).then(|| conflict(kept, lost))
+}
+
+/// An entry that has lost to one whose writer did not know it.
+enum Loser {
+    Write(Conflict),
+    /// A copy from a backup is meant to lose, so that is no conflict.
+    Copy(Dot),
+}
+
+impl Loser {
+    fn of(kept: &Entry, discarded: &Entry) -> Loser {
+        match discarded.original() {
+            Some(_) => Loser::Copy(discarded.dot),
+            None => Loser::Write(conflict(kept, discarded)),
+        }
+    }
 }
 
 fn conflict(kept: &Entry, discarded: &Entry) -> Conflict {

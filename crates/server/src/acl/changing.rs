@@ -7,9 +7,10 @@ use tidings_proto::base::policy::BOOTSTRAPPED;
 
 use super::records::Stored;
 use super::validating::{checked_id, hash_of, invalid};
-use super::{ANONYMOUS, Acl, AclError, AclToken, Kind, Policy, Role, Rules};
+use super::{ANONYMOUS, Acl, AclError, AclToken, KEYSPACE, Kind, Policy, Role, Rules};
 use crate::api::snapshot::Outcome;
 use crate::backup::record::Record;
+use crate::backup::restore::{self, Copying, Halt, Mode, Unwritten};
 use crate::config::tokens::Token;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,20 +135,31 @@ impl Acl {
         &self,
         by: Option<&[u8]>,
         records: Vec<Record>,
+        mode: Mode,
     ) -> Result<Outcome, AclError> {
+        self.check_manages(by).await?;
+        let is_signed = self.node.query(|view, _| view.is_signed(KEYSPACE)).await?;
+        let copies = mode == Mode::NewCluster && !is_signed;
+
         let (mut outcome, mut readable) = (Outcome::default(), Vec::new());
         for record in records.iter().filter(|record| record.place().1 != BOOTSTRAPPED) {
             match record {
                 Record::Plain(plain)
                     if let Some(stored) = Stored::read(&plain.key, &plain.value) =>
                 {
-                    readable.push(stored);
+                    if copies && self.copy(record).await? == Copying::Settled {
+                        outcome.restored += 1;
+                    } else {
+                        readable.push(stored);
+                    }
                 }
                 _ => {
                     outcome.refused.push(format!("{record}: it is damaged, or of a later release"));
                 }
             }
         }
+        self.refresh();
+
         for batch in readable.chunks(RESTORED_AT_ONCE) {
             let changed = self.change(by, Change::Restore(batch.to_vec())).await?;
             let restored = changed.records.len();
@@ -158,9 +170,23 @@ impl Acl {
         Ok(outcome)
     }
 
+    /// If a copy is refused, the ordinary write of the record reports why.
+    async fn copy(&self, record: &Record) -> Result<Copying, AclError> {
+        match restore::copy(&self.node, record, Mode::NewCluster).await {
+            Ok(copying) => Ok(copying),
+            Err(Unwritten::Failed(Halt::Node(error))) => Err(error.into()),
+            Err(_) => Ok(Copying::NeedsWrite),
+        }
+    }
+
     async fn change(&self, by: Option<&[u8]>, change: Change) -> Result<Changed, AclError> {
+        self.check_manages(by).await?;
+        self.make_or_forward(by, change).await
+    }
+
+    async fn check_manages(&self, by: Option<&[u8]>) -> Result<(), AclError> {
         match self.resolve_or_sync(by.map(Token::of)).await {
-            Some(caller) if caller.rights.manages() => self.make_or_forward(by, change).await,
+            Some(caller) if caller.rights.manages() => Ok(()),
             Some(_) => Err(AclError::Denied),
             None => Err(AclError::UnknownToken),
         }

@@ -1,9 +1,10 @@
 //! Takes the data of users from a node, all at one moment.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidings::kv::EntryView;
-use tidings_proto::base::policy::{ACL, DEFAULT_KEYSPACE};
+use tidings_proto::base::policy::{ACL, DEFAULT_KEYSPACE, POLICIES};
 use tidings_proto::state::flag::{self, Flag};
 use tidings_proto::{Now, View};
 
@@ -11,12 +12,15 @@ use super::logical::Logical;
 use super::record::{
     Blob, FlagRecord, KeyspaceRecord, MergingRecord, PlainRecord, Record, Selection,
 };
+use super::written::Written;
 
 /// Shares keys and values with the node, so taking it is quick. The records are made later.
 pub struct Capture {
     keyspaces: Vec<(KeyspaceRecord, Arc<Vec<EntryView>>)>,
     strong: StrongKeys,
     with_policies: bool,
+    /// The keyspaces whose records name their writes.
+    with_writes: BTreeSet<String>,
     now: Now,
 }
 
@@ -48,7 +52,23 @@ impl Capture {
         }
         let (strong, with_policies) =
             (StrongKeys::default(), selection.prefix.is_empty() && !is_acl);
-        Ok(Capture { keyspaces, strong, with_policies, now: view.now() })
+        Ok(Capture {
+            keyspaces,
+            strong,
+            with_policies,
+            with_writes: BTreeSet::new(),
+            now: view.now(),
+        })
+    }
+
+    /// Lets the records name their writes. Signed state has none that another member would know.
+    pub fn with_writes(mut self, view: &View<'_>) -> Capture {
+        for (keyspace, _) in self.keyspaces.iter_mut().filter(|(it, _)| !view.is_signed(&it.name)) {
+            let declaration = view.entry(POLICIES, keyspace.name.as_bytes());
+            keyspace.written = declaration.as_ref().and_then(Written::of);
+            self.with_writes.insert(keyspace.name.clone());
+        }
+        self
     }
 
     #[cfg(feature = "consensus")]
@@ -69,7 +89,11 @@ impl Capture {
                 false => StrongKeys::default(),
             };
             let places = 0..entries.len();
-            let keys = places.filter_map(move |at| record(&keyspace.name, &entries[at], self.now));
+            let with_writes = self.with_writes.contains(&keyspace.name);
+            let keys = places.filter_map(move |at| {
+                let written = with_writes.then(|| Written::of(&entries[at])).flatten();
+                record(&keyspace.name, &entries[at], written, self.now)
+            });
             policy.into_iter().chain(strong.merged_with(keys))
         })
     }
@@ -94,15 +118,21 @@ impl StrongKeys {
 }
 
 /// `None` if the key has expired.
-fn record(keyspace: &str, entry: &EntryView, now: Now) -> Option<Record> {
+fn record(
+    keyspace: &str,
+    entry: &EntryView,
+    written: Option<Box<Written>>,
+    now: Now,
+) -> Option<Record> {
     let (keyspace, key) = (keyspace.to_owned(), Blob(entry.key.clone()));
     if let Some(merged) = &entry.merged {
         if keyspace == flag::KEYSPACE
             && let (Ok(name), Some(flag)) = (std::str::from_utf8(&key), Flag::of(merged))
         {
-            return Some(Record::Flag(FlagRecord::new(name, &flag)));
+            return Some(Record::Flag(FlagRecord { written, ..FlagRecord::new(name, &flag) }));
         }
-        return Some(Record::Merging(MergingRecord { keyspace, key, value: Logical::of(merged) }));
+        let value = Logical::of(merged);
+        return Some(Record::Merging(MergingRecord { keyspace, key, value, written }));
     }
     let value = entry.value.clone().filter(|_| entry.expires.is_none_or(|at| at > now.mono))?;
     Some(Record::Plain(PlainRecord {
@@ -111,5 +141,6 @@ fn record(keyspace: &str, entry: &EntryView, now: Now) -> Option<Record> {
         value: Blob(value),
         flags: entry.client_flags,
         expires_ms: entry.expires.map(|at| now.wall_ms + at.since(now.mono).as_millis() as u64),
+        written,
     }))
 }

@@ -70,6 +70,7 @@ impl Exported {
             value: Blob(decode("value", self.value.as_deref().unwrap_or(""))?.into()),
             flags: self.flags.unwrap_or(0),
             expires_ms: None,
+            written: None,
         });
         record.check().map(|()| record)
     }

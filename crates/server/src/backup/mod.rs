@@ -15,3 +15,4 @@ pub mod strong;
 #[cfg(test)]
 mod tests;
 pub mod version;
+pub mod written;

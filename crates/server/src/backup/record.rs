@@ -20,6 +20,7 @@ use tidings_proto::limits::{
 use tidings_proto::state::flag;
 
 use super::logical::Logical;
+use super::written::Written;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -35,6 +36,8 @@ pub struct KeyspaceRecord {
     pub name: String,
     /// The declaration as text, if there is one.
     pub(crate) policy: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written: Option<Box<Written>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -46,6 +49,8 @@ pub struct PlainRecord {
     /// Milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written: Option<Box<Written>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,6 +58,8 @@ pub struct MergingRecord {
     pub(crate) keyspace: String,
     pub(crate) key: Blob,
     pub(crate) value: Logical,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written: Option<Box<Written>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -61,6 +68,8 @@ pub struct FlagRecord {
     pub(crate) r#type: String,
     pub(crate) value: String,
     pub(crate) stage: Option<StageRecord>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written: Option<Box<Written>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -117,6 +126,16 @@ impl Record {
         }
     }
 
+    /// Only `tidings backup` saves this, so that other snapshots of equal data stay equal.
+    pub(crate) fn written(&self) -> Option<&Written> {
+        match self {
+            Record::Keyspace(KeyspaceRecord { written, .. })
+            | Record::Plain(PlainRecord { written, .. })
+            | Record::Merging(MergingRecord { written, .. })
+            | Record::Flag(FlagRecord { written, .. }) => written.as_deref(),
+        }
+    }
+
     /// Whether a write under this policy gives exactly this record. A key can be older than the
     /// policy of its keyspace.
     pub fn fits(&self, policy: Policy) -> bool {
@@ -138,6 +157,7 @@ impl Record {
         if is_reserved(keyspace) && !matches!((keyspace, self), (ACL, Record::Plain(_))) {
             return Err(format!("keyspace {keyspace:?}: expected a name without a leading dot"));
         }
+        self.written().map_or(Ok(()), Written::check)?;
         match self {
             Record::Keyspace(record) => return record.policy().map(|_| ()),
             Record::Plain(record) => check_length("value", record.value.len(), 0, VALUE_BYTES_MAX)?,
@@ -162,7 +182,8 @@ impl fmt::Display for Record {
 
 impl KeyspaceRecord {
     pub fn new(name: &str, policy: Option<Policy>) -> KeyspaceRecord {
-        KeyspaceRecord { name: name.to_owned(), policy: policy.map(|policy| policy.to_string()) }
+        let policy = policy.map(|policy| policy.to_string());
+        KeyspaceRecord { name: name.to_owned(), policy, written: None }
     }
 
     pub fn policy(&self) -> Result<Option<Policy>, String> {
@@ -185,7 +206,12 @@ impl FlagRecord {
                 tolerated_points: Some(stage.share.tolerated_points).filter(|&points| points > 0),
                 stops: flag.stops.iter().map(ToString::to_string).collect(),
             }),
+            written: None,
         }
+    }
+
+    pub(crate) fn describes(&self, flag: &flag::Flag) -> bool {
+        FlagRecord { written: self.written.clone(), ..FlagRecord::new(&self.name, flag) } == *self
     }
 
     pub(crate) fn kind(&self) -> Result<ValueType, String> {

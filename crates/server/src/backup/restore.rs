@@ -1,4 +1,7 @@
 //! Writes records to a node. These are new writes, so they win over earlier deletes and changes.
+//!
+//! The exception is a record whose write the cluster has never seen. It becomes a copy of that write,
+//! which loses to what members of the saved cluster bring later.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,7 +12,8 @@ use tidings::merge::Operation;
 use tidings::{Error, Keyspace, Node, Stopped};
 #[cfg(feature = "consensus")]
 use tidings_consensus::access;
-use tidings_proto::base::policy::ACL;
+use tidings_proto::base::policy::{ACL, POLICIES};
+use tidings_proto::io::{SavedEntry, SavedValue};
 use tidings_proto::limits::LIFETIME_MS_MAX;
 use tidings_proto::state::flag;
 use tokio::task::JoinSet;
@@ -29,6 +33,9 @@ const RETRY_PERIOD: Duration = Duration::from_millis(100);
 pub enum Mode {
     /// Each key becomes exactly what its record says.
     Restore,
+    /// The cluster was empty when the restore began. So what it knows of a key has come from a
+    /// member that has joined since, and stays unless it is older than the record.
+    NewCluster,
     /// Plain values are written as by `kv put`: with the lifetime of their keyspace, and never over
     /// a value that merges.
     Import,
@@ -73,7 +80,7 @@ pub enum Halt {
 }
 
 /// Why a record was not written.
-pub(super) enum Unwritten {
+pub(crate) enum Unwritten {
     Expired,
     /// The reason concerns only this record.
     Refused(String),
@@ -129,30 +136,92 @@ async fn write(node: &Node, record: &Record, mode: Mode) -> Result<(), Unwritten
     if is_signed {
         return write_signed(&space, record, entry.and_then(|entry| entry.value).as_deref()).await;
     }
-    if let Some(policy) = policy.filter(|policy| mode == Mode::Restore && !record.fits(*policy)) {
+    if mode == Mode::NewCluster && copy(node, record, mode).await? == Copying::Settled {
+        return Ok(());
+    }
+    if let Some(policy) = policy.filter(|policy| mode != Mode::Import && !record.fits(*policy)) {
         return Err(Unwritten::Refused(format!(
             "it does not fit the policy ({policy}): restore the whole keyspace, or change the policy"
         )));
     }
+    if mode == Mode::Restore && copy(node, record, mode).await? == Copying::Settled {
+        return Ok(());
+    }
     let entry = entry.filter(|entry| entry.value.is_some());
     let (exists, merged) = (entry.is_some(), entry.and_then(|entry| entry.merged));
     match record {
-        Record::Keyspace(record) if *record == KeyspaceRecord::new(keyspace, policy) => Ok(()),
+        Record::Keyspace(record) if record.policy() == Ok(policy) => Ok(()),
+        Record::Keyspace(record) if mode == Mode::NewCluster && record.policy.is_none() => Ok(()),
         Record::Keyspace(record) => {
             let policy = record.policy().map_err(Unwritten::Refused)?.unwrap_or_default();
             Ok(patiently(|| node.declare(keyspace, policy)).await?)
         }
         Record::Plain(record) => {
-            write_plain(&space, record, mode == Mode::Restore && merged.is_some()).await
+            write_plain(&space, record, mode != Mode::Import && merged.is_some()).await
         }
         Record::Merging(record) => {
             let current = merged.filter(|merged| merged.kind() == record.value.kind());
             write_merging(&space, record, exists, current.as_deref().map(Logical::of)).await
         }
         Record::Flag(record) => match merged.as_deref().and_then(flag::Flag::of) {
-            Some(current) if FlagRecord::new(&record.name, &current) == *record => Ok(()),
+            Some(current) if record.describes(&current) => Ok(()),
             _ => write_flag(node, record).await,
         },
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Copying {
+    Settled,
+    /// The record has to replace what the cluster has, or does not name its write.
+    NeedsWrite,
+}
+
+/// Writes a record as a copy of the write that it names.
+pub(crate) async fn copy(node: &Node, record: &Record, mode: Mode) -> Result<Copying, Unwritten> {
+    let Some(saved) = saved_entry(record)? else { return Ok(Copying::NeedsWrite) };
+    if patiently(|| node.restore(saved.clone())).await? {
+        return Ok(Copying::Settled);
+    }
+
+    let of_copy = saved.timestamp_of_copy();
+    let held = node.query(move |view, _| view.entry(&saved.keyspace, &saved.key)).await?;
+    let stays = match mode {
+        Mode::NewCluster => held.is_none_or(|held| held.timestamp >= of_copy),
+        // A new write would turn a repeated restore into one that undoes later changes. A value
+        // that merges can lose parts without a new timestamp, and only its difference is written.
+        _ => held.is_some_and(|held| held.timestamp == of_copy && held.merged.is_none()),
+    };
+    Ok(if stays { Copying::Settled } else { Copying::NeedsWrite })
+}
+
+fn saved_entry(record: &Record) -> Result<Option<SavedEntry>, Unwritten> {
+    let Some(written) = record.written() else { return Ok(None) };
+    let plain = |value: &[u8], lifetime, client_flags| SavedValue::Plain {
+        value: value.to_vec(),
+        lifetime,
+        client_flags,
+    };
+    let ((keyspace, key), value) = match (record, &written.state) {
+        (Record::Plain(it), _) => (record.place(), plain(&it.value, lifetime_of(it)?, it.flags)),
+        (Record::Keyspace(KeyspaceRecord { name, policy: Some(policy), .. }), _) => {
+            ((POLICIES, name.as_bytes()), plain(policy.as_bytes(), None, 0))
+        }
+        (Record::Merging(_) | Record::Flag(_), Some(state)) => {
+            (record.place(), SavedValue::Merging(state.to_vec()))
+        }
+        _ => return Ok(None),
+    };
+
+    let (dot, timestamp) = (written.dot().map_err(Unwritten::Refused)?, written.timestamp());
+    Ok(Some(SavedEntry { keyspace: keyspace.to_owned(), key: key.to_vec(), value, dot, timestamp }))
+}
+
+/// What is left of its TTL.
+fn lifetime_of(record: &PlainRecord) -> Result<Option<Duration>, Unwritten> {
+    match record.expires_ms.map(|at| at.saturating_sub(os::unix_ms())) {
+        Some(0) => Err(Unwritten::Expired),
+        left_ms => Ok(left_ms.map(|ms| Duration::from_millis(ms.min(LIFETIME_MS_MAX)))),
     }
 }
 

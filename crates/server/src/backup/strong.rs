@@ -40,6 +40,7 @@ pub async fn read(
         value: Blob(entry.value.clone()),
         flags: entry.flags,
         expires_ms: None,
+        written: None,
     });
     Ok(StrongKeys { prefixes: open, records: records.collect() })
 }

@@ -30,7 +30,12 @@ fn a_snapshot_keeps_its_records_and_refuses_every_cut_and_flipped_bit() {
     let mut records = vec![dice.plain(), dice.plain()];
     let values = Kind::ALL.map(|kind| Logical::of(&dice.value(kind)));
     records.extend(values.into_iter().chain([Logical::Counter(-1 << 70)]).map(|value| {
-        Record::Merging(MergingRecord { keyspace: "kv".into(), key: b"k"[..].into(), value })
+        Record::Merging(MergingRecord {
+            keyspace: "kv".into(),
+            key: b"k"[..].into(),
+            value,
+            written: None,
+        })
     }));
     let (mut file, mut writer) = (Vec::new(), Writer::default());
     records.iter().for_each(|record| writer.record(record, &mut file).unwrap());
@@ -96,7 +101,14 @@ impl Dice {
         let value: Vec<u8> = (0..self.byte() % 4).map(|_| self.byte()).collect();
         let (key, value) = ([self.byte()][..].into(), value[..].into());
         let flags = u64::MAX >> (self.byte() % 64);
-        Record::Plain(PlainRecord { keyspace: "kv".into(), key, value, flags, expires_ms: None })
+        Record::Plain(PlainRecord {
+            keyspace: "kv".into(),
+            key,
+            value,
+            flags,
+            expires_ms: None,
+            written: None,
+        })
     }
 
     fn value(&mut self, kind: Kind) -> Merged {

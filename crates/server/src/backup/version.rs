@@ -60,6 +60,13 @@ impl Version {
 
     fn record(&self, key: Blob, value: Blob) -> Record {
         let keyspace = self.keyspace.clone();
-        Record::Plain(PlainRecord { keyspace, key, value, flags: 0, expires_ms: None })
+        Record::Plain(PlainRecord {
+            keyspace,
+            key,
+            value,
+            flags: 0,
+            expires_ms: None,
+            written: None,
+        })
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidings_proto::NodeId;
 use tidings_proto::base::clocks::Run;
-use tidings_proto::io::{Awaited, Command};
+use tidings_proto::io::{Awaited, Command, Reply, SavedEntry};
 use tokio::sync::mpsc;
 
 use super::Node;
@@ -34,6 +34,14 @@ impl Node {
     /// The name has 1 to 64 bytes, and no leading dot. An invalid one fails at the first write.
     pub fn keyspace(&self, name: impl Into<String>) -> Keyspace {
         Keyspace::new(self.handle.clone(), name.into())
+    }
+
+    /// Copies an entry from a backup. Returns whether it was written, which it is only if this node
+    /// knows neither its key nor the saved write.
+    #[doc(hidden)]
+    pub async fn restore(&self, saved: SavedEntry) -> Result<bool, Error> {
+        let reply = self.handle.command(Command::Restore(Box::new(saved))).await?;
+        Ok(matches!(reply, Reply::Written { .. }))
     }
 
     /// The keys that each member has of its own, such as its shards and whether it is ready.

@@ -96,6 +96,9 @@ impl ReplicaCx<'_> {
             }
             return Applied::Future;
         }
+        if let Some(applied) = self.repeat_delete(&entry) {
+            return applied;
+        }
         if self.is_keyspace_reserved(&entry) {
             self.on_entry_refused(by_gossip);
             return Applied::Full;

@@ -6,6 +6,7 @@
 //! | `emitting`, `events` | sends user events at the pace of the members; delivers them |
 //! | `merging`, `flags`, `policies` | values that merge; feature flags; declared policies of keyspaces |
 //! | `durability`, `scrub` | writes to disk; finds corrupted values in memory |
+//! | `restoring` | copies entries from a backup; deletes the copies of keys that were deleted since |
 //! | `skipped` | gets the records again that were unreadable at the start |
 //! | `pulling`, `interest` | keyspaces that are pulled; hot keys |
 //! | `sync`, `answering` | carries out the steps of anti-entropy; answers the syncs of peers |
@@ -41,6 +42,7 @@ mod readers;
 mod readings;
 mod report;
 pub(crate) mod requests;
+mod restoring;
 pub(crate) mod resync;
 mod retention;
 mod scrub;
