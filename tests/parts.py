@@ -110,6 +110,7 @@ PARTS = [
          "[--seconds N] [--seed N] [--trial NAME]", root=True, on_disk=True, on_request=True),
     Part("store/resuming", "store.resuming", 90, MACHINE, root=True, on_request=True),
     Part("store/expiry", "store.expiry", 900, MACHINE, "", "[CASE...]", root=True, on_request=True),
+    Part("upgrade/old-files", "upgrade.old_files", 60, ORDINARY, root=True),
     UPGRADE,
 ]
 # fmt: on
@@ -122,5 +123,6 @@ ESSENTIAL = [
     "guides/production",
     "guides/readme",
     "redis/port",
+    "upgrade/old-files",
     "upgrade/rolling",
 ]

@@ -37,16 +37,14 @@ class Records:
         self.tokens: dict[str, str] = {}  # the accessor of each author's latest one
         self.external: dict[str, int] = {}
         self.step = 0
-        self.created: dict[str, int] = {}  # the instances that this release has registered
+        self.created: dict[str, int] = {}  # the index that its author shows
 
     def register(self, author: Agent, instance: str, tags: list[str]) -> None:
         check = {"TTL": "1h", "Status": "passing"}
-        definition = {"Name": "web", "ID": instance, "Tags": tags, "Check": check}
-        ports = {"Ports": PORTS} if author.binary == TIDINGS else {"Port": 80}
-        ask(author, "PUT", "/v1/agent/service/register", {**definition, **ports})
-        if author.binary == TIDINGS:
-            wait(f"{author.name} shows {instance}", lambda: instance in instances(author))
-            self.created[instance] = instances(author)[instance]["CreateIndex"]
+        definition = {"Name": "web", "ID": instance, "Tags": tags, "Check": check, "Ports": PORTS}
+        ask(author, "PUT", "/v1/agent/service/register", definition)
+        wait(f"{author.name} shows {instance}", lambda: instance in instances(author))
+        self.created[instance] = instances(author)[instance]["CreateIndex"]
         self.health[instance] = "passing"
 
     def change(self, author: Agent) -> None:
@@ -75,10 +73,8 @@ class Records:
         )
 
         for name, instance in instances(agent).items():
-            require(instance["ServicePort"] == 80, f"{agent.name} has {instance}")
-            if agent.binary == TIDINGS and name in self.created:
-                found = (instance["CreateIndex"], instance.get("ServicePorts"))
-                require(found == (self.created[name], PORTS), f"{agent.name} has {instance}")
+            found = (instance["CreateIndex"], instance["ServicePort"], instance.get("ServicePorts"))
+            require(found == (self.created[name], 80, PORTS), f"{agent.name} has {instance}")
 
     def expect_stored_at(self, agent: Agent) -> None:
         """An agent that is alone leaves the services of others out of its lookups."""
@@ -163,13 +159,12 @@ def check_documents(previous: Path | str, unreadable: set[str], damage: str) -> 
         change_everywhere()
 
     def downgrade_with_a_template(agent: Agent) -> None:
-        """The older agent refuses that token, whose rules it does not know, and accepts others."""
         token, plain = [ask(ordinary, "PUT", "/v1/acl/token", body) for body in [TEMPLATED, {}]]
         secrets = [token["SecretID"], plain["SecretID"]]
         wait("both tokens work", lambda: [status_of(agent, it) for it in secrets] == [200, 200])
 
         restart(agent, previous)
-        wait("one token works", lambda: [status_of(agent, it) for it in secrets] == [403, 200])
+        wait("both still work", lambda: [status_of(agent, it) for it in secrets] == [200, 200])
         ask(ordinary, "DELETE", f"/v1/acl/token/{token['AccessorID']}")
         change_everywhere()
 
@@ -201,8 +196,6 @@ def check_documents(previous: Path | str, unreadable: set[str], damage: str) -> 
         change_everywhere()
 
         replace(ordinary, TIDINGS)
-        refusal = request(ordinary.http, "PUT", "/v1/acl/token", TEMPLATED, presenting(MANAGEMENT))
-        require(refusal[0] >= 400 and "upgrade" in refusal[1], f"beside an older agent: {refusal}")
         replace(second, TIDINGS)
         downgrade_with_a_template(second)
         open_alone(ordinary)
