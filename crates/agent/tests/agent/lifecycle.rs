@@ -120,7 +120,8 @@ fn a_reload_changes_the_protocol_while_the_agent_runs() {
     assert!(reloaded.status.success(), "{reloaded:?}");
     let said = String::from_utf8(reloaded.stdout).unwrap();
     assert!(said.contains("gossip.spread_target") && said.contains("gossip.tick"), "{said}");
-    assert!(said.contains("needs a restart: cluster"), "{said}");
+    // The default data directory is named after the cluster.
+    assert!(said.contains("needs a restart: data_dir, cluster"), "{said}");
     let pace = status()["pace"].clone();
     assert_eq!((&pace["bytes_per_second"], &pace["met"]), (&9000.into(), &true.into()));
     let metrics = agent.get("/metrics").text();
@@ -183,9 +184,18 @@ fn an_agent_that_reaches_no_seed_is_not_ready_and_says_why() {
 #[test]
 fn an_agent_that_is_its_own_seed_begins_a_cluster() {
     let own = free_address();
-    let agent = Agent::start("a", &["--bind", &own, "--join", &own, "--join", "127.0.0.1:1"]);
-    agent.wait_until_ready();
-    assert_eq!(agent.put("/v1/kv/k", b"v").status, 200);
+    let sole = Agent::start("a", &["--bind", &own, "--join", &own]);
+
+    // One of two seeds is no majority.
+    let (own, mut command) = (free_address(), crate::support::tidings());
+    command.env("TIDINGS_SEED_MAJORITY", "false");
+    let flags = ["--bind", &own, "--join", &own, "--join", "127.0.0.1:1"];
+    let one_of_two = Agent::start_by(command, "b", &flags);
+
+    for agent in [sole, one_of_two] {
+        agent.wait_until_ready();
+        assert_eq!(agent.put("/v1/kv/k", b"v").status, 200);
+    }
 }
 
 #[test]

@@ -231,6 +231,7 @@ fn a_token_file_that_others_can_read_is_refused() {
     let site = Site::new();
     fs::set_permissions(site.path("token"), fs::Permissions::from_mode(0o644)).unwrap();
 
-    let error = one_line_failure(&run(&["agent", "--config", &site.path("agent.toml")]), 2);
+    let output = run(&["agent", "--data-dir", "off", "--config", &site.path("agent.toml")]);
+    let error = one_line_failure(&output, 2);
     assert!(error.contains("mirror_consul_token_file") && !error.contains(TOKEN), "{error}");
 }

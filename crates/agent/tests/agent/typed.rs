@@ -28,6 +28,7 @@ fn write(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> String {
 }
 
 fn printed(command: &mut Command) -> String {
+    command.env("XDG_STATE_HOME", "/state"); // so that all show the same default `data_dir`
     let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()

@@ -95,6 +95,7 @@ fn a_silent_recursor_delays_no_other_query_and_only_so_many_wait_for_it() {
 fn an_agent_is_not_its_own_recursor() {
     let (addr, mut command) = (free_address(), tidings());
     command.args(["agent", "--dns", &addr, "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    command.args(["--data-dir", "off"]);
     let line = one_line_failure(&command.env("TIDINGS_DNS_RECURSORS", &addr).output().unwrap(), 2);
     assert!(line.contains("another server than this agent"), "{line}");
 }
