@@ -131,6 +131,7 @@ fn essentials(status: &Status) -> Vec<Line> {
     if status.zones.iter().any(|zone| !zone.zone.is_empty()) {
         lines.extend(status.zones.iter().map(|it| ("zone", zone(it))));
     }
+    lines.extend(status.acl.as_ref().map(|acls| ("acl", acls.to_string())));
     lines.extend(status.signatures.iter().flat_map(super::certificates::status_lines));
     lines.extend(status.consensus.as_ref().map(|it| ("consensus", consensus(it))));
     lines.extend(status.store.as_ref().map(|it| ("store", store(it))));

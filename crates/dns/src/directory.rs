@@ -44,14 +44,19 @@ impl Directory {
         }
     }
 
+    /// `None` while ACLs are off.
+    pub(super) fn acl(&self) -> Option<&Acl> {
+        self.acl.as_deref().filter(|acl| acl.is_on())
+    }
+
     /// Those of every client, because a query has no token.
     pub(super) fn rights(&self) -> Arc<Rights> {
-        self.acl.as_ref().map_or_else(|| Rights::of_access(Access::Read), |acl| acl.dns())
+        self.acl().map_or_else(|| Rights::of_access(Access::Read), Acl::dns)
     }
 
     /// The same in another site.
     pub(super) fn rights_in(&self, site: &str) -> Arc<Rights> {
-        self.acl.as_ref().map_or_else(|| self.rights(), |acl| acl.dns_in(site))
+        self.acl().map_or_else(|| self.rights(), |acl| acl.dns_in(site))
     }
 
     /// Decides among the instances of a listing.

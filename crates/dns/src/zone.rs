@@ -166,7 +166,7 @@ impl Zone {
                 Answer::error(ResponseCode::ServFail)
             }
             // Neither can one without its token, and resolvers would take a denial for the truth.
-            None if self.services.directory.acl.iter().any(|acl| acl.lacks_dns_token()) => {
+            None if self.services.directory.acl().is_some_and(Acl::lacks_dns_token) => {
                 Answer::error(ResponseCode::ServFail)
             }
             None => Answer::error(ResponseCode::NXDomain),

@@ -105,6 +105,10 @@ impl Code {
 }
 
 impl Failure {
+    pub(super) fn text(&self) -> &str {
+        &self.text
+    }
+
     /// If so, the port must not run the command again.
     pub(super) fn may_have_written(&self) -> bool {
         self.effect == Effect::Possible

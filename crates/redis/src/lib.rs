@@ -97,6 +97,10 @@ pub async fn start(listeners: Listeners, node: Node, setup: Setup) -> Result<(),
     rechecking::begin(&node.store(), &setup.gate);
     let (plain, secure) = (listeners.plain_addr(), listeners.secure_addr());
     if plain.or(secure).is_none() {
+        // Ordinary members need it for the pub/sub of their clients.
+        if node.store().resolvers().is_some() {
+            hub::Hub::open(&node, setup.gate, Default::default()).await?;
+        }
         return Ok(());
     }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
+use tidings_server::api::status::{AclPolicy, Acls};
 use tidings_server::config::tokens::{Access, Token, Tokens, read_private};
 use tidings_server::config::{Loaded, Settings, existing_path};
 use tidings_server::failure::Failure;
@@ -19,7 +20,12 @@ static READERS: LazyLock<Permissions> = LazyLock::new(|| {
 });
 
 #[derive(Clone, PartialEq)]
-pub struct Logins(Source);
+pub struct Logins {
+    source: Source,
+    /// Whether the agent follows ACLs now. Its files were accepted without them, so they may let
+    /// anybody in.
+    is_under_acls: bool,
+}
 
 #[derive(Clone, PartialEq)]
 enum Source {
@@ -68,9 +74,9 @@ impl Logins {
                 .read()
                 .map_err(|it| loaded.refuse("redis_users", &existing_path(path), &it));
         }
-        match (Tokens::load(loaded, running)?, guarded) {
-            (Some(tokens), _) => Ok(Logins(Source::Tokens(tokens))),
-            (None, None) => Ok(Logins(Source::Anybody)),
+        match (Tokens::load(loaded, running)?.filter(|file| file.guards(running)), guarded) {
+            (Some(tokens), _) => Ok(Logins::of(Source::Tokens(tokens))),
+            (None, None) => Ok(Logins::of(Source::Anybody)),
             (None, Some((key, addr, why))) => {
                 let files = "--redis-users FILE or --http-tokens FILE as well";
                 Err(loaded.refuse(key, &addr.to_string(), &format!("{files}, because {why}")))
@@ -78,16 +84,23 @@ impl Logins {
         }
     }
 
+    fn of(source: Source) -> Logins {
+        Logins { source, is_under_acls: false }
+    }
+
     pub(super) fn user(&self, given: Option<&Credentials>) -> Option<Arc<User>> {
-        let (name, access) = match &self.0 {
+        let (name, access) = match &self.source {
             Source::Users(_, users) => {
                 let name = given.map_or(DEFAULT.as_bytes(), |it| &it.name);
-                return users.log_in(name, given.map(|it| it.password));
+                let user = users.log_in(name, given.map(|it| it.password))?;
+                let is_barred = self.is_under_acls && user.takes_any_password;
+                return if is_barred { user.without_data().map(Arc::new) } else { Some(user) };
             }
             Source::Tokens(tokens) => {
                 let access = tokens.access_of(given?.token)?;
                 (format!("file:{access}"), access)
             }
+            Source::Anybody if self.is_under_acls => return None,
             Source::Anybody => (DEFAULT.to_owned(), Access::Write),
         };
         let commands = match access {
@@ -100,7 +113,7 @@ impl Logins {
 
     /// For a client of another agent, only a password or a token counts.
     pub(super) fn proven_user(&self, given: &Credentials) -> Option<Arc<User>> {
-        match self.0 {
+        match self.source {
             Source::Anybody => None,
             Source::Tokens(_) | Source::Users(..) => {
                 self.user(Some(given)).filter(|user| !user.takes_any_password)
@@ -109,7 +122,7 @@ impl Logins {
     }
 
     pub(super) fn users(&self) -> Option<&Users> {
-        match &self.0 {
+        match &self.source {
             Source::Users(_, users) => Some(users),
             Source::Anybody | Source::Tokens(_) => None,
         }
@@ -131,7 +144,7 @@ impl UserFile {
         if self.guarded_because.is_some() {
             users.close_open_channels();
         }
-        Ok(Logins(Source::Users(self, users)))
+        Ok(Logins::of(Source::Users(self, users)))
     }
 }
 
@@ -151,8 +164,27 @@ impl Gate {
     /// Returns whether the users have changed.
     pub fn replace(&self, logins: Logins) -> bool {
         let differ = self.logins.borrow().users() != logins.users();
-        self.logins.send_replace(logins);
+        self.logins.send_modify(|current| current.source = logins.source);
         differ
+    }
+
+    /// Demands a password whenever these ACLs are on, as an agent with `acl_default_policy` does.
+    pub fn follow(&self, mut acls: watch::Receiver<Acls>) {
+        let logins = self.logins.clone();
+        let apply = move |acls: &Acls| {
+            let is_on = acls.default_policy != AclPolicy::Off;
+            logins.send_if_modified(|it| std::mem::replace(&mut it.is_under_acls, is_on) != is_on);
+        };
+        apply(&acls.borrow_and_update());
+        tokio::spawn(async move {
+            while acls.changed().await.is_ok() {
+                apply(&acls.borrow_and_update());
+            }
+        });
+    }
+
+    pub(super) fn proven_user(&self, given: &Credentials) -> Option<Arc<User>> {
+        self.logins.borrow().proven_user(given)
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<Logins> {
@@ -163,7 +195,7 @@ impl Gate {
     pub(super) async fn reread(&self) -> Outcome {
         let _turn = self.loading.lock().await;
         let before = self.logins.borrow().clone();
-        let Source::Users(file, _) = &before.0 else {
+        let Source::Users(file, _) = &before.source else {
             return Err(plain("this agent has no file of users: set redis_users"));
         };
         let file = file.clone();
@@ -172,9 +204,9 @@ impl Gate {
             read.map_err(|it| Code::Err.because(format!("nothing changed: expected {it}")))?;
         // A reload may have read a later version meanwhile.
         let is_applied = self.logins.send_if_modified(|current| {
-            let is_latest = *current == before || *current == newer;
+            let is_latest = current.source == before.source || current.source == newer.source;
             if is_latest {
-                *current = newer;
+                current.source = newer.source;
             }
             is_latest
         });

@@ -50,9 +50,15 @@ pub(super) async fn run(
                 tokio::task::coop::consume_budget().await;
             }
             session.server.hub.ready().await?;
-            caught_up(session, replies).add(kind, arguments, replies)?;
+            let login = session.login.clone();
+            caught_up(session, replies).add(kind, arguments, login.as_ref(), replies).await?;
         }
-        Verb::Unsubscribe(kind) => caught_up(session, replies).remove(kind, arguments, replies),
+        Verb::Unsubscribe(kind) => {
+            if let Some(subscriber) = &session.subscriber {
+                subscriber.remove_at_store(kind, arguments, session.login.as_ref()).await?;
+            }
+            caught_up(session, replies).remove(kind, arguments, replies);
+        }
         Verb::Inspect => inspect(session, &arguments[0], &arguments[1..], replies).await?,
     }
     Ok(())
@@ -79,8 +85,7 @@ pub(super) fn intercept(
 }
 
 pub(super) fn check_publish(session: &Session, channel: &[u8]) -> Outcome {
-    authorize(session, Kind::Channel, channel)?;
-    session.server.hub.check_role()
+    authorize(session, Kind::Channel, channel)
 }
 
 pub(super) fn check_payload(payload: &[u8]) -> Outcome {
@@ -97,7 +102,7 @@ pub(super) async fn publish(
     check_publish(session, channel)?;
     check_payload(payload)?;
     let request = Request::Publish { kind, channel: channel.clone(), payload: payload.clone() };
-    Ok(sum(&session.server.hub.ask(request).await?, 0))
+    Ok(sum(&session.server.hub.ask(request, session.login.as_ref()).await?, 0))
 }
 
 fn ping(session: &mut Session, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
@@ -136,7 +141,7 @@ async fn inspect(
         ("numsub", _) => {
             at_most(names.len(), "channels", COUNTED_MAX)?;
             let request = Request::Count { kind, names: names.to_vec() };
-            let answers = session.server.hub.ask(request).await?;
+            let answers = session.server.hub.ask(request, session.login.as_ref()).await?;
             replies.array(2 * names.len());
             for (place, name) in names.iter().enumerate() {
                 replies.bulk(name);
@@ -151,7 +156,9 @@ async fn inspect(
 async fn list(session: &Session, kind: Kind, pattern: Option<&Bytes>) -> Outcome<BTreeSet<Bytes>> {
     let pattern = pattern.cloned().unwrap_or_else(|| Bytes::from(*b"*"));
     let mut all = BTreeSet::new();
-    for answer in session.server.hub.ask(Request::List { kind, pattern }).await? {
+    for answer in
+        session.server.hub.ask(Request::List { kind, pattern }, session.login.as_ref()).await?
+    {
         match answer {
             Answer::Names(names) => all.extend(names),
             Answer::TooLarge => {

@@ -59,7 +59,7 @@ impl Service {
         let Setup { gate, audit, traffic, mode, split_transactions, files_max } = setup;
         let texts = Arc::default();
         let server = Arc::new(Server {
-            hub: Hub::open(&node, Arc::clone(&texts)).await?,
+            hub: Hub::open(&node, gate.clone(), Arc::clone(&texts)).await?,
             #[cfg(feature = "scripts")]
             texts,
             workers: Workers::default(),

@@ -98,6 +98,9 @@ impl Ports {
         }
         #[cfg(feature = "store")]
         {
+            if let Some(acl) = app.acl.as_ref().filter(|acl| acl.follows()) {
+                self.gate.follow(acl.in_force());
+            }
             let setup = tidings_redis::Setup {
                 gate: self.gate,
                 audit: app.audit.clone(),

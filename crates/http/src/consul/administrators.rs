@@ -21,7 +21,7 @@ pub(super) async fn pass_on(
     body: &[u8],
 ) -> Result<Option<String>, ApiError> {
     // Without a token, an administrator could not distinguish a client from a hacked member.
-    let Some(acl) = app.acl.as_ref().filter(|_| !caller.is_other_site()) else { return Ok(None) };
+    let Some(acl) = app.acl().filter(|_| !caller.is_other_site()) else { return Ok(None) };
     if caller.rights().is_empty() || !acl.needs_administrator().await? {
         return Ok(None);
     }

@@ -80,7 +80,7 @@ pub(super) async fn this_agent(
     let (mut me, coord, mut stats) = app.node.query(read).await?;
     let release = releases::take(&mut me);
     stats.insert("agent", [("profile", app.about.profile())].into());
-    let acl = if app.acl.is_some() { "enabled" } else { "disabled" };
+    let acl = if app.acl().is_some() { "enabled" } else { "disabled" };
     stats.entry("consul").or_default().insert("acl", acl.to_owned());
     let (datacenter, dns) = (app.datacenter(), app.about.dns);
     let dns_addrs = dns.iter().flat_map(|addr| [format!("tcp://{addr}"), format!("udp://{addr}")]);

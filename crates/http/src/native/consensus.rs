@@ -172,7 +172,7 @@ async fn backup(
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     if !switch(&query, "salvage")? {
         // If this agent has no role, the voters decide by the token.
-        let secret = app.acl.as_ref().and_then(|acl| acl.secret_or_default(caller.secret()));
+        let secret = app.acl().and_then(|acl| acl.secret_or_default(caller.secret()));
         let log = app.node.consensus();
         let file = for_client(secret.map(|text| Secret { text }), log.backup()).await?;
         return Ok((kind, body(file)).into_response());

@@ -326,7 +326,7 @@ impl Page {
             let help = "TLS handshakes that have failed, on both ports.";
             self.counter("tidings_tls_handshakes_failed_total", help, tls.failed_handshakes as f64);
         }
-        if let Some(acl) = &app.acl {
+        if let Some(acl) = app.acl() {
             let help = "Tokens that this agent knows, without those of its file.";
             self.gauge("tidings_acl_tokens", help, acl.health().tokens as f64);
         }

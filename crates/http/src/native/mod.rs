@@ -60,7 +60,7 @@ use super::server::{Routes, guard};
 pub(super) use leader_contact::keep_leader_contact;
 pub(super) use questions::answer;
 pub use ready::ready;
-pub(super) use verdict::{announce_ignored_acls, keep_announcing, keep_watch};
+pub(super) use verdict::{keep_announcing, keep_watch};
 pub(super) use watch::follow;
 
 pub(super) fn routes() -> Routes {

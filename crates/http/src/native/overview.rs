@@ -47,7 +47,7 @@ pub(super) async fn overview(
         cluster: app.about.cluster.clone(),
         version: env!("CARGO_PKG_VERSION"),
         now_ms: os::unix_ms(),
-        acl: app.acl.is_some(),
+        acl: app.acl().is_some(),
         signatures: app.about.signs,
         members: states,
         zones,

@@ -32,7 +32,7 @@ pub(super) async fn save(
     let open = strong::open_prefixes(&app.node);
     let selection = selection(&query);
     if selection.keyspace.as_deref() == Some(acl::KEYSPACE) {
-        ApiError::unless(app.acl.is_some(), "acl write, on an agent with ACLs")?;
+        ApiError::unless(app.acl().is_some(), "acl write, on an agent with ACLs")?;
         caller.write(Resource::Acl, "")?;
     }
     let with_writes = query.has("with-writes");
@@ -91,9 +91,9 @@ pub(super) async fn restore(
         (false, false) => Mode::Restore,
     };
     // These come first, because a caller without `acl` write must change nothing.
-    let is_acl = |it: &mut Record| app.acl.is_some() && it.place().0 == acl::KEYSPACE;
+    let is_acl = |it: &mut Record| app.acl().is_some() && it.place().0 == acl::KEYSPACE;
     let of_acl = Vec::from_iter(records.extract_if(.., is_acl));
-    let earlier = match app.acl.as_ref().filter(|_| !of_acl.is_empty()) {
+    let earlier = match app.acl().filter(|_| !of_acl.is_empty()) {
         Some(acl) => acl.restore(caller.secret(), of_acl, mode).await?,
         None => Default::default(),
     };

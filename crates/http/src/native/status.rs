@@ -44,6 +44,10 @@ pub(super) async fn status(
         verdict,
         bytes_per_s: app.samples.bytes_per_second(),
         encryption: key.map(|key| key.key),
+        acl: Some(app.acl.as_ref().map_or_else(
+            || api::Acls { source: api::AclSource::Setting, ..api::Acls::default() },
+            |acl| acl.in_force().borrow().clone(),
+        )),
         signatures: super::signatures::summary(&app).await?,
         cluster: app.about.cluster.clone(),
         profile: app.about.profile(),

@@ -23,6 +23,7 @@ use tidings_server::journal::Journal;
 use tidings_server::last_run::LastRun;
 use tidings_server::os;
 use tidings_server::prepared::Queries;
+use tidings_server::tags::Tags;
 use tidings_server::tls::Tls;
 use tidings_server::traffic::ClientTraffic;
 use tokio::runtime::Handle;
@@ -57,6 +58,7 @@ pub struct Setup {
     mirror: MirrorSettings,
     data_dir: Option<PathBuf>,
     saved: Saved,
+    pub tags: Tags,
     runners: Option<Handle>,
     last_run: Option<LastRun>,
     cut_policy: CutPolicy,
@@ -83,6 +85,7 @@ impl Setup {
             mirror: settings.mirror.clone(),
             data_dir,
             saved,
+            tags: Tags::read(settings)?,
             runners: None,
             last_run: LastRun::read(settings.data_dir.as_deref()),
             cut_policy: CutPolicy {
@@ -110,10 +113,11 @@ pub struct App {
     pub(crate) registrations: Registrations,
     pub queries: Arc<Queries>,
     pub registrar: Arc<Registrar>,
+    pub tags: Tags,
     pub(crate) guard: Mutex<Guard>,
     /// Those of the guard, for the answers that are under way.
     pub(crate) tokens: watch::Sender<Option<Tokens>>,
-    /// `None` if ACLs are off.
+    /// `None` if the settings turn ACLs off. [`App::acl`] says whether they apply now.
     pub acl: Option<Arc<Acl>>,
     pub audit: Audit,
     pub tls: Tls,
@@ -191,15 +195,13 @@ impl App {
         let last_run = setup.last_run;
         let Setup { guard, acl, audit, tls, enrolment, services, data_dir, saved, runners, .. } =
             setup;
-        let acl = match acl {
-            Some(options) => Some(Acl::start(node.clone(), options, guard.tokens()).await?),
-            None => None,
-        };
+        let acl = start_acl(&node, acl, &guard, &about, data_dir.as_deref()).await?;
         let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
         let registrar =
             Registrar::start(node.clone(), data_dir.as_deref(), saved, last_run, services, runners)
                 .map_err(|error| Failure::Failed(format!("services: {error}")))?;
         registrar.mirror(&setup.mirror);
+        setup.tags.forget_replaced().await;
         // Microseconds since 1970: no node applies that many changes in its lifetime.
         let index_base = about.started_ms.max(newest_ms + 1).saturating_mul(1000);
         let (name, own) = (node.name().to_owned(), Arc::clone(&registrar));
@@ -214,6 +216,7 @@ impl App {
             registrations: Registrations::default(),
             queries: Queries::new(node.clone(), acl.clone(), &about.datacenter),
             registrar,
+            tags: setup.tags,
             polls: Polls::new(about.votes_or_stores),
             foreign_site: watch::Sender::new(None),
             reported: Reported::default(),
@@ -246,6 +249,11 @@ impl App {
             restoring: tokio::sync::Mutex::default(),
             publishing: tokio::sync::Mutex::default(),
         }))
+    }
+
+    /// `None` while ACLs are off. Without `acl_default_policy`, that can change at any time.
+    pub(crate) fn acl(&self) -> Option<&Arc<Acl>> {
+        self.acl.as_ref().filter(|acl| acl.is_on())
     }
 
     /// Finds the members that made writes, among those that the caller sees.
@@ -289,11 +297,30 @@ impl App {
         let differ = !guard.has_tokens_of(&current);
         self.tokens.send_replace(guard.tokens());
         if let Some(acl) = &self.acl {
-            acl.replace_file(guard.tokens());
+            acl.replace_file(guard.file());
         }
         *current = guard;
         differ
     }
+}
+
+async fn start_acl(
+    node: &Node,
+    stated: Option<acl::Options>,
+    guard: &Guard,
+    about: &AgentInfo,
+    data_dir: Option<&std::path::Path>,
+) -> Result<Option<Arc<Acl>>, Failure> {
+    let (node, file) = (node.clone(), guard.file());
+    if !about.is_acl_chosen {
+        return Acl::follow(node, about.datacenter.clone(), file, data_dir).await.map(Some);
+    }
+
+    if let Some(Err(error)) = data_dir.map(acl::forget_followed) {
+        tracing::warn!("acl: cannot delete the policy that this agent has followed: {error}");
+    }
+    let Some(options) = stated else { return Ok(None) };
+    Acl::start(node, options, file).await.map(Some)
 }
 
 /// The latest time that an entry bears.

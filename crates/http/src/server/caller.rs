@@ -54,7 +54,7 @@ impl FromRequestParts<Arc<App>> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Caller, ApiError> {
         // The pipeline saves the allocation where nobody needs a token.
-        let implied = || app.acl.is_none().then(Caller::trusted);
+        let implied = || app.acl().is_none().then(Caller::trusted);
         parts.extensions.get().cloned().or_else(implied).ok_or_else(ApiError::denied)
     }
 }
@@ -129,7 +129,7 @@ impl Caller {
 
     /// The same caller with the rights that its token has in another site now.
     pub(crate) fn in_site(&self, app: &App, site: &str) -> Result<Caller, ApiError> {
-        let Some(acl) = app.acl.as_ref().filter(|_| !self.is_trusted()) else {
+        let Some(acl) = app.acl().filter(|_| !self.is_trusted()) else {
             return Ok(self.clone());
         };
         // It has no secret here, and would get the rights of this agent's line `default`.

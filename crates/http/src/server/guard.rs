@@ -10,7 +10,7 @@
 pub mod trials;
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
@@ -54,16 +54,19 @@ pub struct Guard {
     takes_short_names: bool,
     /// `None`: only direct requests over loopback are answered, and they need no token.
     tokens: Option<Tokens>,
+    /// The whole file, which can also have only lines that matter under ACLs.
+    file: Option<Tokens>,
 }
 
 impl Guard {
     /// `running` has the addresses that the agent listens on.
     pub fn new(loaded: &Loaded, running: &Settings) -> Result<Guard, Failure> {
-        let tokens = Tokens::load(loaded, running)?;
+        let file = Tokens::load(loaded, running)?;
         Ok(Guard {
             hosts: loaded.settings.http_hosts.clone(),
             takes_short_names: running.is_dev,
-            tokens,
+            tokens: file.clone().filter(|file| file.guards(running)),
+            file,
         })
     }
 
@@ -71,9 +74,13 @@ impl Guard {
         self.tokens.clone()
     }
 
+    pub(crate) fn file(&self) -> Option<Tokens> {
+        self.file.clone()
+    }
+
     /// Whether the same tokens open both.
     pub(crate) fn has_tokens_of(&self, other: &Guard) -> bool {
-        self.tokens == other.tokens
+        self.file == other.file
     }
 
     /// As an agent without ACLs and TLS does.
@@ -114,15 +121,20 @@ impl Guard {
         if is_open(path) {
             return Ok(());
         }
+        let is_anonymous = caller.known().is_some_and(|known| *known.accessor == *acl::ANONYMOUS);
         let is_unguarded = self.tokens.is_none()
-            && acl.is_none_or(|acl| acl.allows_by_default() && caller.secret().is_none());
+            && acl.is_none_or(|acl| {
+                acl.allows_by_default() && (caller.secret().is_none() || is_anonymous)
+            });
+        // Otherwise another member could open an agent that its own file guards, by announcing `allow`.
+        let needs_token = is_anonymous && self.tokens.is_some() && acl.is_some_and(Acl::follows);
         let refused = if is_unguarded {
             let Some(name) = proxy_header(headers) else { return Ok(()) };
             format!(
                 "a request with the header {name} came through a proxy and needs a token: \
                  expected an agent with --http-tokens FILE; see {SHARED_ADDRESS_GUIDE}"
             )
-        } else if acl.is_some() || caller.has_token() {
+        } else if acl.is_some() && !needs_token || caller.has_token() {
             return check_line(caller, needed, acl.is_some());
         } else if caller.secret().is_none() {
             format!(
@@ -187,18 +199,23 @@ impl Guard {
     }
 }
 
-pub(super) async fn identify(app: &App, request: &Parts) -> Caller {
-    let Some(acl) = &app.acl else {
+pub(super) async fn identify(app: &App, acl: Option<&Arc<Acl>>, request: &Parts) -> Caller {
+    let Some(acl) = acl else {
         return app.guard.lock().unwrap_or_else(PoisonError::into_inner).caller(request);
     };
     let secret = presented(request).next().map(Secret::new);
-    let known = acl.resolve_aside(secret.as_ref().map(|it| it.hash)).await;
+    let token = secret.as_ref().map(|it| it.hash);
+    let mut known = acl.resolve_aside(token).await;
+    if known.is_none() && !is_open(request.uri.path()) {
+        known = Box::pin(acl.resolve_or_sync(token)).await;
+    }
     Caller::new(secret, known)
 }
 
 /// Checks a request against the current rules.
 pub(super) fn check(
     app: &App,
+    acl: Option<&Arc<Acl>>,
     request: &Parts,
     caller: &Caller,
     from: SocketAddr,
@@ -207,7 +224,7 @@ pub(super) fn check(
         wrong::HTTP.note(from);
     }
     let guard = app.guard.lock().unwrap_or_else(PoisonError::into_inner);
-    guard.admit(request, caller, needed_at(app, request), app.acl.as_deref(), &app.tls)
+    guard.admit(request, caller, needed_at(app, request), acl.map(Arc::as_ref), &app.tls)
 }
 
 /// What a request that has passed the check must keep until its answer is complete.
@@ -221,7 +238,7 @@ pub(super) fn pass(app: &App, request: &Parts) -> Pass {
 
 #[cfg(feature = "consensus")]
 pub(crate) fn check_write(app: &App, caller: &Caller) -> Result<(), ApiError> {
-    check_line(caller, Access::Write, app.acl.is_some())
+    check_line(caller, Access::Write, app.acl().is_some())
 }
 
 /// Many clients read a refusal only after they have sent their body. Waiting for a long one would
@@ -326,6 +343,7 @@ mod tests {
             hosts,
             takes_short_names: false,
             tokens: tokens.map(|text| Tokens::parse(text).unwrap()),
+            file: None,
         }
     }
 

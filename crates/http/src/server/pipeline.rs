@@ -92,7 +92,10 @@ impl Pipeline {
         let answer = self.handle(&head, body, caller);
         // The empty secret is anonymous. Without one, the agent would send its own token.
         #[cfg(feature = "consensus")]
-        let secret = self.app.acl.as_ref().and_then(|acl| acl.secret_to_send(Some(b"")));
+        let secret = self.app.acl().and_then(|acl| match caller.is_other_site() {
+            true => acl.secret_of_other_sites(),
+            false => acl.secret_to_send(Some(b"")),
+        });
         #[cfg(feature = "consensus")]
         let answer = tidings_consensus::access::for_client(secret, answer);
         let mut response = match admitted.and_then(|()| (self.check)(&head)) {
@@ -126,22 +129,19 @@ impl Pipeline {
             head.extensions.insert(from);
         }
         let app = &*self.app;
-        let mut caller = guard::identify(app, &head).await;
-        if let Some(acl) = &app.acl
-            && caller.is_unknown()
-            && !guard::is_open(head.uri.path())
-        {
-            caller = caller.now_known_as(Box::pin(acl.resolve_or_sync(caller.token())).await);
-        }
+        let acl = app.acl();
+        let mut caller = guard::identify(app, acl, &head).await;
         work::note_token(caller.token().filter(|_| caller.has_token()));
         let audited = Audited::begin(&app.audit, &head, &caller, from);
         let max_stale = staleness::limit_of(&head.uri).filter(|_| head.method.is_safe());
-        let is_stranger = app.acl.is_some() && !caller.has_token();
+        let is_stranger = acl.is_some() && !caller.has_token();
         let may_miss_items = is_stranger && strangers::may_miss_items(&caller, &head.uri);
 
-        let mut response = match (self.at_once(&head, &caller, from), &app.acl) {
+        let mut response = match (self.at_once(acl, &head, &caller, from), acl) {
             (Ok(Some(response)), _) => response,
-            (Ok(None), None) => Box::pin(self.route(head, Body::new(body), &caller)).await,
+            (Ok(None), None) => {
+                Box::pin(self.route(head, Body::new(body), &mut caller, from)).await
+            }
             (Ok(None), Some(acl)) => {
                 #[cfg(feature = "consensus")]
                 let secret = acl.secret_to_send(caller.secret());
@@ -159,7 +159,7 @@ impl Pipeline {
         if may_miss_items {
             response.headers_mut().insert(NEEDS_TOKEN, HeaderValue::from_static("true"));
         }
-        if let Some(acl) = &app.acl {
+        if let Some(acl) = app.acl() {
             add_acl_headers(acl, &caller, &mut response);
         }
         if let Some(mut audited) = audited {
@@ -174,21 +174,54 @@ impl Pipeline {
     /// Refuses a request, answers it, or leaves it to the router.
     fn at_once(
         &self,
+        acl: Option<&Arc<Acl>>,
         head: &Parts,
         caller: &Caller,
         from: SocketAddr,
     ) -> Result<Option<Response>, ApiError> {
-        guard::check(&self.app, head, caller, from)?;
+        guard::check(&self.app, acl, head, caller, from)?;
         (self.check)(head)?;
         Ok((head.method == Method::GET)
             .then(|| (self.shortcut)(&self.app, caller, &head.uri))
             .flatten())
     }
 
-    async fn route(&self, head: Parts, body: Body, caller: &Caller) -> Response {
-        let pass = guard::pass(&self.app, &head);
-        let response = pass.cover(head.method.is_safe(), self.handle(&head, body, caller)).await;
-        error::explain_method(&head.method, head.uri.path(), response)
+    /// A request that was let in without ACLs must not get the data that arrives with them.
+    async fn route(
+        &self,
+        mut head: Parts,
+        body: Body,
+        caller: &mut Caller,
+        from: SocketAddr,
+    ) -> Response {
+        let (app, is_read) = (&self.app, head.method.is_safe());
+        // A write that has begun gets its answer, but one that waits for the join has not begun.
+        let is_interruptible = is_read || !app.has_joined();
+        let answered = {
+            let answer =
+                pin!(guard::pass(app, &head).cover(is_read, self.handle(&head, body, caller)));
+            match is_interruptible {
+                true => pass::unless(acls_begin(app), answer).await,
+                false => Some(answer.await),
+            }
+        };
+
+        if let Some(response) = answered.filter(|_| !is_read || app.acl().is_none()) {
+            let app = Arc::clone(app);
+            let response = error::explain_method(&head.method, head.uri.path(), response);
+            return pass::cut_off(response, async move { acls_begin(&app).await });
+        }
+        let Some(acl) = app.acl().filter(|_| is_read) else {
+            let why = "ACLs have been turned on at this agent meanwhile: repeat the request";
+            return ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why).into_response();
+        };
+
+        *caller = guard::identify(app, Some(acl), &head).await;
+        head.uri = without_blocking(&head.uri);
+        match guard::check(app, Some(acl), &head, caller, from) {
+            Ok(()) => Box::pin(self.route_under(acl, head, Body::empty(), caller)).await,
+            Err(refusal) => refusal.into_response(),
+        }
     }
 
     fn handle(&self, head: &Parts, body: Body, caller: &Caller) -> impl Future<Output = Response> {
@@ -230,6 +263,12 @@ impl Pipeline {
         let (acl, caller) = (Arc::clone(acl), caller.clone());
         pass::cut_off(response, async move { acl.changed(caller.token(), caller.rights()).await })
     }
+}
+
+async fn acls_begin(app: &App) {
+    let Some(acl) = &app.acl else { return std::future::pending().await };
+    let mut changes = acl.changes();
+    while !acl.is_on() && changes.changed().await.is_ok() {}
 }
 
 fn add_acl_headers(acl: &Acl, caller: &Caller, response: &mut Response) {

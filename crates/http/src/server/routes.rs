@@ -205,7 +205,7 @@ impl Cost {
 
 impl Need {
     fn check(self, app: &App, request: &Request) -> Result<(), ApiError> {
-        if app.acl.is_none() {
+        if app.acl().is_none() {
             return Ok(());
         }
         let caller: &Caller = request.extensions().get().ok_or_else(ApiError::denied)?;

@@ -5,6 +5,7 @@ mod bootstrap;
 mod cost;
 mod deletes;
 mod fixture;
+mod following;
 mod records;
 mod room;
 mod rules;

@@ -5,7 +5,7 @@ mod failover;
 mod hashed;
 mod kept;
 mod metrics;
-mod roles;
+pub(crate) mod roles;
 mod trust;
 mod verdict;
 

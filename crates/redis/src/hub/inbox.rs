@@ -1,7 +1,7 @@
 //! The messages that wait for one connection.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 
 use tidings::relay::Kind;
 use tidings_store::Bytes;
@@ -26,6 +26,8 @@ pub(super) struct Inbox {
     /// `None` once it has overflowed.
     queue: Mutex<Option<Queue>>,
     budget: Budget,
+    /// Why messages no longer come from the member of the store that has the subscriptions.
+    pub(super) cut_off_by: OnceLock<String>,
     pub(super) changed: Notify,
 }
 
@@ -38,7 +40,12 @@ struct Queue {
 impl Inbox {
     pub(super) fn new(budget: Budget) -> Inbox {
         let queue = Queue { messages: VecDeque::new(), bytes: 0, share: budget.share() };
-        Inbox { queue: Mutex::new(Some(queue)), budget, changed: Notify::new() }
+        Inbox {
+            queue: Mutex::new(Some(queue)),
+            budget,
+            cut_off_by: OnceLock::new(),
+            changed: Notify::new(),
+        }
     }
 
     /// Returns whether the message has found room.
@@ -63,6 +70,11 @@ impl Inbox {
             queue.messages.shrink_to(16);
         }
         Some(message)
+    }
+
+    pub(super) fn cut_off(&self, why: String) {
+        self.cut_off_by.get_or_init(|| why);
+        self.changed.notify_one();
     }
 
     pub(super) fn is_empty(&self) -> bool {

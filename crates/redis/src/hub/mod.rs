@@ -4,23 +4,31 @@
 //! |---|---|
 //! | `channels` | Knows the subscribers of this agent, and answers the requests of all agents. |
 //! | `subscriber`, `inbox` | The subscriptions of a connection, and the messages that wait for it. |
+//! | `delegating`, `serving` | With rechecks, a member of the store does all that for an ordinary one. |
 
 mod channels;
+mod delegating;
 mod inbox;
+mod serving;
 mod subscriber;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tidings::Node;
-use tidings::relay::{Answer, Answers, Kind, Relay, Request, Setup};
+use tidings::relay::{Answer, Answers, Kind, Order, Relay, Request, Setup};
+use tidings_store::Bytes;
+use tidings_store::access::Login;
+use tokio::sync::mpsc;
 
 use self::channels::Channels;
 pub(super) use self::channels::NAME_BYTES_MAX;
+use self::delegating::Delegate;
 pub(super) use self::subscriber::Subscriber;
 use crate::budget::Budget;
 use crate::counts::Counter;
 use crate::errors::{Code, Outcome, plain};
+use crate::logins::Gate;
 use crate::texts::Texts;
 
 /// What all connections share.
@@ -30,14 +38,18 @@ pub(super) struct Hub {
     /// Inboxes have their own, so that slow subscribers take nothing from other clients.
     budget: Budget,
     disconnected: Counter,
+    /// Streams to members of the store that no request uses now.
+    idle: Mutex<Vec<Delegate>>,
 }
 
 impl Hub {
-    pub(super) async fn open(node: &Node, scripts: Arc<Texts>) -> io::Result<Arc<Hub>> {
+    pub(super) async fn open(node: &Node, gate: Gate, scripts: Arc<Texts>) -> io::Result<Arc<Hub>> {
         let (store, channels) = (node.store(), Arc::<Mutex<Channels>>::default());
 
         let served = Arc::clone(&channels);
+        let (delegations, delegated) = mpsc::unbounded_channel();
         let setup = Setup {
+            delegations,
             runtime: store.runtime(),
             // Messages often repeat values of the store, which rechecks keep from other members.
             needs_role: store.sends_logins() || store.resolvers().is_some(),
@@ -46,8 +58,10 @@ impl Hub {
             }),
         };
         let relay = node.open_relay(setup).await?;
-        let (budget, disconnected) = Default::default();
-        Ok(Arc::new(Hub { relay, channels, budget, disconnected }))
+        let (budget, disconnected, idle) = Default::default();
+        let hub = Arc::new(Hub { relay, channels, budget, disconnected, idle });
+        store.runtime().spawn(serving::accept(Arc::clone(&hub), gate, delegated));
+        Ok(hub)
     }
 
     #[cfg(feature = "scripts")]
@@ -74,22 +88,38 @@ impl Hub {
         fields.map(|(name, value)| format!("{name}:{value}\r\n")).concat()
     }
 
-    pub(super) fn check_role(&self) -> Outcome {
-        match self.relay.lacks_role() {
-            true => Err(plain("with acl_recheck, pub/sub needs an agent with the role store")),
-            false => Ok(()),
-        }
-    }
-
     pub(super) async fn ready(&self) -> Outcome {
         match self.relay.ready().await {
-            true => self.check_role(),
+            true => Ok(()),
             false => Err(plain("this agent has not joined its cluster: see `tidings status`")),
         }
     }
 
     /// The answers of this agent and of all that it reaches.
-    pub(super) async fn ask(&self, request: Request) -> Outcome<Vec<Answer>> {
+    pub(super) async fn ask(
+        &self,
+        request: Request,
+        login: Option<&Login>,
+    ) -> Outcome<Vec<Answer>> {
+        if !self.relay.lacks_role() {
+            return self.ask_all(request).await;
+        }
+        self.ready().await?;
+
+        let idle = std::iter::from_fn(|| locked(&self.idle).pop()).find(Delegate::is_open);
+        let delegate = match idle {
+            Some(delegate) => delegate,
+            None => Delegate::open(&self.relay, None).await?,
+        };
+        let outcome = delegate.call(login, Order::Ask { request }).await?;
+        let mut idle = locked(&self.idle);
+        if idle.len() < IDLE_MAX {
+            idle.push(delegate);
+        }
+        outcome
+    }
+
+    async fn ask_all(&self, request: Request) -> Outcome<Vec<Answer>> {
         self.ready().await?;
         let own = locked(&self.channels).answer(&request);
         let needs_all = !matches!(request, Request::Publish { .. });
@@ -108,6 +138,14 @@ impl Hub {
     }
 }
 
+/// Whether an agent can send them to another one at once.
+fn fit_a_message(names: &[Bytes]) -> bool {
+    names.iter().map(|name| name.len() + 2).sum::<usize>() <= 1 << 20
+}
+
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// Further streams are closed after their request.
+const IDLE_MAX: usize = 64;

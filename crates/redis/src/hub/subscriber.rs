@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use tidings::relay::Kind;
+use tidings::relay::{Kind, Order};
 use tidings::watch::Alarm;
 use tidings_store::Bytes;
+use tidings_store::access::Login;
 
+use super::delegating::Delegate;
 use super::inbox::Inbox;
-use super::{Hub, locked};
-use crate::errors::Outcome;
+use super::{Hub, fit_a_message, locked};
+use crate::errors::{Outcome, over_limit};
 use crate::identity::Identity;
 use crate::replies::Replies;
 
@@ -18,6 +20,8 @@ pub(crate) struct Subscriber {
     hub: Arc<Hub>,
     inbox: Arc<Inbox>,
     by_kind: [BTreeSet<Bytes>; 3],
+    /// With it, a member of the store has the subscriptions, and the hub of this agent does not.
+    delegate: Option<Delegate>,
     /// A message has come that its user may no longer read.
     is_barred: bool,
 }
@@ -25,17 +29,33 @@ pub(crate) struct Subscriber {
 impl Subscriber {
     pub(crate) fn new(hub: Arc<Hub>) -> Subscriber {
         let inbox = Arc::new(Inbox::new(hub.budget.clone()));
-        Subscriber { hub, inbox, by_kind: Default::default(), is_barred: false }
+        Subscriber { hub, inbox, by_kind: Default::default(), delegate: None, is_barred: false }
     }
 
     pub(crate) fn is_subscribed(&self) -> bool {
         self.by_kind.iter().any(|names| !names.is_empty())
     }
 
-    pub(crate) fn add(&mut self, kind: Kind, names: &[Bytes], replies: &mut Replies) -> Outcome {
-        let own = &self.by_kind[kind as usize];
-        let new: BTreeSet<_> = names.iter().filter(|name| !own.contains(*name)).collect();
-        locked(&self.hub.channels).add(kind, &Vec::from_iter(new), &self.inbox)?;
+    pub(super) fn inbox(&self) -> &Inbox {
+        &self.inbox
+    }
+
+    pub(crate) async fn add(
+        &mut self,
+        kind: Kind,
+        names: &[Bytes],
+        login: Option<&Login>,
+        replies: &mut Replies,
+    ) -> Outcome {
+        if !self.is_subscribed() && self.hub.relay.lacks_role() {
+            let delegate = Delegate::open(&self.hub.relay, Some(Arc::clone(&self.inbox))).await?;
+            delegate.call(login, Order::Subscribe { kind, names: for_store(names)? }).await??;
+            self.delegate = Some(delegate);
+        } else if let Some(delegate) = &self.delegate {
+            delegate.call(login, Order::Subscribe { kind, names: for_store(names)? }).await??;
+        } else {
+            self.register(kind, names)?;
+        }
         for name in names {
             self.by_kind[kind as usize].insert(name.clone());
             self.confirm("subscribe", kind, Some(name), replies);
@@ -43,20 +63,45 @@ impl Subscriber {
         Ok(())
     }
 
+    /// Call this before `remove`, and deliver the messages that arrive meanwhile.
+    pub(crate) async fn remove_at_store(
+        &self,
+        kind: Kind,
+        names: &[Bytes],
+        login: Option<&Login>,
+    ) -> Outcome {
+        let Some(delegate) = &self.delegate else { return Ok(()) };
+        delegate.call(login, Order::Unsubscribe { kind, names: for_store(names)? }).await?.map(drop)
+    }
+
     /// Without names, this removes all of the kind.
     pub(crate) fn remove(&mut self, kind: Kind, names: &[Bytes], replies: &mut Replies) {
-        let names = match names {
-            [] => self.by_kind[kind as usize].iter().cloned().collect(),
-            names => names.to_vec(),
-        };
+        let names = self.named(kind, names);
         if names.is_empty() {
             self.confirm("unsubscribe", kind, None, replies);
         }
         for name in &names {
-            if self.by_kind[kind as usize].remove(name) {
+            self.forget(kind, std::slice::from_ref(name));
+            self.confirm("unsubscribe", kind, Some(name), replies);
+        }
+        if !self.is_subscribed() {
+            self.delegate = None;
+        }
+    }
+
+    /// As `add`, for the client of another agent.
+    pub(super) fn insert(&mut self, kind: Kind, names: &[Bytes]) -> Outcome {
+        self.register(kind, names)?;
+        self.by_kind[kind as usize].extend(names.iter().cloned());
+        Ok(())
+    }
+
+    /// As `remove`, without replies.
+    pub(super) fn forget(&mut self, kind: Kind, names: &[Bytes]) {
+        for name in &self.named(kind, names) {
+            if self.by_kind[kind as usize].remove(name) && self.delegate.is_none() {
                 locked(&self.hub.channels).remove(kind, name, &self.inbox);
             }
-            self.confirm("unsubscribe", kind, Some(name), replies);
         }
     }
 
@@ -81,14 +126,25 @@ impl Subscriber {
             tracing::info!("redis: disconnected the subscriber {from}, which has lost its rights");
             return Err(io::ErrorKind::PermissionDenied.into());
         }
+        if let Some(why) = self.inbox.cut_off_by.get() {
+            let from = identity.from();
+            tracing::warn!(
+                "redis: disconnected the subscriber {from}, whose messages came through {why}"
+            );
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
         if self.inbox.has_overflowed() { Err(self.too_slow(identity)) } else { Ok(()) }
     }
 
     /// Counts and reports the end of the connection.
     pub(crate) fn too_slow(&self, identity: &Identity) -> io::Error {
-        self.hub.disconnected.add(1);
         let from = identity.from();
         tracing::warn!("redis: disconnected the subscriber {from}, which reads too slowly");
+        self.count_too_slow()
+    }
+
+    pub(super) fn count_too_slow(&self) -> io::Error {
+        self.hub.disconnected.add(1);
         self.hub.relay.raise(Alarm::PubsubSlowSubscriber);
         io::ErrorKind::TimedOut.into()
     }
@@ -97,9 +153,25 @@ impl Subscriber {
     pub(crate) fn changed(&self, has_room: bool) -> impl Future<Output = ()> + use<> {
         let inbox = Arc::clone(&self.inbox);
         async move {
-            while !inbox.has_overflowed() && (!has_room || inbox.is_empty()) {
+            while !inbox.has_overflowed()
+                && inbox.cut_off_by.get().is_none()
+                && (!has_room || inbox.is_empty())
+            {
                 inbox.changed.notified().await;
             }
+        }
+    }
+
+    fn register(&self, kind: Kind, names: &[Bytes]) -> Outcome {
+        let own = &self.by_kind[kind as usize];
+        let new: BTreeSet<_> = names.iter().filter(|name| !own.contains(*name)).collect();
+        locked(&self.hub.channels).add(kind, &Vec::from_iter(new), &self.inbox)
+    }
+
+    fn named(&self, kind: Kind, names: &[Bytes]) -> Vec<Bytes> {
+        match names {
+            [] => self.by_kind[kind as usize].iter().cloned().collect(),
+            names => names.to_vec(),
         }
     }
 
@@ -119,11 +191,13 @@ impl Subscriber {
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
-        let mut channels = locked(&self.hub.channels);
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
-            for name in &self.by_kind[kind as usize] {
-                channels.remove(kind, name, &self.inbox);
-            }
+            self.forget(kind, &[]);
         }
     }
+}
+
+fn for_store(names: &[Bytes]) -> Outcome<Vec<Bytes>> {
+    let too_many = || over_limit("over 1 MiB of names in one command: use several");
+    fit_a_message(names).then(|| names.to_vec()).ok_or_else(too_many)
 }

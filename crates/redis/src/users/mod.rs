@@ -102,6 +102,11 @@ impl User {
         User { name, commands, patterns, channels, ..User::default() }
     }
 
+    /// What remains of a user without a password where the port needs one. `None` if it has keys.
+    pub(super) fn without_data(&self) -> Option<User> {
+        self.patterns.is_empty().then(|| User { channels: BTreeSet::new(), ..self.clone() })
+    }
+
     pub(super) fn may_run(&self, command: Permission) -> bool {
         command.is_in(self.commands)
     }

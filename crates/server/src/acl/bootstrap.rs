@@ -27,7 +27,8 @@ impl Acl {
     /// Once the file has a management token, this closes the bootstrap on all other agents too.
     pub(super) async fn announce_management_line(&self) {
         let mut changes = self.changes();
-        while !self.has_management_line() && changes.changed().await.is_ok() {}
+        // The mark would tell all agents that the cluster has ACLs.
+        while !(self.is_on() && self.has_management_line()) && changes.changed().await.is_ok() {}
         let mut has_warned = false;
         while self.node.joined().await.is_ok()
             && let Err(error) = self.replica.mark_bootstrapped().await

@@ -85,6 +85,7 @@ impl Acl {
 
     pub(super) async fn serve(&self, question: Question) {
         let answer = match decode(&question.text) {
+            _ if !self.is_on() => Err(AclError::Unavailable("its ACLs are off".to_owned())),
             Some(Forwarded::Ready) => self.check_ready().await.map(|()| Changed::default()),
             Some(Forwarded::Change { by, change }) => {
                 self.make_for(question.from, by.as_deref().map(Token::of), change).await

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `rules`, `table`, `rights` | read rules, and decide by them |
 //! | `records`, `state`, `index` | the format of the keyspace, and this agent's copy |
+//! | `policy`, `following` | the default policy of an agent whose settings name none |
 //! | `resolving`, `reading` | answer from that copy |
 //! | `changing`, `forwarding`, `validating`, `writing` | the steps of a change |
 //! | `requests` | passes writes to the catalog on in the same way |
@@ -18,8 +19,10 @@ mod changing;
 #[cfg(feature = "consensus")]
 mod claim;
 mod error;
+mod following;
 mod forwarding;
 mod index;
+mod policy;
 mod reading;
 #[cfg(feature = "consensus")]
 mod rechecking;
@@ -37,6 +40,8 @@ pub mod trials; // for the fuzz target
 mod validating;
 mod writing;
 
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use tidings::Node;
@@ -48,6 +53,7 @@ use tokio::time::Instant;
 
 pub use self::changing::{Deleted, Put, Saved};
 pub use self::error::AclError;
+pub use self::following::forget_followed;
 pub use self::reading::Health;
 pub use self::records::{
     ANONYMOUS, AclToken, Grants, Kind, Link, MANAGEMENT_POLICY, NodeIdentity, Policy, Role,
@@ -58,6 +64,7 @@ pub use self::rights::Rights;
 pub use self::rules::{Resource, Rules};
 pub use self::sites::WAN_POLICY;
 use self::state::State;
+use crate::api::status::{AclPolicy, AclSource, Acls};
 use crate::config::Settings;
 use crate::config::access::DefaultPolicy;
 use crate::config::tokens::Tokens;
@@ -70,6 +77,9 @@ pub struct Acl {
     replica: AclReplica,
     state: RwLock<State>,
     changes: watch::Sender<u64>,
+    in_force: watch::Sender<Acls>,
+    /// The default with which `state` works out rights. It is here so that a look needs no lock.
+    allows: AtomicBool,
     /// Two writes at once could both take a name.
     writing: Mutex<()>,
     /// It is locked during a sync on demand.
@@ -84,7 +94,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// `None` if policies are off.
+    /// `None` unless the settings turn policies on.
     pub fn of(settings: &Settings) -> Option<Options> {
         let allows_by_default = settings.acl_default_policy? == DefaultPolicy::Allow;
         Some(Options { allows_by_default, datacenter: settings.datacenter.clone() })
@@ -98,14 +108,70 @@ impl Acl {
         options: Options,
         file: Option<Tokens>,
     ) -> Result<Arc<Acl>, Failure> {
+        let default_policy =
+            if options.allows_by_default { AclPolicy::Allow } else { AclPolicy::Deny };
+        let stated = Acls { default_policy, source: AclSource::Setting, ..Acls::default() };
+        let state = State::new(options, file);
+        Acl::launch(node, state, watch::Sender::new(stated), watch::Sender::new(0)).await
+    }
+
+    /// The same with the default policy that the administrators announce, which may be none.
+    pub async fn follow(
+        node: Node,
+        datacenter: String,
+        file: Option<Tokens>,
+        data_dir: Option<&Path>,
+    ) -> Result<Arc<Acl>, Failure> {
+        let (in_force, changes) = Default::default();
+        let begun = following::begin(&node, data_dir, &in_force, &changes).await;
+        begun.map_err(|error| Failure::Failed(error.to_string()))?;
+        let state = State::new(Options { allows_by_default: false, datacenter }, file);
+        Acl::launch(node, state, in_force, changes).await
+    }
+
+    /// Whether policies apply now. Ask this before any rights: it brings their default up to date,
+    /// which the node's loop cannot do without waiting for a lock.
+    pub fn is_on(&self) -> bool {
+        let policy = self.in_force.borrow().default_policy;
+        if self.allows.load(Ordering::Acquire) != (policy == AclPolicy::Allow) {
+            let mut state = self.state_mut();
+            let allows = self.in_force.borrow().default_policy == AclPolicy::Allow;
+            state.set_default(allows);
+            self.allows.store(allows, Ordering::Release);
+        }
+        policy != AclPolicy::Off
+    }
+
+    /// Which default policy applies, and why.
+    pub fn in_force(&self) -> watch::Receiver<Acls> {
+        self.in_force.subscribe()
+    }
+
+    /// Whether the settings of this agent name no default policy.
+    pub fn follows(&self) -> bool {
+        self.in_force.borrow().source != AclSource::Setting
+    }
+
+    async fn launch(
+        node: Node,
+        state: State,
+        in_force: watch::Sender<Acls>,
+        changes: watch::Sender<u64>,
+    ) -> Result<Arc<Acl>, Failure> {
         let replica = AclReplica::new(node.clone());
         let forwarded =
             replica.follow().await.map_err(|error| Failure::Failed(error.to_string()))?;
-        let state = RwLock::new(State::new(options, file));
-        let (changes, writing, synced_at) =
-            (watch::Sender::new(0), Mutex::new(()), Mutex::new(None));
-        let routes = OnceLock::new();
-        let acl = Arc::new(Acl { node, replica, state, changes, writing, synced_at, routes });
+        let acl = Arc::new(Acl {
+            node,
+            replica,
+            allows: AtomicBool::new(state.options.allows_by_default),
+            state: RwLock::new(state),
+            changes,
+            in_force,
+            writing: Mutex::new(()),
+            synced_at: Mutex::new(None),
+            routes: OnceLock::new(),
+        });
         acl.refresh();
         #[cfg(feature = "consensus")]
         acl.begin_rechecks();

@@ -19,6 +19,12 @@ impl Acl {
         self.node.consensus().access().sends.then(|| Secret { text: text() })
     }
 
+    /// The same for a request of another site: the line `wan`, or else the anonymous token.
+    pub fn secret_of_other_sites(&self) -> Option<Secret> {
+        let line = self.state().file.as_ref().and_then(|file| file.wan_secret.clone());
+        self.secret_to_send(Some(line.as_deref().unwrap_or_default()))
+    }
+
     pub(super) fn begin_rechecks(self: &Arc<Acl>) {
         self.set_own_secret();
         let resolver = &self.node.consensus().access().resolver;

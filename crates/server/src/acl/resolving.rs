@@ -71,7 +71,8 @@ impl Acl {
         let Some(file) = state.file.as_ref().filter(|_| state.has_copy) else { return Vec::new() };
 
         let agent = file.agent_secret.as_deref().map(Token::of);
-        let lines = [("dns", file.dns), ("default", file.default), ("agent", agent)];
+        let wan = file.wan_secret.as_deref().map(Token::of);
+        let lines = [("dns", file.dns), ("default", file.default), ("agent", agent), ("wan", wan)];
         let is_lost = |token: Option<Token>| self.unexpired(state.caller(token)).is_none();
         lines.into_iter().filter(|&(_, token)| is_lost(token)).map(|(line, _)| line).collect()
     }
@@ -81,11 +82,11 @@ impl Acl {
         presented.map(Arc::from).or_else(|| self.state().file.as_ref()?.default_secret.clone())
     }
 
-    /// Waits until a token no longer has these rights.
+    /// Waits until a token no longer has these rights, or ACLs are turned off.
     pub async fn changed(&self, token: Option<Token>, rights: &Rights) {
         // Rules that await a merge count as changed. To wait for it would keep the old ones in force.
         let resolved = || {
-            let is_quick = self.state().unmerged(token).is_none();
+            let is_quick = self.is_on() && self.state().unmerged(token).is_none();
             is_quick.then(|| self.resolve(token)).flatten()
         };
 

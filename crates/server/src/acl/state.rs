@@ -99,6 +99,12 @@ impl State {
         has_changed
     }
 
+    pub(super) fn set_default(&mut self, allows: bool) {
+        self.options.allows_by_default = allows;
+        self.tokens.values_mut().for_each(|known| drop(known.caller.take()));
+        *self.resolved.get_mut().expect(POISONED) = Index::default();
+    }
+
     pub(super) fn is_deleted(&self, kind: Kind, id: &str) -> bool {
         self.deleted.contains(&kind.key(id))
     }

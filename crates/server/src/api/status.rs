@@ -1,6 +1,7 @@
 //! The answer of `/v1/tidings/status`.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +34,8 @@ pub struct Status {
     pub data_dir: Option<String>,
     /// The id of the key in use, or `plain`.
     pub encryption: Option<String>,
+    /// Missing before 0.9.
+    pub acl: Option<Acls>,
     /// Missing if signatures are off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signatures: Option<Signatures>,
@@ -307,4 +310,66 @@ pub struct Alarm {
     /// What to do about it.
     #[serde(default)]
     pub remedy: String,
+}
+
+/// Which default policy the agent applies, and why.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Acls {
+    pub default_policy: AclPolicy,
+    pub source: AclSource,
+    /// Some of the members that announce it, or did.
+    pub by: Vec<String>,
+    /// Why the agent cannot save it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fault: Option<String>,
+}
+
+/// From the laxest to the strictest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AclPolicy {
+    #[default]
+    Off,
+    Allow,
+    Deny,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AclSource {
+    /// The cluster has no ACLs.
+    #[default]
+    None,
+    Setting,
+    Announced,
+    Remembered,
+    /// The cluster has ACLs, and the agent has never heard their default policy.
+    Unannounced,
+}
+
+impl fmt::Display for Acls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const REMEDY: &str = "to change that, set acl_default_policy";
+        let by = self.by.join(", ");
+        f.write_str(match self.default_policy {
+            AclPolicy::Off => "off",
+            AclPolicy::Allow => "allow",
+            AclPolicy::Deny => "deny",
+        })?;
+        match self.source {
+            AclSource::None => write!(f, ", because the cluster has no ACLs"),
+            AclSource::Setting => write!(f, ", as acl_default_policy says"),
+            AclSource::Announced => write!(f, ", as announced by {by}"),
+            AclSource::Remembered => {
+                write!(f, ", as last announced by {by}; {REMEDY} there or here")
+            }
+            AclSource::Unannounced => write!(
+                f,
+                ", because the cluster has ACLs and no administrator announces a policy; {REMEDY}"
+            ),
+        }?;
+        let Some(fault) = &self.fault else { return Ok(()) };
+        write!(f, "; NOT SAVED until you repair the data directory: {fault}")
+    }
 }

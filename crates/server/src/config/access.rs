@@ -128,7 +128,10 @@ pub(super) fn rows() -> Vec<Setting> {
             Some("--acl-default-policy"),
             "deny, allow or off",
             read_default_policy,
-            |s| s.acl_default_policy.map_or("off", DefaultPolicy::as_str).to_owned(),
+            |s| {
+                let none = if s.is_acl_chosen { "off" } else { "" };
+                s.acl_default_policy.map_or(none, DefaultPolicy::as_str).to_owned()
+            },
         ),
         setting("acl_recheck", Some("--acl-recheck"), "require, send or off", read_recheck, |s| {
             s.acl_recheck.as_str().to_owned()

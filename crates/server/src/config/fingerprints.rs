@@ -34,6 +34,7 @@ pub fn of_files(settings: &Settings) -> Fingerprints {
 
     let parts = [
         ("dns_token", &settings.http_tokens, "dns"),
+        ("agent_token", &settings.http_tokens, "agent"),
         ("metrics_tokens", &settings.http_tokens, "metrics"),
         ("authority_keys", &settings.signatures.authorities, "authority"),
     ];

@@ -7,15 +7,19 @@ use super::access::{DefaultPolicy, Recheck};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stance {
-    /// Its cluster has ACLs, and its settings say nothing about them.
+    /// An agent of 0.8 that ignores the ACLs of its cluster, because its settings name none.
     Unset,
+    Off,
     Applies(DefaultPolicy, Recheck),
+    /// It applies what others announce, so nobody may follow it in turn.
+    Follows(DefaultPolicy),
 }
 
 impl Stance {
-    /// `None` if policies are off.
+    /// `None` if the settings leave it to the administrators.
     pub(super) fn of(settings: &Settings) -> Option<Stance> {
-        Some(Stance::Applies(settings.acl_default_policy?, settings.acl_recheck))
+        let applies = |default| Stance::Applies(default, settings.acl_recheck);
+        settings.is_acl_chosen.then(|| settings.acl_default_policy.map_or(Stance::Off, applies))
     }
 
     /// A later release may add words at the end.
@@ -23,11 +27,16 @@ impl Stance {
         let mut words = tag.split(' ');
         let default = match words.next()? {
             "unset" => return Some(Stance::Unset),
+            "off" => return Some(Stance::Off),
             "allow" => DefaultPolicy::Allow,
             "deny" => DefaultPolicy::Deny,
             _ => return None,
         };
-        Some(Stance::Applies(default, Recheck::named(words.next()?)?))
+        let recheck = Recheck::named(words.next()?)?;
+        Some(match words.next() {
+            Some("follows") => Stance::Follows(default),
+            _ => Stance::Applies(default, recheck),
+        })
     }
 }
 
@@ -35,6 +44,8 @@ impl fmt::Display for Stance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Stance::Unset => f.write_str("unset"),
+            Stance::Off => f.write_str("off"),
+            Stance::Follows(default) => write!(f, "{default} off follows"),
             Stance::Applies(default, recheck) => write!(f, "{default} {}", recheck.as_str()),
         }
     }

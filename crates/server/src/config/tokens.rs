@@ -55,9 +55,11 @@ pub struct Tokens {
     pub(crate) default: Option<Token>,
     /// The same for DNS queries.
     pub(crate) dns: Option<Token>,
-    /// Voters and owners get these two with `acl_recheck`. Every member knows the hashes.
+    /// Voters and owners get these with `acl_recheck`. Every member knows the hashes.
     pub(crate) default_secret: Option<Arc<[u8]>>,
     pub(crate) agent_secret: Option<Arc<[u8]>>,
+    /// For the requests of other sites.
+    pub(crate) wan_secret: Option<Arc<[u8]>>,
 }
 
 impl fmt::Debug for Tokens {
@@ -75,14 +77,29 @@ impl Tokens {
             let tokens = read_private(path, "tokens")
                 .and_then(|text| Tokens::parse(&text))
                 .map_err(refused)?;
-            if running.acl_default_policy.is_none() && tokens.default.or(tokens.dns).is_some() {
-                let expected = "acl_default_policy as well, for the lines \"default\" and \"dns\"";
+            let is_off = running.is_acl_chosen && running.acl_default_policy.is_none();
+            if is_off && tokens.default.or(tokens.dns).is_some() {
+                let expected = "an acl_default_policy other than off, for the lines \"default\" and \
+                    \"dns\"";
                 return Err(refused(expected.to_owned()));
+            }
+            if !tokens.guards(running) {
+                Tokens::check_unguarded(loaded, running)?;
             }
             return Ok(Some(tokens));
         }
+        Tokens::check_unguarded(loaded, running).map(|()| None)
+    }
+
+    /// Whether this file makes clients present a token. A file that only prepares an agent for the
+    /// ACLs that it will follow must not lock them out before then.
+    pub fn guards(&self, running: &Settings) -> bool {
+        running.is_acl_chosen || !self.access.is_empty() || self.default.or(self.dns).is_none()
+    }
+
+    fn check_unguarded(loaded: &Loaded, running: &Settings) -> Result<(), Failure> {
         if running.is_dev || running.acl_default_policy == Some(DefaultPolicy::Deny) {
-            return Ok(None);
+            return Ok(());
         }
         for (key, addr) in [("http", running.http), ("https", running.https)] {
             if let Some(addr) = addr.filter(|addr| !addr.ip().to_canonical().is_loopback()) {
@@ -92,7 +109,7 @@ impl Tokens {
                 return Err(loaded.refuse(key, &addr.to_string(), expected));
             }
         }
-        Ok(None)
+        Ok(())
     }
 
     pub fn parse(text: &str) -> Result<Tokens, String> {
@@ -102,6 +119,7 @@ impl Tokens {
             dns: None,
             default_secret: None,
             agent_secret: None,
+            wan_secret: None,
         };
         for (line, text) in (1..).zip(text.lines()) {
             let added = match text.split_whitespace().collect::<Vec<_>>()[..] {
@@ -117,6 +135,7 @@ impl Tokens {
         if tokens.access.is_empty()
             && tokens.default.or(tokens.dns).is_none()
             && tokens.agent_secret.is_none()
+            && tokens.wan_secret.is_none()
         {
             return Err(format!("at least one line {LINE}"));
         }
@@ -137,6 +156,9 @@ impl Tokens {
             }
             "agent" => {
                 self.agent_secret.replace(secret.as_bytes().into()).map(|_| "no second agent token")
+            }
+            "wan" => {
+                self.wan_secret.replace(secret.as_bytes().into()).map(|_| "no second wan token")
             }
             "dns" => self.dns.replace(token).map(|_| "no second dns token"),
             _ => return Err(LINE.to_owned()),

@@ -139,14 +139,18 @@ impl Queries {
         self.node.services().external().put_query(id, value).await.map_err(QueryError::Node)
     }
 
+    fn acl(&self) -> Option<&Acl> {
+        self.acl.as_deref().filter(|acl| acl.is_on())
+    }
+
     fn has_lost_token(&self, Definition { token, .. }: &Definition) -> bool {
-        let acl = self.acl.as_ref().filter(|_| !token.is_empty());
+        let acl = self.acl().filter(|_| !token.is_empty());
         acl.is_some_and(|acl| acl.rights_of_accessor(token, &self.site).is_none())
     }
 
     /// A secret is never stored. Without ACLs there are no rights to lend.
     async fn accessor_of(&self, secret: &str) -> Result<String, QueryError> {
-        let Some(acl) = self.acl.as_ref().filter(|_| !secret.is_empty()) else {
+        let Some(acl) = self.acl().filter(|_| !secret.is_empty()) else {
             return Ok(String::new());
         };
         let known = acl.resolve_or_sync(Some(Token::of(secret.as_bytes()))).await;

@@ -59,7 +59,7 @@ impl Queries {
         let began = tokio::time::Instant::now();
         let query = self.resolve(home, name, asker).await?;
         // The query of another site could name any token of this one.
-        let lender = self.acl.as_ref().filter(|_| !query.token.is_empty() && self.is_own(home));
+        let lender = self.acl().filter(|_| !query.token.is_empty() && self.is_own(home));
         let lent = |site: &str| lender?.rights_of_accessor(&query.token, site);
         if lender.is_some() && self.has_lost_token(&query) {
             let why = "the Token of this query is deleted, expired or unknown: update the query";

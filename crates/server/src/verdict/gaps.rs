@@ -11,7 +11,8 @@ use crate::config::stance::Stance;
 /// The names of live members, by what they lack.
 #[derive(Default)]
 pub struct Gaps {
-    pub unapplied: Vec<String>,
+    /// Agents of 0.8 without `acl_default_policy`.
+    pub(super) unapplied: Vec<String>,
     /// They allow by default, while another member denies.
     pub(super) allowing: Vec<String>,
     /// Voters, spares and stores without rechecks, while `rechecking` uses them.
@@ -26,7 +27,11 @@ impl Gaps {
     /// Programs and earlier releases announce nothing. That counts against them only if they keep
     /// data in a cluster with rechecks, because they then do serve everybody.
     pub fn among<'a, I: Iterator<Item = Announced<'a>>>(members: impl Fn() -> I) -> Gaps {
-        let stances = || members().map(|it| (it, it.tag.and_then(Stance::read)));
+        let applied = |tag| match Stance::read(tag)? {
+            Stance::Follows(default) => Some(Stance::Applies(default, Recheck::Off)),
+            other => Some(other),
+        };
+        let stances = || members().map(|it| (it, it.tag.and_then(applied)));
         let (mut some_deny, mut some_refuse, mut strictest) = (false, false, (Recheck::Off, ""));
         for (member, stance) in stances() {
             if let Some(Stance::Applies(default, recheck)) = stance {

@@ -3,13 +3,15 @@
 use std::sync::{Arc, Mutex, OnceLock};
 
 use tidings_proto::base::policy::{ACL, BOOTSTRAPPED};
-use tidings_proto::io::Event;
+use tidings_proto::io::{Alarm, Event, Member};
 use tidings_proto::{NodeId, View};
 use tokio::sync::{Notify, Semaphore, mpsc};
 
 use super::AclChanges;
+use super::administrators::Listening;
 use super::peers::{FORWARDED, Inquiry, PREFIX};
 use crate::driver::{Attachment, Handle, Launch, WeakHandle};
+use crate::host::Host;
 use crate::mutex::locked;
 use crate::questions::{Question, single};
 use crate::transport::stream::Incoming;
@@ -20,6 +22,7 @@ pub(super) struct Attached {
     pub(super) arrived: Notify,
     /// Whether the disk had a copy. Records that arrive later may be only a part of one.
     pub(super) was_stored: OnceLock<bool>,
+    pub(super) listening: Mutex<Option<Listening>>,
     /// It is set once there is a reader.
     forwarded: OnceLock<mpsc::Sender<Question>>,
     node: OnceLock<WeakHandle>,
@@ -57,11 +60,22 @@ impl Attached {
     }
 }
 
+impl Follower {
+    fn tell(&self, news: impl FnOnce(&mut Listening)) {
+        if let Some(listening) = &mut *locked(&self.attached.listening) {
+            news(listening);
+        }
+    }
+}
+
 impl Attachment for Follower {
     fn note(&mut self, event: &Event, _me: NodeId) {
         if let Event::Key { keyspace, key, value, .. } = event
             && **keyspace == *ACL
         {
+            if value.is_some() {
+                self.tell(Listening::note_record);
+            }
             if self.attached.forwarded.get().is_some() && **key != *BOOTSTRAPPED {
                 locked(&self.attached.changes).values.insert(Arc::clone(key), value.clone());
             }
@@ -69,7 +83,17 @@ impl Attachment for Follower {
         }
     }
 
+    fn note_slot(&mut self, view: &View<'_>, old: Option<&Member>, new: Option<&Member>) {
+        self.tell(|listening| listening.note_slot(view, old, new));
+    }
+
+    fn look(&mut self, view: &View<'_>, _host: &Host) -> Option<Alarm> {
+        self.tell(|listening| listening.look(view));
+        None
+    }
+
     fn restart(&mut self, view: &View<'_>) {
+        self.tell(|listening| listening.restart(view));
         let is_stored = || view.entries(ACL, b"").next().is_some() && !view.has_found_damage();
         self.attached.was_stored.get_or_init(is_stored);
         if self.attached.forwarded.get().is_some() {

@@ -1,6 +1,7 @@
 //! Carries the agent's policies, roles and tokens, without looking into them. This exists for the
 //! agent, so any release may change it.
 
+mod administrators;
 mod announced;
 mod attachment;
 mod peers;
@@ -14,6 +15,8 @@ use tidings_proto::base::policy::{ACL, BOOTSTRAPPED};
 use tidings_proto::io::Command;
 use tokio::sync::mpsc;
 
+use self::administrators::Listening;
+pub use self::administrators::{Administrator, Heard, Listener};
 pub use self::announced::{Announced, TAG, announced};
 use self::attachment::Attached;
 pub(crate) use self::attachment::{attach, start};
@@ -42,6 +45,15 @@ impl AclReplica {
     pub async fn follow(&self) -> Result<mpsc::Receiver<Question>, Stopped> {
         let attached = Arc::clone(self.attached());
         self.0.query(move |view, _| attached.follow(view)).await
+    }
+
+    /// Calls the listener now, and whenever it has something new to hear.
+    pub async fn listen(&self, listener: Listener) -> Result<(), Stopped> {
+        let attached = Arc::clone(self.attached());
+        let begin = move |view: &tidings_proto::View<'_>, _: &_| {
+            *locked(&attached.listening) = Some(Listening::begin(listener, view));
+        };
+        self.0.query(begin).await
     }
 
     /// The changes include every write that has completed. This never waits for the node's task.

@@ -48,6 +48,45 @@ pub(super) struct Envelope {
     pub(super) request: Request,
 }
 
+/// What a member without the role `store` asks for one of its clients. It gets one
+/// [`Reply`] other than a message for each, in order.
+#[derive(Clone, PartialEq, Eq)]
+#[allow(missing_debug_implementations, reason = "it holds a password")]
+pub struct Call {
+    pub user: Bytes,
+    pub password: Bytes,
+    pub order: Order,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Asks all agents.
+    Ask { request: Request },
+    /// The subscriptions end with the stream.
+    Subscribe { kind: Kind, names: Vec<Bytes> },
+    /// Without names, this ends all of the kind.
+    Unsubscribe { kind: Kind, names: Vec<Bytes> },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    Done {
+        answers: Vec<Answer>,
+    },
+    /// `code` is the first word of the error for the client.
+    Refused {
+        code: String,
+        text: String,
+    },
+    /// `kind` and `name` are those of the subscription.
+    Message {
+        kind: Kind,
+        name: Bytes,
+        channel: Bytes,
+        payload: Bytes,
+    },
+}
+
 variants!(Kind { 1 Channel, 2 Pattern, 3 Shard });
 variants!(Request {
     1 Publish { kind, channel, payload },
@@ -60,3 +99,10 @@ variants!(Request {
 });
 variants!(Answer { 1 Counts(counts), 2 Names(names), 3 TooLarge, 4 Repeated });
 record!(Envelope { run, number, request });
+record!(Call { user, password, order });
+variants!(Order { 1 Ask { request }, 2 Subscribe { kind, names }, 3 Unsubscribe { kind, names } });
+variants!(Reply {
+    1 Done { answers },
+    2 Refused { code, text },
+    3 Message { kind, name, channel, payload },
+});

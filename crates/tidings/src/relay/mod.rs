@@ -3,8 +3,11 @@
 //!
 //! Each request goes to every member with a relay, as in Redis Cluster. So a subscription is known
 //! only to its own agent, and is in force at once.
+//!
+//! With rechecks, only members of the store take part, and the others use a [`Delegation`].
 
 mod attachment;
+mod delegation;
 mod link;
 mod message;
 mod serving;
@@ -13,20 +16,21 @@ pub(crate) mod trials;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidings_proto::io::{Alarm, Status};
 use tidings_proto::wire::record::Wire;
 use tokio::runtime;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub(crate) use self::attachment::{Attached, attach};
+pub use self::delegation::Delegation;
 use self::link::Link;
 use self::message::Envelope;
-pub use self::message::{Answer, Kind, Request};
+pub use self::message::{Answer, Call, Kind, Order, Reply, Request};
 use self::serving::Server;
 use crate::driver::mirror::Mirror;
 use crate::driver::{DriverRequest, Handle, WeakHandle};
@@ -43,6 +47,8 @@ pub struct Setup {
     pub needs_role: bool,
     /// Answers the request of another member. It must not wait.
     pub answer: Box<dyn Fn(&Request) -> Answer + Send + Sync>,
+    /// Gets the streams that members without the role open. The lane limits their number.
+    pub delegations: mpsc::UnboundedSender<Delegation>,
 }
 
 /// Sends requests to the other members that have a relay.
@@ -53,6 +59,7 @@ pub struct Relay {
     run: [u8; 16],
     outgoing: Mutex<Outgoing>,
     has_met: watch::Receiver<bool>,
+    turn: AtomicUsize,
 }
 
 /// What has come back for a request.
@@ -98,7 +105,8 @@ impl Relay {
                 met.send_replace(true);
             }
         });
-        Ok(Relay { network, attached, run, outgoing: Mutex::default(), has_met })
+        let turn = AtomicUsize::new(run[0].into());
+        Ok(Relay { network, attached, run, outgoing: Mutex::default(), has_met, turn })
     }
 
     /// Waits until a node that has just started and the others have had time to hear of each other.
@@ -111,6 +119,11 @@ impl Relay {
     /// Whether [`Setup::needs_role`] leaves this node out.
     pub fn lacks_role(&self) -> bool {
         self.network.setup.needs_role && !self.network.mirror.has_role(Role::Store)
+    }
+
+    /// Whether [`Setup::needs_role`] is set, and this node has the role.
+    pub fn serves_delegations(&self) -> bool {
+        self.network.setup.needs_role && !self.lacks_role()
     }
 
     /// Queues a request of at most 2 MiB at once. Each member gets it at most once, and in the order
@@ -179,7 +192,7 @@ impl Network {
 /// The tag by which a member says that it has a relay.
 const TAG: &str = ".pubsub";
 const PROTOCOL: Protocol =
-    Protocol { number: 5, budgets: &[4096], roles: &[], message_bytes_max: 2 << 20 };
+    Protocol { number: 5, budgets: &[4096, 4096], roles: &[], message_bytes_max: 2 << 20 };
 const MEETING_TIME: Duration = Duration::from_secs(2);
 /// Nobody waits for a member that has been silent for so long.
 const PATIENCE: Duration = Duration::from_millis(500);

@@ -9,6 +9,7 @@ use tidings_proto::wire::record::Wire;
 use tokio::time::Instant;
 
 use super::Network;
+use super::delegation::{self, Delegation};
 use super::message::{Answer, Envelope};
 use crate::mutex::locked;
 use crate::transport::lasting::{Receiver, Sender};
@@ -30,9 +31,22 @@ impl Server {
     pub(super) fn accept(self: &Arc<Server>, sender: Sender, receiver: Receiver) {
         let server = self.clone();
         self.network.setup.runtime.spawn(async move {
-            let Err(error) = server.serve(sender, receiver).await;
-            tracing::debug!("pub/sub: the stream of another agent has ended: {error}");
+            let served = match receiver.lane() {
+                delegation::LANE => server.hand_over(sender, receiver),
+                _ => server.serve(sender, receiver).await.map(drop),
+            };
+            if let Err(error) = served {
+                tracing::debug!("pub/sub: the stream of another agent has ended: {error}");
+            }
         });
+    }
+
+    fn hand_over(&self, sender: Sender, receiver: Receiver) -> io::Result<()> {
+        receiver.move_here()?;
+        let peer = receiver.peer();
+        let name = peer.name().ok_or_else(|| io::Error::other("it has no certificate"))?;
+        let delegation = Delegation::new(&self.network, name, (sender, receiver));
+        self.network.setup.delegations.send(delegation).map_err(io::Error::other)
     }
 
     async fn serve(&self, mut sender: Sender, mut receiver: Receiver) -> io::Result<Infallible> {

@@ -2,11 +2,13 @@
 
 use tidings_proto::wire::record::{Bytes, Wire};
 
-use super::message::{Answer, Envelope, Kind, Request};
+use super::message::{Answer, Call, Envelope, Kind, Order, Reply, Request};
 
 pub(crate) fn message(data: &[u8]) {
     comes_back_whole_or_not_at_all::<Envelope>(data);
     comes_back_whole_or_not_at_all::<Answer>(data);
+    comes_back_whole_or_not_at_all::<Call>(data);
+    comes_back_whole_or_not_at_all::<Reply>(data);
 }
 
 pub(crate) fn samples() -> Vec<Vec<u8>> {
@@ -19,7 +21,14 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     ];
     let sent = requests.map(|request| Envelope { run: [1; 16], number: 300, request }.encode());
     let answers = [Answer::Counts(vec![0, 300]), Answer::Names(vec![name()]), Answer::Repeated];
-    answers.iter().map(Wire::encode).chain(sent).collect()
+    let order = Order::Subscribe { kind: Kind::Pattern, names: vec![name()] };
+    let delegated = [
+        Call { user: name(), password: name(), order }.encode(),
+        Reply::Done { answers: answers.to_vec() }.encode(),
+        Reply::Message { kind: Kind::Shard, name: name(), channel: name(), payload: name() }
+            .encode(),
+    ];
+    answers.iter().map(Wire::encode).chain(sent).chain(delegated).collect()
 }
 
 fn comes_back_whole_or_not_at_all<T: Wire + PartialEq>(data: &[u8]) {

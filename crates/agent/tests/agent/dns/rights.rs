@@ -65,3 +65,14 @@ fn a_forbidden_name_does_not_exist() {
         assert_eq!(answers(&dns, "1.2.0.192.in-addr.arpa.", PTR).len(), 1);
     }
 }
+
+#[test]
+fn an_agent_without_the_setting_follows_its_cluster() {
+    let (b, dns) = start("b", &[]);
+    b.wait_until_ready();
+    let code = || ask(&dns, "b.node.consul.", A).metadata.response_code;
+    assert_eq!(code(), NoError);
+
+    let _a = start("a", &["--acl-default-policy", "deny", "--join", &b.gossip]);
+    crate::support::eventually("the name is hidden", || (code() == NXDomain).then_some(()));
+}

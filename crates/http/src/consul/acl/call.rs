@@ -35,7 +35,7 @@ impl FromRequestParts<Arc<App>> for Call {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Call, ApiError> {
-        let Some(acl) = app.acl.clone() else {
+        let Some(acl) = app.acl().cloned() else {
             // Clients recognise the words before the semicolon.
             let why = "ACL support disabled; set acl_default_policy, see docs/operating/acl.md";
             let text = format!("{}: {why}", without_secrets(parts.uri.path(), true));

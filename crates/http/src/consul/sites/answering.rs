@@ -103,7 +103,7 @@ impl Host {
 
     /// `None` while this agent cannot know them.
     pub(super) fn rights(&self) -> Option<Arc<Rights>> {
-        match &self.app.acl {
+        match self.app.acl() {
             Some(acl) => acl.rights_of_other_sites(),
             None => Some(Rights::of_access(Access::Write)),
         }

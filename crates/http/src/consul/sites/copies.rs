@@ -30,7 +30,7 @@ pub(super) async fn look_up(
         .sites()
         .copy(site, Topic::Service(name))
         .map_err(|it| failure(asked.caller, it))?;
-    let mut rights = app.acl.as_ref().map(|acl| acl.changes());
+    let mut rights = app.acl().map(|acl| acl.changes());
     let (mut held, mut first) = (copy.settled().await, None);
     loop {
         let caller = asked.check(Target::Service(endpoint))?;

@@ -73,7 +73,7 @@ async fn answer(
     // What a read brings from there may have megabytes, which are filtered here.
     let is_copied =
         matches!(Target::of(request.method(), request.uri().path()), Some(Target::Service(_)));
-    if request.method().is_safe() && !is_copied && app.acl.is_some() {
+    if request.method().is_safe() && !is_copied && app.acl().is_some() {
         return crate::server::work::beside(ask_site(app, caller, request)).await;
     }
     ask_site(app, caller, request).await

@@ -1,13 +1,11 @@
 //! Gathers the facts about TLS, policies, enrolment and the audit log.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use tidings::acl::{AclReplica, TAG, announced};
+use tidings::acl::announced;
 use tidings::errors::Stopped;
 use tidings::signatures::growth::{Fullness, SizeLimit, listed_bytes};
 use tidings_server::acl::KEYSPACE;
-use tidings_server::config::stance::Stance;
 use tidings_server::os;
 use tidings_server::verdict::facts::Access;
 use tidings_server::verdict::gaps::Gaps;
@@ -20,10 +18,10 @@ const FIRST_SYNC: Duration = Duration::from_secs(5);
 pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
     let (tls, now_ms) = (app.tls.health(), os::unix_ms());
     let ending = tls.as_ref().filter(|it| it.expires_soon(now_ms));
-    let acl = app.acl.as_ref().map(|acl| acl.health());
+    let acl = app.acl().map(|acl| acl.health());
     let is_signed = acl.is_some() && app.node.query(|view, _| view.is_signed(KEYSPACE)).await?;
 
-    let mut lost_lines = app.acl.as_ref().map(|acl| acl.lost_lines()).unwrap_or_default();
+    let mut lost_lines = app.acl().map(|acl| acl.lost_lines()).unwrap_or_default();
     lost_lines.retain(|line| *line != "dns" || app.about.dns.is_some());
     Ok(Access {
         is_tls_early: tls.as_ref().is_some_and(|it| it.is_early(now_ms)),
@@ -34,8 +32,8 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
         tls_refused: tls.and_then(|it| it.refused),
         gaps: Gaps::default(),
         lost_lines,
-        acl_revived: app.acl.as_ref().map(|acl| acl.revived()).unwrap_or_default(),
-        acl_percent_used: app.acl.as_ref().map_or(0, |acl| acl.percent_used(is_signed)),
+        acl_revived: app.acl().map(|acl| acl.revived()).unwrap_or_default(),
+        acl_percent_used: app.acl().map_or(0, |acl| acl.percent_used(is_signed)),
         lacks_acl: acl.is_some_and(|it| !it.has_copy) && app.about.started.elapsed() > FIRST_SYNC,
         acl_unreadable: acl.map_or(0, |it| it.unreadable),
         acl_duplicates: acl.map_or(0, |it| it.duplicates),
@@ -48,32 +46,7 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
 }
 
 pub(super) async fn gaps(app: &App) -> Result<Gaps, Stopped> {
-    let mut gaps = app.node.query(|view, _| Gaps::among(|| announced(view))).await?;
-
-    // Its tags may have no room for the announcement.
-    let me = app.node.name();
-    if is_unset(app) && gaps.unapplied.iter().all(|it| it != me) && has_records(app).await? {
-        gaps.unapplied.push(me.to_owned());
-    }
-    Ok(gaps)
-}
-
-/// Tells the other members if this agent ignores their ACLs. In a cluster without any, this neither
-/// wakes nor sends anything.
-pub(crate) async fn announce_ignored_acls(app: Arc<App>) -> Result<(), Stopped> {
-    if !is_unset(&app) {
-        return Ok(());
-    }
-    let replica = AclReplica::new(app.node.clone());
-    while !has_records(&app).await? {
-        tokio::select! {
-            () = replica.arrived() => {}
-            _ = app.node.stopped() => return Ok(()),
-        }
-    }
-    let failed = |error| tracing::warn!("cannot announce that this agent applies no ACLs: {error}");
-    app.node.announce(TAG, Stance::Unset.to_string(), failed).await.unwrap_or_else(failed);
-    Ok(())
+    app.node.query(|view, _| Gaps::among(|| announced(view))).await
 }
 
 async fn revocations(app: &App) -> Result<Fullness, Stopped> {
@@ -84,12 +57,4 @@ async fn revocations(app: &App) -> Result<Fullness, Stopped> {
     let verifier = app.node.query(|view, _| view.verifier().cloned()).await?;
     let limit = SizeLimit::of_protocol(app.node.members().protocol());
     Ok(Fullness { bytes: verifier.as_deref().map_or(0, listed_bytes), limit })
-}
-
-fn is_unset(app: &App) -> bool {
-    app.acl.is_none() && !app.about.is_acl_chosen
-}
-
-async fn has_records(app: &App) -> Result<bool, Stopped> {
-    app.node.query(|view, _| view.entries(KEYSPACE, b"").any(|it| it.value.is_some())).await
 }

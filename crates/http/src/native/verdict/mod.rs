@@ -32,7 +32,6 @@ use tidings_server::verdict::facts::{Cut, Outnumbered, Overdue};
 use tidings_server::verdict::facts::{Facts, Own, Services, SignedLag};
 use tidings_server::verdict::{differences, judge_with};
 
-pub(crate) use self::access::announce_ignored_acls;
 pub(crate) use self::announcing::keep_announcing;
 pub(super) use self::announcing::own_problems;
 pub(crate) use self::watching::keep_watch;
@@ -69,7 +68,7 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
     let quorums = quorums::known(app, &*app.polls.latest().await).await?;
     causes::review(app, &quorums).await?;
 
-    let has_acls = app.acl.is_some();
+    let has_acls = app.acl().is_some();
     let mut facts = own_facts(app).await?;
     facts.access.gaps = access::gaps(app).await?;
     let facts = app.node.query(move |view, _| {
@@ -137,6 +136,7 @@ async fn own_facts(app: &App) -> Result<Facts, ApiError> {
         certificate_left: certificate_left(view),
         requires_signatures: view.trust().is_some_and(|trust| trust.requires),
         signed_lag: signed_lag(view),
+        writers_waited: view.writers_waited(),
         mirror_alarm,
         room: super::room::facts(view),
         ..Own::default()

@@ -18,7 +18,7 @@ pub(super) async fn known(app: &App) -> Sites {
         Some(pool) => pool.query(|view, _| super::certificate_left(view)).await.unwrap_or(None),
         None => None,
     };
-    let acl = app.acl.as_ref().filter(|_| pool.is_some());
+    let acl = app.acl().filter(|_| pool.is_some());
     Sites {
         name: app.datacenter().to_owned(),
         health: app.node.sites().health(),

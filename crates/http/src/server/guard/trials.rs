@@ -41,7 +41,7 @@ pub(super) fn request(bytes: &[u8]) -> Option<Parts> {
 
 fn passes(request: &Parts, tokens: Option<&str>) -> bool {
     let tokens = tokens.map(|text| Tokens::parse(text).expect("the tokens are valid"));
-    Guard { hosts: vec![LISTED.to_owned()], takes_short_names: false, tokens }
+    Guard { hosts: vec![LISTED.to_owned()], takes_short_names: false, tokens, file: None }
         .check(request)
         .is_ok()
 }

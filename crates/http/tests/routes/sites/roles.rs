@@ -10,10 +10,10 @@ use super::{Site, Sites, WRITABLE};
 use crate::support::{Agent, MANAGEMENT, eventually, private_file};
 
 /// A keyring and an authority.
-struct Issuer<'a>(&'a TempDir, Authority);
+pub(crate) struct Issuer<'a>(&'a TempDir, Authority);
 
 impl Issuer<'_> {
-    fn new(dir: &TempDir) -> Issuer<'_> {
+    pub(crate) fn new(dir: &TempDir) -> Issuer<'_> {
         let path = |name| dir.path().join(name);
         tidings::keyring::add_key(&path("keyring"), "").unwrap();
         Issuer(dir, Authority::create(&path("authority"), &path("authorities")).unwrap())
@@ -32,7 +32,7 @@ impl Issuer<'_> {
     }
 
     /// For an agent that requires signatures in its own site.
-    fn flags(&self, name: &str, roles: &[Role]) -> [String; 4] {
+    pub(crate) fn flags(&self, name: &str, roles: &[Role]) -> [String; 4] {
         [
             "--signatures=require".to_owned(),
             format!("--keyring={}", self.path("keyring")),
@@ -98,6 +98,14 @@ fn a_request_of_another_site_never_carries_the_tokens_of_the_gateway() {
     assert_eq!(west.get("/v1/kv/s/a").status, 200, "with the line `default`");
     assert_eq!(read("s/a"), 403, "as the anonymous token");
     assert_eq!(east.put("/v1/kv/s/a?dc=west", b"2").status, 403);
+
+    let token = json!({ "Policies": [{ "Name": "wan-access" }] }).to_string();
+    let token = voter.request_as(MANAGEMENT, "PUT", "/v1/acl/token", token.as_bytes()).json();
+    let line = format!("wan {}", token["SecretID"].as_str().unwrap());
+    let file = tidings_server::config::tokens::Tokens::parse(&line).unwrap();
+    west.app().acl.as_ref().unwrap().replace_file(Some(file));
+    assert_eq!(east.put("/v1/kv/s/a?dc=west", b"2").status, 200, "with the line `wan`");
+    assert_eq!(east.get("/v1/kv/s/a?dc=west&raw").text(), "2");
 }
 
 #[test]

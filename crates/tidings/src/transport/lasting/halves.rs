@@ -27,6 +27,7 @@ pub(crate) struct Receiver {
     socket: Arc<Socket>,
     addr: SocketAddr,
     peer: StreamPeer,
+    lane: u8,
     decoder: Decoder,
     unfinished: Option<UnfinishedMessage>,
 }
@@ -41,10 +42,11 @@ pub(super) fn split(
     socket: Arc<Socket>,
     addr: SocketAddr,
     peer: StreamPeer,
+    lane: u8,
     Codec { encoder, decoder }: Codec,
 ) -> (Sender, Receiver) {
     let sender = Sender { socket: socket.clone(), encoder, writing: false };
-    (sender, Receiver { socket, addr, peer, decoder, unfinished: None })
+    (sender, Receiver { socket, addr, peer, lane, decoder, unfinished: None })
 }
 
 impl Sender {
@@ -75,6 +77,11 @@ impl Sender {
 impl Receiver {
     pub(crate) fn addr(&self) -> SocketAddr {
         self.addr
+    }
+
+    #[cfg_attr(not(feature = "store"), allow(dead_code))]
+    pub(crate) fn lane(&self) -> u8 {
+        self.lane
     }
 
     pub(crate) fn peer(&self) -> StreamPeer {

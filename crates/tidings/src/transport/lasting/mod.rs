@@ -384,7 +384,7 @@ impl Streams {
         self.expires_ms.fetch_min(open.expires_ms(), Ordering::Relaxed);
         state.open.push(open);
         let requires = state.keys.gate.as_ref().map(|gate| gate.requires.clone());
-        Ok(halves::split(socket, addr, StreamPeer { requires, certificate }, codec))
+        Ok(halves::split(socket, addr, StreamPeer { requires, certificate }, lane, codec))
     }
 }
 
